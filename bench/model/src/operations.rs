@@ -53,7 +53,7 @@ pub(crate) fn apply(model: &Model, request: &v1::Mutate, lsn: u64, who: Who) -> 
         Op::SetXattr(op) => doing.set_xattr(op)?,
         Op::SetAcl(op) => doing.set_acl(op)?,
         // The model does not know where bytes are stored.
-        Op::Convert(_) => {}
+        Op::Convert(_) | Op::ConvertCold(_) | Op::Merge(_) | Op::CancelJob(_) => {}
     }
     Ok(doing.tree)
 }
@@ -82,6 +82,9 @@ pub fn judged(op: &Op) -> v1::Path {
         Op::SetXattr(op) => &op.path,
         Op::SetAcl(op) => &op.path,
         Op::Convert(op) => &op.path,
+        Op::ConvertCold(op) => op.convert.as_ref().map_or(&None, |op| &op.path),
+        Op::Merge(op) => &op.path,
+        Op::CancelJob(_) => &None,
     })
 }
 

@@ -40,6 +40,14 @@ impl FromStr for Moment {
     }
 }
 
+/// Parses a duration as in an address after `@-`.
+pub fn microseconds(text: &str) -> Result<u64, String> {
+    match format!("-{text}").parse()? {
+        Moment::AgoUs(us) => Ok(us),
+        _ => Err(format!("`{text}` is not a duration: write 1h, 2days or 0s")),
+    }
+}
+
 fn parse_ago(text: &str) -> Result<Moment, String> {
     let ago = humantime::parse_duration(text).map_err(|e| format!("`-{text}`: {e}"))?;
     let us = u64::try_from(ago.as_micros());

@@ -294,6 +294,8 @@ pub(crate) fn places(op: &mut Op) -> Vec<(&mut v1::Path, Option<When>)> {
         Op::SetXattr(op) => (&mut op.path, None, None),
         Op::SetAcl(op) => (&mut op.path, None, None),
         Op::Convert(op) => (&mut op.path, None, None),
+        Op::ConvertCold(op) => (&mut op.convert.get_or_insert_default().path, None, None),
+        Op::Merge(op) => (&mut op.path, None, None),
         Op::Append(op) => (&mut op.path, None, None),
         Op::Truncate(op) => (&mut op.path, None, None),
         Op::Splice(op) => (&mut op.path, None, None),
@@ -307,7 +309,7 @@ pub(crate) fn places(op: &mut Op) -> Vec<(&mut v1::Path, Option<When>)> {
             };
             (&mut op.from, Some(&mut op.to), when)
         }
-        Op::SetSettings(_) | Op::Release(_) => return Vec::new(),
+        Op::SetSettings(_) | Op::Release(_) | Op::CancelJob(_) => return Vec::new(),
     };
     let other = other.and_then(Option::as_mut).map(|path| (path, None));
     let one = one.as_mut().map(|path| (path, when));

@@ -64,6 +64,9 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::ExtentsReaped(m) => extents_reaped(m),
         Kind::DirectoryEnded(m) => format!("DirectoryEnded {}", m.inode),
         Kind::ConversionBegun(m) => conversion_begun(m),
+        Kind::ConversionEnded(m) if m.is_cancelled => {
+            format!("ConversionEnded, cancelled, which began at {}", m.begun_lsn)
+        }
         Kind::ConversionEnded(m) => format!("ConversionEnded, which began at {}", m.begun_lsn),
         Kind::AttrSet(m) => attr_set(m),
         Kind::XattrSet(m) => xattr_set(m),
@@ -91,7 +94,10 @@ fn snapshot_taken(taken: &v1::SnapshotTaken) -> String {
 }
 
 fn conversion_begun(begun: &v1::ConversionBegun) -> String {
-    let policy = begun.redundancy.unwrap_or_default().name();
+    let policy = match begun.merges {
+        true => "merged extents".into(),
+        false => begun.redundancy.unwrap_or_default().name(),
+    };
     let path = quote::shown(&[b"/", &begun.path[..]].concat());
     format!(
         "ConversionBegun of {path} to {policy}: inode {}",

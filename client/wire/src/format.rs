@@ -16,7 +16,7 @@
 //! | 7 | the seventh release | the setting `paused_jobs`, `ScrubRequest.order`; `ConversionBegun`, `ConversionEnded`; units make shards from extents of other groups; `SetRacks` |
 //! | 8 | the eighth release | compressed extents (`ExtentRef.codec`), `dfs.compression` of directories; other units take the place of one that is long away (LOG-D7), which an older primary would undo |
 //! | 9 | the ninth release | nothing |
-//! | 10 | not released | nothing yet |
+//! | 10 | not released | `ConversionBegun.merges` and `.modified_before_ns`, `ConversionEnded.is_cancelled` |
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
@@ -27,6 +27,8 @@ pub const SAFE_MODE: u32 = 6;
 pub const PAUSED_JOBS: u32 = 7;
 /// The first format in which existing files get another redundancy (FOLD-B13).
 pub const CONVERTS: u32 = 7;
+/// The first format with merges, with conversions of cold files, and in which both can be cancelled (FOLD-B13, B17).
+pub const MERGES: u32 = 10;
 /// The first format in which an operator can set the racks of processes.
 pub const RACKS: u32 = 7;
 /// The first format in which other units take the place of one that is long away (LOG-D7).

@@ -22,19 +22,22 @@ pub enum Kind {
     Collect,
     /// Gives existing files another redundancy. The number is the LSN of the record that began it.
     Convert,
+    /// Merges short extents of existing files. The number is the LSN of the record that began it.
+    Merge,
 }
 
 /// The largest value of the setting `paused_jobs`: all flags.
-pub(crate) const FLAGS_MAX: u64 = 31;
+pub(crate) const FLAGS_MAX: u64 = 63;
 
 impl Kind {
-    pub const ALL: [Kind; 6] = [
+    pub const ALL: [Kind; 7] = [
         Kind::Repair,
         Kind::DrainUnit,
         Kind::Balance,
         Kind::Scrub,
         Kind::Collect,
         Kind::Convert,
+        Kind::Merge,
     ];
 
     pub fn as_str(self) -> &'static str {
@@ -45,12 +48,13 @@ impl Kind {
             Kind::Scrub => "scrub",
             Kind::Collect => "collect",
             Kind::Convert => "convert",
+            Kind::Merge => "merge",
         }
     }
 
     /// Returns true if there may be several such jobs. The name of each ends with the number of what it works on.
     pub fn is_numbered(self) -> bool {
-        matches!(self, Kind::DrainUnit | Kind::Convert)
+        matches!(self, Kind::DrainUnit | Kind::Convert | Kind::Merge)
     }
 
     /// Returns the name of such a job as texts show it: `job/repair`, `job/drain-unit-N`.
@@ -69,6 +73,7 @@ impl Kind {
             Kind::Scrub => Some(4),
             Kind::Collect => Some(8),
             Kind::Convert => Some(16),
+            Kind::Merge => Some(32),
         }
     }
 
@@ -89,7 +94,18 @@ impl Kind {
     }
 }
 
-/// Returns true if nothing is deleted: neither copies of extents, nor history, nor entries below removed directories.
+impl v1::ConversionBegun {
+    /// Returns the kind of job that this record begins.
+    pub fn job(&self) -> Kind {
+        match self.merges {
+            true => Kind::Merge,
+            false => Kind::Convert,
+        }
+    }
+}
+
+/// Returns true if the settings forbid deleting copies of extents, history, and entries below removed directories. The
+/// start of a cluster may also forbid it: see [`GarbageKept`].
 pub fn keeps_garbage(settings: &Settings) -> bool {
     GarbageKept::find(settings, false).is_some()
 }
@@ -153,6 +169,13 @@ pub struct Name {
 impl From<Kind> for Name {
     fn from(kind: Kind) -> Name {
         Name { kind, number: None }
+    }
+}
+
+impl Name {
+    pub fn numbered(kind: Kind, number: u64) -> Name {
+        let number = Some(number);
+        Name { kind, number }
     }
 }
 

@@ -253,7 +253,7 @@ pub const SETTINGS: &[Setting] = &[
         most: jobs::FLAGS_MAX,
         default: 0,
         made_by: "",
-        what: "Jobs that are paused: 1 repair, 2 drains, 4 scrub, 8 collect, 16 convert; `dfsctl job pause` sets it.",
+        what: "Jobs that are paused: 1 repair, 2 drains, 4 scrub, 8 collect, 16 convert, 32 merge; `dfsctl job pause` sets it.",
         why: "During a busy hour, disks and networks are needed for other things.",
         get: |s| s.paused_jobs,
         set: |s, value| s.paused_jobs = value,

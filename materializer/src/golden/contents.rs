@@ -54,7 +54,7 @@ pub(super) fn records_of_groups() -> Vec<(&'static str, Kind)> {
     .collect()
 }
 
-fn records_of_conversions() -> [(&'static str, Kind); 2] {
+fn records_of_conversions() -> [(&'static str, Kind); 5] {
     let begun = v1::ConversionBegun {
         tree: 1,
         parent: 2,
@@ -65,11 +65,27 @@ fn records_of_conversions() -> [(&'static str, Kind); 2] {
             rule: Some(v1::redundancy::Rule::Replicated(2)),
         }),
         only_copies: true,
+        ..v1::ConversionBegun::default()
     };
-    let ended = v1::ConversionEnded { begun_lsn: 9 };
+    let cold = v1::ConversionBegun {
+        modified_before_ns: Some(-5),
+        ..begun.clone()
+    };
+    let merge = v1::ConversionBegun {
+        inode: 3,
+        merges: true,
+        ..v1::ConversionBegun::default()
+    };
+    let ended = |is_cancelled| v1::ConversionEnded {
+        begun_lsn: 9,
+        is_cancelled,
+    };
     [
+        ("cold_conversion_begun", Kind::ConversionBegun(cold)),
+        ("merge_begun", Kind::ConversionBegun(merge)),
+        ("conversion_cancelled", Kind::ConversionEnded(ended(true))),
         ("conversion_begun", Kind::ConversionBegun(begun)),
-        ("conversion_ended", Kind::ConversionEnded(ended)),
+        ("conversion_ended", Kind::ConversionEnded(ended(false))),
     ]
 }
 

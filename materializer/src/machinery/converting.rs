@@ -17,53 +17,28 @@ use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::Connector;
 use dfs_wire::jobs::{Kind, keeps_garbage};
 use dfs_wire::v1::answer::Body;
-use dfs_wire::v1::request::Op as Asked;
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
 use futures::future::join_all;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::file_jobs::{self, AGAIN, ASK_MAX, EVERY, SAFE_MODE, another_attempt, look};
 use super::hub::{ConversionProgress, RoleHub};
 use super::inventory::is_primary;
-use super::open::view_failed;
-use super::reads;
 use crate::control::Duty;
 use crate::control::placing::{self, Units};
 use crate::plan::moves::Move;
 use crate::shard::{Answered, Work};
 use crate::state::{self, Convertible, ExtentKey, Search};
-use crate::view::{Read, Snapshot, ViewError};
+use crate::view::{Snapshot, ViewError};
 
-const EVERY: Duration = Duration::from_secs(1);
 /// After a search, there is a pause of this many times as long as the search took, without the time for copies.
 const REST: u32 = 20;
 /// The number of extents that are copied and recorded together. If the primary changes, at most as many copies may have been
 /// made in vain.
 const EXTENTS_PER_MOVE: usize = 64;
-/// The pause after a round in which something could not be copied.
-const AGAIN: Duration = Duration::from_secs(10);
-/// The limit for a record, and for an answer to a question about the state.
-const ASK_MAX: Duration = Duration::from_secs(10);
 /// The limit for each extent. A unit fetches one at a time, also for repairs, and pauses after each.
 const COPY_MAX: Duration = Duration::from_secs(120);
-
-/// Returns all conversions that are not over. Only the primary knows how far they have come.
-pub(crate) fn progress(hub: &RoleHub, read: &dyn Read) -> Result<Vec<v1::Conversion>, ViewError> {
-    let known = hub.converting.progress.load();
-    let conversions = state::conversions(read)?.into_iter();
-    let report = conversions.map(|(lsn, begun)| {
-        let known = known.get(&lsn).cloned().unwrap_or_default();
-        v1::Conversion {
-            lsn,
-            path: begun.path,
-            redundancy: begun.redundancy,
-            done_bytes: known.done_bytes,
-            total_bytes: known.total_bytes,
-            waits_for: known.waits_for,
-        }
-    });
-    Ok(report.collect())
-}
 
 /// Runs until the role ends.
 pub(crate) async fn run(hub: Arc<RoleHub>) {
@@ -110,7 +85,7 @@ impl Converting {
     /// Does the next part of the oldest conversion. Returns the pause that has to follow.
     async fn turn(&mut self) -> Result<Duration, Refusal> {
         let next = match is_primary(&self.hub) {
-            true => self.look(next).await?,
+            true => look(&self.hub, next).await?,
             false => Next::default(),
         };
         let Some((lsn, begun)) = next.conversion else {
@@ -128,17 +103,22 @@ impl Converting {
             return Ok(Duration::ZERO);
         }
         if next.in_safe_mode {
-            self.progress.waits_for = "the end of safe mode".into();
+            self.progress.waits_for = SAFE_MODE.into();
             return Ok(Duration::ZERO);
         }
         if !self.freeze().await? {
             return Ok(Duration::ZERO);
         }
-        let redundancy = begun.redundancy;
-        match self.search(lsn, begun).await? {
-            Some(search) => self.round((lsn, redundancy), search).await,
-            None => self.end(lsn).await.map(|()| Duration::ZERO),
-        }
+        let Some(files) = file_jobs::files(&self.hub, lsn, begun.clone()).await? else {
+            return self.end(lsn).await.map(|()| Duration::ZERO);
+        };
+        let begun_lsn = lsn;
+        self.round(Search {
+            begun_lsn,
+            begun,
+            files,
+        })
+        .await
     }
 
     fn begin(&mut self, lsn: u64) {
@@ -177,7 +157,7 @@ impl Converting {
         if self.left.is_empty() {
             return Ok(true);
         }
-        let groups = self.look(|read| state::groups(read)).await?;
+        let groups = look(&self.hub, |read| state::groups(read)).await?;
         let (quiet, mut is_ready) = (self.hub.converting.quiet.load_full(), false);
         for group in groups.iter().filter(|it| self.left.contains(&it.group)) {
             let duty = match (group.closed, quiet.contains(&group.group)) {
@@ -202,67 +182,19 @@ impl Converting {
         Ok(is_ready)
     }
 
-    /// Returns `None` if the file or directory does not exist any more.
-    async fn search(
-        &self,
-        lsn: u64,
-        begun: v1::ConversionBegun,
-    ) -> Result<Option<Search>, Refusal> {
-        let there = begun.clone();
-        let search = self.look(move |read| Search::begin(read, lsn, &there));
-        if let Some(search) = search.await? {
-            return Ok(Some(search));
-        }
-        // Directories are found by their inodes, and files by the records that have moved them.
-        let request = v1::StatRequest {
-            path: Some(v1::Path {
-                tree: begun.tree,
-                base_inode: begun.parent,
-                path: begun.name.clone(),
-            }),
-            inode: begun.inode,
-            seen_lsn: lsn,
-            ..v1::StatRequest::default()
-        };
-        let deadline = self.hub.env.now() + ASK_MAX;
-        let seen = self.hub.seen(&v1::View::default(), deadline).await?;
-        match reads::followed(&self.hub, &seen, &Asked::Stat(request)).await {
-            Ok(Body::Entry(entry)) if entry.links > 0 => {
-                let begun = v1::ConversionBegun {
-                    parent: entry.parent,
-                    name: entry.name,
-                    ..begun
-                };
-                self.look(move |read| Search::begin(read, lsn, &begun))
-                    .await
-            }
-            Ok(_) => Ok(None),
-            Err(refusal) if refusal.code() == Code::NotFound => Ok(None),
-            Err(refusal) => Err(refusal),
-        }
-    }
-
     /// Goes through all files once, and moves what can be moved. Ends the conversion if nothing was left to move. Returns
     /// the pause that has to follow.
-    async fn round(
-        &mut self,
-        (lsn, redundancy): (u64, Option<v1::Redundancy>),
-        mut search: Search,
-    ) -> Result<Duration, Refusal> {
+    async fn round(&mut self, mut search: Search) -> Result<Duration, Refusal> {
+        let (lsn, redundancy) = (search.begun_lsn, search.begun.redundancy);
         let (mut total, mut done, mut searched) = (0, 0, Duration::ZERO);
         let (mut left, mut failed, mut is_over) = (BTreeSet::new(), None, true);
-        while is_primary(&self.hub) {
+        while file_jobs::goes_on(&self.hub, lsn).await? {
             let begun = self.hub.env.now();
-            let step = self.look(move |read| {
+            let step = look(&self.hub, move |read| {
                 let found = search.next(read)?;
-                let mut conversions = state::conversions(read)?.into_iter();
-                let is_wanted = conversions.any(|(other, _)| other == lsn);
-                Ok((search, found, state::groups(read)?, is_wanted))
+                Ok((search, found, state::groups(read)?))
             });
-            let (goes_on, found, groups, is_wanted) = step.await?;
-            if !is_wanted {
-                return Ok(Duration::ZERO); // another request has replaced this one
-            }
+            let (goes_on, found, groups) = step.await?;
             search = goes_on;
             searched += self.hub.env.now().saturating_duration_since(begun);
             total += found.total_bytes;
@@ -281,6 +213,9 @@ impl Converting {
                 };
                 let extents: Vec<Convertible> = extents.into_values().collect();
                 for extents in extents.chunks(EXTENTS_PER_MOVE) {
+                    if !file_jobs::goes_on(&self.hub, lsn).await? {
+                        return Ok(Duration::ZERO);
+                    }
                     match self.convert(redundancy, from, extents).await {
                         Ok(bytes) => done += bytes,
                         Err(refusal) => failed = Some(refusal),
@@ -379,7 +314,7 @@ impl Converting {
         let members = self.hub.members();
         let asked = (0..to.unit_ids.len()).map(|place| {
             let lacking = extents.iter();
-            let lacking = lacking.map(|extent| lacking_copy(extent, from, (to, place), &members));
+            let lacking = lacking.map(|extent| lacking_copy(extent, from, to, place, &members));
             let request = v1::MendRequest {
                 unit_id: to.unit_ids[place],
                 extents: lacking.collect(),
@@ -435,17 +370,6 @@ impl Converting {
         let deadline = self.hub.env.now() + ASK_MAX;
         self.hub.ask_loop(work, deadline).await
     }
-
-    /// Reads the newest state. The role ends if its store fails.
-    async fn look<T: Send + 'static>(
-        &self,
-        look: impl FnOnce(&Snapshot) -> Result<T, ViewError> + Send + 'static,
-    ) -> Result<T, Refusal> {
-        let newest = self.hub.published.newest()?;
-        let looked = self.hub.on_store(move || look(&newest)).await;
-        let looked = looked.and_then(|looked| looked.map_err(view_failed));
-        looked.inspect_err(|refusal| self.hub.fail_at_store(refusal.clone()))
-    }
 }
 
 #[derive(Default)]
@@ -461,7 +385,7 @@ struct Next {
 fn next(read: &Snapshot) -> Result<Next, ViewError> {
     let settings = state::settings(read)?;
     Ok(Next {
-        conversion: state::conversions(read)?.into_iter().next(),
+        conversion: file_jobs::oldest(read, Kind::Convert)?,
         in_safe_mode: settings.safe_mode,
         is_paused: Kind::Convert.is_paused(&settings),
         collects: !keeps_garbage(&settings),
@@ -483,7 +407,8 @@ fn choose<'a>(groups: &'a [v1::Group], extents: &[Convertible]) -> Option<&'a v1
 fn lacking_copy(
     extent: &Convertible,
     from: &v1::Group,
-    (to, place): (&v1::Group, usize),
+    to: &v1::Group,
+    place: usize,
     members: &v1::Members,
 ) -> v1::LackingExtent {
     let scheme = Scheme::of(to).ok().flatten();
@@ -535,11 +460,6 @@ fn runs(ids: impl Iterator<Item = ExtentKey>) -> Vec<v1::ExtentRun> {
         }
     }
     runs
-}
-
-/// Describes what a conversion waits for after an error.
-fn another_attempt(refusal: &Refusal) -> String {
-    format!("another attempt, because the last one failed ({refusal})")
 }
 
 fn refuse(why: impl Into<String>) -> Refusal {

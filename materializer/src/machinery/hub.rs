@@ -8,6 +8,7 @@ mod command;
 mod loop_progress;
 mod reports;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -93,6 +94,8 @@ pub(crate) struct RoleHub {
     /// Garbage is being removed from the state.
     pub(crate) is_reaping: AtomicBool,
     pub(crate) converting: Conversions,
+    /// The merge that goes on now, by its LSN.
+    pub(crate) merging: ArcSwap<BTreeMap<u64, ConversionProgress>>,
     /// FOLD-B6b: says if the cluster waits for its units after a cold start.
     pub(crate) start_up: watch::Sender<StartUp>,
     /// FOLD-T4: the keep-alive reports this.
@@ -177,6 +180,7 @@ impl RoleHub {
             jobs: ArcSwap::default(),
             is_reaping: AtomicBool::new(false),
             converting: Conversions::default(),
+            merging: ArcSwap::default(),
             // The role leaves the shard to another replica until its state is proved correct.
             stepped_down: AtomicBool::new(opening.suspect.is_some()),
             handover: opening.handover,

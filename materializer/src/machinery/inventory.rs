@@ -396,6 +396,7 @@ impl Inventory {
             balance: (**balance).as_ref(),
             scrubs: &self.spreading.scrubs,
             conversions: &conversions,
+            merges: &self.hub.merging.load(),
             is_reaping,
         };
         let jobs = self.jobs.look(now_us, &seen);

@@ -18,6 +18,8 @@
 //!   state loads them
 //! - `inventory.rs`: compares what units have with what they should have, and lets them fetch what is missing;
 //!   `empty_groups.rs`: finds the groups that are empty and have units away; `converting.rs`: gives files another redundancy
+//! - `merging.rs`: merges short extents; `file_jobs.rs`: what conversions and merges share; `own_extents.rs`: stores and loads
+//!   extents for merges and snapshots
 //! - `reaping.rs`: removes garbage from the state; `agreement.rs`: up to which LSN the replicas have the same state
 //! - `promoted_log.rs`: replaces a state that was folded before the log was promoted
 //! - `formats.rs`: describes the formats of records for people
@@ -43,6 +45,7 @@ mod converting;
 mod empty_groups;
 mod entered_times;
 mod expiry;
+mod file_jobs;
 mod formats;
 mod gathered;
 mod handover;
@@ -51,9 +54,11 @@ mod ignored_settings;
 mod inventory;
 mod kept_stores;
 mod lanes;
+mod merging;
 mod metrics;
 mod notes;
 mod open;
+mod own_extents;
 mod persist;
 mod promoted_log;
 mod published;

@@ -21,7 +21,6 @@ use tokio::time::Instant;
 use super::config::{
     ARRIVALS_MAX, COMMANDS_MAX, DEADLINE_DEFAULT, DEADLINE_MAX, MaterializerConfig, REQUESTS_CHUNK,
 };
-use super::converting;
 use super::empty_groups;
 use super::gathered::Read;
 use super::handover::{Handover, StoreAtStart};
@@ -41,6 +40,7 @@ use super::snapshots;
 use super::store_watchdog;
 use super::streams::{Incoming, Reply, Stream};
 use super::sweep;
+use super::{converting, merging};
 use crate::control::Duty;
 use crate::failure::stopped;
 use crate::shard::{Own, Suspect, Work};
@@ -232,6 +232,7 @@ fn spawn_tasks(hub: &Arc<RoleHub>, view: &Arc<dyn View>, disk: Option<Arc<dyn Di
     env.spawn("inventory", inventory::run(hub.clone()));
     env.spawn("reaping", reaping::run(hub.clone()));
     env.spawn("converting", converting::run(hub.clone()));
+    env.spawn("merging", merging::run(hub.clone()));
 }
 
 /// Runs the loop until the role ends.

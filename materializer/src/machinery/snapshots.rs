@@ -1,7 +1,6 @@
 //! Snapshots of the shard are stored on the log units, as extents like those of files. The primary takes and
 //! registers them, and a replica without a state loads them (FOLD-X2, SNAPSHOT.md).
 pub(crate) mod beyond;
-mod holders;
 pub(crate) mod load;
 mod parts;
 mod reserve;

@@ -10,7 +10,7 @@ use super::config::{ARRIVALS_MAX, COMMANDS_MAX, REQUESTS_MAX};
 use super::hub::RoleHub;
 use super::open::view_failed;
 use super::store_watchdog::answer_within;
-use super::{converting, empty_groups, formats, inventory, metrics};
+use super::{empty_groups, file_jobs, formats, inventory, metrics};
 use crate::shard::{IN_FLIGHT_MAX, QUEUE_FULL};
 use crate::{read, state};
 
@@ -67,7 +67,7 @@ impl RoleHub {
             answer.groups = state::groups(&*newest).map_err(view_failed)?;
             empty_groups::tell(self, &mut answer);
             inventory::tell(self, &mut answer);
-            answer.conversions = converting::progress(self, &*newest).map_err(view_failed)?;
+            file_jobs::tell(self, &*newest, &mut answer).map_err(view_failed)?;
             let snapshots = state::snapshots(&*newest, self.shard).map_err(view_failed)?;
             answer.snapshot_lsns = snapshots.iter().map(|taken| taken.lsn).collect();
             answer.floor_lsn = state::floor(&*newest).map_err(view_failed)?;

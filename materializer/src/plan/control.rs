@@ -238,7 +238,10 @@ pub fn units_changed(context: &Context<'_>, changed: v1::UnitsChanged) -> Planne
 
 /// FOLD-B13: ends the conversion that began at this LSN.
 pub fn conversion_ended(context: &Context<'_>, begun_lsn: u64) -> Planned {
-    let ended = v1::ConversionEnded { begun_lsn };
+    let ended = v1::ConversionEnded {
+        begun_lsn,
+        is_cancelled: false,
+    };
     fact(context, Kind::ConversionEnded(ended))
 }
 

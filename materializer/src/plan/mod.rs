@@ -13,6 +13,8 @@ mod compressed_tests;
 #[cfg(test)]
 mod held_tests;
 #[cfg(test)]
+mod merge_tests;
+#[cfg(test)]
 mod posix_tests;
 #[cfg(test)]
 mod settings_tests;
@@ -30,6 +32,7 @@ pub(crate) use draft::refused;
 pub use ids::Ids;
 pub use leftover::{do_leftover, leftover};
 pub(crate) use newcomer::opening;
+pub(crate) use ops::merge::{Merged, replace_extents};
 pub(crate) use ops::safe_mode;
 pub use overlay::Overlay;
 pub use retention::{Retention, next_floor};

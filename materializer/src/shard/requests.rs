@@ -3,7 +3,7 @@
 use crate::control::Duty;
 use crate::plan::moves::Move;
 use crate::plan::reap::Reaping;
-use crate::plan::{CopySource, PlanId};
+use crate::plan::{CopySource, Merged, PlanId};
 use crate::view::Snapshot;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::trace::TraceContext;
@@ -39,6 +39,8 @@ pub(crate) enum Work {
     Reap(Reaping),
     /// Records that extents are in another group now.
     Move(Move),
+    /// Replaces short extents of a file by the one that has their bytes now.
+    Merge(Box<Merged>),
     TakeSnapshot,
     /// The session in which the snapshot was stored.
     SnapshotTaken(Box<v1::SnapshotTaken>, u64),

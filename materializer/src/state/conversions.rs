@@ -1,23 +1,17 @@
 //! Reads the conversions that are under way, and finds the extents that they still have to move (FOLD-B13).
-use super::content;
-use super::detached::{Descent, Directory};
+use super::control::value;
 use super::extent_groups::ExtentGroups;
 use super::holds::{ExtentKey, extent};
+use super::job_files::JobFiles;
 use super::keys::{self, letter};
-use super::rows::{self, value_of};
-use super::values::{EntryValue, PlaceValue};
+use super::rows::value_of;
+use super::values::CancelledValue;
 use crate::view::{Keyspace, Read, ViewError};
-use dfs_wire::limits::PART_EXTENTS;
 use dfs_wire::v1;
 use dfs_wire::v1::redundancy::Rule;
 use std::collections::BTreeMap;
 
-/// The number of entries and extents that are read in one step. This takes some milliseconds.
-const ROWS_PER_STEP: usize = 4096;
-/// The number of entries of a directory that are read together.
-const ENTRIES: usize = 256;
-
-/// Returns the conversions in the order in which they began, each with the LSN of its record.
+/// Returns the conversions and merges in the order in which they began, each with the LSN of its record.
 pub(crate) fn conversions(read: &dyn Read) -> Result<Vec<(u64, v1::ConversionBegun)>, ViewError> {
     let (from, to) = keys::all(letter::CONVERSION);
     let rows = read.scan(Keyspace::Control, &from, &to);
@@ -26,6 +20,25 @@ pub(crate) fn conversions(read: &dyn Read) -> Result<Vec<(u64, v1::ConversionBeg
         Ok((keys::last_number(&key), value_of(row)?))
     })
     .collect()
+}
+
+/// Returns the conversion or merge that began at this LSN, unless it is over.
+pub(crate) fn conversion(
+    read: &dyn Read,
+    lsn: u64,
+) -> Result<Option<v1::ConversionBegun>, ViewError> {
+    value(read, &keys::control(letter::CONVERSION, &[lsn]))
+}
+
+/// Returns whether some files are to get another redundancy.
+pub(crate) fn is_converting(read: &dyn Read) -> Result<bool, ViewError> {
+    Ok(conversions(read)?.iter().any(|(_, begun)| !begun.merges))
+}
+
+/// Returns the LSNs of the last conversions and merges that were cancelled.
+pub(crate) fn cancelled(read: &dyn Read) -> Result<Vec<u64>, ViewError> {
+    let row = value::<CancelledValue>(read, &keys::control(letter::CANCELLED, &[]))?;
+    Ok(row.unwrap_or_default().begun_lsns)
 }
 
 /// An extent in a group whose redundancy is not the wanted one.
@@ -52,50 +65,15 @@ pub(crate) struct Found {
 /// conversion began stay as they were written, so that a conversion ends even if clients go on writing.
 #[derive(Clone, Debug)]
 pub(crate) struct Search {
-    begun_lsn: u64,
-    begun: v1::ConversionBegun,
-    /// Everything below a directory.
-    below: Option<Descent>,
-    /// The files that come next, each with the first byte whose extents were not searched yet.
-    files: Vec<(EntryValue, u64)>,
+    pub(crate) begun_lsn: u64,
+    pub(crate) begun: v1::ConversionBegun,
+    pub(crate) files: JobFiles,
 }
 
 impl Search {
-    /// Returns `None` if the entry is not where the record names it, or if it has been removed.
-    pub(crate) fn begin(
-        read: &dyn Read,
-        begun_lsn: u64,
-        begun: &v1::ConversionBegun,
-    ) -> Result<Option<Search>, ViewError> {
-        let (tree, inode) = (begun.tree, begun.inode);
-        let search = |below, files| Search {
-            begun_lsn,
-            begun: begun.clone(),
-            below,
-            files,
-        };
-        let everything = || Some(Descent::new(Directory { tree, inode }));
-        let key = keys::entry(tree, begun.parent, &begun.name);
-        let entry = rows::current::<EntryValue>(read, Keyspace::Head, &key)?;
-        let entry = entry.map(|entry| entry.value);
-        if let Some(entry) = entry.filter(|entry| entry.inode == inode) {
-            return Ok(Some(match entry.kind() {
-                v1::Kind::Directory => search(everything(), Vec::new()),
-                _ => search(None, whole(read, tree, entry)?.into_iter().collect()),
-            }));
-        }
-        // The skeleton has the place of each directory.
-        let place = keys::control(letter::PLACE, &[tree, inode]);
-        let place = rows::current::<PlaceValue>(read, Keyspace::Control, &place)?;
-        if let Some(place) = place {
-            return Ok((!place.value.detached).then(|| search(everything(), Vec::new())));
-        }
-        Ok(None)
-    }
-
     /// Searches the next entries and extents.
     pub(crate) fn next(&mut self, read: &dyn Read) -> Result<Found, ViewError> {
-        let (mut found, mut seen) = (Found::default(), 0);
+        let mut found = Found::default();
         let mut judge = Judge {
             read,
             begun_lsn: self.begun_lsn,
@@ -103,56 +81,17 @@ impl Search {
             groups: ExtentGroups::new(read),
             fits: BTreeMap::new(),
         };
-        let tree = self.begun.tree;
-        while seen < ROWS_PER_STEP {
-            let Some((file, from)) = self.files.pop() else {
-                let below = self.below.as_mut();
-                let entries = below.map(|below| below.next(read, ENTRIES)).transpose()?;
-                let entries = entries.unwrap_or_default();
-                if entries.is_empty() {
-                    found.is_last = true;
-                    break;
-                }
-                seen += entries.len();
-                for entry in entries {
-                    self.files.extend(whole(read, tree, entry.value)?);
-                }
-                continue;
-            };
-            let wanted = content::Wanted {
-                offset: from,
-                extents: PART_EXTENTS as usize,
-            };
-            let part = content::part(read, tree, &file, None, wanted)?;
-            for extent in &part.extents {
-                judge.add(extent, &mut found)?;
+        let limit_ns = self.begun.modified_before_ns;
+        found.is_last = self.files.next(read, |file, part| {
+            let mtime_ns = file.value.attr.unwrap_or_default().mtime_ns;
+            if limit_ns.is_some_and(|limit_ns| mtime_ns >= limit_ns) {
+                return Ok(());
             }
-            seen += part.extents.len();
-            let next = part.offset + content::length(&part.extents);
-            let size = file.content.as_ref().map_or(0, |content| content.size);
-            if !part.extents.is_empty() && next < size {
-                self.files.push((file, next));
-            }
-        }
+            let mut extents = part.extents.iter();
+            extents.try_for_each(|extent| judge.add(extent, &mut found))
+        })?;
         Ok(found)
     }
-}
-
-/// Returns the file with what it shares with its other names; `None` if it has no extents.
-fn whole(
-    read: &dyn Read,
-    tree: u64,
-    entry: EntryValue,
-) -> Result<Option<(EntryValue, u64)>, ViewError> {
-    let entry = match entry.linked {
-        true => {
-            let own = rows::current(read, Keyspace::Head, &keys::own(tree, entry.inode))?;
-            own.map_or(entry, |own| own.value)
-        }
-        false => entry,
-    };
-    let is_file = entry.kind() == v1::Kind::File && content::is_in_extents(&entry);
-    Ok(is_file.then_some((entry, 0)))
 }
 
 /// Decides which extents have to move.
@@ -239,8 +178,13 @@ mod tests {
     /// Searches everything for the only conversion.
     fn search(alone: &Alone) -> Found {
         let read = alone.snapshot();
-        let (lsn, begun) = conversions(read).unwrap().remove(0);
-        let mut search = Search::begin(read, lsn, &begun).unwrap().unwrap();
+        let (begun_lsn, begun) = conversions(read).unwrap().remove(0);
+        let files = JobFiles::begin(read, &begun).unwrap().unwrap();
+        let mut search = Search {
+            begun_lsn,
+            begun,
+            files,
+        };
         let mut all = Found::default();
         while !all.is_last {
             let found = search.next(read).unwrap();
@@ -334,6 +278,24 @@ mod tests {
         assert_eq!((left.len(), left[0].0), (1, lsn));
         move_to(&mut alone, Rule::Replicated(4), 2);
         assert!(search(&alone).extents.is_empty());
+    }
+
+    #[test]
+    fn files_that_were_modified_lately_stay_if_only_cold_ones_are_wanted() {
+        let mut alone = Alone::in_format(FORMAT);
+        file(&mut alone, "cold", 0..2);
+        alone.now_ns += 1;
+        file(&mut alone, "hot", 2..4);
+        let cold = v1::ConvertCold {
+            convert: Some(v1::Convert {
+                redundancy: redundancy(Rule::Replicated(2)),
+                ..v1::Convert::default()
+            }),
+            modified_before_ns: alone.now_ns,
+        };
+        alone.act(Op::ConvertCold(cold)).unwrap();
+        let found = search(&alone);
+        assert_eq!((counters(&found), found.total_bytes), (vec![0, 1], 20));
     }
 
     #[test]

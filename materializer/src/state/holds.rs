@@ -121,6 +121,20 @@ pub(crate) fn reference(read: &dyn Read, id: ExtentKey) -> Result<Reference, Vie
     Ok(found)
 }
 
+/// Returns whether more than one current file refers to an extent.
+pub(super) fn is_shared(read: &dyn Read, id: ExtentKey) -> Result<bool, ViewError> {
+    let from = [id.0.to_be_bytes(), id.1.to_be_bytes()].concat();
+    let mut files = 0;
+    for row in read.scan(Keyspace::Blocks, &from, HOLDS_END) {
+        let (key, row) = row?;
+        if id_of(&key)? != id || files > 1 {
+            break;
+        }
+        files += usize::from(value_of::<HoldValue>(row)?.released == 0);
+    }
+    Ok(files > 1)
+}
+
 /// The groups that contain files, snapshots, or earlier versions of files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct GroupsInUse {

@@ -53,6 +53,7 @@ pub(crate) mod letter {
     pub(crate) const ENDED: u8 = b'x';
     pub(crate) const FORGOTTEN: u8 = b'X';
     pub(crate) const CONVERSION: u8 = b'y';
+    pub(crate) const CANCELLED: u8 = b'Y';
 }
 
 /// Holds are below this key of blocks, and the groups of extents are above it.

@@ -5,8 +5,10 @@ mod conversions;
 pub(crate) mod detached;
 mod garbage;
 mod holds;
+mod job_files;
 mod left_behind;
 mod settings;
+mod short_extents;
 
 pub(crate) mod content;
 pub(crate) mod copying;
@@ -28,16 +30,20 @@ pub use control::{
     cluster, digest, digest_every, digests_told, entries, floor, format, group, groups, replicas,
     session, session_of_nonce, sessions, slot, snapshots, term,
 };
-pub(crate) use conversions::{Convertible, Search, conversions};
+pub(crate) use conversions::{
+    Convertible, Search, cancelled, conversion, conversions, is_converting,
+};
 pub(crate) use garbage::{Garbage, REAPED, garbage, garbage_in};
 pub(crate) use holds::{
     Extent, ExtentKey, GroupsInUse, Reference, extent, extents, groups_in_use, reference,
 };
+pub(crate) use job_files::JobFiles;
 pub(crate) use left_behind::{LEFT_BEHIND, awaits_freezing, has_place, left_behind};
 pub use settings::settings;
 pub(crate) use settings::{
     EXPIRY, expiry_us, made_with, safe_mode_left_lsn, setting_key, settings_lsn,
 };
+pub(crate) use short_extents::{ShortRun, short_runs};
 
 use dfs_wire::v1;
 

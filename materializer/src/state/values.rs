@@ -284,6 +284,13 @@ pub(crate) struct AgreedValue {
     pub(crate) digest: u64,
 }
 
+/// The last conversions and merges that were cancelled, by the records that began them.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct CancelledValue {
+    #[prost(uint64, repeated, tag = "1")]
+    pub(crate) begun_lsns: Vec<u64>,
+}
+
 /// States below this LSN cannot be read.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct FloorValue {

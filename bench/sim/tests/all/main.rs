@@ -9,6 +9,7 @@ mod converted;
 mod encoded;
 mod failed_stores;
 mod full_disks;
+mod merged;
 mod seeds;
 mod semantics;
 mod settings;

@@ -1,4 +1,6 @@
-//! `dfsctl block locate`: shows on which disks the bytes of a file lie.
+//! `dfsctl block locate`: shows on which disks the bytes of a file lie. `merge.rs` has `dfsctl block merge`.
+mod merge;
+
 use crate::links;
 use clap::Subcommand;
 use dfs_cli::address;
@@ -32,10 +34,25 @@ Examples:
         #[arg(required = true, value_name = "ADDRESS")]
         paths: Vec<OsString>,
     },
+    /// Merge the short extents of files into long ones
+    Merge(merge::Args),
+}
+
+impl Args {
+    /// The verb for errors: `cannot locate …`.
+    pub(crate) fn verb(&self) -> &'static str {
+        match self {
+            Args::Locate { .. } => "locate",
+            Args::Merge(_) => "merge the extents of",
+        }
+    }
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
-    let Args::Locate { paths } = args;
+    let paths = match args {
+        Args::Locate { paths } => paths,
+        Args::Merge(args) => return merge::run(call, args).await,
+    };
     let columns = ["UNIT", "ADDRESS", "DIRECTORY", "EXTENTS", "STATE", "PATH"];
     let columns = columns.map(|title| match title {
         "EXTENTS" => Column::figure(title),

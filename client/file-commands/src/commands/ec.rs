@@ -186,7 +186,7 @@ async fn set_one(call: &Call, path: &OsStr, policy: &Redundancy, converts: bool)
         lsn,
     })?;
     match converts {
-        true => setrep::convert(call, &place, policy, false).await,
+        true => setrep::convert(call, &place, policy, None).await.map(drop),
         false => Ok(()),
     }
 }

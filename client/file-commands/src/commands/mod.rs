@@ -110,7 +110,7 @@ pub enum Command {
     Touch(touch::Args),
     /// Show used and free disk space
     Df(df::Args),
-    /// Show which disks store a file
+    /// Show which disks store a file, or merge its short extents
     #[command(subcommand)]
     Block(block::Args),
 }
@@ -156,7 +156,7 @@ impl Command {
             Command::Stat(_) | Command::Getfacl(_) => "look at",
             Command::Test(_) => "look at",
             Command::Df(_) => "read",
-            Command::Block(_) => "locate",
+            Command::Block(args) => args.verb(),
         }
     }
 }

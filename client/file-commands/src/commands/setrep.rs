@@ -1,6 +1,7 @@
 //! `dfsctl setrep`: changes how existing files are stored.
 use dfs_cli::failure::Outcome;
 use dfs_cli::figures;
+use dfs_cli::moment::microseconds;
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::Refusal;
@@ -12,7 +13,7 @@ use std::ffi::OsString;
 const HELP: &str = "The cluster copies the files in the background, and deletes the old copies afterwards. Readers and writers do not \
      notice it. Earlier versions, and copies made with `dfsctl cp`, get the same redundancy as far as they share their bytes with \
      the file. Files of up to 16 KiB are stored in the log, and stay there.\n\nNew files are not affected: dfsctl ec set chooses how they are stored.\n\n\
-     Examples:\n  dfsctl setrep replicated-2 /demo/a.txt\n  dfsctl setrep rs-6-3 /archive\n  dfsctl setrep --wait 1 /demo";
+     Examples:\n  dfsctl setrep replicated-2 /demo/a.txt\n  dfsctl setrep rs-6-3 /archive\n  dfsctl setrep --older-than 30d rs-6-3 /archive\n  dfsctl setrep --wait 1 /demo";
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = HELP)]
@@ -20,6 +21,9 @@ pub struct Args {
     /// Wait until the files are converted. Ctrl-C only ends the waiting
     #[arg(short = 'w', long)]
     wait: bool,
+    /// Convert only cold files: those that were last modified longer ago than this, such as 30d
+    #[arg(long, value_name = "DURATION", value_parser = microseconds)]
+    older_than: Option<u64>,
     /// Accepted because HDFS has it: directories are always converted with everything below
     #[arg(short = 'R', hide = true)]
     recursive: bool,
@@ -46,22 +50,34 @@ fn policy(text: &str) -> Result<Redundancy, String> {
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let paths = call.meant(&args.paths).await?;
+    let limit_us = args
+        .older_than
+        .map(|us| call.env.wall_us().saturating_sub(us));
+    let limit_ns = limit_us.map(|us| i64::try_from(us.saturating_mul(1000)).unwrap_or(i64::MAX));
     let one = async |path| {
         let place = call.target(path).await?;
-        convert(call, &place, &args.policy, args.wait).await
+        let lsn = convert(call, &place, &args.policy, limit_ns).await?;
+        if args.wait {
+            follow(call, &place, lsn).await?;
+        }
+        Ok(())
     };
     call.each(&paths, one).await
 }
 
-/// Converts the file, or all files below the directory.
+/// Converts the file, or all files below the directory. Returns the LSN of the request.
 pub(super) async fn convert(
     call: &Call,
     place: &ResolvedAddress,
     policy: &Redundancy,
-    waits: bool,
-) -> Outcome {
+    modified_before_ns: Option<i64>,
+) -> Outcome<u64> {
     place.fs.check_redundancy(policy).await?;
-    let lsn = place.fs.convert(&place.at, policy, false).await?.lsn;
+    let begun = match modified_before_ns {
+        Some(limit_ns) => place.fs.convert_cold(&place.at, policy, limit_ns).await?,
+        None => place.fs.convert(&place.at, policy, false).await?,
+    };
+    let lsn = begun.lsn;
     call.wrote(Wrote {
         kind: "RedundancySet",
         did: "set the redundancy of",
@@ -70,13 +86,14 @@ pub(super) async fn convert(
         fields: json!({ "policy": policy.name() }),
         lsn,
     })?;
-    if waits && lsn > 0 {
-        follow(call, place, lsn).await?;
-    }
-    Ok(())
+    Ok(lsn)
 }
 
-async fn follow(call: &Call, place: &ResolvedAddress, lsn: u64) -> Result<(), Refusal> {
+/// Shows the progress of a conversion or merge until it ends. A dry run has no LSN, and nothing to wait for.
+pub(super) async fn follow(call: &Call, place: &ResolvedAddress, lsn: u64) -> Result<(), Refusal> {
+    if lsn == 0 {
+        return Ok(());
+    }
     let mut said = String::new();
     let tell = |conversion: &Conversion| {
         let text = progress(conversion);

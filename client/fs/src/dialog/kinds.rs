@@ -43,7 +43,9 @@ fn mutation_of(op: &mutate::Op) -> &'static str {
         Op::SetSettings(_) => "set_settings",
         Op::SetXattr(_) => "set_xattr",
         Op::SetAcl(_) => "set_acl",
-        Op::Convert(_) => "convert",
+        Op::Convert(_) | Op::ConvertCold(_) => "convert",
+        Op::Merge(_) => "merge",
+        Op::CancelJob(_) => "cancel_job",
         Op::Splice(_) => "splice",
     }
 }

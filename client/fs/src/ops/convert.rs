@@ -1,4 +1,4 @@
-//! Gives existing files another redundancy. The cluster does this in the background.
+//! Gives existing files another redundancy, or merges their short extents. The cluster does this in the background.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use crate::fs::Fs;
 
 /// The interval between two questions while somebody waits for the end.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+const PROGRESS: &str = "the progress of conversions";
 
 impl Fs {
     /// Asks for another redundancy of a file, or of all files below a directory. Versions that share extents with the current
@@ -30,29 +31,64 @@ impl Fs {
         self.mutate(at, mutate::Op::Convert(convert)).await
     }
 
-    /// Returns the conversions that are not over, with their progress.
-    pub async fn conversions(&self) -> Result<Vec<v1::Conversion>, Refusal> {
-        let materializers = self.status().await?.materializers.into_iter();
-        let answers = materializers.filter_map(|(_, status)| status.ok());
-        let primary = answers.filter(|status| status.is_primary());
-        let primary = primary.max_by_key(|status| status.term);
-        let why = "no materializer is the primary now";
-        let none = || Refusal::new(Code::Unavailable, "the progress of conversions", why);
-        Ok(primary.ok_or_else(none)?.conversions)
+    /// Does the same for the files whose modification time is before `modified_before_ns`.
+    pub async fn convert_cold(
+        &self,
+        at: &Address,
+        redundancy: &v1::Redundancy,
+        modified_before_ns: i64,
+    ) -> Result<Committed, Refusal> {
+        let convert = Some(v1::Convert {
+            path: Some(at.to_wire()),
+            redundancy: Some(*redundancy),
+            only_copies: false,
+        });
+        let cold = v1::ConvertCold {
+            convert,
+            modified_before_ns,
+        };
+        self.mutate(at, mutate::Op::ConvertCold(cold)).await
     }
 
-    /// Waits until the conversion that began at this LSN is over. `tell` gets its progress every second.
+    /// Asks to merge the short extents of a file, or of all files below a directory. A file whose extents are merged gets a
+    /// new version with the same bytes and attributes. The answer comes before that, and its LSN identifies the merge.
+    pub async fn merge_extents(&self, at: &Address) -> Result<Committed, Refusal> {
+        let path = Some(at.to_wire());
+        self.mutate(at, mutate::Op::Merge(v1::Merge { path })).await
+    }
+
+    /// Ends the conversion or merge that began at this LSN. What it has done so far stays. `NotFound` if it is over.
+    pub async fn cancel_job(&self, begun_lsn: u64) -> Result<Committed, Refusal> {
+        let cancel = mutate::Op::CancelJob(v1::CancelJob { begun_lsn });
+        self.mutate(&Address::root(0), cancel).await
+    }
+
+    /// Returns the conversions that are not over, with their progress.
+    pub async fn conversions(&self) -> Result<Vec<v1::Conversion>, Refusal> {
+        Ok(self.status_of_primary_only(PROGRESS).await?.conversions)
+    }
+
+    /// Waits until the conversion or merge that began at this LSN is over. `tell` gets its progress every second. Refuses
+    /// with `State` if it was cancelled.
     pub async fn wait_for_conversion(
         &self,
         lsn: u64,
         mut tell: impl FnMut(&v1::Conversion),
     ) -> Result<(), Refusal> {
         loop {
-            match self.conversions().await {
-                Ok(conversions) => match conversions.iter().find(|it| it.lsn == lsn) {
-                    Some(conversion) => tell(conversion),
-                    None => return Ok(()),
-                },
+            match self.status_of_primary_only(PROGRESS).await {
+                // A primary that was deposed may not know the request.
+                Ok(primary) if primary.applied_lsn < lsn => {}
+                Ok(primary) if primary.cancelled_lsns.contains(&lsn) => {
+                    return Err(cancelled(lsn));
+                }
+                Ok(primary) => {
+                    let mut all = primary.conversions.iter().chain(&primary.merges);
+                    match all.find(|it| it.lsn == lsn) {
+                        Some(conversion) => tell(conversion),
+                        None => return Ok(()),
+                    }
+                }
                 // Another materializer is about to take over, and continues the conversion.
                 Err(refusal) if refusal.is_retryable() => {}
                 Err(refusal) => return Err(refusal),
@@ -60,4 +96,10 @@ impl Fs {
             self.env().sleep(LOOK_EVERY).await;
         }
     }
+}
+
+fn cancelled(lsn: u64) -> Refusal {
+    let what = format!("the job that began at LSN {lsn} is not complete");
+    Refusal::new(Code::State, what, "an operator has cancelled it")
+        .advice("Run the command again to do the rest")
 }

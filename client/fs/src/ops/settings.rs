@@ -5,7 +5,7 @@ use std::time::Duration;
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::mutate;
 use dfs_wire::v1::request::Op;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Refusal, v1};
 
 use crate::entry::{Committed, Seen};
 use crate::fs::Fs;
@@ -40,12 +40,7 @@ impl Fs {
     /// Returns what the cluster waits for after a cold start. Until then it deletes, repairs and balances nothing, but
     /// accepts changes. `None` if it does not wait.
     pub async fn start_up(&self) -> Result<Option<v1::StartUp>, Refusal> {
-        let (_, answer) = self.status_of_primary("safe mode").await?;
-        if answer.is_primary() {
-            return Ok(answer.start_up);
-        }
-        let why = "no materializer is the primary now";
-        Err(Refusal::new(Code::Unavailable, "safe mode", why))
+        Ok(self.status_of_primary_only("safe mode").await?.start_up)
     }
 
     /// Returns who has entered safe mode, and when. `None` if nobody has, or if the cluster runs an older build. See also

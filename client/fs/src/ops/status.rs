@@ -76,6 +76,21 @@ impl Fs {
         reply.map(|reply| (members, reply)).ok_or_else(silent)
     }
 
+    /// Does the same, but refuses with `Unavailable` if only other materializers answer.
+    pub(super) async fn status_of_primary_only(
+        &self,
+        what: &str,
+    ) -> Result<v1::MaterializerStatusAnswer, Refusal> {
+        match self.status_of_primary(what).await? {
+            (_, answer) if answer.is_primary() => Ok(answer),
+            _ => Err(Refusal::new(
+                Code::Unavailable,
+                what,
+                "no materializer is the primary now",
+            )),
+        }
+    }
+
     async fn unit_status(&self, unit: &v1::UnitRef) -> Result<v1::UnitStatusAnswer, Refusal> {
         let connector = &self.shared.dialog.connector;
         let request = v1::UnitStatusRequest {

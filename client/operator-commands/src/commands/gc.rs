@@ -8,7 +8,7 @@ use dfs_cli::calendar;
 use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;
 use dfs_cli::figures;
-use dfs_cli::moment;
+use dfs_cli::moment::microseconds;
 use dfs_cli::remote::Cluster;
 use dfs_fs::{Code, Moment, Refusal, Seen, When};
 use dfs_wire::jobs::GarbageKept;
@@ -67,14 +67,6 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     fields["dry_run"] = would.into();
     let text = text(&sums, kept, would);
     call.output.data("Garbage", lsn, fields, b"", &text)
-}
-
-/// Parses a duration as in an address after `@-`.
-fn microseconds(text: &str) -> Result<u64, String> {
-    match format!("-{text}").parse()? {
-        moment::Moment::AgoUs(us) => Ok(us),
-        _ => Err(format!("`{text}` is not a duration: write 1h, 2days or 0s")),
-    }
 }
 
 /// Returns the oldest moment to keep. `None`: the whole history is younger.

@@ -16,8 +16,8 @@ use std::time::Duration;
 pub enum Args {
     /// List the jobs that run, wait or are paused
     #[command(
-        after_help = "The cluster starts these jobs automatically, except conversions (dfsctl setrep). DONE begins at 0 when \
-            the primary materializer finds the work. OF grows if it finds more.
+        after_help = "The cluster starts these jobs automatically, except conversions (dfsctl setrep) and merges (dfsctl block merge). \
+            DONE begins at 0 when the primary materializer finds the work. OF grows if it finds more.
 
 Examples:
   dfsctl job list
@@ -70,12 +70,12 @@ Examples:
         #[arg(value_name = "JOB")]
         name: Name,
     },
-    /// Cancel a drain, or the current scrub
+    /// Cancel a drain, a conversion, a merge, or the current scrub
     #[command(
         after_help = "A unit whose drain is cancelled gets new data again. After a cancelled scrub, the next one begins at \
             its usual time. Repairs, balancing and the removal of garbage cannot be cancelled, because the cluster would \
-            find the same work again: pause them instead. To undo a conversion, set the former redundancy again: dfsctl \
-            setrep POLICY PATH.
+            find the same work again: pause them instead. After a cancelled conversion, some files have the new \
+            redundancy and others the old one; dfsctl setrep POLICY PATH gives all of them the same.
 
 Examples:
   dfsctl job cancel job/scrub"

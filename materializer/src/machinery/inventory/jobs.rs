@@ -39,6 +39,8 @@ pub(super) struct Seen<'a> {
     pub(super) scrubs: &'a [v1::ScrubPass],
     /// The conversion that goes on, by the LSN of the record that began it.
     pub(super) conversions: &'a BTreeMap<u64, ConversionProgress>,
+    /// The merge that goes on, in the same way.
+    pub(super) merges: &'a BTreeMap<u64, ConversionProgress>,
     /// Entries and extents are being removed from the state, or units are to list the copies that they have left.
     pub(super) is_reaping: bool,
 }
@@ -60,7 +62,8 @@ fn work(seen: &Seen<'_>) -> BTreeMap<Name, Left> {
             Kind::Scrub => scrub(seen),
             Kind::Collect => collect(seen),
             Kind::DrainUnit => return drains(seen),
-            Kind::Convert => return conversions(seen),
+            Kind::Convert => return of_files(kind, seen.conversions),
+            Kind::Merge => return of_files(kind, seen.merges),
         };
         one.into_iter().map(|left| (kind.into(), left)).collect()
     };
@@ -128,12 +131,9 @@ fn drains(seen: &Seen<'_>) -> Vec<(Name, Left)> {
     drains.collect()
 }
 
-fn conversions(seen: &Seen<'_>) -> Vec<(Name, Left)> {
-    let left = seen.conversions.iter().map(|(lsn, progress)| {
-        let name = Name {
-            kind: Kind::Convert,
-            number: Some(*lsn),
-        };
+fn of_files(kind: Kind, jobs: &BTreeMap<u64, ConversionProgress>) -> Vec<(Name, Left)> {
+    let left = jobs.iter().map(|(lsn, progress)| {
+        let name = Name::numbered(kind, *lsn);
         let left = Left {
             bytes: progress.left_bytes(),
             waits_for: progress.waits_for.clone(),
@@ -339,6 +339,7 @@ mod tests {
             balance: None,
             scrubs: &scrubs,
             conversions: &BTreeMap::new(),
+            merges: &BTreeMap::new(),
             is_reaping: false,
         });
         let work = work.iter();

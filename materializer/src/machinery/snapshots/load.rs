@@ -6,10 +6,10 @@ use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
 use prost::Message;
 
-use super::holders::{self, Listed};
 use crate::machinery::config::TURN;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
+use crate::machinery::own_extents::{self, Listed};
 use crate::snapshot::{Decoder, Piece};
 use crate::view::{Stamp, View, ViewError};
 
@@ -125,7 +125,7 @@ async fn read(
         hub: hub.clone(),
         groups: list.groups,
     };
-    let extents = holders::extents(hub, Arc::new(placer), false)?;
+    let extents = own_extents::extents(hub, Arc::new(placer), false)?;
     let mut stream = extents.read(&list.extents, 0..list.bytes);
     let on_view = |work: OnView| {
         let done = view.cloned().map(|view| hub.on_store(move || work(&*view)));
@@ -168,7 +168,7 @@ async fn list(hub: &Arc<RoleHub>, row: &v1::SnapshotRow) -> Result<v1::SnapshotL
         hub: hub.clone(),
         groups: location.groups,
     };
-    let extents = holders::extents(hub, Arc::new(placer), false)?;
+    let extents = own_extents::extents(hub, Arc::new(placer), false)?;
     let mut bytes = Vec::with_capacity(location.list_bytes as usize);
     let mut stream = extents.read(&location.list, 0..location.list_bytes);
     while let Some(part) = stream.next().await {

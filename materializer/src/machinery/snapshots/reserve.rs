@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use dfs_env::Space;
 use dfs_wire::{Code, Refusal, v1};
 
-use super::holders::place_in_reserve;
 use super::parts::next_part;
 use crate::machinery::hub::RoleHub;
+use crate::machinery::own_extents::place_in_reserve;
 use crate::snapshot::Encoder;
 use crate::view::Snapshot;
 

@@ -1,25 +1,19 @@
 //! Stores a snapshot, records it and registers it, in this order. This runs outside the loop (SNAPSHOT.md).
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::time::Duration;
 
 use dfs_extents::Extents;
 use dfs_wire::v1::history_change::Change;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Refusal, v1};
 use prost::Message;
 
-use super::holders::{self, ASK_MAX};
 use super::parts::next_part;
 use super::reserve;
 use crate::machinery::hub::RoleHub;
-use crate::machinery::streams::Body;
-use crate::shard::{Answered, Work};
+use crate::machinery::own_extents::{self, OwnSession, ask};
+use crate::shard::Work;
 use crate::snapshot::Encoder;
 use crate::view::Snapshot;
-
-/// The session is renewed several times within the shortest useful lease.
-const KEEP_EVERY: Duration = Duration::from_secs(3);
 
 /// Takes a snapshot. If the units are full, `frees` is the number of bytes of the log that can be trimmed after it.
 pub(super) async fn take(
@@ -30,27 +24,19 @@ pub(super) async fn take(
     if let Some(frees) = frees {
         reserve::check(hub, snapshot.clone(), frees).await?;
     }
-    let session = open_session(hub).await?;
-    let keeping = hub.env.spawn("keep session", keep(hub.clone(), session));
-    let made = make(hub, snapshot, session, frees.is_some()).await;
-    keeping.abort();
-    let _ = ask(hub, Work::CloseSession(session)).await; // otherwise the session expires
+    let session = OwnSession::open(hub).await?;
+    let made = make(hub, snapshot, &session, frees.is_some()).await;
+    session.close().await;
     made
 }
 
 async fn make(
     hub: &Arc<RoleHub>,
     snapshot: Snapshot,
-    session: u64,
+    session: &OwnSession,
     in_reserve: bool,
 ) -> Result<v1::SnapshotMade, Refusal> {
-    let placer = holders::Own {
-        hub: hub.clone(),
-        session,
-        given: AtomicU64::new(0),
-        in_reserve,
-    };
-    let extents = holders::extents(hub, Arc::new(placer), in_reserve)?;
+    let extents = session.extents(in_reserve)?;
     let stamp = snapshot.stamp;
     let stored = store(hub, &extents, snapshot).await?;
     let list = v1::SnapshotList {
@@ -77,7 +63,7 @@ async fn make(
         location: Some(location),
         bytes: stored.size,
     };
-    let work = Work::SnapshotTaken(Box::new(taken.clone()), session);
+    let work = Work::SnapshotTaken(Box::new(taken.clone()), session.id);
     ask(hub, work).await?;
     register(hub, &taken).await?;
     Ok(v1::SnapshotMade {
@@ -109,7 +95,7 @@ async fn store(
 
 async fn groups_of(hub: &RoleHub, extents: &[v1::ExtentRef]) -> Result<Vec<v1::Group>, Refusal> {
     let ids: BTreeSet<u64> = extents.iter().map(|extent| extent.group).collect();
-    holders::known(hub, ids.into_iter().collect()).await
+    own_extents::known(hub, ids.into_iter().collect()).await
 }
 
 /// Registers the snapshot with the sequencer. If the sequencer already knows it, this is not an error (LOG-I16).
@@ -124,28 +110,4 @@ pub(super) async fn register(hub: &RoleHub, taken: &v1::SnapshotTaken) -> Result
     let change = Some(Change::SnapshotDone(row));
     hub.log.change_history(v1::HistoryChange { change }).await?;
     Ok(())
-}
-
-async fn open_session(hub: &RoleHub) -> Result<u64, Refusal> {
-    let nonce = hub.env.random_u128().to_be_bytes().to_vec();
-    let open = v1::OpenSession {
-        client_nonce: nonce.into(),
-    };
-    match ask(hub, Work::OpenSession(open)).await?.body {
-        Body::Session(granted) => Ok(granted.session),
-        _ => Err(Refusal::new(Code::Unavailable, "session", "no answer")),
-    }
-}
-
-async fn keep(hub: Arc<RoleHub>, session: u64) {
-    loop {
-        hub.env.sleep(KEEP_EVERY).await;
-        if ask(&hub, Work::KeepSession(session)).await.is_err() {
-            return; // if the session expires, the record will be void
-        }
-    }
-}
-
-async fn ask(hub: &RoleHub, work: Work) -> Result<Answered, Refusal> {
-    hub.ask_loop(work, hub.env.now() + ASK_MAX).await
 }

@@ -86,6 +86,9 @@ pub(super) fn judged(op: &Op) -> (&'static str, &Option<v1::Path>) {
         Op::SetXattr(op) => ("set attributes of", &op.path),
         Op::SetAcl(op) => ("set the ACL of", &op.path),
         Op::Convert(op) => ("convert", &op.path),
+        Op::ConvertCold(op) => ("convert", op.convert.as_ref().map_or(&None, |op| &op.path)),
+        Op::Merge(op) => ("merge the extents of", &op.path),
+        Op::CancelJob(_) => ("cancel", &None),
         // The operation has no path, and was checked before.
         Op::SetSettings(_) => ("set", &None),
     }

@@ -5,19 +5,44 @@ use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state;
 use crate::state::walk::{self, Operation};
-use dfs_wire::format::CONVERTS;
+use dfs_wire::format::{CONVERTS, MERGES};
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, v1};
 
-/// The maximum number of conversions that wait. They run one after the other, and each status lists them.
+/// The maximum number of conversions and merges that wait. They run one after the other, and each status lists them.
 const CONVERSIONS_MAX: usize = 1024;
 
-pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Convert) -> Result<Planned, Unplanned> {
+pub(crate) fn plan_cold(plan: &mut Plan<'_>, op: &v1::ConvertCold) -> Result<Planned, Unplanned> {
+    placing::require_format("converting cold files", MERGES, plan.planning.format()?)?;
+    let convert = op.convert.clone().unwrap_or_default();
+    self::plan(plan, &convert, Some(op.modified_before_ns))
+}
+
+pub(crate) fn plan(
+    plan: &mut Plan<'_>,
+    op: &v1::Convert,
+    modified_before_ns: Option<i64>,
+) -> Result<Planned, Unplanned> {
     let path = path_of(&op.path);
     let verb = "convert";
     let operation = Operation { verb, path: &path };
     placing::require_format("converting files", CONVERTS, plan.planning.format()?)?;
     op.redundancy.unwrap_or_default().needs()?;
+    let wanted = v1::ConversionBegun {
+        redundancy: op.redundancy,
+        only_copies: op.only_copies,
+        modified_before_ns,
+        ..v1::ConversionBegun::default()
+    };
+    begin(plan, operation, wanted)
+}
+
+/// Plans the record that begins a conversion or a merge. `wanted` says what is to be done; this adds the place.
+pub(super) fn begin(
+    plan: &mut Plan<'_>,
+    operation: Operation<'_>,
+    wanted: v1::ConversionBegun,
+) -> Result<Planned, Unplanned> {
     let located = walk::locate(&plan.planning, operation)?;
     let Some(entry) = &located.entry else {
         return Err(operation.not_found().into());
@@ -29,9 +54,8 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Convert) -> Result<Planned, Unp
     }
     let before = state::conversions(plan.planning.folded)?.len();
     if before >= CONVERSIONS_MAX {
-        let why = format!("{before} conversions are under way");
-        let advice =
-            "Wait until some are over, or convert a directory above all these files at once";
+        let why = format!("{before} conversions and merges are under way");
+        let advice = "Wait until some are over, or name a directory above all these files";
         return Err(operation.refuse(Code::Busy, why).advice(advice).into());
     }
     let mut draft = RecordDraft::default();
@@ -41,9 +65,8 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Convert) -> Result<Planned, Unp
         parent: located.parent,
         name: located.name.clone(),
         inode: entry.inode,
-        path: path.path.clone(),
-        redundancy: op.redundancy,
-        only_copies: op.only_copies,
+        path: operation.path.path.clone(),
+        ..wanted
     }));
     plan.finish(operation, draft)
 }

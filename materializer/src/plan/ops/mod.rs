@@ -1,5 +1,6 @@
 //! Plans the operations of the namespace. Each has a file that decides on the mutations, or on the refusal.
 mod append;
+mod cancel_job;
 mod commit;
 mod condition;
 mod content;
@@ -11,6 +12,7 @@ mod link;
 mod make_directory;
 mod make_special;
 mod make_symlink;
+pub(super) mod merge;
 mod place;
 mod remove;
 mod rename;
@@ -79,7 +81,10 @@ pub(crate) fn plan(
         Some(Op::SetTimes(op)) => set_times::plan(plan, op),
         Some(Op::SetXattr(op)) => set_xattr::plan(plan, op),
         Some(Op::SetAcl(op)) => set_acl::plan(plan, op),
-        Some(Op::Convert(op)) => convert::plan(plan, op),
+        Some(Op::Convert(op)) => convert::plan(plan, op, None),
+        Some(Op::ConvertCold(op)) => convert::plan_cold(plan, op),
+        Some(Op::Merge(op)) => merge::plan(plan, op),
+        Some(Op::CancelJob(op)) => cancel_job::plan(plan, *op),
         None => {
             let why = "this build does not know the operation";
             Err(Refusal::new(Code::Invalid, "a mutation", why).into())

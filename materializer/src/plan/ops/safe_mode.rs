@@ -10,8 +10,11 @@ const ADVICE: &str =
 
 /// Refuses the operation if safe mode is on.
 pub(crate) fn check(settings: &v1::Settings, op: &Op) -> Result<(), Refusal> {
-    // Readers hold files that they have open, and settings end the mode.
-    let is_allowed = matches!(op, Op::SetSettings(_) | Op::Hold(_) | Op::Release(_));
+    // Readers hold files that they have open, settings end the mode, and cancelling a job changes no file.
+    let is_allowed = matches!(
+        op,
+        Op::SetSettings(_) | Op::Hold(_) | Op::Release(_) | Op::CancelJob(_)
+    );
     if !settings.safe_mode || is_allowed {
         return Ok(());
     }

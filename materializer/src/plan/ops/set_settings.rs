@@ -3,7 +3,8 @@ use super::Plan;
 use crate::control::placing;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
-use dfs_wire::format::{PAUSED_JOBS, SAFE_MODE};
+use dfs_wire::format::{MERGES, PAUSED_JOBS, SAFE_MODE};
+use dfs_wire::jobs;
 use dfs_wire::settings::{Setting, by_number, names};
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
@@ -24,6 +25,10 @@ pub(crate) fn plan(plan: &Plan<'_>, op: &v1::SetSettings) -> Result<Planned, Unp
         }
         let needed = match setting.number {
             v1::Setting::SafeMode => Some(("safe mode", SAFE_MODE)),
+            // An older build cannot change the setting while it has the flag of merges.
+            v1::Setting::PausedJobs if pauses_merges(change) => {
+                Some(("a pause of this job", MERGES))
+            }
             v1::Setting::PausedJobs => Some(("a pause of this job", PAUSED_JOBS)),
             _ => None,
         };
@@ -42,6 +47,13 @@ pub(crate) fn version(plan: &Plan<'_>, op: &v1::SetSettings) -> Result<u64, Unpl
         version = version.max(plan.planning.setting_version(change.setting)?);
     }
     Ok(version)
+}
+
+fn pauses_merges(change: &v1::SettingChanged) -> bool {
+    jobs::Kind::Merge.is_paused(&v1::Settings {
+        paused_jobs: change.value.unwrap_or(0),
+        ..v1::Settings::default()
+    })
 }
 
 fn known(number: u32) -> Result<&'static Setting, Refusal> {

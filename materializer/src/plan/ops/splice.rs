@@ -94,7 +94,7 @@ fn check_extents_are(
 }
 
 /// Returns the parts of extents that contain a range of a file.
-fn extents_in(
+pub(super) fn extents_in(
     plan: &Plan<'_>,
     tree: u64,
     entry: &EntryValue,
@@ -305,7 +305,7 @@ pub(crate) fn crc32c_after(
 
 /// Computes the checksum of a file after bytes were replaced by the same number of other bytes. Uses the old checksum
 /// of the file, and the checksums of the extents if they are replaced completely.
-fn crc32c_exchanged(
+pub(super) fn crc32c_exchanged(
     entry: &EntryValue,
     range: &Range<u64>,
     replaced: &[v1::ExtentRef],

@@ -36,7 +36,7 @@ impl<A> Shard<A> {
             Work::Control(_) => self.do_duty(id),
             Work::ReleaseContent => self.release_content(id),
             Work::Reap(_) => self.reap(id),
-            Work::Move(_) => self.move_extents(id),
+            Work::Move(_) | Work::Merge(_) => self.record_stored(id),
             Work::TakeSnapshot => self.wants_snapshot(id),
             Work::SnapshotTaken(..) => self.plan_snapshot_taken(id),
         }

@@ -33,6 +33,7 @@ fn during_pause(kind: Kind) -> &'static str {
         Kind::Convert => {
             "all conversions are paused: the files that are not converted yet keep their redundancy"
         }
+        Kind::Merge => "all merges are paused: files keep their short extents; no file is at risk",
     }
 }
 
@@ -100,6 +101,7 @@ pub(super) async fn cancel(call: &Call, name: Name) -> Outcome {
     jobs.get(name)?;
     let line = match (name.kind, name.number) {
         (Kind::DrainUnit, Some(unit)) => cancel_drain(call, unit).await?,
+        (Kind::Convert | Kind::Merge, Some(lsn)) => cancel_requested(call, name, lsn).await?,
         (Kind::Scrub, _) => cancel_scrub(call, &jobs).await?,
         (kind, _) => return Err(never_ends(kind, name)),
     };
@@ -123,10 +125,6 @@ fn never_ends(kind: Kind, name: Name) -> Failure {
                 "{pause}; or keep deleted files longer: dfsctl config set retention_seconds SECONDS"
             ),
         ),
-        Kind::Convert => (
-            "a part of the files has the new redundancy already",
-            format!("{pause}; or go back to the old one: dfsctl setrep POLICY PATH"),
-        ),
         _ => ("files that lack copies would stay in danger", pause),
     };
     Failure::new(
@@ -135,6 +133,16 @@ fn never_ends(kind: Kind, name: Name) -> Failure {
         why,
         advice,
     )
+}
+
+async fn cancel_requested(call: &Call, name: Name, begun_lsn: u64) -> Outcome<String> {
+    let fs = call.connections.cluster().await?.fs;
+    let lsn = fs.cancel_job(begun_lsn).await?.lsn;
+    let stays = "files that it has finished stay as they are now";
+    Ok(match call.options.dry_run {
+        true => format!("would have cancelled job/{name}: {stays}"),
+        false => format!("cancelled job/{name}: {stays}  lsn {lsn}"),
+    })
 }
 
 async fn cancel_drain(call: &Call, unit_id: u64) -> Outcome<String> {

@@ -79,6 +79,11 @@ impl ClusterJobs {
         units.find(|unit| unit.unit_id == id)
     }
 
+    fn is_cancelled(&self, begun_lsn: u64) -> bool {
+        let primary = self.cluster.primary();
+        primary.is_some_and(|(_, primary)| primary.cancelled_lsns.contains(&begun_lsn))
+    }
+
     /// Describes the end of a job that is no longer there.
     pub(super) fn end_of(&self, name: Name) -> String {
         match (name.kind, name.number) {
@@ -90,17 +95,25 @@ impl ClusterJobs {
                 }
                 _ => format!("job/{name} was ended before unit/{unit} was drained"),
             },
+            (_, Some(lsn)) if self.is_cancelled(lsn) => format!("job/{name} was cancelled"),
             _ => format!("job/{name} has no work left"),
         }
     }
 }
 
-/// Returns what the primary reports, and what only others know: the log on units that are being drained, and scrubs that
-/// have just started.
+/// Returns what the primary reports, and the work that it does not count: the log on units that are being drained, scrubs
+/// that have just started, and conversions and merges that wait for their turn.
 fn jobs(cluster: &Seen) -> Option<Vec<Job>> {
     let (_, primary) = cluster.primary()?;
     let mut jobs = reported(primary)?;
     let settings = primary.settings.unwrap_or_default();
+    jobs.retain(|job| match job.name {
+        Name {
+            kind: Kind::Convert | Kind::Merge,
+            number: Some(lsn),
+        } => !primary.cancelled_lsns.contains(&lsn),
+        _ => true,
+    });
     let mut add = |name: Name, progress: v1::Job| {
         if !jobs.iter().any(|job| job.name == name) {
             let is_paused = name.kind.is_paused(&settings);
@@ -111,6 +124,21 @@ fn jobs(cluster: &Seen) -> Option<Vec<Job>> {
             });
         }
     };
+    for (kind, requested) in [
+        (Kind::Convert, &primary.conversions),
+        (Kind::Merge, &primary.merges),
+    ] {
+        let names = requested.iter().map(|it| Name::numbered(kind, it.lsn));
+        let mut before = None;
+        for name in names {
+            let progress = v1::Job {
+                name: name.to_string(),
+                waits_for: before.replace(format!("job/{name}")).unwrap_or_default(),
+                ..v1::Job::default()
+            };
+            add(name, progress);
+        }
+    }
     let answers = cluster.status.units.iter();
     let answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
     let passes = answers.filter_map(|answer| answer.extent_scrub.as_ref()?.pass);
@@ -126,10 +154,7 @@ fn jobs(cluster: &Seen) -> Option<Vec<Job>> {
     }
     for (unit, _) in &cluster.status.units {
         if unit.state() == UnitState::Draining && !unit.drained {
-            let name = Name {
-                kind: Kind::DrainUnit,
-                number: Some(unit.unit_id),
-            };
+            let name = Name::numbered(Kind::DrainUnit, unit.unit_id);
             let progress = v1::Job {
                 waits_for: "other units to take over its part of the log".into(),
                 ..v1::Job::default()
@@ -149,6 +174,7 @@ fn works_on(name: Name) -> String {
         Kind::Scrub => "all contents of files, to find damage".into(),
         Kind::Collect => "the space of deleted files".into(),
         Kind::Convert => "files that get another redundancy".into(),
+        Kind::Merge => "files with short extents".into(),
     }
 }
 

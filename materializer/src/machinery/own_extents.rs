@@ -1,10 +1,11 @@
-//! Finds the groups of snapshot extents. When extents are stored, the node's own loop provides the groups. When
-//! extents are loaded, the list of the snapshot names them.
+//! Stores and loads extents for the role itself: those of snapshots, and merged ones. The node's own loop provides the
+//! session and the groups. When a snapshot is loaded, its list names the groups.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use dfs_env::Task;
 use dfs_extents::{Extents, ExtentsConfig, Placer};
 use dfs_wire::{Code, Refusal, v1};
 
@@ -13,15 +14,74 @@ use crate::control::placing::{self, Units};
 use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
 use crate::machinery::streams::Body;
-use crate::shard::Work;
+use crate::shard::{Answered, Work};
 use crate::state;
 use crate::view::ViewError;
 
 /// The time limit for a placement, which is a plan or an answer of the node's own loop.
-pub(super) const ASK_MAX: Duration = Duration::from_secs(30);
+const ASK_MAX: Duration = Duration::from_secs(30);
 /// The maximum number of bytes that are being sent to units or received from them: two extents in each direction, in
 /// addition to the chunk that is being made or read.
 const BYTES_ON_THE_WAY: u64 = 16 << 20;
+
+/// The session is renewed several times within the shortest useful lease.
+const KEEP_EVERY: Duration = Duration::from_secs(3);
+
+/// A session of the primary itself. It keeps the extents that are stored in it until a record names them.
+pub(super) struct OwnSession {
+    hub: Arc<RoleHub>,
+    pub(super) id: u64,
+    keeping: Task<()>,
+}
+
+impl OwnSession {
+    pub(super) async fn open(hub: &Arc<RoleHub>) -> Result<OwnSession, Refusal> {
+        let nonce = hub.env.random_u128().to_be_bytes().to_vec();
+        let open = v1::OpenSession {
+            client_nonce: nonce.into(),
+        };
+        let Body::Session(granted) = ask(hub, Work::OpenSession(open)).await?.body else {
+            return Err(Refusal::new(Code::Unavailable, "session", "no answer"));
+        };
+        Ok(OwnSession {
+            hub: hub.clone(),
+            id: granted.session,
+            keeping: hub
+                .env
+                .spawn("keep session", keep(hub.clone(), granted.session)),
+        })
+    }
+
+    /// Call this only once, because it numbers the extents from 1. `in_reserve`: the units are full, so that their reserved
+    /// space is used.
+    pub(super) fn extents(&self, in_reserve: bool) -> Result<Extents, Refusal> {
+        let placer = Own {
+            hub: self.hub.clone(),
+            session: self.id,
+            given: AtomicU64::new(0),
+            in_reserve,
+        };
+        extents(&self.hub, Arc::new(placer), in_reserve)
+    }
+
+    pub(super) async fn close(self) {
+        self.keeping.abort();
+        let _ = ask(&self.hub, Work::CloseSession(self.id)).await; // otherwise the session expires
+    }
+}
+
+async fn keep(hub: Arc<RoleHub>, session: u64) {
+    loop {
+        hub.env.sleep(KEEP_EVERY).await;
+        if ask(&hub, Work::KeepSession(session)).await.is_err() {
+            return; // if the session expires, the record will be void
+        }
+    }
+}
+
+pub(super) async fn ask(hub: &RoleHub, work: Work) -> Result<Answered, Refusal> {
+    hub.ask_loop(work, hub.env.now() + ASK_MAX).await
+}
 
 pub(super) fn extents(
     hub: &RoleHub,
@@ -41,12 +101,11 @@ pub(super) fn extents(
 }
 
 /// The groups that a primary writes to, in its own session.
-pub(super) struct Own {
-    pub(super) hub: Arc<RoleHub>,
-    pub(super) session: u64,
-    pub(super) given: AtomicU64,
-    /// True if the units are full, so that the reserved space is used.
-    pub(super) in_reserve: bool,
+struct Own {
+    hub: Arc<RoleHub>,
+    session: u64,
+    given: AtomicU64,
+    in_reserve: bool,
 }
 
 #[async_trait]
@@ -64,9 +123,7 @@ impl Placer for Own {
             failed_groups,
             is_question: false,
         };
-        let deadline = self.hub.env.now() + ASK_MAX;
-        let answered = self.hub.ask_loop(Work::Place(place), deadline).await?;
-        match answered.body {
+        match ask(&self.hub, Work::Place(place)).await?.body {
             Body::Placement(placement) => Ok(placement),
             _ => Err(Refusal::new(Code::Unavailable, "placement", "no answer")),
         }
@@ -136,7 +193,7 @@ pub(super) async fn place_in_reserve(
         }
         let group = placing::new_group(&groups, &rule, &units)?;
         let open = Work::Control(Duty::OpenGroup(group));
-        hub.ask_loop(open, hub.env.now() + ASK_MAX).await?;
+        ask(hub, open).await?;
         opened = true;
     }
 }

@@ -1,0 +1,48 @@
+//! `dfsctl block merge`: asks the cluster to merge the short extents of files.
+use crate::commands::setrep::follow;
+use dfs_cli::Call;
+use dfs_cli::failure::Outcome;
+use dfs_cli::wrote::Wrote;
+use serde_json::json;
+use std::ffi::OsString;
+
+const HELP: &str = "A file that was written in many small pieces has many short extents, and is read more slowly. The cluster \
+     merges them in the background: dfsctl job list shows how far it has come, and dfsctl stat shows the number of extents.\n\n\
+     Each merged file gets a new version with the same bytes, attributes and redundancy. The short extents keep their space \
+     until the retention has passed. Extents that a file shares with a copy made by `dfsctl cp` are not merged.\n\n\
+     Examples:\n  dfsctl block merge /demo\n  dfsctl block merge --wait /demo/a.txt";
+
+#[derive(clap::Args, Debug)]
+#[command(after_help = HELP)]
+pub struct Args {
+    /// Wait until the extents are merged. Ctrl-C only ends the waiting
+    #[arg(short = 'w', long)]
+    wait: bool,
+    /// Files, and directories with all files below them
+    #[arg(required = true, value_name = "ADDRESS")]
+    paths: Vec<OsString>,
+}
+
+pub(super) async fn run(call: &Call, args: Args) -> Outcome {
+    let paths = call.meant(&args.paths).await?;
+    let one = async |path| {
+        let place = call.target(path).await?;
+        let lsn = place.fs.merge_extents(&place.at).await?.lsn;
+        let job = (lsn > 0).then(|| format!("job/merge-{lsn}"));
+        call.wrote(Wrote {
+            kind: "MergeBegun",
+            did: "started merging the extents of",
+            place: &place,
+            more: job
+                .as_ref()
+                .map_or_else(String::new, |job| format!("  {job}")),
+            fields: json!({ "job": job }),
+            lsn,
+        })?;
+        if args.wait {
+            follow(call, &place, lsn).await?;
+        }
+        Ok(())
+    };
+    call.each(&paths, one).await
+}

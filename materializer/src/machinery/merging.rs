@@ -1,0 +1,233 @@
+//! Merges short extents of existing files (FOLD-B17): reads them, stores their bytes as one extent, and records a splice.
+//!
+//! The primary does this outside its loop, one merge after the other. Only the request and the splices are recorded, so
+//! another primary finds the extents that are left.
+use std::sync::Arc;
+use std::time::Duration;
+
+use dfs_extents::Extents;
+use dfs_wire::jobs::Kind;
+use dfs_wire::{Code, Refusal, v1};
+use futures::TryStreamExt;
+
+use super::file_jobs::{self, AGAIN, EVERY, SAFE_MODE, another_attempt, goes_on, look};
+use super::hub::{ConversionProgress, RoleHub};
+use super::inventory::is_primary;
+use super::own_extents::{OwnSession, ask};
+use crate::control::Duty;
+use crate::plan::Merged;
+use crate::shard::Work;
+use crate::state::{self, JobFiles, ShortRun};
+
+/// A merge ends after this many rounds, even if clients go on writing short extents. A round merges up to 512 extents into
+/// one, so these are enough for the most extents that a file can have.
+const ROUNDS_MAX: u32 = 4;
+
+/// Runs until the role ends.
+pub(crate) async fn run(hub: Arc<RoleHub>) {
+    if hub.units.is_none() {
+        return;
+    }
+    let mut merging = Merging::of(&hub, 0);
+    let mut rest = EVERY;
+    loop {
+        hub.env.sleep(rest).await;
+        rest = EVERY;
+        match merging.turn().await {
+            Ok(()) => {}
+            Err(_) if hub.published.newest().is_err() => return, // the role ends
+            Err(refusal) => {
+                tracing::info!(%refusal, "short extents are not merged now");
+                merging.progress.waits_for = another_attempt(&refusal);
+                rest = AGAIN;
+            }
+        }
+        merging.show();
+    }
+}
+
+struct Merging {
+    hub: Arc<RoleHub>,
+    /// The LSN of the merge that goes on; 0: there is none.
+    lsn: u64,
+    rounds: u32,
+    progress: ConversionProgress,
+}
+
+/// The end of a round.
+#[derive(Default)]
+struct Round {
+    /// The job was paused or cancelled, or a conversion has begun.
+    is_interrupted: bool,
+    /// The last run that could not be merged. The runs after it were tried nevertheless.
+    failed: Option<Refusal>,
+}
+
+impl Merging {
+    fn of(hub: &Arc<RoleHub>, lsn: u64) -> Merging {
+        Merging {
+            hub: hub.clone(),
+            lsn,
+            rounds: 0,
+            progress: ConversionProgress::default(),
+        }
+    }
+
+    fn show(&self) {
+        let current = (self.lsn > 0).then(|| (self.lsn, self.progress.clone()));
+        self.hub
+            .merging
+            .store(Arc::new(current.into_iter().collect()));
+    }
+
+    /// Does one round of the oldest merge, or ends it.
+    async fn turn(&mut self) -> Result<(), Refusal> {
+        let oldest = match is_primary(&self.hub) {
+            true => look(&self.hub, |read| file_jobs::oldest(read, Kind::Merge)).await?,
+            false => None,
+        };
+        let lsn = oldest.as_ref().map_or(0, |(lsn, _)| *lsn);
+        if lsn != self.lsn {
+            *self = Merging::of(&self.hub, lsn);
+        }
+        let Some((_, begun)) = oldest else {
+            return Ok(());
+        };
+        if !self.may_work().await? {
+            return Ok(());
+        }
+        let files = file_jobs::files(&self.hub, lsn, begun).await?;
+        let Some(files) = files.filter(|_| self.rounds < ROUNDS_MAX) else {
+            return self.end().await;
+        };
+        let left = self.count(files.clone()).await?;
+        if left == 0 {
+            return self.end().await;
+        }
+        self.progress.total_bytes = self.progress.done_bytes + left;
+        self.show();
+        let round = self.round(files).await?;
+        self.rounds += u32::from(!round.is_interrupted && round.failed.is_none());
+        round.failed.map_or(Ok(()), Err)
+    }
+
+    /// Also notes what the merge waits for.
+    async fn may_work(&mut self) -> Result<bool, Refusal> {
+        let waits_for = look(&self.hub, |read| {
+            Ok(match state::settings(read)?.safe_mode {
+                true => SAFE_MODE,
+                false if state::is_converting(read)? => "the end of all conversions",
+                false => "",
+            })
+        });
+        self.progress.waits_for = waits_for.await?.into();
+        Ok(self.progress.waits_for.is_empty() && goes_on(&self.hub, self.lsn).await?)
+    }
+
+    async fn end(&mut self) -> Result<(), Refusal> {
+        tracing::info!(lsn = self.lsn, "a merge of short extents is over");
+        ask(&self.hub, Work::Control(Duty::EndConversion(self.lsn))).await?;
+        *self = Merging::of(&self.hub, 0);
+        Ok(())
+    }
+
+    /// Returns the next runs, and the files that are left after them.
+    async fn step(
+        &self,
+        mut files: JobFiles,
+    ) -> Result<(Vec<ShortRun>, Option<JobFiles>), Refusal> {
+        let step = look(&self.hub, move |read| {
+            let found = state::short_runs(read, &mut files)?;
+            Ok((found.runs, (!found.is_last).then_some(files)))
+        });
+        step.await
+    }
+
+    /// Returns the bytes that the next round will write.
+    async fn count(&self, files: JobFiles) -> Result<u64, Refusal> {
+        let (mut bytes, mut next) = (0, Some(files));
+        while let Some(files) = next {
+            let runs;
+            (runs, next) = self.step(files).await?;
+            bytes += runs.iter().map(ShortRun::bytes).sum::<u64>();
+        }
+        Ok(bytes)
+    }
+
+    async fn round(&mut self, files: JobFiles) -> Result<Round, Refusal> {
+        let (mut round, mut next) = (Round::default(), Some(files));
+        while let Some(files) = next.filter(|_| !round.is_interrupted) {
+            let runs;
+            (runs, next) = self.step(files).await?;
+            if runs.is_empty() {
+                continue;
+            }
+            // Each step has its own session, because extents of an open session are never garbage (FOLD-B10).
+            let session = OwnSession::open(&self.hub).await?;
+            let merged = self.merge_all(&session, runs, &mut round).await;
+            session.close().await;
+            merged?;
+        }
+        Ok(round)
+    }
+
+    async fn merge_all(
+        &mut self,
+        session: &OwnSession,
+        runs: Vec<ShortRun>,
+        round: &mut Round,
+    ) -> Result<(), Refusal> {
+        let extents = session.extents(false)?;
+        for run in runs {
+            if !self.may_work().await? {
+                round.is_interrupted = true;
+                break;
+            }
+            let (began, bytes) = (self.hub.env.now(), run.bytes());
+            match self.merge(&extents, run).await {
+                Ok(()) => self.progress.done_bytes += bytes,
+                // A client has changed, renamed or removed the file. The next round sees it as it is then.
+                Err(refusal) if is_outdated(&refusal) => {}
+                Err(refusal) if refusal.code() == Code::NoSpace => return Err(refusal),
+                Err(refusal) => round.failed = Some(refusal),
+            }
+            self.progress.total_bytes = self.progress.total_bytes.max(self.progress.done_bytes);
+            self.show();
+            self.hub
+                .env
+                .sleep(rest_after(self.hub.env.now() - began))
+                .await;
+        }
+        Ok(())
+    }
+
+    async fn merge(&self, extents: &Extents, run: ShortRun) -> Result<(), Refusal> {
+        let writer = extents.writer(Some(run.bytes()), run.redundancy);
+        let mut writer = writer.compressed(run.codec());
+        let mut parts = extents.read_parts(&run.extents, 0..run.bytes(), None);
+        while let Some(part) = parts.try_next().await? {
+            writer.push_part(part).await?;
+        }
+        let stored = writer.finish().await?;
+        let content = v1::Content {
+            size: stored.size,
+            crc32c: stored.crc32c,
+            extents: stored.extents,
+            ..v1::Content::default()
+        };
+        let merged = Box::new(Merged { run, content });
+        ask(&self.hub, Work::Merge(merged)).await.map(drop)
+    }
+}
+
+fn is_outdated(refusal: &Refusal) -> bool {
+    matches!(
+        refusal.code(),
+        Code::Conflict | Code::NotFound | Code::WrongKind
+    )
+}
+
+/// A merge is never urgent, so it leaves the disks to clients for half of the time.
+fn rest_after(work: Duration) -> Duration {
+    work.min(EVERY)
+}

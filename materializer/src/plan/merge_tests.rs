@@ -1,0 +1,213 @@
+//! Tests which extents a merge replaces, and that it changes nothing else (FOLD-B17).
+use super::{Merged, Planned, Planning, Unplanned, replace_extents};
+use crate::alone::{Alone, op, path, put};
+use crate::state::{self, JobFiles, ShortRun};
+use dfs_wire::crc32c::combine;
+use dfs_wire::format::{FORMAT, MERGES};
+use dfs_wire::v1::mutate::Op;
+use dfs_wire::{Code, v1};
+
+const MIB: u32 = 1 << 20;
+
+fn content(extents: Vec<v1::ExtentRef>) -> v1::Content {
+    let add = |sum, extent: &v1::ExtentRef| combine(sum, extent.crc32c, extent.length.into());
+    v1::Content {
+        size: state::content::length(&extents),
+        crc32c: extents.iter().fold(0, add),
+        extents,
+        ..v1::Content::default()
+    }
+}
+
+/// Returns a shard with the file `f`, and the LSN of the request to merge everything. A length of 0 is a hole.
+fn with_file(lengths: &[u32]) -> (Alone, u64) {
+    let mut alone = Alone::in_format(FORMAT);
+    let extents = lengths
+        .iter()
+        .zip(1..)
+        .map(|(length, counter)| match length {
+            0 => v1::ExtentRef {
+                length: MIB,
+                ..v1::ExtentRef::default()
+            },
+            _ => alone.extent(counter, *length),
+        });
+    let content = content(extents.collect());
+    alone.act(put("f", content)).unwrap();
+    let lsn = alone.act(merge_all()).unwrap();
+    (alone, lsn)
+}
+
+fn merge_all() -> Op {
+    Op::Merge(v1::Merge { path: path("") })
+}
+
+fn convert_all() -> Op {
+    let rule = Some(v1::redundancy::Rule::Replicated(2));
+    Op::Convert(v1::Convert {
+        redundancy: Some(v1::Redundancy { rule }),
+        ..v1::Convert::default()
+    })
+}
+
+fn runs(alone: &Alone, lsn: u64) -> Vec<ShortRun> {
+    let read = alone.snapshot();
+    let begun = state::conversion(read, lsn).unwrap().unwrap();
+    let mut files = JobFiles::begin(read, &begun).unwrap().unwrap();
+    let mut runs = Vec::new();
+    loop {
+        let found = state::short_runs(read, &mut files).unwrap();
+        runs.extend(found.runs);
+        if found.is_last {
+            return runs;
+        }
+    }
+}
+
+/// Returns the run with an extent that has its bytes.
+fn stored(alone: &Alone, run: &ShortRun) -> Merged {
+    let extent = v1::ExtentRef {
+        crc32c: content(run.extents.clone()).crc32c,
+        ..alone.extent(1_000_000 + alone.next_lsn, run.bytes() as u32)
+    };
+    Merged {
+        run: run.clone(),
+        content: content(vec![extent]),
+    }
+}
+
+fn plan(alone: &Alone, merged: &Merged) -> Result<Planned, Unplanned> {
+    let planning = Planning {
+        overlay: &alone.overlay,
+        folded: alone.snapshot(),
+    };
+    replace_extents(planning, merged, &alone.context(), &mut alone.ids.clone())
+}
+
+fn code<T: std::fmt::Debug>(result: Result<T, Unplanned>) -> Code {
+    match result {
+        Err(Unplanned::Refused(refusal)) => refusal.code(),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn runs_end_at_long_extents_at_holes_and_when_an_extent_is_full() {
+    let lengths = [1, 2, 4 * MIB, 3, 0, 3 * MIB, 3 * MIB, 3 * MIB, 5];
+    let (alone, lsn) = with_file(&lengths);
+    let lengths = |run: &ShortRun| run.extents.iter().map(|it| it.length).collect::<Vec<_>>();
+    let found: Vec<_> = runs(&alone, lsn)
+        .iter()
+        .map(|run| (run.offset, lengths(run)))
+        .collect();
+    let mib = u64::from(MIB);
+    let expected = [
+        (0, vec![1, 2]),
+        (5 * mib + 6, vec![3 * MIB, 3 * MIB]),
+        (11 * mib + 6, vec![3 * MIB, 5]),
+    ];
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn thousands_of_extents_become_one_and_the_file_keeps_its_attributes() {
+    let (mut alone, lsn) = with_file(&[10; 5000]);
+    let before = alone.stat("f").unwrap();
+    alone.now_ns += 1_000;
+    for left in [10, 1] {
+        for run in runs(&alone, lsn) {
+            let planned = plan(&alone, &stored(&alone, &run)).unwrap();
+            alone.fly(planned);
+            alone.land_all();
+        }
+        let after = alone.stat("f").unwrap();
+        assert_eq!(
+            (after.attr, after.size, after.crc32c),
+            (before.attr, before.size, before.crc32c)
+        );
+        assert_eq!(after.content.unwrap().extents.len(), left);
+    }
+    assert_eq!(runs(&alone, lsn), []);
+}
+
+#[test]
+fn extents_that_a_copy_needs_stay() {
+    let (mut alone, lsn) = with_file(&[10; 3]);
+    let copy = v1::Copy {
+        from: path("f"),
+        to: path("g"),
+        ..v1::Copy::default()
+    };
+    alone.act(Op::Copy(copy)).unwrap();
+    assert_eq!(runs(&alone, lsn), []);
+    let remove = v1::Remove {
+        path: path("g"),
+        ..v1::Remove::default()
+    };
+    alone.act(Op::Remove(remove)).unwrap();
+    assert_eq!(runs(&alone, lsn).len(), 1);
+}
+
+#[test]
+fn what_a_client_has_written_meanwhile_is_not_replaced() {
+    for lengths in [&[10, 10][..], &[10], &[30]] {
+        let (mut alone, lsn) = with_file(&[10, 10]);
+        let merged = stored(&alone, &runs(&alone, lsn)[0]);
+        let extents = lengths
+            .iter()
+            .zip(50..)
+            .map(|(length, id)| alone.extent(id, *length));
+        let content = content(extents.collect());
+        alone.act(put("f", content)).unwrap();
+        assert_eq!(code(plan(&alone, &merged)), Code::Conflict, "{lengths:?}");
+    }
+}
+
+#[test]
+fn other_bytes_are_refused() {
+    let (alone, lsn) = with_file(&[10, 10]);
+    let mut merged = stored(&alone, &runs(&alone, lsn)[0]);
+    merged.content.crc32c ^= 1;
+    assert_eq!(code(plan(&alone, &merged)), Code::Invalid);
+}
+
+/// The new extent would be newer than the conversion, which would leave it out.
+#[test]
+fn nothing_is_merged_once_a_conversion_is_in_flight() {
+    let (mut alone, lsn) = with_file(&[10, 10]);
+    let merged = stored(&alone, &runs(&alone, lsn)[0]);
+    let planned = alone.plan(&op(convert_all()), None, None).unwrap();
+    let begun_lsn = alone.fly(planned);
+    assert_eq!(code(plan(&alone, &merged)), Code::Conflict);
+    alone.land_all();
+    assert_eq!(code(plan(&alone, &merged)), Code::Conflict);
+    assert_eq!(state::conversions(alone.snapshot()).unwrap().len(), 2);
+    alone
+        .act(Op::CancelJob(v1::CancelJob { begun_lsn }))
+        .unwrap();
+    plan(&alone, &merged).unwrap();
+}
+
+#[test]
+fn a_cancelled_job_is_remembered() {
+    let (mut alone, begun_lsn) = with_file(&[10, 10]);
+    let cancel = Op::CancelJob(v1::CancelJob { begun_lsn });
+    alone.act(cancel.clone()).unwrap();
+    assert_eq!(state::conversions(alone.snapshot()).unwrap(), []);
+    assert_eq!(state::cancelled(alone.snapshot()).unwrap(), [begun_lsn]);
+    assert_eq!(code(alone.act(cancel)), Code::NotFound);
+}
+
+#[test]
+fn older_builds_get_none_of_these_records() {
+    let mut alone = Alone::in_format(MERGES - 1);
+    let begun_lsn = alone.act(convert_all()).unwrap();
+    let cancel = Op::CancelJob(v1::CancelJob { begun_lsn });
+    for request in [
+        merge_all(),
+        cancel,
+        Op::ConvertCold(v1::ConvertCold::default()),
+    ] {
+        assert_eq!(code(alone.act(request)), Code::State);
+    }
+}

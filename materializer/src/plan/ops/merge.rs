@@ -1,0 +1,85 @@
+//! Begins to merge short extents, and replaces them by the extent that `machinery/merging.rs` has stored (FOLD-B17).
+use super::splice::{self, Change};
+use super::{Plan, content, convert, file, path_of, safe_mode};
+use crate::control::placing;
+use crate::plan::draft::RecordDraft;
+use crate::plan::{Context, Ids, Planned, Planning, Unplanned};
+use crate::state::walk::{self, Operation};
+use crate::state::{self, ShortRun, extent_groups};
+use dfs_wire::format::MERGES;
+use dfs_wire::{Code, v1};
+
+const VERB: &str = "merge the extents of";
+
+/// Short extents, and their bytes in a new place.
+#[derive(Clone, Debug)]
+pub(crate) struct Merged {
+    pub(crate) run: ShortRun,
+    pub(crate) content: v1::Content,
+}
+
+pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Merge) -> Result<Planned, Unplanned> {
+    let (verb, path) = (VERB, &path_of(&op.path));
+    placing::require_format("merging extents", MERGES, plan.planning.format()?)?;
+    let wanted = v1::ConversionBegun {
+        merges: true,
+        ..v1::ConversionBegun::default()
+    };
+    convert::begin(plan, Operation { verb, path }, wanted)
+}
+
+/// Plans the splice. It changes neither the checksum nor the modification time of the file.
+pub(crate) fn replace_extents(
+    planning: Planning<'_>,
+    merged: &Merged,
+    context: &Context<'_>,
+    ids: &mut Ids,
+) -> Result<Planned, Unplanned> {
+    let Merged { run, content } = merged;
+    let (verb, path) = (VERB, &run.path);
+    let operation = Operation { verb, path };
+    safe_mode::check_place(context.settings)?;
+    let seen = planning.overlay.over(planning.folded);
+    // A conversion leaves out extents that are newer than its request, so this one would keep the old redundancy.
+    if state::is_converting(&seen)? {
+        let why = "files are being converted";
+        return Err(operation.refuse(Code::Conflict, why).into());
+    }
+    let at = walk::locate(&planning, operation)?;
+    let entry = file(operation, &at)?.value;
+    let context = Context {
+        now_ns: entry.attr.unwrap_or_default().mtime_ns,
+        ..*context
+    };
+    let plan = &mut Plan {
+        planning,
+        context: &context,
+        ids,
+    };
+    let range = run.offset..run.offset + run.bytes();
+    let mut present = match range.end <= splice::size_of(&entry) {
+        true => splice::extents_in(plan, at.tree, &entry, &range)?,
+        false => Vec::new(),
+    };
+    extent_groups::add(&seen, &mut present)?;
+    if present != run.extents {
+        let why = "its extents have changed or moved";
+        return Err(operation.refuse(Code::Conflict, why).into());
+    }
+    let crc32c = entry.content.as_ref().map_or(0, |content| content.crc32c);
+    let computed = splice::crc32c_exchanged(&entry, &range, &present, content);
+    if content.size != run.bytes() || ![0, crc32c].contains(&computed) {
+        let why = "the merged bytes differ from those of the file";
+        return Err(operation.refuse(Code::Invalid, why).into());
+    }
+    let mut draft = RecordDraft::default();
+    content::take(plan, operation, content, &mut draft)?;
+    let change = Change {
+        offset: run.offset,
+        length: run.bytes(),
+        content: content.clone(),
+        crc32c,
+    };
+    splice::push(plan, &mut draft, &at, &entry, change)?;
+    plan.finish(operation, draft)
+}

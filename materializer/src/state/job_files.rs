@@ -1,0 +1,141 @@
+//! Goes through the extents of the files that a conversion or a merge names, in steps of bounded work.
+use super::content::{self, Part};
+use super::detached::{Below, Descent, Directory};
+use super::keys::{self, letter};
+use super::rows;
+use super::values::{EntryValue, PlaceValue};
+use crate::view::{Keyspace, Read, ViewError};
+use dfs_wire::limits::PART_EXTENTS;
+use dfs_wire::v1;
+
+/// The number of entries and extents that are read in one step. This takes some milliseconds.
+const ROWS_PER_STEP: usize = 4096;
+/// The number of entries of a directory that are read together.
+const ENTRIES: usize = 256;
+
+#[derive(Clone, Debug)]
+pub(crate) struct JobFiles {
+    pub(super) tree: u64,
+    /// Everything below a directory.
+    below: Option<Descent>,
+    /// The files that come next, each with the first byte whose extents were not visited yet.
+    files: Vec<(Below, u64)>,
+}
+
+impl JobFiles {
+    /// Returns `None` if the entry is not where the record names it, or if it has been removed.
+    pub(crate) fn begin(
+        read: &dyn Read,
+        begun: &v1::ConversionBegun,
+    ) -> Result<Option<JobFiles>, ViewError> {
+        let (tree, inode) = (begun.tree, begun.inode);
+        let everything = JobFiles {
+            tree,
+            below: Some(Descent::new(Directory { tree, inode })),
+            files: Vec::new(),
+        };
+        let key = keys::entry(tree, begun.parent, &begun.name);
+        let entry = rows::current::<EntryValue>(read, Keyspace::Head, &key)?;
+        match entry
+            .map(|entry| entry.value)
+            .filter(|entry| entry.inode == inode)
+        {
+            Some(value) if value.kind() != v1::Kind::Directory => {
+                let (parent, name) = (begun.parent, begun.name.clone());
+                let file = whole(
+                    read,
+                    tree,
+                    Below {
+                        parent,
+                        name,
+                        value,
+                    },
+                )?;
+                let files = file.into_iter().map(|file| (file, 0)).collect();
+                Ok(Some(JobFiles {
+                    tree,
+                    below: None,
+                    files,
+                }))
+            }
+            Some(_) => Ok(Some(everything)),
+            None => {
+                // The skeleton has the place of each directory.
+                let place = keys::control(letter::PLACE, &[tree, inode]);
+                let place = rows::current::<PlaceValue>(read, Keyspace::Control, &place)?;
+                Ok(place
+                    .filter(|place| !place.value.detached)
+                    .map(|_| everything))
+            }
+        }
+    }
+
+    /// Visits the next parts of files. Returns true at the end.
+    pub(crate) fn next(
+        &mut self,
+        read: &dyn Read,
+        mut visit: impl FnMut(&Below, Part) -> Result<(), ViewError>,
+    ) -> Result<bool, ViewError> {
+        self.refresh(read)?;
+        let mut seen = 0;
+        while seen < ROWS_PER_STEP {
+            let Some((file, offset)) = self.files.pop() else {
+                let below = self.below.as_mut();
+                let entries = below.map(|below| below.next(read, ENTRIES)).transpose()?;
+                let entries = entries.unwrap_or_default();
+                if entries.is_empty() {
+                    return Ok(true);
+                }
+                seen += entries.len();
+                for entry in entries {
+                    self.files
+                        .extend(whole(read, self.tree, entry)?.map(|file| (file, 0)));
+                }
+                continue;
+            };
+            let extents = PART_EXTENTS as usize;
+            let wanted = content::Wanted { offset, extents };
+            let part = content::part(read, self.tree, &file.value, None, wanted)?;
+            seen += part.extents.len();
+            let next = part.offset + content::length(&part.extents);
+            let size = file
+                .value
+                .content
+                .as_ref()
+                .map_or(0, |content| content.size);
+            visit(&file, part)?;
+            if offset < next && next < size {
+                self.files.push((file, next));
+            }
+        }
+        Ok(false)
+    }
+
+    /// Reads the files that are left from the last step again, because their chunk rows may have changed since. Those that
+    /// were renamed stay as they were seen.
+    fn refresh(&mut self, read: &dyn Read) -> Result<(), ViewError> {
+        for (file, _) in &mut self.files {
+            let key = keys::entry(self.tree, file.parent, &file.name);
+            let entry = rows::current::<EntryValue>(read, Keyspace::Head, &key)?;
+            if let Some(entry) = entry.filter(|entry| entry.value.inode == file.value.inode) {
+                file.value = with_shared(read, self.tree, entry.value)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the file with what it shares with its other names; `None` if it has no extents.
+fn whole(read: &dyn Read, tree: u64, entry: Below) -> Result<Option<Below>, ViewError> {
+    let value = with_shared(read, tree, entry.value)?;
+    let is_file = value.kind() == v1::Kind::File && content::is_in_extents(&value);
+    Ok(is_file.then_some(Below { value, ..entry }))
+}
+
+fn with_shared(read: &dyn Read, tree: u64, entry: EntryValue) -> Result<EntryValue, ViewError> {
+    if !entry.linked {
+        return Ok(entry);
+    }
+    let own = rows::current(read, Keyspace::Head, &keys::own(tree, entry.inode))?;
+    Ok(own.map_or(entry, |own| own.value))
+}

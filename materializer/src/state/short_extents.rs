@@ -1,0 +1,138 @@
+//! Finds successive short extents of a file that one extent can replace (FOLD-B17).
+use super::content::{self, Part};
+use super::detached::Below;
+use super::extent_groups;
+use super::holds::is_shared;
+use super::job_files::JobFiles;
+use crate::view::{Read, ViewError};
+use dfs_wire::limits::EXTENT_BYTES_MAX;
+use dfs_wire::v1;
+use std::collections::BTreeMap;
+
+/// Longer extents stay as they are. Any two shorter ones fit into one extent.
+const SHORT_BYTES: u32 = EXTENT_BYTES_MAX as u32 / 2;
+/// With the other extents of their first and last chunk row, these are fewer than one record releases (FOLD-W4).
+const EXTENTS_PER_RUN: usize = content::EXTENTS_PER_RECORD / 2;
+
+/// Two or more extents that follow each other in a file.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ShortRun {
+    /// The directory and the name of the file.
+    pub(crate) path: v1::Path,
+    pub(crate) offset: u64,
+    /// The extents, with their current groups.
+    pub(crate) extents: Vec<v1::ExtentRef>,
+    /// All of them have this redundancy.
+    pub(crate) redundancy: Option<v1::Redundancy>,
+}
+
+impl ShortRun {
+    pub(crate) fn bytes(&self) -> u64 {
+        content::length(&self.extents)
+    }
+
+    /// Returns the codec of the compressed extents among them. The others may have been too short to be compressed.
+    pub(crate) fn codec(&self) -> v1::Codec {
+        let compressed = self.extents.iter().rfind(|extent| extent.is_compressed());
+        compressed.map_or(v1::Codec::None, v1::ExtentRef::codec)
+    }
+}
+
+/// The result of one step.
+#[derive(Debug, Default)]
+pub(crate) struct ShortRuns {
+    pub(crate) runs: Vec<ShortRun>,
+    /// The search is over.
+    pub(crate) is_last: bool,
+}
+
+/// Searches the next entries and extents.
+pub(crate) fn short_runs(read: &dyn Read, files: &mut JobFiles) -> Result<ShortRuns, ViewError> {
+    let mut finder = Finder {
+        read,
+        tree: files.tree,
+        redundancies: BTreeMap::new(),
+        runs: Vec::new(),
+    };
+    let is_last = files.next(read, |file, part| finder.add(file, part))?;
+    let runs = finder.runs;
+    Ok(ShortRuns { runs, is_last })
+}
+
+struct Finder<'a> {
+    read: &'a dyn Read,
+    tree: u64,
+    redundancies: BTreeMap<u64, Option<v1::Redundancy>>,
+    runs: Vec<ShortRun>,
+}
+
+impl Finder<'_> {
+    fn add(&mut self, file: &Below, mut part: Part) -> Result<(), ViewError> {
+        if !part
+            .extents
+            .windows(2)
+            .any(|pair| pair.iter().all(is_short))
+        {
+            return Ok(());
+        }
+        extent_groups::add(self.read, &mut part.extents)?;
+        let (mut run, mut offset) = (None::<ShortRun>, part.offset);
+        for extent in part.extents {
+            let (begins, length) = (offset, u64::from(extent.length));
+            offset += length;
+            if !self.may_merge(&extent)? {
+                self.end(run.take());
+                continue;
+            }
+            let redundancy = self.redundancy(extent.group)?;
+            self.end(run.take_if(|run| {
+                run.redundancy != redundancy
+                    || run.extents.len() == EXTENTS_PER_RUN
+                    || offset - run.offset > EXTENT_BYTES_MAX as u64
+            }));
+            let run = run.get_or_insert_with(|| ShortRun {
+                path: v1::Path {
+                    tree: self.tree,
+                    base_inode: file.parent,
+                    path: file.name.clone(),
+                },
+                offset: begins,
+                extents: Vec::new(),
+                redundancy,
+            });
+            run.extents.push(extent);
+        }
+        self.end(run);
+        Ok(())
+    }
+
+    fn end(&mut self, run: Option<ShortRun>) {
+        self.runs.extend(run.filter(|run| run.extents.len() > 1));
+    }
+
+    /// An extent that another file needs would stay, so its bytes would then be stored twice.
+    fn may_merge(&self, extent: &v1::ExtentRef) -> Result<bool, ViewError> {
+        match extent.extent {
+            Some(id) if is_short(extent) => Ok(!is_shared(self.read, (id.session, id.counter))?),
+            _ => Ok(false),
+        }
+    }
+
+    fn redundancy(&mut self, group: u64) -> Result<Option<v1::Redundancy>, ViewError> {
+        if let Some(known) = self.redundancies.get(&group) {
+            return Ok(*known);
+        }
+        // Groups of data formats below 4 name no redundancy. Each of their units has a copy.
+        let found = super::group(self.read, group)?.map(|group| {
+            let rule = Some(v1::redundancy::Rule::Replicated(group.unit_ids.len() as u32));
+            group.redundancy.unwrap_or(v1::Redundancy { rule })
+        });
+        self.redundancies.insert(group, found);
+        Ok(found)
+    }
+}
+
+/// Holes are not stored, so they are never short.
+fn is_short(extent: &v1::ExtentRef) -> bool {
+    extent.extent.is_some() && extent.length < SHORT_BYTES
+}
