@@ -221,6 +221,7 @@ async fn a_directory_is_listed_in_one_round_trip() {
         command
             .env_clear()
             .env("DFSCTL_CONFIG", dir.path().join("none"));
+        crate::system::keep_coverage(command.as_std_mut());
         let ended = command.output().await.expect("it runs");
         assert_eq!(String::from_utf8_lossy(&ended.stdout), printed, "{ended:?}");
         assert_eq!(requests(&node).await - before, most, "{path}");

@@ -62,6 +62,7 @@ impl System {
         command.env("USER", "tester");
         command.env("DFSCTL_CONFIG", self.path("config.toml"));
         command.env("DFSCTL_DEV_DIR", self.path("dev"));
+        keep_coverage(command);
     }
 
     pub(crate) fn run<I>(&self, words: I) -> Ended
@@ -210,4 +211,10 @@ fn describe(top: &Path, path: &Path) -> Described {
         metadata.mtime_nsec(),
         bytes,
     )
+}
+
+/// Passes on where a program that measures its coverage writes it. Otherwise it would write into the test's directory.
+pub(crate) fn keep_coverage(command: &mut Command) {
+    const FILE: &str = "LLVM_PROFILE_FILE";
+    command.envs(std::env::var_os(FILE).map(|file| (FILE, file)));
 }

@@ -13,7 +13,7 @@ const CANCELLED_MAX: usize = 64;
 pub(crate) fn begun(stage: &mut Stage<'_>, begun: &v1::ConversionBegun) -> Result<(), ViewError> {
     let key = keys::control(letter::CONVERSION, &[stage.lsn]);
     if stage.is_overlay() {
-        // Plans only need to know that some conversion has begun (FOLD-B17).
+        // The plan of a merge checks for conversions in flight (FOLD-B17).
         return match begun.merges {
             true => Ok(()),
             false => stage.put(Keyspace::Control, &key, Some(begun)),
