@@ -48,6 +48,7 @@ pub fn from_status(status: &Status, what: &str) -> Refusal {
         // Changes of files are refused in answers, not by a status.
         frozen_groups: Vec::new(),
         found_kind: 0,
+        state_cause: 0,
     };
     Refusal::from(wire)
 }

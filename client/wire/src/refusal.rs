@@ -44,6 +44,7 @@ impl Refusal {
             log_time_us: 0,
             frozen_groups: Vec::new(),
             found_kind: 0,
+            state_cause: 0,
         })
     }
 
@@ -85,6 +86,16 @@ impl Refusal {
     /// Returns the kind of the entry that was found; `Unspecified`: it is not known.
     pub fn found_kind(&self) -> v1::Kind {
         v1::Kind::try_from(self.0.sent.found_kind).unwrap_or_default()
+    }
+
+    /// Sets the cause of a refusal with [`Code::State`].
+    pub fn because(mut self, cause: v1::StateCause) -> Refusal {
+        self.0.sent.state_cause = cause as i32;
+        self
+    }
+
+    pub fn state_cause(&self) -> v1::StateCause {
+        self.0.sent.state_cause()
     }
 
     /// Sets the kind of the object that this refusal names.

@@ -149,6 +149,7 @@ pub(crate) fn refused(slot: v1::SlotUse, term: u64, actor: &str, refusal: &Refus
     let shard = slot.shard;
     let recorded = v1::Refusal {
         found_kind: 0,
+        state_cause: 0,
         ..refusal.get().clone()
     };
     let done = done_in(slot, Outcome::Refusal(recorded));

@@ -1,6 +1,7 @@
 //! Tests each promise of SEMANTICS.md to clients that read and write at the same time.
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
+mod appends;
 mod inodes;
 
 use bytes::Bytes;
@@ -8,7 +9,7 @@ use dfs_fs::{
     Address, AppendOptions, AttrChange, Code, Committed, Fs, Kind, Refusal, When, WriteOptions,
     source_of, v1,
 };
-use dfs_sim::{quiet, quiet_with};
+use dfs_sim::quiet;
 use dfs_transfer::compare::Side;
 use dfs_transfer::{SyncOptions, TransferOptions, Transfers, sync};
 use futures::future::{join, join_all};
@@ -16,7 +17,6 @@ use futures::{StreamExt, TryStreamExt};
 use std::collections::BTreeSet;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
-use std::time::Duration;
 
 const SEED: u64 = 1;
 /// Beyond what rides in a record, so that extents are read, too.
@@ -298,38 +298,6 @@ fn appends_are_whole_and_in_order() {
             .map(|(_, byte, length)| filled(*byte, *length))
             .collect();
         assert!(whole(&clients[0], "/f", When::Head).await == parts.concat());
-    });
-}
-
-/// Appended bytes get the redundancy and the compression of the rest of the file. Only a write of the whole file uses the present policies of its directory.
-#[test]
-fn appended_bytes_are_stored_like_the_rest() {
-    quiet_with(SEED, |processes, [writer, other, _]| async move {
-        processes.until_newest_format().await;
-        let is_stored_as = async |copies: usize, codec: v1::Codec| {
-            let stretches = other.locate(&at("/d/f"), When::Head).await.unwrap().value;
-            stretches.iter().all(|stretch| {
-                let units = &stretch.group.as_ref().unwrap().unit_ids;
-                units.len() == copies && stretch.extent.codec() == codec
-            })
-        };
-        writer.mkdir(&at("/d"), None, false).await.unwrap();
-        for (copies, codec) in [(3, v1::Codec::Zstd), (2, v1::Codec::None)] {
-            let policy = v1::Redundancy::by_name(&format!("replicated-{copies}")).unwrap();
-            writer.set_policy(&at("/d"), Some(&policy)).await.unwrap();
-            writer
-                .set_compression(&at("/d"), Some(codec))
-                .await
-                .unwrap();
-            if copies == 3 {
-                put(&writer, "/d/f", filled(1, LARGE)).await.unwrap();
-            }
-            append(&other, "/d/f", filled(2, LARGE)).await.unwrap();
-            assert!(is_stored_as(3, v1::Codec::Zstd).await);
-        }
-        processes.sleep(Duration::from_secs(1)).await; // policies apply everywhere within a second
-        put(&writer, "/d/f", filled(3, LARGE)).await.unwrap();
-        assert!(is_stored_as(2, v1::Codec::None).await);
     });
 }
 
@@ -677,6 +645,7 @@ fn attributes_are_kept_as_given() {
 fn told() -> Vec<&'static str> {
     let tests = include_str!("semantics.rs").lines();
     let lines: Vec<&str> = tests
+        .chain(include_str!("semantics/appends.rs").lines())
         .chain(include_str!("semantics/inodes.rs").lines())
         .collect();
     let before_tests = lines.windows(2).filter(|two| two[1] == "#[test]");

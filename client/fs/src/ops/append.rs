@@ -1,7 +1,7 @@
 //! Appends bytes to the end of an existing file.
 
 use bytes::Bytes;
-use dfs_wire::v1::mutate;
+use dfs_wire::v1::{StateCause, mutate};
 use dfs_wire::{Code, Refusal, v1};
 
 use crate::address::Address;
@@ -54,10 +54,11 @@ impl Fs {
         let mut fs = self.clone();
         for _ in 1..tries {
             match fs.join(at, content.clone(), options.if_size).await {
-                // A file cannot have bytes in the record and bytes in extents, so extents are used.
-                Err(refusal) if refusal.code() == Code::State => {}
-                answered => return answered,
+                Err(refusal) if !self.needs_extents(&refusal).await => return Err(refusal),
+                Err(_) => {}
+                done => return done,
             }
+            // A file cannot have bytes in the record and bytes in extents, so extents are used.
             match content.inline.is_empty() {
                 true => fs = fs.move_to_extents(at).await?,
                 false => {
@@ -67,6 +68,21 @@ impl Fs {
             }
         }
         fs.join(at, content, options.if_size).await
+    }
+
+    /// Returns whether a change was refused because it needs the bytes of the file in extents.
+    pub(super) async fn needs_extents(&self, refusal: &Refusal) -> bool {
+        match refusal.state_cause() {
+            StateCause::NeedsExtents => true,
+            StateCause::SafeMode => false,
+            // Older servers name no cause, and neither does a refusal that is repeated from a slot (FOLD-S3).
+            StateCause::Unspecified => {
+                refusal.code() == Code::State
+                    && !Box::pin(self.safe_mode())
+                        .await
+                        .is_ok_and(|seen| seen.value.is_some())
+            }
+        }
     }
 
     /// Stores the bytes in extents if the file lies in extents. Sometimes also gathers short extents.
@@ -83,7 +99,11 @@ impl Fs {
             self.gather(&end).await;
         }
         let storage = self.storage_like(&end, &last).await?;
-        self.in_extents(content, storage).await
+        match self.in_extents(content.clone(), storage).await {
+            // The append itself is refused too, and names the file.
+            Err(refusal) if refusal.state_cause() == StateCause::SafeMode => Ok(content),
+            stored => stored,
+        }
     }
 
     async fn join(

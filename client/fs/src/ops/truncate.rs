@@ -1,7 +1,7 @@
 //! Truncates a file, or extends it with zeros.
 
 use dfs_wire::v1::mutate;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Refusal, v1};
 
 use crate::address::Address;
 use crate::entry::Committed;
@@ -22,8 +22,11 @@ impl Fs {
         let mut fs = self.clone();
         for _ in 1..TRIES_MAX {
             match fs.cut(at, size).await {
-                Err(refusal) if refusal.code() == Code::State => {}
-                answered => return answered,
+                Err(refusal) if !self.needs_extents(&refusal).await => return Err(refusal),
+                // Without the dry run, the file would be moved first.
+                Err(_) if self.dry_run => return Ok(Committed::default()),
+                Err(_) => {}
+                done => return done,
             }
             fs = fs.move_to_extents(at).await?;
         }
@@ -38,12 +41,6 @@ impl Fs {
             };
             async move { self.mutate(&at, mutate::Op::Truncate(truncate)).await }
         };
-        match self.at_end_of_links(at, truncate).await {
-            // Without the dry run, the file would be moved first.
-            Err(refusal) if self.dry_run && refusal.code() == Code::State => {
-                Ok(Committed::default())
-            }
-            answered => answered,
-        }
+        self.at_end_of_links(at, truncate).await
     }
 }

@@ -117,6 +117,7 @@ fn check_guess(
     );
     Err(operation
         .refuse(Code::State, why)
+        .because(v1::StateCause::NeedsExtents)
         .advice("Store the bytes as extents first"))
 }
 

@@ -18,13 +18,17 @@ pub(crate) fn check(settings: &v1::Settings, op: &Op) -> Result<(), Refusal> {
     let (verb, path) = condition::judged(op);
     let path = path_of(path);
     let operation = Operation { verb, path: &path };
-    Err(operation.refuse(Code::State, WHY).advice(ADVICE))
+    Err(explained(operation.refuse(Code::State, WHY)))
 }
 
 /// Refuses space for new extents, so that a client does not send bytes that it cannot commit.
 pub(crate) fn check_place(settings: &v1::Settings) -> Result<(), Refusal> {
     match settings.safe_mode {
-        true => Err(Refusal::new(Code::State, "placement", WHY).advice(ADVICE)),
+        true => Err(explained(Refusal::new(Code::State, "placement", WHY))),
         false => Ok(()),
     }
+}
+
+fn explained(refusal: Refusal) -> Refusal {
+    refusal.because(v1::StateCause::SafeMode).advice(ADVICE)
 }

@@ -300,7 +300,8 @@ pub(crate) fn crc32c_after(
     }
     let why = "some of its bytes are in a record and others would be in extents";
     let advice = "Read the file, change the bytes, and write the whole file with if_lsn";
-    Err(operation.refuse(Code::State, why).advice(advice))
+    let refusal = operation.refuse(Code::State, why).advice(advice);
+    Err(refusal.because(v1::StateCause::NeedsExtents))
 }
 
 /// Computes the checksum of a file after bytes were replaced by the same number of other bytes. Uses the old checksum

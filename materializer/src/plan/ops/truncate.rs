@@ -83,7 +83,8 @@ fn longer(
     if !before.inline.is_empty() {
         let why = "its contents are stored in a record, which has no space for so many zeros";
         let advice = "Read the file, and write it again as extents with if_lsn";
-        return Err(operation.refuse(Code::State, why).advice(advice).into());
+        let refusal = operation.refuse(Code::State, why).advice(advice);
+        return Err(refusal.because(v1::StateCause::NeedsExtents).into());
     }
     let crc32c = match (before.size, before.crc32c) {
         (1.., 0) => 0,

@@ -354,7 +354,7 @@ impl Namespace {
         if !node.content.inline.is_empty() && !more.extents.is_empty()
             || !node.content.extents.is_empty() && !more.inline.is_empty()
         {
-            return Err(refuse(Code::State, &at));
+            return Err(refuse(Code::State, &at).because(v1::StateCause::NeedsExtents));
         }
         node.lsn = self.lsn;
         node.content.crc32c = combine(node.content.crc32c, more.crc32c, more.size);

@@ -1,0 +1,70 @@
+//! Tests the promises about how appended bytes are stored, and when they are refused.
+use super::{LARGE, SEED, append, at, filled, put};
+use dfs_fs::{AppendOptions, Code, When, source_of, v1};
+use dfs_sim::quiet_with;
+use std::time::Duration;
+
+/// Appended bytes get the redundancy and the compression of the rest of the file. Only a write of the whole file uses the present policies of its directory.
+#[test]
+fn appended_bytes_are_stored_like_the_rest() {
+    quiet_with(SEED, |processes, [writer, other, _]| async move {
+        processes.until_newest_format().await;
+        let is_stored_as = async |copies: usize, codec: v1::Codec| {
+            let stretches = other.locate(&at("/d/f"), When::Head).await.unwrap().value;
+            stretches.iter().all(|stretch| {
+                let units = &stretch.group.as_ref().unwrap().unit_ids;
+                units.len() == copies && stretch.extent.codec() == codec
+            })
+        };
+        writer.mkdir(&at("/d"), None, false).await.unwrap();
+        for (copies, codec) in [(3, v1::Codec::Zstd), (2, v1::Codec::None)] {
+            let policy = v1::Redundancy::by_name(&format!("replicated-{copies}")).unwrap();
+            writer.set_policy(&at("/d"), Some(&policy)).await.unwrap();
+            writer
+                .set_compression(&at("/d"), Some(codec))
+                .await
+                .unwrap();
+            if copies == 3 {
+                put(&writer, "/d/f", filled(1, LARGE)).await.unwrap();
+            }
+            append(&other, "/d/f", filled(2, LARGE)).await.unwrap();
+            assert!(is_stored_as(3, v1::Codec::Zstd).await);
+        }
+        processes.sleep(Duration::from_secs(1)).await; // policies apply everywhere within a second
+        put(&writer, "/d/f", filled(3, LARGE)).await.unwrap();
+        assert!(is_stored_as(2, v1::Codec::None).await);
+    });
+}
+
+/// Safe mode refuses appends and truncates, and their dry runs. If few bytes are appended, the refusal names the file.
+#[test]
+fn safe_mode_refuses_appends_and_truncates() {
+    quiet_with(SEED, |processes, [writer, other, _]| async move {
+        processes.until_newest_format().await;
+        put(&writer, "/inline", "bytes").await.unwrap();
+        put(&writer, "/large", filled(1, LARGE)).await.unwrap();
+        writer.set_safe_mode(true).await.unwrap();
+        for path in ["/inline", "/large"] {
+            for fs in [other.with_dry_run(true), other.with_dry_run(false)] {
+                let appended = append(&fs, path, "more").await;
+                let truncated = fs.truncate(&at(path), 2 * LARGE as u64).await;
+                for (verb, done) in [("append to", appended), ("truncate", truncated)] {
+                    let refusal = done.unwrap_err();
+                    assert_eq!(refusal.code(), Code::State);
+                    assert_eq!(refusal.state_cause(), v1::StateCause::SafeMode);
+                    assert_eq!(refusal.get().what, format!("{verb} {path}"));
+                }
+            }
+        }
+        writer.set_safe_mode(false).await.unwrap();
+        let once = AppendOptions {
+            one_record: true,
+            ..AppendOptions::default()
+        };
+        let mixed = other.append(&at("/large"), source_of("more"), once).await;
+        assert_eq!(
+            mixed.unwrap_err().state_cause(),
+            v1::StateCause::NeedsExtents
+        );
+    });
+}
