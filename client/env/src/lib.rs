@@ -2,6 +2,7 @@
 //!
 //! # Map
 //! - [`Env`] (`env.rs`): clocks, sleep, random numbers, spawn, groups of tasks, disks.
+//! - [`Backoff`] (`backoff.rs`): pauses between attempts, which double up to a limit.
 //! - [`Pace`] (`pace.rs`): a clock that follows the wall clock slowly, and ignores its jumps.
 //! - [`Task`], [`current`], [`EnvRng`] (`task.rs`): tasks that can be joined; the env of the running task.
 //! - [`Disk`], [`DiskFile`] (`disk.rs`): the contract of a disk: a flat set of named files.
@@ -24,6 +25,7 @@
 //! - E6 In a simulated world nothing depends on real time, real randomness or threads. The same seed always gives the
 //!   same run.
 
+mod backoff;
 mod directory;
 mod disk;
 mod env;
@@ -42,6 +44,7 @@ pub mod contract;
 #[cfg(feature = "sim")]
 pub mod sim;
 
+pub use backoff::Backoff;
 pub use directory::space_of;
 pub use disk::{Disk, DiskFile, FileInfo, OpenMode, Space};
 pub use env::Env;

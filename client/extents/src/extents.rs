@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dfs_env::Env;
+use dfs_env::{Backoff, Env};
 use dfs_rpc::roles::Connector;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
@@ -25,6 +25,12 @@ const LATE_MAX: usize = 4;
 
 /// The number of extents whose indexes are remembered: up to 1 MiB. Further reads of an extent then take one request.
 const INDEXES_MAX: usize = 1024;
+
+/// The pauses before a store or a load is tried again.
+const BACKOFF: Backoff = Backoff {
+    first: Duration::from_millis(20),
+    longest: Duration::from_secs(1),
+};
 
 /// The limits of one client process.
 #[derive(Clone, Debug)]
@@ -126,12 +132,9 @@ impl Shared {
         self.connector.unit(unit.unit_id, &unit.address).await
     }
 
-    /// Pauses before a retry. The pause doubles from 20 ms to 1 s, and its upper half is random, so that many clients
-    /// do not return at the same time.
+    /// Pauses before a retry. `round`: the number of earlier pauses.
     pub(crate) async fn pause(&self, round: u32) {
-        let full_us = (20_000u64 << round.min(6)).min(1_000_000);
-        let us = full_us / 2 + self.env.random_u64() % (full_us / 2);
-        self.env.sleep(Duration::from_micros(us)).await;
+        self.env.sleep(BACKOFF.random_pause(round, &self.env)).await;
     }
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use dfs_env::Env;
+use dfs_env::{Backoff, Env};
 use dfs_wire::v1;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -20,8 +20,10 @@ const SUSPECT_FOR: Duration = Duration::from_secs(5);
 /// seldom this many in a row.
 const LATE_MAX: u32 = 4;
 /// The first and the longest pause before a slow unit is tried again.
-const PAUSE: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff {
+    first: Duration::from_secs(1),
+    longest: Duration::from_secs(60),
+};
 /// A store is late if it takes three times as long as that of the other units, and this time. Disks sync files in
 /// batches, so some stores take longer than others.
 const STORE_LATE: Duration = Duration::from_millis(50);
@@ -85,7 +87,7 @@ impl Unit {
         self.late = self.late.saturating_add(1);
         // Requests that were made before the pause say nothing new.
         if self.late >= LATE_MAX && self.slow_until.is_none_or(|until| until <= now) {
-            self.pause = (self.pause * 2).clamp(PAUSE, PAUSE_MAX);
+            self.pause = BACKOFF.after(self.pause);
             self.slow_until = Some(now + self.pause);
             tracing::info!(unit = unit_id, pause = ?self.pause, "a unit is slow: other units are asked first");
         }

@@ -1,9 +1,9 @@
 //! Sends requests to materializers: chooses a materializer and a stream, and retries until the deadline.
 
-mod backoff;
 mod kinds;
 mod link;
 mod newest;
+mod pauses;
 mod pending_retries;
 mod places;
 mod reading;
@@ -21,9 +21,9 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-pub(crate) use backoff::Backoff;
 pub(crate) use kinds::kind_of;
 pub(crate) use link::Failed;
+pub(crate) use pauses::Pauses;
 pub(crate) use pending_retries::Retried;
 pub(crate) use places::Places;
 pub(crate) use reading::{asks_again, silent};

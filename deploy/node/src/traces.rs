@@ -3,7 +3,7 @@
 //! Spans get their ids, parents and ends in `dfs_rpc::trace`, even if no collector is configured. So they are sent
 //! directly as messages of the protocol. A second tracer would create its own ids.
 use anyhow::Context;
-use dfs_env::{Env, Task};
+use dfs_env::{Backoff, Env, Task};
 use dfs_rpc::trace::ring::{self, Row, Sink};
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use opentelemetry_proto::tonic::collector::trace::v1::{
@@ -32,10 +32,12 @@ const GATHER: Duration = Duration::from_millis(200);
 /// A collector that takes longer counts as away.
 const SEND_WITHIN: Duration = Duration::from_secs(5);
 
-/// The pause after a message that the collector did not accept.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// The longest pause, even if the collector asks for a longer one.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The pause after a message that the collector did not accept. The longest one applies even if the collector asks for
+/// more.
+const BACKOFF: Backoff = Backoff {
+    first: Duration::from_secs(1),
+    longest: Duration::from_secs(60),
+};
 
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 
@@ -142,7 +144,7 @@ impl Queued {
 
 async fn send(env: Env, channel: Channel, service: String, mut queued: Queued) {
     let mut client = TraceServiceClient::new(channel);
-    let (mut logged, mut pause) = (Logged::default(), PAUSE_MIN);
+    let (mut logged, mut pause) = (Logged::default(), BACKOFF.first);
     loop {
         let rows = queued.next(&env).await;
         if rows.is_empty() {
@@ -153,7 +155,7 @@ async fn send(env: Env, channel: Channel, service: String, mut queued: Queued) {
         let (why, wished) = match sent {
             Ok(Ok(answer)) => {
                 logged.answered(answer.get_ref());
-                pause = PAUSE_MIN;
+                pause = BACKOFF.first;
                 continue;
             }
             Ok(Err(status)) => {
@@ -165,8 +167,9 @@ async fn send(env: Env, channel: Channel, service: String, mut queued: Queued) {
         };
         logged.failed(&why, rows.len() as u64);
         // OTLP: a sender has to pause before a retry, and as long as the collector requests.
-        env.sleep(wished.unwrap_or(pause).min(PAUSE_MAX)).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        env.sleep(wished.unwrap_or(pause).min(BACKOFF.longest))
+            .await;
+        pause = BACKOFF.after(pause);
     }
 }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dfs_env::Env;
+use dfs_env::{Backoff, Env};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::{Connector, Requests};
 use dfs_wire::v1::unit_report::Report;
@@ -17,19 +17,28 @@ use crate::log::ledger::Ledger;
 use crate::log::writer::Order;
 use crate::order_copy::OrderCopyWriter;
 
-/// The pause before a new conversation, which doubles up to the second value. A fail-over of the sequencer takes some
-/// hundred ms, and clients have to wait until the units are connected again.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
-/// The longest pause for a unit that is refused. It may have been removed, and a person may restore it.
-const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// The pause before a new conversation, which doubles. A fail-over of the sequencer takes some hundred ms, and
+/// clients have to wait until the units are connected again.
+const BACKOFF: Backoff = Backoff {
+    first: Duration::from_millis(10),
+    longest: Duration::from_millis(100),
+};
+/// The same for a unit that is refused. It may have been removed, and a person may restore it.
+const REFUSED_BACKOFF: Backoff = Backoff {
+    longest: Duration::from_secs(5),
+    ..BACKOFF
+};
 /// The number of refusals in a row, in some 300 ms, after which the cause cannot be that the process is still
 /// registering.
 const REFUSED_AFTER: u32 = 5;
 /// The same reason is logged again after this time.
 const SAY_AGAIN_AFTER: Duration = Duration::from_secs(600);
 /// If a cut is expected and nothing arrives for this time, a new conversation is opened, because the connection may
-/// be dead. The time doubles up to the second value, because there may be nothing to cut.
-const SILENCE: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(300));
+/// be dead. The time doubles, because there may be nothing to cut.
+const SILENCE: Backoff = Backoff {
+    first: Duration::from_secs(3),
+    longest: Duration::from_secs(300),
+};
 /// The number of orders that are passed to the owner at once.
 const ORDERS_MAX: usize = 64;
 
@@ -71,21 +80,17 @@ impl Conversation {
     }
 
     async fn talk_for_ever(&self) {
-        let (mut wait, mut patience) = (BACKOFF.0, SILENCE.0);
+        let (mut wait, mut patience) = (BACKOFF.first, SILENCE.first);
         let mut ends = Ends::default();
         for number in 1.. {
             let mut heard = Heard::Nothing;
             let ended = self.talk(number, patience, &mut heard).await;
             let is_refused = self.note_end(&mut ends, ended.err(), heard);
-            let wait_max = if is_refused {
-                REFUSED_BACKOFF_MAX
-            } else {
-                BACKOFF.1
-            };
+            let backoff = if is_refused { REFUSED_BACKOFF } else { BACKOFF };
             (wait, patience) = match heard {
-                Heard::Nothing => ((2 * wait).min(wait_max), patience),
-                Heard::Base => (BACKOFF.0, (2 * patience).min(SILENCE.1)),
-                Heard::More => (BACKOFF.0, SILENCE.0),
+                Heard::Nothing => (backoff.after(wait), patience),
+                Heard::Base => (BACKOFF.first, SILENCE.after(patience)),
+                Heard::More => (BACKOFF.first, SILENCE.first),
             };
             let chance = self.env.random_u64() % (wait.as_micros() as u64 / 2 + 1);
             self.env

@@ -8,7 +8,7 @@ use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{Backoff, Dialog};
+use super::{Dialog, Pauses};
 
 #[derive(Default)]
 pub(crate) struct Places {
@@ -189,7 +189,7 @@ impl Dialog {
     /// Asks for the members for the first time. Retries, so that a cluster that is just starting is found.
     pub(crate) async fn find_members(&self) -> Result<(), Refusal> {
         let deadline = self.deadline();
-        let mut backoff = Backoff::default();
+        let mut pauses = Pauses::default();
         loop {
             let found = self
                 .env
@@ -200,7 +200,7 @@ impl Dialog {
                 Ok(Err(refusal)) => refusal,
                 Err(_) => return Err(super::silent("the sequencer")),
             };
-            if !super::asks_again(refusal.code()) || !backoff.pause(&self.env, deadline).await {
+            if !super::asks_again(refusal.code()) || !pauses.pause(&self.env, deadline).await {
                 return Err(refusal);
             }
         }

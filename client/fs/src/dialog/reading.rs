@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::kinds::kind_of;
 use super::newest::Floor;
-use super::{Backoff, Dialog, Retried};
+use super::{Dialog, Pauses, Retried};
 
 /// How long one attempt may take.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Dialog {
     }
 
     async fn read_with(&self, op: Op, patience: Patience) -> Result<v1::Answer, Refusal> {
-        let mut backoff = Backoff::default();
+        let mut pauses = Pauses::default();
         let mut reading = Reading {
             patience,
             deadline: self.deadline(),
@@ -77,7 +77,7 @@ impl Dialog {
             if !again {
                 return Err(unanswered_read(refusal));
             }
-            if !backoff.pause(&self.env, reading.deadline).await {
+            if !pauses.pause(&self.env, reading.deadline).await {
                 return Err(unanswered_read(reading.retried.why(self, refusal)));
             }
         }

@@ -11,7 +11,7 @@ use dfs_wire::{Code, Refusal, v1};
 use tokio::sync::watch;
 
 use super::{Fresh, Grant, Opened, State, Unopened, Wanted};
-use crate::dialog::{Backoff, Dialog, Retried, asks_again, silent};
+use crate::dialog::{Dialog, Pauses, Retried, asks_again, silent};
 
 /// The lease is renewed after a third of its length, so two renewals may fail.
 const RENEW_AT: u64 = 3;
@@ -77,7 +77,7 @@ impl Keeper {
 
     /// Retries until the primary grants a session or refuses with a permanent reason.
     async fn renew(&mut self) {
-        let (mut backoff, mut retried) = (Backoff::default(), Retried::default());
+        let (mut pauses, mut retried) = (Pauses::default(), Retried::default());
         let mut is_first = true;
         loop {
             let refusal = match self.ask(&mut retried).await {
@@ -96,7 +96,7 @@ impl Keeper {
                 .send_modify(|state| state.trouble = Some(retried.why(&self.dialog, refusal)));
             if !is_led {
                 let far = self.dialog.deadline();
-                backoff.pause(&self.dialog.env, far).await;
+                pauses.pause(&self.dialog.env, far).await;
             }
         }
     }

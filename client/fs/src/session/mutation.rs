@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::slots::Slot;
 use super::{Fresh, Grant, Opened, Session};
-use crate::dialog::{Backoff, Dialog, Failed, Retried, asks_again, kind_of};
+use crate::dialog::{Dialog, Failed, Pauses, Retried, asks_again, kind_of};
 use crate::entry::Committed;
 
 /// The number of attempts whose answers are still accepted: as many as a long fail-over needs.
@@ -87,7 +87,7 @@ impl Session {
             heard: FuturesUnordered::new(),
             sent: 0,
             unanswered: false,
-            backoff: Backoff::default(),
+            pauses: Pauses::default(),
             retried: Retried::default(),
         })
     }
@@ -127,7 +127,7 @@ struct Mutation {
     sent: u32,
     /// At least one of them was not answered.
     unanswered: bool,
-    backoff: Backoff,
+    pauses: Pauses,
     retried: Retried,
 }
 
@@ -156,7 +156,7 @@ impl Mutation {
             }
             self.unanswered |= code == Code::TimedOut;
             let is_led = code == Code::Moved && self.unopened.is_some() && self.sent == 1;
-            if !is_led && !self.backoff.pause(&self.dialog.env, self.deadline).await {
+            if !is_led && !self.pauses.pause(&self.dialog.env, self.deadline).await {
                 return self.give_up(self.retried.why(&self.dialog, refusal));
             }
             if code != Code::Busy && code != Code::Void {

@@ -3,6 +3,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dfs_env::Backoff;
 use dfs_rpc::roles::Sequencer;
 use dfs_wire::{Code, Refusal};
 
@@ -12,13 +13,15 @@ use super::hub::CutHub;
 pub(super) const ATTEMPT_TIME: Duration = Duration::from_secs(5);
 /// The time for a question to the sequencer. It is longer than a restart, so callers only notice latency.
 pub(super) const ASK_TIME: Duration = Duration::from_secs(10);
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// The most that a pause adds to the restart of a role.
-const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// The longest pause adds to the restart of a role.
+const BACKOFF: Backoff = Backoff {
+    first: Duration::from_millis(10),
+    longest: Duration::from_millis(250),
+};
 
 /// Returns the pause after this many consecutive failures.
 pub(super) fn pause(failures: u32) -> Duration {
-    (PAUSE_MIN * (1 << failures.saturating_sub(1).min(10))).min(PAUSE_MAX)
+    BACKOFF.pause(failures.saturating_sub(1))
 }
 
 /// Makes one attempt, within `ATTEMPT_TIME`.

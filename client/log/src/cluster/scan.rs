@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use dfs_env::Backoff;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::Answers;
 use dfs_wire::frame::Frame;
@@ -24,9 +25,11 @@ const ANSWER_BYTES: u64 = 1 << 20;
 /// From this many on, skips are joined. Their exact bounds only make the check of coverage more precise.
 const SKIPS_KEPT: usize = 1024;
 /// A unit that does not return committed records within this time is behind, and the next unit is asked.
-const LAG_TIME: Duration = Duration::from_millis(500);
-/// This time doubles at most this often. If every disk is slow, changing the unit does not help.
-const LAG_DOUBLINGS: u32 = 5;
+/// The time doubles, because changing the unit does not help if every disk is slow.
+const LAG_TIME: Backoff = Backoff {
+    first: Duration::from_millis(500),
+    longest: Duration::from_secs(16),
+};
 /// After this many consecutive failures, new addresses are requested.
 const REFRESH_AFTER: u32 = 6;
 
@@ -212,10 +215,7 @@ impl StripeScan {
             self.late = None;
             return false;
         }
-        let (hub, time) = (
-            &self.hub,
-            LAG_TIME * (1 << self.failures.min(LAG_DOUBLINGS)),
-        );
+        let (hub, time) = (&self.hub, LAG_TIME.pause(self.failures));
         let late = self.late.get_or_insert_with(|| {
             let env = hub.env.clone();
             Box::pin(async move { env.sleep(time).await })

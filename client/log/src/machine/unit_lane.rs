@@ -1,21 +1,27 @@
 //! The state of a lane for one unit: what was sent to it, what it has confirmed, and if it is left alone for a while.
 use std::time::Duration;
 
+use dfs_env::Backoff;
 use dfs_wire::v1;
 
 /// Bytes in flight before the unit has stated its window.
 const FIRST_WINDOW_BYTES: u64 = 1 << 20;
 /// A unit that refused frames is tried again after this time, which doubles. The sequencer will probably announce the lane to it soon.
-const HOLD_MIN: Duration = Duration::from_millis(2);
-/// The longest such pause. A full disk that gets free space is noticed within it.
-const HOLD_MAX: Duration = Duration::from_millis(200);
+/// A full disk that gets free space is noticed within the longest pause.
+const HOLD: Backoff = Backoff {
+    first: Duration::from_millis(2),
+    longest: Duration::from_millis(200),
+};
 /// A unit that reports gaps below all kept frames is given up after this many in a row. A single report may answer an
 /// old request.
 const STRIKES_MAX: u32 = 8;
 /// The same bound while a unit is tried again. Its peers need some seconds to give it what it lacks.
 const TRIAL_STRIKES_MAX: u32 = 32;
-/// A unit that was given up is tried again after the first time, which doubles up to the second (LOG-A3).
-const TRIAL_AFTER: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
+/// A unit that was given up is tried again after this time, which doubles (LOG-A3).
+const TRIAL_AFTER: Backoff = Backoff {
+    first: Duration::from_secs(2),
+    longest: Duration::from_secs(30),
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Link {
@@ -98,8 +104,7 @@ impl UnitLane {
 
     /// Returns how long a unit that was given up is left alone.
     pub(super) fn trial_after(&self) -> Option<Duration> {
-        let doubled = TRIAL_AFTER.0 * (1 << self.trials.min(10));
-        (self.link == Link::GivenUp).then(|| doubled.min(TRIAL_AFTER.1))
+        (self.link == Link::GivenUp).then(|| TRIAL_AFTER.pause(self.trials))
     }
 
     /// Ends the lane at `final_length`. Nothing beyond it is sent or awaited.
@@ -114,8 +119,7 @@ impl UnitLane {
     }
 
     pub(super) fn hold(&self) -> Option<Duration> {
-        let doubled = HOLD_MIN * (1 << self.holds.saturating_sub(1).min(10));
-        (self.link == Link::Held).then(|| doubled.min(HOLD_MAX))
+        (self.link == Link::Held).then(|| HOLD.pause(self.holds.saturating_sub(1)))
     }
 
     /// `staged` is the staged index of the credit, rounded down to the start of a kept frame.

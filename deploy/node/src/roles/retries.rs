@@ -1,13 +1,16 @@
 //! Retries for a role that keeps failing: logs each reason once and waits longer between attempts.
 use super::RETRY_EVERY;
-use dfs_env::Env;
+use dfs_env::{Backoff, Env};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The same reason is logged again after this time, so that the last minutes of a log always contain it.
 const SAY_AGAIN_AFTER: Duration = Duration::from_secs(300);
-/// The longest pause, after which a repaired disk is noticed.
-const RETRY_MAX: Duration = Duration::from_secs(2);
+/// A repaired disk is noticed after the longest pause.
+const BACKOFF: Backoff = Backoff {
+    first: RETRY_EVERY,
+    longest: Duration::from_secs(2),
+};
 /// A role that ran for this time was healthy, so the next failure is logged again.
 const WELL_AFTER: Duration = Duration::from_secs(10);
 
@@ -22,7 +25,7 @@ impl Default for Retries {
     fn default() -> Retries {
         Retries {
             said: None,
-            wait: RETRY_EVERY,
+            wait: BACKOFF.first,
             runs_since: None,
         }
     }
@@ -38,8 +41,8 @@ impl Retries {
         }
         let is_known = self.said.as_ref().is_some_and(|(known, _)| known == why);
         self.wait = match is_known {
-            true => (2 * self.wait).min(RETRY_MAX),
-            false => RETRY_EVERY,
+            true => BACKOFF.after(self.wait),
+            false => BACKOFF.first,
         };
         let is_recent =
             |(_, at): &(String, Instant)| now.saturating_duration_since(*at) < SAY_AGAIN_AFTER;
@@ -71,7 +74,7 @@ mod tests {
         assert!(retries.is_news(&env, "full") && !retries.is_news(&env, "full"));
         assert_eq!(retries.wait, 2 * RETRY_EVERY);
         (0..9).for_each(|_| assert!(!retries.is_news(&env, "full")));
-        assert_eq!(retries.wait, RETRY_MAX);
+        assert_eq!(retries.wait, BACKOFF.longest);
         retries.runs(&env);
         assert!(!retries.is_news(&env, "full"), "it ended at once");
         retries.runs(&env);
