@@ -26,7 +26,8 @@ pub(crate) struct KnownGroups(Mutex<BTreeMap<u64, v1::Redundancy>>);
 
 impl Fs {
     /// Returns the redundancy of a file; `None` if it has no extents, because its bytes are in the record or it has
-    /// none. If its parts differ, that of the best protected one counts.
+    /// none. If its parts differ, that of the best protected one counts. If the entry does not carry its content, only
+    /// the last extents of the file are compared.
     ///
     /// Entries of [`Fs::walk_with_extents`] need no further request, except for groups that this client does not know.
     pub async fn redundancy_of(

@@ -4,7 +4,7 @@ use dfs_fs::{AppendOptions, Code, When, source_of, v1};
 use dfs_sim::quiet_with;
 use std::time::Duration;
 
-/// Appended bytes get the redundancy and the compression of the rest of the file. Only a write of the whole file uses the present policies of its directory.
+/// Appended bytes get the redundancy and the compression of the last extents of the file. A write of the whole file uses the present policies of its directory.
 #[test]
 fn appended_bytes_are_stored_like_the_rest() {
     quiet_with(SEED, |processes, [writer, other, _]| async move {
@@ -33,6 +33,39 @@ fn appended_bytes_are_stored_like_the_rest() {
         processes.sleep(Duration::from_secs(1)).await; // policies apply everywhere within a second
         put(&writer, "/d/f", filled(3, LARGE)).await.unwrap();
         assert!(is_stored_as(2, v1::Codec::None).await);
+    });
+}
+
+/// An empty file, and one whose bytes are in its record, has no extents: an append uses the present policies of its directory. If the last extents of a file were incompressible, appended bytes are not compressed either.
+#[test]
+fn the_last_extents_or_the_directory_decide() {
+    quiet_with(SEED, |processes, [writer, other, _]| async move {
+        processes.until_newest_format().await;
+        let (directory, zstd) = (at("/d"), v1::Codec::Zstd);
+        writer.mkdir(&directory, None, false).await.unwrap();
+        put(&writer, "/d/empty", "").await.unwrap();
+        put(&writer, "/d/inline", "bytes").await.unwrap();
+        let policy = v1::Redundancy::by_name("replicated-2").unwrap();
+        writer.set_policy(&directory, Some(&policy)).await.unwrap();
+        writer
+            .set_compression(&directory, Some(zstd))
+            .await
+            .unwrap();
+        processes.sleep(Duration::from_secs(1)).await; // policies apply everywhere within a second
+        let noise = (0..LARGE / 8).flat_map(|_| writer.env().random_u64().to_le_bytes());
+        let noise: Vec<u8> = noise.collect();
+        put(&writer, "/d/noise", noise).await.unwrap();
+        for (path, codec) in [
+            ("/d/empty", zstd),
+            ("/d/inline", zstd),
+            ("/d/noise", v1::Codec::None),
+        ] {
+            append(&other, path, filled(1, LARGE)).await.unwrap();
+            let stretches = other.locate(&at(path), When::Head).await.unwrap().value;
+            let last = stretches.last().unwrap();
+            let copies = last.group.as_ref().unwrap().unit_ids.len();
+            assert_eq!((copies, last.extent.codec()), (2, codec), "{path}");
+        }
     });
 }
 
