@@ -46,12 +46,11 @@ fn all_are_equal_without(host: &mut Host, away: &[&str]) {
 fn is_left(status: &Value, unit: &str) -> bool {
     let id: u64 = unit.trim_start_matches("unit/").parse().expect("a number");
     let output = status["materializers"].as_array().into_iter().flatten();
-    let mut groups = output.flat_map(|it| it["status"]["groups"].as_array().into_iter().flatten());
-    let names = |group: &Value| {
-        let units = group["units"].as_array().into_iter().flatten();
-        units.filter_map(Value::as_u64).any(|unit| unit == id)
-    };
-    !groups.any(names)
+    let groups = output.flat_map(|it| it["status"]["groups"].as_array().into_iter().flatten());
+    let units = groups.flat_map(|group| group["units"].as_array().into_iter().flatten());
+    let units: Vec<u64> = units.filter_map(Value::as_u64).collect();
+    assert!(!units.is_empty(), "no group with units: {status}");
+    !units.contains(&id)
 }
 
 #[test]
