@@ -222,14 +222,16 @@ fn to_json(held: &Held) -> Value {
 /// Returns the primary of the shard that has the path. There is only one shard so far.
 fn owner(status: &Status) -> (String, Value) {
     let end = status.sequencer.next_lsn;
-    let answers = status
+    let mut answers = status
         .materializers
         .iter()
         .filter_map(|(member, answer)| Some((member, answer.as_ref().ok()?)));
-    let primary = answers.into_iter().find(|(_, answer)| answer.is_primary());
+    let primary = answers.clone().find(|(_, answer)| answer.is_primary());
     let Some((member, answer)) = primary else {
         let why = "no primary materializer answers: nothing can be written";
-        return (why.to_owned(), json!({ "shard": 0, "why": why }));
+        // Replicas also know their shard.
+        let shard = answers.next().map(|(_, answer)| answer.shard);
+        return (why.to_owned(), json!({ "shard": shard, "why": why }));
     };
     let (shard, term, applied, node) = (
         answer.shard,
