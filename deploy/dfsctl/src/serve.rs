@@ -4,9 +4,10 @@ use crate::system::{self, End, Signals};
 use dfs_cli::options::local_path;
 use dfs_cli::{Call, Outcome};
 use dfs_env::hex;
-use dfs_node::config::RoleName;
 use dfs_node::config::load::{Flag, Sources};
+use dfs_node::config::{NodeConfig, RoleName};
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 #[derive(clap::Args, Debug)]
 #[command(
@@ -31,15 +32,24 @@ pub(crate) struct Args {
     /// Override a key of the configuration: --set units=3 --set retention.seconds=86400
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<Set>,
+    /// The configuration is needed before the command runs, to choose the number of threads.
+    #[arg(skip)]
+    read: OnceLock<Box<Outcome<NodeConfig>>>,
 }
 
 impl Args {
     /// Returns whether the process runs a sequencer and nothing else.
     pub(crate) fn is_only_sequencer(&self) -> bool {
-        let Ok(loaded) = loaded(&self.sources()) else {
+        let Ok(config) = self.configuration() else {
             return false; // the command reports the mistake
         };
-        loaded.config.roles == [RoleName::Sequencer]
+        config.roles == [RoleName::Sequencer]
+    }
+
+    /// Reads the configuration at the first call.
+    fn configuration(&self) -> &Outcome<NodeConfig> {
+        let read = || Box::new(loaded(&self.sources()).map(|loaded| loaded.config));
+        self.read.get_or_init(read)
     }
 
     fn sources(&self) -> Sources {
@@ -57,7 +67,7 @@ impl Args {
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
-    let config = loaded(&args.sources())?.config;
+    let config = args.configuration().clone()?;
     let roles: Vec<&str> = config.roles.iter().map(|role| role.as_str()).collect();
     let roles = roles.join(", ");
     let mut signals = Signals::catch()?;
