@@ -127,7 +127,7 @@ impl GarbageKept {
         let (why, advice) = match self {
             GarbageKept::SafeMode => (
                 "the cluster is in safe mode, and deletes nothing until an operator ends it",
-                "Look with `dfsctl safemode get` who entered it and when; `dfsctl safemode leave` ends it",
+                "Run `dfsctl safemode get` to see who entered it and when; `dfsctl safemode leave` ends it",
             ),
             GarbageKept::StartUp => (
                 "the cluster has just started, and deletes nothing until its log units have reported their files",

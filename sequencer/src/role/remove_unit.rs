@@ -193,7 +193,7 @@ pub(crate) fn way_out(seen: &Seen, unit: u64, losses: &Losses) -> String {
     if losses.ranges.is_empty() && losses.judged != Judged::Yes {
         return match losses.judged {
             Judged::Soon => {
-                "Try again in some seconds: the primary materializer is still comparing the contents of the units"
+                "Try again in a few seconds: the primary materializer is still comparing the contents of the units"
             }
             _ => "Start a materializer of this build, and try again: it compares the contents of the units",
         }

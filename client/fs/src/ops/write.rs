@@ -103,8 +103,8 @@ impl Fs {
         }
     }
 
-    /// Writes a content that was too large for a record, because in this cluster records hold fewer bytes than in
-    /// others. Returns the refusal if it had another reason.
+    /// Repeats a refused write with its bytes in extents, if they exceed this cluster's limit for a record. The first
+    /// attempt assumed the default limit. Returns the original refusal if the bytes are within the limit.
     async fn write_unfitting(
         &self,
         at: &Address,

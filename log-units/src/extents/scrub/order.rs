@@ -19,13 +19,13 @@ pub(super) fn copies_per_list(extents: u64) -> usize {
     (extents as usize).div_ceil(LISTS_MAX).max(COPIES_MIN)
 }
 
-/// Returns the next copies behind a place; at most `most`.
+/// Returns up to `most` copies that follow the position `after` on the disk.
 pub(super) async fn next_on_disk(
     index: &Index,
     after: DiskPosition,
     most: usize,
 ) -> Vec<(DiskPosition, Id)> {
-    // The greatest of them goes when there are too many.
+    // Once the heap is full, a nearer copy replaces the farthest one.
     let mut nearest: BinaryHeap<(DiskPosition, Id)> = BinaryHeap::new();
     let mut looked_at = None;
     loop {

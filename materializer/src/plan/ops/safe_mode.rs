@@ -6,7 +6,7 @@ use dfs_wire::{Code, Refusal, v1};
 
 const WHY: &str = "the cluster is in safe mode, and refuses changes until an operator ends it";
 const ADVICE: &str =
-    "Look with `dfsctl safemode get` who entered it and when; `dfsctl safemode leave` ends it";
+    "Run `dfsctl safemode get` to see who entered it and when; `dfsctl safemode leave` ends it";
 
 /// Refuses the operation if safe mode is on.
 pub(crate) fn check(settings: &v1::Settings, op: &Op) -> Result<(), Refusal> {
