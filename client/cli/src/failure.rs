@@ -88,9 +88,6 @@ impl Failure {
 
     /// Turns a refusal that only names an object into a sentence: `cannot list /a`.
     pub(crate) fn while_doing(mut self, doing: &str) -> Failure {
-        if let Some(path) = self.what.strip_prefix("stat /") {
-            self.what = format!("/{path}");
-        }
         if self.what.starts_with('/') {
             self.what = format!("cannot {doing} {}", self.what);
         }
@@ -191,7 +188,6 @@ mod tests {
     fn an_object_alone_becomes_a_sentence() {
         let what = |what: &str| Failure::usage(what, "", "").while_doing("list").what;
         assert_eq!(what("/a"), "cannot list /a");
-        assert_eq!(what("stat /a"), "cannot list /a");
         assert_eq!(what("bad name"), "bad name");
     }
 

@@ -15,7 +15,8 @@ pub enum Special {
 }
 
 impl Special {
-    pub(crate) fn of(kind: FileType) -> Option<Special> {
+    /// Returns the kind of a special local entry.
+    pub fn of(kind: FileType) -> Option<Special> {
         match () {
             () if kind.is_file() || kind.is_dir() || kind.is_symlink() => None,
             () if kind.is_socket() => Some(Special::Socket),
@@ -33,7 +34,7 @@ impl Special {
         })
     }
 
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Special::Pipe => "pipe",
             Special::Socket => "socket",

@@ -48,6 +48,12 @@ impl Refusal {
         })
     }
 
+    /// Replaces the name of the object.
+    pub fn naming(mut self, what: impl Into<String>) -> Refusal {
+        self.0.sent.what = what.into();
+        self
+    }
+
     pub fn advice(mut self, advice: impl Into<String>) -> Refusal {
         self.0.sent.advice = advice.into();
         self

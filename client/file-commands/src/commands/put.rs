@@ -12,12 +12,12 @@ use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::{Entry, Kind, Seen, Source, WriteOptions};
 use dfs_transfer::compare::Side;
-use dfs_transfer::{Progress, Summary, Transfers, one_version};
+use dfs_transfer::{Progress, Special, Summary, Transfers, one_version};
 use serde_json::json;
 use std::ffi::OsString;
 use std::fs::{File, FileType, Metadata};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -120,17 +120,15 @@ async fn put(
 
 /// Refuses special files: a pipe may wait for ever, and a device may never end.
 fn refuse_special(path: &Path, kind: FileType, place: &ResolvedAddress) -> Outcome {
-    let name = match () {
-        () if kind.is_fifo() => "pipe",
-        () if kind.is_socket() => "socket",
-        () if kind.is_block_device() || kind.is_char_device() => "device",
-        () => return Ok(()),
+    let Some(special) = Special::of(kind) else {
+        return Ok(());
     };
+    let name = special.name();
     let shown = quote::shown(path.as_os_str().as_bytes());
     let why = format!("it is a {name}: only files, directories and symlinks are stored");
-    let advice = match name {
-        "socket" => "Omit it".to_string(),
-        _ => format!(
+    let advice = match special {
+        Special::Socket => "Omit it".to_string(),
+        Special::Pipe | Special::Device => format!(
             "To store the bytes that it delivers: dfsctl put - {} < {shown}",
             place.typed
         ),

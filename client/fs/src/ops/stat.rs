@@ -223,7 +223,7 @@ impl Fs {
             lsn,
             log_time_us,
             value,
-        } = answer.await?;
+        } = answer.await.map_err(|refusal| of_path(refusal, at))?;
         let (content_offset, policies) = (value.content_offset, Policies::of(&value));
         let entry = Entry::from_wire(*value)?;
         // Released materializers look only at the name.
@@ -265,6 +265,15 @@ impl Fs {
 fn gone(at: &Address) -> Refusal {
     let why = "this entry was renamed or removed, and another one has its name now";
     Refusal::new(Code::NotFound, at.to_string(), why)
+}
+
+/// Lets a refusal of the path name only the path. The lookup is a step of another operation, which the caller names.
+fn of_path(refusal: Refusal, at: &Address) -> Refusal {
+    match refusal.code() {
+        Code::NotFound if at.known().is_some() => refusal, // it names the inode
+        Code::NotFound | Code::WrongKind => refusal.naming(at.to_string()),
+        _ => refusal,
+    }
 }
 
 /// An entry as one request returns it.

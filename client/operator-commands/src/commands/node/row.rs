@@ -9,13 +9,54 @@ use dfs_wire::v1;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
+/// The state of a role in the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    Leader,
+    Voter,
+    Learner,
+    /// A materializer.
+    Active,
+    /// A process that waits to be added to the sequencers.
+    Outside,
+    Unit {
+        word: &'static str,
+        is_removed: bool,
+    },
+}
+
+impl State {
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            State::Leader => "leader",
+            State::Voter => "voter",
+            State::Learner => "learner",
+            State::Active => "active",
+            State::Outside => "outside",
+            State::Unit { word, .. } => word,
+        }
+    }
+
+    /// Returns whether the role runs, but does not belong to the cluster.
+    pub(super) fn is_outside(self) -> bool {
+        matches!(
+            self,
+            State::Outside
+                | State::Unit {
+                    is_removed: true,
+                    ..
+                }
+        )
+    }
+}
+
 pub(super) struct Row {
     pub(super) name: Named,
     pub(super) node_id: u64,
     pub(super) address: String,
     /// The data directory of its process; empty if an older build does not report it.
     directory: String,
-    pub(super) state: &'static str,
+    pub(super) state: State,
     /// `None`: not known. Only a leader knows which members are live.
     pub(super) live: Option<bool>,
     rack: String,
@@ -76,7 +117,7 @@ impl Row {
         let figure = |figure: Option<u64>| figure.map_or("-".into(), |figure| figure.to_string());
         let mut cells = vec![
             self.name.to_string(),
-            self.state.into(),
+            self.state.word().into(),
             match self.live {
                 Some(true) => "yes",
                 Some(false) => "no",
@@ -102,7 +143,7 @@ impl Row {
         cells.push(self.directory.clone());
         Item {
             json: json!({
-                "name": self.name.to_string(), "state": self.state, "live": self.live,
+                "name": self.name.to_string(), "state": self.state.word(), "live": self.live,
                 "node_id": self.node_id, "address": self.address, "rack": self.rack, "directory": self.directory,
                 "applied": self.applied, "matched": self.matched, "lag": self.lag,
                 "last_copy_stripes": self.alone.0, "last_copy_extents": self.last_extents(),
@@ -137,7 +178,7 @@ pub(super) fn rows(status: &v1::GroupStatus) -> Vec<Row> {
     let waiting = members.members.iter().filter(sequences);
     let waiting = waiting.filter(|member| known(member));
     rows.extend(waiting.map(|member| Row {
-        state: "outside",
+        state: State::Outside,
         ..process(Named::Node(member.node_id), member)
     }));
     if status.role != "leader" {
@@ -165,7 +206,7 @@ fn process(name: Named, member: &v1::Member) -> Row {
         node_id: member.node_id,
         address: member.address.clone(),
         directory: String::new(),
-        state: "active",
+        state: State::Active,
         live: Some(!member.gone),
         rack: member.rack.clone(),
         applied: None,
@@ -178,9 +219,9 @@ fn process(name: Named, member: &v1::Member) -> Row {
 
 fn sequencer(status: &v1::GroupStatus, all: &v1::Members, member: &v1::GroupMember) -> Row {
     let state = match (member.leads && status.role == "leader", member.is_voter) {
-        (true, _) => "leader",
-        (false, true) => "voter",
-        (false, false) => "learner",
+        (true, _) => State::Leader,
+        (false, true) => State::Voter,
+        (false, false) => State::Learner,
     };
     let mut processes = all.members.iter();
     let process = processes.find(|process| process.node_id == member.node_id);
@@ -208,7 +249,10 @@ fn unit(unit: &v1::UnitRef) -> Row {
         node_id: unit.node_id,
         address: unit.address.clone(),
         directory: String::new(),
-        state: crate::status::unit_state(unit),
+        state: State::Unit {
+            word: crate::status::unit_state(unit),
+            is_removed: unit.returned,
+        },
         live: Some(unit.live),
         rack: unit.rack.clone(),
         applied: None,
@@ -272,7 +316,7 @@ mod tests {
         };
         let listed: Vec<_> = rows(&status)
             .iter()
-            .map(|row| (row.name.to_string(), row.state, row.lag))
+            .map(|row| (row.name.to_string(), row.state.word(), row.lag))
             .collect();
         let row = |name: &str, state, lag| (name.to_string(), state, lag);
         assert_eq!(
@@ -299,6 +343,6 @@ mod tests {
             ..status
         };
         assert!(rows(&alone).iter().all(|row| row.live.is_none()));
-        assert_eq!(rows(&alone)[0].state, "voter");
+        assert_eq!(rows(&alone)[0].state, State::Voter);
     }
 }

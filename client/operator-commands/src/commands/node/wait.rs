@@ -2,7 +2,7 @@
 use super::asked::Group;
 use super::list::one;
 use super::named::Named;
-use super::row::Row;
+use super::row::{Row, State};
 use clap::ValueEnum;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
@@ -148,12 +148,12 @@ impl Waiting {
             return matches!(self.what, What::Removed | What::Gone);
         };
         match self.what {
-            What::Removed => matches!(row.state, "outside" | "removed"),
+            What::Removed => row.state.is_outside(),
             What::Live => row.live == Some(true),
             What::Gone => row.live == Some(false) && !status.awaits_members,
-            What::Learner => row.state == "learner",
-            What::Voter => matches!(row.state, "voter" | "leader"),
-            What::Leader => row.state == "leader",
+            What::Learner => row.state == State::Learner,
+            What::Voter => matches!(row.state, State::Voter | State::Leader),
+            What::Leader => row.state == State::Leader,
             What::CaughtUp => {
                 let now = match row.name {
                     Named::Sequencer(_) => status.committed_index,
@@ -183,7 +183,7 @@ impl Waiting {
                     .unwrap_or_default();
                 format!(
                     "after {deadline:?} it is {live}, and its state is {}{lag}",
-                    row.state
+                    row.state.word()
                 )
             }
         };
