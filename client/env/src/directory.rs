@@ -127,14 +127,30 @@ fn disk_id(device: u64) -> u64 {
 /// Returns the space of the file system that contains `path`.
 pub fn space_of(path: &Path) -> io::Result<Space> {
     let stat = rustix::fs::statvfs(path)?;
-    let blocks = (stat.f_blocks, stat.f_bfree, stat.f_bavail);
+    let blocks = Blocks {
+        all: stat.f_blocks,
+        free: stat.f_bfree,
+        available: stat.f_bavail,
+    };
     let disk = disk_id(fs::metadata(path)?.dev());
     Ok(space_in(blocks, stat.f_frsize, disk))
 }
 
+/// The numbers of blocks of a file system.
+struct Blocks {
+    all: u64,
+    free: u64,
+    available: u64,
+}
+
 /// Blocks that the file system reserves for its administrator are free but not available. They are not part of the
 /// total, so that `total - available` is the used space.
-fn space_in((all, free, available): (u64, u64, u64), block_bytes: u64, disk: u64) -> Space {
+fn space_in(blocks: Blocks, block_bytes: u64, disk: u64) -> Space {
+    let Blocks {
+        all,
+        free,
+        available,
+    } = blocks;
     let used = all.saturating_sub(free);
     let bytes = |blocks: u64| blocks.saturating_mul(block_bytes);
     Space {
@@ -590,7 +606,12 @@ mod tests {
 
     #[test]
     fn a_reserve_is_neither_used_nor_available() {
-        let space = space_in((100, 70, 50), 4096, 1);
+        let blocks = Blocks {
+            all: 100,
+            free: 70,
+            available: 50,
+        };
+        let space = space_in(blocks, 4096, 1);
         assert_eq!((space.total, space.available), (80 * 4096, 50 * 4096));
         let used = space.total - space.available;
         assert_eq!(used, 30 * 4096, "as df of the operating system says");

@@ -4,7 +4,7 @@ use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::{Address, AttrChange, Code, Committed, CopyOptions, Entry, Kind, When, is_unfinished};
-use dfs_transfer::Transfers;
+use dfs_transfer::{Original, Transfers};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 pub struct Copying<'a> {
@@ -181,7 +181,8 @@ impl Copying<'_> {
             // In a tree, each name gets a copy of its source, even if it shares its file with other names.
             Kind::File if !entry.is_file() => fs.special_like(entry, &to.at, self.keep).await,
             Kind::File if beside_others && replace => {
-                fs.copy_alone((at, from.when, entry), &to.at, self.keep)
+                let when = from.when;
+                fs.copy_alone(Original { at, when, entry }, &to.at, self.keep)
                     .await
             }
             Kind::File => fs.copy_with(at, from.when, &to.at, options).await,

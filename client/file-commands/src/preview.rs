@@ -68,9 +68,11 @@ pub(crate) async fn preview(call: &Call, planned: Planned<'_>) -> Outcome {
 }
 
 impl Preview {
-    fn add(&mut self, node: &Node, is_equal: bool, is_there: bool) {
+    /// Counts `node`, which is the source in `pair`.
+    fn add(&mut self, node: &Node, pair: &Pair, skip: Skip) {
+        let is_equal = pair.is_equal() && skip != Skip::Nothing;
         match node.kind {
-            Kind::Directory => self.directories += u64::from(!is_there),
+            Kind::Directory => self.directories += u64::from(pair.right.is_none()),
             _ if is_equal => {
                 self.skipped_files += 1;
                 self.skipped_bytes += node.size;
@@ -109,8 +111,7 @@ async fn differing(call: &Call, from: Side, to: Side, skip: Skip) -> Outcome<Pre
             done_below = Some(pair.path);
             continue;
         }
-        let is_equal = pair.is_equal() && skip != Skip::Nothing;
-        found.add(node, is_equal, pair.right.is_some());
+        found.add(node, &pair, skip);
     }
     Ok(found)
 }

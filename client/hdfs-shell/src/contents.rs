@@ -306,29 +306,38 @@ pub(super) async fn getmerge(call: &Call, mut words: Words) -> ShellResult {
         }
     }
     let merged = format!("merged {} files into {}", found.len(), target.display());
-    let merge = merge(call, &found, &target, has("nl"), has("skip-empty-file"));
+    let options = MergeOptions {
+        adds_newlines: has("nl"),
+        skips_empty: has("skip-empty-file"),
+    };
+    let merge = merge(call, &found, &target, options);
     action::carry_out(call, merged, merge).await
+}
+
+struct MergeOptions {
+    /// A newline follows each file.
+    adds_newlines: bool,
+    skips_empty: bool,
 }
 
 async fn merge(
     call: &Call,
     found: &[Location],
     target: &std::path::Path,
-    lines: bool,
-    skip_empty: bool,
+    options: MergeOptions,
 ) -> ShellResult {
     let failed = |e: std::io::Error| Complaint::from(Failure::local("write", target, &e));
     let mut file = std::fs::File::create(target).map_err(failed)?;
     for part in found {
         let (part, size) = part.clone().file().await?;
-        if size == 0 && skip_empty {
+        if size == 0 && options.skips_empty {
             continue;
         }
         let mut parts = part.read(None).await?;
         while let Some(bytes) = parts.try_next().await? {
             file.write_all(&bytes).map_err(failed)?;
         }
-        if lines {
+        if options.adds_newlines {
             file.write_all(b"\n").map_err(failed)?;
         }
     }

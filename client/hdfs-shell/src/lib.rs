@@ -256,7 +256,7 @@ fn complain(call: &Call, name: &str, complaint: &Complaint) {
 }
 
 async fn dispatch(call: &Call, name: &str, words: Words) -> ShellResult {
-    let known = usage::find(name).map_or("", |(name, ..)| name);
+    let known = usage::find(name).map_or("", |usage| usage.name);
     match known {
         "help" | "usage" => usage::show(call, name == "help", words),
         "ls" | "lsr" => list::ls(call, name, words).await,

@@ -55,7 +55,10 @@ pub(super) fn tell(call: &Call, name: &str, done: ShellResult) {
 pub(super) async fn rm(call: &Call, name: &str, mut words: Words) -> ShellResult {
     let options = words.options(&["r", "R", "f", "skipTrash", "safely"])?;
     let has = |option: &str| options.iter().any(|o| o == option);
-    let recursive = has("r") || has("R") || name == "rmr";
+    let removal = Removal {
+        recursive: has("r") || has("R") || name == "rmr",
+        safely: has("safely"),
+    };
     for word in words.paths()? {
         let paths = match resolve::paths(call, &word).await {
             Err(complaint) if complaint.absent && has("f") => continue,
@@ -72,7 +75,7 @@ pub(super) async fn rm(call: &Call, name: &str, mut words: Words) -> ShellResult
             match path.find().await {
                 Ok(None) if has("f") => {}
                 _ => {
-                    let removed = remove(call, &path, recursive, has("safely")).await;
+                    let removed = remove(call, &path, removal).await;
                     tell(call, name, removed);
                 }
             }
@@ -81,7 +84,15 @@ pub(super) async fn rm(call: &Call, name: &str, mut words: Words) -> ShellResult
     Ok(())
 }
 
-async fn remove(call: &Call, path: &Path, recursive: bool, safely: bool) -> ShellResult {
+#[derive(Clone, Copy)]
+struct Removal {
+    recursive: bool,
+    /// The removal of a directory may need a confirmation.
+    safely: bool,
+}
+
+async fn remove(call: &Call, path: &Path, removal: Removal) -> ShellResult {
+    let Removal { recursive, safely } = removal;
     let is_directory = path.stat().await?.is_directory();
     if is_directory && !recursive {
         return Err(Complaint::of(format!("`{}': Is a directory", path.shown)));

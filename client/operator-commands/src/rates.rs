@@ -71,15 +71,14 @@ pub(crate) fn rows(before: &v1::FiguresAnswer, now: &v1::FiguresAnswer, seconds:
     let of_role = |role: &'static Role| {
         let total = format!("dfs_{}_requests_total", role.name.as_str());
         let ids = now.values_of(&total, role.label);
-        let pair = (before.clone(), now.clone());
         ids.into_iter()
-            .map(move |id| row(role, &id, (&pair.0, &pair.1), seconds))
+            .map(|id| row(role, &id, &before, &now, seconds))
             .collect::<Vec<_>>()
     };
     ROLES.iter().flat_map(of_role).collect()
 }
 
-fn row(role: &Role, id: &str, (before, now): (&Book, &Book), seconds: f64) -> Row {
+fn row(role: &Role, id: &str, before: &Book, now: &Book, seconds: f64) -> Row {
     let own = [(role.label, id)];
     let word = role.name.as_str();
     // If a counter has decreased, the role was restarted, and its counter began at 0.
@@ -104,27 +103,28 @@ fn row(role: &Role, id: &str, (before, now): (&Book, &Book), seconds: f64) -> Ro
     let bytes = role.bytes.iter().map(|name| grown(name, &own));
     Row {
         name: format!("{word}/{id}"),
-        state: now.state(&format!("dfs_{word}_role"), own[0]),
+        state: now.state(&format!("dfs_{word}_role"), &own),
         requests,
         kinds,
         refused: (requests - grown(&total, &[own[0], ("outcome", "ok")])).max(0.0),
         bytes: (!role.bytes.is_empty()).then(|| bytes.sum()),
         p99: spread(&format!("dfs_{word}_request_seconds")).quantile(0.99),
         fsync: spread(role.fsync).mean(),
-        queue: fullest(now, word, own[0]),
+        queue: fullest(now, role, id),
         lag: (role.name == RoleName::Unit).then(|| now.sum("dfs_unit_records_behind", &own)),
         memory: now.one("dfs_node_resident_bytes", &[]),
     }
 }
 
-fn fullest(now: &Book, word: &str, own: (&str, &str)) -> f64 {
+fn fullest(now: &Book, role: &Role, id: &str) -> f64 {
+    let word = role.name.as_str();
     let (depth, bound) = (
         format!("dfs_{word}_queue_depth"),
         format!("dfs_{word}_queue_bound"),
     );
     let queues = now.values_of(&depth, "queue").into_iter();
     let shares = queues.filter_map(|queue| {
-        let labels = [own, ("queue", queue.as_str())];
+        let labels = [(role.label, id), ("queue", queue.as_str())];
         Some(now.one(&depth, &labels)? / now.one(&bound, &labels)?.max(1.0))
     });
     shares.fold(0.0, f64::max)

@@ -72,13 +72,27 @@ impl<'a> Alone<'a> {
     }
 }
 
+/// A version of a file that is copied.
+#[derive(Clone, Copy, Debug)]
+pub struct Original<'a> {
+    pub at: &'a Address,
+    pub when: When,
+    /// The entry of `at` at `when`.
+    pub entry: &'a Entry,
+}
+
 /// See [`Transfers::copy_alone`](crate::Transfers::copy_alone).
 pub(crate) async fn copy(
     fs: &Fs,
-    (from, when, entry): (&Address, When, &Entry),
+    original: Original<'_>,
     to: &Address,
     keep_time: bool,
 ) -> Result<Committed, Refusal> {
+    let Original {
+        at: from,
+        when,
+        entry,
+    } = original;
     let there = fs.find(to, When::Head).await?;
     let is_it = |there: &Entry| (there.inode, there.lsn) == (entry.inode, entry.lsn);
     if from == to && there.as_deref().is_some_and(is_it) {

@@ -140,27 +140,44 @@ impl On<'_> {
         set.map_err(io::Error::from)
     }
 
-    fn owner(self) -> io::Result<(u32, u32)> {
+    fn owner(self) -> io::Result<Owner> {
         let found = match self {
             On::File(file) => file.metadata()?,
             On::Path(path) => path.symlink_metadata()?,
         };
-        Ok((found.uid(), found.gid()))
+        Ok(Owner {
+            uid: found.uid(),
+            gid: found.gid(),
+        })
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Owner {
+    uid: u32,
+    gid: u32,
+}
+
+impl Owner {
+    fn of(attr: &v1::Attr) -> Owner {
+        let (uid, gid) = (attr.uid, attr.gid);
+        Owner { uid, gid }
     }
 }
 
 /// Returns whether an existing local entry already has the mode that a copy gets, and also the owner if owners are
 /// kept. If so, copying it again loses nothing.
 pub(crate) fn are_kept(found: &v1::Attr, kind: Kind, attr: &v1::Attr, keep_owner: bool) -> bool {
-    let owner = (found.uid, found.gid);
-    let has_owner = !keep_owner || owner == (attr.uid, attr.gid);
+    let owner = Owner::of(found);
+    let has_owner = !keep_owner || owner == Owner::of(attr);
     has_owner && found.mode == mode_for(attr, kind, owner)
 }
 
 /// Sets as many attributes of `attr` on the entry at `path` as possible. Call it for a directory only after all
 /// changes below it.
 pub(crate) fn set(
-    (path, on): (&Path, On<'_>),
+    path: &Path,
+    on: On<'_>,
     kind: Kind,
     attr: &v1::Attr,
     keep_owner: bool,
@@ -181,7 +198,7 @@ pub(crate) fn set(
         note(Attribute::Owner, done);
     }
     let mut others = Vec::new();
-    if !keep_owner && on.owner().is_ok_and(|owner| owner != (attr.uid, attr.gid)) {
+    if !keep_owner && on.owner().is_ok_and(|owner| owner != Owner::of(attr)) {
         others.push(Unset::other_owner(Attribute::OtherOwner, path));
     }
     // A symlink has no mode of its own.
@@ -202,9 +219,9 @@ pub(crate) fn set(
     unset
 }
 
-/// Returns the mode of a copy that belongs to `owner` (uid and gid). A program that runs with the rights of its owner
-/// must not run with the rights of the user who copied it.
-pub(crate) fn mode_for(attr: &v1::Attr, kind: Kind, (uid, gid): (u32, u32)) -> u32 {
+/// Returns the mode of a copy that belongs to this owner. A program that runs with the rights of its owner must not
+/// run with the rights of the user who copied it.
+fn mode_for(attr: &v1::Attr, kind: Kind, Owner { uid, gid }: Owner) -> u32 {
     let mut mode = attr.mode;
     if uid != attr.uid {
         mode &= !SET_UID;
@@ -228,12 +245,12 @@ mod tests {
             gid: 2,
             mtime_ns: 0,
         };
-        let file = |owner| mode_for(&attr, Kind::File, owner);
+        let file = |(uid, gid)| mode_for(&attr, Kind::File, Owner { uid, gid });
         assert_eq!(
             [(1, 2), (1, 9), (9, 2), (9, 9)].map(file),
             [0o6755, 0o4755, 0o755, 0o755]
         );
-        let directory = |owner| mode_for(&attr, Kind::Directory, owner);
+        let directory = |(uid, gid)| mode_for(&attr, Kind::Directory, Owner { uid, gid });
         assert_eq!([(9, 2), (9, 9)].map(directory), [0o2755, 0o755]);
     }
 
@@ -250,7 +267,7 @@ mod tests {
             mtime_ns: 0,
         };
         let unset = |uid| {
-            let unset = set((&path, On::File(&file)), Kind::File, &attr(uid), false);
+            let unset = set(&path, On::File(&file), Kind::File, &attr(uid), false);
             let attributes = unset.iter().map(|unset| unset.attribute);
             attributes.collect::<Vec<_>>()
         };
@@ -281,11 +298,11 @@ mod tests {
             mtime_ns: 5 * NS + 3,
         };
         // Root can set any owner, but not on a file that is gone.
-        let unset = set((&gone, On::Path(&gone)), Kind::File, &attr, true);
+        let unset = set(&gone, On::Path(&gone), Kind::File, &attr, true);
         let unset = unset.iter().map(|unset| unset.attribute);
         let all = [Attribute::Owner, Attribute::Mode, Attribute::Time];
         assert!(unset.eq(all));
-        set((&path, On::File(&file)), Kind::File, &attr, true);
+        set(&path, On::File(&file), Kind::File, &attr, true);
         let found = path.metadata().unwrap();
         assert_eq!(
             (found.mode() & 0o7777, found.mtime(), found.mtime_nsec()),

@@ -124,7 +124,7 @@ impl Target {
 
     fn set_attributes(&self, on: On<'_>) -> Vec<Unset> {
         let attr = attr_of(&self.entry);
-        attributes::set((&self.path, on), self.entry.kind, &attr, self.keep_owner)
+        attributes::set(&self.path, on, self.entry.kind, &attr, self.keep_owner)
     }
 
     pub(super) fn refusal(&self, error: &io::Error) -> Refusal {

@@ -126,8 +126,8 @@ impl Get {
                 return (open, cleared, Vec::new());
             }
             opened.forget(&path);
-            let on = (path.as_path(), On::Path(&path));
-            let mut unset = attributes::set(on, Kind::Directory, &attr, keep_owner);
+            let on = On::Path(&path);
+            let mut unset = attributes::set(&path, on, Kind::Directory, &attr, keep_owner);
             let are_kept =
                 |before| attributes::are_kept(&before, Kind::Directory, &attr, keep_owner);
             if before.is_some_and(are_kept) {

@@ -49,6 +49,7 @@ mod times;
 mod transfers;
 mod unfinished;
 
+pub use alone::Original;
 pub use attributes::Attribute;
 pub use contents::contents_of;
 pub use durable::{Syncing, make_directories, make_durable};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use dfs_fs::{Address, Committed, Entry, Fs, When};
 use dfs_wire::Refusal;
 
+use crate::alone::Original;
 use crate::durable::Durable;
 use crate::put::There;
 use crate::{Progress, Summary, Syncing, TransferOptions, alone, extended, get_tree, put_tree};
@@ -48,11 +49,10 @@ pub trait Transfers {
     ) -> impl Future<Output = Result<Summary, Refusal>> + Send;
 
     /// Like [`Fs::copy_with`], and replaces an existing file. If that file has other names, these keep the old
-    /// version. `entry`: the entry of `from` at `when`. If it is restored to a place where it still stands, nothing
-    /// is changed.
+    /// version. If `from` is restored to a place where it still stands, nothing is changed.
     fn copy_alone(
         &self,
-        from: (&Address, When, &Entry),
+        from: Original<'_>,
         to: &Address,
         keep_time: bool,
     ) -> impl Future<Output = Result<Committed, Refusal>> + Send;
@@ -110,7 +110,7 @@ impl Transfers for Fs {
 
     fn copy_alone(
         &self,
-        from: (&Address, When, &Entry),
+        from: Original<'_>,
         to: &Address,
         keep_time: bool,
     ) -> impl Future<Output = Result<Committed, Refusal>> + Send {

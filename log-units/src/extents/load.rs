@@ -138,7 +138,7 @@ impl Extents {
             None => (None, read_tail(&*found.file, &placed).await),
         };
         drop(waits);
-        let tail = tail.map_err(|e| self.loads.refused(id, (entry.file_no, entry.offset()), &e))?;
+        let tail = tail.map_err(|e| self.loads.refused(id, entry.file_no, entry.offset(), &e))?;
         let tail = tail.ok_or_else(|| corrupt(id, "its table of checksums is damaged"))?;
         Ok(Reading {
             id,
@@ -198,7 +198,7 @@ impl Reading {
                 let waits = loads.waiting.begin();
                 let read = self.file.read_at(at, end - start).await;
                 drop(waits);
-                read.map_err(|e| loads.refused(self.id, (self.file_no, at), &e))?
+                read.map_err(|e| loads.refused(self.id, self.file_no, at, &e))?
             }
         };
         let sums = self.blocks.get(first..self.next_block).unwrap_or_default();
@@ -244,7 +244,7 @@ impl Loads {
     }
 
     /// Describes a failed read. Only errors about the device or the contents say that the copy is damaged.
-    fn refused(&self, id: Id, (file_no, offset): (u32, u64), e: &io::Error) -> Refusal {
+    fn refused(&self, id: Id, file_no: u32, offset: u64, e: &io::Error) -> Refusal {
         let why = format!("the disk cannot read it: {e}");
         match DiskFailure::of(e) {
             DiskFailure::Unreadable => {

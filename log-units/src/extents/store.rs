@@ -71,9 +71,16 @@ impl Extents {
     ) -> io::Result<Extents> {
         // This number differs between processes, and between several starts within one process.
         let index = Index::new(config.node.incarnation ^ env.wall_us());
-        let found = open_files(&*config.extents, &index).await?;
+        let (found, next_file_no) = open_files(&*config.extents, &index).await?;
         let scrub = Control::open(config.extents.clone(), &index).await;
-        let owner = ExtentWriter::new(env.clone(), config, found, index.clone(), failure.clone());
+        let owner = ExtentWriter::new(
+            env.clone(),
+            config,
+            found,
+            next_file_no,
+            index.clone(),
+            failure.clone(),
+        );
         let (files, syncs) = (owner.all_files(), owner.syncs.clone());
         let (orders, ordered) = mpsc::channel(ORDERS_MAX);
         env.spawn("extents", owner.run(ordered));

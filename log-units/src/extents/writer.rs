@@ -228,7 +228,8 @@ impl ExtentWriter {
     pub(crate) fn new(
         env: Env,
         config: &UnitConfig,
-        (found, next_file_no): (Vec<Found>, u32),
+        found: Vec<Found>,
+        next_file_no: u32,
         index: Index,
         failure: Failure,
     ) -> ExtentWriter {

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::note::NoteCounts;
+
 #[derive(Debug, Default)]
 pub(crate) struct CompleteStripes {
     whole: BTreeSet<u64>,
@@ -37,7 +39,7 @@ impl CompleteStripes {
     /// are durable. A stripe counts once all notes are durable that existed when the stripe became complete.
     pub(super) fn take_new(
         &mut self,
-        (written, synced): (u64, u64),
+        NoteCounts { written, synced }: NoteCounts,
         knows_all: impl Fn(u64) -> bool,
     ) -> Vec<u64> {
         let mut new = Vec::new();
@@ -75,12 +77,16 @@ impl CompleteStripes {
 mod tests {
     use super::*;
 
+    fn notes(written: u64, synced: u64) -> NoteCounts {
+        NoteCounts { written, synced }
+    }
+
     #[test]
     fn a_stripe_is_whole_once_what_was_noted_of_it_is_durable() {
         let mut complete_stripes = CompleteStripes::default();
         complete_stripes.settle([1, 2]);
-        assert_eq!(complete_stripes.take_new((3, 0), |id| id == 1), []);
-        assert_eq!(complete_stripes.take_new((9, 3), |id| id == 1), [1]);
+        assert_eq!(complete_stripes.take_new(notes(3, 0), |id| id == 1), []);
+        assert_eq!(complete_stripes.take_new(notes(9, 3), |id| id == 1), [1]);
         assert_eq!(complete_stripes.all(), [1]);
     }
 
@@ -88,7 +94,7 @@ mod tests {
     fn a_torn_stripe_is_told_and_can_become_whole_again() {
         let mut complete_stripes = CompleteStripes::default();
         complete_stripes.settle([1]);
-        complete_stripes.take_new((0, 0), |_| true);
+        complete_stripes.take_new(notes(0, 0), |_| true);
         complete_stripes.torn(Some(1));
         assert_eq!(
             (complete_stripes.all(), complete_stripes.take_torn()),
@@ -97,6 +103,6 @@ mod tests {
         assert_eq!(complete_stripes.take_torn(), []);
         complete_stripes.tell_torn_again();
         assert_eq!(complete_stripes.take_torn(), [1]);
-        assert_eq!(complete_stripes.take_new((0, 0), |_| true), [1]);
+        assert_eq!(complete_stripes.take_new(notes(0, 0), |_| true), [1]);
     }
 }

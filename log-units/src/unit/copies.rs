@@ -1,7 +1,7 @@
 //! Tracks the closed stripes of other units that this unit copies, and where their records lie (LOG.md §6).
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use crate::unit::note::Stamp;
 use crate::unit::runs::Runs;
@@ -42,9 +42,9 @@ impl Copies {
         self.stripes.get(&id).map(|copied| &copied.runs)
     }
 
-    /// Notes that the sequencer requests a copy of a stripe with these first and last LSNs.
-    pub(super) fn named(&mut self, id: u64, bounds: (u64, u64)) {
-        self.stripes.entry(id).or_default().bounds = Some(bounds);
+    /// Notes that the sequencer requests a copy of a stripe with these LSNs.
+    pub(super) fn named(&mut self, id: u64, lsns: RangeInclusive<u64>) {
+        self.stripes.entry(id).or_default().bounds = Some(lsns.into_inner());
     }
 
     /// Forgets stripes that the sequencer has not named, because it no longer requests their copies.
@@ -92,8 +92,8 @@ mod tests {
     #[test]
     fn a_copy_is_over_when_its_last_record_is_trimmed() {
         let mut copies = Copies::default();
-        copies.named(1, (10, 19));
-        copies.named(2, (15, 29));
+        copies.named(1, 10..=19);
+        copies.named(2, 15..=29);
         assert_eq!(copies.first_unknown(1, 12), Some(12..20));
         assert_eq!(copies.trim(19), []);
         assert_eq!(copies.trim(20), [1]);

@@ -102,8 +102,17 @@ impl Notes {
         self.synced += notes as u64;
     }
 
-    /// Returns the number of notes since the start, and how many of them are durable.
-    pub(super) fn written_and_synced(&self) -> (u64, u64) {
-        (self.taken + self.waiting.len() as u64, self.synced)
+    pub(super) fn counts(&self) -> NoteCounts {
+        NoteCounts {
+            written: self.taken + self.waiting.len() as u64,
+            synced: self.synced,
+        }
     }
+}
+
+/// The number of notes since the start, and how many of them are durable.
+#[derive(Clone, Copy)]
+pub(super) struct NoteCounts {
+    pub(super) written: u64,
+    pub(super) synced: u64,
 }

@@ -95,8 +95,7 @@ impl Unit {
             return Vec::new();
         }
         let mut complete_stripes = std::mem::take(&mut self.complete_stripes);
-        let new =
-            complete_stripes.take_new(self.notes.written_and_synced(), |id| self.knows_all(id));
+        let new = complete_stripes.take_new(self.notes.counts(), |id| self.knows_all(id));
         self.complete_stripes = complete_stripes;
         new.iter().for_each(|id| self.stripes.forget_set_aside(*id));
         new

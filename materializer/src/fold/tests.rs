@@ -487,7 +487,11 @@ fn a_different_effect_gives_a_different_digest() {
 #[test]
 fn digests_of_replicas_are_reported_beside_the_own() {
     let mut alone = Alone::new();
-    let taken = control::digest_taken(0, NODE, (4096, 5), 0);
+    let at = control::DigestAt {
+        lsn: 4096,
+        digest: 5,
+    };
+    let taken = control::digest_taken(0, NODE, at, 0);
     alone.fly(taken);
     let folded = alone.land_all();
     let said = v1::DigestTaken {

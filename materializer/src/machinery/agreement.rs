@@ -103,9 +103,9 @@ pub(crate) async fn agreed_lsn(
         digest: stamp.digest,
         report: report.collect(),
     };
-    let own = (hub.owner.node_id, hub.begun_lsn());
+    let (node_id, begun_lsn) = (hub.owner.node_id, hub.begun_lsn());
     let agreed = [now].into_iter().chain(rounds);
-    let agreed = agreed.filter(|round| round.is_agreed(own, &replicas));
+    let agreed = agreed.filter(|round| round.is_agreed(node_id, begun_lsn, &replicas));
     Ok(agreed.map(|round| round.lsn).max().unwrap_or(0))
 }
 
@@ -138,9 +138,9 @@ fn rounds(read: &dyn Read, shard: u64) -> Result<Vec<Round>, ViewError> {
 
 impl Round {
     /// Returns true if more than half of the set confirm the digest of this replica, and if every other available
-    /// replica reported the same digest. The first argument is this node, and the LSN of the snapshot that its state
-    /// was built from.
-    fn is_agreed(&self, (node_id, begun_lsn): (u64, u64), replicas: &Replicas) -> bool {
+    /// replica reported the same digest. `node_id` is this node, and `begun_lsn` the LSN of the snapshot that its
+    /// state was built from.
+    fn is_agreed(&self, node_id: u64, begun_lsn: u64, replicas: &Replicas) -> bool {
         let digest = self.digest;
         let agrees = |other: &v1::Member| {
             let report = self.report.get(&other.node_id);
@@ -191,7 +191,7 @@ mod tests {
             digest: 7,
             report: report.collect(),
         };
-        round.is_agreed((1, 0), replicas)
+        round.is_agreed(1, 0, replicas)
     }
 
     #[test]

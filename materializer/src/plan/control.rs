@@ -242,14 +242,17 @@ pub fn conversion_ended(context: &Context<'_>, begun_lsn: u64) -> Planned {
     fact(context, Kind::ConversionEnded(ended))
 }
 
+/// The digest of a state, and its LSN.
+#[derive(Clone, Copy)]
+pub struct DigestAt {
+    pub lsn: u64,
+    pub digest: u64,
+}
+
 /// FOLD-X4b: records the digest of a replica. Any replica can write this record, and the guard checks that it is a
 /// replica.
-pub fn digest_taken(
-    shard: u64,
-    node_id: u64,
-    (lsn, digest): (u64, u64),
-    begun_lsn: u64,
-) -> Planned {
+pub fn digest_taken(shard: u64, node_id: u64, taken: DigestAt, begun_lsn: u64) -> Planned {
+    let DigestAt { lsn, digest } = taken;
     let guard = Guard::Replica(v1::ReplicaGuard { shard, node_id });
     let taken = v1::DigestTaken {
         shard,

@@ -45,7 +45,7 @@ impl Overlay {
         for (space, key, value) in written.into_writes() {
             let at = (space, key);
             if foreign {
-                if !lockable(&at) {
+                if !lockable(at.0, &at.1) {
                     continue;
                 }
                 self.locks.insert(at.clone(), ticket);
@@ -113,7 +113,7 @@ impl Overlay {
 /// Returns whether a row can be locked. This applies to entries, directories, and what several names share. Locking a
 /// directory's own row has no effect: its changes are differences, which do not conflict (FOLD-P1), and nothing
 /// checks its lock.
-fn lockable((space, key): &Key) -> bool {
+fn lockable(space: Keyspace, key: &[u8]) -> bool {
     #[cfg(test)]
     if crate::mutants::on(crate::mutants::Mutant::InodesUnlocked) && keys::is_own(key) {
         return false;

@@ -85,10 +85,8 @@ impl<'a> ExtentGroups<'a> {
     }
 
     /// Returns `None` if only rows of older formats name the extent. These rows also name its group.
-    pub(crate) fn get(
-        &mut self,
-        (session, counter): ExtentKey,
-    ) -> Result<Option<GroupAt>, ViewError> {
+    pub(crate) fn get(&mut self, id: ExtentKey) -> Result<Option<GroupAt>, ViewError> {
+        let (session, counter) = id;
         let row_id = (session, counter / EXTENTS_PER_GROUPS_ROW);
         if self.last.as_ref().is_none_or(|(last, _)| *last != row_id) {
             let key = keys::extent_groups(session, counter);

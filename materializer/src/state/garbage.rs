@@ -79,7 +79,8 @@ impl Judge<'_> {
 /// Searches about this many rows of the block map, beginning with an extent. The extents of replaced snapshots are garbage,
 /// too.
 pub(crate) fn garbage(read: &dyn Read, from: ExtentKey, rows: usize) -> Result<Found, ViewError> {
-    find(read, (&first_row(from), HOLDS_END), rows, true)
+    let (session, counter) = from;
+    find(read, &first_row(session, counter), HOLDS_END, rows, true)
 }
 
 /// Returns the extents of a run that are garbage.
@@ -90,19 +91,20 @@ pub(crate) fn garbage_in(
 ) -> Result<Vec<Garbage>, ViewError> {
     let end = run.first_counter.saturating_add(run.extents.into());
     let (from, to) = (
-        first_row((run.session, run.first_counter)),
-        first_row((run.session, end)),
+        first_row(run.session, run.first_counter),
+        first_row(run.session, end),
     );
-    Ok(find(read, (&from, &to), usize::MAX, with_snapshots)?.garbage)
+    Ok(find(read, &from, &to, usize::MAX, with_snapshots)?.garbage)
 }
 
-fn first_row((session, counter): ExtentKey) -> Vec<u8> {
+fn first_row(session: u64, counter: u64) -> Vec<u8> {
     keys::hold(&v1::ExtentId { session, counter }, 0, 0)
 }
 
 fn find(
     read: &dyn Read,
-    (from, to): (&[u8], &[u8]),
+    from: &[u8],
+    to: &[u8],
     rows: usize,
     with_snapshots: bool,
 ) -> Result<Found, ViewError> {

@@ -163,7 +163,11 @@ impl Losses {
     /// Returns text for people: "it has the last copy of …".
     pub(crate) fn told(&self) -> String {
         let mut text = String::new();
-        let records: Vec<String> = self.ranges.iter().map(range).collect();
+        let records: Vec<String> = self
+            .ranges
+            .iter()
+            .map(|&(first, last)| range(first, last))
+            .collect();
         if !records.is_empty() {
             let _ = write!(
                 text,
@@ -208,7 +212,7 @@ impl Losses {
     }
 }
 
-fn range((first, last): &(u64, u64)) -> String {
+fn range(first: u64, last: u64) -> String {
     match first == last {
         true => format!("LSN {first}"),
         false => format!("LSNs {first} to {last}"),

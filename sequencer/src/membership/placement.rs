@@ -44,7 +44,7 @@ impl Sight<'_> {
     }
 
     /// Returns whether this incarnation of the node beats.
-    pub(crate) fn beats(&self, (node, incarnation): (u64, u64)) -> bool {
+    pub(crate) fn beats(&self, node: u64, incarnation: u64) -> bool {
         let member = self.order.members.get(&node);
         member.is_some_and(|member| member.incarnation == incarnation)
             && self.pulses.is_beating(self.order, node)

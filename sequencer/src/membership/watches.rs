@@ -58,7 +58,7 @@ impl Watches {
         let mut missed = BTreeMap::new();
         for (_, lane) in lanes() {
             let owner = (lane.owner_node, lane.owner_incarnation);
-            if !sight.beats(owner) {
+            if !sight.beats(lane.owner_node, lane.owner_incarnation) {
                 let since = self.owners.get(&owner).copied().unwrap_or(now_us);
                 missed.insert(owner, since);
             }

@@ -54,14 +54,15 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             }
             opened => opened?,
         };
-        append(call, (&local, bytes), &place, if_size.take(), args.create).await?;
+        append(call, &local, bytes, &place, if_size.take(), args.create).await?;
     }
     Ok(())
 }
 
 async fn append(
     call: &Call,
-    (local, bytes): (&Local, Source),
+    local: &Local,
+    bytes: Source,
     place: &ResolvedAddress,
     if_size: Option<u64>,
     create: bool,

@@ -54,7 +54,11 @@ async fn hard(call: &Call, args: &Args) -> Outcome {
     target::same_cluster(call, &from, &to).await?;
     let done = from.fs.link(&from.at, &to.at).await?;
     let target = from.typed.to_string();
-    linked(call, &to, (&target, &target), done)
+    let target = Target {
+        for_people: &target,
+        for_programs: &target,
+    };
+    linked(call, &to, target, done)
 }
 
 async fn symbolic(call: &Call, args: &Args) -> Outcome {
@@ -63,17 +67,27 @@ async fn symbolic(call: &Call, args: &Args) -> Outcome {
     let place = place(call.target(&args.link).await?, target)?;
     let done = place.fs.symlink(&place.at, target, args.force).await?;
     let raw = String::from_utf8_lossy(target);
-    linked(call, &place, (&shown, &raw), done)
+    let target = Target {
+        for_people: &shown,
+        for_programs: &raw,
+    };
+    linked(call, &place, target, done)
 }
 
-/// Reports the link. `target`: the text for people and the text for programs.
-fn linked(call: &Call, place: &ResolvedAddress, target: (&str, &str), done: Committed) -> Outcome {
+/// The target of a link in a report.
+struct Target<'a> {
+    for_people: &'a str,
+    for_programs: &'a str,
+}
+
+/// Reports the link.
+fn linked(call: &Call, place: &ResolvedAddress, target: Target<'_>, done: Committed) -> Outcome {
     call.wrote(Wrote {
         kind: "Linked",
         did: "linked",
         place,
-        more: format!(" to {}", target.0),
-        fields: json!({ "target": target.1, "inode": done.inode }),
+        more: format!(" to {}", target.for_people),
+        fields: json!({ "target": target.for_programs, "inode": done.inode }),
         lsn: done.lsn,
     })
 }

@@ -37,7 +37,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let into = target.typed.directory || several;
     target::refuse_same_last_names(&sources, &target.typed)?;
     call.each(&sources, |source| {
-        rename(call, source, &target, into, args.no_replace)
+        rename(call, source, &target, into, &args)
     })
     .await
 }
@@ -47,14 +47,14 @@ async fn rename(
     source: &OsString,
     target: &ResolvedAddress,
     into: bool,
-    no_replace: bool,
+    args: &Args,
 ) -> Outcome {
     let from = call.target(source).await?;
     let to = target::at(&from, target, into)?;
     target::same_cluster(call, &from, &to).await?;
     refuse_same_file(&from, &to).await?;
     call.undoing.may_replace_by_moving(&from, &to).await;
-    let done = match from.fs.rename(&from.at, &to.at, no_replace).await {
+    let done = match from.fs.rename(&from.at, &to.at, args.no_replace).await {
         Ok(done) => done,
         Err(refusal) => return Err(target::refused(&from, &to, refusal).await),
     };

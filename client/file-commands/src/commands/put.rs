@@ -101,7 +101,7 @@ async fn put(
     let place = place(&local, target, into)?;
     let Local::Path(path) = &local else {
         let (source, options) = (local::source(call, &local).await?, WriteOptions::default());
-        return put_one(call, (&local, source), &place, options, args).await;
+        return put_one(call, &local, source, &place, options, args).await;
     };
     let metadata = std::fs::metadata(path).map_err(|e| Failure::local("read", path, &e))?;
     refuse_special(path, metadata.file_type(), &place)?;
@@ -110,10 +110,10 @@ async fn put(
         return put_conditionally(call, path, &metadata, &place, args).await;
     }
     match metadata.is_dir() {
-        true => put_all(call, path, &place, None, args).await,
+        true => put_all(call, path, &place, Putting::Tree, args).await,
         false => {
             let (place, there) = for_file(&place).await?;
-            put_all(call, path, &place, Some(there), args).await
+            put_all(call, path, &place, Putting::File(there.map(Box::new)), args).await
         }
     }
 }
@@ -205,12 +205,13 @@ async fn put_conditionally(
     };
     let local = Local::Path(path.into());
     let source = one_version(&call.env, path, file)?;
-    put_one(call, (&local, source), place, options, args).await
+    put_one(call, &local, source, place, options, args).await
 }
 
 async fn put_one(
     call: &Call,
-    (local, source): (&Local, Source),
+    local: &Local,
+    source: Source,
     place: &ResolvedAddress,
     options: WriteOptions,
     args: &Args,
@@ -243,13 +244,20 @@ async fn put_one(
     })
 }
 
-/// Puts a file or a directory, and shows the progress. `there`: the entry that a single file may replace; `None`: it is
-/// not known.
+/// The kind of a transfer.
+enum Putting {
+    /// A directory with everything below it.
+    Tree,
+    /// A single file, with the entry that it may replace.
+    File(Option<Box<Seen<Entry>>>),
+}
+
+/// Puts a file or a directory, and shows the progress.
 async fn put_all(
     call: &Call,
     path: &Path,
     place: &ResolvedAddress,
-    there: Option<Option<Seen<Entry>>>,
+    putting: Putting,
     args: &Args,
 ) -> Outcome {
     let (progress, began) = (Arc::new(Progress::default()), call.env.now());
@@ -265,18 +273,18 @@ async fn put_all(
         };
         return preview(call, planned).await;
     }
-    match &there {
-        Some(there) => call.undoing.may_replace_entry(place, there.as_ref()),
-        None => call.undoing.may_replace(place).await,
+    match &putting {
+        Putting::File(there) => call.undoing.may_replace_entry(place, there.as_deref()),
+        Putting::Tree => call.undoing.may_replace(place).await,
     }
     let put = async {
         let (fs, at, progress) = (&place.fs, &place.at, progress.clone());
-        match there {
-            Some(there) => {
+        match putting {
+            Putting::File(there) => {
                 let there = there.map(|there| there.value);
                 fs.put_file(path, at, there, options, progress).await
             }
-            None => fs.put_tree(path, at, options, progress).await,
+            Putting::Tree => fs.put_tree(path, at, options, progress).await,
         }
     };
     let summary =

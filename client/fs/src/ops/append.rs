@@ -9,6 +9,7 @@ use crate::entry::Committed;
 use crate::fs::Fs;
 use crate::ops::gather;
 use crate::ops::policy::Storage;
+use crate::ops::stat::ExtentsAt;
 use crate::ops::write::{For, Source};
 use crate::when::When;
 
@@ -147,7 +148,10 @@ impl Fs {
     /// Returns a client whose condition on the version, if there is one, is the version that this made.
     pub(crate) async fn move_to_extents(&self, at: &Address) -> Result<Fs, Refusal> {
         let at = &self.follow_links(at, When::Head).await?.0;
-        let entry = self.stat_with_part(at, When::Head, 0, false).await?.entry;
+        let entry = self
+            .stat_with_part(at, When::Head, ExtentsAt::Offset(0))
+            .await?
+            .entry;
         let content = entry.content.clone().unwrap_or_default();
         if content.inline.is_empty() {
             return Ok(self.clone());

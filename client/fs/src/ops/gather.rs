@@ -7,7 +7,7 @@ use futures::TryStreamExt;
 
 use crate::address::Address;
 use crate::fs::Fs;
-use crate::ops::stat::length;
+use crate::ops::stat::{ExtentsAt, length};
 use crate::when::When;
 
 /// Longer appends are not gathered.
@@ -26,7 +26,7 @@ impl Fs {
     }
 
     async fn gather_last(&self, at: &Address) -> Result<(), Refusal> {
-        let last = self.stat_with_part(at, When::Head, 0, true).await?;
+        let last = self.stat_with_part(at, When::Head, ExtentsAt::End).await?;
         let short = short(last.extents());
         if short.len() < 2 {
             return Ok(());

@@ -12,7 +12,7 @@ use crate::address::Address;
 use crate::entry::{Entry, Kind};
 use crate::fs::Fs;
 use crate::ops::policy::Storage;
-use crate::ops::stat::InPart;
+use crate::ops::stat::{ExtentsAt, InPart};
 use crate::when::When;
 
 /// The number of groups whose redundancy is cached. A large cluster has some hundred.
@@ -40,7 +40,7 @@ impl Fs {
             _ if entry.extents == 0 => Ok(None),
             Some(content) => self.redundancy_in(&content.extents).await,
             None => {
-                let last = self.stat_with_part(at, when, 0, true).await?;
+                let last = self.stat_with_part(at, when, ExtentsAt::End).await?;
                 self.redundancy_in(last.extents()).await
             }
         }
@@ -90,12 +90,14 @@ impl Fs {
 
     /// Returns the file to which a path leads, with its last extents.
     pub(super) async fn last_part(&self, at: &Address) -> Result<(Address, InPart), Refusal> {
-        let last = self.stat_with_part(at, When::Head, 0, true).await?;
+        let last = self.stat_with_part(at, When::Head, ExtentsAt::End).await?;
         if last.entry.kind != Kind::Symlink {
             return Ok((at.clone(), last));
         }
         let (end, _) = self.follow_links(at, When::Head).await?;
-        let last = self.stat_with_part(&end, When::Head, 0, true).await?;
+        let last = self
+            .stat_with_part(&end, When::Head, ExtentsAt::End)
+            .await?;
         Ok((end, last))
     }
 

@@ -115,7 +115,7 @@ impl Fs {
         };
         let name = at.to_string();
         let content = entry.content.as_ref();
-        let parts = self.read_from(&name, content, (begins, Some(version)), range)?;
+        let parts = self.read_from(&name, content, begins, Some(version), range)?;
         let (fs, then) = (self.clone(), When::Lsn(entry.lsn));
         let bytes = filled(parts).or_else(move |refusal| {
             let fs = fs.clone();
@@ -142,7 +142,7 @@ impl Fs {
         content: Option<&v1::Content>,
         range: Option<Range<u64>>,
     ) -> Result<Parts, Refusal> {
-        self.read_from(name, content, (0, None), range)
+        self.read_from(name, content, 0, None, range)
     }
 
     /// Does the same if the first extent of `content` begins in the middle of the file. With the version of the file, the read
@@ -151,7 +151,8 @@ impl Fs {
         &self,
         name: &str,
         content: Option<&v1::Content>,
-        (begins, version): (u64, Option<Version>),
+        begins: u64,
+        version: Option<Version>,
         range: Option<Range<u64>>,
     ) -> Result<Parts, Refusal> {
         let Some(content) = content else {

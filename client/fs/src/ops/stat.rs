@@ -14,6 +14,15 @@ use crate::fs::Fs;
 use crate::links::Last;
 use crate::when::When;
 
+/// Selects some extents of a file.
+#[derive(Clone, Copy)]
+pub(crate) enum ExtentsAt {
+    /// The extents from this offset on.
+    Offset(u64),
+    /// The last extents.
+    End,
+}
+
 /// The optional parts of an answer.
 #[derive(Clone, Copy, Default)]
 struct Wanted {
@@ -114,10 +123,14 @@ impl Fs {
         when: When,
         range: &Range<u64>,
     ) -> Result<InPart, Refusal> {
-        let mut found = self.stat_with_part(at, when, range.start, false).await?;
+        let mut found = self
+            .stat_with_part(at, when, ExtentsAt::Offset(range.start))
+            .await?;
         let then = When::Lsn(found.entry.lsn);
         while found.ends < range.end.min(found.entry.size) && !found.extents().is_empty() {
-            let next = self.stat_with_part(at, then, found.ends, false).await?;
+            let next = self
+                .stat_with_part(at, then, ExtentsAt::Offset(found.ends))
+                .await?;
             if next.begins != found.ends {
                 // Released materializers always return all extents. The caller compares these with the size.
                 break;
@@ -129,15 +142,23 @@ impl Fs {
         Ok(found)
     }
 
-    /// Returns the entry with some extents from `offset` on, or with the last ones.
+    /// Returns the entry with some of its extents.
     pub(crate) async fn stat_with_part(
         &self,
         at: &Address,
         when: When,
-        offset: u64,
-        last: bool,
+        extents: ExtentsAt,
     ) -> Result<InPart, Refusal> {
-        let part = Some(v1::ContentPart { offset, last });
+        let part = Some(match extents {
+            ExtentsAt::Offset(offset) => v1::ContentPart {
+                offset,
+                last: false,
+            },
+            ExtentsAt::End => v1::ContentPart {
+                offset: 0,
+                last: true,
+            },
+        });
         let wanted = Wanted {
             part,
             ..Wanted::default()

@@ -154,7 +154,7 @@ impl Fs {
         }
         let storage = Box::pin(self.storage_for(at, purpose)).await?;
         let span = self.shared.dialog.step("fs.store");
-        let storing = self.store_in_extents((first.parts, source), size, storage, &settings);
+        let storing = self.store_in_extents(first.parts, source, size, storage, &settings);
         span.covers(Box::pin(storing)).await
     }
 
@@ -171,7 +171,8 @@ impl Fs {
 
     async fn store_in_extents(
         &self,
-        (first, mut source): (Vec<Part>, Source),
+        first: Vec<Part>,
+        mut source: Source,
         size: Option<u64>,
         storage: Storage,
         settings: &v1::Settings,

@@ -66,8 +66,7 @@ impl Keeper {
                 |opened: &Opened| self.granted.is_none() && opened.nonce == self.unopened.nonce;
             match opened.filter(is_first) {
                 Some(opened) => {
-                    let granted = (opened.granted, opened.settings_lsn);
-                    let grant = self.grant(granted, opened.primary);
+                    let grant = self.grant(opened.granted, opened.settings_lsn, opened.primary);
                     self.publish(Ok(grant));
                 }
                 None => within(asker, self.renew()).await,
@@ -150,7 +149,7 @@ impl Keeper {
             Err(_) => Err(silent(&address)),
         };
         match answered {
-            Ok(granted) => Ok(self.grant(granted, address)),
+            Ok((granted, settings_lsn)) => Ok(self.grant(granted, settings_lsn, address)),
             Err(refusal) => {
                 if asks_again(refusal.code()) {
                     let deadline = dialog.env.now() + patience;
@@ -172,8 +171,7 @@ impl Keeper {
         }
     }
 
-    fn grant(&self, granted: (v1::SessionGranted, u64), primary: String) -> Grant {
-        let (granted, settings_lsn) = granted;
+    fn grant(&self, granted: v1::SessionGranted, settings_lsn: u64, primary: String) -> Grant {
         let same = self
             .granted
             .as_ref()

@@ -34,8 +34,14 @@ struct State {
     ended: Option<Refusal>,
 }
 
-/// Returns the units of an opened lane, and how many of them must hold a record before it is cut.
-pub(super) fn write_set(opened: &v1::LaneOpened) -> Result<(Vec<u64>, usize), Refusal> {
+/// The units of a lane, and how many of them must hold a record before it is cut.
+pub(super) struct WriteSet {
+    pub(super) ids: Vec<u64>,
+    pub(super) write_quorum: usize,
+}
+
+/// Returns the write set of an opened lane.
+pub(super) fn write_set(opened: &v1::LaneOpened) -> Result<WriteSet, Refusal> {
     let (units, write_quorum) = (&opened.units, opened.write_quorum as usize);
     if write_quorum == 0 || write_quorum > units.len() {
         let why = format!("a quorum of {write_quorum} among {} units", units.len());
@@ -43,7 +49,7 @@ pub(super) fn write_set(opened: &v1::LaneOpened) -> Result<(Vec<u64>, usize), Re
         return Err(Refusal::new(Code::Invalid, what, why));
     }
     let ids = units.iter().map(|unit| unit.unit_id).collect();
-    Ok((ids, write_quorum))
+    Ok(WriteSet { ids, write_quorum })
 }
 
 impl Lane {

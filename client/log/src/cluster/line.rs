@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::hub::CutHub;
-use super::lane::{Lane, write_set};
+use super::lane::{Lane, WriteSet, write_set};
 use super::retry;
 use crate::appender::{Appender, InFlight, LaneWriter, Ticket, Trail, UnitsWithSpace, Window};
 use crate::machine::Machine;
@@ -102,7 +102,7 @@ pub(super) async fn open(hub: &Arc<CutHub>, owner: v1::Owner) -> Result<Appender
         async move { sequencer.open_lane(Caller::own(), request).await }
     })
     .await?;
-    let (ids, write_quorum) = write_set(&opened)?;
+    let WriteSet { ids, write_quorum } = write_set(&opened)?;
     let tail = Tail::new(opened.lane, chain_of(opened.chain_high, opened.chain_low));
     let machine = Machine::new(tail, &ids, write_quorum);
     let line = Arc::new(Line {
@@ -214,14 +214,14 @@ impl Line {
         self: &Arc<Self>,
         final_length: u64,
         opened: v1::LaneOpened,
-        (ids, write_quorum): &(Vec<u64>, usize),
+        set: &WriteSet,
     ) -> Result<(Arc<Lane>, Arc<Lane>), Refusal> {
         let mut state = self.state.lock();
         let gone = || Refusal::new(Code::State, "moving a lane", "it has ended");
         let former = state.lane.clone().ok_or_else(gone)?;
         let left = former.hand_over(final_length)?;
         let chain = chain_of(opened.chain_high, opened.chain_low);
-        let machine = Machine::succeed(left, opened.lane, chain, ids, *write_quorum);
+        let machine = Machine::succeed(left, opened.lane, chain, &set.ids, set.write_quorum);
         self.trail.continue_in(final_length, opened.lane);
         let (from, to) = (former.id(), opened.lane);
         tracing::info!(

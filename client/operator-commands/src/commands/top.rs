@@ -70,7 +70,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         call.env.sleep(args.every).await;
         match ask(call, &connector).await {
             Ok(now) => {
-                show(call, &screen, &args, (&before, &now))?;
+                show(call, &screen, &args, &before, &now)?;
                 before = now;
             }
             // The cluster is electing a leader, or restarting.
@@ -108,10 +108,11 @@ fn show(
     call: &Call,
     screen: &Screen,
     args: &Args,
-    pair: (&[ProcessAnswer], &[ProcessAnswer]),
+    before: &[ProcessAnswer],
+    now: &[ProcessAnswer],
 ) -> Outcome {
-    let rows = between(pair, args.sort);
-    let silent = pair.1.iter().filter_map(silence);
+    let rows = between(before, now, args.sort);
+    let silent = now.iter().filter_map(silence);
     let silent: Vec<String> = silent.collect();
     if !call.output.is_table() {
         let items = rows.iter().map(to_json).collect::<Vec<_>>();
@@ -143,7 +144,7 @@ fn silence(reply: &ProcessAnswer) -> Option<String> {
 }
 
 /// Returns rows for the processes that answered both times.
-fn between((before, now): (&[ProcessAnswer], &[ProcessAnswer]), sort: Sort) -> Vec<Row> {
+fn between(before: &[ProcessAnswer], now: &[ProcessAnswer], sort: Sort) -> Vec<Row> {
     let mut all = Vec::new();
     for reply in now {
         let earlier = before

@@ -55,9 +55,8 @@ impl Book {
     }
 
     /// Returns the role whose figure `name{role=…}` is 1.
-    pub(crate) fn state(&self, name: &str, own: (&str, &str)) -> String {
-        let own = [own];
-        let is = self.all(name, &own).find(|it| number(it) == Some(1.0));
+    pub(crate) fn state(&self, name: &str, labels: &[(&str, &str)]) -> String {
+        let is = self.all(name, labels).find(|it| number(it) == Some(1.0));
         let labels = is.into_iter().flat_map(|figure| &figure.labels);
         let role = labels.filter(|it| it.name == "role");
         role.map(|it| it.value.clone()).collect()

@@ -99,7 +99,7 @@ impl Span {
         let Some(parent) = parent else {
             return Span::default();
         };
-        Span::opened(env, parent, (name, who), env.now())
+        Span::opened(env, parent, name, who, env.now())
     }
 
     /// Begins a span that started earlier.
@@ -113,13 +113,14 @@ impl Span {
         let Some(parent) = parent else {
             return Span::default();
         };
-        Span::opened(env, parent, (name, who), since)
+        Span::opened(env, parent, name, who, since)
     }
 
     fn opened(
         env: &Env,
         parent: TraceContext,
-        (name, who): (&'static str, Who),
+        name: &'static str,
+        who: Who,
         since: Instant,
     ) -> Span {
         let context = TraceContext {

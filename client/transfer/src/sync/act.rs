@@ -485,7 +485,7 @@ impl Act {
         let set = match &self.way {
             Way::Get(Getting { to, .. }) => {
                 let (to, attr, kind) = (local::below(to, path), node.attr, node.kind);
-                let set = move || attributes::set((&to, On::Path(&to)), kind, &attr, keep_owner);
+                let set = move || attributes::set(&to, On::Path(&to), kind, &attr, keep_owner);
                 Ok(self.env.blocking(set).await)
             }
             Way::Put(Putting { put, to, .. }) | Way::Copy(Copying { put, to, .. }) => {

@@ -74,7 +74,7 @@ impl Unit {
             return;
         }
         self.stripes.know_holders(stripe);
-        self.copies.named(id, (stripe.first_lsn, stripe.last_lsn));
+        self.copies.named(id, stripe.first_lsn..=stripe.last_lsn);
         let left = |lane: &&v1::LaneState| lane.stripe == id && !is_trimmed(lane, trim_lsn);
         for state in lanes.iter().filter(left) {
             let owner = state.owner.unwrap_or_default();

@@ -12,8 +12,18 @@ use crate::state::{ROOT_INODE, counting};
 use crate::view::{Keyspace, Read, ViewError};
 use dfs_wire::v1;
 
+/// The directory that a pass has reached.
+#[derive(Clone, Copy)]
+struct Reached {
+    tree: u64,
+    inode: u64,
+}
+
 /// The first directory of the skeleton. It has no parent.
-const ROOT: (u64, u64) = (0, ROOT_INODE);
+const ROOT: Reached = Reached {
+    tree: 0,
+    inode: ROOT_INODE,
+};
 
 /// Begins to count when the format is switched on. If the root is the only directory, this step does everything.
 pub(super) fn begin(stage: &mut Stage<'_>) -> Result<(), ViewError> {
@@ -22,7 +32,7 @@ pub(super) fn begin(stage: &mut Stage<'_>) -> Result<(), ViewError> {
         false => Pass::Adding,
     };
     if pass == Pass::Done {
-        tell(stage, ROOT.0, ROOT.1)?;
+        tell(stage, ROOT.tree, ROOT.inode)?;
     }
     keep(stage, pass, ROOT)
 }
@@ -38,7 +48,11 @@ pub(crate) fn apply(
     let Some(counting) = counting(&stage.read())?.filter(|it| it.pass() != Pass::Done) else {
         return Ok(());
     };
-    let (pass, after) = (counting.pass(), (counting.tree, counting.inode));
+    let pass = counting.pass();
+    let after = Reached {
+        tree: counting.tree,
+        inode: counting.inode,
+    };
     let most = counted.directories.max(1) as usize;
     let next = next(stage, after, most)?;
     for (tree, inode, place) in &next {
@@ -49,9 +63,11 @@ pub(crate) fn apply(
         }
     }
     match (next.last(), pass) {
-        (Some((tree, inode, _)), _) if next.len() == most => keep(stage, pass, (*tree, *inode)),
+        (Some(&(tree, inode, _)), _) if next.len() == most => {
+            keep(stage, pass, Reached { tree, inode })
+        }
         (_, Pass::Adding) => {
-            tell(stage, ROOT.0, ROOT.1)?;
+            tell(stage, ROOT.tree, ROOT.inode)?;
             keep(stage, Pass::Telling, ROOT)
         }
         _ => keep(stage, Pass::Done, ROOT),
@@ -117,7 +133,7 @@ type Place = (u64, u64, PlaceValue);
 
 fn next(
     stage: &Stage<'_>,
-    (tree, inode): (u64, u64),
+    Reached { tree, inode }: Reached,
     most: usize,
 ) -> Result<Vec<Place>, ViewError> {
     let (_, to) = keys::all(letter::PLACE);
@@ -157,7 +173,11 @@ fn amend(
     stage.amend_row(Versioned::Namespace, &key, &row)
 }
 
-fn keep(stage: &mut Stage<'_>, pass: Pass, (tree, inode): (u64, u64)) -> Result<(), ViewError> {
+fn keep(
+    stage: &mut Stage<'_>,
+    pass: Pass,
+    Reached { tree, inode }: Reached,
+) -> Result<(), ViewError> {
     let value = CountingValue {
         pass: pass as i32,
         tree,

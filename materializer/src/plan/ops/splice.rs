@@ -158,7 +158,7 @@ pub(crate) fn push(
         let end = change.offset + change.length;
         let replaced = plan.planning.stretch(at.tree, entry, change.offset, end)?;
         if replaced.extents_in_rows() > EXTENTS_PER_RECORD && end == size_of(entry) {
-            return set_rest(plan, draft, at, entry, (replaced, change));
+            return set_rest(plan, draft, at, entry, replaced, change);
         }
         draft.blocks(&v1::Content {
             extents: replaced.extents,
@@ -195,7 +195,8 @@ fn set_rest(
     draft: &mut RecordDraft,
     at: &Located,
     entry: &EntryValue,
-    (replaced, change): (Stretch, Change),
+    replaced: Stretch,
+    change: Change,
 ) -> Result<(), Unplanned> {
     let put = change.content;
     let all = copying::source(at.tree, entry, 0);

@@ -46,7 +46,11 @@ impl<A> Shard<A> {
             }
             return Ok(());
         };
-        let planned = control::digest_taken(shard, node_id, (newest, digest), begun_lsn);
+        let at = control::DigestAt {
+            lsn: newest,
+            digest,
+        };
+        let planned = control::digest_taken(shard, node_id, at, begun_lsn);
         let draft = Draft {
             tags: planned.tags,
             guards: planned.guards_encoded,

@@ -42,7 +42,10 @@ pub(super) async fn why(call: &Call, typed: &OsStr) -> Outcome {
     let mut looking = pin!(look(call, typed));
     let within = SEEN_WITHIN.min(call.options.timeout());
     match call.env.timeout(within, &mut looking).await {
-        Ok(seen) => there(call, seen?, &status).await,
+        Ok(looked) => {
+            let (place, seen) = looked?;
+            there(call, place, seen, &status).await
+        }
         // The request is still running, so its spans show what it waits for.
         Err(_) => hangs(call, typed, &cluster, &status).await,
     }
@@ -72,11 +75,7 @@ async fn hangs(call: &Call, typed: &OsStr, cluster: &Cluster, status: &Status) -
     call.output.data("Why", 0, fields, name, &lines.join("\n"))
 }
 
-async fn there(
-    call: &Call,
-    (place, seen): (ResolvedAddress, Seen<Entry>),
-    status: &Status,
-) -> Outcome {
+async fn there(call: &Call, place: ResolvedAddress, seen: Seen<Entry>, status: &Status) -> Outcome {
     let path = quote::shown(&[b"/", place.at.path()].concat());
     let content = seen.content.as_ref();
     let mut groups: BTreeMap<u64, u64> = BTreeMap::new();
@@ -87,7 +86,7 @@ async fn there(
     }
     let held: Vec<Held> = groups
         .into_iter()
-        .map(|group| held(status, group))
+        .map(|(group, extents)| held(status, group, extents))
         .collect();
     let (owner, owned) = owner(status);
     let mut away: Vec<String> = held.iter().flat_map(Held::problems).collect();
@@ -188,7 +187,7 @@ fn unserved(call: &Call, seen: &status::Seen, path: &str, name: &[u8]) -> Outcom
         .data("Why", seen.last_lsn(), fields, name, &lines.join("\n"))
 }
 
-fn held(status: &Status, (group, extents): (u64, u64)) -> Held {
+fn held(status: &Status, group: u64, extents: u64) -> Held {
     let answers = status
         .materializers
         .iter()

@@ -22,7 +22,11 @@ pub(super) struct Tree {
 }
 
 /// Begin and end, in µs by the clock of the topmost span.
-type Time = (i64, i64);
+#[derive(Clone, Copy)]
+struct Time {
+    from: i64,
+    to: i64,
+}
 
 /// A span that has to be added to the tree.
 struct Todo<'a> {
@@ -36,9 +40,11 @@ struct Todo<'a> {
 
 impl Todo<'_> {
     fn time(&self) -> Time {
-        let (from, to) = time(self.span, self.shift);
-        let (first, last) = self.within;
-        (from.clamp(first, last), to.clamp(first, last))
+        let (own, within) = (time(self.span, self.shift), self.within);
+        Time {
+            from: own.from.clamp(within.from, within.to),
+            to: own.to.clamp(within.from, within.to),
+        }
     }
 }
 
@@ -64,7 +70,10 @@ impl Tree {
             span: top,
             depth: 0,
             shift: 0,
-            within: (time(top, 0).0, time(top, 0).0 + total_us as i64),
+            within: Time {
+                from: time(top, 0).from,
+                to: time(top, 0).from + total_us as i64,
+            },
         }));
         while let Some(next) = todo.pop() {
             let inner = below.get(&next.span.span).map_or(&[][..], Vec::as_slice);
@@ -175,11 +184,15 @@ fn clock(span: &TracedSpan) -> (&str, u64) {
 
 fn time(span: &TracedSpan, shift: i64) -> Time {
     let from = (span.start_us as i64).saturating_add(shift);
-    (from, from.saturating_add(span.duration_us as i64))
+    let to = from.saturating_add(span.duration_us as i64);
+    Time { from, to }
 }
 
-fn longer((from, to): Time, other: Time) -> Time {
-    (from.min(other.0), to.max(other.1))
+fn longer(one: Time, other: Time) -> Time {
+    Time {
+        from: one.from.min(other.from),
+        to: one.to.max(other.to),
+    }
 }
 
 /// Returns the duration of the root. If the client's own spans are missing, there is no root: then returns the
@@ -194,7 +207,7 @@ fn total_us(tops: &[&TracedSpan]) -> u64 {
         let all = seen.entry(clock(span)).or_insert(time);
         *all = longer(*all, time);
     }
-    let longest = seen.values().map(|(from, to)| to - from).max();
+    let longest = seen.values().map(|time| time.to - time.from).max();
     longest.unwrap_or_default() as u64
 }
 
@@ -215,7 +228,10 @@ fn placed<'a>(parent: &Todo<'_>, inner: &[&'a TracedSpan]) -> Vec<Todo<'a>> {
             false => 0,
         };
         let within = match outlasts(span, parent.span) {
-            true => (time_of_parent.0, time_of_parent.0),
+            true => Time {
+                to: time_of_parent.from,
+                ..time_of_parent
+            },
             false => time_of_parent,
         };
         Todo {
@@ -226,7 +242,7 @@ fn placed<'a>(parent: &Todo<'_>, inner: &[&'a TracedSpan]) -> Vec<Todo<'a>> {
         }
     });
     let mut todo: Vec<Todo<'_>> = todo.collect();
-    todo.sort_by_key(|next| (time(next.span, next.shift).0, next.span.span));
+    todo.sort_by_key(|next| (time(next.span, next.shift).from, next.span.span));
     todo
 }
 
@@ -237,24 +253,24 @@ fn outlasts(span: &TracedSpan, parent: &TracedSpan) -> bool {
     is_answered && span.duration_us > parent.duration_us
 }
 
-fn to_fit((from, to): Time, (first, last): Time) -> i64 {
-    if first <= from && to <= last {
+fn to_fit(Time { from, to }: Time, within: Time) -> i64 {
+    if within.from <= from && to <= within.to {
         return 0;
     }
-    let spare = (last - first).saturating_sub(to - from).max(0);
-    first + spare / 2 - from
+    let spare = (within.to - within.from).saturating_sub(to - from).max(0);
+    within.from + spare / 2 - from
 }
 
 /// Returns the part of its time that lies in none of its steps. If some of its steps were forgotten, counts only the
 /// time after them.
 fn own_us(next: &Todo<'_>, inner: &[Todo<'_>]) -> u64 {
-    let (from, to) = next.time();
-    let begins = time(next.span, next.shift).0;
+    let Time { from, to } = next.time();
+    let begins = time(next.span, next.shift).from;
     let mut at = from.max(begins.saturating_add(next.span.forgotten_us as i64));
     let mut own = 0;
-    for (begins, ends) in inner.iter().map(Todo::time) {
-        own += (begins.min(to) - at).max(0);
-        at = at.max(ends);
+    for step in inner.iter().map(Todo::time) {
+        own += (step.from.min(to) - at).max(0);
+        at = at.max(step.to);
     }
     (own + (to - at).max(0)) as u64
 }

@@ -78,7 +78,7 @@ pub(crate) fn is_beyond_repair(seen: &Seen, answer: &v1::UnitStatusAnswer) -> bo
 
 fn lack(seen: &Seen, stripe: &v1::StripeState) -> Option<(Lack, Ranges)> {
     let whole = range(seen, stripe);
-    let unserved = unserved(seen, stripe, whole);
+    let unserved = unserved(seen, stripe);
     let lack = match stripe.reach() {
         StripeReach::Lost => match &unserved {
             Some(ranges) if ranges.is_empty() => Lack::SomeLost,
@@ -120,7 +120,8 @@ fn parts<'a>(
 
 /// Returns the LSNs of the stripe that every live unit lacks; `None`: none of its units is live. A unit that does not
 /// answer may have all of them.
-fn unserved(seen: &Seen, stripe: &v1::StripeState, whole: (u64, u64)) -> Option<Ranges> {
+fn unserved(seen: &Seen, stripe: &v1::StripeState) -> Option<Ranges> {
+    let whole = range(seen, stripe);
     let live = parts(seen, stripe).filter(|(unit, _)| unit.live);
     let answers: Vec<_> = live.map(|(_, answer)| answer).collect();
     let all = answers.iter().map(|it| it.map_or(Vec::new(), missing));

@@ -175,7 +175,11 @@ fn nothing_is_deleted_while_the_state_is_in_doubt() {
         let report = *report.unwrap();
         let says = async |digest: u64| {
             let lane = dfs_log::SharedLog::appender(&*depot.cluster.log, Default::default());
-            let taken = control::digest_taken(0, 2, (report.lsn, digest), 0);
+            let at = control::DigestAt {
+                lsn: report.lsn,
+                digest,
+            };
+            let taken = control::digest_taken(0, 2, at, 0);
             append(&lane.await.unwrap(), taken);
         };
         says(report.digest + 1).await;
