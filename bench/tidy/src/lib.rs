@@ -17,6 +17,7 @@ pub mod lengths;
 mod manifests;
 pub mod modules;
 pub mod names;
+pub mod parameters;
 pub mod programs;
 pub mod purity;
 pub mod root;
@@ -64,6 +65,7 @@ pub fn check(tree: &Tree) -> Vec<Fault> {
     faults.extend(lengths::check(&parsed));
     faults.extend(modules::check(&parsed, &compiled));
     faults.extend(names::check(tree, &parsed));
+    faults.extend(parameters::check(&parsed));
     faults.extend(programs::check(tree));
     faults.extend(purity::check(&parsed));
     faults.extend(root::check(tree));
