@@ -14,6 +14,15 @@ use crate::fs::Fs;
 use crate::links::Last;
 use crate::when::When;
 
+/// Selects some extents of a file.
+#[derive(Clone, Copy)]
+pub(crate) enum ExtentsAt {
+    /// The extents from this offset on.
+    Offset(u64),
+    /// The last extents.
+    End,
+}
+
 /// The optional parts of an answer.
 #[derive(Clone, Copy, Default)]
 struct Wanted {
@@ -114,10 +123,14 @@ impl Fs {
         when: When,
         range: &Range<u64>,
     ) -> Result<InPart, Refusal> {
-        let mut found = self.stat_with_part(at, when, range.start, false).await?;
+        let mut found = self
+            .stat_with_part(at, when, ExtentsAt::Offset(range.start))
+            .await?;
         let then = When::Lsn(found.entry.lsn);
         while found.ends < range.end.min(found.entry.size) && !found.extents().is_empty() {
-            let next = self.stat_with_part(at, then, found.ends, false).await?;
+            let next = self
+                .stat_with_part(at, then, ExtentsAt::Offset(found.ends))
+                .await?;
             if next.begins != found.ends {
                 // Released materializers always return all extents. The caller compares these with the size.
                 break;
@@ -129,15 +142,23 @@ impl Fs {
         Ok(found)
     }
 
-    /// Returns the entry with some extents from `offset` on, or with the last ones.
+    /// Returns the entry with some of its extents.
     pub(crate) async fn stat_with_part(
         &self,
         at: &Address,
         when: When,
-        offset: u64,
-        last: bool,
+        extents: ExtentsAt,
     ) -> Result<InPart, Refusal> {
-        let part = Some(v1::ContentPart { offset, last });
+        let part = Some(match extents {
+            ExtentsAt::Offset(offset) => v1::ContentPart {
+                offset,
+                last: false,
+            },
+            ExtentsAt::End => v1::ContentPart {
+                offset: 0,
+                last: true,
+            },
+        });
         let wanted = Wanted {
             part,
             ..Wanted::default()
@@ -223,7 +244,7 @@ impl Fs {
             lsn,
             log_time_us,
             value,
-        } = answer.await?;
+        } = answer.await.map_err(|refusal| of_path(refusal, at))?;
         let (content_offset, policies) = (value.content_offset, Policies::of(&value));
         let entry = Entry::from_wire(*value)?;
         // Released materializers look only at the name.
@@ -265,6 +286,15 @@ impl Fs {
 fn gone(at: &Address) -> Refusal {
     let why = "this entry was renamed or removed, and another one has its name now";
     Refusal::new(Code::NotFound, at.to_string(), why)
+}
+
+/// Lets a refusal of the path name only the path. The lookup is a step of another operation, which the caller names.
+fn of_path(refusal: Refusal, at: &Address) -> Refusal {
+    match refusal.code() {
+        Code::NotFound if at.known().is_some() => refusal, // it names the inode
+        Code::NotFound | Code::WrongKind => refusal.naming(at.to_string()),
+        _ => refusal,
+    }
 }
 
 /// An entry as one request returns it.

@@ -11,7 +11,7 @@ use dfs_wire::{Code, Refusal, v1};
 use tokio::sync::watch;
 
 use super::{Fresh, Grant, Opened, State, Unopened, Wanted};
-use crate::dialog::{Backoff, Dialog, Retried, asks_again, silent};
+use crate::dialog::{Dialog, Pauses, Retried, asks_again, silent};
 
 /// The lease is renewed after a third of its length, so two renewals may fail.
 const RENEW_AT: u64 = 3;
@@ -66,8 +66,7 @@ impl Keeper {
                 |opened: &Opened| self.granted.is_none() && opened.nonce == self.unopened.nonce;
             match opened.filter(is_first) {
                 Some(opened) => {
-                    let granted = (opened.granted, opened.settings_lsn);
-                    let grant = self.grant(granted, opened.primary);
+                    let grant = self.grant(opened.granted, opened.settings_lsn, opened.primary);
                     self.publish(Ok(grant));
                 }
                 None => within(asker, self.renew()).await,
@@ -77,7 +76,7 @@ impl Keeper {
 
     /// Retries until the primary grants a session or refuses with a permanent reason.
     async fn renew(&mut self) {
-        let (mut backoff, mut retried) = (Backoff::default(), Retried::default());
+        let (mut pauses, mut retried) = (Pauses::default(), Retried::default());
         let mut is_first = true;
         loop {
             let refusal = match self.ask(&mut retried).await {
@@ -96,7 +95,7 @@ impl Keeper {
                 .send_modify(|state| state.trouble = Some(retried.why(&self.dialog, refusal)));
             if !is_led {
                 let far = self.dialog.deadline();
-                backoff.pause(&self.dialog.env, far).await;
+                pauses.pause(&self.dialog.env, far).await;
             }
         }
     }
@@ -150,7 +149,7 @@ impl Keeper {
             Err(_) => Err(silent(&address)),
         };
         match answered {
-            Ok(granted) => Ok(self.grant(granted, address)),
+            Ok((granted, settings_lsn)) => Ok(self.grant(granted, settings_lsn, address)),
             Err(refusal) => {
                 if asks_again(refusal.code()) {
                     let deadline = dialog.env.now() + patience;
@@ -172,8 +171,7 @@ impl Keeper {
         }
     }
 
-    fn grant(&self, granted: (v1::SessionGranted, u64), primary: String) -> Grant {
-        let (granted, settings_lsn) = granted;
+    fn grant(&self, granted: v1::SessionGranted, settings_lsn: u64, primary: String) -> Grant {
         let same = self
             .granted
             .as_ref()

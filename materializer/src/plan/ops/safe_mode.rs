@@ -6,7 +6,7 @@ use dfs_wire::{Code, Refusal, v1};
 
 const WHY: &str = "the cluster is in safe mode, and refuses changes until an operator ends it";
 const ADVICE: &str =
-    "Look with `dfsctl safemode get` who entered it and when; `dfsctl safemode leave` ends it";
+    "Run `dfsctl safemode get` to see who entered it and when; `dfsctl safemode leave` ends it";
 
 /// Refuses the operation if safe mode is on.
 pub(crate) fn check(settings: &v1::Settings, op: &Op) -> Result<(), Refusal> {
@@ -21,13 +21,17 @@ pub(crate) fn check(settings: &v1::Settings, op: &Op) -> Result<(), Refusal> {
     let (verb, path) = condition::judged(op);
     let path = path_of(path);
     let operation = Operation { verb, path: &path };
-    Err(operation.refuse(Code::State, WHY).advice(ADVICE))
+    Err(explained(operation.refuse(Code::State, WHY)))
 }
 
 /// Refuses space for new extents, so that a client does not send bytes that it cannot commit.
 pub(crate) fn check_place(settings: &v1::Settings) -> Result<(), Refusal> {
     match settings.safe_mode {
-        true => Err(Refusal::new(Code::State, "placement", WHY).advice(ADVICE)),
+        true => Err(explained(Refusal::new(Code::State, "placement", WHY))),
         false => Ok(()),
     }
+}
+
+fn explained(refusal: Refusal) -> Refusal {
+    refusal.because(v1::StateCause::SafeMode).advice(ADVICE)
 }
