@@ -342,23 +342,23 @@ tests:
               runbook: deploy/runbook/DfsDamage.md
   - interval: 1m
     input_series:
-      - series: 'dfs_materializer_job_paused{node="4",job="repair"}'
+      - series: 'dfs_materializer_job_paused{job="dfs",node="4",exported_job="repair",work="repair"}'
         values: '1x120'
-      - series: 'dfs_materializer_job_total_bytes{node="4",job="repair"}'
+      - series: 'dfs_materializer_job_total_bytes{job="dfs",node="4",exported_job="repair",work="repair"}'
         values: '9x120'
-      - series: 'dfs_materializer_job_done_bytes{node="4",job="repair"}'
+      - series: 'dfs_materializer_job_done_bytes{job="dfs",node="4",exported_job="repair",work="repair"}'
         values: '0x120'
-      - series: 'dfs_materializer_job_paused{node="4",job="scrub"}'
+      - series: 'dfs_materializer_job_paused{job="dfs",node="4",exported_job="scrub",work="scrub"}'
         values: '0x120'
-      - series: 'dfs_materializer_job_total_bytes{node="4",job="scrub"}'
+      - series: 'dfs_materializer_job_total_bytes{job="dfs",node="4",exported_job="scrub",work="scrub"}'
         values: '900x120'
-      - series: 'dfs_materializer_job_done_bytes{node="4",job="scrub"}'
+      - series: 'dfs_materializer_job_done_bytes{job="dfs",node="4",exported_job="scrub",work="scrub"}'
         values: '0+1x120'
-      - series: 'dfs_materializer_job_paused{node="4",job="drain-unit-3"}'
+      - series: 'dfs_materializer_job_paused{job="dfs",node="4",exported_job="drain-unit-3",work="drain-unit-3"}'
         values: '0x120'
-      - series: 'dfs_materializer_job_total_bytes{node="4",job="drain-unit-3"}'
+      - series: 'dfs_materializer_job_total_bytes{job="dfs",node="4",exported_job="drain-unit-3",work="drain-unit-3"}'
         values: '900x120'
-      - series: 'dfs_materializer_job_done_bytes{node="4",job="drain-unit-3"}'
+      - series: 'dfs_materializer_job_done_bytes{job="dfs",node="4",exported_job="drain-unit-3",work="drain-unit-3"}'
         values: '7x120'
     alert_rule_test:
       - {eval_time: 0m, alertname: DfsRepairPaused, exp_alerts: []}
@@ -373,7 +373,7 @@ tests:
       - eval_time: 100m
         alertname: DfsJobStuck
         exp_alerts:
-          - exp_labels: {job: "drain-unit-3", severity: "warning"}
+          - exp_labels: {work: "drain-unit-3", severity: "warning"}
             exp_annotations:
               summary: 'job/drain-unit-3 makes no progress'
               runbook: deploy/runbook/DfsJobStuck.md

@@ -146,7 +146,7 @@ groups:
           summary: 'files have fewer copies than required'
           runbook: deploy/runbook/DfsFilesUnderReplicated.md
       - alert: DfsRepairPaused
-        expr: max(dfs_materializer_job_paused{job="repair"}) == 1
+        expr: max(dfs_materializer_job_paused{work="repair"}) == 1
         for: 5m
         labels:
           severity: warning
@@ -154,12 +154,12 @@ groups:
           summary: 'the repair of files is paused'
           runbook: deploy/runbook/DfsRepairPaused.md
       - alert: DfsJobStuck
-        expr: max by (job) (dfs_materializer_job_total_bytes{job!="balance"} - dfs_materializer_job_done_bytes) > 0 unless max by (job) (dfs_materializer_job_paused) == 1 unless max by (job) (changes(dfs_materializer_job_done_bytes[10m])) > 0
+        expr: max by (work) (dfs_materializer_job_total_bytes{work!="balance"} - dfs_materializer_job_done_bytes) > 0 unless max by (work) (dfs_materializer_job_paused) == 1 unless max by (work) (changes(dfs_materializer_job_done_bytes[10m])) > 0
         for: 1h
         labels:
           severity: warning
         annotations:
-          summary: 'job/{{ $labels.job }} makes no progress'
+          summary: 'job/{{ $labels.work }} makes no progress'
           runbook: deploy/runbook/DfsJobStuck.md
       - alert: DfsDiskSpaceLow
         expr: min by (instance) (dfs_unit_disk_available_bytes / dfs_unit_disk_total_bytes or dfs_node_disk_available_bytes / dfs_node_disk_total_bytes) < 0.10

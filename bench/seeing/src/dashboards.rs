@@ -11,6 +11,8 @@ pub struct Panel {
     pub dashboard: String,
     pub title: String,
     pub queries: Vec<String>,
+    /// The templates for the names of its lines, such as `{{unit}}`.
+    pub legends: Vec<String>,
 }
 
 /// Returns every panel of every dashboard in the directory, sorted by file name.
@@ -52,7 +54,9 @@ fn panel(dashboard: &str, json: &Value) -> Result<Panel> {
     let targets = json["targets"].as_array().context("no targets")?;
     let query = |target: &Value| target["expr"].as_str().map(str::to_string);
     let queries: Option<Vec<String>> = targets.iter().map(query).collect();
+    let legend = |target: &Value| target["legendFormat"].as_str().map(str::to_string);
     Ok(Panel {
+        legends: targets.iter().filter_map(legend).collect(),
         dashboard: dashboard.into(),
         title: title.into(),
         queries: queries.with_context(|| format!("{title}: a target without a query"))?,

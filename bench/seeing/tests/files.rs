@@ -62,6 +62,38 @@ fn a_name_that_is_not_documented_is_found() {
 }
 
 #[test]
+fn nothing_depends_on_a_label_that_prometheus_overwrites() {
+    let text = std::fs::read_to_string(deploy().join("METRICS.md")).unwrap();
+    let panels = dashboards::read(&deploy().join("dashboards")).unwrap();
+    let rules = all_rules();
+    for lost in names::overwritten(&text) {
+        // Only these were released with such a label.
+        assert!(lost.metric.starts_with("dfs_materializer_job_"), "{lost:?}");
+        for rule in &rules {
+            let is_used = lost.is_used(&rule.expr, &rule.summary);
+            assert!(!is_used, "{}: {lost:?}", rule.name);
+        }
+        for panel in &panels {
+            let is_used = lost.is_used(&panel.queries.join(" "), &panel.legends.join(" "));
+            assert!(!is_used, "{}: {lost:?}", panel.title);
+        }
+    }
+}
+
+#[test]
+fn the_use_of_an_overwritten_label_is_found() {
+    let text = "| dfs_a | gauge | node, job, work | x |\n| dfs_b | gauge | node | a job |\n";
+    let [lost] = &names::overwritten(text)[..] else {
+        panic!("only dfs_a has such a label");
+    };
+    assert!(lost.is_used("dfs_a{job=\"repair\"}", ""));
+    assert!(lost.is_used("max by (job) (dfs_a)", ""));
+    assert!(lost.is_used("dfs_a", "{{ $labels.job }} waits"));
+    assert!(!lost.is_used("max by (work) (dfs_a)", "job/{{ $labels.work }}"));
+    assert!(!lost.is_used("dfs_b{job=\"dfs\"}", "{{job}}"));
+}
+
+#[test]
 fn every_alert_has_its_runbook_and_every_runbook_its_alert() {
     for rule in all_rules().iter().filter(|rule| rule.is_alert) {
         let name = &rule.name;

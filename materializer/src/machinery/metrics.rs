@@ -292,10 +292,10 @@ pub const METRICS: &[Metric] = &[
     Metric::of("dfs_materializer_disks_differ_ratio", Gauge, NODE, "Difference between the used shares of the fullest and the emptiest disk of log units, from 0 to 1; 0 unless this is the primary."),
     Metric::of("dfs_materializer_groups_moving", Gauge, NODE, "Groups of files that are moving to emptier disks; 0 unless this is the primary."),
     Metric::of("dfs_materializer_moving_bytes", Gauge, NODE, "Bytes that units still have to copy for groups that are moving."),
-    Metric::of("dfs_materializer_job_running", Gauge, &["node", "job"], "1 while the job works; 0 while it has no work, waits or is paused, and unless this is the primary."),
-    Metric::of("dfs_materializer_job_paused", Gauge, &["node", "job"], "1 while the job is paused."),
-    Metric::of("dfs_materializer_job_done_bytes", Gauge, &["node", "job"], "Bytes that the job has processed since the primary found the work; 0 unless this is the primary."),
-    Metric::of("dfs_materializer_job_total_bytes", Gauge, &["node", "job"], "Processed bytes of the job and those that are left; the value rises if more work is found."),
+    Metric::of("dfs_materializer_job_running", Gauge, &["node", "job", "work"], "1 while the job works; 0 while it has no work, waits or is paused, and unless this is the primary. Both `job` and `work` name the job; Prometheus renames `job`, so use `work`."),
+    Metric::of("dfs_materializer_job_paused", Gauge, &["node", "job", "work"], "1 while the job is paused."),
+    Metric::of("dfs_materializer_job_done_bytes", Gauge, &["node", "job", "work"], "Bytes that the job has processed since the primary found the work; 0 unless this is the primary."),
+    Metric::of("dfs_materializer_job_total_bytes", Gauge, &["node", "job", "work"], "Processed bytes of the job and those that are left; the value rises if more work is found."),
     Metric::of("dfs_materializer_snapshot_bytes", Gauge, NODE, "Size of the newest snapshot of the state."),
 ];
 
@@ -319,13 +319,15 @@ fn describe_jobs(status: &v1::MaterializerStatusAnswer, samples: &mut Samples) {
     }
     for job in jobs {
         let (name, progress) = (job.name.to_string(), &job.progress);
+        // Prometheus sets `job` itself, so queries use `work`. `job` stays for other readers.
+        let labels = [("job", name.as_str()), ("work", name.as_str())];
         for (metric, level) in [
             ("dfs_materializer_job_running", job.is_running().into()),
             ("dfs_materializer_job_paused", job.is_paused.into()),
             ("dfs_materializer_job_done_bytes", progress.done_bytes),
             ("dfs_materializer_job_total_bytes", progress.total_bytes),
         ] {
-            samples.add(metric, &[("job", &name)], Figure::Level(level as f64));
+            samples.add(metric, &labels, Figure::Level(level as f64));
         }
     }
 }
