@@ -377,3 +377,38 @@ tests:
             exp_annotations:
               summary: 'job/drain-unit-3 makes no progress'
               runbook: deploy/runbook/DfsJobStuck.md
+  - interval: 4m
+    input_series:
+      - series: 'dfs_materializer_job_paused{job="dfs",node="4",exported_job="repair",work="repair"}'
+        values: '1x400'
+      - series: 'dfs_materializer_job_paused{job="dfs",node="4",exported_job="collect",work="collect"}'
+        values: '1x400'
+      - series: 'dfs_materializer_job_paused{job="dfs",node="4",exported_job="balance",work="balance"}'
+        values: '1x200 0x200'
+    alert_rule_test:
+      - {eval_time: 23h, alertname: DfsJobPaused, exp_alerts: []}
+      - eval_time: 25h
+        alertname: DfsJobPaused
+        exp_alerts:
+          - exp_labels: {work: "collect", severity: "warning"}
+            exp_annotations:
+              summary: 'job/collect has been paused for a day'
+              runbook: deploy/runbook/DfsJobPaused.md
+  # Time begins at 0 here, so the past is negative. Unit 1 is eight days late, unit 2 one day, and unit 3 has no schedule.
+  - interval: 1m
+    input_series:
+      - series: 'dfs_unit_extents_scrub_due_timestamp_seconds{unit="1"}'
+        values: '-691200x120'
+      - series: 'dfs_unit_extents_scrub_due_timestamp_seconds{unit="2"}'
+        values: '-86400x120'
+      - series: 'dfs_unit_extents_scrub_due_timestamp_seconds{unit="3"}'
+        values: '0x120'
+    alert_rule_test:
+      - {eval_time: 50m, alertname: DfsScrubOverdue, exp_alerts: []}
+      - eval_time: 100m
+        alertname: DfsScrubOverdue
+        exp_alerts:
+          - exp_labels: {unit: "1", severity: "warning"}
+            exp_annotations:
+              summary: 'the scrub of unit 1 is more than a week late'
+              runbook: deploy/runbook/DfsScrubOverdue.md

@@ -161,6 +161,22 @@ groups:
         annotations:
           summary: 'job/{{ $labels.work }} makes no progress'
           runbook: deploy/runbook/DfsJobStuck.md
+      - alert: DfsJobPaused
+        expr: max by (work) (dfs_materializer_job_paused{work!="repair"}) == 1
+        for: 24h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'job/{{ $labels.work }} has been paused for a day'
+          runbook: deploy/runbook/DfsJobPaused.md
+      - alert: DfsScrubOverdue
+        expr: max by (unit) (time() - (dfs_unit_extents_scrub_due_timestamp_seconds != 0)) > 7 * 86400
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the scrub of unit {{ $labels.unit }} is more than a week late'
+          runbook: deploy/runbook/DfsScrubOverdue.md
       - alert: DfsDiskSpaceLow
         expr: min by (instance) (dfs_unit_disk_available_bytes / dfs_unit_disk_total_bytes or dfs_node_disk_available_bytes / dfs_node_disk_total_bytes) < 0.10
         for: 5m

@@ -123,6 +123,7 @@ pub const METRICS: &[Metric] = &[
     Metric::of("dfs_unit_extents_scrubbed_bytes_total", Counter, UNIT, "Bytes of extents that were read in the background to find damage."),
     Metric::of("dfs_unit_extents_scrub_passes_total", Counter, UNIT, "Complete scrubs of the extents."),
     Metric::of("dfs_unit_extents_scrubbed_timestamp_seconds", Gauge, UNIT, "End of the last complete scrub of the extents, as a Unix time; 0: there was none."),
+    Metric::of("dfs_unit_extents_scrub_due_timestamp_seconds", Gauge, UNIT, "When the next scrub of the extents is to begin, as a Unix time; in the past while the last one has not ended in time; 0: there is no schedule."),
     Metric::of("dfs_unit_extents_found_damaged_total", Counter, &["unit", "by"], "Damaged extents that were found by a scrub, or by a read."),
     Metric::of("dfs_unit_refused_reads", Gauge, UNIT, "Reads of extents that the disk has refused since the last complete scrub without such an error."),
     Metric::of("dfs_unit_bad_ranges", Gauge, UNIT, "Ranges of lanes that are damaged on this unit now."),
@@ -232,6 +233,10 @@ fn describe(status: &dfs_wire::v1::UnitStatusAnswer, samples: &mut Samples) {
         (
             "dfs_unit_extents_scrubbed_timestamp_seconds",
             scrub.last_ended_us / 1_000_000,
+        ),
+        (
+            "dfs_unit_extents_scrub_due_timestamp_seconds",
+            scrub.next_us / 1_000_000,
         ),
         ("dfs_unit_refused_reads", scrub.refused_reads),
         ("dfs_unit_damaged_extents", status.damaged_extents),
