@@ -17,6 +17,7 @@
 //!   first asks the other replicas whether they need them; `departures.rs`: notes which units have left groups (pure)
 //! - `jobs.rs`: how far each job of the cluster has come (pure)
 //! - `repairing.rs`: the progress of units that are to join groups (pure); `spreading.rs`: moves groups to emptier disks
+//! - `polling.rs`: asks units for their status, and pauses their scrubs; `known_settings.rs`: the settings of the cluster
 //! - `starting.rs`: after a cold start, waits for the reports before anything is deleted, repaired or balanced
 //!
 //! `decisions/0001-one-pass-then-changes.md` explains the reasons.
@@ -33,11 +34,13 @@ mod groups;
 mod holders;
 mod holdings;
 mod jobs;
+mod known_settings;
 mod lacks;
 mod last_copies;
 mod listening;
 mod mending;
 mod pass;
+mod polling;
 mod publishing;
 mod repairing;
 mod spreading;
@@ -64,9 +67,11 @@ use cluster_view::ClusterView;
 use comparisons::{Comparison, Comparisons, Coverage, Passed};
 use deleting::Deleting;
 use jobs::Jobs;
+use known_settings::KnownSettings;
 use listening::Listening;
 use mending::Mending;
 use pass::{Outcome, Pass, Step};
+use polling::Polling;
 use publishing::Publishing;
 pub(crate) use publishing::tell;
 use repairing::Repairing;
@@ -225,6 +230,8 @@ struct Inventory {
     cluster: ClusterView,
     publishing: Publishing,
     repairing: Repairing,
+    settings: KnownSettings,
+    polling: Polling,
     spreading: Spreading,
     jobs: Jobs,
     starting: Starting,
@@ -264,7 +271,9 @@ impl Inventory {
             cluster: ClusterView::default(),
             publishing: Publishing::new(hub),
             repairing,
-            spreading: Spreading::new(hub, env, connector),
+            settings: KnownSettings::default(),
+            polling: Polling::new(env, connector),
+            spreading: Spreading::new(hub),
             jobs: Jobs::default(),
             starting: Starting::new(hub),
             wanted: BTreeMap::new(),
@@ -306,19 +315,12 @@ impl Inventory {
                 .turn(feeds, &self.comparisons, groups, &members)?;
             let holds_back = self.hub.start_up.borrow().holds_back;
             self.look_at_repairs(&members);
-            let groups = &self.cluster.groups;
-            let seen = Seen {
-                comparisons: &self.comparisons,
-                groups,
-                members: &members,
-                departures: &self.cluster.departures,
-            };
-            self.spreading.turn(&seen).await?;
+            self.poll_units(&members).await?;
             if !holds_back {
-                let pace = self.spreading.pace();
+                let (groups, settings) = (&self.cluster.groups, &self.settings.current);
                 self.mending.lsn = self.hub.published.applied_lsn();
                 self.mending
-                    .turn(&mut self.comparisons, groups, &members, pace);
+                    .turn(&mut self.comparisons, groups, &members, settings);
                 let (comparisons, is_summed) = (&mut self.comparisons, self.checksums.is_none());
                 let deleted = self.deleting.turn(comparisons, is_summed, groups, &members);
                 deleted.await?;
@@ -328,6 +330,26 @@ impl Inventory {
             self.hub.env.sleep(pause).await;
         }
         Ok(())
+    }
+
+    /// Follows the settings, asks the units from time to time, and lets their answers decide which groups move.
+    async fn poll_units(&mut self, members: &v1::Members) -> Result<(), Refusal> {
+        if self.settings.follow(&self.hub).await? {
+            self.polling.hurry();
+        }
+        let settings = &self.settings.current;
+        let Some(statuses) = self.polling.turn(members, settings) else {
+            return Ok(());
+        };
+        let seen = Seen {
+            comparisons: &self.comparisons,
+            groups: &self.cluster.groups,
+            members,
+            departures: &self.cluster.departures,
+            statuses: &statuses,
+            settings,
+        };
+        self.spreading.decide(&seen).await
     }
 
     /// Reports the progress of the units that are to join groups to the shard.
@@ -372,7 +394,7 @@ impl Inventory {
     fn follow_jobs(&mut self, members: &v1::Members, is_awaited: bool) {
         let now_us = self.hub.clocks().now_us;
         let is_known = !is_awaited || self.hub.jobs.load().is_some();
-        let Some((settings, sizes)) = self.spreading.known().filter(|_| is_known) else {
+        let Some(sizes) = self.spreading.sizes().filter(|_| is_known) else {
             return;
         };
         if !self.jobs.is_due(now_us) {
@@ -386,7 +408,7 @@ impl Inventory {
             || self.hub.reaped.load(Ordering::Relaxed) != self.reaped.count
             || departures.are_due(&self.comparisons, members);
         let seen = jobs::Seen {
-            settings,
+            settings: &self.settings.current,
             members,
             groups: &self.cluster.groups,
             sizes,
@@ -394,7 +416,7 @@ impl Inventory {
             comparisons: &self.comparisons,
             report: &report,
             balance: (**balance).as_ref(),
-            scrubs: &self.spreading.scrubs,
+            scrubs: &self.polling.scrubs,
             conversions: &conversions,
             is_reaping,
         };

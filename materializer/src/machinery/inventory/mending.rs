@@ -7,6 +7,7 @@ use std::time::Duration;
 use dfs_env::Env;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::Connector;
+use dfs_wire::settings::of;
 use dfs_wire::{Refusal, v1};
 use futures::StreamExt;
 use tokio::sync::mpsc;
@@ -17,7 +18,6 @@ use super::copies::{Lack, add};
 use super::groups::Groups;
 use super::holders::{Holder, Holders};
 use super::lacks::Lacks;
-use super::spreading::Pace;
 use crate::control::placing::Units;
 use crate::control::repairs::{job_of_copies, only_balances};
 use crate::state::ExtentKey;
@@ -43,6 +43,14 @@ struct Ended {
 const EXTENTS_PER_MOVE: usize = 8;
 /// The maximum number of units that fetch such extents at the same time.
 const MOVING_MAX: usize = 2;
+
+/// The limits for the copies of one unit.
+#[derive(Clone, Copy)]
+struct Pace<'a> {
+    settings: &'a v1::Settings,
+    /// The unit may fetch extents that only move to an emptier disk.
+    may_move: bool,
+}
 
 /// The order of groups with missing extents: those that can lose the fewest units come first. Groups that only move to
 /// emptier disks come last.
@@ -143,7 +151,7 @@ impl Mending {
         comparisons: &mut Comparisons,
         groups: &Groups,
         members: &v1::Members,
-        pace: Pace,
+        settings: &v1::Settings,
     ) {
         let now = self.env.now();
         while let Ok(ended) = self.ended.1.try_recv() {
@@ -163,8 +171,8 @@ impl Mending {
                 continue;
             }
             let pace = Pace {
-                is_paused: pace.is_paused || moving >= MOVING_MAX,
-                ..pace
+                settings,
+                may_move: !settings.balance_paused && moving < MOVING_MAX,
             };
             let run = compared.run;
             let is_news = compared.is_whole() && state.whole_in_run != run;
@@ -274,7 +282,7 @@ fn next(
     comparisons: &Comparisons,
     groups: &Groups,
     members: &v1::Members,
-    (unit, pace): (u64, Pace),
+    (unit, pace): (u64, Pace<'_>),
     last: &mut Option<Tried>,
 ) -> Vec<(Tried, v1::LackingExtent)> {
     let Some(compared) = comparisons.units.get(&unit) else {
@@ -318,7 +326,8 @@ fn next(
     });
     let found = behind.filter_map(|(rank, lack)| {
         let is_urgent = rank.spare <= 0 && !rank.only_balances;
-        let bytes_per_s = u64::from(rank.only_balances) * pace.bytes_per_s;
+        let bytes_per_s = u64::from(rank.only_balances)
+            * (of(v1::Setting::BalanceMibPerS).get(pace.settings) << 20);
         let (only_reads, lacking) = lacking(lack)?;
         let tried = Tried {
             rank,
@@ -392,13 +401,13 @@ fn by_danger(
     lacks: &Lacks,
     groups: &Groups,
     members: &v1::Members,
-    (unit, pace): (u64, Pace),
+    (unit, pace): (u64, Pace<'_>),
 ) -> Vec<Rank> {
     let units = Units::new(members);
     let goes_on = |id: &u64| {
         let group = groups.get(*id);
         let job = group.map(|group| job_of_copies(group, unit, &units));
-        job.is_none_or(|job| !job.is_paused(&pace.settings))
+        job.is_none_or(|job| !job.is_paused(pace.settings))
     };
     let rank = |id: u64| {
         let group = groups.get(id);
@@ -409,7 +418,7 @@ fn by_danger(
         }
     };
     let mut ranks: Vec<Rank> = lacks.groups().filter(goes_on).map(rank).collect();
-    ranks.retain(|rank| !rank.only_balances || !pace.is_paused);
+    ranks.retain(|rank| !rank.only_balances || pace.may_move);
     ranks.sort_unstable();
     ranks
 }

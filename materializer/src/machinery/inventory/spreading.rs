@@ -1,24 +1,20 @@
-//! Keeps the disks of log units about equally full, and the copies of files in enough racks (FOLD-B12): asks the units how
-//! full their disks are, and decides which groups move next.
+//! Keeps the disks of log units about equally full, and the copies of files in enough racks (FOLD-B12): decides which groups
+//! move next.
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use dfs_env::Env;
-use dfs_rpc::caller::Caller;
-use dfs_rpc::roles::Connector;
-use dfs_wire::jobs::Kind;
 use dfs_wire::limits::PLANNED_MOVES_MAX;
 use dfs_wire::settings::of;
 use dfs_wire::{Refusal, v1};
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::comparisons::Comparisons;
 use super::departures::Departures;
 use super::groups::Groups;
 use super::pass::Sizes;
+use super::polling::Statuses;
 use crate::control::balancing::{Disk, Move, Spread, Step, Whole};
 use crate::control::placing::{Exchange, Units};
 use crate::control::repairs::{
@@ -28,10 +24,6 @@ use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
 use crate::state;
 
-/// How often the units are asked. Filling one percent of a disk takes longer.
-const ASK_EVERY: Duration = Duration::from_secs(10);
-/// If a unit has not answered within this time, no group begins to move.
-const ANSWER_WAIT: Duration = Duration::from_secs(2);
 /// The sizes of groups are counted again after this time, if records were folded since.
 const SIZES_LAST: Duration = Duration::from_secs(1800);
 /// The maximum number of groups that move at a time, and of those that concern one disk. The next ones are copied while
@@ -42,28 +34,9 @@ const MOVES_PER_DISK: usize = 4;
 /// take more space than was counted.
 const STAYS_AWAY: Duration = Duration::from_secs(24 * 3600);
 
-type Statuses = BTreeMap<u64, v1::UnitStatusAnswer>;
-
-/// How fast units may copy files that move to emptier disks.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Pace {
-    /// They say which other copies are paused.
-    pub(super) settings: v1::Settings,
-    pub(super) is_paused: bool,
-    pub(super) bytes_per_s: u64,
-}
-
 pub(super) struct Spreading {
     hub: Arc<RoleHub>,
-    env: Env,
-    connector: Arc<dyn Connector>,
-    ask_again: Instant,
-    asked: (mpsc::Sender<Statuses>, mpsc::Receiver<Statuses>),
-    /// The settings, with the LSN of their last change.
-    settings: Option<(u64, v1::Settings)>,
     sizes: Option<(Instant, Sizes)>,
-    /// The last scrub of each unit that has answered.
-    pub(super) scrubs: Vec<v1::ScrubPass>,
     /// The groups that have left a unit for the space on its disk, and when.
     left: BTreeMap<(u64, u64), Instant>,
     /// The LSN that was folded when each closed group was first seen. Later counts have all of its files.
@@ -78,35 +51,30 @@ pub(super) struct Seen<'a> {
     pub(super) groups: &'a Groups,
     pub(super) members: &'a v1::Members,
     pub(super) departures: &'a Departures,
+    pub(super) statuses: &'a Statuses,
+    pub(super) settings: &'a v1::Settings,
 }
 
 impl Spreading {
-    pub(super) fn new(hub: &Arc<RoleHub>, env: &Env, connector: &Arc<dyn Connector>) -> Spreading {
+    pub(super) fn new(hub: &Arc<RoleHub>) -> Spreading {
         Spreading {
             hub: hub.clone(),
-            env: env.clone(),
-            connector: connector.clone(),
-            ask_again: hub.env.now(),
-            asked: mpsc::channel(1),
-            settings: None,
             sizes: None,
-            scrubs: Vec::new(),
             left: BTreeMap::new(),
             closed_lsn: BTreeMap::new(),
             is_uncounted: false,
         }
     }
 
-    /// Returns the settings, and the sizes of groups. `None` until both are known.
-    pub(super) fn known(&self) -> Option<(&v1::Settings, &Sizes)> {
-        let (settings, sizes) = (self.settings.as_ref()?, self.sizes.as_ref()?);
-        Some((&settings.1, &sizes.1))
+    /// Returns the sizes of groups. `None` until they were counted.
+    pub(super) fn sizes(&self) -> Option<&Sizes> {
+        self.sizes.as_ref().map(|(_, sizes)| sizes)
     }
 
     pub(super) fn counted(&mut self, sizes: Sizes) {
         if sizes.is_complete {
             self.is_uncounted = false;
-            self.sizes = Some((self.env.now(), sizes));
+            self.sizes = Some((self.hub.env.now(), sizes));
         }
     }
 
@@ -114,36 +82,15 @@ impl Spreading {
     pub(super) fn wants_sizes(&self) -> bool {
         let sizes = self.sizes.as_ref();
         let is_old = sizes.is_some_and(|(at, sizes)| {
-            self.env.now() >= *at + SIZES_LAST && sizes.lsn < self.hub.published.applied_lsn()
+            self.hub.env.now() >= *at + SIZES_LAST && sizes.lsn < self.hub.published.applied_lsn()
         });
         is_old || self.is_uncounted
     }
 
-    pub(super) fn pace(&self) -> Pace {
-        let settings = self.settings.as_ref().map(|(_, settings)| settings);
-        settings.map_or(Pace::default(), |settings| Pace {
-            settings: *settings,
-            is_paused: settings.balance_paused,
-            bytes_per_s: of(v1::Setting::BalanceMibPerS).get(settings) << 20,
-        })
-    }
-
-    /// Asks the units from time to time, and publishes what their answers lead to.
-    pub(super) async fn turn(&mut self, seen: &Seen<'_>) -> Result<(), Refusal> {
-        self.follow_settings().await?;
-        let now = self.env.now();
-        if now >= self.ask_again {
-            self.ask_again = now + ASK_EVERY;
-            self.ask(seen.members);
-        }
-        let Ok(statuses) = self.asked.1.try_recv() else {
-            return Ok(());
-        };
-        let scrubs = statuses.values();
-        let scrubs = scrubs.filter_map(|status| status.extent_scrub.as_ref()?.pass);
-        self.scrubs = scrubs.collect();
-        self.note_moves(seen, now);
-        let (Some((_, settings)), Some((_, sizes))) = (&self.settings, &self.sizes) else {
+    /// Publishes the moves that the answers of the units lead to.
+    pub(super) async fn decide(&mut self, seen: &Seen<'_>) -> Result<(), Refusal> {
+        self.note_moves(seen, self.hub.env.now());
+        let Some((_, sizes)) = &self.sizes else {
             return Ok(());
         };
         let newest = self.hub.published.newest()?;
@@ -171,7 +118,7 @@ impl Spreading {
             balance,
             steps,
             is_uncounted,
-        } = survey.judge(&statuses, settings);
+        } = survey.judge();
         (self.is_uncounted, self.closed_lsn) = (is_uncounted, closed_lsn);
         self.hub.steps.store(Arc::new(steps));
         self.hub.balance.store(Arc::new(Some(balance)));
@@ -187,62 +134,6 @@ impl Spreading {
             let leaving = leaving.map(|unit| ((group.group, *unit), now));
             self.left.extend(leaving);
         }
-    }
-
-    async fn follow_settings(&mut self) -> Result<(), Refusal> {
-        let lsn = self.hub.settings_lsn.load(Ordering::Relaxed);
-        if self
-            .settings
-            .as_ref()
-            .is_some_and(|(known, _)| *known == lsn)
-        {
-            return Ok(());
-        }
-        let newest = self.hub.published.newest()?;
-        let settings = self.hub.on_store(move || state::settings(&*newest)).await?;
-        self.settings = Some((lsn, settings.map_err(view_failed)?));
-        self.ask_again = self.env.now();
-        Ok(())
-    }
-
-    /// Asks the units for their status, and tells those that do not know it yet whether scrubs are paused.
-    fn ask(&self, members: &v1::Members) {
-        let settings = self.settings.as_ref();
-        let is_paused = settings.is_some_and(|(_, it)| Kind::Scrub.is_paused(it));
-        let units = members.units.iter().filter(|unit| unit.live).cloned();
-        let (env, connector, tell) = (
-            self.env.clone(),
-            self.connector.clone(),
-            self.asked.0.clone(),
-        );
-        let asked = units.map(move |unit| {
-            let (env, connector) = (env.clone(), connector.clone());
-            async move {
-                let unit_id = unit.unit_id;
-                let status = async {
-                    let role = connector.unit(unit_id, &unit.address).await?;
-                    let status = role.status(v1::UnitStatusRequest { unit_id }).await?;
-                    let scrub = status.extent_scrub.as_ref();
-                    if scrub.is_some_and(|scrub| scrub.paused) != is_paused {
-                        let order = match is_paused {
-                            true => v1::ScrubOrder::Pause,
-                            false => v1::ScrubOrder::Resume,
-                        };
-                        let order = order.into();
-                        let request = v1::ScrubRequest { unit_id, order };
-                        let _ = role.scrub_extents(Caller::own(), request).await; // the next question repeats it
-                    }
-                    Ok::<_, Refusal>(status)
-                };
-                let status = env.timeout(ANSWER_WAIT, status).await.ok()?.ok()?;
-                Some((unit_id, status))
-            }
-        });
-        let asked: Vec<_> = asked.collect();
-        self.env.spawn("ask for space", async move {
-            let answers = futures::future::join_all(asked).await;
-            let _ = tell.try_send(answers.into_iter().flatten().collect()); // the last answers were not read yet
-        });
     }
 }
 
@@ -265,12 +156,40 @@ struct Judged {
     is_uncounted: bool,
 }
 
+/// The reason why no group begins to move.
+enum Awaited {
+    Format,
+    /// The unit has not answered.
+    Unit(u64),
+    StartUp,
+    Repair,
+}
+
+/// Completes the sentence "it waits for".
+impl fmt::Display for Awaited {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Awaited::Format => write!(
+                f,
+                "data format {BALANCES}, because a process runs an older build"
+            ),
+            Awaited::Unit(id) => write!(f, "unit {id}, which does not say how full its disk is"),
+            Awaited::StartUp => {
+                f.write_str("the log units, which report their files after the start")
+            }
+            Awaited::Repair => f.write_str("the repair of files, or a drain"),
+        }
+    }
+}
+
 impl Survey<'_> {
-    fn judge(&self, statuses: &Statuses, settings: &v1::Settings) -> Judged {
+    fn judge(&self) -> Judged {
         let Seen {
             comparisons,
             groups,
             members,
+            statuses,
+            settings,
             ..
         } = *self.seen;
         let units = Units::new(members).with_racks(settings);
@@ -297,7 +216,7 @@ impl Survey<'_> {
             .collect();
         let waits_for = self.waits_for(&units, statuses);
         let mut steps: Vec<Step> = too_large.into_iter().map(Step::Close).collect();
-        if waits_for.is_empty() && !settings.balance_paused {
+        if waits_for.is_none() && !settings.balance_paused {
             let due = planned.iter();
             let due = due.take_while(|next| next.gap_percent > threshold as f64);
             let is_free = |next: &&Move| racks.moves.iter().all(|other| other.group != next.group);
@@ -313,7 +232,7 @@ impl Survey<'_> {
             gap_permille: permille(gap),
             threshold_percent: threshold as u32,
             paused: settings.balance_paused,
-            waits_for,
+            waits_for: waits_for.map_or_else(String::new, |it| it.to_string()),
             disks: disks.into_iter().map(wire_disk).collect(),
             bytes_to_copy: moving.iter().map(left).sum(),
             under_way: moving.iter().filter_map(|it| self.under_way(it)).collect(),
@@ -407,7 +326,7 @@ impl Survey<'_> {
         listed + unlisted.map(|group| self.sizes.of(group)).sum::<u64>()
     }
 
-    fn waits_for(&self, units: &Units<'_>, statuses: &Statuses) -> String {
+    fn waits_for(&self, units: &Units<'_>, statuses: &Statuses) -> Option<Awaited> {
         // A repair that lacks space may even need the space that other groups leave.
         let is_stuck = |group: &v1::Group| {
             let finding = self.findings.get(&group.group);
@@ -417,23 +336,18 @@ impl Survey<'_> {
             is_to_change(group, units) && !only_balances(group, units) && !is_stuck(group)
         };
         if self.format < BALANCES {
-            return format!("data format {BALANCES}, because a process runs an older build");
+            return Some(Awaited::Format);
         }
         let is_counted = |unit: &&v1::UnitRef| unit.live && units.stays(unit.unit_id);
         let mut live = self.seen.members.units.iter().filter(is_counted);
         if let Some(silent) = live.find(|unit| !statuses.contains_key(&unit.unit_id)) {
-            return format!(
-                "unit {}, which does not say how full its disk is",
-                silent.unit_id
-            );
+            return Some(Awaited::Unit(silent.unit_id));
         }
         if self.is_starting {
-            return "the log units, which report their files after the start".into();
+            return Some(Awaited::StartUp);
         }
-        match self.seen.groups.iter().any(needs_repair) {
-            true => "the repair of files, or a drain".into(),
-            false => String::new(),
-        }
+        let is_repairing = self.seen.groups.iter().any(needs_repair);
+        is_repairing.then_some(Awaited::Repair)
     }
 
     fn under_way(&self, group: &v1::Group) -> Option<v1::GroupMove> {
