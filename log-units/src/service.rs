@@ -263,8 +263,13 @@ impl LogUnit for UnitRole {
         self.counted(metrics::MEND, async {
             self.check_running()?;
             check_unit(&self.ledger.config, request.unit_id)?;
-            let peers = (&self.connector, &self.assembling);
-            Ok(mend(&self.extents, &self.ledger, peers, request))
+            Ok(mend(
+                &self.extents,
+                &self.ledger,
+                &self.connector,
+                &self.assembling,
+                request,
+            ))
         })
         .await
     }

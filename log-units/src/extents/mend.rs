@@ -47,7 +47,8 @@ struct Mending {
 pub(crate) fn mend(
     extents: &Arc<Extents>,
     ledger: &Arc<Ledger>,
-    (connector, assembling): (&Arc<dyn Connector>, &Arc<Assembling>),
+    connector: &Arc<dyn Connector>,
+    assembling: &Arc<Assembling>,
     request: v1::MendRequest,
 ) -> Answers<v1::Mended> {
     extents.index.is_whole(request.whole_in_run);

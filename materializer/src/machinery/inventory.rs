@@ -82,13 +82,15 @@ use starting::Starting;
 const PAUSE: Duration = Duration::from_millis(2);
 /// Units are compared again after this time, because an upload that was unfinished when a unit returned may have been
 /// committed since. The next comparison follows after eight times as long, and so on.
-const RECHECK: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(6 * 3600));
+const FIRST_RECHECK: Duration = Duration::from_secs(60);
+const RECHECK_PAUSE_MAX: Duration = Duration::from_secs(6 * 3600);
 /// The minimum time between two comparisons that look for copies of extents which have left the block map.
 const REAPED_EVERY: Duration = Duration::from_secs(60);
 /// If lists are too old to judge last copies, the primary requests new ones immediately, then after this time, then
 /// after twice as long, and so on. The reason is that writers still commit extents to a group for some seconds after
 /// one of its units has left.
-const DOUBT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
+const FIRST_PAUSE: Duration = Duration::from_secs(2);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The minimum time between two lists of a unit that only show further copies which may be deleted.
 const NEXT_COPIES_EVERY: Duration = Duration::from_secs(60);
 /// How often the repairs are checked. Each check counts what the units of changing groups lack.
@@ -162,15 +164,15 @@ struct Recheck {
 impl Recheck {
     fn new(now: Instant) -> Recheck {
         Recheck {
-            at: now + RECHECK.0,
-            pause: RECHECK.0,
+            at: now + FIRST_RECHECK,
+            pause: FIRST_RECHECK,
         }
     }
 
     fn is_due(&mut self, now: Instant) -> bool {
         let is_due = now >= self.at;
         if is_due {
-            self.pause = (self.pause * 8).min(RECHECK.1);
+            self.pause = (self.pause * 8).min(RECHECK_PAUSE_MAX);
             self.at = now + self.pause;
         }
         is_due
@@ -185,7 +187,7 @@ struct Reaped {
     again: Instant,
 }
 
-/// Decides when lists are requested again for one reason: immediately, and then after pauses as in [`DOUBT`].
+/// Decides when lists are requested again for one reason: immediately, and then after pauses that begin with [`FIRST_PAUSE`].
 struct Patience {
     again: Instant,
     pause: Duration,
@@ -195,7 +197,7 @@ impl Patience {
     fn new(now: Instant) -> Patience {
         Patience {
             again: now,
-            pause: DOUBT.0,
+            pause: FIRST_PAUSE,
         }
     }
 
@@ -204,15 +206,15 @@ impl Patience {
         let is_over = now >= self.again;
         if is_over {
             self.again = now + self.pause;
-            self.pause = (self.pause * 2).min(DOUBT.1);
+            self.pause = (self.pause * 2).min(PAUSE_MAX);
         }
         is_over
     }
 
     /// Does the same for reasons that come and go. After a long time, the next one is another reason.
     fn is_over_for_another(&mut self, now: Instant) -> bool {
-        if now >= self.again + DOUBT.1 {
-            self.pause = DOUBT.0;
+        if now >= self.again + PAUSE_MAX {
+            self.pause = FIRST_PAUSE;
         }
         self.is_over(now)
     }

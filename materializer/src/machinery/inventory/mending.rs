@@ -27,8 +27,9 @@ const EXTENTS_PER_REQUEST: usize = 64;
 /// The maximum number of units that fetch at the same time, because each uses the disks and the network of other
 /// units.
 const UNITS_MAX: usize = 4;
-/// The wait after a fetch that failed. It doubles each time, up to the second value.
-const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// The wait after a fetch that failed. It doubles each time, up to [`PAUSE_MAX`].
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 struct Ended {
     unit: u64,
@@ -44,9 +45,10 @@ const EXTENTS_PER_MOVE: usize = 8;
 /// The maximum number of units that fetch such extents at the same time.
 const MOVING_MAX: usize = 2;
 
-/// The limits for the copies of one unit.
+/// A unit that is to fetch extents, with its limits.
 #[derive(Clone, Copy)]
-struct Pace<'a> {
+struct Fetcher<'a> {
+    unit: u64,
     settings: &'a v1::Settings,
     /// The unit may fetch extents that only move to an emptier disk.
     may_move: bool,
@@ -69,6 +71,12 @@ struct Tried {
     worst: Rank,
     /// No unit has an intact copy, and this one may find its own copy intact.
     only_reads: bool,
+}
+
+/// An extent that a unit is asked for.
+struct Chosen {
+    tried: Tried,
+    lacking: v1::LackingExtent,
 }
 
 /// The end of the last round through the list of a unit.
@@ -170,7 +178,8 @@ impl Mending {
             if waits || asked >= UNITS_MAX {
                 continue;
             }
-            let pace = Pace {
+            let fetcher = Fetcher {
+                unit: unit.unit_id,
                 settings,
                 may_move: !settings.balance_paused && moving < MOVING_MAX,
             };
@@ -178,30 +187,21 @@ impl Mending {
             let is_news = compared.is_whole() && state.whole_in_run != run;
             let chosen = match compared.lacks.is_empty() {
                 true => Vec::new(),
-                false => next(
-                    comparisons,
-                    groups,
-                    members,
-                    (unit.unit_id, pace),
-                    &mut state.last,
-                ),
+                false => next(comparisons, groups, members, fetcher, &mut state.last),
             };
-            let only_read = chosen.iter().filter(|(tried, _)| tried.only_reads);
-            let only_read = only_read.map(|(tried, _)| tried.id).collect();
-            let extents: Vec<_> = chosen.into_iter().map(|(_, lacking)| lacking).collect();
-            if extents.is_empty() && !is_news {
+            if chosen.is_empty() && !is_news {
                 // No other unit has the missing extents, or all of them were tried.
                 state.round = Some(Round::after(state.round, compared));
-                state.again = (!compared.lacks.is_empty()).then_some(now + PAUSE.0);
+                state.again = (!compared.lacks.is_empty()).then_some(now + FIRST_PAUSE);
                 continue;
             }
             state.is_asked = true;
-            state.is_moving = extents.iter().any(|extent| extent.bytes_per_s > 0);
+            state.is_moving = chosen.iter().any(|it| it.tried.rank.only_balances);
             if is_news {
                 state.whole_in_run = run;
             }
             let whole_in_run = if is_news { run } else { 0 };
-            self.ask(unit.clone(), (extents, only_read), members, whole_in_run);
+            self.ask(unit.clone(), chosen, members, whole_in_run);
         }
     }
 
@@ -226,14 +226,16 @@ impl Mending {
         self.changes += u64::from(unit.failed != before);
     }
 
-    /// `only_read` has the extents that the unit cannot fetch, and only reads again.
     fn ask(
         &self,
         unit: v1::UnitRef,
-        (extents, only_read): (Vec<v1::LackingExtent>, BTreeSet<ExtentKey>),
+        chosen: Vec<Chosen>,
         members: &v1::Members,
         whole_in_run: u64,
     ) {
+        let only_read = chosen.iter().filter(|it| it.tried.only_reads);
+        let only_read = only_read.map(|it| it.tried.id).collect();
+        let extents: Vec<_> = chosen.into_iter().map(|it| it.lacking).collect();
         let is_named = |unit: &&v1::UnitRef| {
             let mut extents = extents.iter();
             extents.any(|extent| extent.from.contains(&unit.unit_id))
@@ -248,7 +250,7 @@ impl Mending {
         let since = self.lsn;
         self.env.spawn("mend", async move {
             let mut damaged = Vec::new();
-            let outcome = mend(&connector, &unit, request, (&only_read, &mut damaged)).await;
+            let outcome = mend(&connector, &unit, request, &only_read, &mut damaged).await;
             let ending = Ended {
                 unit: unit.unit_id,
                 damaged,
@@ -266,8 +268,8 @@ impl Unit {
         match outcome {
             Ok(()) => (self.failures, self.again, self.failed) = (0, None, String::new()),
             Err(refusal) => {
-                let pause = PAUSE.0 * (1 << self.failures.min(6));
-                self.again = Some(now + pause.min(PAUSE.1));
+                let pause = FIRST_PAUSE * (1 << self.failures.min(6));
+                self.again = Some(now + pause.min(PAUSE_MAX));
                 self.failures += 1;
                 self.whole_in_run = 0;
                 self.failed = refusal.to_string();
@@ -282,13 +284,14 @@ fn next(
     comparisons: &Comparisons,
     groups: &Groups,
     members: &v1::Members,
-    (unit, pace): (u64, Pace<'_>),
+    fetcher: Fetcher<'_>,
     last: &mut Option<Tried>,
-) -> Vec<(Tried, v1::LackingExtent)> {
+) -> Vec<Chosen> {
+    let unit = fetcher.unit;
     let Some(compared) = comparisons.units.get(&unit) else {
         return Vec::new();
     };
-    let ranks = by_danger(&compared.lacks, groups, members, (unit, pace));
+    let ranks = by_danger(&compared.lacks, groups, members, fetcher);
     let Some(worst) = ranks.first().copied() else {
         return Vec::new();
     };
@@ -327,7 +330,7 @@ fn next(
     let found = behind.filter_map(|(rank, lack)| {
         let is_urgent = rank.spare <= 0 && !rank.only_balances;
         let bytes_per_s = u64::from(rank.only_balances)
-            * (of(v1::Setting::BalanceMibPerS).get(pace.settings) << 20);
+            * (of(v1::Setting::BalanceMibPerS).get(fetcher.settings) << 20);
         let (only_reads, lacking) = lacking(lack)?;
         let tried = Tried {
             rank,
@@ -335,17 +338,15 @@ fn next(
             worst,
             only_reads,
         };
-        Some((
-            tried,
-            v1::LackingExtent {
-                is_urgent,
-                bytes_per_s,
-                ..lacking
-            },
-        ))
+        let lacking = v1::LackingExtent {
+            is_urgent,
+            bytes_per_s,
+            ..lacking
+        };
+        Some(Chosen { tried, lacking })
     });
     let chosen = one_request(found);
-    *last = chosen.last().map(|(tried, _)| *tried);
+    *last = chosen.last().map(|it| it.tried);
     chosen
 }
 
@@ -376,22 +377,20 @@ fn request_for(id: ExtentKey, lack: &Lack, groups: &Groups, from: &[Holder]) -> 
 }
 
 /// Returns the first extents that fit in one request. Extents that only move to an emptier disk are fetched separately.
-fn one_request(
-    found: impl Iterator<Item = (Tried, v1::LackingExtent)>,
-) -> Vec<(Tried, v1::LackingExtent)> {
-    let mut chosen: Vec<(Tried, v1::LackingExtent)> = Vec::new();
-    for (tried, lacking) in found {
-        let only_balances = tried.rank.only_balances;
+fn one_request(found: impl Iterator<Item = Chosen>) -> Vec<Chosen> {
+    let mut chosen: Vec<Chosen> = Vec::new();
+    for next in found {
+        let only_balances = next.tried.rank.only_balances;
         let most = match only_balances {
             true => EXTENTS_PER_MOVE,
             false => EXTENTS_PER_REQUEST,
         };
         let mut first = chosen.first().into_iter();
-        let is_other = first.any(|(first, _)| first.rank.only_balances != only_balances);
+        let is_other = first.any(|first| first.tried.rank.only_balances != only_balances);
         if is_other || chosen.len() == most {
             break;
         }
-        chosen.push((tried, lacking));
+        chosen.push(next);
     }
     chosen
 }
@@ -401,13 +400,13 @@ fn by_danger(
     lacks: &Lacks,
     groups: &Groups,
     members: &v1::Members,
-    (unit, pace): (u64, Pace<'_>),
+    fetcher: Fetcher<'_>,
 ) -> Vec<Rank> {
     let units = Units::new(members);
     let goes_on = |id: &u64| {
         let group = groups.get(*id);
-        let job = group.map(|group| job_of_copies(group, unit, &units));
-        job.is_none_or(|job| !job.is_paused(pace.settings))
+        let job = group.map(|group| job_of_copies(group, fetcher.unit, &units));
+        job.is_none_or(|job| !job.is_paused(fetcher.settings))
     };
     let rank = |id: u64| {
         let group = groups.get(id);
@@ -418,7 +417,7 @@ fn by_danger(
         }
     };
     let mut ranks: Vec<Rank> = lacks.groups().filter(goes_on).map(rank).collect();
-    ranks.retain(|rank| !rank.only_balances || pace.may_move);
+    ranks.retain(|rank| !rank.only_balances || fetcher.may_move);
     ranks.sort_unstable();
     ranks
 }
@@ -429,7 +428,8 @@ async fn mend(
     connector: &Arc<dyn Connector>,
     unit: &v1::UnitRef,
     request: v1::MendRequest,
-    (only_read, damaged): (&BTreeSet<ExtentKey>, &mut Vec<ExtentKey>),
+    only_read: &BTreeSet<ExtentKey>,
+    damaged: &mut Vec<ExtentKey>,
 ) -> Result<(), Refusal> {
     let role = connector.unit(unit.unit_id, &unit.address).await?;
     let mut answers = role.mend_extents(Caller::own(), request).await?;
