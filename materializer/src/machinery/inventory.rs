@@ -5,6 +5,7 @@
 //! fetches the extents that it lacks from other units of the group, and deletes copies that nothing refers to.
 //!
 //! - `listening.rs`: receives reports from all units; `feed.rs`: the reports of one unit
+//! - `relisting.rs`: when units are asked for a new list, and why (pure)
 //! - `copies.rs`: copies that units have, should have and lack (pure); `groups.rs`: the groups of the block map (pure)
 //! - `pass.rs`: goes once through the block map; `compare.rs`: compares one section (pure); `checksums.rs`: finds out
 //!   which bytes are correct
@@ -42,6 +43,7 @@ mod mending;
 mod pass;
 mod polling;
 mod publishing;
+mod relisting;
 mod repairing;
 mod spreading;
 mod starting;
@@ -50,7 +52,7 @@ mod unneeded;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -64,7 +66,7 @@ use super::config::TURN;
 use super::hub::{RoleHub, StartUp};
 use checksums::Walk;
 use cluster_view::ClusterView;
-use comparisons::{Comparison, Comparisons, Coverage, Passed};
+use comparisons::{Comparisons, Coverage, Passed};
 use deleting::Deleting;
 use jobs::Jobs;
 use known_settings::KnownSettings;
@@ -74,25 +76,13 @@ use pass::{Outcome, Pass, Step};
 use polling::Polling;
 use publishing::Publishing;
 pub(crate) use publishing::tell;
+use relisting::{Needs, Relisting};
 use repairing::Repairing;
 use spreading::{Seen, Spreading};
 use starting::Starting;
 
 /// The pause between two steps of a pass, so that a pass uses only a part of one thread.
 const PAUSE: Duration = Duration::from_millis(2);
-/// Units are compared again after this time, because an upload that was unfinished when a unit returned may have been
-/// committed since. The next comparison follows after eight times as long, and so on.
-const FIRST_RECHECK: Duration = Duration::from_secs(60);
-const RECHECK_PAUSE_MAX: Duration = Duration::from_secs(6 * 3600);
-/// The minimum time between two comparisons that look for copies of extents which have left the block map.
-const REAPED_EVERY: Duration = Duration::from_secs(60);
-/// If lists are too old to judge last copies, the primary requests new ones immediately, then after this time, then
-/// after twice as long, and so on. The reason is that writers still commit extents to a group for some seconds after
-/// one of its units has left.
-const FIRST_PAUSE: Duration = Duration::from_secs(2);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// The minimum time between two lists of a unit that only show further copies which may be deleted.
-const NEXT_COPIES_EVERY: Duration = Duration::from_secs(60);
 /// How often the repairs are checked. Each check counts what the units of changing groups lack.
 const REPAIRS_EVERY_US: u64 = 500_000;
 /// How often replicas note which groups are closed.
@@ -155,71 +145,6 @@ pub(crate) fn is_primary(hub: &RoleHub) -> bool {
     hub.standing.load().is_serving_primary()
 }
 
-/// When all units are compared again, and the pause after that.
-struct Recheck {
-    at: Instant,
-    pause: Duration,
-}
-
-impl Recheck {
-    fn new(now: Instant) -> Recheck {
-        Recheck {
-            at: now + FIRST_RECHECK,
-            pause: FIRST_RECHECK,
-        }
-    }
-
-    fn is_due(&mut self, now: Instant) -> bool {
-        let is_due = now >= self.at;
-        if is_due {
-            self.pause = (self.pause * 8).min(RECHECK_PAUSE_MAX);
-            self.at = now + self.pause;
-        }
-        is_due
-    }
-}
-
-/// The search for copies of extents that have left the block map.
-struct Reaped {
-    /// The value of [`RoleHub::reaped`] when lists were last requested for this.
-    count: u64,
-    /// When lists may be requested again.
-    again: Instant,
-}
-
-/// Decides when lists are requested again for one reason: immediately, and then after pauses that begin with [`FIRST_PAUSE`].
-struct Patience {
-    again: Instant,
-    pause: Duration,
-}
-
-impl Patience {
-    fn new(now: Instant) -> Patience {
-        Patience {
-            again: now,
-            pause: FIRST_PAUSE,
-        }
-    }
-
-    /// Returns true if lists may be requested now.
-    fn is_over(&mut self, now: Instant) -> bool {
-        let is_over = now >= self.again;
-        if is_over {
-            self.again = now + self.pause;
-            self.pause = (self.pause * 2).min(PAUSE_MAX);
-        }
-        is_over
-    }
-
-    /// Does the same for reasons that come and go. After a long time, the next one is another reason.
-    fn is_over_for_another(&mut self, now: Instant) -> bool {
-        if now >= self.again + PAUSE_MAX {
-            self.pause = FIRST_PAUSE;
-        }
-        self.is_over(now)
-    }
-}
-
 struct Inventory {
     hub: Arc<RoleHub>,
     listening: Listening,
@@ -237,20 +162,11 @@ struct Inventory {
     spreading: Spreading,
     jobs: Jobs,
     starting: Starting,
-    /// The units whose lists are needed to change groups.
-    wanted: BTreeMap<u64, Patience>,
+    relisting: Relisting,
+    /// The origin of the times of `relisting`.
+    began: Instant,
     /// When repairs are checked again, in µs.
     looks_us: u64,
-    recheck: Recheck,
-    reaped: Reaped,
-    /// When lists may be requested again to judge last copies.
-    doubt: Patience,
-    /// The units whose checksums are to be compared with each other.
-    unsummed: BTreeSet<u64>,
-    /// When their lists may be requested again.
-    sums: Patience,
-    /// When lists may be requested again that show further copies to delete.
-    next_copies: Instant,
     /// How often the comparisons have changed.
     changes: u64,
 }
@@ -278,17 +194,9 @@ impl Inventory {
             spreading: Spreading::new(hub),
             jobs: Jobs::default(),
             starting: Starting::new(hub),
-            wanted: BTreeMap::new(),
+            relisting: Relisting::new(hub.reaped.load(Ordering::Relaxed)),
+            began: hub.env.now(),
             looks_us: 0,
-            recheck: Recheck::new(hub.env.now()),
-            reaped: Reaped {
-                count: hub.reaped.load(Ordering::Relaxed),
-                again: hub.env.now(),
-            },
-            doubt: Patience::new(hub.env.now()),
-            unsummed: BTreeSet::new(),
-            sums: Patience::new(hub.env.now()),
-            next_copies: hub.env.now(),
             changes: 0,
         }
     }
@@ -380,14 +288,9 @@ impl Inventory {
             .append(&mut self.comparisons.have_unused(groups));
         let unused = self.comparisons.unused(groups);
         self.hub.converting.unused.store(Arc::new(unused));
-        self.unsummed = known.unsummed;
-        self.wanted.retain(|unit, _| known.wanted.contains(unit));
-        let now = self.hub.env.now();
-        for unit in known.wanted {
-            self.wanted
-                .entry(unit)
-                .or_insert_with(|| Patience::new(now));
-        }
+        self.relisting.unsummed = known.unsummed;
+        let now = self.hub.env.now() - self.began;
+        self.relisting.want(now, &known.wanted);
         self.hub.findings.store(Arc::new(known.findings));
         self.hub.converting.quiet.store(Arc::new(known.quiet));
     }
@@ -407,7 +310,7 @@ impl Inventory {
         let conversions = self.hub.converting.progress.load();
         let departures = &self.cluster.departures;
         let is_reaping = self.hub.is_reaping.load(Ordering::Relaxed)
-            || self.hub.reaped.load(Ordering::Relaxed) != self.reaped.count
+            || self.hub.reaped.load(Ordering::Relaxed) != self.relisting.reaped
             || departures.are_due(&self.comparisons, members);
         let seen = jobs::Seen {
             settings: &self.settings.current,
@@ -444,7 +347,8 @@ impl Inventory {
                 // The unit has restarted, possibly with other files. A unit that was only asked again still has the
                 // same extents.
                 (compared.coverage, compared.run) = (Coverage::Comparing, feed.run);
-                self.recheck = Recheck::new(self.hub.env.now());
+                self.relisting
+                    .unit_restarted(self.hub.env.now() - self.began);
             }
             if !changed.is_empty() {
                 self.changes += 1;
@@ -457,7 +361,7 @@ impl Inventory {
     /// Does one step of the pass. Returns true if the next step can follow immediately.
     async fn compare(&mut self) -> Result<bool, Refusal> {
         if self.pass.is_none() {
-            self.recheck();
+            self.request_lists();
             if self.listening.is_gathered() {
                 let lsn = self.hub.published.applied_lsn();
                 self.pass = Pass::begin(&mut self.listening.feeds, lsn, &self.comparisons);
@@ -521,70 +425,42 @@ impl Inventory {
         Ok(goes_on)
     }
 
-    /// Requests complete lists again from three kinds of units: units that lack more than could be named, once they
-    /// have all named extents that can be fetched; units whose lists are too old to judge last copies; and all units when it is time.
-    fn recheck(&mut self) {
-        let now = self.hub.env.now();
-        let is_due = self.recheck.is_due(now);
-        let reaped = self.hub.reaped.load(Ordering::Relaxed);
-        let has_garbage = reaped != self.reaped.count && now >= self.reaped.again;
-        if has_garbage {
-            self.reaped = Reaped {
-                count: reaped,
-                again: now + REAPED_EVERY,
-            };
-        }
-        let mut doubted = self.doubted(now);
-        doubted.append(&mut self.wanted(now));
-        if !self.unsummed.is_empty() && self.sums.is_over_for_another(now) {
-            doubted.append(&mut self.unsummed);
-        }
-        doubted.append(&mut self.hiding_others(now));
-        if self.spreading.wants_sizes() {
-            let members = self.hub.members();
-            let mut live = members.units.iter().filter(|unit| unit.live);
-            doubted.extend(live.next().map(|unit| unit.unit_id)); // any list leads to a pass
-        }
-        let (units, mending) = (&self.comparisons.units, &self.mending);
-        let has_more = |unit: u64, compared: &Comparison| {
-            let is_stuck = mending.is_stuck(unit, compared);
-            compared.has_more_lacks(is_stuck) || compared.has_more_to_delete()
-        };
+    /// Drops the feeds of the units whose new lists are due. The next turn then requests these lists.
+    fn request_lists(&mut self) {
+        let (now, needs) = (self.hub.env.now() - self.began, self.needs());
+        let due = self.relisting.due(now, needs, &mut self.publishing.doubted);
         self.listening.feeds.retain(|unit, feed| {
-            let compared = units.get(unit);
-            let more = compared.is_some_and(|compared| has_more(*unit, compared));
             // A new feed stays until its list has started. Otherwise each turn would replace it, and no list would
             // arrive.
-            let is_asked = feed.run != 0 && (more || doubted.contains(unit));
-            feed.is_new || feed.is_silent || !(is_due || has_garbage || is_asked)
+            let own = due.of_units.get(unit).filter(|_| feed.run != 0);
+            let reason = due.of_all.or(own.copied());
+            let Some(reason) = reason.filter(|_| !feed.is_new && !feed.is_silent) else {
+                return true;
+            };
+            tracing::debug!(unit, ?reason, "a unit is asked for a new list");
+            false
         });
     }
 
-    /// Returns the units of which other copies than the listed ones may be deleted, if it is time to list those.
-    fn hiding_others(&mut self, now: Instant) -> BTreeSet<u64> {
-        let units = self.comparisons.units.iter();
-        let hiding =
-            units.filter(|(_, it)| it.garbage.hides_others() || it.left_behind.hides_others());
-        let hiding: BTreeSet<u64> = hiding.map(|(unit, _)| *unit).collect();
-        if hiding.is_empty() || now < self.next_copies {
-            return BTreeSet::new();
+    fn needs(&self) -> Needs {
+        let mut needs = Needs {
+            reaped: self.hub.reaped.load(Ordering::Relaxed),
+            ..Needs::default()
+        };
+        if self.spreading.wants_sizes() {
+            let members = self.hub.members();
+            let live = members.units.iter().find(|unit| unit.live);
+            needs.for_sizes = live.map(|unit| unit.unit_id);
         }
-        self.next_copies = now + NEXT_COPIES_EVERY;
-        hiding
-    }
-
-    /// Returns the units whose new lists are needed to change groups, if it is time to request them.
-    fn wanted(&mut self, now: Instant) -> BTreeSet<u64> {
-        let units = self.wanted.iter_mut();
-        let due = units.filter_map(|(unit, patience)| patience.is_over(now).then_some(*unit));
-        due.collect()
-    }
-
-    /// Returns the units whose new lists are needed to judge last copies, if it is time to request them.
-    fn doubted(&mut self, now: Instant) -> BTreeSet<u64> {
-        if self.publishing.doubted.is_empty() || !self.doubt.is_over_for_another(now) {
-            return BTreeSet::new();
+        for (unit, compared) in &self.comparisons.units {
+            if compared.garbage.hides_others() || compared.left_behind.hides_others() {
+                needs.hiding.insert(*unit);
+            }
+            let is_stuck = self.mending.is_stuck(*unit, compared);
+            if compared.has_more_lacks(is_stuck) || compared.has_more_to_delete() {
+                needs.with_more_work.insert(*unit);
+            }
         }
-        std::mem::take(&mut self.publishing.doubted)
+        needs
     }
 }
