@@ -6,11 +6,25 @@ use crate::Fault;
 use crate::rust::RustFile;
 
 /// Each is one file (`…/order.rs`), or everything below a directory, or both.
-const ROOMS: [&str; 8] = [
+const ROOMS: &[&str] = &[
     "bench/model/src",
     "log-units/src/unit",
     "materializer/src/control",
     "materializer/src/fold",
+    "materializer/src/machinery/inventory/cluster_view",
+    "materializer/src/machinery/inventory/compare",
+    "materializer/src/machinery/inventory/comparisons",
+    "materializer/src/machinery/inventory/copies",
+    "materializer/src/machinery/inventory/departures",
+    "materializer/src/machinery/inventory/groups",
+    "materializer/src/machinery/inventory/holders",
+    "materializer/src/machinery/inventory/holdings",
+    "materializer/src/machinery/inventory/jobs",
+    "materializer/src/machinery/inventory/lacks",
+    "materializer/src/machinery/inventory/last_copies",
+    "materializer/src/machinery/inventory/relisting",
+    "materializer/src/machinery/inventory/repairing",
+    "materializer/src/machinery/inventory/unneeded",
     "materializer/src/plan",
     "materializer/src/shard",
     "sequencer/src/membership",
@@ -172,6 +186,21 @@ mod tests {
             fn a() -> &'static str { \"std::fs rand\" }\n\
             #[cfg(test)]\nmod tests { use std::fs; }\n";
         assert_eq!(faults_of("sequencer/src/order.rs", text), []);
+    }
+
+    #[test]
+    fn the_files_that_the_inventory_calls_pure_are_checked() {
+        let text = include_str!("../../../materializer/src/machinery/inventory.rs");
+        let map = text.lines().take_while(|line| line.starts_with("//!"));
+        let map: String = map.collect();
+        let pieces: Vec<&str> = map.split('`').collect();
+        let pure = pieces.windows(2).filter(|pair| pair[1].contains("(pure)"));
+        let pure: Vec<&str> = pure.map(|pair| pair[0]).collect();
+        assert!(pure.len() > 10, "{pure:?}");
+        for file in pure {
+            let path = format!("materializer/src/machinery/inventory/{file}");
+            assert!(is_pure_room(&path), "{path}");
+        }
     }
 
     #[test]

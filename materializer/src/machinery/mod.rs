@@ -1,5 +1,8 @@
 //! Waits for events, calls the rules of the shard, and carries out their actions.
 //!
+//! The comparison of units with the block map has rules of its own. They lie in `inventory/`, beside the tasks that run them,
+//! and `inventory.rs` marks them as pure.
+//!
 //! The files form layers. Each uses only layers below its own.
 //!
 //! **The role**
