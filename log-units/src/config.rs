@@ -53,7 +53,7 @@ pub struct UnitConfig {
     pub extent_scrub_bytes_per_s: u64,
     /// The time from the begin of one pass to the next; zero: a pass begins only when a person asks for it.
     pub extent_scrub_every: Duration,
-    /// The highest speed at which missing extents are fetched.
+    /// The highest speed at which missing extents are fetched, if the request names none.
     pub mend_bytes_per_s: u64,
     /// An intentional defect, which the checks in the tests must find.
     #[cfg(test)]

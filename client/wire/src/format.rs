@@ -16,7 +16,7 @@
 //! | 7 | the seventh release | the setting `paused_jobs`, `ScrubRequest.order`; `ConversionBegun`, `ConversionEnded`; units make shards from extents of other groups; `SetRacks` |
 //! | 8 | the eighth release | compressed extents (`ExtentRef.codec`), `dfs.compression` of directories; other units take the place of one that is long away (LOG-D7), which an older primary would undo |
 //! | 9 | the ninth release | nothing |
-//! | 10 | not released | nothing yet |
+//! | 10 | not released | the setting `repair_mib_per_s` |
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
@@ -31,6 +31,8 @@ pub const CONVERTS: u32 = 7;
 pub const RACKS: u32 = 7;
 /// The first format in which other units take the place of one that is long away (LOG-D7).
 pub const LONG_AWAY: u32 = 8;
+/// The first format in which an operator can set the speed of repairs.
+pub const REPAIR_SPEED: u32 = 10;
 /// The first format with compressed extents.
 pub const COMPRESSED: u32 = 8;
 /// The first format in which a change opens the session of its client, and sessions end together (FOLD-S1).

@@ -14,6 +14,7 @@ const SECOND_US: u64 = 1_000_000;
 const BALANCE_PERCENT: u64 = 10;
 const BALANCE_MIB_PER_S: u64 = 16;
 const REPAIR_AFTER_S: u64 = 600;
+const REPAIR_MIB_PER_S: u64 = 32;
 
 /// A setting. Its value is a whole number.
 pub struct Setting {
@@ -283,6 +284,19 @@ pub const SETTINGS: &[Setting] = &[
         why: "A machine that only restarts is back within ten minutes, and causes no copies.",
         get: |s| s.repair_after_s.unwrap_or(REPAIR_AFTER_S),
         set: |s, value| s.repair_after_s = Some(value),
+    },
+    Setting {
+        number: Number::RepairMibPerS,
+        name: "repair_mib_per_s",
+        unit: "MiB/s",
+        least: 1,
+        most: 1 << 20,
+        default: REPAIR_MIB_PER_S,
+        made_by: "",
+        what: "The speed at which a unit copies files for repairs and drains. Files that one more failure would destroy are copied without a limit.",
+        why: "The default is a quarter of a gigabit link, so most of the disk and the network is left for clients.",
+        get: |s| or(s.repair_mib_per_s.into(), REPAIR_MIB_PER_S),
+        set: |s, value| s.repair_mib_per_s = value as u32,
     },
 ];
 

@@ -6,7 +6,7 @@ use crate::fold::kinds::KEPT_SETTINGS;
 use crate::read::{self, At};
 use crate::state;
 use crate::view::{MemoryView, View};
-use dfs_wire::format::{PAUSED_JOBS, SAFE_MODE};
+use dfs_wire::format::{PAUSED_JOBS, REPAIR_SPEED, SAFE_MODE};
 use dfs_wire::limits::INLINE_BYTES_MAX;
 use dfs_wire::v1::Setting::{
     DirectoryEntriesMax, FileBytesMax, InlineBytes, NameBytesMax, PausedJobs, Replication, SafeMode,
@@ -166,6 +166,14 @@ fn older_builds_never_see_a_pause_that_they_do_not_know() {
     let needs = why(Alone::in_format(PAUSED_JOBS - 1).act(set(&pause)));
     assert!(needs.contains("needs data format 7"), "{needs}");
     Alone::in_format(PAUSED_JOBS).act(set(&pause)).unwrap();
+}
+
+#[test]
+fn the_speed_of_repairs_is_set_only_if_every_primary_would_follow_it() {
+    let speed = [(v1::Setting::RepairMibPerS, Some(64))];
+    let needs = why(Alone::in_format(REPAIR_SPEED - 1).act(set(&speed)));
+    assert!(needs.contains("needs data format 10"), "{needs}");
+    Alone::in_format(REPAIR_SPEED).act(set(&speed)).unwrap();
 }
 
 #[test]

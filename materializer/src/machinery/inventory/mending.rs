@@ -22,11 +22,15 @@ use crate::control::placing::Units;
 use crate::control::repairs::{job_of_copies, only_balances};
 use crate::state::ExtentKey;
 
-/// The number of extents in one request. At the speed of a unit, fetching them takes up to 16 seconds.
+/// The maximum number of extents in one request.
 const EXTENTS_PER_REQUEST: usize = 64;
-/// The maximum number of units that fetch at the same time, because each uses the disks and the network of other
-/// units.
-const UNITS_MAX: usize = 4;
+/// A request has about as many bytes as its speed allows in this time. A pause, another speed and more urgent extents wait
+/// for its end.
+const REQUEST_SECONDS: u64 = 16;
+/// One in this many units fetches at a time, because each uses the disks and the network of other units.
+const FETCHING_ONE_IN: usize = 4;
+/// The number of units that may fetch at a time even in a small cluster.
+const FETCHING_MIN: usize = 4;
 /// The wait after a fetch that failed. It doubles each time, up to [`PAUSE_MAX`].
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -135,7 +139,7 @@ impl Mending {
             env: env.clone(),
             connector: connector.clone(),
             units: BTreeMap::new(),
-            ended: mpsc::channel(UNITS_MAX),
+            ended: mpsc::channel(FETCHING_MIN),
             changes: 0,
             lsn: 0,
         }
@@ -167,6 +171,7 @@ impl Mending {
         }
         // A draining unit stays in its groups, and may have the last copy of another extent.
         let serves = |unit: &&v1::UnitRef| unit.live && unit.state() != v1::UnitState::Dead;
+        let asked_max = fetching_max(members.units.iter().filter(serves).count());
         for unit in members.units.iter().filter(serves) {
             let asked = self.units.values().filter(|unit| unit.is_asked).count();
             let moving = self.units.values().filter(|unit| unit.is_moving).count();
@@ -175,7 +180,7 @@ impl Mending {
             };
             let state = self.units.entry(unit.unit_id).or_default();
             let waits = state.is_asked || state.again.is_some_and(|again| now < again);
-            if waits || asked >= UNITS_MAX {
+            if waits || asked >= asked_max {
                 continue;
             }
             let fetcher = Fetcher {
@@ -278,6 +283,11 @@ impl Unit {
     }
 }
 
+/// Returns how many of the units that serve may fetch at a time.
+fn fetching_max(units: usize) -> usize {
+    (units / FETCHING_ONE_IN).max(FETCHING_MIN)
+}
+
 /// Returns the next extents that a unit lacks and that live units of their group have. Begins again after the last
 /// extent, or when a group is more at risk than all groups before.
 fn next(
@@ -329,8 +339,11 @@ fn next(
     });
     let found = behind.filter_map(|(rank, lack)| {
         let is_urgent = rank.spare <= 0 && !rank.only_balances;
-        let bytes_per_s = u64::from(rank.only_balances)
-            * (of(v1::Setting::BalanceMibPerS).get(fetcher.settings) << 20);
+        let speed = match rank.only_balances {
+            true => v1::Setting::BalanceMibPerS,
+            false => v1::Setting::RepairMibPerS,
+        };
+        let bytes_per_s = of(speed).get(fetcher.settings) << 20;
         let (only_reads, lacking) = lacking(lack)?;
         let tried = Tried {
             rank,
@@ -379,6 +392,7 @@ fn request_for(id: ExtentKey, lack: &Lack, groups: &Groups, from: &[Holder]) -> 
 /// Returns the first extents that fit in one request. Extents that only move to an emptier disk are fetched separately.
 fn one_request(found: impl Iterator<Item = Chosen>) -> Vec<Chosen> {
     let mut chosen: Vec<Chosen> = Vec::new();
+    let mut limited_bytes = 0;
     for next in found {
         let only_balances = next.tried.rank.only_balances;
         let most = match only_balances {
@@ -387,8 +401,12 @@ fn one_request(found: impl Iterator<Item = Chosen>) -> Vec<Chosen> {
         };
         let mut first = chosen.first().into_iter();
         let is_other = first.any(|first| first.tried.rank.only_balances != only_balances);
-        if is_other || chosen.len() == most {
+        let is_long = limited_bytes >= next.lacking.bytes_per_s * REQUEST_SECONDS;
+        if is_other || is_long || chosen.len() == most {
             break;
+        }
+        if !next.lacking.is_urgent {
+            limited_bytes += u64::from(next.lacking.length);
         }
         chosen.push(next);
     }
@@ -456,4 +474,43 @@ async fn mend(
         );
     }
     failed.map_or(Ok(()), |refusal| Err(refusal.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn more_units_fetch_in_a_larger_cluster() {
+        assert_eq!([3, 19, 20, 100].map(fetching_max), [4, 4, 5, 25]);
+    }
+
+    #[test]
+    fn a_low_speed_shortens_requests_unless_they_are_urgent() {
+        let extents = |mib_per_s: u64, is_urgent: bool| {
+            let rank = Rank {
+                only_balances: false,
+                spare: 1,
+                group: 1,
+            };
+            let found = (0..100).map(|counter| Chosen {
+                tried: Tried {
+                    rank,
+                    id: (1, counter),
+                    worst: rank,
+                    only_reads: false,
+                },
+                lacking: v1::LackingExtent {
+                    length: 8 << 20,
+                    is_urgent,
+                    bytes_per_s: mib_per_s << 20,
+                    ..v1::LackingExtent::default()
+                },
+            });
+            one_request(found).len()
+        };
+        assert_eq!(extents(32, false), EXTENTS_PER_REQUEST);
+        assert_eq!(extents(1, false), 2);
+        assert_eq!(extents(1, true), EXTENTS_PER_REQUEST);
+    }
 }

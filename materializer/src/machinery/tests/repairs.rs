@@ -67,8 +67,11 @@ fn files_leave_a_drained_unit_and_get_whole_after_a_loss() {
         for _ in 0..5 {
             depot.put().await;
         }
+        assert_eq!(*depot.stocks.speeds.lock(), [32 << 20].into());
+        set(&mut depot, 1, v1::Setting::RepairMibPerS, 5).await;
         depot.set_state(2, Dead, 72);
         is_left(&depot, 2).await;
+        assert!(depot.stocks.speeds.lock().contains(&(5 << 20)));
     });
 }
 
@@ -101,11 +104,11 @@ fn an_upload_that_is_under_way_is_committed_where_it_was_stored() {
     });
 }
 
-/// Changes which jobs are paused. `slot`: a new one for each request.
-async fn pause(depot: &mut Depot, slot: u32, paused_jobs: u64) {
+/// Changes a setting. `slot`: a new one for each request.
+async fn set(depot: &mut Depot, slot: u32, setting: v1::Setting, value: u64) {
     let change = v1::SettingChanged {
-        setting: v1::Setting::PausedJobs as u32,
-        value: Some(paused_jobs),
+        setting: setting as u32,
+        value: Some(value),
     };
     let changes = vec![change];
     let set = v1::mutate::Op::SetSettings(v1::SetSettings { changes });
@@ -127,7 +130,7 @@ fn a_pause_of_the_repair_holds_on_the_next_primary() {
         }
         depot.is_compared().await;
         let minute = std::time::Duration::from_secs(60);
-        pause(&mut depot, 1, 1).await;
+        set(&mut depot, 1, v1::Setting::PausedJobs, 1).await;
         depot.set_state(1, Dead, 70);
         let waits = async |depot: &Depot| {
             depot.node.env.sleep(minute).await;
@@ -146,7 +149,7 @@ fn a_pause_of_the_repair_holds_on_the_next_primary() {
         depot.client.open_session(8).await;
         depot.node = second;
         waits(&depot).await;
-        pause(&mut depot, 2, 0).await;
+        set(&mut depot, 2, v1::Setting::PausedJobs, 0).await;
         is_left(&depot, 1).await;
     });
 }

@@ -56,6 +56,8 @@ pub(super) struct Stocks {
     units: Arc<Mutex<BTreeMap<u64, Stock>>>,
     /// True if units carry out requests to fetch extents.
     pub(super) mends: Arc<Mutex<bool>>,
+    /// The speeds that these requests have named, in bytes per second.
+    pub(super) speeds: Arc<Mutex<BTreeSet<u64>>>,
     /// True if units lose the first copies that they make for a conversion.
     pub(super) forgets: Arc<Mutex<bool>>,
     /// Requests to delete copies are under way while this is true.
@@ -76,6 +78,7 @@ impl Stocks {
             env,
             units: Arc::default(),
             mends: Arc::new(Mutex::new(true)),
+            speeds: Arc::default(),
             forgets: Arc::default(),
             holds_deletions: Arc::default(),
             deletions: Arc::default(),
@@ -328,6 +331,8 @@ impl LogUnit for Unit {
         request: v1::MendRequest,
     ) -> Result<Answers<v1::Mended>, Refusal> {
         let (stocks, unit) = (self.0.clone(), self.1);
+        let speeds = request.extents.iter().map(|lacking| lacking.bytes_per_s);
+        stocks.speeds.lock().extend(speeds);
         let mends = *stocks.mends.lock();
         let forgets = *stocks.forgets.lock();
         let answers = request.extents.into_iter().map(move |lacking| {
