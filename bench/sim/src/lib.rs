@@ -11,6 +11,7 @@
 //! - `stores.rs`: stores of materializers, whose disks can fail.
 //! - `states.rs`: damages folded state without its materializer knowing, and compares states row by row.
 //! - `rot.rs`: flips bits of stored files in every run, and checks that they are found and repaired.
+//! - `blind_collector.rs`: a broken build that deletes extents which the history or a held file needs.
 //! - `stuck.rs`: describes the state of all roles if a run hangs.
 //! - [`soak`] (`soak.rs`): overwrites files for an hour, and checks that sizes stay constant.
 //! - [`slow_parts`] (`slow_parts.rs`): measures how much a slow unit, stripe or appender delays the others.
@@ -23,6 +24,7 @@
 //! - M3 A check counts only after it has detected a fault: [`Broken`] lists the builds that the checks must detect.
 //! - M4 Nothing of a world stays in memory after its end: a role that ends leaves nothing behind.
 mod alarms;
+mod blind_collector;
 mod client;
 mod cluster;
 mod ending;

@@ -1,4 +1,5 @@
 //! A cluster without faults, and clients for tests of what they see of one another.
+use crate::blind_collector;
 use crate::client::address;
 use crate::cluster::{Cluster, SEQUENCERS, UNITS};
 use crate::faults::{HEADROOM_LEFT_BYTES, ROOM_BYTES};
@@ -138,6 +139,14 @@ impl Processes {
     /// From now on units also delete the neighbour of each extent that they are to delete.
     pub fn delete_neighbours(&self) {
         self.cluster.network.delete_neighbours();
+    }
+
+    /// From now on units delete the extents of files in the root directory this long after their names were removed, even
+    /// if the history or a held file needs them. `fs` looks at the files.
+    pub fn collect_without_pins(&self, fs: &Fs, delay: Duration) {
+        let (cluster, env) = (self.cluster.clone(), self.env.clone());
+        let collector = blind_collector::run(cluster, env, fs.clone(), delay);
+        self.env.spawn("blind collector", collector);
     }
 
     /// From now on requests to delete extents are under way, until this is called with `false`.

@@ -69,14 +69,18 @@ async fn nothing_else_stays(processes: &Processes, fs: &Fs, files: &Files) -> Re
     Err(format!("units hold {held} copies, and files need {wanted}"))
 }
 
-/// Two clients write, overwrite and remove files, and close their sessions. A third client reads.
-async fn story(processes: &Processes, [first, second, reader]: &[Fs; 3]) -> Result<(), String> {
+async fn shorten_retention(processes: &Processes, fs: &Fs) {
     processes.until_newest_format().await;
     let retention = SettingChanged {
         setting: Setting::RetentionSeconds as u32,
         value: Some(RETENTION_S),
     };
-    first.set_settings(vec![retention]).await.unwrap();
+    fs.set_settings(vec![retention]).await.unwrap();
+}
+
+/// Two clients write, overwrite and remove files, and close their sessions. A third client reads.
+async fn story(processes: &Processes, [first, second, reader]: &[Fs; 3]) -> Result<(), String> {
+    shorten_retention(processes, first).await;
     let mut files = Files::new();
     for directory in ["/kept", "/gone", "/gone/below"] {
         first.mkdir(&at(directory), None, false).await.unwrap();
@@ -126,4 +130,107 @@ fn a_build_that_deletes_neighbours_is_caught() {
         let why = caught.expect_err("nobody noticed");
         assert!(why.starts_with("/kept/"), "{why}");
     });
+}
+
+/// A file of one extent that can still be read after its name was removed.
+struct Pinned {
+    /// Says what needs the extent.
+    by: &'static str,
+    at: Address,
+    when: When,
+    extent: (u64, u64),
+    byte: u8,
+}
+
+impl Pinned {
+    /// Stores a file. Later it is read by its path, at the LSN of this moment.
+    async fn put(fs: &Fs, path: &str, byte: u8) -> Pinned {
+        put(fs, &mut Files::new(), path.into(), byte).await;
+        let entry = fs.stat_with_content(&at(path), When::Head).await.unwrap();
+        let content = entry.value.content.as_ref().unwrap();
+        let id = content.extents[0].extent.unwrap();
+        Pinned {
+            by: "the history",
+            at: at(path),
+            when: When::Lsn(entry.value.lsn),
+            extent: (id.session, id.counter),
+            byte,
+        }
+    }
+
+    /// Checks that no unit was asked to delete the extent, and that the file has its bytes.
+    async fn is_kept(&self, processes: &Processes, fs: &Fs) -> Result<(), String> {
+        let by = self.by;
+        if processes.deleted().contains(&self.extent) {
+            return Err(format!("units were to delete an extent that {by} needs"));
+        }
+        let failed = |refusal| format!("{by} cannot be read: {refusal:?}");
+        let reading = fs.read(&self.at, self.when, None).await.map_err(failed)?;
+        match reading.collect().await.map_err(failed)? == vec![self.byte; BYTES] {
+            true => Ok(()),
+            false => Err(format!("{by} has other bytes")),
+        }
+    }
+
+    async fn until_deleted(&self, processes: &Processes) -> Result<(), String> {
+        for _ in 0..PATIENCE_S / 10 {
+            if processes.deleted().contains(&self.extent) {
+                return Ok(());
+            }
+            processes.sleep(Duration::from_secs(10)).await;
+        }
+        Err(format!("an extent stays that {} no longer needs", self.by))
+    }
+}
+
+/// Two files are removed, and one of them is held. Each extent must stay while it is needed, and not for ever.
+async fn pins(processes: &Processes, [writer, holder, reader]: &[Fs; 3]) -> Result<(), String> {
+    shorten_retention(processes, writer).await;
+    let past = Pinned::put(writer, "/past", 1).await;
+    let held = Pinned::put(writer, "/held", 2).await;
+    let inode = holder.hold(&held.at).await.unwrap().inode;
+    let held = Pinned {
+        by: "a held file",
+        at: Address::below(0, inode, "").unwrap(),
+        when: When::Head,
+        ..held
+    };
+    // The session of the writer would keep the extents, too.
+    writer.close().await.unwrap();
+    processes.sleep(Duration::from_secs(RETENTION_S / 6)).await;
+    for path in ["/past", "/held"] {
+        holder.remove(&at(path), false).await.unwrap();
+    }
+    processes.sleep(Duration::from_secs(RETENTION_S / 3)).await;
+    past.is_kept(processes, reader).await?;
+    // After this, the history no longer has the names of both files.
+    past.until_deleted(processes).await?;
+    processes.sleep(MINUTE * 2).await;
+    held.is_kept(processes, holder).await?;
+    holder.release(0, inode).await.unwrap();
+    held.until_deleted(processes).await
+}
+
+#[test]
+fn the_history_and_held_files_keep_their_extents() {
+    quiet_with(32, |processes, clients| async move {
+        pins(&processes, &clients).await.unwrap();
+    });
+}
+
+/// One broken build deletes at once. The other waits for the retention, and only overlooks held files.
+#[test]
+fn a_build_that_collects_without_looking_at_pins_is_caught() {
+    for (delay_s, by) in [(0, "the history"), (RETENTION_S + 10, "a held file")] {
+        quiet_with(32, |processes, clients| async move {
+            processes.collect_without_pins(&clients[2], Duration::from_secs(delay_s));
+            let why = pins(&processes, &clients)
+                .await
+                .expect_err("nobody noticed");
+            assert_eq!(
+                why,
+                format!("units were to delete an extent that {by} needs")
+            );
+        });
+    }
 }
