@@ -5,7 +5,7 @@
 //! fetches the extents that it lacks from other units of the group, and deletes copies that nothing refers to.
 //!
 //! - `listening.rs`: receives reports from all units; `feed.rs`: the reports of one unit
-//! - `relisting.rs`: when units are asked for a new list, and why (pure)
+//! - `relisting.rs`: when the primary requests a new list, and why (pure)
 //! - `copies.rs`: copies that units have, should have and lack (pure); `groups.rs`: the groups of the block map (pure)
 //! - `pass.rs`: goes once through the block map; `compare.rs`: compares one section (pure); `checksums.rs`: finds out
 //!   which bytes are correct
@@ -437,7 +437,7 @@ impl Inventory {
             let Some(reason) = reason.filter(|_| !feed.is_new && !feed.is_silent) else {
                 return true;
             };
-            tracing::debug!(unit, ?reason, "a unit is asked for a new list");
+            tracing::debug!(unit, ?reason, "the primary requests a new list");
             false
         });
     }

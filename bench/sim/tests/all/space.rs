@@ -218,7 +218,7 @@ fn the_history_and_held_files_keep_their_extents() {
     });
 }
 
-/// One broken build deletes at once. The other waits for the retention, and only overlooks held files.
+/// The first broken build deletes at once. The second waits for the retention, and only overlooks held files.
 #[test]
 fn a_build_that_collects_without_looking_at_pins_is_caught() {
     for (delay_s, by) in [(0, "the history"), (RETENTION_S + 10, "a held file")] {

@@ -27,7 +27,7 @@ const EXTENTS_PER_REQUEST: usize = 64;
 /// A request has about as many bytes as its speed allows in this time. A pause, another speed and more urgent extents wait
 /// for its end.
 const REQUEST_SECONDS: u64 = 16;
-/// One in this many units fetches at a time, because each uses the disks and the network of other units.
+/// At most one in this many units fetches at a time, because each uses the disks and the network of other units.
 const FETCHING_ONE_IN: usize = 4;
 /// The number of units that may fetch at a time even in a small cluster.
 const FETCHING_MIN: usize = 4;
@@ -77,7 +77,7 @@ struct Tried {
     only_reads: bool,
 }
 
-/// An extent that a unit is asked for.
+/// An extent in a request.
 struct Chosen {
     tried: Tried,
     lacking: v1::LackingExtent,
