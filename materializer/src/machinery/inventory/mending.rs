@@ -58,6 +58,16 @@ struct Fetcher<'a> {
     may_move: bool,
 }
 
+impl Fetcher<'_> {
+    fn bytes_per_s(&self, rank: Rank) -> u64 {
+        let speed = match rank.only_balances {
+            true => v1::Setting::BalanceMibPerS,
+            false => v1::Setting::RepairMibPerS,
+        };
+        of(speed).get(self.settings) << 20
+    }
+}
+
 /// The order of groups with missing extents: those that can lose the fewest units come first. Groups that only move to
 /// emptier disks come last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -339,11 +349,7 @@ fn next(
     });
     let found = behind.filter_map(|(rank, lack)| {
         let is_urgent = rank.spare <= 0 && !rank.only_balances;
-        let speed = match rank.only_balances {
-            true => v1::Setting::BalanceMibPerS,
-            false => v1::Setting::RepairMibPerS,
-        };
-        let bytes_per_s = of(speed).get(fetcher.settings) << 20;
+        let bytes_per_s = fetcher.bytes_per_s(rank);
         let (only_reads, lacking) = lacking(lack)?;
         let tried = Tried {
             rank,
