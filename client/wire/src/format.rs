@@ -16,7 +16,7 @@
 //! | 7 | the seventh release | the setting `paused_jobs`, `ScrubRequest.order`; `ConversionBegun`, `ConversionEnded`; units make shards from extents of other groups; `SetRacks` |
 //! | 8 | the eighth release | compressed extents (`ExtentRef.codec`), `dfs.compression` of directories; other units take the place of one that is long away (LOG-D7), which an older primary would undo |
 //! | 9 | the ninth release | nothing |
-//! | 10 | not released | `ConversionBegun.merges` and `.modified_before_ns`, `ConversionEnded.is_cancelled` |
+//! | 10 | not released | `ConversionBegun.merges` and `.modified_before_ns`, `ConversionEnded.is_cancelled`; the setting `repair_mib_per_s` |
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
@@ -33,6 +33,8 @@ pub const MERGES: u32 = 10;
 pub const RACKS: u32 = 7;
 /// The first format in which other units take the place of one that is long away (LOG-D7).
 pub const LONG_AWAY: u32 = 8;
+/// The first format in which an operator can set the speed of repairs.
+pub const REPAIR_SPEED: u32 = 10;
 /// The first format with compressed extents.
 pub const COMPRESSED: u32 = 8;
 /// The first format in which a change opens the session of its client, and sessions end together (FOLD-S1).

@@ -7,6 +7,7 @@ use std::time::Duration;
 use dfs_env::Env;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::Connector;
+use dfs_wire::settings::of;
 use dfs_wire::{Refusal, v1};
 use futures::StreamExt;
 use tokio::sync::mpsc;
@@ -17,18 +18,22 @@ use super::copies::{Lack, add};
 use super::groups::Groups;
 use super::holders::{Holder, Holders};
 use super::lacks::Lacks;
-use super::spreading::Pace;
 use crate::control::placing::Units;
 use crate::control::repairs::{job_of_copies, only_balances};
 use crate::state::ExtentKey;
 
-/// The number of extents in one request. At the speed of a unit, fetching them takes up to 16 seconds.
+/// The maximum number of extents in one request.
 const EXTENTS_PER_REQUEST: usize = 64;
-/// The maximum number of units that fetch at the same time, because each uses the disks and the network of other
-/// units.
-const UNITS_MAX: usize = 4;
-/// The wait after a fetch that failed. It doubles each time, up to the second value.
-const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// A request has about as many bytes as its speed allows in this time. A pause, another speed and more urgent extents wait
+/// for its end.
+const REQUEST_SECONDS: u64 = 16;
+/// At most one in this many units fetches at a time, because each uses the disks and the network of other units.
+const FETCHING_ONE_IN: usize = 4;
+/// The number of units that may fetch at a time even in a small cluster.
+const FETCHING_MIN: usize = 4;
+/// The wait after a fetch that failed. It doubles each time, up to [`PAUSE_MAX`].
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 struct Ended {
     unit: u64,
@@ -43,6 +48,25 @@ struct Ended {
 const EXTENTS_PER_MOVE: usize = 8;
 /// The maximum number of units that fetch such extents at the same time.
 const MOVING_MAX: usize = 2;
+
+/// A unit that is to fetch extents, with its limits.
+#[derive(Clone, Copy)]
+struct Fetcher<'a> {
+    unit: u64,
+    settings: &'a v1::Settings,
+    /// The unit may fetch extents that only move to an emptier disk.
+    may_move: bool,
+}
+
+impl Fetcher<'_> {
+    fn bytes_per_s(&self, rank: Rank) -> u64 {
+        let speed = match rank.only_balances {
+            true => v1::Setting::BalanceMibPerS,
+            false => v1::Setting::RepairMibPerS,
+        };
+        of(speed).get(self.settings) << 20
+    }
+}
 
 /// The order of groups with missing extents: those that can lose the fewest units come first. Groups that only move to
 /// emptier disks come last.
@@ -61,6 +85,12 @@ struct Tried {
     worst: Rank,
     /// No unit has an intact copy, and this one may find its own copy intact.
     only_reads: bool,
+}
+
+/// An extent in a request.
+struct Chosen {
+    tried: Tried,
+    lacking: v1::LackingExtent,
 }
 
 /// The end of the last round through the list of a unit.
@@ -119,7 +149,7 @@ impl Mending {
             env: env.clone(),
             connector: connector.clone(),
             units: BTreeMap::new(),
-            ended: mpsc::channel(UNITS_MAX),
+            ended: mpsc::channel(FETCHING_MIN),
             changes: 0,
             lsn: 0,
         }
@@ -143,7 +173,7 @@ impl Mending {
         comparisons: &mut Comparisons,
         groups: &Groups,
         members: &v1::Members,
-        pace: Pace,
+        settings: &v1::Settings,
     ) {
         let now = self.env.now();
         while let Ok(ended) = self.ended.1.try_recv() {
@@ -151,6 +181,7 @@ impl Mending {
         }
         // A draining unit stays in its groups, and may have the last copy of another extent.
         let serves = |unit: &&v1::UnitRef| unit.live && unit.state() != v1::UnitState::Dead;
+        let asked_max = fetching_max(members.units.iter().filter(serves).count());
         for unit in members.units.iter().filter(serves) {
             let asked = self.units.values().filter(|unit| unit.is_asked).count();
             let moving = self.units.values().filter(|unit| unit.is_moving).count();
@@ -159,41 +190,33 @@ impl Mending {
             };
             let state = self.units.entry(unit.unit_id).or_default();
             let waits = state.is_asked || state.again.is_some_and(|again| now < again);
-            if waits || asked >= UNITS_MAX {
+            if waits || asked >= asked_max {
                 continue;
             }
-            let pace = Pace {
-                is_paused: pace.is_paused || moving >= MOVING_MAX,
-                ..pace
+            let fetcher = Fetcher {
+                unit: unit.unit_id,
+                settings,
+                may_move: !settings.balance_paused && moving < MOVING_MAX,
             };
             let run = compared.run;
             let is_news = compared.is_whole() && state.whole_in_run != run;
             let chosen = match compared.lacks.is_empty() {
                 true => Vec::new(),
-                false => next(
-                    comparisons,
-                    groups,
-                    members,
-                    (unit.unit_id, pace),
-                    &mut state.last,
-                ),
+                false => next(comparisons, groups, members, fetcher, &mut state.last),
             };
-            let only_read = chosen.iter().filter(|(tried, _)| tried.only_reads);
-            let only_read = only_read.map(|(tried, _)| tried.id).collect();
-            let extents: Vec<_> = chosen.into_iter().map(|(_, lacking)| lacking).collect();
-            if extents.is_empty() && !is_news {
+            if chosen.is_empty() && !is_news {
                 // No other unit has the missing extents, or all of them were tried.
                 state.round = Some(Round::after(state.round, compared));
-                state.again = (!compared.lacks.is_empty()).then_some(now + PAUSE.0);
+                state.again = (!compared.lacks.is_empty()).then_some(now + FIRST_PAUSE);
                 continue;
             }
             state.is_asked = true;
-            state.is_moving = extents.iter().any(|extent| extent.bytes_per_s > 0);
+            state.is_moving = chosen.iter().any(|it| it.tried.rank.only_balances);
             if is_news {
                 state.whole_in_run = run;
             }
             let whole_in_run = if is_news { run } else { 0 };
-            self.ask(unit.clone(), (extents, only_read), members, whole_in_run);
+            self.ask(unit.clone(), chosen, members, whole_in_run);
         }
     }
 
@@ -218,14 +241,16 @@ impl Mending {
         self.changes += u64::from(unit.failed != before);
     }
 
-    /// `only_read` has the extents that the unit cannot fetch, and only reads again.
     fn ask(
         &self,
         unit: v1::UnitRef,
-        (extents, only_read): (Vec<v1::LackingExtent>, BTreeSet<ExtentKey>),
+        chosen: Vec<Chosen>,
         members: &v1::Members,
         whole_in_run: u64,
     ) {
+        let only_read = chosen.iter().filter(|it| it.tried.only_reads);
+        let only_read = only_read.map(|it| it.tried.id).collect();
+        let extents: Vec<_> = chosen.into_iter().map(|it| it.lacking).collect();
         let is_named = |unit: &&v1::UnitRef| {
             let mut extents = extents.iter();
             extents.any(|extent| extent.from.contains(&unit.unit_id))
@@ -240,7 +265,7 @@ impl Mending {
         let since = self.lsn;
         self.env.spawn("mend", async move {
             let mut damaged = Vec::new();
-            let outcome = mend(&connector, &unit, request, (&only_read, &mut damaged)).await;
+            let outcome = mend(&connector, &unit, request, &only_read, &mut damaged).await;
             let ending = Ended {
                 unit: unit.unit_id,
                 damaged,
@@ -258,8 +283,8 @@ impl Unit {
         match outcome {
             Ok(()) => (self.failures, self.again, self.failed) = (0, None, String::new()),
             Err(refusal) => {
-                let pause = PAUSE.0 * (1 << self.failures.min(6));
-                self.again = Some(now + pause.min(PAUSE.1));
+                let pause = FIRST_PAUSE * (1 << self.failures.min(6));
+                self.again = Some(now + pause.min(PAUSE_MAX));
                 self.failures += 1;
                 self.whole_in_run = 0;
                 self.failed = refusal.to_string();
@@ -268,19 +293,25 @@ impl Unit {
     }
 }
 
+/// Returns how many of the units that serve may fetch at a time.
+fn fetching_max(units: usize) -> usize {
+    (units / FETCHING_ONE_IN).max(FETCHING_MIN)
+}
+
 /// Returns the next extents that a unit lacks and that live units of their group have. Begins again after the last
 /// extent, or when a group is more at risk than all groups before.
 fn next(
     comparisons: &Comparisons,
     groups: &Groups,
     members: &v1::Members,
-    (unit, pace): (u64, Pace),
+    fetcher: Fetcher<'_>,
     last: &mut Option<Tried>,
-) -> Vec<(Tried, v1::LackingExtent)> {
+) -> Vec<Chosen> {
+    let unit = fetcher.unit;
     let Some(compared) = comparisons.units.get(&unit) else {
         return Vec::new();
     };
-    let ranks = by_danger(&compared.lacks, groups, members, (unit, pace));
+    let ranks = by_danger(&compared.lacks, groups, members, fetcher);
     let Some(worst) = ranks.first().copied() else {
         return Vec::new();
     };
@@ -318,7 +349,7 @@ fn next(
     });
     let found = behind.filter_map(|(rank, lack)| {
         let is_urgent = rank.spare <= 0 && !rank.only_balances;
-        let bytes_per_s = u64::from(rank.only_balances) * pace.bytes_per_s;
+        let bytes_per_s = fetcher.bytes_per_s(rank);
         let (only_reads, lacking) = lacking(lack)?;
         let tried = Tried {
             rank,
@@ -326,17 +357,15 @@ fn next(
             worst,
             only_reads,
         };
-        Some((
-            tried,
-            v1::LackingExtent {
-                is_urgent,
-                bytes_per_s,
-                ..lacking
-            },
-        ))
+        let lacking = v1::LackingExtent {
+            is_urgent,
+            bytes_per_s,
+            ..lacking
+        };
+        Some(Chosen { tried, lacking })
     });
     let chosen = one_request(found);
-    *last = chosen.last().map(|(tried, _)| *tried);
+    *last = chosen.last().map(|it| it.tried);
     chosen
 }
 
@@ -367,22 +396,25 @@ fn request_for(id: ExtentKey, lack: &Lack, groups: &Groups, from: &[Holder]) -> 
 }
 
 /// Returns the first extents that fit in one request. Extents that only move to an emptier disk are fetched separately.
-fn one_request(
-    found: impl Iterator<Item = (Tried, v1::LackingExtent)>,
-) -> Vec<(Tried, v1::LackingExtent)> {
-    let mut chosen: Vec<(Tried, v1::LackingExtent)> = Vec::new();
-    for (tried, lacking) in found {
-        let only_balances = tried.rank.only_balances;
+fn one_request(found: impl Iterator<Item = Chosen>) -> Vec<Chosen> {
+    let mut chosen: Vec<Chosen> = Vec::new();
+    let mut limited_bytes = 0;
+    for next in found {
+        let only_balances = next.tried.rank.only_balances;
         let most = match only_balances {
             true => EXTENTS_PER_MOVE,
             false => EXTENTS_PER_REQUEST,
         };
         let mut first = chosen.first().into_iter();
-        let is_other = first.any(|(first, _)| first.rank.only_balances != only_balances);
-        if is_other || chosen.len() == most {
+        let is_other = first.any(|first| first.tried.rank.only_balances != only_balances);
+        let is_long = limited_bytes >= next.lacking.bytes_per_s * REQUEST_SECONDS;
+        if is_other || is_long || chosen.len() == most {
             break;
         }
-        chosen.push((tried, lacking));
+        if !next.lacking.is_urgent {
+            limited_bytes += u64::from(next.lacking.length);
+        }
+        chosen.push(next);
     }
     chosen
 }
@@ -392,13 +424,13 @@ fn by_danger(
     lacks: &Lacks,
     groups: &Groups,
     members: &v1::Members,
-    (unit, pace): (u64, Pace),
+    fetcher: Fetcher<'_>,
 ) -> Vec<Rank> {
     let units = Units::new(members);
     let goes_on = |id: &u64| {
         let group = groups.get(*id);
-        let job = group.map(|group| job_of_copies(group, unit, &units));
-        job.is_none_or(|job| !job.is_paused(&pace.settings))
+        let job = group.map(|group| job_of_copies(group, fetcher.unit, &units));
+        job.is_none_or(|job| !job.is_paused(fetcher.settings))
     };
     let rank = |id: u64| {
         let group = groups.get(id);
@@ -409,7 +441,7 @@ fn by_danger(
         }
     };
     let mut ranks: Vec<Rank> = lacks.groups().filter(goes_on).map(rank).collect();
-    ranks.retain(|rank| !rank.only_balances || !pace.is_paused);
+    ranks.retain(|rank| !rank.only_balances || fetcher.may_move);
     ranks.sort_unstable();
     ranks
 }
@@ -420,7 +452,8 @@ async fn mend(
     connector: &Arc<dyn Connector>,
     unit: &v1::UnitRef,
     request: v1::MendRequest,
-    (only_read, damaged): (&BTreeSet<ExtentKey>, &mut Vec<ExtentKey>),
+    only_read: &BTreeSet<ExtentKey>,
+    damaged: &mut Vec<ExtentKey>,
 ) -> Result<(), Refusal> {
     let role = connector.unit(unit.unit_id, &unit.address).await?;
     let mut answers = role.mend_extents(Caller::own(), request).await?;
@@ -447,4 +480,43 @@ async fn mend(
         );
     }
     failed.map_or(Ok(()), |refusal| Err(refusal.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn more_units_fetch_in_a_larger_cluster() {
+        assert_eq!([3, 19, 20, 100].map(fetching_max), [4, 4, 5, 25]);
+    }
+
+    #[test]
+    fn a_low_speed_shortens_requests_unless_they_are_urgent() {
+        let extents = |mib_per_s: u64, is_urgent: bool| {
+            let rank = Rank {
+                only_balances: false,
+                spare: 1,
+                group: 1,
+            };
+            let found = (0..100).map(|counter| Chosen {
+                tried: Tried {
+                    rank,
+                    id: (1, counter),
+                    worst: rank,
+                    only_reads: false,
+                },
+                lacking: v1::LackingExtent {
+                    length: 8 << 20,
+                    is_urgent,
+                    bytes_per_s: mib_per_s << 20,
+                    ..v1::LackingExtent::default()
+                },
+            });
+            one_request(found).len()
+        };
+        assert_eq!(extents(32, false), EXTENTS_PER_REQUEST);
+        assert_eq!(extents(1, false), 2);
+        assert_eq!(extents(1, true), EXTENTS_PER_REQUEST);
+    }
 }
