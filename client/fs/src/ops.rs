@@ -34,6 +34,7 @@ mod space;
 pub(crate) mod stat;
 pub(crate) mod status;
 mod store_again;
+mod stored_bytes;
 mod symlink;
 mod test;
 mod truncate;

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use dfs_extents::coding::Scheme;
 use dfs_wire::v1::redundancy::Rule;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
@@ -43,36 +42,6 @@ impl Fs {
                 self.redundancy_in(last.extents()).await
             }
         }
-    }
-
-    /// Returns the space that a file takes on the disks of units when it is whole, with all copies and parity. Bytes in
-    /// its record are a part of the log. Needs as few requests as [`Fs::redundancy_of`].
-    pub async fn stored_bytes(
-        &self,
-        at: &Address,
-        when: When,
-        entry: &Entry,
-    ) -> Result<u64, Refusal> {
-        let found;
-        let extents = match &entry.content {
-            _ if entry.extents == 0 => return Ok(0),
-            Some(content) => &content.extents,
-            None => {
-                found = self.stat_with_extents(at, when, 0..u64::MAX).await?;
-                found.extents()
-            }
-        };
-        let groups = self.redundancies(extents).await?;
-        let stored = extents.iter().filter_map(|extent| {
-            let redundancy = groups.get(&extent.group)?;
-            let (scheme, needs) = (Scheme::of_rule(redundancy.rule), redundancy.needs());
-            Some(bytes_on_units(
-                extent,
-                scheme.ok()?,
-                needs.ok()?.units.into(),
-            ))
-        });
-        Ok(stored.sum())
     }
 
     /// Returns how to store bytes that are added to the file at `at`.
@@ -122,7 +91,7 @@ impl Fs {
     }
 
     /// Returns the redundancy of each group in which the extents lie.
-    async fn redundancies(
+    pub(super) async fn redundancies(
         &self,
         extents: &[v1::ExtentRef],
     ) -> Result<BTreeMap<u64, v1::Redundancy>, Refusal> {
@@ -148,13 +117,6 @@ impl Fs {
         }
         Ok(known)
     }
-}
-
-/// Returns the bytes that a part of an extent takes on the disks of this many units.
-fn bytes_on_units(extent: &v1::ExtentRef, scheme: Option<Scheme>, units: u64) -> u64 {
-    let copy = Scheme::copy_length(scheme, extent.stored_length);
-    let share = u128::from(u64::from(copy) * units) * u128::from(extent.length);
-    (share / u128::from(extent.content_length().max(1))) as u64
 }
 
 /// Groups of data formats below 4 do not name a redundancy. Each of their units has a copy.
