@@ -14,7 +14,7 @@ use crate::entry::Entry;
 pub const MAIN_TREE: u64 = 0;
 
 /// The inode of the root of every tree.
-const ROOT_INODE: u64 = 1;
+pub(crate) const ROOT_INODE: u64 = 1;
 
 /// A tree and a path in it, from the root or from a directory that is named by its inode. The path is normalised:
 /// names between single slashes, no slash at either end. An empty path names the directory that the path begins at.

@@ -64,6 +64,8 @@ pub use ops::lost_groups::LostGroups;
 pub use ops::read::Reading;
 pub use ops::resolve::Moment;
 pub use ops::set_attr::AttrChange;
+pub use ops::space::{Space, Unused};
+pub use ops::space_below::SpaceBelow;
 pub use ops::stat::Policies;
 pub use ops::status::Status;
 pub use ops::write::{Source, WriteOptions, source_of};

@@ -90,6 +90,8 @@ pub(crate) struct RoleHub {
     pub(crate) balance: ArcSwap<Option<v1::Balance>>,
     /// The work that the cluster does now; `None` unless this is the primary and knows it.
     pub(crate) jobs: ArcSwap<Option<v1::Jobs>>,
+    /// The copies that units are to delete; `None` like `jobs`.
+    pub(crate) unneeded_copies: ArcSwap<Option<v1::UnneededCopies>>,
     /// Garbage is being removed from the state.
     pub(crate) is_reaping: AtomicBool,
     pub(crate) converting: Conversions,
@@ -175,6 +177,7 @@ impl RoleHub {
             steps: ArcSwap::default(),
             balance: ArcSwap::default(),
             jobs: ArcSwap::default(),
+            unneeded_copies: ArcSwap::default(),
             is_reaping: AtomicBool::new(false),
             converting: Conversions::default(),
             // The role leaves the shard to another replica until its state is proved correct.

@@ -15,13 +15,14 @@
 //! - `lacks.rs`: the copies that a unit lacks (pure); `mending.rs`: asks units to fetch them
 //! - `unneeded.rs`: the copies that a unit is to delete (pure); `deleting.rs`: asks units to delete them; `confirming.rs`:
 //!   first asks the other replicas whether they need them; `departures.rs`: notes which units have left groups (pure)
-//! - `jobs.rs`: how far each job of the cluster has come (pure)
+//! - `jobs.rs`: how far each job of the cluster has come (pure); `collectable.rs`: the sums of unneeded copies (pure)
 //! - `repairing.rs`: the progress of units that are to join groups (pure); `spreading.rs`: moves groups to emptier disks
 //! - `starting.rs`: after a cold start, waits for the reports before anything is deleted, repaired or balanced
 //!
 //! `decisions/0001-one-pass-then-changes.md` explains the reasons.
 mod checksums;
 mod cluster_view;
+mod collectable;
 mod compare;
 mod comparisons;
 mod confirming;
@@ -118,6 +119,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
         hub.steps.store(Arc::default());
         hub.balance.store(Arc::default());
         hub.jobs.store(Arc::default());
+        hub.unneeded_copies.store(Arc::default());
         hub.converting.quiet.store(Arc::default());
         hub.converting.unused.store(Arc::default());
         hub.start_up.send_replace(StartUp::undecided(true));
@@ -400,6 +402,19 @@ impl Inventory {
         };
         let jobs = self.jobs.look(now_us, &seen);
         self.hub.jobs.store(Arc::new(Some(jobs)));
+        let mut unneeded = collectable::report(&self.comparisons, members, !conversions.is_empty());
+        unneeded.is_searching = is_reaping || self.is_listing(members);
+        self.hub.unneeded_copies.store(Arc::new(Some(unneeded)));
+    }
+
+    /// Returns true if a list of a unit is requested, or is being compared.
+    fn is_listing(&self, members: &v1::Members) -> bool {
+        let mut live = members.units.iter().filter(|unit| unit.live);
+        self.pass.is_some()
+            || live.any(|unit| {
+                let feed = self.listening.feeds.get(&unit.unit_id);
+                feed.is_none_or(|feed| feed.is_new || feed.run == 0 && !feed.is_silent)
+            })
     }
 
     /// Applies the changes of units that were already compared, and notes which units have started a new list.

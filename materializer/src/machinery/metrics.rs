@@ -150,7 +150,7 @@ fn kind_of(asked: &Asked) -> usize {
         Asked::Place(_) => const { place_of(KINDS, "place") },
         Asked::TakeSnapshot(_) => const { place_of(KINDS, "take_snapshot") },
         Asked::ConfirmTime(_) => const { place_of(KINDS, "confirm_time") },
-        Asked::Space(_) => const { place_of(KINDS, "space") },
+        Asked::Space(_) | Asked::References(_) => const { place_of(KINDS, "space") },
         Asked::Known(_) => const { place_of(KINDS, "known") },
         Asked::ForgetHistory(_) => const { place_of(KINDS, "forget_history") },
         Asked::Plan(_) => const { place_of(KINDS, "plan") },

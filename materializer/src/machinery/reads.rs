@@ -429,6 +429,9 @@ fn body_of(hub: &RoleHub, seen: &Seen, asked: &Asked) -> Result<Body, Refusal> {
         Asked::Space(request) => read::space(&*seen.snapshot, request)
             .map(Body::Space)
             .map_err(view_failed),
+        Asked::References(request) => {
+            read::references(&*seen.snapshot, request).map(Body::References)
+        }
         Asked::Known(request) => read::known(&*seen.snapshot, request).map(Body::Known),
         Asked::Groups(request) => groups(hub, seen, &request.groups).map(Body::Placement),
         Asked::Digest(_) => Ok(Body::Digest(v1::DigestAnswer {

@@ -3,7 +3,7 @@ use crate::state::extent_groups::ExtentGroups;
 use crate::state::keys::{self, HOLDS_END};
 use crate::state::rows::value_of;
 use crate::state::values::HoldValue;
-use crate::state::{floor, groups};
+use crate::state::{REAPED, floor, format, groups, session};
 use crate::view::{Keyspace, Read, ViewError};
 use dfs_extents::coding::Scheme;
 use dfs_wire::v1;
@@ -30,14 +30,12 @@ struct Extent {
 
 pub fn space(read: &dyn Read, request: &v1::SpaceRequest) -> Result<v1::SpaceUse, ViewError> {
     let floor = floor(read)?.max(request.floor_lsn);
-    let all = groups(read)?.into_iter().map(|group| (group.group, group));
-    let (all, mut places): (BTreeMap<u64, v1::Group>, _) = (all.collect(), ExtentGroups::new(read));
+    let (mut sizes, are_reaped) = (Sizes::new(read)?, format(read)? >= REAPED);
     let mut answer = v1::SpaceUse::default();
     let mut last: Option<Extent> = None;
     let mut end = |extent: Extent, answer: &mut v1::SpaceUse| -> Result<(), ViewError> {
-        let place = places.get((extent.id.session, extent.id.counter))?;
-        let group = all.get(&place.map_or(extent.group, |at| at.group));
-        add(answer, &extent, group);
+        let size = sizes.of(extent.id, extent.length, extent.group)?;
+        add(answer, extent.need, size);
         Ok(())
     };
     let from = keys::hold(&request.from.unwrap_or_default(), 0, 0);
@@ -48,6 +46,8 @@ pub fn space(read: &dyn Read, request: &v1::SpaceRequest) -> Result<v1::SpaceUse
         let hold: HoldValue = value_of(row)?;
         let need = match hold.released {
             0 => Need::Live,
+            // A replaced snapshot does not wait for the floor (FOLD-B10).
+            _ if are_reaped && keys::is_of_snapshot(&key) => Need::Garbage,
             released if released > floor => Need::History,
             _ => Need::Garbage,
         };
@@ -73,19 +73,74 @@ pub fn space(read: &dyn Read, request: &v1::SpaceRequest) -> Result<v1::SpaceUse
     Ok(answer)
 }
 
-fn add(answer: &mut v1::SpaceUse, extent: &Extent, group: Option<&v1::Group>) {
-    let sum = match extent.need {
+fn add(answer: &mut v1::SpaceUse, need: Need, size: v1::ExtentSize) {
+    let sum = match need {
         Need::Live => &mut answer.live,
         Need::History => &mut answer.history,
         Need::Garbage => {
-            answer.garbage_ids.push(extent.id);
+            answer.garbage_ids.extend(size.id);
+            answer.garbage_sizes.push(size);
             &mut answer.garbage
         }
     };
     let sum = sum.get_or_insert_default();
     sum.extents += 1;
-    sum.bytes += u64::from(extent.length);
-    sum.stored_bytes += group.map_or(0, |group| stored_bytes(group, extent.length));
+    sum.bytes += u64::from(size.length);
+    sum.stored_bytes += size.stored_bytes;
+}
+
+/// Finds the space that extents take in their present groups.
+pub(super) struct Sizes<'a> {
+    read: &'a dyn Read,
+    groups: BTreeMap<u64, v1::Group>,
+    places: ExtentGroups<'a>,
+    /// The last session that was read, and whether it is open.
+    session: Option<(u64, bool)>,
+}
+
+impl<'a> Sizes<'a> {
+    pub(super) fn new(read: &'a dyn Read) -> Result<Sizes<'a>, ViewError> {
+        let groups = groups(read)?.into_iter().map(|group| (group.group, group));
+        Ok(Sizes {
+            read,
+            groups: groups.collect(),
+            places: ExtentGroups::new(read),
+            session: None,
+        })
+    }
+
+    /// `group` is the one that a row of an older format names.
+    fn of(
+        &mut self,
+        id: v1::ExtentId,
+        length: u32,
+        group: u64,
+    ) -> Result<v1::ExtentSize, ViewError> {
+        let in_open_session = match self.session {
+            Some((known, is_open)) if known == id.session => is_open,
+            _ => session(self.read, id.session)?.is_some(),
+        };
+        self.session = Some((id.session, in_open_session));
+        let place = self.places.get((id.session, id.counter))?;
+        let group = self.groups.get(&place.map_or(group, |at| at.group));
+        Ok(v1::ExtentSize {
+            id: Some(id),
+            length,
+            stored_bytes: group.map_or(0, |group| stored_bytes(group, length)),
+            in_open_session,
+        })
+    }
+
+    /// Leaves out holes.
+    pub(super) fn of_all(
+        &mut self,
+        extents: &[v1::ExtentRef],
+    ) -> Result<Vec<v1::ExtentSize>, ViewError> {
+        let sizes = extents
+            .iter()
+            .filter_map(|it| Some(self.of(it.extent?, it.stored_length, it.group)));
+        sizes.collect()
+    }
 }
 
 /// Returns the bytes of all copies or shards.

@@ -15,4 +15,5 @@ mod settings;
 mod slow_parts;
 mod soak;
 mod space;
+mod space_sums;
 mod stored;

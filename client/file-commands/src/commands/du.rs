@@ -2,13 +2,13 @@
 use crate::human::Human;
 use crate::links;
 use dfs_cli::address;
-use dfs_cli::failure::Outcome;
+use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
 use dfs_cli::json;
 use dfs_cli::output::{Column, Item};
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
-use dfs_fs::{Address, Entry, Usage};
+use dfs_fs::{Address, Entry, SpaceBelow, Usage, When};
 use futures::TryStreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -18,14 +18,17 @@ use std::ffi::OsString;
     after_help = "SIZE and BYTES are the contents of files. FILES includes symlinks. A file with \
         several hard links counts once in each sum; copies made by dfsctl cp are counted in full.
 
-Deleted and overwritten contents, which keep their space until the retention has passed, are not \
-        included. dfsctl df --contents shows their sum for the whole cluster. There is no sum for a path, because \
-        it would take a search through all earlier versions below it, however many there are.
+With --contents, three more columns show bytes on the disks of log units. LIVE is one copy of the \
+        existing files, after compression and without holes. REDUNDANCY is their other copies, or their parity. \
+        HISTORY is all copies of deleted and overwritten contents that can still be read at or below the path, \
+        and that no existing file needs. Contents that several files share count once in each sum. Small files \
+        that are stored in the log count as 0. This reads all earlier versions below the path, so it takes longer.
 
 Examples:
   dfsctl du /demo
   dfsctl du -d 1 /             each directory of the root
   dfsctl du --stored /archive  also the space on the disks
+  dfsctl du --contents /demo   live data, redundancy and history
   dfsctl du /demo@-1d -o json"
 )]
 pub struct Args {
@@ -38,6 +41,9 @@ pub struct Args {
     /// Also show the space on the disks of log units, with all copies and parity
     #[arg(long)]
     stored: bool,
+    /// Also show the space of live data, of its redundancy, and of the history
+    #[arg(long)]
+    contents: bool,
     /// Show only the sum of each path (the default)
     #[arg(short, long, conflicts_with = "depth")]
     summarize: bool,
@@ -53,6 +59,10 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         Column::figure("DIRECTORIES"),
         Column::text("PATH"),
     ];
+    if args.contents {
+        let titles = ["LIVE", "REDUNDANCY", "HISTORY"];
+        columns.splice(2..2, titles.map(Column::figure));
+    }
     if args.stored {
         columns.insert(2, Column::figure("STORED"));
     }
@@ -63,7 +73,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             Ok((lsn, sums)) => {
                 last_lsn = lsn;
                 for (path, sum) in &sums {
-                    list.push(lsn, item(path, sum, args.stored))?;
+                    list.push(lsn, item(path, sum, &args))?;
                 }
             }
             Err(failure) => call.failed(&failure),
@@ -79,6 +89,7 @@ struct Sum {
     /// Files with several names. Other names may also lie below this directory.
     linked: BTreeSet<u64>,
     stored_bytes: u64,
+    space: SpaceBelow,
 }
 
 impl Sum {
@@ -93,6 +104,15 @@ impl Sum {
 /// Returns sums by path: for the given directory, and for those below it down to `depth`.
 async fn sums(call: &Call, path: &OsString, args: &Args) -> Outcome<(u64, BTreeMap<Vec<u8>, Sum>)> {
     let (place, root) = links::listed(call.place(path).await?).await?;
+    if args.contents && place.when != When::Head {
+        let what = format!("cannot show the space of {} at an earlier time", place.at);
+        let why = "--contents shows what is on the disks now";
+        return Err(Failure::usage(
+            what,
+            why,
+            "Leave out the @ and what follows it",
+        ));
+    }
     let place = place.pinned(root.lsn);
     let base = place.at.path();
     let mut sums = BTreeMap::from([(base.to_vec(), Sum::default())]);
@@ -122,6 +142,15 @@ async fn sums(call: &Call, path: &OsString, args: &Args) -> Outcome<(u64, BTreeM
             }
         }
     }
+    if args.contents {
+        let spaces = place
+            .fs
+            .space_below(&place.at, root.lsn, args.depth)
+            .await?;
+        for (path, sum) in &mut sums {
+            sum.space = spaces.get(path).copied().unwrap_or_default();
+        }
+    }
     Ok((root.lsn, sums))
 }
 
@@ -140,7 +169,7 @@ fn directories_of<'a>(base: &'a [u8], path: &'a [u8], depth: usize, holds: bool)
     std::iter::once(base).chain(inner).collect()
 }
 
-fn item(path: &[u8], sum: &Sum, with_stored: bool) -> Item {
+fn item(path: &[u8], sum: &Sum, args: &Args) -> Item {
     let usage = &sum.usage;
     let mut fields = json::at_path(path);
     fields["bytes"] = usage.bytes.into();
@@ -154,7 +183,19 @@ fn item(path: &[u8], sum: &Sum, with_stored: bool) -> Item {
         usage.directories.to_string(),
         quote::shown(&[b"/", path].concat()),
     ];
-    if with_stored {
+    if args.contents {
+        let space = sum.space;
+        fields["live_bytes"] = space.live_bytes.into();
+        fields["redundancy_bytes"] = space.redundancy_bytes.into();
+        fields["history_bytes"] = space.history_bytes.into();
+        let bytes = [
+            space.live_bytes,
+            space.redundancy_bytes,
+            space.history_bytes,
+        ];
+        cells.splice(2..2, bytes.map(|bytes| bytes.to_string()));
+    }
+    if args.stored {
         fields["stored_bytes"] = sum.stored_bytes.into();
         cells.insert(2, sum.stored_bytes.to_string());
     }

@@ -13,7 +13,7 @@ pub(crate) fn kind_of(op: &Op) -> &'static str {
         Op::Place(_) => "place",
         Op::TakeSnapshot(_) => "take_snapshot",
         Op::ConfirmTime(_) => "confirm_time",
-        Op::Space(_) => "space",
+        Op::Space(_) | Op::References(_) => "space",
         Op::ForgetHistory(_) => "forget_history",
         Op::Plan(_) => "plan",
         Op::Mutate(mutate) => mutate.op.as_ref().map_or("mutate", mutation_of),

@@ -1,4 +1,6 @@
 //! `dfsctl gc run`: shows which extents are unused, and can delete history when a disk is full.
+mod report;
+
 use crate::commands::log_confirm::HELD_FROM_US;
 use crate::status::gather::gather;
 use crate::status::problems::clocks::span;
@@ -12,8 +14,7 @@ use dfs_cli::moment;
 use dfs_cli::remote::Cluster;
 use dfs_fs::{Code, Moment, Refusal, Seen, When};
 use dfs_wire::jobs::GarbageKept;
-use dfs_wire::v1;
-use serde_json::{Value, json};
+use report::Report;
 
 #[derive(Subcommand, Debug)]
 pub enum Args {
@@ -23,8 +24,10 @@ pub enum Args {
     /// automatically. This command shows how much space existing files need, and how much is only needed to read the past.
     /// With --keep it frees space immediately: older versions and deleted files can then no longer be restored. Existing
     /// files are not affected. In safe mode, and while job/collect is paused, nothing is freed.
+    ///
+    /// With -o wide it lists each extent that nothing needs, with its size, and up to 1,000 copies that log units are to delete.
     #[command(
-        after_help = "Examples:\n  dfsctl gc run --dry-run\n  dfsctl gc run --keep 1h --dry-run\n  dfsctl gc run --keep 1h"
+        after_help = "Examples:\n  dfsctl gc run --dry-run\n  dfsctl gc run --keep 1h --dry-run\n  dfsctl gc run --keep 1h --dry-run -o wide\n  dfsctl gc run --keep 1h"
     )]
     Run {
         /// Keep only this much of the past, and delete everything older permanently: 1h, 2days, 0s
@@ -49,23 +52,36 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let Seen {
         lsn, value: sums, ..
     } = fs.space_of_all(floor_lsn).await?;
+    if sums.is_rough {
+        call.messages.note(
+            "a materializer runs an older build: files below removed directories count as live, and what running clients \
+             have stored and deleted counts as garbage",
+        );
+    }
+    let copies = fs.unneeded_copies().await?;
     let would = call.options.dry_run;
     if let Some(until) = until.filter(|_| !would) {
         let since = calendar::format(until.log_time_us);
-        let freed = figures::bytes(sums.garbage.unwrap_or_default().stored_bytes);
+        let freed = figures::bytes(sums.unused_bytes());
         let question = format!(
             "free {freed}? Files that were deleted or overwritten before {since} can then no longer be read or restored"
         );
         ask::confirm(&question, call.options.yes)?;
         fs.forget_history(until.lsn).await?;
     }
-    let mut fields = fields(&sums);
+    let report = Report {
+        space: sums,
+        copies,
+        kept,
+        is_dry_run: would,
+    };
+    let mut fields = report.fields();
     fields["history_from"] = until
         .map(|until| calendar::format(until.log_time_us))
         .into();
     fields["kept_until"] = kept.map(GarbageKept::until).into();
     fields["dry_run"] = would.into();
-    let text = text(&sums, kept, would);
+    let text = report.text(call.output.is_wide());
     call.output.data("Garbage", lsn, fields, b"", &text)
 }
 
@@ -134,38 +150,4 @@ async fn expiry(call: &Call, cluster: &Cluster) -> Outcome<Expiry> {
         now_us: answer.expiry_us,
         held_us: answer.expiry_held_us,
     })
-}
-
-fn fields(sums: &v1::SpaceUse) -> Value {
-    let sum = |sum: Option<v1::ExtentSum>| {
-        let sum = sum.unwrap_or_default();
-        json!({ "extents": sum.extents, "bytes": sum.bytes, "stored_bytes": sum.stored_bytes })
-    };
-    let ids = sums.garbage_ids.iter();
-    let ids: Vec<String> = ids
-        .map(|id| format!("{}/{}", id.session, id.counter))
-        .collect();
-    json!({
-        "live": sum(sums.live), "history": sum(sums.history), "garbage": sum(sums.garbage), "garbage_extents": ids,
-    })
-}
-
-fn text(sums: &v1::SpaceUse, kept: Option<GarbageKept>, would: bool) -> String {
-    let line = |name: &str, sum: Option<v1::ExtentSum>, what: &str| {
-        let sum = sum.unwrap_or_default();
-        let (bytes, stored) = (figures::bytes(sum.bytes), figures::bytes(sum.stored_bytes));
-        let extents = figures::count(sum.extents, "extent", "extents");
-        format!("{name:8} {bytes} in {extents}, {stored} with all copies: {what}")
-    };
-    let garbage = match (kept, would) {
-        (Some(kept), _) => format!("nothing needs it, but it is kept until {}", kept.until()),
-        (None, true) => "nothing needs it, and it would be freed".into(),
-        (None, false) => "nothing needs it, and it is being freed".into(),
-    };
-    [
-        line("live", sums.live, "existing files need it"),
-        line("history", sums.history, "needed to read the past"),
-        line("garbage", sums.garbage, &garbage),
-    ]
-    .join("\n")
 }

@@ -53,6 +53,20 @@ fn deleted_files_give_their_space_back() {
     assert!(used(&system.path("dev")) >= 50 * MIB as u64);
     assert_eq!(system.run(["cat", &past]).stdout, gone, "the past is kept");
 
+    let json = |words: [&str; 4]| serde_json::from_str::<Value>(&system.ok(words)).expect("JSON");
+    let du = &json(["du", "--contents", "-o", "json"])["items"][0];
+    let df = &json(["df", "--contents", "-o", "json"])["items"];
+    let expected = [
+        ("live_bytes", 10 * MIB),
+        ("redundancy_bytes", 0),
+        ("history_bytes", 40 * MIB),
+    ];
+    for (row, (field, bytes)) in expected.into_iter().enumerate() {
+        assert_eq!(du[field], bytes, "{du:#}");
+        assert_eq!(df[row]["bytes"], bytes, "{df:#}");
+    }
+    assert_eq!(system.run(["du", "--contents", &past]).code, 2);
+
     let garbage = |keep| {
         let sums = system.ok(["gc", "run", "--keep", keep, "--dry-run", "-o", "json"]);
         serde_json::from_str::<Value>(&sums).expect("JSON")

@@ -214,6 +214,9 @@ pub(crate) fn tell(hub: &RoleHub, answer: &mut v1::MaterializerStatusAnswer) {
     answer.holdings = hub.inventory.load().holdings.clone();
     answer.balance.clone_from(&hub.balance.load());
     answer.jobs.clone_from(&hub.jobs.load());
+    answer
+        .unneeded_copies
+        .clone_from(&hub.unneeded_copies.load());
     answer.start_up.clone_from(&hub.start_up.borrow().waits_for);
     let findings = hub.findings.load();
     answer.room_needed = repairing::without_room(&findings, &answer.groups, &hub.members());

@@ -87,6 +87,41 @@ fn extents_of_deleted_files_go_after_the_retention() {
     });
 }
 
+/// Only the inventory knows these copies, so `gc run` takes them from the status.
+#[test]
+fn the_status_names_the_copies_that_are_to_be_deleted() {
+    SimWorld::run(779, |world| async move {
+        let mut depot = depot(&world, FORMAT).await;
+        depot.put().await;
+        let upload = (depot.client.session.session, 999);
+        depot.next_session(8).await;
+        let pause = |is_paused| {
+            let kind = dfs_wire::jobs::Kind::Collect;
+            let (setting, value) = kind.with_pause(&v1::Settings::default(), is_paused);
+            let (setting, value) = (setting as u32, Some(value));
+            let changes = vec![v1::SettingChanged { setting, value }];
+            v1::mutate::Op::SetSettings(v1::SetSettings { changes })
+        };
+        depot.client.mutate(9, 2, pause(true)).await.unwrap();
+        depot.stocks.set_group(1, upload, 7);
+        depot.stocks.set(1, upload, LENGTH, Held);
+        depot.stocks.restart(1, depot.stocks.held(1));
+        let reports = async |depot: &Depot, copies: usize| {
+            let status = depot.node.role.status().await.unwrap();
+            let bytes = copies as u64 * dfs_wire::limits::disk_bytes(LENGTH);
+            status.unneeded_copies.is_some_and(|it| {
+                (it.garbage_bytes, it.copies.len(), it.is_searching) == (bytes, copies, false)
+            })
+        };
+        let is_named = async |depot: &Depot| reports(depot, 1).await;
+        depot.until("named", is_named).await;
+        depot.client.mutate(9, 3, pause(false)).await.unwrap();
+        let is_gone = async |depot: &Depot| reports(depot, 0).await;
+        depot.until("deleted", is_gone).await;
+        assert_eq!(depot.copies(&[upload]), 0);
+    });
+}
+
 /// While its session is open, a client may still commit the extents that it has stored.
 #[test]
 fn uploads_go_when_their_session_has_ended() {
