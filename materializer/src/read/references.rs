@@ -1,5 +1,5 @@
 //! Returns the rows that lead to extents, with all versions that can still be read. Clients follow them to find the space
-//! below a path, and below removed directories (FOLD-B17).
+//! below a path, and below removed directories (FOLD-B18).
 use super::space::Sizes;
 use crate::state::keys::{self, letter};
 use crate::state::rows::{self, Row};

@@ -1,4 +1,4 @@
-//! Compares the sums of `du`, `df` and `gc run` with what can be read at each LSN (FOLD-B17).
+//! Compares the sums of `du`, `df` and `gc run` with what can be read at each LSN (FOLD-B18).
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
 use dfs_fs::v1::{self, Setting, SettingChanged};

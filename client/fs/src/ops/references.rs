@@ -1,4 +1,4 @@
-//! Follows the rows that lead from directories to extents, in all versions that can still be read (FOLD-B17).
+//! Follows the rows that lead from directories to extents, in all versions that can still be read (FOLD-B18).
 
 use std::collections::BTreeMap;
 use std::ops::Range;

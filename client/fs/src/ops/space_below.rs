@@ -1,4 +1,4 @@
-//! Sums up the space of existing files and of the history below a path (FOLD-B17).
+//! Sums up the space of existing files and of the history below a path (FOLD-B18).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
