@@ -36,6 +36,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         // Every request and every answer is moved from task to task, and most of them are smaller than these.
         .boxed(".dfs.v1.Request.op.mutate")
         .boxed(".dfs.v1.Request.op.plan")
+        .boxed(".dfs.v1.Request.op.search")
+        .boxed(".dfs.v1.Answer.body.found")
         .boxed(".dfs.v1.Answer.body.entry")
         .boxed(".dfs.v1.Answer.body.listing")
         .compile_fds(descriptors)?;

@@ -23,7 +23,6 @@ use dfs_materializer::{MaterializerConfig, MaterializerRole, Store};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::{Answers, Connector, LogUnit, Materializer, Requests, Sequencer};
 use dfs_wire::format::FORMAT;
-use dfs_wire::limits::LIST_ENTRIES_MAX;
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
 use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
@@ -45,8 +44,6 @@ const FILES_PER_DIRECTORY: u64 = 1000;
 const IN_FLIGHT: u64 = 512;
 /// The number of extents in one part of a report, as units send them.
 const PART_EXTENTS: u64 = 1024;
-/// The number of directories that a client lists at the same time.
-const LISTINGS: usize = 16;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// The extents that all units hold: (session, 1) to (session, count).
@@ -207,10 +204,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
     show("a complete report of one unit", seconds(env.now() - begun));
 
     let begun = env.now();
-    let found = find(&role, &stock).await?;
+    let found = search(&role, &stock.groups[..1]).await?;
     show("finding the files of a group", seconds(env.now() - begun));
     let expected = (1..=count).filter(|counter| stock.group_of(*counter) == stock.groups[0]);
     assert_eq!(found, expected.count() as u64);
+    let begun = env.now();
+    assert_eq!(search(&role, &[]).await?, 0);
+    show("fsck of healthy files", seconds(env.now() - begun));
     let begun = env.now();
     role.status().await?;
     show("status", seconds(env.now() - begun));
@@ -359,44 +359,36 @@ async fn until_compared(env: &Env, role: &MaterializerRole, count: u64) -> Resul
     Ok(())
 }
 
-/// Lists all directories as `find --stored-in` does, and counts the files in the first group.
-async fn find(role: &MaterializerRole, stock: &Stock) -> Result<u64, Refusal> {
-    let (group, mut found) = (stock.groups[0], 0);
-    let directories = 0..stock.directories();
-    for first in directories.clone().step_by(LISTINGS) {
-        let request = |number| v1::Request {
-            id: number + 1,
-            op: Some(Op::List(v1::ListRequest {
-                path: Some(directory(number)),
-                limit: LIST_ENTRIES_MAX,
-                with_content: true,
-                without_inline: true,
-                ..v1::ListRequest::default()
-            })),
-            ..v1::Request::default()
+/// Searches the whole tree and counts the files that are found: those in these groups as `find --stored-in` does, or without
+/// groups those that `fsck` lists.
+async fn search(role: &MaterializerRole, groups: &[u64]) -> Result<u64, Refusal> {
+    let (mut from, mut found) = (None, 0);
+    loop {
+        let search = v1::SearchRequest {
+            stored_in: groups.to_vec(),
+            from,
+            ..v1::SearchRequest::default()
         };
-        let next = first..directories.end;
-        let requests: Vec<_> = next.take(LISTINGS).map(request).collect();
-        let mut awaited = requests.len();
+        let requests = vec![v1::Request {
+            id: 1,
+            op: Some(Op::Search(Box::new(search))),
+            ..v1::Request::default()
+        }];
         let batch = stream::iter([v1::RequestBatch { requests }]);
         let batch = batch.chain(stream::pending()).boxed();
         let mut answers = role.requests(Caller::own(), batch).await?;
-        while awaited > 0 {
-            let answered = answers.next().await.expect("the role runs")?.answers;
-            awaited -= answered.len();
-            for answer in answered {
-                let listing = match answer.body {
-                    Some(Body::Listing(listing)) => listing,
-                    Some(Body::Refusal(refusal)) => return Err(refusal.into()),
-                    _ => return not_here(),
-                };
-                let contents = listing.entries.iter().filter_map(|it| it.content.as_ref());
-                let is_there = |it: &&v1::Content| it.extents.iter().any(|it| it.group == group);
-                found += contents.filter(is_there).count() as u64;
-            }
+        let mut answered = answers.next().await.expect("the role runs")?.answers;
+        let page = match answered.pop().and_then(|answer| answer.body) {
+            Some(Body::Found(page)) => page,
+            Some(Body::Refusal(refusal)) => return Err(refusal.into()),
+            _ => return not_here(),
+        };
+        found += page.files.len() as u64 + page.unknown_files;
+        from = page.next;
+        if from.is_none() {
+            return Ok(found);
         }
     }
-    Ok(found)
 }
 
 /// Returns a line of the status of this process, in KiB.

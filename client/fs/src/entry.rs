@@ -160,7 +160,8 @@ impl Entry {
         all
     }
 
-    pub(crate) fn from_wire(wire: v1::Entry) -> Result<Entry, Refusal> {
+    /// Converts an entry of an answer. A kind that this build does not know is refused.
+    pub fn from_wire(wire: v1::Entry) -> Result<Entry, Refusal> {
         let kind = match wire.kind() {
             v1::Kind::File => Kind::File,
             v1::Kind::Directory => Kind::Directory,

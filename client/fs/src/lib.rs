@@ -63,6 +63,7 @@ pub use ops::locate::Stretch;
 pub use ops::lost_groups::LostGroups;
 pub use ops::read::Reading;
 pub use ops::resolve::Moment;
+pub use ops::search::Search;
 pub use ops::set_attr::AttrChange;
 pub use ops::stat::Policies;
 pub use ops::status::Status;

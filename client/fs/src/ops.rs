@@ -24,6 +24,7 @@ mod remove;
 mod rename;
 pub(crate) mod resolve;
 mod resumed;
+pub(crate) mod search;
 mod set_acl;
 pub(crate) mod set_attr;
 mod set_times;

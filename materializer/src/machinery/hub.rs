@@ -41,7 +41,9 @@ use crate::view::Snapshot;
 pub(crate) use command::Command;
 use loop_progress::LoopProgress;
 pub use reports::Progress;
-pub(crate) use reports::{ConversionProgress, Conversions, EmptyGroups, InventoryReport, StartUp};
+pub(crate) use reports::{
+    ConversionProgress, Conversions, Damage, EmptyGroups, InventoryReport, StartUp, UnitDamage,
+};
 
 /// The maximum number of simultaneous calls into the store. They are enough to keep a disk busy, and few enough that
 /// blocked calls leave threads for others.
@@ -79,6 +81,8 @@ pub(crate) struct RoleHub {
     pub(crate) expiry: Arc<Shown>,
     /// The last comparison of units with the block map; empty unless this is the primary.
     pub(crate) inventory: ArcSwap<InventoryReport>,
+    /// The extents that units lack; empty unless this is the primary.
+    pub(crate) damage: ArcSwap<Damage>,
     /// The number of extents that have left the block map, or their group, since the role began. Units have copies of them to
     /// delete.
     pub(crate) reaped: AtomicU64,
@@ -170,6 +174,7 @@ impl RoleHub {
             empty_groups: ArcSwap::default(),
             expiry: Arc::default(),
             inventory: ArcSwap::default(),
+            damage: ArcSwap::default(),
             reaped: AtomicU64::new(0),
             findings: ArcSwap::default(),
             steps: ArcSwap::default(),

@@ -11,7 +11,7 @@
 //! - `comparisons.rs`: the results for all units (pure); `holders.rs`: which units have an intact copy of an extent (pure)
 //! - `cluster_view.rs`: the groups, and which units have left them (pure)
 //! - `holdings.rs`: what each unit lacks in all (pure); `last_copies.rs`: which units have last copies (pure);
-//!   `publishing.rs`: publishes the results
+//!   `publishing.rs`: publishes the results; `damage.rs`: publishes the lacking extents themselves
 //! - `lacks.rs`: the copies that a unit lacks (pure); `mending.rs`: asks units to fetch them
 //! - `unneeded.rs`: the copies that a unit is to delete (pure); `deleting.rs`: asks units to delete them; `confirming.rs`:
 //!   first asks the other replicas whether they need them; `departures.rs`: notes which units have left groups (pure)
@@ -26,6 +26,7 @@ mod compare;
 mod comparisons;
 mod confirming;
 mod copies;
+mod damage;
 mod deleting;
 mod departures;
 mod feed;
@@ -62,9 +63,11 @@ use super::hub::{RoleHub, StartUp};
 use checksums::Walk;
 use cluster_view::ClusterView;
 use comparisons::{Comparison, Comparisons, Coverage, Passed};
+use damage::DamagePublisher;
 use deleting::Deleting;
 use jobs::Jobs;
 use listening::Listening;
+pub(super) use listening::incarnation;
 use mending::Mending;
 use pass::{Outcome, Pass, Step};
 use publishing::Publishing;
@@ -114,6 +117,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
         repairing = inventory.repairing;
         env.crash();
         hub.inventory.store(Arc::default());
+        hub.damage.store(Arc::default());
         hub.findings.store(Arc::default());
         hub.steps.store(Arc::default());
         hub.balance.store(Arc::default());
@@ -224,6 +228,7 @@ struct Inventory {
     deleting: Deleting,
     cluster: ClusterView,
     publishing: Publishing,
+    damage: DamagePublisher,
     repairing: Repairing,
     spreading: Spreading,
     jobs: Jobs,
@@ -263,6 +268,7 @@ impl Inventory {
             deleting: Deleting::new(hub, env, connector),
             cluster: ClusterView::default(),
             publishing: Publishing::new(hub),
+            damage: DamagePublisher::default(),
             repairing,
             spreading: Spreading::new(hub, env, connector),
             jobs: Jobs::default(),
@@ -289,6 +295,7 @@ impl Inventory {
             self.changes += self.listening.turn(&mut self.comparisons, &members);
             self.take_changes().await?;
             let goes_on = self.compare().await? | self.look_up().await?;
+            self.publish_damage(&members);
             let is_awaited = self.listening.is_awaited(&self.comparisons, &members);
             let changes = self.changes + self.deleting.changes;
             let (cluster, comparisons) = (&mut self.cluster, &self.comparisons);
@@ -328,6 +335,15 @@ impl Inventory {
             self.hub.env.sleep(pause).await;
         }
         Ok(())
+    }
+
+    fn publish_damage(&mut self, members: &v1::Members) {
+        let (changes, is_summed) = (
+            self.changes + self.mending.changes,
+            self.checksums.is_none(),
+        );
+        self.damage
+            .turn(&self.hub, &self.comparisons, members, changes, is_summed);
     }
 
     /// Reports the progress of the units that are to join groups to the shard.

@@ -29,6 +29,7 @@ const KINDS: &[&str] = &[
     "confirm_time",
     "space",
     "known",
+    "search",
     "forget_history",
     "plan",
     "make_directory",
@@ -152,6 +153,7 @@ fn kind_of(asked: &Asked) -> usize {
         Asked::ConfirmTime(_) => const { place_of(KINDS, "confirm_time") },
         Asked::Space(_) => const { place_of(KINDS, "space") },
         Asked::Known(_) => const { place_of(KINDS, "known") },
+        Asked::Search(_) => const { place_of(KINDS, "search") },
         Asked::ForgetHistory(_) => const { place_of(KINDS, "forget_history") },
         Asked::Plan(_) => const { place_of(KINDS, "plan") },
         Asked::Mutate(mutate) => match &mutate.op {

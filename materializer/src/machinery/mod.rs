@@ -12,6 +12,7 @@
 //!
 //! **Tasks beside the loop**
 //! - `reads.rs`, `views.rs`, `refold.rs`: reads; `status.rs`: the status, and the values of all metrics
+//! - `search.rs`: finds files by their extents; `affected.rs`: judges which of them lack copies or shards
 //! - `persist.rs`: makes the store durable; `store_watchdog.rs`: notices calls into the store that do not return; `sweep.rs`:
 //!   deletes rows below the floor
 //! - `snapshots.rs`: stores the state as extents on the log units; the primary takes snapshots, and a replica without a
@@ -34,6 +35,7 @@
 //! - `handover.rs`: offers the shard to another replica while this store cannot accept writes
 //! - `expiry.rs`: the time that decides about deletions; `entered_times.rs`: times that people enter while log time is ahead
 //! - `ignored_settings.rs`: settings in a process's own configuration that differ from the log
+mod affected;
 mod agreement;
 mod boundary;
 mod campaigns;
@@ -62,6 +64,7 @@ mod reaping;
 mod refold;
 mod requester;
 mod role;
+mod search;
 mod shard_loop;
 mod snapshots;
 mod status;

@@ -429,6 +429,9 @@ fn body_of(hub: &RoleHub, seen: &Seen, asked: &Asked) -> Result<Body, Refusal> {
         Asked::Space(request) => read::space(&*seen.snapshot, request)
             .map(Body::Space)
             .map_err(view_failed),
+        Asked::Search(request) => {
+            super::search::page(hub, seen.at()?, request).map(|found| Body::Found(Box::new(found)))
+        }
         Asked::Known(request) => read::known(&*seen.snapshot, request).map(Body::Known),
         Asked::Groups(request) => groups(hub, seen, &request.groups).map(Body::Placement),
         Asked::Digest(_) => Ok(Body::Digest(v1::DigestAnswer {
@@ -465,6 +468,7 @@ fn view_of(asked: &Asked) -> v1::View {
     let view = match asked {
         Asked::Stat(request) => request.view,
         Asked::List(request) => request.view,
+        Asked::Search(request) => request.view,
         Asked::Resolve(request) => request.view,
         Asked::Settings(request) => request.view,
         Asked::SettingHistory(request) => request.view,

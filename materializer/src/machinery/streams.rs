@@ -194,6 +194,7 @@ fn bytes_of(answer: &v1::Answer) -> usize {
         Some(Body::Entry(entry)) if entry.content.is_some() || !entry.xattrs.is_empty() => {
             entry.encoded_len()
         }
+        Some(Body::Found(found)) => found.encoded_len(),
         Some(Body::Placement(placement)) => placement.encoded_len(),
         _ => 64,
     }

@@ -7,6 +7,7 @@ pub(crate) fn kind_of(op: &Op) -> &'static str {
     match op {
         Op::Stat(_) => "stat",
         Op::List(_) => "list",
+        Op::Search(_) => "search",
         Op::Resolve(_) => "resolve",
         Op::Groups(_) => "groups",
         Op::Digest(_) => "digest",

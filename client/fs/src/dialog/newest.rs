@@ -68,6 +68,7 @@ fn view_of(op: &Op) -> Option<Wanted> {
     let view = match op {
         Op::Stat(request) => request.view,
         Op::List(request) => request.view,
+        Op::Search(request) => request.view,
         Op::Resolve(request) => request.view,
         Op::Settings(request) => request.view,
         _ => return None,

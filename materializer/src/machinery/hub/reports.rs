@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use arc_swap::ArcSwap;
 use dfs_wire::v1;
 
-use crate::state::GroupsInUse;
+use crate::state::{ExtentKey, GroupsInUse};
 
 /// The values that the process reports about this role in its keep-alive (`v1::Beat`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,6 +39,28 @@ pub(crate) struct InventoryReport {
     pub(crate) leaving: Vec<v1::LeavingUnit>,
     /// The setting `repair_after_seconds`.
     pub(crate) repair_after_s: Option<u64>,
+}
+
+/// The extents that units lack, as far as the primary knows. Nothing is known about a unit that is not listed.
+#[derive(Debug, Default)]
+pub(crate) struct Damage {
+    pub(crate) units: BTreeMap<u64, UnitDamage>,
+    /// False while the primary looks for the correct checksums of extents whose copies differ.
+    pub(crate) is_summed: bool,
+    /// The groups with such extents, for which no record has a checksum.
+    pub(crate) disputed: BTreeSet<u64>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct UnitDamage {
+    /// The incarnation of the process that has reported.
+    pub(crate) incarnation: u64,
+    pub(crate) state: v1::HoldingsState,
+    /// The extents that the unit lacks in each group, in order, each with true if its copy is damaged.
+    pub(crate) lacks: BTreeMap<u64, Vec<(ExtentKey, bool)>>,
+    /// The number of further ones, and their groups.
+    pub(crate) unlisted: u64,
+    pub(crate) unlisted_groups: BTreeSet<u64>,
 }
 
 /// The published state of the start.

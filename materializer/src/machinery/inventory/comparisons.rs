@@ -42,6 +42,7 @@ pub(crate) struct Comparison {
     pub(crate) lacks: Lacks,
     /// Further missing or damaged copies, which are only counted.
     pub(crate) unlisted: v1::Amount,
+    pub(crate) unlisted_groups: BTreeSet<u64>,
     pub(crate) surplus: v1::Amount,
     pub(crate) misplaced: v1::Amount,
     /// The part of `surplus` that no record will ever name.
@@ -59,6 +60,7 @@ impl Comparison {
             self.lacks.insert(id, lack);
         } else {
             add(&mut self.unlisted, lack.copy.length);
+            self.unlisted_groups.insert(lack.group);
         }
     }
 

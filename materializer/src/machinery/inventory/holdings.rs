@@ -145,7 +145,7 @@ impl Sum {
     }
 }
 
-fn wire_coverage(coverage: Coverage) -> v1::HoldingsState {
+pub(super) fn wire_coverage(coverage: Coverage) -> v1::HoldingsState {
     match coverage {
         Coverage::Unknown => v1::HoldingsState::Unknown,
         Coverage::Comparing => v1::HoldingsState::Comparing,

@@ -116,7 +116,7 @@ impl Listening {
 }
 
 /// Returns the incarnation of the process that the unit runs in, or 0 if it is unknown.
-fn incarnation(members: &v1::Members, unit: u64) -> u64 {
+pub(crate) fn incarnation(members: &v1::Members, unit: u64) -> u64 {
     let mut units = members.units.iter();
     let node = units
         .find(|it| it.unit_id == unit)

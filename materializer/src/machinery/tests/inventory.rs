@@ -1,5 +1,6 @@
 //! Tests the comparison of units with the block map: missing extents are reported and fetched, and last copies are
 //! known.
+mod affected;
 mod garbage;
 mod left_behind;
 mod racks;

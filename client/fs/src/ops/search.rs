@@ -1,0 +1,59 @@
+//! Lets a materializer search files by their extents. Only the files that it finds are sent.
+
+use dfs_wire::v1::answer::Body;
+use dfs_wire::v1::request::Op;
+use dfs_wire::{Refusal, v1};
+
+use crate::address::Address;
+use crate::entry::{Entry, Seen};
+use crate::fs::Fs;
+use crate::when::When;
+
+/// A search at or below one entry. All its pages are of the same LSN.
+pub struct Search {
+    fs: Fs,
+    /// The request for the next page; `None` after the last one.
+    request: Option<v1::SearchRequest>,
+}
+
+impl Fs {
+    /// Begins a search for the files that cannot be read now, or that lack copies or shards. `top` is an entry of this tree.
+    pub fn search_affected(&self, tree: u64, top: &Seen<Entry>) -> Search {
+        self.search_stored_in(tree, top, &[])
+    }
+
+    /// Begins a search for the files with extents in these groups, of which there must be at least one.
+    pub fn search_stored_in(&self, tree: u64, top: &Seen<Entry>, groups: &[u64]) -> Search {
+        let request = v1::SearchRequest {
+            path: Some(Address::place_of(tree, top).to_wire()),
+            view: self.view(When::Lsn(top.lsn)),
+            stored_in: groups.to_vec(),
+            from: None,
+        };
+        Search {
+            fs: self.clone(),
+            request: Some(request),
+        }
+    }
+}
+
+impl Search {
+    /// Returns the next page, which may have no files, or `None` after the last one. A materializer that does not know the
+    /// request refuses it with `Invalid`.
+    pub async fn next_page(&mut self) -> Result<Option<v1::Found>, Refusal> {
+        let Some(request) = &mut self.request else {
+            return Ok(None);
+        };
+        let op = Op::Search(Box::new(request.clone()));
+        let page = self.fs.ask("the search for files", op, |body| match body {
+            Body::Found(found) => Some(*found),
+            _ => None,
+        });
+        let mut page = page.await?.value;
+        request.from = page.next.take();
+        if request.from.is_none() {
+            self.request = None;
+        }
+        Ok(Some(page))
+    }
+}
