@@ -10,7 +10,7 @@ use dfs_cli::output::{Column, List};
 use dfs_cli::owner::{parse_group, parse_user};
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
-use dfs_fs::{Address, Entry, Kind};
+use dfs_fs::{Address, Code, Entry, Kind, Seen};
 use futures::TryStreamExt;
 use std::ffi::OsString;
 
@@ -103,7 +103,7 @@ struct Asked {
     /// The entry is an empty file or an empty directory
     #[arg(long)]
     empty: bool,
-    /// The file is stored in one of these groups of log units (`dfsctl status -o wide` lists them)
+    /// The file is stored in one of these groups of log units (`dfsctl group list` shows them)
     #[arg(long, value_name = "GROUP", value_delimiter = ',')]
     stored_in: Vec<u64>,
 }
@@ -262,6 +262,9 @@ impl Finder<'_> {
         if !seen.is_directory() || self.args.max_depth == 0 {
             return Ok(());
         }
+        if self.search(&place, &seen).await? {
+            return Ok(());
+        }
         let base = depth(&place);
         let (fs, depth_max) = (&place.fs, self.args.max_depth);
         let mut walk = match self.args.asked.stored_in.is_empty() {
@@ -276,6 +279,32 @@ impl Finder<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Lets the materializer find the files of the groups below a directory. Returns false if the tree has to be walked
+    /// instead: a walk of a few levels is shorter, and an older materializer cannot search.
+    async fn search(&mut self, place: &ResolvedAddress, top: &Seen<Entry>) -> Outcome<bool> {
+        let groups = &self.args.asked.stored_in;
+        if groups.is_empty() || self.args.max_depth != usize::MAX {
+            return Ok(false);
+        }
+        let mut search = place.fs.search_stored_in(place.at.tree(), top, groups);
+        let mut page = match search.next_page().await {
+            Err(refusal) if refusal.code() == Code::Invalid => return Ok(false),
+            page => page?,
+        };
+        while let Some(found) = page {
+            for file in found.files {
+                let at = place.at.join(&file.path)?;
+                let entry = Entry::from_wire(file.entry.unwrap_or_default())?;
+                let is_deep = at.names().count() - depth(place) >= self.args.min_depth;
+                if is_deep && self.holds(&entry, &at) {
+                    self.show(&entry, &at)?;
+                }
+            }
+            page = search.next_page().await?;
+        }
+        Ok(true)
     }
 
     /// Returns whether the bytes of the file lie in these groups. Asks only for files in so many extents that the listing
@@ -303,11 +332,19 @@ impl Finder<'_> {
     }
 
     async fn entry(&mut self, entry: &Entry, place: &ResolvedAddress, at: &Address) -> Outcome {
+        match self.holds(entry, at) && self.is_stored_there(entry, place, at).await? {
+            true => self.show(entry, at),
+            false => Ok(()),
+        }
+    }
+
+    fn holds(&self, entry: &Entry, at: &Address) -> bool {
+        self.predicate.holds(entry, &[b"/", at.path()].concat())
+    }
+
+    fn show(&mut self, entry: &Entry, at: &Address) -> Outcome {
         let path = at.path();
         let shown = [b"/", path].concat();
-        if !self.predicate.holds(entry, &shown) || !self.is_stored_there(entry, place, at).await? {
-            return Ok(());
-        }
         let mut item = entry::item(entry, path, &shown, self.detail);
         if self.detail == Detail::Names {
             item.cells = vec![quote::shown(&shown)];
