@@ -17,7 +17,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     (
         "fsck",
-        "Use dfsctl status; for a single file: dfsctl why /a/b",
+        "Use dfsctl fsck /a: it lists the files that cannot be read, or that lack copies or shards",
     ),
     ("getconf", "Use dfsctl config get"),
     ("renameSnapshot", MOMENTS),

@@ -38,9 +38,14 @@ const HABITS: &[Habit] = &[
         advice: "Make the second tree equal to the first: dfsctl sync --delete ./photos /demo/photos",
     },
     Habit {
-        typed: &["fsck", "check", "repair"],
+        typed: &["check", "repair"],
         why: "the cluster repairs damaged and missing copies automatically",
-        advice: "See what could not be repaired: dfsctl status; or verify all bytes of a file: dfsctl checksum --read /demo/a.txt",
+        advice: "List the files that lack copies: dfsctl fsck; or verify all bytes of a file: dfsctl checksum --read /demo/a.txt",
+    },
+    Habit {
+        typed: &["cluster", "read-only", "readonly"],
+        why: "safe mode makes the cluster read-only, and another command shows its state",
+        advice: "Refuse all changes of files: dfsctl safemode enter; see the state: dfsctl status",
     },
     Habit {
         typed: &["balancer", "rebalance"],

@@ -134,7 +134,8 @@ mod tests {
             ("users", "dfsctl chown"),
             ("quota", "dfsctl du"),
             ("mirror", "dfsctl sync"),
-            ("fsck /", "dfsctl status"),
+            ("check /", "dfsctl fsck"),
+            ("cluster read-only", "dfsctl safemode enter"),
             ("replication 2", "dfsctl setrep 2 /demo"),
             ("mount /demo", "dfsctl sync"),
         ] {

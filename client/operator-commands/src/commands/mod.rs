@@ -3,7 +3,9 @@ mod balance;
 pub(crate) mod config;
 mod connect;
 mod doctor;
+mod fsck;
 mod gc;
+mod group;
 mod job;
 mod log;
 mod log_confirm;
@@ -41,6 +43,11 @@ pub enum Command {
     Balance(balance::Args),
     /// Read all contents of files on the disks now, to find and repair damage
     Scrub(scrub::Args),
+    /// List the files that cannot be read, or that lack copies or shards
+    Fsck(fsck::Args),
+    /// Show the groups of log units that store files
+    #[command(subcommand)]
+    Group(group::Args),
     /// Show, pause and cancel the long work that the cluster does automatically
     #[command(subcommand)]
     Job(job::Args),
@@ -87,6 +94,7 @@ impl Command {
         match self {
             Command::Log(_) | Command::Verify(_) | Command::Status(_) => "read",
             Command::Top(_) | Command::Doctor(_) | Command::Why(_) => "look at",
+            Command::Fsck(_) | Command::Group(_) => "check",
             Command::Gc(_) => "free space",
             Command::Balance(_) => "balance disks",
             Command::Safemode(_) => "set safe mode",
@@ -117,6 +125,8 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Gc(args) => Box::pin(gc::run(call, args)).await,
         Command::Balance(args) => Box::pin(balance::run(call, args)).await,
         Command::Scrub(args) => Box::pin(scrub::run(call, args)).await,
+        Command::Fsck(args) => Box::pin(fsck::run(call, args)).await,
+        Command::Group(args) => Box::pin(group::run(call, args)).await,
         Command::Job(args) => Box::pin(job::run(call, args)).await,
         Command::Safemode(args) => Box::pin(safemode::run(call, args)).await,
         Command::Verify(args) => Box::pin(verify::run(call, args)).await,

@@ -75,8 +75,8 @@ fn lost_versions_of_files_that_were_written_again_stop_nothing() {
     let mut holdings = lacking(0, 1, 1);
     holdings.lost_groups = vec![15, 16];
     let seen = with_holdings(holdings.clone());
-    let find = "dfsctl find / --type f --stored-in 15,16 -0 |";
-    assert!(only(&seen).act.contains(find), "{:?}", only(&seen));
+    let fsck = "dfsctl fsck --unreadable";
+    assert!(only(&seen).act.ends_with(fsck), "{:?}", only(&seen));
     assert_eq!(health(&seen), Health::Unavailable);
     // A command that does not read these files waits for something else.
     assert_eq!(stop(&seen), None);

@@ -16,10 +16,6 @@ use Tried::{By, Looks};
 
 const ADVICE: &[(&str, Tried)] = &[
     ("balance", Looks),
-    (
-        "checksum",
-        By("a_loss_that_a_person_accepts_is_not_asked_about_again"),
-    ),
     ("compress get", Looks),
     ("config history", Looks),
     ("config set", By("advice_about_members_works")),
@@ -32,8 +28,10 @@ const ADVICE: &[(&str, Tried)] = &[
     ("ec list", Looks),
     ("ec set", By("policies")),
     ("find", By("files_that_are_lost_are_named_by_the_advice")),
+    ("fsck", By("files_that_are_lost_are_named_by_the_advice")),
     ("get", By("a_file_is_stored_again_as_it_is_or_not_at_all")),
     ("gc run", By("deleted_files_give_their_space_back")),
+    ("group list", Looks),
     ("job cancel", By("a_drain_is_paused_cancelled_and_followed")),
     ("job get", Looks),
     ("job list", Looks),
@@ -93,7 +91,8 @@ const TELLERS: &[&str] = &[
     "deploy/runbook",
 ];
 const GROUPS: &[&str] = &[
-    "compress", "config", "dev", "ec", "gc", "job", "log", "node", "rack", "verify", "xattr",
+    "compress", "config", "dev", "ec", "gc", "group", "job", "log", "node", "rack", "verify",
+    "xattr",
 ];
 
 fn root() -> PathBuf {
@@ -301,13 +300,10 @@ fn files_that_are_lost_are_named_by_the_advice() {
     host.system
         .ok(["node", "remove", &unit, "--lost", "--give-up", "extents:1"]);
     let advice = host.advice("is lost: units");
-    let (_, find) = advice
+    let (_, fsck) = advice
         .rsplit_once("this command lists the lost ones: ")
         .expect("a command");
-    let words = find.split(' ').skip(1);
-    let found = host.system.ok(words);
-    let found: BTreeSet<&str> = found.lines().collect();
-    assert_eq!(found, BTreeSet::from(["/one/gone", "/two/gone"]));
+    lost_files_are_listed(&host, fsck);
     // Their sizes, times and checksums are still equal, and both are copied all the same.
     let foreseen = host.system.ok(["put", "--dry-run", &file, "/one/gone"]);
     assert!(!foreseen.contains("skip"), "{foreseen}");
@@ -318,6 +314,33 @@ fn files_that_are_lost_are_named_by_the_advice() {
     std::fs::hard_link(&file, originals.join("gone")).expect("linked");
     host.system.ok(["sync", "originals", "/two"]);
     assert_eq!(host.system.ok(["cat", "/two/gone"]).len(), bytes.len());
+    host.system.ok(["fsck"]);
+}
+
+/// Types the advised command, and the one that `group get` names for the lost group.
+fn lost_files_are_listed(host: &Host, fsck: &str) {
+    let lost = "/one/gone\n/two/gone\n";
+    let names = || {
+        host.system
+            .run(fsck.split(' ').skip(1).chain(["-o", "name"]))
+    };
+    host.until("the primary knows", |_| names().stdout == lost.as_bytes());
+    assert_eq!(names().code, 6);
+    let json = |words: &[&str]| -> Value {
+        let output = host.system.run(words.iter().chain(&["-o", "json"]));
+        serde_json::from_slice(&output.stdout).expect("JSON")
+    };
+    let checked = json(&["fsck", "/two"]);
+    assert_eq!(checked["unreadable_files"], 1, "{checked}");
+    assert_eq!(checked["items"][0]["path"], "/two/gone");
+    let group = json(&[
+        "group",
+        "get",
+        &checked["items"][0]["groups"][0].to_string(),
+    ]);
+    assert_eq!(group["health"], "unreadable", "{group}");
+    let find = group["files_command"].as_str().expect("a command");
+    assert_eq!(host.system.ok(find.split(' ').skip(1)), lost);
 }
 
 /// The advice for files with too few copies, which are read from the cluster itself.

@@ -96,7 +96,7 @@ impl Story {
         shell.args(["-c", &line]);
         self.system.settle(&mut shell);
         let ended = shell.output().expect("it runs");
-        String::from_utf8_lossy(&ended.stderr).into_owned()
+        String::from_utf8_lossy(&[ended.stdout, ended.stderr].concat()).into_owned()
     }
 
     fn advice(&self, what: &str) -> String {

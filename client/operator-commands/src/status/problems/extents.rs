@@ -4,6 +4,9 @@ use crate::status::Seen;
 use dfs_cli::figures;
 use dfs_wire::v1::{self, UnitState};
 
+/// Names what has to be written again where nothing else brings it back.
+const WRITE_AGAIN: &str = "copy these files from their originals again; this command lists them: dfsctl fsck --unreadable";
+
 pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     let answers = seen.status.materializers.iter();
     let answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
@@ -43,28 +46,15 @@ fn lost(seen: &Seen, unit: &v1::UnitRef, holdings: &v1::UnitHoldings) -> Option<
         unit.unit_id,
         amount(lost)
     );
-    let write_again = write_again(&holdings.lost_groups);
     // The unit has a damaged extent, so its directory is not an older copy without it.
     let act = match holdings.missing.unwrap_or_default().extents {
-        0 => write_again,
+        0 => WRITE_AGAIN.into(),
         _ => {
             let exchange = outdated::exchange(seen, unit);
-            format!("{exchange}. If there is none: {write_again}")
+            format!("{exchange}. If there is none: {WRITE_AGAIN}")
         }
     };
     Some(Problem::of(what).act(act).loses())
-}
-
-/// Names what has to be written again where nothing else brings it back. Older builds do not say where it lies.
-fn write_again(groups: &[u64]) -> String {
-    let stored_in = match groups {
-        [] => String::new(),
-        groups => format!(" --stored-in {}", listed(groups)),
-    };
-    format!(
-        "copy these files from their originals again; this command lists them: dfsctl find / --type f{stored_in} \
-         -0 | xargs -0 dfsctl checksum --read --literal"
-    )
 }
 
 fn listed(groups: &[u64]) -> String {

@@ -224,7 +224,7 @@ fn lack(seen: &Seen, group: &v1::Group, is_short: bool) -> Option<Lack> {
 }
 
 /// The directory of a removed unit may still exist: restoring it brings the files back.
-fn back_or_again(seen: &Seen, units: &[u64], groups: &BTreeSet<u64>) -> String {
+fn back_or_again(seen: &Seen, units: &[u64]) -> String {
     if let Some(act) = restore_returned(seen, units) {
         return act;
     }
@@ -232,8 +232,7 @@ fn back_or_again(seen: &Seen, units: &[u64], groups: &BTreeSet<u64>) -> String {
     format!(
         "if the directory of one of them still exists, start its process with it, and then dfsctl node restore \
          unit/{first}; if not, copy the files from their originals again with dfsctl put or dfsctl sync, which \
-         skip complete files; this command lists the lost ones: dfsctl find / --type f --stored-in {}",
-        listed(groups)
+         skip complete files; this command lists the lost ones: dfsctl fsck --unreadable"
     )
 }
 
@@ -242,7 +241,7 @@ fn problem(seen: &Seen, lack: &Lack, ids: &BTreeSet<u64>) -> Problem {
     let (is, it) = if one { ("is", "it") } else { ("are", "them") };
     match lack {
         Lack::Lost(units) => Problem::of(format!("{named} {is} lost: units {units:?} had {it}"))
-            .act(back_or_again(seen, units, ids))
+            .act(back_or_again(seen, units))
             .loses(),
         Lack::SnapshotLost(units) => {
             let what = format!(
@@ -353,12 +352,6 @@ fn start_again(seen: &Seen, units: &[u64]) -> String {
             named.join(", ")
         )
     })
-}
-
-/// As `find --stored-in` takes them.
-fn listed(groups: &BTreeSet<u64>) -> String {
-    let groups: Vec<String> = groups.iter().map(u64::to_string).collect();
-    groups.join(",")
 }
 
 fn named(ids: &BTreeSet<u64>) -> String {
