@@ -12,9 +12,9 @@ use serde_json::json;
 pub enum Args {
     /// List the groups, with their redundancy and their log units
     ///
-    /// An open group gets new files. A closed one only accepts uploads that have begun, and a frozen one accepts none. MAY
-    /// LOSE is the number of further units that may fail before its files cannot be read. Single files may have fewer
-    /// copies: `dfsctl fsck` lists them.
+    /// New files are stored in open groups. Closed groups only accept uploads that have started. Frozen groups accept no
+    /// uploads. MAY LOSE is the number of further units that may fail before the files of the group cannot be read. Single
+    /// files may have fewer copies: `dfsctl fsck` lists them.
     #[command(after_help = "Examples:\n  dfsctl group list\n  dfsctl group list -o json")]
     List,
     /// Show one group, and the command that lists its files

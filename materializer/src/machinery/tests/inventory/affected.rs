@@ -40,7 +40,7 @@ fn exactly_the_files_that_lack_copies_are_found() {
         }
         let healthy = until_found(&depot, "known", |it| it.doubts.is_empty()).await;
         assert_eq!(healthy, v1::Found::default());
-        // One page cannot read so many files, so none was read.
+        // Reading these files would take several pages, so no file was read.
         let first = depot.client.ask(request(Op::Search(Box::default()))).await;
         assert_eq!(first.unwrap().body, Some(Body::Found(Box::default())));
 
