@@ -26,6 +26,7 @@ mod removed_files;
 mod rename;
 pub(crate) mod resolve;
 mod resumed;
+pub(crate) mod search;
 mod set_acl;
 pub(crate) mod set_attr;
 mod set_times;

@@ -12,7 +12,7 @@
 //! - `comparisons.rs`: the results for all units (pure); `holders.rs`: which units have an intact copy of an extent (pure)
 //! - `cluster_view.rs`: the groups, and which units have left them (pure)
 //! - `holdings.rs`: what each unit lacks in all (pure); `last_copies.rs`: which units have last copies (pure);
-//!   `publishing.rs`: publishes the results
+//!   `publishing.rs`: publishes the results; `damage.rs`: publishes the lacking extents themselves
 //! - `lacks.rs`: the copies that a unit lacks (pure); `mending.rs`: asks units to fetch them
 //! - `unneeded.rs`: the copies that a unit is to delete (pure); `deleting.rs`: asks units to delete them; `confirming.rs`:
 //!   first asks the other replicas whether they need them; `departures.rs`: notes which units have left groups (pure)
@@ -29,6 +29,7 @@ mod compare;
 mod comparisons;
 mod confirming;
 mod copies;
+mod damage;
 mod deleting;
 mod departures;
 mod feed;
@@ -68,10 +69,12 @@ use super::hub::{RoleHub, StartUp};
 use checksums::Walk;
 use cluster_view::ClusterView;
 use comparisons::{Comparisons, Coverage, Passed};
+use damage::DamagePublisher;
 use deleting::Deleting;
 use jobs::Jobs;
 use known_settings::KnownSettings;
 use listening::Listening;
+pub(super) use listening::incarnation;
 use mending::Mending;
 use pass::{Outcome, Pass, Step};
 use polling::Polling;
@@ -112,6 +115,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
         repairing = inventory.repairing;
         env.crash();
         hub.inventory.store(Arc::default());
+        hub.damage.store(Arc::default());
         hub.findings.store(Arc::default());
         hub.steps.store(Arc::default());
         hub.balance.store(Arc::default());
@@ -158,6 +162,7 @@ struct Inventory {
     deleting: Deleting,
     cluster: ClusterView,
     publishing: Publishing,
+    damage: DamagePublisher,
     repairing: Repairing,
     settings: KnownSettings,
     polling: Polling,
@@ -190,6 +195,7 @@ impl Inventory {
             deleting: Deleting::new(hub, env, connector),
             cluster: ClusterView::default(),
             publishing: Publishing::new(hub),
+            damage: DamagePublisher::default(),
             repairing,
             settings: KnownSettings::default(),
             polling: Polling::new(env, connector),
@@ -210,6 +216,7 @@ impl Inventory {
             self.changes += self.listening.turn(&mut self.comparisons, &members);
             self.take_changes().await?;
             let goes_on = self.compare().await? | self.look_up().await?;
+            self.publish_damage(&members);
             let is_awaited = self.listening.is_awaited(&self.comparisons, &members);
             let changes = self.changes + self.deleting.changes;
             let (cluster, comparisons) = (&mut self.cluster, &self.comparisons);
@@ -262,6 +269,15 @@ impl Inventory {
             settings,
         };
         self.spreading.decide(&seen).await
+    }
+
+    fn publish_damage(&mut self, members: &v1::Members) {
+        let (changes, is_summed) = (
+            self.changes + self.mending.changes,
+            self.checksums.is_none(),
+        );
+        self.damage
+            .turn(&self.hub, &self.comparisons, members, changes, is_summed);
     }
 
     /// Reports the progress of the units that are to join groups to the shard.

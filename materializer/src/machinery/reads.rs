@@ -432,6 +432,9 @@ fn body_of(hub: &RoleHub, seen: &Seen, asked: &Asked) -> Result<Body, Refusal> {
         Asked::References(request) => {
             read::references(&*seen.snapshot, request).map(Body::References)
         }
+        Asked::Search(request) => {
+            super::search::page(hub, seen.at()?, request).map(|found| Body::Found(Box::new(found)))
+        }
         Asked::Known(request) => read::known(&*seen.snapshot, request).map(Body::Known),
         Asked::Groups(request) => groups(hub, seen, &request.groups).map(Body::Placement),
         Asked::Digest(_) => Ok(Body::Digest(v1::DigestAnswer {
@@ -468,6 +471,7 @@ fn view_of(asked: &Asked) -> v1::View {
     let view = match asked {
         Asked::Stat(request) => request.view,
         Asked::List(request) => request.view,
+        Asked::Search(request) => request.view,
         Asked::Resolve(request) => request.view,
         Asked::Settings(request) => request.view,
         Asked::SettingHistory(request) => request.view,
