@@ -64,10 +64,7 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::ExtentsReaped(m) => extents_reaped(m),
         Kind::DirectoryEnded(m) => format!("DirectoryEnded {}", m.inode),
         Kind::ConversionBegun(m) => conversion_begun(m),
-        Kind::ConversionEnded(m) if m.is_cancelled => {
-            format!("ConversionEnded, cancelled, which began at {}", m.begun_lsn)
-        }
-        Kind::ConversionEnded(m) => format!("ConversionEnded, which began at {}", m.begun_lsn),
+        Kind::ConversionEnded(m) => conversion_ended(*m),
         Kind::AttrSet(m) => attr_set(m),
         Kind::XattrSet(m) => xattr_set(m),
         Kind::AclSet(m) => acl_set(m),
@@ -91,6 +88,18 @@ fn moved(moved: &v1::Moved) -> String {
 fn snapshot_taken(taken: &v1::SnapshotTaken) -> String {
     let (shard, lsn, extents) = (taken.shard, taken.lsn, taken.extents.len());
     format!("SnapshotTaken of shard {shard} at {lsn}: {extents} extents")
+}
+
+fn conversion_ended(ended: v1::ConversionEnded) -> String {
+    let cancelled = if ended.is_cancelled {
+        ", cancelled"
+    } else {
+        ""
+    };
+    format!(
+        "ConversionEnded, which began at {}{cancelled}",
+        ended.begun_lsn
+    )
 }
 
 fn conversion_begun(begun: &v1::ConversionBegun) -> String {

@@ -57,7 +57,7 @@ struct Merging {
 /// The end of a round.
 #[derive(Default)]
 struct Round {
-    /// The job was paused or cancelled, or a conversion has begun.
+    /// The job was paused or cancelled, or it waits for a conversion.
     is_interrupted: bool,
     /// The last run that could not be merged. The runs after it were tried nevertheless.
     failed: Option<Refusal>,
@@ -186,7 +186,7 @@ impl Merging {
             let (began, bytes) = (self.hub.env.now(), run.bytes());
             match self.merge(&extents, run).await {
                 Ok(()) => self.progress.done_bytes += bytes,
-                // A client has changed, renamed or removed the file. The next round sees it as it is then.
+                // A client has changed, renamed or removed the file. The next round reads its extents again.
                 Err(refusal) if is_outdated(&refusal) => {}
                 Err(refusal) if refusal.code() == Code::NoSpace => return Err(refusal),
                 Err(refusal) => round.failed = Some(refusal),

@@ -64,7 +64,8 @@ impl<'a> Holders<'a> {
     /// Returns the units that are known to have an extent, except one. Each shard counts once.
     pub(crate) fn others(
         &self,
-        (id, group): (ExtentKey, u64),
+        id: ExtentKey,
+        group: u64,
         unit: u64,
     ) -> impl Iterator<Item = Holder> {
         let lacks =
@@ -74,7 +75,7 @@ impl<'a> Holders<'a> {
             unit,
             outside: None,
         });
-        let outside = self.outside((id, group)).filter(move |holder| {
+        let outside = self.outside(id, group).filter(move |holder| {
             let place = holder.outside.and_then(|shard| shard.checked_sub(1));
             let mut of_place = self.groups.units(group).skip(place.unwrap_or(0) as usize);
             let is_spare = place.is_none() || of_place.next().is_none_or(|own| lacks(&own));
@@ -84,7 +85,7 @@ impl<'a> Holders<'a> {
     }
 
     /// Returns the intact copies on units that are not in the group; one of each shard.
-    pub(crate) fn outside(&self, (id, group): (ExtentKey, u64)) -> impl Iterator<Item = Holder> {
+    pub(crate) fn outside(&self, id: ExtentKey, group: u64) -> impl Iterator<Item = Holder> {
         let units = self.outsiders.get(&group).map_or(&[][..], Vec::as_slice);
         let shard_on = move |other: &Outsider| match other.joins_with {
             Some(shard) => self
@@ -110,18 +111,15 @@ impl<'a> Holders<'a> {
 
     /// Returns the units of the group with a damaged copy that they have not read again since the units of the group were
     /// chosen. Such a copy may be whole.
-    pub(crate) fn in_doubt(&self, (id, group): (ExtentKey, u64)) -> impl Iterator<Item = u64> {
+    pub(crate) fn in_doubt(&self, id: ExtentKey, group: u64) -> impl Iterator<Item = u64> {
         let chosen_lsn = self.groups.get(group).map_or(0, |group| group.chosen_lsn);
-        self.damaged((id, group))
+        self.damaged(id, group)
             .filter(move |(_, lack)| !lack.is_surely_damaged(chosen_lsn))
             .map(|(unit, _)| unit)
     }
 
     /// Returns the units of the group whose copies are damaged.
-    pub(crate) fn damaged(
-        &self,
-        (id, group): (ExtentKey, u64),
-    ) -> impl Iterator<Item = (u64, &Lack)> {
+    pub(crate) fn damaged(&self, id: ExtentKey, group: u64) -> impl Iterator<Item = (u64, &Lack)> {
         let units = self.groups.units(group);
         let lacks = units.filter_map(move |unit| Some((unit, self.comparisons.lack(unit, id)?)));
         lacks.filter(|(_, lack)| lack.is_damaged)

@@ -22,7 +22,7 @@ pub(crate) fn lost(
         if groups.is_joining(lack.group, *unit) {
             return false;
         }
-        let others = holders.others((**id, lack.group), *unit);
+        let others = holders.others(**id, lack.group, *unit);
         let left = others.filter(|it| is_left(members, it.unit, |_| true));
         left.count() < groups.to_read(lack.group)
     });

@@ -55,7 +55,7 @@ impl<'a> LastCopies<'a> {
     }
 
     /// Judges an extent that is needed. `made` is the first record that referred to it.
-    pub(crate) fn judge(&mut self, (id, made): (ExtentKey, u64), group: u64, length: u32) {
+    pub(crate) fn judge(&mut self, id: ExtentKey, made: u64, group: u64, length: u32) {
         let (comparisons, groups, counted) = (self.comparisons, self.groups, &self.counted);
         let (to_read, may_lack) = (groups.to_read(group), groups.may_lack_shards(group));
         let is_sure = |other: &Holder| {
@@ -67,13 +67,13 @@ impl<'a> LastCopies<'a> {
             lack.is_none_or(|lack| lack.is_damaged && !lack.is_surely_damaged(chosen_lsn))
         };
         let own = groups.units(group).filter(may_have);
-        let outside = self.holders.outside((id, group)).map(|it| it.unit);
+        let outside = self.holders.outside(id, group).map(|it| it.unit);
         for unit in own.chain(outside) {
             let others = || {
                 // Clients do not read from a unit before it has joined the group.
                 let is_read =
                     |unit: u64| counted.contains(&unit) && !groups.is_joining(group, unit);
-                let others = self.holders.others((id, group), unit);
+                let others = self.holders.others(id, group, unit);
                 others.filter(move |other| is_read(other.unit))
             };
             if others().filter(is_sure).count() >= to_read {
@@ -89,7 +89,7 @@ impl<'a> LastCopies<'a> {
         // Copies in a group that the extent has left may be the last ones (FOLD-B13).
         let is_read =
             |it: &Holder| counted.contains(&it.unit) && !groups.is_joining(group, it.unit);
-        let present = self.holders.others((id, group), 0).filter(is_read);
+        let present = self.holders.others(id, group, 0).filter(is_read);
         if present.count() >= to_read {
             return;
         }
@@ -111,7 +111,7 @@ impl<'a> LastCopies<'a> {
                 let mut before = comparisons.units.range(..*unit);
                 let is_judged = before.any(|(_, other)| other.lacks.contains_key(id));
                 if !is_judged && !self.is_in_question(lack.group) {
-                    self.judge((*id, lack.made), lack.group, lack.copy.length);
+                    self.judge(*id, lack.made, lack.group, lack.copy.length);
                 }
             }
         }
@@ -121,7 +121,7 @@ impl<'a> LastCopies<'a> {
         let needed = extents.iter().filter(|extent| extent.is_needed);
         for extent in needed {
             if self.is_in_question(extent.group) {
-                self.judge((extent.id, extent.made), extent.group, extent.length);
+                self.judge(extent.id, extent.made, extent.group, extent.length);
             }
         }
     }

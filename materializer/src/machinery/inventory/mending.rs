@@ -323,14 +323,13 @@ fn next(
     };
     let holders = Holders::new(comparisons, groups);
     let lacking = |(id, lack): (&ExtentKey, &Lack)| {
-        let extent = (*id, lack.group);
-        let intact = holders.others(extent, unit);
+        let intact = holders.others(*id, lack.group, unit);
         let intact: Vec<Holder> = intact.filter(|it| is_live(&it.unit)).collect();
         if intact.len() >= groups.to_read(lack.group) {
             return Some((false, request_for(*id, lack, groups, &intact)));
         }
         let chosen_lsn = groups.get(lack.group).map_or(0, |group| group.chosen_lsn);
-        let damaged = holders.damaged(extent).map(|(unit, _)| unit);
+        let damaged = holders.damaged(*id, lack.group).map(|(unit, _)| unit);
         let damaged = damaged.filter(|other| *other != unit && is_live(other));
         let damaged = damaged.map(|unit| Holder {
             unit,

@@ -279,14 +279,13 @@ impl Lacking {
                 let Some((group, may_come_back)) = changing.get(&lack.group) else {
                     continue;
                 };
-                let extent = (*id, lack.group);
                 let can_copy = || {
-                    let others = holders.others(extent, *unit).count();
+                    let others = holders.others(*id, lack.group, *unit).count();
                     others >= groups.to_read(lack.group)
                 };
                 let may_have = || {
                     let own_doubt = lack.is_damaged && !lack.is_surely_damaged(group.chosen_lsn);
-                    own_doubt || holders.in_doubt(extent).next().is_some()
+                    own_doubt || holders.in_doubt(*id, lack.group).next().is_some()
                 };
                 let is_joining = groups.is_joining(group.group, *unit);
                 if is_joining && (*may_come_back || can_copy() || may_have()) {

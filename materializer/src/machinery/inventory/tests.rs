@@ -187,7 +187,7 @@ fn old_copies_of_a_moved_extent_are_the_last_until_new_ones_are_there() {
     let (groups, mut comparisons) = moved();
     let last = |comparisons: &Comparisons| {
         let mut judging = LastCopies::new(comparisons, &groups, &members(4));
-        judging.judge((MOVED, 1), 8, WHOLE.length);
+        judging.judge(MOVED, 1, 8, WHOLE.length);
         let found = judging.finish().last_copies.into_iter();
         found.map(|last| last.unit_id).collect::<Vec<_>>()
     };
