@@ -42,8 +42,8 @@ impl FromStr for Moment {
 
 /// Parses a duration as in an address after `@-`.
 pub fn microseconds(text: &str) -> Result<u64, String> {
-    match format!("-{text}").parse()? {
-        Moment::AgoUs(us) => Ok(us),
+    match parse_ago(text) {
+        Ok(Moment::AgoUs(us)) => Ok(us),
         _ => Err(format!("`{text}` is not a duration: write 1h, 2days or 0s")),
     }
 }

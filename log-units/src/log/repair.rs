@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dfs_env::Env;
+use dfs_env::{Backoff, Env};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::{Answers, Connector, LogUnit};
 use dfs_wire::frame::{Frame, FrameHead};
@@ -29,7 +29,10 @@ const PATIENCE: Duration = Duration::from_millis(250);
 /// The interval between two checks while something is missing.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// The pause after a fetch that did not return the requested data. It doubles up to the second value.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(10));
+const PAUSES: Backoff = Backoff {
+    first: Duration::from_millis(200),
+    longest: Duration::from_secs(10),
+};
 /// If a unit sends nothing for this time, the next one is asked.
 const PEER_WAIT: Duration = Duration::from_secs(5);
 
@@ -98,8 +101,7 @@ impl Memory {
         self.turn += 1;
         self.last = place;
         let (times, until) = self.tried.entry(place).or_insert((0, now));
-        let pause = PAUSE.0 * (1 << (*times).min(10));
-        (*times, *until) = (*times + 1, now + pause.min(PAUSE.1));
+        (*times, *until) = (*times + 1, now + PAUSES.pause(*times));
     }
 
     /// Forgets parts that are no longer missing.

@@ -3,12 +3,12 @@
 //! The primary does this outside its loop, one merge after the other. Only the request and the splices are recorded, so
 //! another primary finds the extents that are left.
 use std::sync::Arc;
-use std::time::Duration;
 
 use dfs_extents::Extents;
 use dfs_wire::jobs::Kind;
 use dfs_wire::{Code, Refusal, v1};
 use futures::TryStreamExt;
+use tokio::time::Instant;
 
 use super::file_jobs::{self, AGAIN, EVERY, SAFE_MODE, another_attempt, goes_on, look};
 use super::hub::{ConversionProgress, RoleHub};
@@ -54,12 +54,19 @@ struct Merging {
     progress: ConversionProgress,
 }
 
+/// A part of the search.
+struct Step {
+    runs: Vec<ShortRun>,
+    /// The files that are left.
+    next: Option<JobFiles>,
+}
+
 /// The end of a round.
 #[derive(Default)]
 struct Round {
     /// The job was paused or cancelled, or it waits for a conversion.
     is_interrupted: bool,
-    /// The last run that could not be merged. The runs after it were tried nevertheless.
+    /// Why the last run failed that may succeed later. The runs after it were tried nevertheless.
     failed: Option<Refusal>,
 }
 
@@ -100,7 +107,9 @@ impl Merging {
         let Some(files) = files.filter(|_| self.rounds < ROUNDS_MAX) else {
             return self.end().await;
         };
-        let left = self.count(files.clone()).await?;
+        let Some(left) = self.count(files.clone()).await? else {
+            return Ok(());
+        };
         if left == 0 {
             return self.end().await;
         }
@@ -131,34 +140,50 @@ impl Merging {
         Ok(())
     }
 
-    /// Returns the next runs, and the files that are left after them.
-    async fn step(
-        &self,
-        mut files: JobFiles,
-    ) -> Result<(Vec<ShortRun>, Option<JobFiles>), Refusal> {
+    /// Returns the next runs; `None` if the merge may not go on.
+    async fn step(&mut self, mut files: JobFiles) -> Result<Option<Step>, Refusal> {
+        if !self.may_work().await? {
+            return Ok(None);
+        }
+        let began = self.hub.env.now();
         let step = look(&self.hub, move |read| {
             let found = state::short_runs(read, &mut files)?;
-            Ok((found.runs, (!found.is_last).then_some(files)))
+            let (runs, next) = (found.runs, (!found.is_last).then_some(files));
+            Ok(Step { runs, next })
         });
-        step.await
+        let step = step.await?;
+        self.rest(began).await;
+        Ok(Some(step))
     }
 
-    /// Returns the bytes that the next round will write.
-    async fn count(&self, files: JobFiles) -> Result<u64, Refusal> {
+    /// A merge is never urgent, so it pauses as long as it has worked.
+    async fn rest(&self, began: Instant) {
+        let worked = self.hub.env.now() - began;
+        self.hub.env.sleep(worked.min(EVERY)).await;
+    }
+
+    /// Returns the bytes that the next round will write; `None` if the merge may not go on.
+    async fn count(&mut self, files: JobFiles) -> Result<Option<u64>, Refusal> {
         let (mut bytes, mut next) = (0, Some(files));
         while let Some(files) = next {
-            let runs;
-            (runs, next) = self.step(files).await?;
-            bytes += runs.iter().map(ShortRun::bytes).sum::<u64>();
+            let Some(step) = self.step(files).await? else {
+                return Ok(None);
+            };
+            bytes += step.runs.iter().map(ShortRun::bytes).sum::<u64>();
+            next = step.next;
         }
-        Ok(bytes)
+        Ok(Some(bytes))
     }
 
     async fn round(&mut self, files: JobFiles) -> Result<Round, Refusal> {
         let (mut round, mut next) = (Round::default(), Some(files));
         while let Some(files) = next.filter(|_| !round.is_interrupted) {
-            let runs;
-            (runs, next) = self.step(files).await?;
+            let Some(step) = self.step(files).await? else {
+                round.is_interrupted = true;
+                break;
+            };
+            let runs = step.runs;
+            next = step.next;
             if runs.is_empty() {
                 continue;
             }
@@ -189,14 +214,14 @@ impl Merging {
                 // A client has changed, renamed or removed the file. The next round reads its extents again.
                 Err(refusal) if is_outdated(&refusal) => {}
                 Err(refusal) if refusal.code() == Code::NoSpace => return Err(refusal),
+                Err(refusal) if is_hopeless(&refusal) => {
+                    tracing::warn!(%refusal, "some short extents are not merged");
+                }
                 Err(refusal) => round.failed = Some(refusal),
             }
             self.progress.total_bytes = self.progress.total_bytes.max(self.progress.done_bytes);
             self.show();
-            self.hub
-                .env
-                .sleep(rest_after(self.hub.env.now() - began))
-                .await;
+            self.rest(began).await;
         }
         Ok(())
     }
@@ -227,7 +252,7 @@ fn is_outdated(refusal: &Refusal) -> bool {
     )
 }
 
-/// A merge is never urgent, so it leaves the disks to clients for half of the time.
-fn rest_after(work: Duration) -> Duration {
-    work.min(EVERY)
+/// Returns true if the bytes are damaged or lost. Waiting for them would hold up all later merges.
+fn is_hopeless(refusal: &Refusal) -> bool {
+    matches!(refusal.code(), Code::Corrupt | Code::Lost | Code::Invalid)
 }

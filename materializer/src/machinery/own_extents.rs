@@ -90,7 +90,8 @@ pub(super) fn extents(
 ) -> Result<Extents, Refusal> {
     let why = "this materializer knows no log units";
     let units = hub.units.clone();
-    let units = units.ok_or_else(|| Refusal::new(Code::State, "snapshot", why))?;
+    let units =
+        units.ok_or_else(|| Refusal::new(Code::State, "storing or loading extents", why))?;
     let config = ExtentsConfig {
         write_bytes: BYTES_ON_THE_WAY,
         ahead_bytes: BYTES_ON_THE_WAY,

@@ -136,6 +136,7 @@ fn extents_that_a_copy_needs_stay() {
     let copy = v1::Copy {
         from: path("f"),
         to: path("g"),
+        mode: v1::CommitMode::Replace as i32,
         ..v1::Copy::default()
     };
     alone.act(Op::Copy(copy)).unwrap();

@@ -293,9 +293,13 @@ mod tests {
             }),
             modified_before_ns: alone.now_ns,
         };
-        alone.act(Op::ConvertCold(cold)).unwrap();
+        alone.act(Op::ConvertCold(cold.clone())).unwrap();
         let found = search(&alone);
         assert_eq!((counters(&found), found.total_bytes), (vec![0, 1], 20));
+        let all = alone.act(convert("", Rule::Replicated(2))).unwrap();
+        let again = alone.act(Op::ConvertCold(cold)).unwrap();
+        let left = conversions(alone.snapshot()).unwrap();
+        assert!(left.iter().map(|(lsn, _)| *lsn).eq([all, again]));
     }
 
     #[test]

@@ -137,3 +137,26 @@ fn paused_and_cancelled_jobs_change_no_file() {
         }
     });
 }
+
+/// Otherwise one lost file would hold up all later merges.
+#[test]
+fn a_merge_ends_although_a_file_is_damaged() {
+    quiet_with(SEED, |processes, [fs, other, _]| async move {
+        processes.until_newest_format().await;
+        put(&fs, 0).await;
+        for unit in 0..6 {
+            processes.flip_bits(unit).await;
+        }
+        put(&fs, 2).await;
+        let lsn = other.merge_extents(&Address::root(0)).await.unwrap().lsn;
+        let waited = other.env().timeout(
+            Duration::from_secs(600),
+            other.wait_for_conversion(lsn, |_| {}),
+        );
+        waited.await.expect("it ends").unwrap();
+        assert_eq!(
+            (extents(&other, 0).await, extents(&other, 2).await),
+            (PARTS, 1)
+        );
+    });
+}

@@ -22,7 +22,8 @@ With --contents, three more columns show bytes on the disks of log units. LIVE i
         existing files, after compression and without holes. REDUNDANCY is their other copies, or their parity. \
         HISTORY is all copies of deleted and overwritten contents that can still be read at or below the path, \
         and that no existing file needs. Contents that several files share count once in each sum. Small files \
-        that are stored in the log count as 0. This reads all earlier versions below the path, so it takes longer.
+        that are stored in the log count as 0. This reads all earlier versions below the path, and may read all \
+        removed directories, so it takes longer. It needs memory for each extent.
 
 Examples:
   dfsctl du /demo

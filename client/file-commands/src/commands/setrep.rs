@@ -1,18 +1,19 @@
 //! `dfsctl setrep`: changes how existing files are stored.
 use dfs_cli::failure::Outcome;
-use dfs_cli::figures;
 use dfs_cli::moment::microseconds;
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress};
-use dfs_fs::Refusal;
+use dfs_cli::{calendar, figures};
 use dfs_fs::v1::redundancy::Rule;
-use dfs_fs::v1::{Conversion, Redundancy};
+use dfs_fs::v1::{Conversion, Redundancy, Setting, Settings};
+use dfs_fs::{Refusal, When};
+use dfs_wire::jobs::Kind;
 use serde_json::json;
 use std::ffi::OsString;
 
 const HELP: &str = "The cluster copies the files in the background, and deletes the old copies afterwards. Readers and writers do not \
      notice it. Earlier versions, and copies made with `dfsctl cp`, get the same redundancy as far as they share their bytes with \
-     the file. Files of up to 16 KiB are stored in the log, and stay there.\n\nNew files are not affected: dfsctl ec set chooses how they are stored.\n\n\
+     the file. Files of up to 16 KiB are stored in the log, and stay there.\n\ndfsctl job list shows the conversion as job/convert-LSN. New files are not affected: dfsctl ec set chooses how they are stored.\n\n\
      Examples:\n  dfsctl setrep replicated-2 /demo/a.txt\n  dfsctl setrep rs-6-3 /archive\n  dfsctl setrep --older-than 30d rs-6-3 /archive\n  dfsctl setrep --wait 1 /demo";
 
 #[derive(clap::Args, Debug)]
@@ -78,15 +79,37 @@ pub(super) async fn convert(
         None => place.fs.convert(&place.at, policy, false).await?,
     };
     let lsn = begun.lsn;
+    let before = modified_before_ns.map(|ns| calendar::format_signed(ns / 1000));
+    let only = before
+        .as_ref()
+        .map(|time| format!("  only files modified before {time}"));
+    let job = (lsn > 0).then(|| format!("job/convert-{lsn}"));
     call.wrote(Wrote {
         kind: "RedundancySet",
         did: "set the redundancy of",
         place,
-        more: format!("  {}", policy.name()),
-        fields: json!({ "policy": policy.name() }),
+        more: format!("  {}{}", policy.name(), only.unwrap_or_default()),
+        fields: json!({ "policy": policy.name(), "modified_before": before, "job": job }),
         lsn,
     })?;
+    note_pause(call, place, Kind::Convert).await;
     Ok(lsn)
+}
+
+/// Says if the job that was just requested will not run. The request has succeeded, so an error is ignored.
+pub(super) async fn note_pause(call: &Call, place: &ResolvedAddress, kind: Kind) {
+    let states = place.fs.settings(When::Head).await.map(|seen| seen.value);
+    let mut states = states.unwrap_or_default().into_iter();
+    let paused = states.find(|state| state.setting == Setting::PausedJobs as u32);
+    let settings = Settings {
+        paused_jobs: paused.map_or(0, |state| state.value),
+        ..Settings::default()
+    };
+    if kind.is_paused(&settings) {
+        let job = format!("job/{}", kind.as_str());
+        call.messages
+            .note(&format!("{job} is paused\n  do: dfsctl job resume {job}"));
+    }
 }
 
 /// Shows the progress of a conversion or merge until it ends. A dry run has no LSN, and nothing to wait for.

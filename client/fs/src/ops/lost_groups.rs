@@ -5,7 +5,7 @@ use dfs_wire::v1::{self, UnitState};
 use std::collections::BTreeSet;
 
 /// Groups from which contents cannot be read any more. A group whose units are only away is not among them, because
-/// they will return.
+/// they will return. Units that are long away, or that were replaced by a newer unit at their address, are not expected back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LostGroups {
     /// Groups with too few units left to read any extent.
@@ -20,10 +20,9 @@ impl LostGroups {
     }
 
     fn of(units: &[v1::UnitRef], answer: &v1::MaterializerStatusAnswer) -> LostGroups {
-        let is_left = |id: &&u64| {
-            let mut known = units.iter();
-            known.any(|unit| unit.unit_id == **id && unit.state() != UnitState::Dead)
-        };
+        let left = units.iter().filter(|unit| !is_gone(unit, units));
+        let left: BTreeSet<u64> = left.map(|unit| unit.unit_id).collect();
+        let is_left = |id: &&u64| left.contains(id);
         let holdings = answer.holdings.iter();
         let torn = holdings.filter(|own| own.lost.is_some_and(|lost| lost.extents > 0));
         let torn: BTreeSet<u64> = torn.map(|own| own.unit_id).collect();
@@ -37,6 +36,14 @@ impl LostGroups {
         }
         lost
     }
+}
+
+fn is_gone(unit: &v1::UnitRef, all: &[v1::UnitRef]) -> bool {
+    let replaces = |other: &v1::UnitRef| {
+        other.live && other.address == unit.address && other.unit_id > unit.unit_id
+    };
+    let stays_away = !unit.live && (unit.long_away || all.iter().any(replaces));
+    unit.state() == UnitState::Dead || stays_away
 }
 
 impl Fs {
@@ -92,5 +99,28 @@ mod tests {
         assert_eq!((lost.whole, lost.partly), ([2, 4].into(), [].into()));
         let lost = LostGroups::of(&units, &answer(1));
         assert_eq!((lost.whole, lost.partly), ([2, 4].into(), [3].into()));
+    }
+
+    /// A unit whose disk was lost is started again with an empty directory, and gets another id.
+    #[test]
+    fn a_unit_that_was_replaced_or_is_long_away_is_not_expected_back() {
+        let unit = |unit_id, address: &str, live| v1::UnitRef {
+            unit_id,
+            address: address.into(),
+            live,
+            state: UnitState::Active as i32,
+            long_away: unit_id == 3,
+            ..Default::default()
+        };
+        let units = [
+            unit(1, "a", false),
+            unit(2, "b", false),
+            unit(3, "c", false),
+            unit(4, "a", true),
+        ];
+        assert_eq!(
+            units.each_ref().map(|unit| is_gone(unit, &units)),
+            [true, false, true, false]
+        );
     }
 }

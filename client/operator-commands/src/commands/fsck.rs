@@ -24,7 +24,8 @@ const ASK_EVERY: Duration = Duration::from_millis(200);
         names is listed under each.
 
 The command uses what the log units have reported, and reads no contents of files; `dfsctl scrub --wait` does that. \
-        Files whose log units have not reported yet are counted as unknown. Programs should use -o json, or -o jsonl, \
+        Files whose log units have not reported yet are counted as unknown. A shard that a slow unit has missed during an \
+        upload is noticed with its next complete report, after six hours at most. Programs should use -o json, or -o jsonl, \
         which prints one line for each file and one for the summary.
 
 Exit code 0: healthy. 1: degraded or unknown. 6: some files cannot be read, or the cluster does not answer.
@@ -44,7 +45,7 @@ pub struct Args {
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
-    let place = call.place(&args.address).await?;
+    let place = call.place(&call.meant_one(&args.address).await?).await?;
     let (at, top) = place.fs.follow_links(&place.at, place.when).await?;
     let (mut search, mut page) = begin(call, &place.fs, at.tree(), &top).await?;
     let mut list = call.output.list("AffectedFileList", columns());
@@ -239,7 +240,7 @@ impl Summary {
     fn to_text(&self, top: &[u8]) -> String {
         let (top, word) = (quote::shown(&[b"/", top].concat()), self.word());
         if self.health() == Health::Healthy {
-            return format!("{top} is {word}: no file lacks a copy or a shard");
+            return format!("{top} is {word}: no missing or damaged copy or shard is known");
         }
         let counts = [
             (self.unreadable, "unreadable"),

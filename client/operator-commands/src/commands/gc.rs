@@ -62,7 +62,15 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let would = call.options.dry_run;
     if let Some(until) = until.filter(|_| !would) {
         let since = calendar::format(until.log_time_us);
-        let freed = figures::bytes(sums.unused_bytes());
+        let now = sums.garbage.sum.stored_bytes;
+        let freed = match sums.unused_bytes() - now {
+            0 => figures::bytes(now),
+            later => format!(
+                "{} now and {} later",
+                figures::bytes(now),
+                figures::bytes(later)
+            ),
+        };
         let question = format!(
             "free {freed}? Files that were deleted or overwritten before {since} can then no longer be read or restored"
         );

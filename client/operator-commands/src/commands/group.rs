@@ -13,8 +13,8 @@ pub enum Args {
     /// List the groups, with their redundancy and their log units
     ///
     /// New files are stored in open groups. Closed groups only accept uploads that have started. Frozen groups accept no
-    /// uploads. MAY LOSE is the number of further units that may fail before the files of the group cannot be read. Single
-    /// files may have fewer copies: `dfsctl fsck` lists them.
+    /// uploads. MAY LOSE is the number of further units that may fail before the files of the group cannot be read. It
+    /// and HEALTH only count live units. Single files may have fewer copies: `dfsctl fsck` lists them.
     #[command(after_help = "Examples:\n  dfsctl group list\n  dfsctl group list -o json")]
     List,
     /// Show one group, and the command that lists its files
@@ -129,7 +129,7 @@ fn item(group: &v1::Group, answer: &v1::MaterializerStatusAnswer, units: &[v1::U
         _ if answer.empty_groups.contains(&group.group) => "empty",
         None => "unreadable",
         Some(_) if live < wanted.max(holders.len()) => "degraded",
-        Some(_) => "healthy",
+        Some(_) => "complete",
     };
     let state = match (group.frozen, group.closed) {
         (true, _) => "frozen",
@@ -181,7 +181,7 @@ mod tests {
             ..v1::UnitRef::default()
         });
         for (unit_ids, expected) in [
-            ([1, 2, 3], ["healthy", "1", "1, 2, 3"]),
+            ([1, 2, 3], ["complete", "1", "1, 2, 3"]),
             ([1, 4, 3], ["degraded", "0", "1, 4 (away), 3"]),
             ([1, 4, 5], ["unreadable", "-", "1, 4 (away), 5 (dead)"]),
         ] {

@@ -8,7 +8,7 @@ use cluster_jobs::{ClusterJobs, columns};
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::Outcome;
-use dfs_wire::jobs::Name;
+use dfs_wire::jobs::{Kind, Name};
 use serde_json::json;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ Examples:
     #[command(after_help = "Examples:\n  dfsctl job get job/repair")]
     Get {
         /// The job, such as job/repair or job/drain-unit-3
-        #[arg(value_name = "JOB")]
+        #[arg(value_name = "JOB", value_parser = job_or_kind)]
         name: Name,
     },
     /// Follow a job until it has no work left
@@ -42,7 +42,7 @@ Examples:
     )]
     Watch {
         /// The job, such as job/repair or job/drain-unit-3
-        #[arg(value_name = "JOB")]
+        #[arg(value_name = "JOB", value_parser = job_or_kind)]
         name: Name,
         /// Follow it at most this long: 30s, 10m, 24h
         #[arg(long, value_name = "D", default_value = "24h", value_parser = dfs_cli::options::parse_timeout)]
@@ -51,7 +51,7 @@ Examples:
     /// Stop the work of a job until it is resumed
     #[command(
         after_help = "The pause is stored in the cluster, so it also holds after restarts. It applies to all jobs of \
-            the same kind: a pause of one drain pauses all drains. The command says what the pause means for your \
+            the same kind: a pause of one drain pauses all drains, also later ones, and so does job/drain-unit. The command says what the pause means for your \
             files.
 
 Examples:
@@ -60,14 +60,14 @@ Examples:
     )]
     Pause {
         /// The job, such as job/scrub or job/drain-unit-3
-        #[arg(value_name = "JOB")]
+        #[arg(value_name = "JOB", value_parser = job_or_kind)]
         name: Name,
     },
     /// Let a paused job go on
     #[command(after_help = "Examples:\n  dfsctl job resume job/repair")]
     Resume {
         /// The job, such as job/scrub or job/drain-unit-3
-        #[arg(value_name = "JOB")]
+        #[arg(value_name = "JOB", value_parser = job_or_kind)]
         name: Name,
     },
     /// Cancel a drain, a conversion, a merge, or the current scrub
@@ -87,12 +87,19 @@ Examples:
     },
 }
 
+/// Also accepts a numbered kind without a number, because a pause applies to the whole kind.
+fn job_or_kind(text: &str) -> Result<Name, String> {
+    let word = text.strip_prefix("job/").unwrap_or(text);
+    let kind = Kind::ALL.into_iter().find(|kind| kind.as_str() == word);
+    kind.map_or_else(|| text.parse(), |kind| Ok(kind.into()))
+}
+
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     match args {
         Args::List => list(call).await,
         Args::Get { name } => {
             let jobs = ClusterJobs::gather(call).await?;
-            let item = cluster_jobs::item(&jobs.get(name)?);
+            let item = jobs.item(&jobs.get(name)?);
             call.output.shown("Job", jobs.lsn(), item, &columns())
         }
         Args::Watch { name, deadline } => watch(call, name, deadline).await,
@@ -106,7 +113,7 @@ async fn list(call: &Call) -> Outcome {
     let jobs = ClusterJobs::gather(call).await?;
     let mut list = call.output.list("JobList", columns());
     for job in &jobs.list {
-        list.push(jobs.lsn(), cluster_jobs::item(job))?;
+        list.push(jobs.lsn(), jobs.item(job))?;
     }
     list.end(jobs.lsn(), false)
 }
@@ -148,7 +155,7 @@ async fn watch(call: &Call, name: Name, within: Duration) -> Outcome {
     let jobs = ended.await?;
     let line = jobs.end_of(name);
     let id = format!("job/{name}");
-    let fields = json!({ "name": id });
+    let fields = json!({ "name": id, "cancelled": jobs.is_cancelled(name) });
     call.output
         .result("JobEnded", jobs.lsn(), fields, id.as_bytes(), &line)
 }

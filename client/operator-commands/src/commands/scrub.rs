@@ -218,12 +218,13 @@ impl Reading {
 
     fn describe(&self) -> String {
         let reported = &self.reported;
-        let paused = match self.is_paused && !self.is_read() {
-            true => "; it is paused: dfsctl job resume job/scrub",
-            false => "",
+        let waits = match self.is_read() {
+            false if self.is_paused => "; it is paused: dfsctl job resume job/scrub",
+            true if reported.left_damaged > 0 => "; waiting up to a minute for the next repair",
+            _ => "",
         };
         format!(
-            "unit/{}: {} of {} read, {} found, {} repaired{paused}",
+            "unit/{}: {} of {} read, {} found, {} repaired{waits}",
             self.unit.unit_id,
             figures::bytes(reported.bytes),
             figures::bytes(reported.total_bytes),

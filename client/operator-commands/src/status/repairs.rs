@@ -58,6 +58,9 @@ fn copied(seen: &Seen) -> Vec<String> {
     let holdings = seen.primary().map_or(&[][..], |(_, lines)| &lines.holdings);
     let lines = holdings.iter().filter_map(|holdings| {
         let left = holdings.joining.filter(|left| left.extents > 0)?;
+        if joins_only_lost_groups(seen, holdings.unit_id) {
+            return None; // these are reported as a problem
+        }
         let extents = figures::count(left.extents, "extent", "extents");
         let failed = match holdings.fetch_failed.as_str() {
             "" => String::new(),
@@ -70,6 +73,24 @@ fn copied(seen: &Seen) -> Vec<String> {
         ))
     });
     lines.collect()
+}
+
+/// Returns true if no unit is left from which this one could copy.
+fn joins_only_lost_groups(seen: &Seen, unit: u64) -> bool {
+    let is_left = |id: &&u64| {
+        let mut units = seen.status.units.iter();
+        units.any(|(unit, _)| unit.unit_id == **id && unit.state() != v1::UnitState::Dead)
+    };
+    let groups = seen
+        .primary()
+        .into_iter()
+        .flat_map(|(_, primary)| &primary.groups);
+    let joined =
+        groups.filter(|it| it.next_unit_ids.contains(&unit) && !it.unit_ids.contains(&unit));
+    let mut are_lost = joined
+        .map(|it| it.unit_ids.iter().filter(is_left).count() < it.to_read())
+        .peekable();
+    are_lost.peek().is_some() && are_lost.all(|is_lost| is_lost)
 }
 
 /// Shows when other units take the place of one that is away, and how far they are (FOLD-B16).
@@ -133,7 +154,7 @@ fn converted(seen: &Seen) -> Vec<String> {
             "" => String::new(),
             what => format!("; it waits for {what}"),
         };
-        format!("files of {path} are converted to {policy}{far}{waits}")
+        format!("files of {path} are being converted to {policy}{far}{waits}")
     });
     lines.collect()
 }

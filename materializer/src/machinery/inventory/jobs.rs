@@ -86,6 +86,10 @@ fn repair(seen: &Seen<'_>) -> Option<Left> {
         if !is_short && finding.is_none() || job_of(group, &units) != Kind::Repair {
             continue;
         }
+        let sources = group.unit_ids.iter().filter(|unit| !units.is_gone(**unit));
+        if sources.count() < group.to_read() {
+            continue;
+        }
         let is_chosen = !group.next_unit_ids.is_empty();
         let left = match finding.filter(|_| is_chosen) {
             Some(finding) => finding.bytes_to_copy,

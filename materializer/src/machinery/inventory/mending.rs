@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dfs_env::Env;
+use dfs_env::{Backoff, Env};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::Connector;
 use dfs_wire::settings::of;
@@ -31,9 +31,11 @@ const REQUEST_SECONDS: u64 = 16;
 const FETCHING_ONE_IN: usize = 4;
 /// The number of units that may fetch at a time even in a small cluster.
 const FETCHING_MIN: usize = 4;
-/// The wait after a fetch that failed. It doubles each time, up to [`PAUSE_MAX`].
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The waits after fetches that failed.
+const PAUSES: Backoff = Backoff {
+    first: Duration::from_secs(1),
+    longest: Duration::from_secs(60),
+};
 
 struct Ended {
     unit: u64,
@@ -207,7 +209,7 @@ impl Mending {
             if chosen.is_empty() && !is_news {
                 // No other unit has the missing extents, or all of them were tried.
                 state.round = Some(Round::after(state.round, compared));
-                state.again = (!compared.lacks.is_empty()).then_some(now + FIRST_PAUSE);
+                state.again = (!compared.lacks.is_empty()).then_some(now + PAUSES.first);
                 continue;
             }
             state.is_asked = true;
@@ -283,8 +285,7 @@ impl Unit {
         match outcome {
             Ok(()) => (self.failures, self.again, self.failed) = (0, None, String::new()),
             Err(refusal) => {
-                let pause = FIRST_PAUSE * (1 << self.failures.min(6));
-                self.again = Some(now + pause.min(PAUSE_MAX));
+                self.again = Some(now + PAUSES.pause(self.failures));
                 self.failures += 1;
                 self.whole_in_run = 0;
                 self.failed = refusal.to_string();

@@ -11,6 +11,7 @@ fn appended_bytes_are_stored_like_the_rest() {
         processes.until_newest_format().await;
         let is_stored_as = async |copies: usize, codec: v1::Codec| {
             let stretches = other.locate(&at("/d/f"), When::Head).await.unwrap().value;
+            assert!(!stretches.is_empty());
             stretches.iter().all(|stretch| {
                 let units = &stretch.group.as_ref().unwrap().unit_ids;
                 units.len() == copies && stretch.extent.codec() == codec
@@ -27,10 +28,10 @@ fn appended_bytes_are_stored_like_the_rest() {
             if copies == 3 {
                 put(&writer, "/d/f", filled(1, LARGE)).await.unwrap();
             }
+            processes.sleep(Duration::from_secs(1)).await; // policies apply everywhere within a second
             append(&other, "/d/f", filled(2, LARGE)).await.unwrap();
             assert!(is_stored_as(3, v1::Codec::Zstd).await);
         }
-        processes.sleep(Duration::from_secs(1)).await; // policies apply everywhere within a second
         put(&writer, "/d/f", filled(3, LARGE)).await.unwrap();
         assert!(is_stored_as(2, v1::Codec::None).await);
     });

@@ -1,15 +1,17 @@
 //! `dfsctl block merge`: asks the cluster to merge the short extents of files.
-use crate::commands::setrep::follow;
+use crate::commands::setrep::{follow, note_pause};
 use dfs_cli::Call;
 use dfs_cli::failure::Outcome;
 use dfs_cli::wrote::Wrote;
+use dfs_wire::jobs::Kind;
 use serde_json::json;
 use std::ffi::OsString;
 
 const HELP: &str = "A file that was written in many small pieces has many short extents, and is read more slowly. The cluster \
      merges them in the background: dfsctl job list shows how far it has come, and dfsctl stat shows the number of extents.\n\n\
      Each merged file gets a new version with the same bytes, attributes and redundancy. The short extents keep their space \
-     until the retention has passed. Extents that a file shares with a copy made by `dfsctl cp` are not merged.\n\n\
+     until the retention has passed. Extents that a file shares with a copy made by `dfsctl cp` are not merged. Files that are \
+     damaged, or that clients change all the time, may keep short extents.\n\n\
      Examples:\n  dfsctl block merge /demo\n  dfsctl block merge --wait /demo/a.txt";
 
 #[derive(clap::Args, Debug)]
@@ -39,6 +41,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             fields: json!({ "job": job }),
             lsn,
         })?;
+        note_pause(call, &place, Kind::Merge).await;
         if args.wait {
             follow(call, &place, lsn).await?;
         }

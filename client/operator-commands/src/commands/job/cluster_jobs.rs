@@ -3,8 +3,8 @@ use crate::status::gather::{Seen, gather};
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_cli::figures;
 use dfs_cli::output::{Column, Item};
+use dfs_cli::{figures, quote};
 use dfs_wire::format::PAUSED_JOBS;
 use dfs_wire::jobs::{Job, Kind, Name, reported};
 use dfs_wire::v1::{self, UnitState};
@@ -79,9 +79,29 @@ impl ClusterJobs {
         units.find(|unit| unit.unit_id == id)
     }
 
-    fn is_cancelled(&self, begun_lsn: u64) -> bool {
+    pub(super) fn is_cancelled(&self, name: Name) -> bool {
         let primary = self.cluster.primary();
-        primary.is_some_and(|(_, primary)| primary.cancelled_lsns.contains(&begun_lsn))
+        primary.is_some_and(|(_, primary)| is_cancelled(primary, name))
+    }
+
+    pub(super) fn item(&self, job: &Job) -> Item {
+        let requested = self
+            .cluster
+            .primary()
+            .and_then(|(_, it)| request_of(it, job.name));
+        let works_on = requested.map_or_else(
+            || works_on(job.name),
+            |request| {
+                let path = quote::shown(&[b"/", &request.path[..]].concat());
+                match request.redundancy {
+                    Some(redundancy) => {
+                        format!("files of {path} that become {}", redundancy.name())
+                    }
+                    None => format!("short extents of {path}"),
+                }
+            },
+        );
+        item(job, works_on)
     }
 
     /// Describes the end of a job that is no longer there.
@@ -95,7 +115,7 @@ impl ClusterJobs {
                 }
                 _ => format!("job/{name} was ended before unit/{unit} was drained"),
             },
-            (_, Some(lsn)) if self.is_cancelled(lsn) => format!("job/{name} was cancelled"),
+            _ if self.is_cancelled(name) => format!("job/{name} was cancelled"),
             _ => format!("job/{name} has no work left"),
         }
     }
@@ -107,13 +127,13 @@ fn jobs(cluster: &Seen) -> Option<Vec<Job>> {
     let (_, primary) = cluster.primary()?;
     let mut jobs = reported(primary)?;
     let settings = primary.settings.unwrap_or_default();
-    jobs.retain(|job| match job.name {
-        Name {
-            kind: Kind::Convert | Kind::Merge,
-            number: Some(lsn),
-        } => !primary.cancelled_lsns.contains(&lsn),
-        _ => true,
-    });
+    jobs.retain(|job| !is_cancelled(primary, job.name));
+    // The primary reports a job for some seconds after its end.
+    for job in jobs.iter_mut().filter(|job| is_requested(job.name.kind)) {
+        if request_of(primary, job.name).is_none() {
+            (job.is_paused, job.progress.name) = (false, String::new());
+        }
+    }
     let mut add = |name: Name, progress: v1::Job| {
         if !jobs.iter().any(|job| job.name == name) {
             let is_paused = name.kind.is_paused(&settings);
@@ -162,14 +182,50 @@ fn jobs(cluster: &Seen) -> Option<Vec<Job>> {
             add(name, progress);
         }
     }
+    // A pause outlasts the job for which it was set.
+    for kind in Kind::ALL
+        .into_iter()
+        .filter(|kind| kind.is_paused(&settings))
+    {
+        if !jobs
+            .iter()
+            .any(|job| job.name.kind == kind && job.is_paused)
+        {
+            jobs.push(Job {
+                name: kind.into(),
+                is_paused: true,
+                progress: v1::Job::default(),
+            });
+        }
+    }
     jobs.sort_by_key(|job| job.name);
     Some(jobs)
+}
+
+/// Returns true for the jobs that a user begins with a record.
+fn is_requested(kind: Kind) -> bool {
+    matches!(kind, Kind::Convert | Kind::Merge)
+}
+
+/// Returns the request of a conversion or a merge that is not over.
+fn request_of(primary: &v1::MaterializerStatusAnswer, name: Name) -> Option<&v1::Conversion> {
+    let mut all = primary.conversions.iter().chain(&primary.merges);
+    all.find(|it| is_requested(name.kind) && name.number == Some(it.lsn))
+}
+
+/// Returns true if it is a conversion or a merge that was cancelled lately.
+fn is_cancelled(primary: &v1::MaterializerStatusAnswer, name: Name) -> bool {
+    let begun_lsn = name.number.filter(|_| is_requested(name.kind));
+    begun_lsn.is_some_and(|lsn| primary.cancelled_lsns.contains(&lsn))
 }
 
 fn works_on(name: Name) -> String {
     match name.kind {
         Kind::Repair => "copies of files that are missing or damaged".into(),
-        Kind::DrainUnit => format!("the data of unit/{}", name.number.unwrap_or(0)),
+        Kind::DrainUnit => match name.number {
+            Some(unit) => format!("the data of unit/{unit}"),
+            None => "the data of units that are drained".into(),
+        },
         Kind::Balance => "files on the fullest disks".into(),
         Kind::Scrub => "all contents of files, to find damage".into(),
         Kind::Collect => "the space of deleted files".into(),
@@ -249,9 +305,9 @@ pub(super) fn columns() -> Vec<Column> {
     ]
 }
 
-pub(super) fn item(job: &Job) -> Item {
+fn item(job: &Job, works_on: String) -> Item {
     let (progress, name) = (&job.progress, format!("job/{}", job.name));
-    let (works_on, time) = (works_on(job.name), time_left(job));
+    let time = time_left(job);
     let state = State::of(job);
     let note = match state {
         State::Waiting => format!("{works_on}; waits for {}", progress.waits_for),

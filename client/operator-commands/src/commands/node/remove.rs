@@ -80,7 +80,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let did = match (call.options.dry_run, shares_its_process(&status, &row)) {
         (true, _) => "would be removed",
         (false, false) => "is removed; its process can be stopped",
-        (false, true) => "is removed; keep its process running, because it has another role",
+        (false, true) => "is removed; keep its process running, because another member runs in it",
     };
     let fields = json!({
         "name": name, "address": row.address, "dry_run": call.options.dry_run,

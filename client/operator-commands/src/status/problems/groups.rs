@@ -252,14 +252,18 @@ fn problem(seen: &Seen, lack: &Lack, ids: &BTreeSet<u64>) -> Problem {
         Lack::PastLost(units, last_lsn) => {
             let what = format!(
                 "{named} {is} lost: units {units:?} had {it}. Current files are complete, but some files cannot be read in \
-                 the states up to LSN {last_lsn}"
+                 the states up to LSN {last_lsn}. The problem ends when these states are older than the retention"
             );
             // Otherwise nothing helps, and the past is forgotten with the retention.
             Problem::of(what).act(restore_returned(seen, units).unwrap_or_default())
         }
         Lack::Unreadable(units) => {
             let what = format!("{named} cannot be read: all of its units {units:?} are away");
-            let start = || format!("start the units {units:?} again");
+            let start = || {
+                format!(
+                    "start the units {units:?} again; if their disks are lost, this lists the files: dfsctl fsck --unreadable"
+                )
+            };
             let act = disks::advice(seen, units.iter().copied()).unwrap_or_else(start);
             Problem::of(what).act(act).stops(true)
         }
