@@ -38,7 +38,7 @@ pub fn format(us: u64) -> String {
 }
 
 /// Does the same for a time that may be before the epoch.
-pub(crate) fn format_signed(us: i64) -> String {
+pub fn format_signed(us: i64) -> String {
     let form = match us.rem_euclid(1_000_000) {
         0 => "%Y-%m-%dT%H:%M:%SZ",
         _ => "%Y-%m-%dT%H:%M:%S.%6fZ",
