@@ -527,7 +527,7 @@ fn a_lost_group_without_current_files_says_what_lay_there() {
         problem.what.contains("Current files are complete"),
         "{problem:?}"
     );
-    assert!(problem.what.ends_with("up to LSN 40") && !problem.stops);
+    assert!(problem.what.contains("up to LSN 40. ") && !problem.stops);
 }
 
 #[test]
