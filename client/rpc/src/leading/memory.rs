@@ -111,6 +111,15 @@ impl Memory {
         self.known.lock().run = run;
     }
 
+    /// Forgets the run if it is that of a sequencer which has halted because its directory is an older copy. The newest
+    /// copy does not know this run, and would be ignored for ever.
+    pub(super) fn forget_run_of_halted(&self, status: &v1::SequencerStatusAnswer) {
+        let mut known = self.known.lock();
+        if !status.halted.is_empty() && known.run == Run::of(status.lineage.as_ref()) {
+            known.run = Run::default();
+        }
+    }
+
     pub(super) fn cluster_id(&self) -> Bytes {
         self.known.lock().cluster_id.clone()
     }
@@ -131,7 +140,7 @@ impl Memory {
 
 impl Known {
     fn learn(&mut self, status: v1::SequencerStatusAnswer) {
-        if status.lineage.is_some() {
+        if status.lineage.is_some() && status.halted.is_empty() {
             self.run = Run::of(status.lineage.as_ref());
         }
         if !status.cluster_id.is_empty() {

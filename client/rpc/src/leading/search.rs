@@ -43,6 +43,9 @@ pub(super) async fn search(
                 next.unwrap_or_default()
             }
         };
+        if let Some(Ok(answered)) = &next {
+            memory.forget_run_of_halted(&answered.status);
+        }
         let judged = |it: &Answered| run.judge(it.status.lineage.as_ref(), it.leads());
         match next {
             Some(Ok(answered)) if is_another(&own, &answered.status.cluster_id) => {

@@ -4,6 +4,7 @@ use crate::host::{Host, live_units, problem};
 use crate::system::System;
 use serde_json::Value;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 const UNITS: [&str; 3] = ["one", "two", "three"];
 const OLDER: &str = "its directory is older than the log on the log units";
@@ -78,6 +79,44 @@ fn an_older_copy_of_the_only_sequencer_is_named_and_the_newest_one_helps() {
     host.system.ok(["mkdir", "/fourth"]);
     let listed = host.system.ok(["ls", "-o", "name", "/"]);
     assert_eq!(listed, "/first\n/fourth\n/second\n/third\n");
+}
+
+/// A snapshot of a running machine has the run that the other processes know, so they follow it until it halts.
+#[test]
+fn the_newest_copy_is_accepted_after_a_snapshot_of_the_same_run() {
+    let mut host = Host::with("\"sequencer\"");
+    host.units(&UNITS);
+    host.serve("tree", "\"materializer\"");
+    host.until("a primary", is_well);
+    let signal = |name: &str| {
+        let line = format!("kill -{name} {}", host.process("main"));
+        let sent = std::process::Command::new("sh")
+            .args(["-c", &line])
+            .status();
+        assert!(sent.expect("sh runs").success());
+    };
+    signal("STOP");
+    copy(&host.system.path("main"), &host.system.path("older"));
+    signal("CONT");
+    for path in ["/first", "/second"] {
+        host.system.ok(["mkdir", path, "--timeout", "60s"]);
+    }
+    host.exchange("newest", "older");
+    host.until("it is named", |status| problem(status, OLDER).is_some());
+    let has_heard = |name: &&str| {
+        let log = std::fs::read_to_string(host.system.path(&format!("{name}.log")));
+        log.expect("a log").contains(OLDER)
+    };
+    host.until("all have heard it", |_| UNITS.iter().all(has_heard));
+    // People take longer than the pause after which each process looks for the leader again.
+    let heard = Instant::now();
+    host.until("they have looked again", |_| {
+        heard.elapsed() > Duration::from_secs(2)
+    });
+    host.exchange("useless", "newest");
+    host.until("all is well", is_well);
+    let listed = host.system.ok(["ls", "-o", "name", "/"]);
+    assert_eq!(listed, "/first\n/second\n");
 }
 
 /// All roles in one process, which knows itself that the sequencer had more.

@@ -46,6 +46,7 @@ impl Shared {
         command.args(["--sequencers", &self.at]).args(words);
         command.env_clear().env("PATH", "/usr/bin:/bin");
         self.system.settle(&mut command);
+        command.env("LLVM_PROFILE_FILE", "/dev/null"); // another user may not write the files of a coverage run
         command.env("DFSCTL_CONFIG", self.system.path("theirs/config.toml"));
         let ended = command.stdin(Stdio::null()).output().expect("it runs");
         Ended::of(ended)
