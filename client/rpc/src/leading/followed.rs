@@ -35,7 +35,10 @@ impl Followed {
             // The sequencer may have carried out the call all the same.
             () = self.found.falls_silent() => Err(fell_silent(Code::TimedOut)),
         };
-        if answer.as_ref().is_err_and(Refusal::is_retryable) {
+        // The next search also notices that a sequencer has halted.
+        let is_over =
+            |refusal: &Refusal| refusal.is_retryable() || refusal.code() == Code::LogWentBack;
+        if answer.as_ref().is_err_and(is_over) {
             self.memory.forget(&self.found);
         }
         answer
