@@ -39,7 +39,7 @@ async fn story(fs: &Fs) {
     let (inline, options) = (source_of(vec![1; 10]), WriteOptions::default());
     fs.write(&at("/a/inline"), inline, options).await.unwrap();
     fs.truncate(&at("/a/sparse"), 1 << 30).await.unwrap();
-    // These are more extents than an entry has room for. Holes keep them from being joined.
+    // These are more extents than an entry has room for. Holes keep most of them from being joined.
     for round in 1..=34 {
         fs.truncate(&at("/b/gone/long"), round << 23).await.unwrap();
         let (source, options) = (source_of(vec![8; BYTES]), AppendOptions::default());
@@ -92,6 +92,12 @@ fn below(states: &[State], path: &str) -> BTreeSet<Extent> {
     all.filter(|(of, _)| of.starts_with(path))
         .map(|(_, extent)| *extent)
         .collect()
+}
+
+/// Returns the extents that a directory had when it was removed. Appends have replaced and released some others before.
+fn last_below(states: &[State], path: &str) -> BTreeSet<Extent> {
+    let mut newest_first = states.chunks(1).rev().map(|state| below(state, path));
+    newest_first.find(|extents| !extents.is_empty()).unwrap()
 }
 
 fn truth(states: &[State], path: &str) -> SpaceBelow {
@@ -165,7 +171,8 @@ fn the_sums_are_those_of_the_files_that_can_be_read() {
 
         let now = &states[states.len() - 1..];
         let unused = &below(&states, "/") - &below(now, "/");
-        let removed = &(&below(&states, "/b/gone/") | &below(&states, "/b/again/")) & &unused;
+        let removed =
+            &(&last_below(&states, "/b/gone/") | &last_below(&states, "/b/again/")) & &unused;
         assert!(removed.len() > 34, "{removed:?}");
         let would = reader.space_of_all(last).await.unwrap().value;
         assert_eq!(listed(&would.awaits_floor), removed);
