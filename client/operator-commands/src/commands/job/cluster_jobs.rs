@@ -182,10 +182,16 @@ fn jobs(cluster: &Seen) -> Option<Vec<Job>> {
             add(name, progress);
         }
     }
-    // A pause outlasts the job for which it was set.
+    add_pauses(&mut jobs, &settings);
+    jobs.sort_by_key(|job| job.name);
+    Some(jobs)
+}
+
+/// Adds the kinds that are paused without a job, because a pause outlasts the job for which it was set.
+fn add_pauses(jobs: &mut Vec<Job>, settings: &v1::Settings) {
     for kind in Kind::ALL
         .into_iter()
-        .filter(|kind| kind.is_paused(&settings))
+        .filter(|kind| kind.is_paused(settings))
     {
         if !jobs
             .iter()
@@ -198,8 +204,6 @@ fn jobs(cluster: &Seen) -> Option<Vec<Job>> {
             });
         }
     }
-    jobs.sort_by_key(|job| job.name);
-    Some(jobs)
 }
 
 /// Returns true for the jobs that a user begins with a record.
