@@ -14,6 +14,7 @@ use super::{
 };
 use bytes::Bytes;
 use dfs_env::{DiskFailure, drop_on_thread, hold_thread};
+use fjall::config::PartitioningPolicy;
 use fjall::{AbstractTree, Database, KeyspaceCreateOptions, PersistMode, Readable};
 use parking_lot::{Mutex, MutexGuard};
 use std::io::Write;
@@ -223,8 +224,7 @@ fn open_whole(path: &Path) -> Result<(Open, Stamp), ViewError> {
     let database = open_database(path)?;
     let mut spaces = Vec::with_capacity(Keyspace::ALL.len());
     for space in Keyspace::ALL {
-        let options = || KeyspaceCreateOptions::default().max_memtable_size(MEMTABLE_BYTES);
-        let opened = database.keyspace(space.name(), options);
+        let opened = database.keyspace(space.name(), keyspace_options);
         spaces.push(opened.map_err(|error| of(&error))?);
     }
     let spaces: [fjall::Keyspace; 5] = spaces
@@ -238,6 +238,15 @@ fn open_whole(path: &Path) -> Result<(Open, Stamp), ViewError> {
     }
     let stamp = agree(&found)?;
     Ok((Open { database, spaces }, stamp))
+}
+
+/// Divides the filters and indexes of all levels that fjall does not keep in memory. The whole filter of a large table does
+/// not fit into the cache, so every lookup would read and check megabytes. A store keeps the options that it was made with.
+fn keyspace_options() -> KeyspaceCreateOptions {
+    KeyspaceCreateOptions::default()
+        .max_memtable_size(MEMTABLE_BYTES)
+        .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
+        .index_block_partitioning_policy(PartitioningPolicy::new([false, false, true]))
 }
 
 /// Refuses a store with damage that fjall does not notice, or that would end the process.
