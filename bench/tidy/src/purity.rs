@@ -12,6 +12,7 @@ const ROOMS: &[&str] = &[
     "materializer/src/control",
     "materializer/src/fold",
     "materializer/src/machinery/inventory/cluster_view",
+    "materializer/src/machinery/inventory/collectable",
     "materializer/src/machinery/inventory/compare",
     "materializer/src/machinery/inventory/comparisons",
     "materializer/src/machinery/inventory/copies",
