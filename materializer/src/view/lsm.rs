@@ -24,8 +24,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// With one worker thread, fjall 3.1.13 deadlocks during fast writes.
-const WORKER_THREADS: usize = 2;
+/// One worker only flushes, and there is one more for each keyspace. In fjall 3.1.13 the first worker puts requests for
+/// compactions back into the queue in a loop, so it takes a whole core whenever all others are busy. With a single
+/// worker, fjall deadlocks during fast writes.
+const WORKER_THREADS: usize = Keyspace::ALL.len() + 1;
 /// The cache for blocks that were read from disk. A small machine has this much memory in addition to the memtables.
 const CACHE_BYTES: u64 = 24 << 20;
 /// The size of a memtable in each keyspace. Two or three of the five keyspaces are busy, with two generations each,
