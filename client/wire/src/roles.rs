@@ -99,6 +99,14 @@ impl v1::Member {
     }
 }
 
+impl v1::UnitRef {
+    /// Returns whether `other` is a unit of another process at the address of this one. If `other` is there and this
+    /// one is away, its disk was exchanged. Units of one process share an address, and do not replace each other.
+    pub fn has_address_taken_by(&self, other: &v1::UnitRef) -> bool {
+        !self.address.is_empty() && other.address == self.address && other.node_id != self.node_id
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

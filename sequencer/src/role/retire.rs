@@ -52,12 +52,8 @@ fn replaced(seen: &Seen) -> BTreeSet<u64> {
     let (order, sight) = (&seen.order, seen.sight());
     let units = || order.units.keys().filter_map(|unit| order.unit_ref(*unit));
     let there: Vec<v1::UnitRef> = units().filter(|it| sight.is_there(it.unit_id)).collect();
-    let takes_place = |other: &v1::UnitRef, unit: &v1::UnitRef| {
-        other.address == unit.address && other.node_id != unit.node_id
-    };
     let away = units().filter(|it| order.is_alive(it.unit_id) && !sight.is_there(it.unit_id));
-    let away = away.filter(|unit| !unit.address.is_empty());
-    let replaced = away.filter(|unit| there.iter().any(|other| takes_place(other, unit)));
+    let replaced = away.filter(|unit| there.iter().any(|other| unit.has_address_taken_by(other)));
     replaced.map(|unit| unit.unit_id).collect()
 }
 

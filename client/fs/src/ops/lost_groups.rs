@@ -5,7 +5,7 @@ use dfs_wire::v1::{self, UnitState};
 use std::collections::BTreeSet;
 
 /// Groups from which contents cannot be read any more. A group whose units are only away is not among them, because
-/// they will return. Units that are long away, or that were replaced by a newer unit at their address, are not expected back.
+/// they will return. Units that are long away, or that were replaced by another process at their address, are not expected back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LostGroups {
     /// Groups with too few units left to read any extent.
@@ -39,9 +39,7 @@ impl LostGroups {
 }
 
 fn is_gone(unit: &v1::UnitRef, all: &[v1::UnitRef]) -> bool {
-    let replaces = |other: &v1::UnitRef| {
-        other.live && other.address == unit.address && other.unit_id > unit.unit_id
-    };
+    let replaces = |other: &v1::UnitRef| other.live && unit.has_address_taken_by(other);
     let stays_away = !unit.live && (unit.long_away || all.iter().any(replaces));
     unit.state() == UnitState::Dead || stays_away
 }
@@ -106,6 +104,7 @@ mod tests {
     fn a_unit_that_was_replaced_or_is_long_away_is_not_expected_back() {
         let unit = |unit_id, address: &str, live| v1::UnitRef {
             unit_id,
+            node_id: if unit_id == 5 { 2 } else { unit_id },
             address: address.into(),
             live,
             state: UnitState::Active as i32,
@@ -117,10 +116,11 @@ mod tests {
             unit(2, "b", false),
             unit(3, "c", false),
             unit(4, "a", true),
+            unit(5, "b", true), // another disk of the process of unit 2
         ];
         assert_eq!(
             units.each_ref().map(|unit| is_gone(unit, &units)),
-            [true, false, true, false]
+            [true, false, true, false, false]
         );
     }
 }
