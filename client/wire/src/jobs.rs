@@ -26,6 +26,9 @@ pub enum Kind {
     Merge,
 }
 
+/// What a job says that it waits for while the cluster is in safe mode.
+pub const SAFE_MODE: &str = "the end of safe mode";
+
 /// The largest value of the setting `paused_jobs`: all flags.
 pub(crate) const FLAGS_MAX: u64 = 63;
 

@@ -15,14 +15,14 @@ use std::time::Duration;
 use dfs_extents::coding::Scheme;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::Connector;
-use dfs_wire::jobs::{Kind, keeps_garbage};
+use dfs_wire::jobs::{Kind, SAFE_MODE, keeps_garbage};
 use dfs_wire::v1::answer::Body;
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
 use futures::future::join_all;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::file_jobs::{self, AGAIN, ASK_MAX, EVERY, SAFE_MODE, another_attempt, look};
+use super::file_jobs::{self, AGAIN, ASK_MAX, EVERY, another_attempt, look};
 use super::hub::{ConversionProgress, RoleHub};
 use super::inventory::is_primary;
 use crate::control::Duty;

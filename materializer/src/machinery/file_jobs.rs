@@ -20,7 +20,6 @@ pub(super) const EVERY: Duration = Duration::from_secs(1);
 pub(super) const AGAIN: Duration = Duration::from_secs(10);
 /// The limit for a record, and for an answer to a question about the state.
 pub(super) const ASK_MAX: Duration = Duration::from_secs(10);
-pub(super) const SAFE_MODE: &str = "the end of safe mode";
 
 /// Adds the jobs that are not over to a status. Only the primary knows how far they have come.
 pub(crate) fn tell(

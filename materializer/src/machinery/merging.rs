@@ -5,12 +5,12 @@
 use std::sync::Arc;
 
 use dfs_extents::Extents;
-use dfs_wire::jobs::Kind;
+use dfs_wire::jobs::{Kind, SAFE_MODE};
 use dfs_wire::{Code, Refusal, v1};
 use futures::TryStreamExt;
 use tokio::time::Instant;
 
-use super::file_jobs::{self, AGAIN, EVERY, SAFE_MODE, another_attempt, goes_on, look};
+use super::file_jobs::{self, AGAIN, EVERY, another_attempt, goes_on, look};
 use super::hub::{ConversionProgress, RoleHub};
 use super::inventory::is_primary;
 use super::own_extents::{OwnSession, ask};

@@ -7,7 +7,7 @@ use dfs_cli::{calendar, figures};
 use dfs_fs::v1::redundancy::Rule;
 use dfs_fs::v1::{Conversion, Redundancy, Setting, Settings};
 use dfs_fs::{Refusal, When};
-use dfs_wire::jobs::Kind;
+use dfs_wire::jobs::{Kind, Name};
 use serde_json::json;
 use std::ffi::OsString;
 
@@ -83,7 +83,7 @@ pub(super) async fn convert(
     let only = before
         .as_ref()
         .map(|time| format!("  only files modified before {time}"));
-    let job = (lsn > 0).then(|| format!("job/convert-{lsn}"));
+    let job = (lsn > 0).then(|| format!("job/{}", Name::numbered(Kind::Convert, lsn)));
     call.wrote(Wrote {
         kind: "RedundancySet",
         did: "set the redundancy of",

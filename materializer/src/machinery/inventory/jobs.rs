@@ -5,7 +5,7 @@
 //! finds the same work left.
 use std::collections::{BTreeMap, VecDeque};
 
-use dfs_wire::jobs::{Kind, Name};
+use dfs_wire::jobs::{Kind, Name, SAFE_MODE};
 use dfs_wire::v1;
 
 use super::comparisons::{Comparison, Comparisons};
@@ -23,7 +23,6 @@ const ENDS_AFTER_US: u64 = 15_000_000;
 /// The speed is the average of this time. A unit reports its scrub every ten seconds.
 const SPEED_OVER_US: u64 = 60_000_000;
 const ROOM: &str = "another log unit with room";
-const SAFE_MODE: &str = "the end of safe mode";
 
 /// The facts from which the remaining work is computed.
 pub(super) struct Seen<'a> {

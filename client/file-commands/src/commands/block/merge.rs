@@ -3,7 +3,7 @@ use crate::commands::setrep::{follow, note_pause};
 use dfs_cli::Call;
 use dfs_cli::failure::Outcome;
 use dfs_cli::wrote::Wrote;
-use dfs_wire::jobs::Kind;
+use dfs_wire::jobs::{Kind, Name};
 use serde_json::json;
 use std::ffi::OsString;
 
@@ -30,7 +30,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let one = async |path| {
         let place = call.target(path).await?;
         let lsn = place.fs.merge_extents(&place.at).await?.lsn;
-        let job = (lsn > 0).then(|| format!("job/merge-{lsn}"));
+        let job = (lsn > 0).then(|| format!("job/{}", Name::numbered(Kind::Merge, lsn)));
         call.wrote(Wrote {
             kind: "MergeBegun",
             did: "started merging the extents of",
