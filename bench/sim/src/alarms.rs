@@ -5,6 +5,7 @@ use std::sync::Once;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, SubscriberExt};
 
 /// More alarms than this would say nothing new.
@@ -49,7 +50,13 @@ pub(crate) fn listening<T>(shows: bool, f: impl FnOnce() -> T) -> T {
             former(panic);
         }));
     });
-    let subscriber = tracing_subscriber::registry().with(Errors { shows });
+    // The spans of libraries would take a fifth of the time of a seed, and nothing reads them.
+    let wanted = Targets::new()
+        .with_default(Level::WARN)
+        .with_target("dfs", Level::TRACE);
+    let subscriber = tracing_subscriber::registry()
+        .with(Errors { shows })
+        .with(wanted);
     tracing::subscriber::with_default(subscriber, f)
 }
 

@@ -5,6 +5,10 @@ use dfs_sim::{Broken, Options, run, slow_parts, soak};
 use std::process::ExitCode;
 use std::time::Duration;
 
+/// The same allocator as in the binary.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Runs the whole system from seeds, and judges it
 #[derive(Parser)]
 struct Arguments {
