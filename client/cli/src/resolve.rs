@@ -60,6 +60,15 @@ impl Call {
         }
     }
 
+    /// Says that `--at` has no effect, for commands that only know the present. It is not refused, because it may be
+    /// meant for the other commands of a list.
+    pub fn note_present_only(&self) {
+        if !matches!(self.options.at, None | Some(Moment::Head)) {
+            self.messages
+                .note("--at has no effect: this command only knows the present");
+        }
+    }
+
     /// Returns the cluster of an address, without reading the address.
     pub async fn cluster_with(&self, argument: &OsStr) -> Outcome<Cluster> {
         let profile = self.profile_of(&parse(argument)?)?;

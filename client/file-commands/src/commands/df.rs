@@ -62,6 +62,7 @@ struct Space {
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    call.note_present_only();
     if args.contents {
         return contents::run(call, args.block_size).await;
     }

@@ -89,6 +89,22 @@ impl Command {
         )
     }
 
+    /// Returns true if the command is about members, disks or jobs, whose past is not kept.
+    fn only_knows_present(&self) -> bool {
+        self.only_shows()
+            || matches!(
+                self,
+                Command::Gc(_)
+                    | Command::Balance(_)
+                    | Command::Scrub(_)
+                    | Command::Group(_)
+                    | Command::Job(_)
+                    | Command::Safemode(_)
+                    | Command::Node(_)
+                    | Command::Rack(_)
+            )
+    }
+
     /// Returns the verb after `cannot` in errors.
     fn verb(&self) -> &'static str {
         match self {
@@ -119,6 +135,9 @@ pub fn run(call: &Call, command: Command) -> LocalBoxFuture<'_, Exit> {
 }
 
 async fn begun(call: &Call, command: Command) -> Outcome {
+    if command.only_knows_present() {
+        call.note_present_only();
+    }
     // Boxed, because a future of all commands together would be as large as the largest.
     match command {
         Command::Log(args) => Box::pin(log::run(call, args)).await,
