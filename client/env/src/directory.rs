@@ -29,6 +29,7 @@ use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
 use crate::disk::{
     Disk, DiskFile, FileInfo, OpenMode, SMALL_BYTES_MAX, Space, check_name, stale_handle,
 };
+use crate::failure::FailedSync;
 use crate::writer::Writer;
 
 /// How long to wait for an earlier owner of a directory to finish its last writes.
@@ -332,8 +333,7 @@ impl Disk for Arc<Directory> {
 struct OpenFile {
     file: Arc<File>,
     disk: Arc<Directory>,
-    /// Set when a sync fails for the first time (ENV-E4).
-    failed: Arc<AtomicBool>,
+    failed: Arc<FailedSync>,
 }
 
 impl OpenFile {
@@ -369,13 +369,11 @@ impl OpenFile {
     }
 }
 
-fn sync_once(file: &File, failed: &AtomicBool) -> io::Result<()> {
-    if failed.load(Ordering::SeqCst) {
-        return Err(io::Error::other("an earlier sync of this file failed"));
-    }
+fn sync_once(file: &File, failed: &FailedSync) -> io::Result<()> {
+    failed.check()?;
     let synced = file.sync_data();
-    if synced.is_err() {
-        failed.store(true, Ordering::SeqCst);
+    if let Err(error) = &synced {
+        failed.set(error);
         // If the cache cannot be dropped, nothing is worse than before. The caller gets the error of the sync.
         let _ = rustix::fs::fadvise(file, 0, None, Advice::DontNeed);
     }

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
+use std::sync::OnceLock;
 
 use rustix::io::Errno;
 
@@ -134,6 +135,24 @@ impl DiskFailure {
 /// Returns true for a full disk and for a used-up quota, because both need the same action.
 pub fn is_full(error: &io::Error) -> bool {
     DiskFailure::of(error) == DiskFailure::Full
+}
+
+/// Remembers the first failed sync of a file handle (ENV-E4). The error keeps its kind, so that a later caller does not
+/// take a full disk for a broken one.
+#[derive(Default)]
+pub(crate) struct FailedSync(OnceLock<ErrorKind>);
+
+impl FailedSync {
+    pub(crate) fn set(&self, error: &io::Error) {
+        self.0.get_or_init(|| error.kind());
+    }
+
+    pub(crate) fn check(&self) -> io::Result<()> {
+        match self.0.get() {
+            Some(kind) => Err(io::Error::new(*kind, "an earlier sync of this file failed")),
+            None => Ok(()),
+        }
+    }
 }
 
 #[cfg(test)]

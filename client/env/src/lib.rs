@@ -20,7 +20,7 @@
 //! - E1 A crashed group never polls its tasks again, and starts no others.
 //! - E2 One directory has one owner: while one disk writes there, a second cannot be opened.
 //! - E3 Writes and syncs of one disk happen in the order in which they were requested.
-//! - E4 A file handle whose sync failed once never syncs successfully again (LOG-U3).
+//! - E4 A file handle whose sync failed once never syncs successfully again (LOG-U3). The error keeps its kind.
 //! - E5 A handle made by a group that has crashed fails, and never touches the disk again.
 //! - E6 In a simulated world nothing depends on real time, real randomness or threads. The same seed always gives the
 //!   same run.

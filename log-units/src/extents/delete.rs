@@ -5,17 +5,17 @@
 //! nobody has asked for a list of its extents since they were judged (FOLD-B11).
 //!
 //! Each copy is replaced by a void before any of its bytes are freed. So after a crash the copy is either complete or
-//! gone. A file without any copy is removed.
+//! gone. A file without any copy is removed. If the disk is too full to write the voids, the next request tries again.
 
 use std::collections::BTreeMap;
 use std::io;
 
-use dfs_env::{DiskFailure, is_full};
+use dfs_env::{DiskFailure, DiskFile, OpenMode, is_full};
 use dfs_wire::{Code, Refusal, v1};
 
 use crate::extents::index::{Entry, Id, Judged, name};
 use crate::extents::layout::{ALIGN_BYTES, BEGIN_BYTES, decode_begin};
-use crate::extents::open::{Found, write_void};
+use crate::extents::open::{Found, file_name, write_void};
 use crate::extents::store::Extents;
 use crate::extents::writer::no_space;
 
@@ -27,6 +27,10 @@ struct Dead {
     id: Id,
     entry: Entry,
 }
+
+/// The places of deleted copies that still take space, by the number of their file.
+#[derive(Default)]
+pub(crate) struct Unfreed(BTreeMap<u32, Vec<Dead>>);
 
 impl Extents {
     /// Deletes these copies. Ignores copies that are not here, and those that are being stored.
@@ -41,15 +45,12 @@ impl Extents {
         }
         let ids = copies.iter().map(Id::of_copy);
         let ids = ids.collect::<Result<Vec<Id>, Refusal>>()?;
-        let Ok(_turn) = self.deletes.acquire().await else {
-            return Err(self.ended());
-        };
+        let mut unfreed = self.unfreed.lock().await;
         let judged = (request.run != 0).then_some(Judged {
             run: request.run,
             lsn: request.judged_lsn,
         });
-        let (mut places, mut deleted) = (BTreeMap::<u32, Vec<Dead>>::new(), v1::Deleted::default());
-        let mut late = None;
+        let (mut deleted, mut late) = (v1::Deleted::default(), None);
         for id in ids {
             let dead = match self.index.remove(id, judged) {
                 Ok(dead) => dead,
@@ -60,35 +61,66 @@ impl Extents {
             };
             deleted.copies += u64::from(!dead.is_empty());
             for entry in dead {
-                let dead = places.entry(entry.file_no).or_default();
+                let dead = unfreed.0.entry(entry.file_no).or_default();
                 dead.push(Dead { id, entry });
             }
         }
-        for (file_no, dead) in places {
+        self.deleted_copies.add(deleted.copies);
+        deleted.freed_bytes = self.free_all(&mut unfreed).await?;
+        self.freed_bytes.add(deleted.freed_bytes);
+        let full = (!unfreed.0.is_empty()).then(no_space);
+        late.or(full).map_or(Ok(deleted), Err)
+    }
+
+    /// Frees the places, except those for which the disk is too full. Returns how many bytes the disk has got back.
+    async fn free_all(&self, unfreed: &mut Unfreed) -> Result<u64, Refusal> {
+        let mut freed_bytes = 0;
+        for file_no in Vec::from_iter(unfreed.0.keys().copied()) {
             let found = self.files.lock().get(&file_no).cloned();
-            let Some(found) = found else { continue };
-            match free(&found, &dead).await {
-                Ok(bytes) => deleted.freed_bytes += bytes,
-                Err(e) if is_full(&e) => return Err(no_space()),
+            let freed = match (found, unfreed.0.get(&file_no)) {
+                (Some(found), Some(dead)) => self.free_in(&found, dead).await,
+                _ => Ok(0),
+            };
+            match freed {
+                Ok(bytes) => {
+                    freed_bytes += bytes;
+                    unfreed.0.remove(&file_no);
+                }
+                Err(e) if is_full(&e) => {}
                 Err(e) => {
                     self.failure.set(format!("delete an extent: {e}"));
                     return Err(self.ended());
                 }
             }
+            // Removing a file needs no space.
             self.remove_unused(file_no).await?;
+            if !self.files.lock().contains_key(&file_no) {
+                unfreed.0.remove(&file_no);
+            }
         }
-        self.deleted_copies.add(deleted.copies);
-        self.freed_bytes.add(deleted.freed_bytes);
-        late.map_or(Ok(deleted), Err)
+        Ok(freed_bytes)
+    }
+
+    /// A handle whose sync has failed never syncs again (ENV-E4), so a second attempt writes the voids through another one.
+    async fn free_in(&self, found: &Found, dead: &[Dead]) -> io::Result<u64> {
+        let full = match free(found, &*found.file, dead).await {
+            Err(e) if is_full(&e) => e,
+            freed => return freed,
+        };
+        let name = file_name(found.file_no);
+        match self.disk.open(&name, OpenMode::Existing).await {
+            Ok(file) => free(found, &*file, dead).await,
+            Err(_) => Err(full), // the file may have been removed meanwhile
+        }
     }
 }
 
-/// Frees the space of deleted copies. Returns how many bytes the disk has got back.
-async fn free(found: &Found, dead: &[Dead]) -> io::Result<u64> {
+/// Frees the space of deleted copies through the handle `file`. Returns how many bytes the disk has got back.
+async fn free(found: &Found, file: &dyn DiskFile, dead: &[Dead]) -> io::Result<u64> {
     let mut spans = Vec::with_capacity(dead.len());
     for Dead { id, entry } in dead {
         let (offset, nonce) = (entry.offset(), found.file_nonce);
-        let head = match found.file.read_at(offset, BEGIN_BYTES as usize).await {
+        let head = match file.read_at(offset, BEGIN_BYTES as usize).await {
             Ok(head) => decode_begin(&head, nonce, offset),
             // A bad sector is a damaged begin. The disk replaces the sector when the void is written.
             Err(e) if DiskFailure::of(&e) == DiskFailure::Unreadable => None,
@@ -107,13 +139,13 @@ async fn free(found: &Found, dead: &[Dead]) -> io::Result<u64> {
         // Keeps the mark in the old header, because it may be the only one that covers earlier extents.
         let mark = head.map_or(ALIGN_BYTES, |head| head.synced_through);
         let span = entry.span_bytes();
-        write_void(&*found.file, nonce, offset, span, mark).await?;
+        write_void(file, nonce, offset, span, mark).await?;
         spans.push((offset + ALIGN_BYTES, span - ALIGN_BYTES));
     }
-    found.file.sync_data().await?;
+    file.sync_data().await?;
     let mut freed = 0;
     for (offset, bytes) in spans.into_iter().filter(|(_, bytes)| *bytes > 0) {
-        found.file.punch_hole(offset, bytes).await?;
+        file.punch_hole(offset, bytes).await?;
         freed += bytes;
     }
     Ok(freed)

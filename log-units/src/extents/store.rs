@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dfs_env::{Env, is_full};
+use dfs_env::{Disk, Env, is_full};
 use dfs_rpc::metrics::{Spread, Tally};
 use dfs_rpc::roles::Requests;
 use dfs_rpc::trace::{Span, Who};
@@ -19,6 +19,7 @@ use std::io;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::config::UnitConfig;
+use crate::extents::delete::Unfreed;
 use crate::extents::index::{Begun, Entry, Id, Index, Storing, name};
 use crate::extents::layout::{
     BEGIN_BYTES, KIND_EXTENT, LABEL_BYTES_MAX, Placed, Tail, encode_begin, encode_tail, span_bytes,
@@ -47,8 +48,9 @@ pub(crate) struct Extents {
     stores: Semaphore,
     /// Allows one fetch from another unit at a time.
     pub(crate) mends: Semaphore,
-    /// Allows one delete request at a time.
-    pub(crate) deletes: Semaphore,
+    /// Deleted copies whose space is not free yet. Its lock allows one delete request at a time.
+    pub(crate) unfreed: tokio::sync::Mutex<Unfreed>,
+    pub(crate) disk: Arc<dyn Disk>,
     pub(crate) failure: Failure,
     pub(crate) syncs: Arc<Spread>,
     pub(crate) stored_bytes: Arc<Tally>,
@@ -99,7 +101,8 @@ impl Extents {
             orders,
             stores,
             mends: Semaphore::new(1),
-            deletes: Semaphore::new(1),
+            unfreed: tokio::sync::Mutex::default(),
+            disk: config.extents.clone(),
             failure,
             syncs,
             stored_bytes: Arc::default(),

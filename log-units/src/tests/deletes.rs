@@ -220,6 +220,32 @@ fn a_bad_sector_in_a_dead_copy_ends_nothing() {
     });
 }
 
+/// On NFS, a full disk or quota makes the sync fail, and the handle of the file never syncs again.
+#[test]
+fn a_delete_on_a_full_disk_is_finished_by_the_next_one() {
+    run(75, |world| async move {
+        let mut trio = Trio::new(&world, small).await;
+        let data = noise(2, 90_000);
+        store(&trio, (1, 4), &noise(1, 90_000)).await;
+        store(&trio, (2, 4), &data).await;
+        let disk = world.disk(name(1), "extents");
+        disk.lack_space_one_sync_in(1);
+        let full = delete(&trio, &[(1, 4)]).await.expect_err("full");
+        assert_eq!(full.code(), Code::NoSpace);
+        disk.lack_space_one_sync_in(0);
+        let deleted = delete(&trio, &[(1, 4)]).await.expect("deleted");
+        assert_eq!(deleted.freed_bytes, 90_112);
+        trio.stop(1, true);
+        trio.start(1).await;
+        assert_eq!(trio.status(1).await.extents, 1);
+        assert_eq!(load(&trio, 2).await.expect("kept"), data);
+        // A file without any copy goes although nothing can be written.
+        disk.lack_space_one_sync_in(1);
+        delete(&trio, &[(2, 4)]).await.expect("deleted");
+        assert_eq!(files(&world), 0);
+    });
+}
+
 /// Stores, deletions and power failures in any order.
 #[test]
 fn what_is_left_is_whole_and_the_rest_is_free() {

@@ -3,7 +3,6 @@
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,6 +16,7 @@ use crate::disk::{
     Disk, DiskFile, FileInfo, OpenMode, SMALL_BYTES_MAX, Space, check_name, stale_handle,
 };
 use crate::env::Env;
+use crate::failure::FailedSync;
 
 /// The default capacity of a disk.
 const CAPACITY_BYTES: u64 = 4 << 30;
@@ -265,7 +265,7 @@ impl Handle {
         Ok(SimFile {
             handle: self.clone(),
             id,
-            failed: AtomicBool::new(false),
+            failed: FailedSync::default(),
         })
     }
 
@@ -366,8 +366,7 @@ impl Disk for Handle {
 struct SimFile {
     handle: Handle,
     id: u64,
-    /// Set when a sync fails for the first time (ENV-E4).
-    failed: AtomicBool,
+    failed: FailedSync,
 }
 
 impl SimFile {
@@ -414,9 +413,7 @@ impl DiskFile for SimFile {
     }
 
     async fn sync_data(&self) -> io::Result<()> {
-        if self.failed.load(Ordering::SeqCst) {
-            return Err(io::Error::other("an earlier sync of this file failed"));
-        }
+        self.failed.check()?;
         let point = self.handle.with(|state| {
             let number = state.platter.write_number();
             let inode = state.platter.inode(self.id).ok_or_else(stale_handle)?;
@@ -432,7 +429,7 @@ impl DiskFile for SimFile {
             } = state;
             let inode = platter.inode(self.id).ok_or_else(stale_handle)?;
             if let Some(error) = fails {
-                self.failed.store(true, Ordering::SeqCst);
+                self.failed.set(&error);
                 inode.sync_failed(point, rng);
                 return Err(error);
             }
