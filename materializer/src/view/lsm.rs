@@ -33,6 +33,9 @@ const CACHE_BYTES: u64 = 24 << 20;
 /// The size of a memtable in each keyspace. Two or three of the five keyspaces are busy, with two generations each,
 /// so the total is less than 64 MiB.
 const MEMTABLE_BYTES: u64 = 8 << 20;
+/// When the journals are this large, quiet keyspaces are flushed too, so that old journals can go. A start reads all
+/// journals, and may keep their rows in memory. fjall allows no smaller limit.
+const JOURNALS_BYTES: u64 = 64 << 20;
 
 /// The maximum number of memtables in a keyspace that may wait to be flushed when a batch begins. A batch adds at
 /// most two, and fjall stops at 4.
@@ -242,13 +245,13 @@ fn open_whole(path: &Path) -> Result<(Open, Stamp), ViewError> {
     Ok((Open { database, spaces }, stamp))
 }
 
-/// Divides the filters and indexes of all levels that fjall does not keep in memory. The whole filter of a large table does
-/// not fit into the cache, so every lookup would read and check megabytes. A store keeps the options that it was made with.
+/// Divides the filters and indexes of all tables that compactions write. Those of a large table do not fit into the cache
+/// as a whole, so every lookup would read and check megabytes. A store keeps the options that it was made with.
 fn keyspace_options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .max_memtable_size(MEMTABLE_BYTES)
         .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
-        .index_block_partitioning_policy(PartitioningPolicy::new([false, false, true]))
+        .index_block_partitioning_policy(PartitioningPolicy::new([false, true]))
 }
 
 /// Refuses a store with damage that fjall does not notice, or that would end the process.
@@ -282,6 +285,7 @@ fn open_database(path: &Path) -> Result<Database, ViewError> {
     let (steps, step) = CLOSING;
     for _ in 0..steps {
         let builder = Database::builder(path).worker_threads(WORKER_THREADS);
+        let builder = builder.max_journaling_size(JOURNALS_BYTES);
         match builder.cache_size(CACHE_BYTES).open() {
             Err(fjall::Error::Locked) => hold_thread(step),
             opened => return opened.map_err(|error| of(&error)),
@@ -368,6 +372,11 @@ impl View for LsmView {
         let _one = self.make_room()?;
         let mut newest = self.newest.lock();
         self.forget_remembered(&mut newest);
+        // A start repeats every clear that is in the journal, and then holds all later rows in memory.
+        let is_empty = |space: &fjall::Keyspace| space.is_empty().unwrap_or(false);
+        if self.store.spaces.iter().all(is_empty) {
+            return self.mark_unfinished();
+        }
         self.mark_unfinished()?;
         // The keyspace with the mark is cleared last. If a crash happens before that, the store does not count as
         // complete.
