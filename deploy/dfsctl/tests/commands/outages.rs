@@ -148,5 +148,18 @@ fn a_start_that_takes_too_long_is_explained() {
     let said = system.refused(6, up);
     let what = format!("error: the system in {} ", system.path("dev").display());
     assert!(said.starts_with(&what), "{said}");
-    system.ok(["dev", "up"]);
+    system.ok(["dev", "up", "--port", "0"]);
+}
+
+#[test]
+fn two_starts_at_the_same_time_get_the_same_system() {
+    let system = System::new();
+    let up = || system.ok(["dev", "up", "--port", "0", "-o", "name"]);
+    let (first, second) = std::thread::scope(|scope| {
+        let first = scope.spawn(up);
+        let second = up();
+        (first.join().expect("it is ready"), second)
+    });
+    assert!(first.starts_with("127.0.0.1:"), "{first}");
+    assert_eq!(first, second);
 }
