@@ -8,6 +8,7 @@ full disks, everything must still be readable, and deleting must work. After `gc
 everything is deleted, and each disk must be empty again but for 1 % of its size.
 """
 import argparse
+import itertools
 import os
 import pathlib
 import random
@@ -65,10 +66,17 @@ def check(cluster, disks):
     cluster.run("rm", *half)
     collect(cluster)
     waited = wait_for_space(cluster, "/full/first", content)
-    cluster.run("mkdir", "/full/new")
-    again, _ = fill(cluster, "/full/new", content)
-    print(f"{len(half)} were deleted; after {waited:.1f} s, {1 + len(again)} new ones fit", flush=True)
-    assert len(again) + 1 >= len(half) * 0.9, "the space of deleted files does not come back"
+    # The space of the newest files returns some seconds later, when the sessions that stored them have ended.
+    fitting, begun = 1, time.monotonic()
+    for attempt in itertools.count():
+        cluster.run("mkdir", f"/full/new-{attempt}")
+        fitting += len(fill(cluster, f"/full/new-{attempt}", content)[0])
+        if fitting >= len(half) * 0.9:
+            break
+        assert time.monotonic() - begun < PATIENCE, f"{len(half)} files were deleted, but only {fitting} new ones fit"
+        time.sleep(2)
+    took = waited + time.monotonic() - begun
+    print(f"{len(half)} were deleted; a new one fit after {waited:.1f} s, and {fitting} after {took:.0f} s", flush=True)
 
     cluster.run("rm", "-r", "/full")
     begun = time.monotonic()
