@@ -26,7 +26,7 @@ pub enum Kind {
     Merge,
 }
 
-/// What a job says that it waits for while the cluster is in safe mode.
+/// A job waits for this while the cluster is in safe mode.
 pub const SAFE_MODE: &str = "the end of safe mode";
 
 /// The largest value of the setting `paused_jobs`: all flags.

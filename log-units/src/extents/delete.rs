@@ -110,7 +110,7 @@ impl Extents {
         let name = file_name(found.file_no);
         match self.disk.open(&name, OpenMode::Existing).await {
             Ok(file) => free(found, &*file, dead).await,
-            Err(_) => Err(full), // the file may have been removed meanwhile
+            Err(_) => Err(full), // the writer may have removed the file
         }
     }
 }

@@ -24,8 +24,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// One worker only flushes, and there is one more for each keyspace. In fjall 3.1.13 the first worker puts requests for
-/// compactions back into the queue in a loop, so it takes a whole core whenever all others are busy. With a single
+/// The first worker only flushes, and there is one more for each keyspace. In fjall 3.1.13 the first one puts requests
+/// for compactions back into the queue in a loop, so it takes a whole core whenever all others are busy. With a single
 /// worker, fjall deadlocks during fast writes.
 const WORKER_THREADS: usize = Keyspace::ALL.len() + 1;
 /// The cache for blocks that were read from disk. A small machine has this much memory in addition to the memtables.

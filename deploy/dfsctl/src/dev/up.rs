@@ -128,7 +128,7 @@ async fn in_background(
     let child = detach(call, directory, place, numbers, port);
     let child = child.inspect_err(|_| before.restore(directory))?;
     let started = ready(call, directory, Some(child)).await;
-    // Of two starts at the same time, one ends because the other has taken the directory.
+    // If two starts run at the same time, one ends because the other has taken the directory.
     let has_yielded = matches!(&started, Err(ended) if ended.failure.exit == Exit::State);
     if has_yielded && matches!(process::server_of(directory)?, Server::Process(_)) {
         return use_running(call, directory).await;
