@@ -1,9 +1,12 @@
-//! Measures what many files cost a materializer: `cargo run --release --example extents -- N [DIR]`.
+//! Measures what many files cost a materializer: `cargo run --release --example extents -- [--in-turn] N [DIR]`.
 //!
 //! Folds the records of N files with one extent each into a store on disk. Then it starts a materializer on this store, and
 //! three generated log units report that they hold all extents. Prints the memory that this takes, the time of complete
 //! reports, and the time to find all files of one group of units. Run it for several N: all figures should grow at most in
 //! proportion.
+//!
+//! All directories are filled at the same time. This is the worst order for the caches: the files of each directory are
+//! spread over the whole block map. With `--in-turn`, 512 directories are filled, and then the next 512.
 #![allow(
     clippy::disallowed_methods,
     reason = "a measurement takes the time itself"
@@ -51,6 +54,8 @@ struct Stock {
     session: u64,
     count: u64,
     groups: Vec<u64>,
+    /// The number of directories that are filled at the same time.
+    directories_at_once: u64,
 }
 
 impl Stock {
@@ -61,7 +66,17 @@ impl Stock {
 
     /// The records of a frame are about files in different directories, because each locks its directory until it is folded.
     fn directories(&self) -> u64 {
-        IN_FLIGHT.max(self.count / FILES_PER_DIRECTORY)
+        let turns = self.count.div_ceil(self.files_per_turn());
+        turns * self.directories_at_once
+    }
+
+    fn files_per_turn(&self) -> u64 {
+        self.directories_at_once * FILES_PER_DIRECTORY
+    }
+
+    fn directory_of(&self, counter: u64) -> u64 {
+        let turn = (counter - 1) / self.files_per_turn();
+        turn * self.directories_at_once + counter % self.directories_at_once
     }
 
     fn extent(&self, counter: u64) -> v1::ExtentRef {
@@ -166,8 +181,13 @@ impl Connector for Units {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let mut args = std::env::args().skip(1);
-    let count = args.next().map_or(Ok(1_000_000), |count| count.parse())?;
+    let mut args = std::env::args().skip(1).peekable();
+    let is_in_turn = args.next_if_eq("--in-turn").is_some();
+    let count: u64 = args.next().map_or(Ok(1_000_000), |count| count.parse())?;
+    let directories_at_once = match is_in_turn {
+        true => IN_FLIGHT,
+        false => IN_FLIGHT.max(count.div_ceil(FILES_PER_DIRECTORY)),
+    };
     let directory = match args.next() {
         Some(parent) => tempfile::tempdir_in(parent)?,
         None => tempfile::tempdir()?,
@@ -176,7 +196,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("{count} files of one extent each, with a copy on each of three units");
     let view: Arc<dyn View> = Arc::new(LsmView::open(directory.path())?);
     let begun = env.now();
-    let (stock, lsn) = fold(view.clone(), count)?;
+    let (stock, lsn) = fold(view.clone(), count, directories_at_once)?;
     let took = env.now() - begun;
     show("folding their records", seconds(took));
     show(
@@ -228,7 +248,11 @@ fn seconds(took: Duration) -> String {
 }
 
 /// Returns also the last LSN.
-fn fold(view: Arc<dyn View>, count: u64) -> Result<(Stock, u64), Box<dyn Error>> {
+fn fold(
+    view: Arc<dyn View>,
+    count: u64,
+    directories_at_once: u64,
+) -> Result<(Stock, u64), Box<dyn Error>> {
     let mut bench = Bench::begin(view, FORMAT)?;
     let session = bench.open_session()?;
     let groups = (0..GROUPS).map(|_| bench.open_group(&UNITS));
@@ -237,6 +261,7 @@ fn fold(view: Arc<dyn View>, count: u64) -> Result<(Stock, u64), Box<dyn Error>>
         session,
         count,
         groups,
+        directories_at_once,
     };
     for number in 0..stock.directories() {
         let make = v1::mutate::Op::MakeDirectory(v1::MakeDirectory {
@@ -266,7 +291,7 @@ fn commit(stock: &Stock, counter: u64) -> v1::mutate::Op {
         extents: vec![extent],
         ..v1::Content::default()
     };
-    let path = format!("{}/{counter}", counter % stock.directories());
+    let path = format!("{}/{counter}", stock.directory_of(counter));
     v1::mutate::Op::Commit(v1::Commit {
         path: Some(path_of(path)),
         content: Some(content),
