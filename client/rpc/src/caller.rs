@@ -3,10 +3,12 @@
 //! The server's side of the transport makes the `Caller` of each call. As long as connections prove nothing more, it
 //! contains what the other process claims. A role decides by the `Caller` alone, never by fields of a request.
 mod headers;
+mod verified;
 
 pub(crate) use headers::{Speaker, caller_of};
+pub use verified::{Proof, Verified};
 
-use dfs_wire::v1;
+use dfs_wire::{Code, Refusal, v1};
 use std::fmt::{self, Display, Formatter};
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
@@ -18,6 +20,10 @@ pub enum Authentication {
     Asserted,
     /// The call comes from code of the role's own process, for the process itself.
     OwnProcess,
+    /// The caller is a process of the cluster, and has proved it with its certificate.
+    Member,
+    /// The caller is a user whose credentials were verified; see [`Caller::verified`].
+    User,
 }
 
 /// The user or process that asks a role for something. Cheap to clone.
@@ -27,12 +33,14 @@ pub struct Caller {
     authentication: Authentication,
     /// The address of the other end of the connection.
     address: Option<SocketAddr>,
+    verified: Option<Arc<Verified>>,
 }
 
 static OWN_PROCESS: LazyLock<Caller> = LazyLock::new(|| Caller {
     who: Arc::default(),
     authentication: Authentication::OwnProcess,
     address: None,
+    verified: None,
 });
 
 impl Caller {
@@ -66,20 +74,85 @@ impl Caller {
             who: Arc::new(who),
             authentication: Authentication::Asserted,
             address: None,
+            verified: None,
         }
+    }
+
+    /// A user whose credentials were verified.
+    pub fn of_user(verified: Verified, address: Option<SocketAddr>) -> Caller {
+        Caller {
+            who: Arc::new(v1::Asserted {
+                name: verified.user.name.clone(),
+                uid: verified.user.uid,
+                gids: verified.user.gids.clone(),
+                node_id: 0,
+            }),
+            authentication: Authentication::User,
+            address,
+            verified: Some(Arc::new(verified)),
+        }
+    }
+
+    /// The user, if credentials were verified.
+    pub fn verified(&self) -> Option<&Verified> {
+        self.verified.as_deref()
+    }
+
+    /// The user whom permissions of files limit. `None`: the caller may do everything with files. It is an
+    /// administrator or a member, or the transport has admitted it without credentials because none are required.
+    pub fn restricted(&self) -> Option<&Verified> {
+        let verified = self.verified()?;
+        (verified.user.role() != v1::UserRole::Administer).then_some(verified)
+    }
+
+    /// Returns this caller with the groups and the role that it has now. A stream calls this for each batch.
+    ///
+    /// # Errors
+    /// [`Code::Denied`] if its credentials have expired or were revoked.
+    pub fn renewed(&self) -> Result<Caller, Refusal> {
+        let newer = self.verified().map(Verified::renewed).transpose()?;
+        Ok(match newer.flatten() {
+            Some(verified) => Caller::of_user(verified, self.address),
+            None => self.clone(),
+        })
+    }
+
+    /// Refuses a verified user who lacks the role for an action, such as "remove a node".
+    ///
+    /// # Errors
+    /// [`Code::Denied`].
+    pub fn require(&self, role: v1::UserRole, action: &str) -> Result<(), Refusal> {
+        if self
+            .verified()
+            .is_none_or(|verified| verified.user.role() >= role)
+        {
+            return Ok(());
+        }
+        let role = role
+            .as_str_name()
+            .trim_start_matches("USER_ROLE_")
+            .to_lowercase();
+        let name = self.name();
+        let why = format!("{name} does not have the role `{role}`");
+        let advice = format!("An administrator can give it with `dfsctl role set {name} {role}`");
+        Err(Refusal::new(Code::Denied, action, why).advice(advice))
     }
 
     /// Returns this caller as another process may see it. What was proved here is not proved there.
     pub fn seen_from_afar(&self) -> Caller {
         Caller {
             authentication: Authentication::Asserted,
+            verified: None,
             ..self.clone()
         }
     }
 
     /// Returns the caller of one request in a stream. Each request names its own user, because a client may speak for
-    /// several.
+    /// several. A verified user speaks for nobody else.
     pub fn of_request(&self, request: &v1::Request) -> Caller {
+        if self.verified.is_some() {
+            return self.clone();
+        }
         let who = &*self.who;
         let is_same = who.name == request.actor && who.uid == request.uid;
         if is_same && who.gids.first() == Some(&request.gid) {
@@ -146,7 +219,10 @@ impl Display for Caller {
         if let Some(address) = self.address {
             write!(f, " from {address}")?;
         }
-        f.write_str(", not authenticated")
+        match self.authentication {
+            Authentication::Asserted => f.write_str(", not authenticated"),
+            _ => Ok(()),
+        }
     }
 }
 

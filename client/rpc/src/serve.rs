@@ -7,6 +7,7 @@ mod peer;
 mod sequencer;
 mod traces;
 
+use crate::access::Gate;
 use crate::caller::{Caller, caller_of};
 use crate::roles::{Answers, Figures, LogUnit, Materializer, Peer, Requests, Sequencer};
 use crate::status::to_status;
@@ -77,6 +78,8 @@ pub struct Roles {
     pub awaited: BTreeMap<Awaited, String>,
     /// The answer to the handshake; empty until the process is registered.
     pub identity: v1::Greeted,
+    /// Decides who may call; `None`: everybody.
+    pub gate: Option<Gate>,
 }
 
 /// The present [`Roles`], shared by all connections.

@@ -16,11 +16,14 @@
 //! | 7 | the seventh release | the setting `paused_jobs`, `ScrubRequest.order`; `ConversionBegun`, `ConversionEnded`; units make shards from extents of other groups; `SetRacks` |
 //! | 8 | the eighth release | compressed extents (`ExtentRef.codec`), `dfs.compression` of directories; other units take the place of one that is long away (LOG-D7), which an older primary would undo |
 //! | 9 | the ninth release | nothing |
-//! | 10 | not released | `ConversionBegun.merges` and `.modified_before_ns`, `ConversionEnded.is_cancelled`; the setting `repair_mib_per_s` |
+//! | 10 | the tenth release | `ConversionBegun.merges` and `.modified_before_ns`, `ConversionEnded.is_cancelled`; the setting `repair_mib_per_s` |
+//! | 11 | not released | `AccessChanged` |
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
-pub const FORMAT: u32 = 10;
+pub const FORMAT: u32 = 11;
+/// The first format with users and keys.
+pub const USERS: u32 = 11;
 /// The first format in which the cluster can refuse changes of files (FOLD-B6).
 pub const SAFE_MODE: u32 = 6;
 /// The first format in which all jobs can be paused.

@@ -40,7 +40,7 @@ impl Speaker {
     pub(crate) fn name_caller<T>(&self, caller: &Caller, request: &mut Request<T>) {
         let value = match caller.authentication {
             Authentication::OwnProcess => self.0.read().as_ref().map(|named| named.encoded.clone()),
-            Authentication::Asserted => Some(encoded(caller)),
+            _ => Some(encoded(caller)),
         };
         if let Some(value) = value {
             request.metadata_mut().insert_bin(CALLER, value);

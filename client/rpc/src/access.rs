@@ -1,0 +1,9 @@
+//! What a process knows about who may use the cluster.
+//!
+//! - [`Access`]: the table of users, groups and keys at one LSN
+//! - [`Gate`]: the newest table that this process has heard of, and the secret of the cluster
+mod gate;
+mod table;
+
+pub use gate::{Gate, Purpose};
+pub use table::Access;

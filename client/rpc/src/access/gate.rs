@@ -1,0 +1,163 @@
+//! The newest table of users that a process has heard of, the secret of the cluster, and the time for expiries.
+use super::Access;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use dfs_env::Env;
+use dfs_keys::Secret;
+use dfs_wire::v1;
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug, Formatter};
+use std::sync::Arc;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// What a signature is for. Each purpose has its own keys, so one kind of proof is never taken for another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Purpose {
+    Token,
+    Grant,
+    Capability,
+}
+
+impl Purpose {
+    const ALL: [(Purpose, &'static str); 3] = [
+        (Purpose::Token, "tokens"),
+        (Purpose::Grant, "grants"),
+        (Purpose::Capability, "capabilities"),
+    ];
+}
+
+/// Each process has one. Clones share everything.
+#[derive(Clone)]
+pub struct Gate(Arc<Shared>);
+
+struct Shared {
+    env: Env,
+    state: ArcSwap<State>,
+    /// Has the LSN of the table. Its lock also orders the changes of `state`.
+    changed: watch::Sender<u64>,
+    heard_time: ArcSwapOption<HeardTime>,
+}
+
+#[derive(Default)]
+struct State {
+    access: Arc<Access>,
+    secret: Option<Secret>,
+    signing_keys: BTreeMap<(Purpose, u32), Secret>,
+}
+
+struct HeardTime {
+    now_us: u64,
+    at: Instant,
+}
+
+impl State {
+    fn new(access: Arc<Access>, secret: Option<Secret>) -> State {
+        let mut signing_keys = BTreeMap::new();
+        if let Some(secret) = &secret {
+            for key in &access.table().signing_keys {
+                for (purpose, name) in Purpose::ALL {
+                    signing_keys.insert((purpose, key.id), secret.derive(name, &key.salt));
+                }
+            }
+        }
+        State {
+            access,
+            secret,
+            signing_keys,
+        }
+    }
+}
+
+impl Gate {
+    /// Makes a gate with an empty table, so security is off.
+    pub fn new(env: Env) -> Gate {
+        Gate(Arc::new(Shared {
+            env,
+            state: ArcSwap::default(),
+            changed: watch::Sender::new(0),
+            heard_time: ArcSwapOption::empty(),
+        }))
+    }
+
+    pub fn env(&self) -> &Env {
+        &self.0.env
+    }
+
+    pub fn access(&self) -> Arc<Access> {
+        self.0.state.load().access.clone()
+    }
+
+    /// The LSN of the table in force. It is cheap enough for every request.
+    pub fn lsn(&self) -> u64 {
+        self.0.state.load().access.lsn()
+    }
+
+    /// Puts a table in force if it is newer than the present one. Returns true if it is.
+    pub fn hear(&self, table: v1::Access) -> bool {
+        self.0.changed.send_if_modified(|lsn| {
+            if table.lsn <= *lsn {
+                return false;
+            }
+            *lsn = table.lsn;
+            let state = State::new(Arc::new(Access::new(table)), self.secret());
+            self.0.state.store(Arc::new(state));
+            true
+        })
+    }
+
+    /// Reports every change of the table or of the secret, with the LSN of the table.
+    pub fn changes(&self) -> watch::Receiver<u64> {
+        self.0.changed.subscribe()
+    }
+
+    /// The secret that all members of the cluster share; `None` until this process has a certificate.
+    pub fn secret(&self) -> Option<Secret> {
+        self.0.state.load().secret.clone()
+    }
+
+    pub fn set_secret(&self, secret: Secret) {
+        self.0.changed.send_modify(|_| {
+            let state = State::new(self.access(), Some(secret));
+            self.0.state.store(Arc::new(state));
+        });
+    }
+
+    /// Returns the key with which new proofs are signed, and its number.
+    pub fn newest_signing_key(&self, purpose: Purpose) -> Option<(u32, Secret)> {
+        let state = self.0.state.load();
+        let id = state.access.table().signing_keys.last()?.id;
+        Some((id, state.signing_keys.get(&(purpose, id))?.clone()))
+    }
+
+    /// Returns the key that a proof names; `None` if it is no longer accepted, or not yet known here.
+    pub fn signing_key(&self, purpose: Purpose, id: u32) -> Option<Secret> {
+        self.0
+            .state
+            .load()
+            .signing_keys
+            .get(&(purpose, id))
+            .cloned()
+    }
+
+    /// Notes the time that the sequencer has just sent.
+    pub fn hear_time(&self, now_us: u64) {
+        let at = self.0.env.now();
+        self.0
+            .heard_time
+            .store(Some(Arc::new(HeardTime { now_us, at })));
+    }
+
+    /// The time by which expiries are set and judged: that of the sequencer, or of this machine until one was heard.
+    pub fn now_us(&self) -> u64 {
+        match &*self.0.heard_time.load() {
+            Some(heard) => heard.now_us + (self.0.env.now() - heard.at).as_micros() as u64,
+            None => self.0.env.wall_us(),
+        }
+    }
+}
+
+impl Debug for Gate {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "Gate(lsn {})", self.lsn())
+    }
+}

@@ -1,0 +1,78 @@
+//! A user whose credentials this process has verified.
+use crate::access::Gate;
+use dfs_wire::{Code, Refusal, v1};
+
+/// How a user has proved who they are.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Proof {
+    Certificate {
+        expires_us: u64,
+    },
+    AccessKey {
+        id: String,
+    },
+    /// A token that the cluster has signed.
+    Token {
+        id: String,
+        expires_us: u64,
+    },
+    /// A token of an issuer of OpenID Connect.
+    Issuer {
+        url: String,
+        expires_us: u64,
+    },
+}
+
+/// A user as the table had it at one LSN.
+#[derive(Clone, Debug)]
+pub struct Verified {
+    pub user: v1::User,
+    pub proof: Proof,
+    /// The gate of the process that has verified the user.
+    pub gate: Gate,
+    /// The LSN of the table from which `user` comes.
+    pub lsn: u64,
+}
+
+impl Verified {
+    /// Returns the user as the table has it now; `None` if nothing has changed.
+    ///
+    /// # Errors
+    /// [`Code::Denied`] if the proof has expired or was revoked.
+    pub(super) fn renewed(&self) -> Result<Option<Verified>, Refusal> {
+        let denied = |why| {
+            Refusal::new(Code::Denied, "credentials", why)
+                .advice("Ask an administrator of the cluster for new ones")
+        };
+        let has_ended = |expires_us| expires_us != 0 && expires_us <= self.gate.now_us();
+        let access = self.gate.access();
+        let revoked = || denied("they were revoked");
+        let expires_us = match &self.proof {
+            Proof::AccessKey { id } => access.key(id).ok_or_else(revoked)?.expires_us,
+            Proof::Certificate { expires_us }
+            | Proof::Token { expires_us, .. }
+            | Proof::Issuer { expires_us, .. } => *expires_us,
+        };
+        if has_ended(expires_us) {
+            return Err(denied("they have expired"));
+        }
+        if access.lsn() == self.lsn {
+            return Ok(None);
+        }
+        let table = access.table();
+        let is_revoked = match &self.proof {
+            Proof::Token { id, .. } => table.revoked_tokens.iter().any(|token| token.id == *id),
+            Proof::Issuer { url, .. } => table.issuers.iter().all(|issuer| issuer.url != *url),
+            Proof::Certificate { .. } | Proof::AccessKey { .. } => false,
+        };
+        let user = access.user(self.user.uid).ok_or_else(revoked)?;
+        if is_revoked || user.is_disabled || user.generation != self.user.generation {
+            return Err(revoked());
+        }
+        Ok(Some(Verified {
+            user: user.clone(),
+            lsn: access.lsn(),
+            ..self.clone()
+        }))
+    }
+}
