@@ -41,6 +41,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".dfs.v1.Answer.body.found")
         .boxed(".dfs.v1.Answer.body.entry")
         .boxed(".dfs.v1.Answer.body.listing")
+        .boxed(".dfs.v1.Answer.body.access")
+        .boxed(".dfs.v1.Answer.body.access_done")
+        .boxed(".dfs.v1.Beat.access")
+        .boxed(".dfs.v1.Members.access_news")
+        .boxed(".dfs.v1.Registered.access")
+        // It has a secret: `src/access.rs` prints the rest.
+        .skip_debug([".dfs.v1.AccessDone"])
         .compile_fds(descriptors)?;
     Ok(())
 }

@@ -336,6 +336,7 @@ fn config(
         snapshots: Default::default(),
         after_failure: false,
         suspect: None,
+        gate: None,
     }
 }
 

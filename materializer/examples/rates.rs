@@ -92,6 +92,7 @@ async fn start(env: &Env, store: &str) -> Result<Arc<MaterializerRole>, Refusal>
         snapshots: Default::default(),
         after_failure: false,
         suspect: None,
+        gate: None,
     };
     MaterializerRole::start(env.clone(), config, MemoryLog::new(env.clone())).await
 }

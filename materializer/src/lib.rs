@@ -8,6 +8,7 @@
 //! - `snapshot`: converts a complete state to bytes and back (SNAPSHOT.md)
 //! - `shard`: the rules for a replica of one shard and for its primary, which turn an input into actions
 //! - `control`: the decisions for the whole cluster, which the shard that contains CONTROL makes
+//! - `access`: the rules for changes of users, groups and keys
 //! - `machinery`: waits for events, calls the rules, and carries out their actions
 //!
 //! The code cites these invariants where it keeps them:
@@ -16,6 +17,7 @@
 //! - I3 A key has one version per record. Every version at or above the floor can be read.
 //! - I4 A plan over the overlay equals the plan that is made after everything in the overlay is folded.
 //! - I5 Whatever this build does not know halts the fold. It is never skipped.
+mod access;
 #[cfg(test)]
 mod alone;
 mod control;

@@ -205,6 +205,7 @@ impl Seen {
                 directory: beat.map(|beat| beat.directory.clone()).unwrap_or_default(),
                 rack_is_set: member.rack_set.is_some(),
                 primary_of: beat.map(|beat| beat.primary_of.clone()).unwrap_or_default(),
+                access_lsn: beat.map_or(0, |beat| beat.access_lsn),
             }
         });
         let units = self.order.units.keys().filter_map(|id| self.unit_ref(*id));
@@ -214,6 +215,7 @@ impl Seen {
             format: self.order.format,
             raft_index: self.members_index,
             away_at_once: String::new(),
+            access_news: None,
         }
     }
 

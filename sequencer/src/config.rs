@@ -1,6 +1,7 @@
 //! The configuration of a sequencer.
 use crate::order::CUTS_HELD_MAX;
 pub use crate::order::command::Redundancy;
+use dfs_rpc::access::Gate;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -33,6 +34,8 @@ pub struct SequencerConfig {
     /// The longest expected time of one fsync. Every time-out that waits for a disk depends on it. The time to
     /// replace a missing leader does not.
     pub slowest_fsync: Duration,
+    /// The gate of the process. `None`: this voter passes no table of users on.
+    pub gate: Option<Gate>,
 }
 
 /// A slower disk counts as one that does not work. With a larger value, votes and entries to a voter that has
@@ -62,6 +65,7 @@ impl SequencerConfig {
             segment_bytes: SEGMENT_BYTES,
             set_aside_from: CUTS_HELD_MAX / 2,
             slowest_fsync: SLOWEST_FSYNC,
+            gate: None,
         }
     }
 

@@ -10,6 +10,7 @@ mod move_lane;
 mod open_lane;
 mod peer;
 mod register;
+mod relay;
 pub(crate) mod removal;
 pub(crate) mod remove_unit;
 mod retire;
@@ -408,19 +409,19 @@ fn unopened(e: &std::io::Error, config: &SequencerConfig) -> Refusal {
 impl Sequencer for SequencerRole {
     async fn register(
         &self,
-        _: &Caller,
+        caller: &Caller,
         request: v1::RegisterRequest,
     ) -> Result<v1::Registered, Refusal> {
-        self.counted(metrics::REGISTER, self.register_process(request))
+        self.counted(metrics::REGISTER, self.register_process(caller, request))
             .await
     }
 
     async fn keep_alive(
         &self,
-        _: &Caller,
+        caller: &Caller,
         beats: Requests<v1::Beat>,
     ) -> Result<Answers<v1::Members>, Refusal> {
-        self.counted(metrics::KEEP_ALIVE, self.keep_process_alive(beats))
+        self.counted(metrics::KEEP_ALIVE, self.keep_process_alive(caller, beats))
             .await
     }
 

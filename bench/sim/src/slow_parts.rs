@@ -158,7 +158,7 @@ impl Lanes {
             wall_us: clock.wall_us(),
             ..Default::default()
         };
-        let (_, beating) = keep_alive(&env, connector.clone(), Arc::new(beat));
+        let (_, beating) = keep_alive(&env, connector.clone(), Arc::new(beat), None);
         self._beating.push(beating);
         let log = ClusterLog::open(env.clone(), connector, owner);
         let appender = until_answered(&self.env, || log.appender(owner)).await?;

@@ -9,6 +9,7 @@ use crate::rust::RustFile;
 const ROOMS: &[&str] = &[
     "bench/model/src",
     "log-units/src/unit",
+    "materializer/src/access",
     "materializer/src/control",
     "materializer/src/fold",
     "materializer/src/machinery/inventory/cluster_view",

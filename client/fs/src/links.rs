@@ -309,7 +309,9 @@ pub(crate) fn places(op: &mut Op) -> Vec<(&mut v1::Path, Option<When>)> {
             };
             (&mut op.from, Some(&mut op.to), when)
         }
-        Op::SetSettings(_) | Op::Release(_) | Op::CancelJob(_) => return Vec::new(),
+        Op::SetSettings(_) | Op::ChangeAccess(_) | Op::Release(_) | Op::CancelJob(_) => {
+            return Vec::new();
+        }
     };
     let other = other.and_then(Option::as_mut).map(|path| (path, None));
     let one = one.as_mut().map(|path| (path, when));

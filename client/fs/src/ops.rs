@@ -1,6 +1,7 @@
 //! Each operation has its own file. This file has their shared parts: sending requests, and refusing answers of the
 //! wrong kind.
 
+mod access;
 pub(crate) mod append;
 mod as_new;
 pub(crate) mod checksum;

@@ -1,4 +1,6 @@
 //! Formats records of the log: one line and one JSON object per mutation.
+mod access;
+
 use dfs_cli::figures;
 use dfs_cli::json::put_bytes;
 use dfs_cli::quote;
@@ -36,6 +38,7 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::SnapshotTaken(m) => snapshot_taken(m),
         Kind::FloorMoved(m) => format!("FloorMoved to {}", m.floor_lsn),
         Kind::SettingChanged(m) => setting_changed(m),
+        Kind::AccessChanged(m) => access::line(m),
         Kind::FormatRaised(m) => format!("FormatRaised to {}", m.format),
         Kind::Made(m) => made(m),
         Kind::Removed(m) => {
@@ -160,6 +163,7 @@ fn kind_name(kind: &Kind) -> &'static str {
         Kind::SnapshotTaken(_) => "SnapshotTaken",
         Kind::FloorMoved(_) => "FloorMoved",
         Kind::SettingChanged(_) => "SettingChanged",
+        Kind::AccessChanged(_) => "AccessChanged",
         Kind::FormatRaised(_) => "FormatRaised",
         Kind::Made(_) => "Made",
         Kind::Removed(_) => "Removed",

@@ -2,8 +2,11 @@
 //!
 //! - [`Access`]: the table of users, groups and keys at one LSN
 //! - [`Gate`]: the newest table that this process has heard of, and the secret of the cluster
+//! - `exchange.rs`: sends and receives the table over the keep-alive stream
+mod exchange;
 mod gate;
 mod table;
 
+pub(crate) use exchange::Exchange;
 pub use gate::{Gate, Purpose};
 pub use table::Access;

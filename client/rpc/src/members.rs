@@ -1,4 +1,5 @@
 //! The keep-alive stream of a process. It says that the process lives, and receives the list of members (LOG-D5).
+use crate::access::{Exchange, Gate};
 use crate::caller::Caller;
 use crate::roles::Connector;
 use dfs_env::{Env, Task};
@@ -28,17 +29,20 @@ pub struct Heard {
 struct Hearing {
     members: watch::Sender<Arc<v1::Members>>,
     is_led: watch::Sender<bool>,
+    gate: Option<Gate>,
 }
 
-/// Sends beats for as long as the returned task runs.
+/// Sends beats for as long as the returned task runs. The stream also keeps the table of `gate` up to date.
 pub fn keep_alive(
     env: &Env,
     connector: Arc<dyn Connector>,
     source: BeatSource,
+    gate: Option<Gate>,
 ) -> (Heard, Task<()>) {
     let hearing = Hearing {
         members: watch::Sender::default(),
         is_led: watch::Sender::default(),
+        gate,
     };
     let heard = Heard {
         members: hearing.members.subscribe(),
@@ -65,6 +69,7 @@ async fn converse(
     hearing: &Hearing,
 ) -> Result<(), Refusal> {
     let sequencer = connector.sequencer().await?;
+    let exchange = hearing.gate.clone().map(Exchange::new).map(Arc::new);
     let first = Some((env.clone(), source.clone()));
     let beats = futures::stream::once(std::future::ready(source())).chain(futures::stream::unfold(
         first,
@@ -75,9 +80,22 @@ async fn converse(
             Some((beat, Some((env, source))))
         },
     ));
+    let sending = exchange.clone();
+    let beats = beats.map(move |mut beat: v1::Beat| {
+        if let Some(exchange) = &sending {
+            exchange.complete(&mut beat);
+        }
+        beat
+    });
     let mut answers = sequencer.keep_alive(Caller::own(), beats.boxed()).await?;
     while let Some(answer) = answers.next().await {
-        let answer = answer?;
+        let mut answer = answer?;
+        if let Some(news) = answer.access_news.take() {
+            if let Some(exchange) = &exchange {
+                exchange.hear(*news);
+            }
+            continue;
+        }
         let is_news = |led: &mut bool| !std::mem::replace(led, true);
         hearing.is_led.send_if_modified(is_news);
         hearing.members.send_replace(Arc::new(answer));

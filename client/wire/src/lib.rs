@@ -8,6 +8,8 @@
 //! - [`redundancy`]: names of redundancy rules, and the units that they need; [`compression`]: codecs of extents
 //! - [`jobs`]: names of the long work that a cluster does, and the settings that pause it
 //! - [`lsns`]: ranges of the log; [`roles`]: roles of a process
+//! - [`access`]: bounds of the table of users
+pub mod access;
 pub mod compression;
 pub mod crc32c;
 mod drain;

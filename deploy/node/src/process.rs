@@ -7,7 +7,7 @@ use crate::directory::Directory;
 use crate::http::Http;
 use crate::roles::{Place, RoleSet};
 use crate::traces::Traces;
-use crate::{followed, port};
+use crate::{access_file, followed, port};
 use dfs_env::{Env, Task};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::connector::NodeConnector;
@@ -61,7 +61,7 @@ impl Node {
             Some(listen) => Some(Http::open(&env, listen).await?),
             None => None,
         };
-        let shared = SharedRoles::default();
+        let shared = access_file::open(&env, directory.disk()).await?;
         let connector = NodeConnector::new(env.clone(), shared.clone(), sequencers(&config));
         let advertised = config
             .advertise

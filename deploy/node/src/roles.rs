@@ -106,7 +106,8 @@ impl RoleSet {
         let materializers = Materializers::new();
         let (heard, beating) = {
             let source = beats(&place, owner, units.clone(), materializers.clone());
-            keep_alive(&place.env, place.connector.clone(), source)
+            let gate = place.shared.read().gate.clone();
+            keep_alive(&place.env, place.connector.clone(), source, gate)
         };
         let watching = led::tell(place.env.clone(), heard.is_led.clone());
         tasks.extend([beating, place.env.spawn("led", watching)]);
@@ -287,6 +288,11 @@ async fn register(
 }
 
 fn identify(place: &Place, registered: &v1::Registered, incarnation: u64) {
+    // FOLD-A4: a process that is new, or was away, has the table of users before its units and materializer serve.
+    let gate = place.shared.read().gate.clone();
+    if let (Some(gate), Some(table)) = (gate, registered.access.as_deref()) {
+        gate.hear(table.clone());
+    }
     place.shared.write().identity = v1::Greeted {
         cluster_id: registered.cluster_id.clone(),
         protocol: PROTOCOL_VERSION,
@@ -330,6 +336,7 @@ fn beats(
             leaving: progress.leaving,
             primary_of: progress.primary_of,
             repair_after_s: progress.repair_after_s,
+            ..v1::Beat::default()
         }
     })
 }

@@ -259,6 +259,9 @@ fn unknown(mutation: &v1::Mutation) -> Option<String> {
         Some(Kind::FormatRaised(raised)) if raised.format > FORMAT => {
             Some(format!("the switch to data format {}", raised.format))
         }
+        Some(Kind::AccessChanged(changed)) if changed.fact.is_none() => {
+            Some("a change of users or keys".to_owned())
+        }
         Some(_) => None,
     }
 }

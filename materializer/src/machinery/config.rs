@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dfs_rpc::access::Gate;
 use dfs_rpc::roles::Connector;
 use dfs_wire::v1;
 use tokio::sync::watch;
@@ -85,4 +86,6 @@ pub struct MaterializerConfig {
     pub after_failure: bool,
     /// The suspicion about the state that the previous role in this process reported when it ended (FOLD-X4b).
     pub suspect: Option<Suspect>,
+    /// The gate of the process. It gets every table of users that is folded, and makes keys and tokens.
+    pub gate: Option<Gate>,
 }

@@ -17,6 +17,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use dfs_env::Env;
 use dfs_log::SharedLog;
+use dfs_rpc::access::Gate;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::Connector;
 use dfs_wire::roles::ShardRole;
@@ -60,6 +61,7 @@ pub(crate) struct RoleHub {
     pub(crate) log: Arc<dyn SharedLog>,
     pub(crate) members: watch::Receiver<Arc<v1::Members>>,
     pub(crate) units: Option<Arc<dyn Connector>>,
+    pub(crate) gate: Option<Gate>,
     pub(crate) published: Published,
     pub(crate) gathered: Gathered,
     pub(crate) standing: ArcSwap<Standing>,
@@ -143,6 +145,7 @@ pub(crate) struct Opening {
     pub(crate) log: Arc<dyn SharedLog>,
     pub(crate) members: watch::Receiver<Arc<v1::Members>>,
     pub(crate) units: Option<Arc<dyn Connector>>,
+    pub(crate) gate: Option<Gate>,
     /// Set if the state differs from that of other replicas and must be proved correct first (FOLD-X4b).
     pub(crate) suspect: Option<Suspect>,
     /// LSN of the snapshot from which the state was built, or 0 if it was built from LSN 1.
@@ -165,6 +168,7 @@ impl RoleHub {
             members: opening.members,
             start_up: watch::Sender::new(StartUp::undecided(opening.units.is_some())),
             units: opening.units,
+            gate: opening.gate,
             published: Published::default(),
             gathered: Gathered::default(),
             standing: ArcSwap::default(),

@@ -15,6 +15,7 @@
 //!
 //! **Tasks beside the loop**
 //! - `reads.rs`, `views.rs`, `refold.rs`: reads; `status.rs`: the status, and the values of all metrics
+//! - `access.rs`: the table of users for the gate and for clients, new keys and tokens
 //! - `search.rs`: finds files by their extents; `affected.rs`: judges which of them lack copies or shards
 //! - `persist.rs`: makes the store durable; `store_watchdog.rs`: notices calls into the store that do not return; `sweep.rs`:
 //!   deletes rows below the floor
@@ -40,6 +41,7 @@
 //! - `handover.rs`: offers the shard to another replica while this store cannot accept writes
 //! - `expiry.rs`: the time that decides about deletions; `entered_times.rs`: times that people enter while log time is ahead
 //! - `ignored_settings.rs`: settings in a process's own configuration that differ from the log
+mod access;
 mod affected;
 mod agreement;
 mod boundary;

@@ -538,7 +538,7 @@ pub(crate) fn copies_past(request: &v1::Mutate) -> Option<v1::Copy> {
     (!matches!(view, Wanted::Linearizable(_))).then(|| copy.clone())
 }
 
-fn too_late() -> Refusal {
+pub(super) fn too_late() -> Refusal {
     Refusal::new(
         Code::Unavailable,
         "the read took too long",

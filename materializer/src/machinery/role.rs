@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::access::{self, Question};
 use super::config::{
     ARRIVALS_MAX, COMMANDS_MAX, DEADLINE_DEFAULT, DEADLINE_MAX, MaterializerConfig, REQUESTS_CHUNK,
 };
@@ -87,6 +88,7 @@ impl MaterializerRole {
             log,
             members: config.members,
             units: config.units,
+            gate: config.gate,
             suspect,
             begun_lsn,
             dir,
@@ -348,6 +350,9 @@ async fn take_in(
                             .spawn("copy", reads::read_source(hub.clone(), copy, arrival));
                     }
                 }
+            }
+            Some(Asked::Access(asked)) => {
+                access::serve(hub, Question::new(asked, caller, deadline), reply);
             }
             Some(asked) => match work_of(asked) {
                 Ok(work) => {

@@ -13,6 +13,7 @@ use dfs_wire::{Code, Refusal};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::access;
 use super::config::{PLANNING_MAX, PLANS_PER_TURN, TURN};
 use super::expiry::Expiry;
 use super::hub::{Command, RoleHub};
@@ -85,6 +86,7 @@ impl ShardLoop {
         let folded = folder.snapshot().clone();
         let settings_lsn = state::settings_lsn(&folded).map_err(view_failed)?;
         hub.settings_lsn.store(settings_lsn, Ordering::Relaxed);
+        access::tell_gate(&hub, &folded)?;
         hub.published.publish(folded.clone());
         hub.note_replica(&folded)?;
         let shard = Shard::open(own, folded, hub.suspect(), hub.clocks()).map_err(view_failed)?;
@@ -387,6 +389,7 @@ impl ShardLoop {
         let control = self.frames.iter().flat_map(|it| &it.folded.control);
         if control.clone().next().is_some() {
             self.hub.note_replica(&newest)?;
+            access::tell_gate(&self.hub, &newest)?;
         }
         let mut kinds = control.map(|(_, mutation)| &mutation.kind);
         let is_setting = kinds.any(|kind| matches!(kind, Some(Kind::SettingChanged(_))));

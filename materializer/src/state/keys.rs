@@ -48,6 +48,7 @@ pub(crate) mod letter {
     pub(crate) const TERM: u8 = b't';
     pub(crate) const LSN_OF: u8 = b'T';
     pub(crate) const COUNTING: u8 = b'u';
+    pub(crate) const ACCESS: u8 = b'U';
     pub(crate) const VOID: u8 = b'v';
     pub(crate) const VOIDS_NOTED: u8 = b'V';
     pub(crate) const ENDED: u8 = b'x';

@@ -10,6 +10,7 @@ mod left_behind;
 mod settings;
 mod short_extents;
 
+pub(crate) mod access;
 pub(crate) mod content;
 pub(crate) mod copying;
 pub(crate) mod extent_groups;

@@ -1,18 +1,24 @@
 //! KeepAlive: receives the beats of a process, and sends it the list of members whenever that changes (LOG-D5).
+use super::relay::{Offer, Relay};
 use super::{SequencerRole, ended};
 use crate::board::{Board, Seen};
+use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::{Answers, Requests};
 use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{self, StreamExt};
 use std::sync::Arc;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
+
+/// The news that wait for one member: the time, and a table behind it.
+const NEWS_QUEUED: usize = 2;
 
 impl SequencerRole {
     pub(super) async fn keep_process_alive(
         &self,
+        caller: &Caller,
         mut beats: Requests<v1::Beat>,
     ) -> Result<Answers<v1::Members>, Refusal> {
-        let Some(first) = beats.next().await else {
+        let Some(mut first) = beats.next().await else {
             return Err(Refusal::new(
                 Code::Invalid,
                 "keep-alive",
@@ -21,20 +27,31 @@ impl SequencerRole {
         };
         let node = first.node_id;
         let members = self.board.watch_members();
+        let (sender, news) = mpsc::channel(NEWS_QUEUED);
+        let mut relay = Relay::new(self.config.gate.as_ref(), caller, sender);
+        let offer = Offer::take(&mut first);
         let stream = self.leading("keep-alive", |seen| {
             admit(seen, &first)?;
+            let member = seen.order.members.get(&node);
+            if member.is_none_or(|member| member.roles.is_empty()) {
+                relay = None; // a client may register and send beats, too
+            }
             let stream = seen.next_stream();
             heard(&self.board, seen, first, stream);
             Ok(stream)
         })?;
+        if let Some(relay) = &mut relay {
+            // If the stream must end, the next beat ends it.
+            relay.exchange(&self.board, offer);
+        }
         // The answers end together with the listener, so that an old incarnation learns that it was replaced.
         let (open, closed) = watch::channel(());
         let board = self.board.clone();
         self.env.spawn("sequencer-keep-alive", async move {
-            listen(&board, node, stream, beats).await;
+            listen(&board, node, stream, beats, relay).await;
             drop(open);
         });
-        Ok(answers(members, closed))
+        Ok(answers(members, news, closed))
     }
 }
 
@@ -65,8 +82,15 @@ fn heard(board: &Board, seen: &mut Seen, beat: v1::Beat, stream: u64) {
     board.clock_us(seen);
 }
 
-async fn listen(board: &Arc<Board>, node: u64, stream: u64, mut beats: Requests<v1::Beat>) {
-    while let Some(beat) = beats.next().await {
+async fn listen(
+    board: &Arc<Board>,
+    node: u64,
+    stream: u64,
+    mut beats: Requests<v1::Beat>,
+    mut relay: Option<Relay>,
+) {
+    while let Some(mut beat) = beats.next().await {
+        let offer = Offer::take(&mut beat);
         let goes_on = board.with(|seen| {
             let admitted = seen.leads && beat.node_id == node && admit(seen, &beat).is_ok();
             if admitted {
@@ -74,7 +98,7 @@ async fn listen(board: &Arc<Board>, node: u64, stream: u64, mut beats: Requests<
             }
             admitted
         });
-        if !goes_on {
+        if !goes_on || relay.as_mut().is_some_and(|it| !it.exchange(board, offer)) {
             break;
         }
     }
@@ -85,20 +109,29 @@ async fn listen(board: &Arc<Board>, node: u64, stream: u64, mut beats: Requests<
     });
 }
 
-/// Sends the current members, and then every change, until the listener has ended.
+/// Sends the current members, and then every change and all news, until the listener has ended.
 fn answers(
     mut members: watch::Receiver<Arc<v1::Members>>,
+    news: mpsc::Receiver<v1::AccessNews>,
     closed: watch::Receiver<()>,
 ) -> Answers<v1::Members> {
     members.mark_changed();
-    let changes = stream::unfold((members, closed), |(mut members, mut closed)| async move {
-        tokio::select! {
+    let sources = (members, news, closed);
+    let changes = stream::unfold(sources, |(mut members, mut news, mut closed)| async move {
+        let heard = tokio::select! {
             biased;
-            changed = members.changed() => changed.ok()?,
+            Some(heard) = news.recv() => Some(heard),
+            changed = members.changed() => changed.ok().map(|()| None)?,
             _ = closed.changed() => return None,
-        }
-        let now = members.borrow_and_update().as_ref().clone();
-        Some((Ok(now), (members, closed)))
+        };
+        let next = match heard {
+            Some(heard) => v1::Members {
+                access_news: Some(Box::new(heard)),
+                ..v1::Members::default()
+            },
+            None => members.borrow_and_update().as_ref().clone(),
+        };
+        Some((Ok(next), (members, news, closed)))
     });
     changes
         .chain(stream::once(async { Err(ended("keep-alive")) }))

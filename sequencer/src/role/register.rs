@@ -2,6 +2,7 @@
 use super::SequencerRole;
 use crate::order::Outcome;
 use crate::order::command::{Kind, Register, RegisterUnit};
+use dfs_rpc::caller::Caller;
 use dfs_wire::format::admit;
 use dfs_wire::{Code, Refusal, v1};
 
@@ -14,6 +15,7 @@ const TEXT_BYTES_MAX: usize = 1_024;
 impl SequencerRole {
     pub(super) async fn register_process(
         &self,
+        caller: &Caller,
         request: v1::RegisterRequest,
     ) -> Result<v1::Registered, Refusal> {
         check(&request)?;
@@ -46,6 +48,7 @@ impl SequencerRole {
             .await?
         {
             Outcome::Registered { node_id, unit_ids } => {
+                let access = self.table_for(caller).filter(|_| !is_client);
                 self.board.with(|seen| {
                     // A newer format may have come into force since the first check.
                     seen.order.admit_build(node_id, understood)?;
@@ -54,6 +57,7 @@ impl SequencerRole {
                         node_id,
                         unit_ids,
                         format: seen.order.format,
+                        access,
                     })
                 })
             }

@@ -7,8 +7,12 @@ use dfs_wire::v1;
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug, Formatter};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
+
+/// A new signing key signs only after this time, so that no member gets a proof before it has the key.
+const SIGNS_AFTER_US: u64 = 2_000_000;
 
 /// What a signature is for. Each purpose has its own keys, so one kind of proof is never taken for another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +40,7 @@ struct Shared {
     /// Has the LSN of the table. Its lock also orders the changes of `state`.
     changed: watch::Sender<u64>,
     heard_time: ArcSwapOption<HeardTime>,
+    stored_lsn: AtomicU64,
 }
 
 #[derive(Default)]
@@ -76,6 +81,7 @@ impl Gate {
             state: ArcSwap::default(),
             changed: watch::Sender::new(0),
             heard_time: ArcSwapOption::empty(),
+            stored_lsn: AtomicU64::new(0),
         }))
     }
 
@@ -105,6 +111,15 @@ impl Gate {
         })
     }
 
+    /// The LSN of the table that this process would have after a restart.
+    pub fn stored_lsn(&self) -> u64 {
+        self.0.stored_lsn.load(Ordering::Relaxed)
+    }
+
+    pub fn note_stored(&self, lsn: u64) {
+        self.0.stored_lsn.store(lsn, Ordering::Relaxed);
+    }
+
     /// Reports every change of the table or of the secret, with the LSN of the table.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.changed.subscribe()
@@ -125,7 +140,9 @@ impl Gate {
     /// Returns the key with which new proofs are signed, and its number.
     pub fn newest_signing_key(&self, purpose: Purpose) -> Option<(u32, Secret)> {
         let state = self.0.state.load();
-        let id = state.access.table().signing_keys.last()?.id;
+        let (oldest, newer) = state.access.table().signing_keys.split_first()?;
+        let is_known = |key: &&v1::SigningKey| key.created_us + SIGNS_AFTER_US <= self.now_us();
+        let id = newer.iter().rfind(is_known).unwrap_or(oldest).id;
         Some((id, state.signing_keys.get(&(purpose, id))?.clone()))
     }
 

@@ -194,6 +194,7 @@ impl Opening {
         suspect: Option<Suspect>,
         after_failure: bool,
     ) -> Result<Arc<MaterializerRole>, Refusal> {
+        let gate = self.shared.read().gate.clone();
         let config = MaterializerConfig {
             shard: SERVED,
             owner: self.owner,
@@ -207,6 +208,7 @@ impl Opening {
             snapshots: self.snapshots,
             after_failure,
             suspect,
+            gate,
         };
         MaterializerRole::start(self.env.clone(), config, self.log.clone()).await
     }

@@ -11,4 +11,5 @@ mod replicas;
 mod shared_log;
 mod start_errors;
 mod traces;
+mod users;
 mod wrong_configurations;

@@ -1,5 +1,6 @@
 //! The effect of each kind of mutation on rows. Each kind has a file. A mutation never fails: if a row does not exist,
 //! nothing changes.
+mod access_changed;
 mod acl_set;
 mod attr_set;
 mod cluster_created;
@@ -85,6 +86,7 @@ fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError>
         Kind::SnapshotTaken(m) => snapshot_taken::apply(stage, m),
         Kind::FloorMoved(m) => floor_moved::apply(stage, m),
         Kind::SettingChanged(m) => setting_changed::apply(stage, m, actor),
+        Kind::AccessChanged(m) => access_changed::apply(stage, m),
         Kind::FormatRaised(m) => format_raised::apply(stage, *m),
         Kind::Made(m) => made::apply(stage, m),
         Kind::Removed(m) => removed::apply(stage, m),
@@ -126,6 +128,7 @@ pub(crate) fn is_control(kind: &Kind) -> bool {
         | Kind::SnapshotTaken(_)
         | Kind::FloorMoved(_)
         | Kind::SettingChanged(_)
+        | Kind::AccessChanged(_)
         | Kind::ConversionBegun(_)
         | Kind::ConversionEnded(_)
         | Kind::FormatRaised(_) => true,

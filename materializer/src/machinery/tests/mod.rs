@@ -132,6 +132,7 @@ impl Cluster {
             snapshots: self.snapshots,
             after_failure,
             suspect,
+            gate: None,
         };
         let role = MaterializerRole::start(env.clone(), config, self.log.clone()).await?;
         Ok(Node { env, role })

@@ -50,6 +50,7 @@ pub(super) fn config(node_id: u64, incarnation: u64, store: Store) -> Materializ
         snapshots: SnapshotPolicy::default(),
         after_failure: false,
         suspect: None,
+        gate: None,
     }
 }
 
@@ -142,6 +143,7 @@ async fn the_store_of_another_cluster_is_refused() {
         snapshots: SnapshotPolicy::default(),
         after_failure: false,
         suspect: None,
+        gate: None,
     };
     let refused = MaterializerRole::start(Env::real(), config, log).await;
     assert_eq!(

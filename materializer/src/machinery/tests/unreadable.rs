@@ -41,6 +41,7 @@ async fn start(
         snapshots: super::SnapshotPolicy::default(),
         after_failure: false,
         suspect: None,
+        gate: None,
     };
     let log = ClusterLog::open(env.clone(), cluster.connector(), owner);
     let role = MaterializerRole::start(env.clone(), config, log)

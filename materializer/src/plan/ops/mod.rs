@@ -1,6 +1,7 @@
 //! Plans the operations of the namespace. Each has a file that decides on the mutations, or on the refusal.
 mod append;
 mod cancel_job;
+mod change_access;
 mod commit;
 mod condition;
 mod content;
@@ -78,6 +79,7 @@ pub(crate) fn plan(
         Some(Op::Release(op)) => hold::release(plan, op),
         Some(Op::Link(op)) => link::plan(plan, op),
         Some(Op::SetSettings(op)) => set_settings::plan(plan, op),
+        Some(Op::ChangeAccess(op)) => change_access::plan(plan, op),
         Some(Op::SetTimes(op)) => set_times::plan(plan, op),
         Some(Op::SetXattr(op)) => set_xattr::plan(plan, op),
         Some(Op::SetAcl(op)) => set_acl::plan(plan, op),

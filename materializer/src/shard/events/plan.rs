@@ -146,8 +146,11 @@ fn context<'a, A>(op: &'a Op<A>, own: &Own, term: u64, settings: &'a v1::Setting
 }
 
 /// FOLD-T5: returns whether the request frees space, as a shorter retention does. Such a request is accepted even if
-/// there is no space.
+/// there is no space. So is a change of users: full disks must not keep a stolen key valid.
 fn makes_room(request: &v1::Mutate) -> bool {
     use v1::mutate::Op;
-    matches!(request.op, Some(Op::Remove(_) | Op::SetSettings(_)))
+    matches!(
+        request.op,
+        Some(Op::Remove(_) | Op::SetSettings(_) | Op::ChangeAccess(_))
+    )
 }

@@ -1,0 +1,72 @@
+//! Bounds of the table of users, and the words for its values.
+use crate::v1;
+use prost::Message;
+use std::fmt::{self, Debug, Formatter};
+
+/// The users of a cluster. Every process has all of them in memory.
+pub const USERS_MAX: usize = 10_000;
+/// A table of this size refuses additions. Revocations still fit, and the table stays below 1 MiB: a process gets it
+/// in one message, and stores it in one small file.
+pub const TABLE_BYTES_MAX: usize = 800_000;
+/// The name of a user or group, or the id of a token. It is long enough for most addresses of mail.
+pub const NAME_BYTES_MAX: usize = 64;
+/// The groups of a user. Each check of a permission may look at all of them.
+pub const GROUPS_OF_USER_MAX: usize = 64;
+/// The keys of a user, so that one user cannot fill the table.
+pub const KEYS_OF_USER_MAX: usize = 16;
+/// Revoked tokens that have not expired. Each check of a token looks at all of them.
+pub const REVOKED_TOKENS_MAX: usize = 1_000;
+/// Signing keys that are accepted. Every process derives keys from each, at every change of the table.
+pub const SIGNING_KEYS_MAX: usize = 64;
+/// Issuers of OpenID Connect. Every process fetches the keys of each.
+pub const ISSUERS_MAX: usize = 16;
+/// The longest life of a token, in µs: one day. A revoked token stays in the table for this long.
+pub const TOKEN_US_MAX: u64 = 24 * 3600 * 1_000_000;
+/// The random bytes in the salt of a signing key.
+pub const SALT_BYTES: usize = 16;
+
+impl v1::UserRole {
+    /// Returns the word that commands take and show, such as `observe`.
+    pub fn word(self) -> &'static str {
+        match self {
+            v1::UserRole::None => "none",
+            v1::UserRole::Observe => "observe",
+            v1::UserRole::Operate => "operate",
+            v1::UserRole::Administer => "administer",
+        }
+    }
+}
+
+impl v1::User {
+    /// Returns true if the user was only named as an owner of files, and cannot sign in before it is added.
+    pub fn is_only_name(&self) -> bool {
+        self.gids.is_empty() && self.is_disabled
+    }
+}
+
+impl v1::Access {
+    /// Returns true if the owners of files are names of the cluster, and not of the machine where a command runs.
+    pub fn has_names(&self) -> bool {
+        !self.users.is_empty() || !self.groups.is_empty()
+    }
+
+    pub fn to_bytes(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+
+    /// Returns `None` if the bytes are no table.
+    pub fn from_bytes(bytes: &[u8]) -> Option<v1::Access> {
+        v1::Access::decode(bytes).ok()
+    }
+}
+
+/// Leaves out the secret.
+impl Debug for v1::AccessDone {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AccessDone")
+            .field("lsn", &self.lsn)
+            .field("key_id", &self.key_id)
+            .field("late_nodes", &self.late_nodes)
+            .finish_non_exhaustive()
+    }
+}

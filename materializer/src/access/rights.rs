@@ -1,0 +1,126 @@
+//! Decides who may change the table of users, get credentials, and see which part of the table.
+use super::shown;
+use dfs_rpc::caller::{Caller, Proof};
+use dfs_wire::{Code, Refusal, v1};
+
+/// Returns the calling user if it is no administrator. `None`: the caller may do everything.
+///
+/// The table decides, and not the caller's copy of its row: the user may have been revoked while the request waited.
+pub(super) fn limited<'a>(
+    table: &'a v1::Access,
+    caller: &Caller,
+    what: &str,
+) -> Result<Option<&'a v1::User>, Refusal> {
+    let Some(verified) = caller.verified() else {
+        return Ok(None);
+    };
+    let user = table.users.iter().find(|it| it.uid == verified.user.uid);
+    let is_valid = |it: &&v1::User| !it.is_disabled && it.generation == verified.user.generation;
+    let has_key = match &verified.proof {
+        Proof::AccessKey { id } => table.keys.iter().any(|key| key.id == *id),
+        _ => true,
+    };
+    match user.filter(is_valid) {
+        Some(user) if has_key => Ok((user.role() != v1::UserRole::Administer).then_some(user)),
+        _ => {
+            let refusal = Refusal::new(Code::Denied, what, "the credentials were revoked");
+            Err(refusal.advice("Ask an administrator of the cluster for new ones"))
+        }
+    }
+}
+
+pub(super) fn require_administrator(
+    table: &v1::Access,
+    caller: &Caller,
+    what: &str,
+) -> Result<(), Refusal> {
+    match limited(table, caller, what)? {
+        Some(user) => Err(no_administrator(user, what)),
+        None => Ok(()),
+    }
+}
+
+fn no_administrator(user: &v1::User, what: &str) -> Refusal {
+    let why = format!("{} does not have the role `administer`", user.name);
+    Refusal::new(Code::Denied, what, why).advice("Ask an administrator of the cluster to do it")
+}
+
+/// Refuses a user who has only a token. Otherwise a stolen token could be exchanged for something that lasts.
+pub(super) fn require_lasting_proof(caller: &Caller, what: &str) -> Result<(), Refusal> {
+    match caller.verified().map(|verified| &verified.proof) {
+        Some(Proof::Token { .. } | Proof::Issuer { .. }) => {
+            let why = "a token is not enough to manage keys and tokens";
+            let advice = "Sign in with an access key or a certificate, or ask an administrator";
+            Err(Refusal::new(Code::Denied, what, why).advice(advice))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn user_named<'a>(
+    table: &'a v1::Access,
+    name: &str,
+    what: &str,
+) -> Result<&'a v1::User, Refusal> {
+    let user = table.users.iter().find(|user| user.name == name);
+    user.ok_or_else(|| {
+        let why = format!("the cluster has no user `{}`", shown(name));
+        Refusal::new(Code::NotFound, what, why).advice("`dfsctl user list` shows all users")
+    })
+}
+
+/// Refuses a user that is only the name of an owner.
+pub(super) fn require_added(user: &v1::User, what: &str) -> Result<(), Refusal> {
+    if !user.is_only_name() {
+        return Ok(());
+    }
+    let why = format!("{} is only the name of an owner of files", user.name);
+    let advice = format!("Make it a user with `dfsctl user add {}`", user.name);
+    Err(Refusal::new(Code::State, what, why).advice(advice))
+}
+
+/// Returns the user for whom the caller gets a key or a token. An empty name means the caller.
+pub(crate) fn holder<'a>(
+    table: &'a v1::Access,
+    caller: &Caller,
+    name: &str,
+    what: &str,
+) -> Result<&'a v1::User, Refusal> {
+    let name = match (name, caller.verified()) {
+        ("", Some(verified)) => verified.user.name.as_str(),
+        ("", None) => {
+            let why = "no user is named, and the caller has not signed in";
+            return Err(Refusal::new(Code::Invalid, what, why).advice("Add the name of the user"));
+        }
+        (name, _) => name,
+    };
+    if let Some(own) = limited(table, caller, what)? {
+        if own.name != name {
+            return Err(no_administrator(own, what));
+        }
+        require_lasting_proof(caller, what)?;
+    }
+    let user = user_named(table, name, what)?;
+    require_added(user, what)?;
+    if user.is_disabled {
+        let advice = format!("Enable the user with `dfsctl user enable {name}`");
+        return Err(Refusal::new(Code::State, what, format!("{name} is disabled")).advice(advice));
+    }
+    Ok(user)
+}
+
+/// Returns the table without sealed secrets and salts. Users who are no administrators see only their own keys.
+pub(crate) fn visible(table: &v1::Access, caller: &Caller) -> Result<v1::Access, Refusal> {
+    let mut seen = table.clone();
+    if let Some(own) = limited(table, caller, "read the users")? {
+        seen.keys.retain(|key| key.uid == own.uid);
+        seen.revoked_tokens.clear();
+    }
+    for key in &mut seen.keys {
+        key.sealed_secret.clear();
+    }
+    for key in &mut seen.signing_keys {
+        key.salt.clear();
+    }
+    Ok(seen)
+}
