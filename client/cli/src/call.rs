@@ -6,6 +6,7 @@ use crate::failure::{Failure, Outcome};
 use crate::messages::Messages;
 use crate::options::GlobalOptions;
 use crate::output::{Gathering, Output};
+use crate::owner::KnownNames;
 use crate::undo::Undoing;
 use dfs_env::Env;
 use std::io::Write;
@@ -26,6 +27,7 @@ pub struct Call {
     pub messages: Messages,
     pub exit: WorstExit,
     pub undoing: Undoing,
+    pub(crate) known_names: KnownNames,
     /// The lines of the batch are read from standard input, so commands cannot read it.
     stdin_taken: bool,
 }
@@ -47,6 +49,7 @@ impl Call {
             messages: Messages::new(&request_id, &options),
             exit: WorstExit::default(),
             undoing: Undoing::new(&options),
+            known_names: KnownNames::default(),
             env,
             options,
             request_id,

@@ -320,6 +320,11 @@ impl List<'_> {
         Ok(())
     }
 
+    /// Replaces the columns for the rows that are not printed yet. Their number must stay the same.
+    pub fn set_columns(&mut self, columns: Vec<Column>) {
+        self.columns = columns;
+    }
+
     /// Prints a line between the rows of a table (`ls -R`). Programs do not get it.
     pub fn heading(&mut self, text: &str) -> Outcome {
         match self.output.format {

@@ -1,5 +1,5 @@
 //! Parses and prints ACLs: `u:alice:rwx,d:g:dev:rx`, and the lines of getfacl(1).
-use dfs_cli::owner::{group_name, parse_group, parse_user, user_name};
+use dfs_cli::owner::{IdOf, Name, Names};
 use dfs_fs::Entry;
 use dfs_fs::v1::{self, AclTag};
 
@@ -19,14 +19,14 @@ pub enum Perms {
 
 /// # Errors
 /// The mistake in `text`, in words.
-pub fn parse(text: &str, perms: Perms) -> Result<Spec, String> {
+pub fn parse(text: &str, perms: Perms, id_of: &mut IdOf<'_>) -> Result<Spec, String> {
     let mut spec = Spec::default();
     for part in text
         .split(',')
         .map(str::trim)
         .filter(|part| !part.is_empty())
     {
-        let (is_default, entry) = entry(part, perms)?;
+        let (is_default, entry) = entry(part, perms, id_of)?;
         let to = if is_default {
             &mut spec.default
         } else {
@@ -40,7 +40,7 @@ pub fn parse(text: &str, perms: Perms) -> Result<Spec, String> {
     }
 }
 
-fn entry(text: &str, perms: Perms) -> Result<(bool, v1::AclEntry), String> {
+fn entry(text: &str, perms: Perms, id_of: &mut IdOf<'_>) -> Result<(bool, v1::AclEntry), String> {
     let mut words: Vec<&str> = text.split(':').collect();
     let is_default = ["d", "default"].contains(&words[0]);
     if is_default {
@@ -60,7 +60,7 @@ fn entry(text: &str, perms: Perms) -> Result<(bool, v1::AclEntry), String> {
         (_, Perms::Given) => return Err(format!("`{text}` is not KIND:NAME:PERMISSIONS")),
         (_, Perms::None) => return Err(format!("`{text}` is not KIND:NAME")),
     };
-    let (tag, id) = tag_of(kind, name).map_err(|why| format!("`{text}`: {why}"))?;
+    let (tag, id) = tag_of(kind, name, id_of).map_err(|why| format!("`{text}`: {why}"))?;
     let perms = match perms {
         Perms::Given => bits_of(bits)
             .ok_or_else(|| format!("`{bits}` are not permissions: write rwx, r-x or 5"))?,
@@ -70,12 +70,12 @@ fn entry(text: &str, perms: Perms) -> Result<(bool, v1::AclEntry), String> {
     Ok((is_default, v1::AclEntry { tag, id, perms }))
 }
 
-fn tag_of(kind: &str, name: &str) -> Result<(AclTag, u32), String> {
+fn tag_of(kind: &str, name: &str, id_of: &mut IdOf<'_>) -> Result<(AclTag, u32), String> {
     match (kind, name) {
         ("u" | "user", "") => Ok((AclTag::UserObj, 0)),
-        ("u" | "user", name) => Ok((AclTag::User, parse_user(name)?)),
+        ("u" | "user", name) => Ok((AclTag::User, id_of(Name::User(name))?)),
         ("g" | "group", "") => Ok((AclTag::GroupObj, 0)),
-        ("g" | "group", name) => Ok((AclTag::Group, parse_group(name)?)),
+        ("g" | "group", name) => Ok((AclTag::Group, id_of(Name::Group(name))?)),
         ("m" | "mask", "") => Ok((AclTag::Mask, 0)),
         ("o" | "other", "") => Ok((AclTag::Other, 0)),
         ("m" | "mask" | "o" | "other", _) => Err("mask and other have no name".into()),
@@ -109,10 +109,10 @@ fn letters(perms: u32) -> String {
 
 /// Returns the kind and the name in an entry: `user` and `alice`, for example. The name is empty if the entry follows
 /// from the mode.
-pub fn whom(entry: &v1::AclEntry) -> (&'static str, String) {
+pub fn whom(entry: &v1::AclEntry, names: &Names) -> (&'static str, String) {
     match entry.tag() {
-        AclTag::User => ("user", user_name(entry.id)),
-        AclTag::Group => ("group", group_name(entry.id)),
+        AclTag::User => ("user", names.user(entry.id)),
+        AclTag::Group => ("group", names.group(entry.id)),
         AclTag::UserObj => ("user", String::new()),
         AclTag::GroupObj => ("group", String::new()),
         AclTag::Mask => ("mask", String::new()),
@@ -121,11 +121,11 @@ pub fn whom(entry: &v1::AclEntry) -> (&'static str, String) {
 }
 
 /// Adds lines such as `user:alice:rwx`, with `#effective` if the mask removes some permissions.
-pub fn lines_of(entries: &[v1::AclEntry], before: &str, lines: &mut Vec<String>) {
+pub fn lines_of(entries: &[v1::AclEntry], before: &str, names: &Names, lines: &mut Vec<String>) {
     let mut masks = entries.iter().filter(|entry| entry.tag() == AclTag::Mask);
     let mask = masks.next().map_or(7, |mask| mask.perms);
     for entry in entries {
-        let (kind, name) = whom(entry);
+        let (kind, name) = whom(entry, names);
         let mut line = format!("{before}{kind}:{name}:{}", letters(entry.perms));
         let bounded = [AclTag::User, AclTag::GroupObj, AclTag::Group].contains(&entry.tag());
         if bounded && entry.perms & !mask != 0 {
@@ -137,11 +137,11 @@ pub fn lines_of(entries: &[v1::AclEntry], before: &str, lines: &mut Vec<String>)
 
 /// Returns the lines for an entry, without an empty line at the end: `# file:`, `# owner:`, `# group:`, `# flags:`,
 /// entries.
-pub fn shown(entry: &Entry, path: &str) -> Vec<String> {
+pub fn shown(entry: &Entry, path: &str, names: &Names) -> Vec<String> {
     let mut lines = vec![
         format!("# file: {path}"),
-        format!("# owner: {}", user_name(entry.uid)),
-        format!("# group: {}", group_name(entry.gid)),
+        format!("# owner: {}", names.user(entry.uid)),
+        format!("# group: {}", names.group(entry.gid)),
     ];
     if entry.mode & 0o7000 != 0 {
         let flag = |bit, letter| if entry.mode & bit != 0 { letter } else { '-' };
@@ -150,20 +150,24 @@ pub fn shown(entry: &Entry, path: &str) -> Vec<String> {
             .collect();
         lines.push(format!("# flags: {flags}"));
     }
-    lines_of(&entry.access_acl(), "", &mut lines);
+    lines_of(&entry.access_acl(), "", names, &mut lines);
     if let Some(default) = &entry.default_acl {
-        lines_of(&default.entries, "default:", &mut lines);
+        lines_of(&default.entries, "default:", names, &mut lines);
     }
     lines
 }
 
 /// Returns numbers and letters, for programs.
-pub(crate) fn to_json(entry: &Entry) -> serde_json::Value {
+pub(crate) fn to_json(entry: &Entry, names: &Names) -> serde_json::Value {
     let one = |entry: &v1::AclEntry| {
-        let (kind, _) = whom(entry);
+        let (kind, name) = whom(entry, names);
         let named = [AclTag::User, AclTag::Group].contains(&entry.tag());
         let id = named.then_some(entry.id);
-        serde_json::json!({ "kind": kind, "id": id, "perms": letters(entry.perms) })
+        let mut json = serde_json::json!({ "kind": kind, "id": id, "perms": letters(entry.perms) });
+        if named && names.are_of_cluster() {
+            json["name"] = name.into();
+        }
+        json
     };
     let access: Vec<_> = entry.access_acl().iter().map(one).collect();
     let default = entry.default_acl.iter().flat_map(|acl| &acl.entries);
@@ -185,6 +189,10 @@ pub fn for_kind(change: &v1::SetAcl, entry: &Entry) -> v1::SetAcl {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn parse(text: &str, perms: Perms) -> Result<Spec, String> {
+        super::parse(text, perms, &mut |name| Names::default().id(name))
+    }
 
     #[test]
     fn entries_as_setfacl_knows_them() {

@@ -4,6 +4,7 @@ use dfs_cli::calendar;
 use dfs_cli::figures;
 use dfs_cli::json::{self, put_bytes};
 use dfs_cli::output::{Column, Item};
+use dfs_cli::owner::Names;
 use dfs_cli::quote;
 use dfs_fs::v1::SpecialKind;
 use dfs_fs::{Entry, Kind};
@@ -19,6 +20,9 @@ pub(crate) enum Detail {
 
 /// The column of the size, in tables that have one.
 pub(crate) const SIZE_AT: usize = 3;
+/// The columns of the owner and the group.
+const OWNER_AT: usize = 1;
+const GROUP_AT: usize = 2;
 
 pub(crate) fn columns(detail: Detail) -> Vec<Column> {
     let long = [
@@ -39,6 +43,31 @@ pub(crate) fn columns(detail: Detail) -> Vec<Column> {
         Detail::Names => vec![Column::text("")],
         Detail::Long => [long.as_slice(), &[name]].concat(),
         Detail::Wide => [long.as_slice(), &wide, &[name]].concat(),
+    }
+}
+
+/// Returns the columns of a table that shows owners with names of the cluster. `detail` must have owners.
+pub(crate) fn columns_with_names(detail: Detail) -> Vec<Column> {
+    let mut columns = columns(detail);
+    columns[OWNER_AT] = Column::text("OWNER");
+    columns[GROUP_AT] = Column::text("GROUP");
+    columns
+}
+
+/// Shows the owner of an item with names of the cluster, if it has any.
+pub(crate) fn show_names(item: &mut Item, entry: &Entry, names: &Names) {
+    if names.are_of_cluster() && item.cells.len() > GROUP_AT {
+        item.cells[OWNER_AT] = names.user(entry.uid);
+        item.cells[GROUP_AT] = names.group(entry.gid);
+        put_names(&mut item.json, entry, names);
+    }
+}
+
+/// Adds `owner` and `group` to the JSON of an entry, if the cluster has names.
+pub(crate) fn put_names(json: &mut Value, entry: &Entry, names: &Names) {
+    if names.are_of_cluster() {
+        json["owner"] = names.user(entry.uid).into();
+        json["group"] = names.group(entry.gid).into();
     }
 }
 

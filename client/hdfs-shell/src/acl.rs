@@ -2,7 +2,7 @@
 use super::words::Words;
 use super::{Complaint, Path, ShellResult, action, print, resolve};
 use dfs_cli::call::Call;
-use dfs_cli::owner::{group_name, user_name};
+use dfs_cli::owner::{IdOf, Names, Unknown, Wanted};
 use dfs_file_commands::acl::{self, Perms, Spec, for_kind};
 use dfs_fs::v1::{self, AclTag};
 use dfs_fs::{Entry, Kind};
@@ -14,7 +14,8 @@ pub(super) async fn get(call: &Call, mut words: Words) -> ShellResult {
     let recursive = !words.options(&["R"])?.is_empty();
     let paths = [words.path()?];
     let show = |path: Path, entry: Entry| async move {
-        let block = block(&entry, &path.shown).join("\n");
+        let names = call.names(&path.place).await?;
+        let block = block(&entry, &path.shown, &names).join("\n");
         print(call, &format!("{block}\n"))
     };
     resolve::each(call, "getfacl", &paths, |path| {
@@ -23,11 +24,11 @@ pub(super) async fn get(call: &Call, mut words: Words) -> ShellResult {
     .await
 }
 
-fn block(entry: &Entry, shown: &str) -> Vec<String> {
+fn block(entry: &Entry, shown: &str, names: &Names) -> Vec<String> {
     let mut lines = vec![
         format!("# file: {shown}"),
-        format!("# owner: {}", user_name(entry.uid)),
-        format!("# group: {}", group_name(entry.gid)),
+        format!("# owner: {}", names.user(entry.uid)),
+        format!("# group: {}", names.group(entry.gid)),
     ];
     if entry.mode & STICKY != 0 {
         let letter = if entry.mode & 1 != 0 { 't' } else { 'T' };
@@ -35,13 +36,13 @@ fn block(entry: &Entry, shown: &str) -> Vec<String> {
     }
     // HDFS stores names, not numbers, and sorts by them.
     let by_name = |mut entries: Vec<v1::AclEntry>| {
-        entries.sort_by_cached_key(|entry| (entry.tag, acl::whom(entry)));
+        entries.sort_by_cached_key(|entry| (entry.tag, acl::whom(entry, names)));
         entries
     };
-    acl::lines_of(&by_name(entry.access_acl()), "", &mut lines);
+    acl::lines_of(&by_name(entry.access_acl()), "", names, &mut lines);
     if let Some(default) = &entry.default_acl {
         let entries = by_name(default.entries.clone());
-        acl::lines_of(&entries, "default:", &mut lines);
+        acl::lines_of(&entries, "default:", names, &mut lines);
     }
     lines
 }
@@ -58,12 +59,26 @@ pub(super) async fn set(call: &Call, mut words: Words) -> ShellResult {
         };
         return Err(Complaint::usage(why.into()));
     };
-    let change = &change(what, &mut words)?;
+    let missing = |_| Complaint::usage("Missing arguments: <acl_spec> <path>".into());
+    let text = &match what {
+        "b" | "k" => String::new(),
+        _ => words.argument().map_err(missing)?,
+    };
+    // Checks the syntax before any request, and collects the names.
+    let mut typed = Wanted::default();
+    change(what, text, &mut |name| Ok(typed.note(name)))?;
+    let typed = &typed;
+    let unknown = match what {
+        "x" => Unknown::Left,
+        _ => Unknown::Added,
+    };
     let paths = [words.path()?];
     let set = |path: Path, entry: Entry| async move {
+        let names = call.names_for(&path.place, typed, unknown).await?;
+        let asked = change(what, text, &mut |name| names.id(name))?;
         let mut wanted = match recursive {
-            true => for_kind(change, &entry),
-            false => change.clone(),
+            true => for_kind(&asked, &entry),
+            false => asked,
         };
         if what == "b" {
             // HDFS restores all permissions of the group's own entry, even those that the mask had removed.
@@ -89,11 +104,9 @@ pub(super) async fn set(call: &Call, mut words: Words) -> ShellResult {
     .await
 }
 
-fn change(what: &str, words: &mut Words) -> ShellResult<v1::SetAcl> {
+fn change(what: &str, text: &str, id_of: &mut IdOf<'_>) -> ShellResult<v1::SetAcl> {
     let mut spec = |perms| {
-        let text = words.argument();
-        let missing = |_| Complaint::usage("Missing arguments: <acl_spec> <path>".into());
-        let spec = acl::parse(&text.map_err(missing)?, perms);
+        let spec = acl::parse(text, perms, id_of);
         spec.map_err(|why| Complaint::usage(format!("Invalid <aclSpec> : {why}")))
     };
     let nothing = v1::SetAcl::default();

@@ -5,9 +5,10 @@ use super::words::Words;
 use super::{Complaint, ShellResult, complain, print, resolve, uri};
 use dfs_cli::call::Call;
 use dfs_cli::figures;
-use dfs_cli::owner::{group_name, user_name};
+use dfs_cli::owner::Names;
 use dfs_cli::quote;
 use dfs_fs::{Entry, Kind};
+use std::sync::Arc;
 
 /// The smallest widths of the columns, as in HDFS.
 const REPLICATION_WIDTH: usize = 3;
@@ -40,6 +41,14 @@ impl ListOptions {
         match self.paths_only || entry.is_directory() && !self.policy {
             true => Ok(Stored::copied(1)),
             false => self.copies.of(location, entry).await,
+        }
+    }
+
+    /// Returns the names of owners, if lines show them.
+    async fn names(&self, call: &Call, location: &Location) -> ShellResult<Arc<Names>> {
+        match self.paths_only {
+            true => Ok(Arc::default()),
+            false => location.names(call).await,
         }
     }
 
@@ -90,7 +99,8 @@ pub(super) async fn ls(call: &Call, name: &str, mut words: Words) -> ShellResult
             stored: shape.stored(&location, &entry).await?,
             entry,
         };
-        lines(call, &[row], shape)
+        let names = shape.names(call, &location).await?;
+        lines(call, &[row], shape, &names)
     })
     .await
 }
@@ -118,11 +128,12 @@ async fn directory(
         print(call, &format!("Found {} items", entries.len()))?;
     }
     let rows = shape.rows(location, entries).await?;
+    let names = shape.names(call, location).await?;
     if !shape.recursive {
-        return lines(call, &rows, shape);
+        return lines(call, &rows, shape, &names);
     }
     for row in &rows {
-        lines(call, std::slice::from_ref(row), shape)?;
+        lines(call, std::slice::from_ref(row), shape, &names)?;
         if row.entry.is_directory() {
             let below = location.join(&row.entry.name)?;
             if let Err(complaint) = Box::pin(directory(call, name, &below, shape)).await {
@@ -133,7 +144,7 @@ async fn directory(
     Ok(())
 }
 
-fn lines(call: &Call, rows: &[Row], shape: &ListOptions) -> ShellResult {
+fn lines(call: &Call, rows: &[Row], shape: &ListOptions, names: &Names) -> ShellResult {
     let path = |shown: &str| match shape.printable {
         true => quote::with_marks(shown),
         false => shown.to_owned(),
@@ -142,7 +153,7 @@ fn lines(call: &Call, rows: &[Row], shape: &ListOptions) -> ShellResult {
         let mut rows = rows.iter();
         return rows.try_for_each(|row| print(call, &path(&row.shown)));
     }
-    let cells: Vec<[String; 7]> = rows.iter().map(|row| cells(row, shape)).collect();
+    let cells: Vec<[String; 7]> = rows.iter().map(|row| cells(row, shape, names)).collect();
     let width = |column: usize, least: usize| {
         let widths = cells.iter().map(|cells| cells[column].chars().count());
         widths.max().unwrap_or(0).max(least)
@@ -166,7 +177,7 @@ fn lines(call: &Call, rows: &[Row], shape: &ListOptions) -> ShellResult {
     Ok(())
 }
 
-fn cells(Row { entry, stored, .. }: &Row, shape: &ListOptions) -> [String; 7] {
+fn cells(Row { entry, stored, .. }: &Row, shape: &ListOptions, names: &Names) -> [String; 7] {
     let letter = if entry.is_directory() { 'd' } else { '-' };
     let has_acl = entry.acl.is_some() || entry.default_acl.is_some();
     let behind = if has_acl { '+' } else { ' ' };
@@ -176,8 +187,8 @@ fn cells(Row { entry, stored, .. }: &Row, shape: &ListOptions) -> [String; 7] {
             Kind::Directory => "-".to_string(),
             _ => stored.copies().to_string(),
         },
-        user_name(entry.uid),
-        group_name(entry.gid),
+        names.user(entry.uid),
+        names.group(entry.gid),
         number(if entry.is_file() { entry.size } else { 0 }, shape.human),
         minutes(entry.mtime_ns),
         stored.policy(),

@@ -2,10 +2,13 @@
 use super::local_path::LocalPath;
 use super::{Complaint, Path, ShellResult};
 use bytes::Bytes;
+use dfs_cli::call::Call;
+use dfs_cli::owner::Names;
 use dfs_cli::walk::Listing;
 use dfs_fs::{Entry, Refusal, Usage};
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use std::ops::Range;
+use std::sync::Arc;
 
 /// The contents of a file, as they arrive.
 pub(super) type Parts = BoxStream<'static, ShellResult<Bytes>>;
@@ -41,6 +44,14 @@ impl Location {
         match self {
             Location::Cluster(path) => Ok(path.stat().await?.value),
             Location::Local(local) => local.stat().await,
+        }
+    }
+
+    /// Returns the names with which owners are shown here.
+    pub(super) async fn names(&self, call: &Call) -> ShellResult<Arc<Names>> {
+        match self {
+            Location::Cluster(path) => Ok(call.names(&path.place).await?),
+            Location::Local(_) => Ok(Arc::default()),
         }
     }
 

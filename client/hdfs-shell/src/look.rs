@@ -7,10 +7,11 @@ use dfs_cli::calendar;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::figures;
-use dfs_cli::owner::{group_name, user_name};
+use dfs_cli::owner::Names;
 use dfs_cli::quote;
 use dfs_fs::{Code, Entry, Kind};
 use dfs_wire::limits::EXTENT_BYTES_MAX;
+use std::sync::Arc;
 
 /// The default format: the time of the last change.
 const FORMAT: &str = "%y";
@@ -32,12 +33,16 @@ pub(super) async fn stat(call: &Call, mut words: Words) -> ShellResult {
             true => copies.of(&location, &entry).await?.copies(),
             false => 0,
         };
-        print(call, &formatted(format, &entry, copies))
+        let names = match format.contains("%u") || format.contains("%g") {
+            true => location.names(call).await?,
+            false => Arc::default(),
+        };
+        print(call, &formatted(format, &entry, copies, &names))
     })
     .await
 }
 
-fn formatted(format: &str, entry: &Entry, copies: u32) -> String {
+fn formatted(format: &str, entry: &Entry, copies: u32, names: &Names) -> String {
     let mut text = String::new();
     let mut letters = format.chars();
     while let Some(letter) = letters.next() {
@@ -50,8 +55,8 @@ fn formatted(format: &str, entry: &Entry, copies: u32) -> String {
             Some('A') => text.push_str(&figures::mode('-', entry.mode)[1..]),
             Some('b') => text.push_str(&length(entry).to_string()),
             Some('F') => text.push_str(kind(entry)),
-            Some('g') => text.push_str(&group_name(entry.gid)),
-            Some('u') => text.push_str(&user_name(entry.uid)),
+            Some('g') => text.push_str(&names.group(entry.gid)),
+            Some('u') => text.push_str(&names.user(entry.uid)),
             Some('n') => text.push_str(&quote::shown(&entry.name)),
             Some('o') => text.push_str(&block(entry).to_string()),
             Some('r') => text.push_str(&(if entry.is_file() { copies } else { 0 }).to_string()),

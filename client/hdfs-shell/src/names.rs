@@ -7,7 +7,7 @@ use super::words::Words;
 use super::{Complaint, Path, ShellResult, action, complain, print, resolve, uri};
 use dfs_cli::ask;
 use dfs_cli::figures::parse_bytes;
-use dfs_cli::owner::{Owner, parse_group};
+use dfs_cli::owner::{Owner, OwnerIds, Unknown};
 use dfs_cli::quote;
 use dfs_cli::{Call, say};
 use dfs_file_commands::attributes::{self, Below};
@@ -295,8 +295,8 @@ impl Change {
             "chmod" => Change::Mode(text.parse()?),
             "chown" => Change::Owner(text.parse()?),
             _ => Change::Owner(Owner {
-                uid: None,
-                gid: Some(parse_group(text)?),
+                user: None,
+                group: Some(text.to_owned()),
             }),
         })
     }
@@ -304,18 +304,28 @@ impl Change {
     fn what(&self) -> &'static str {
         match self {
             Change::Mode(_) => "mode",
-            Change::Owner(owner) if owner.uid.is_none() => "group",
+            Change::Owner(owner) if owner.user.is_none() => "group",
             Change::Owner(_) => "owner",
         }
     }
 
-    fn of(&self, entry: &Entry) -> AttrChange {
+    /// Returns the numbers of the new owner in the cluster of this path.
+    async fn ids(&self, call: &Call, path: &Path) -> ShellResult<OwnerIds> {
+        let Change::Owner(owner) = self else {
+            return Ok(OwnerIds::default());
+        };
+        let typed = owner.wanted();
+        let names = call.names_for(&path.place, &typed, Unknown::Added).await?;
+        owner.ids(&names).map_err(Complaint::usage)
+    }
+
+    fn of(&self, entry: &Entry, owner: OwnerIds) -> AttrChange {
         match self {
             Change::Mode(mode) => AttrChange {
                 mode: Some(mode.apply(entry.mode, entry.is_directory())),
                 ..AttrChange::default()
             },
-            Change::Owner(owner) => AttrChange {
+            Change::Owner(_) => AttrChange {
                 uid: owner.uid,
                 gid: owner.gid,
                 ..AttrChange::default()
@@ -335,7 +345,8 @@ pub(super) async fn change(call: &Call, name: &str, mut words: Words) -> ShellRe
     };
     resolve::each(call, name, &paths, |path| async move {
         let seen = path.stat().await?;
-        let wanted = |entry: &Entry| change.of(entry);
+        let owner = change.ids(call, &path).await?;
+        let wanted = |entry: &Entry| change.of(entry, owner);
         let set = async {
             attributes::change(call, &path.place, &seen, below, wanted).await?;
             Ok(())

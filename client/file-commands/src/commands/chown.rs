@@ -1,10 +1,10 @@
-//! `dfsctl chown`: changes owner and group, as numbers or as names of this machine.
+//! `dfsctl chown`: changes owner and group, as numbers or as names.
 use crate::attributes::{self, Below};
 use crate::links;
 use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;
 use dfs_cli::figures;
-use dfs_cli::owner::Owner;
+use dfs_cli::owner::{self, Owner, OwnerIds, Unknown};
 use dfs_cli::wrote::Wrote;
 use dfs_fs::AttrChange;
 use serde_json::json;
@@ -12,7 +12,8 @@ use std::ffi::OsString;
 
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Owners are stored as numbers; names are looked up on this machine. If ADDRESS is a \
+    after_help = "Owners are stored as numbers. Names are those of the cluster, or of this machine if the cluster has \
+        no users. If an administrator uses a name that the cluster lacks, it is added. If ADDRESS is a \
         symlink, its target is changed, or with --no-dereference the symlink itself. With \
         -R, symlinks below the directory are changed themselves and not followed.
 
@@ -50,7 +51,10 @@ async fn change(call: &Call, path: &OsString, args: &Args) -> Outcome {
         }
         false => links::follow(named).await?,
     };
-    let (uid, gid) = (args.owner.uid, args.owner.gid);
+    let typed = args.owner.wanted();
+    let names = call.names_for(&place, &typed, Unknown::Added).await?;
+    let unknown = |why: String| owner::invalid(&args.owner.to_string(), "<OWNER[:GROUP]>", &why);
+    let OwnerIds { uid, gid } = args.owner.ids(&names).map_err(unknown)?;
     let wanted = |_: &dfs_fs::Entry| AttrChange {
         uid,
         gid,
@@ -64,7 +68,7 @@ async fn change(call: &Call, path: &OsString, args: &Args) -> Outcome {
     let (uid, gid) = (uid.unwrap_or(seen.uid), gid.unwrap_or(seen.gid));
     let more = match args.recursive {
         true => format!("  {}", figures::count(changed.entries, "entry", "entries")),
-        false => format!(" to {uid}:{gid}"),
+        false => format!(" to {}", names.owner(uid, gid)),
     };
     call.wrote(Wrote {
         kind: "AttrSet",

@@ -7,12 +7,13 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::moment::Moment;
 use dfs_cli::options::Format;
 use dfs_cli::output::{Column, List};
-use dfs_cli::owner::{parse_group, parse_user};
+use dfs_cli::owner::{self, Name, Names, Unknown, Wanted};
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::{Address, Code, Entry, Kind, Seen};
 use futures::TryStreamExt;
 use std::ffi::OsString;
+use std::sync::Arc;
 
 #[derive(clap::Args, Debug)]
 #[command(
@@ -91,12 +92,12 @@ struct Asked {
     /// The entry was modified after the entry at ADDRESS
     #[arg(long, value_name = "ADDRESS")]
     newer: Option<OsString>,
-    /// The entry belongs to this user: a number, or a name that this machine knows
-    #[arg(long, alias = "uid", value_parser = parse_user)]
-    user: Option<u32>,
-    /// The entry belongs to this group: a number, or a name that this machine knows
-    #[arg(long, alias = "gid", value_parser = parse_group)]
-    group: Option<u32>,
+    /// The entry belongs to this user: a number, or a name
+    #[arg(long, alias = "uid")]
+    user: Option<String>,
+    /// The entry belongs to this group: a number, or a name
+    #[arg(long, alias = "gid")]
+    group: Option<String>,
     /// The permissions are exactly 644, include all of -022, or include any of /111; also u=rw, -u+x, /a+x
     #[arg(long, value_name = "BITS", allow_hyphen_values = true)]
     perm: Option<Bits>,
@@ -123,11 +124,11 @@ struct Not {
     #[arg(long, value_name = "TYPE", value_delimiter = ',', value_enum)]
     not_type: Vec<Type>,
     /// The entry belongs to another user
-    #[arg(long, value_parser = parse_user, value_name = "USER")]
-    not_user: Vec<u32>,
+    #[arg(long, value_name = "USER")]
+    not_user: Vec<String>,
     /// The entry belongs to another group
-    #[arg(long, value_parser = parse_group, value_name = "GROUP")]
-    not_group: Vec<u32>,
+    #[arg(long, value_name = "GROUP")]
+    not_group: Vec<String>,
     /// The permissions do not match (see --perm)
     #[arg(long, value_name = "BITS", allow_hyphen_values = true)]
     not_perm: Vec<Bits>,
@@ -142,8 +143,8 @@ impl Not {
             names: [self.not_name.clone(), self.not_iname.clone()].concat(),
             paths: self.not_path.clone(),
             kinds: self.not_type.iter().map(|kind| kind.kind()).collect(),
-            uids: self.not_user.clone(),
-            gids: self.not_group.clone(),
+            uids: Vec::new(),
+            gids: Vec::new(),
             bits: self.not_perm.clone(),
             empty: self.not_empty,
         }
@@ -175,6 +176,7 @@ struct Finder<'a> {
     args: &'a Args,
     predicate: Predicate,
     detail: Detail,
+    names: Arc<Names>,
     list: List<'a>,
     lsn: u64,
 }
@@ -196,6 +198,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         },
         args: &args,
         detail,
+        names: Arc::default(),
         list: call.output.list("EntryList", columns),
         lsn: 0,
     };
@@ -225,8 +228,8 @@ async fn predicate(call: &Call, asked: &Asked) -> Outcome<Predicate> {
         minutes: asked.mmin,
         newer,
         older: marks(&asked.older_than, now_us)?,
-        uid: asked.user,
-        gid: asked.group,
+        uid: None,
+        gid: None,
         bits: asked.perm,
         empty: asked.empty,
         now_ns: i64::try_from(now_us)
@@ -256,6 +259,14 @@ impl Finder<'_> {
         // All entries are read at the same moment.
         let place = place.pinned(seen.lsn);
         self.lsn = seen.lsn;
+        self.look_up_owners(call, &place).await?;
+        if self.detail != Detail::Names {
+            self.names = call.names(&place).await?;
+            if self.names.are_of_cluster() {
+                self.list
+                    .set_columns(entry::columns_with_names(self.detail));
+            }
+        }
         if self.args.min_depth == 0 {
             self.entry(&seen, &place, &place.at).await?;
         }
@@ -278,6 +289,43 @@ impl Finder<'_> {
                 self.entry(&walked.entry, &place, &walked.address).await?;
             }
         }
+        Ok(())
+    }
+
+    /// Puts the numbers that the names have in this cluster into the conditions.
+    async fn look_up_owners(&mut self, call: &Call, place: &ResolvedAddress) -> Outcome {
+        let args = self.args;
+        let (asked, not) = (&args.asked, &args.not);
+        let mut wanted = Wanted::default();
+        for name in asked.user.iter().chain(&not.not_user) {
+            wanted.note(Name::User(name));
+        }
+        for name in asked.group.iter().chain(&not.not_group) {
+            wanted.note(Name::Group(name));
+        }
+        let names = call.names_for(place, &wanted, Unknown::Left).await?;
+        let uid = |name: &str, option: &str| {
+            let found = names.id(Name::User(name));
+            found.map_err(|why| owner::invalid(name, &format!("{option} <USER>"), &why))
+        };
+        let gid = |name: &str, option: &str| {
+            let found = names.id(Name::Group(name));
+            found.map_err(|why| owner::invalid(name, &format!("{option} <GROUP>"), &why))
+        };
+        self.predicate.uid = asked
+            .user
+            .as_ref()
+            .map(|it| uid(it, "--user"))
+            .transpose()?;
+        self.predicate.gid = asked
+            .group
+            .as_ref()
+            .map(|it| gid(it, "--group"))
+            .transpose()?;
+        let uids = not.not_user.iter().map(|it| uid(it, "--not-user"));
+        self.predicate.not.uids = uids.collect::<Outcome<_>>()?;
+        let gids = not.not_group.iter().map(|it| gid(it, "--not-group"));
+        self.predicate.not.gids = gids.collect::<Outcome<_>>()?;
         Ok(())
     }
 
@@ -346,6 +394,7 @@ impl Finder<'_> {
         let path = at.path();
         let shown = [b"/", path].concat();
         let mut item = entry::item(entry, path, &shown, self.detail);
+        entry::show_names(&mut item, entry, &self.names);
         if self.detail == Detail::Names {
             item.cells = vec![quote::shown(&shown)];
         }

@@ -5,6 +5,7 @@ use crate::links;
 use dfs_cli::address;
 use dfs_cli::failure::Outcome;
 use dfs_cli::output::Gathering;
+use dfs_cli::owner::Names;
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::{Entry, Kind};
@@ -13,8 +14,8 @@ use std::ffi::OsString;
 
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "The output has the form of getfacl(1). Names of users and groups are looked up on \
-        this machine. ACLs are stored, but not enforced yet.
+    after_help = "The output has the form of getfacl(1). Names of users and groups are those of the cluster, or of \
+        this machine if the cluster has no users. ACLs are stored, but not enforced yet.
 
 Examples:
   dfsctl getfacl /demo/a.txt
@@ -40,7 +41,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 
 async fn show(call: &Call, path: &OsString, recursive: bool) -> Outcome {
     let (place, seen) = links::follow(call.place(path).await?).await?;
-    block(call, &seen.value, place.at.path(), seen.lsn)?;
+    let names = call.names(&place).await?;
+    block(call, &seen.value, place.at.path(), seen.lsn, &names)?;
     if !recursive || !seen.is_directory() {
         return Ok(());
     }
@@ -49,17 +51,18 @@ async fn show(call: &Call, path: &OsString, recursive: bool) -> Outcome {
     let mut walked = std::pin::pin!(walked);
     while let Some(found) = walked.try_next().await? {
         if found.entry.kind != Kind::Symlink {
-            block(call, &found.entry, found.address.path(), seen.lsn)?;
+            block(call, &found.entry, found.address.path(), seen.lsn, &names)?;
         }
     }
     Ok(())
 }
 
-fn block(call: &Call, of: &Entry, path: &[u8], lsn: u64) -> Outcome {
+fn block(call: &Call, of: &Entry, path: &[u8], lsn: u64, names: &Names) -> Outcome {
     let mut fields = entry::to_json(of, path);
-    fields["acl"] = acl::to_json(of);
+    entry::put_names(&mut fields, of, names);
+    fields["acl"] = acl::to_json(of, names);
     let shown = quote::shown(&[b"/", path].concat());
-    let text = acl::shown(of, &shown).join("\n") + "\n";
+    let text = acl::shown(of, &shown, names).join("\n") + "\n";
     let name = address::escape(path);
     call.output.data("Acl", lsn, fields, &name, &text)
 }

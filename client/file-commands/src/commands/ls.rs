@@ -8,11 +8,13 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
 use dfs_cli::options::Format;
 use dfs_cli::output::{Item, List};
+use dfs_cli::owner::Names;
 use dfs_cli::walk::Listing;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::{Entry, Seen};
 use std::cmp::Reverse;
 use std::ffi::OsString;
+use std::sync::Arc;
 
 #[derive(clap::Args, Debug)]
 #[command(
@@ -106,6 +108,7 @@ struct Lister<'a> {
     args: &'a Args,
     titled: bool,
     detail: Detail,
+    names: Arc<Names>,
     list: List<'a>,
     /// The LSN of the last page.
     lsn: u64,
@@ -125,6 +128,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         args: &args,
         titled: args.recursive || paths.len() > 1,
         detail,
+        names: Arc::default(),
         list,
         lsn: 0,
         more: false,
@@ -209,6 +213,13 @@ impl Lister<'_> {
             seen,
             mut listing,
         } = found;
+        if self.detail != Detail::Names {
+            self.names = self.call.names(&place).await?;
+            if self.names.are_of_cluster() {
+                self.list
+                    .set_columns(entry::columns_with_names(self.detail));
+            }
+        }
         if self.args.directory || !seen.value.is_directory() {
             self.lsn = seen.lsn;
             let shown = [b"/", place.at.path()].concat();
@@ -257,6 +268,7 @@ impl Lister<'_> {
 
     fn item(&self, entry: &Entry, path: &[u8], shown: &[u8]) -> Item {
         let mut item = entry::item(entry, path, shown, self.detail);
+        entry::show_names(&mut item, entry, &self.names);
         // The size of a directory is a number of entries, not of bytes.
         if self.args.human.readable && entry.is_file() && self.detail != Detail::Names {
             item.cells[entry::SIZE_AT] = figures::bytes(entry.size);

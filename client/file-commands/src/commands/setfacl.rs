@@ -3,6 +3,7 @@ use crate::acl::{self, Perms, Spec, for_kind};
 use crate::links;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
+use dfs_cli::owner::{IdOf, Unknown, Wanted};
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::{Kind, v1};
@@ -19,7 +20,7 @@ use std::ffi::OsString;
         you give the mask, it is the union of the permissions that it limits. If an ACL has a mask, chmod \
         changes the mask instead of the permissions of the group.
 
-Names are looked up on this machine and stored as numbers. If ADDRESS is a symlink, the ACL of its \
+Names are looked up as by chown, and stored as numbers. If ADDRESS is a symlink, the ACL of its \
         target is changed. ACLs are stored, but not enforced yet.
 
 Examples:
@@ -53,17 +54,30 @@ pub struct Args {
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
-    let change = change_of(&args)?;
+    // Checks the syntax before any request, and collects the names.
+    let (mut all, mut given) = (Wanted::default(), Wanted::default());
+    change_of(&args, &mut |name| Ok(all.note(name)))?;
+    for text in [&args.modify, &args.set] {
+        spec(text, Perms::Given, &mut |name| Ok(given.note(name)))?;
+    }
     let paths = call.meant(&args.paths).await?;
-    call.each(&paths, |path| set(call, path, &change, args.recursive))
+    let named = Named { all, given };
+    call.each(&paths, |path| set(call, path, &args, &named))
         .await
 }
 
-fn spec(text: &Option<String>, perms: Perms) -> Outcome<Spec> {
+/// The names in the entries.
+struct Named {
+    all: Wanted,
+    /// The names that get permissions. The cluster adds them if it lacks them.
+    given: Wanted,
+}
+
+fn spec(text: &Option<String>, perms: Perms, id_of: &mut IdOf<'_>) -> Outcome<Spec> {
     let Some(text) = text else {
         return Ok(Spec::default());
     };
-    acl::parse(text, perms).map_err(|why| {
+    acl::parse(text, perms, id_of).map_err(|why| {
         let what = format!("cannot understand the entries `{text}`");
         Failure::usage(
             what,
@@ -73,12 +87,12 @@ fn spec(text: &Option<String>, perms: Perms) -> Outcome<Spec> {
     })
 }
 
-fn change_of(args: &Args) -> Outcome<v1::SetAcl> {
+fn change_of(args: &Args, id_of: &mut IdOf<'_>) -> Outcome<v1::SetAcl> {
     let (modify, remove) = (
-        spec(&args.modify, Perms::Given)?,
-        spec(&args.remove, Perms::None)?,
+        spec(&args.modify, Perms::Given, id_of)?,
+        spec(&args.remove, Perms::None, id_of)?,
     );
-    let set = spec(&args.set, Perms::Given)?;
+    let set = spec(&args.set, Perms::Given, id_of)?;
     Ok(v1::SetAcl {
         remove_access: args.remove_all || !set.access.is_empty(),
         remove_default: args.remove_all || args.remove_default || !set.default.is_empty(),
@@ -90,11 +104,15 @@ fn change_of(args: &Args) -> Outcome<v1::SetAcl> {
     })
 }
 
-async fn set(call: &Call, path: &OsString, change: &v1::SetAcl, recursive: bool) -> Outcome {
+async fn set(call: &Call, path: &OsString, args: &Args, named: &Named) -> Outcome {
+    let recursive = args.recursive;
     if recursive {
         call.options.one_record("-R changes many entries")?;
     }
     let (place, seen) = links::follow(call.target(path).await?).await?;
+    call.names_for(&place, &named.given, Unknown::Added).await?;
+    let names = call.names_for(&place, &named.all, Unknown::Left).await?;
+    let change = &change_of(args, &mut |name| names.id(name))?;
     let (entries, lsn) = match recursive && seen.is_directory() {
         true => {
             let first = place.fs.set_acl(&place.at, change.clone()).await?;

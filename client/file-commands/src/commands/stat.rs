@@ -7,6 +7,7 @@ use dfs_cli::calendar;
 use dfs_cli::failure::Outcome;
 use dfs_cli::figures;
 use dfs_cli::output::{Column, Item};
+use dfs_cli::owner::Names;
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::{Entry, Kind, Seen, When};
@@ -39,8 +40,10 @@ async fn show(call: &Call, path: &OsString, dereference: bool) -> Outcome {
         false => links::listed(place).await?,
     };
     let stored = Stored::find(&place, &seen).await?;
-    let (columns, cells) = lines(&seen.value, place.at.path(), seen.lsn, &stored);
+    let names = call.names(&place).await?;
+    let (columns, cells) = lines(&seen, place.at.path(), &stored, &names);
     let mut json = entry::to_json(&seen.value, place.at.path());
+    entry::put_names(&mut json, &seen.value, &names);
     if !stored.policies.is_empty() {
         json["stored"] = stored.policies.into();
     }
@@ -80,7 +83,13 @@ impl Stored {
     }
 }
 
-fn lines(entry: &Entry, path: &[u8], lsn: u64, stored: &Stored) -> (Vec<Column>, Vec<String>) {
+fn lines(
+    seen: &Seen<Entry>,
+    path: &[u8],
+    stored: &Stored,
+    names: &Names,
+) -> (Vec<Column>, Vec<String>) {
+    let (entry, lsn) = (&seen.value, seen.lsn);
     let mut lines = vec![
         ("path", quote::shown(&[b"/", path].concat())),
         ("type", entry.kind_name().to_string()),
@@ -108,7 +117,7 @@ fn lines(entry: &Entry, path: &[u8], lsn: u64, stored: &Stored) -> (Vec<Column>,
     let time = calendar::format(entry.log_time_us);
     lines.extend([
         ("mode", format!("{:04o}", entry.mode)),
-        ("owner", format!("{}:{}", entry.uid, entry.gid)),
+        ("owner", names.owner(entry.uid, entry.gid)),
         ("modified", calendar::format_mtime_ns(entry.mtime_ns)),
         ("inode", entry.inode.to_string()),
         ("links", entry.links.to_string()),
