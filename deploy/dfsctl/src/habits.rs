@@ -23,9 +23,9 @@ const HABITS: &[Habit] = &[
         advice: "Add a moment to the address: dfsctl ls /demo@-1h",
     },
     Habit {
-        typed: &["users", "user", "useradd", "login"],
-        why: "dfs has no users of its own yet: owners and permissions are stored, but not enforced",
-        advice: "Set the owner of files: dfsctl chown 1000:1000 /demo",
+        typed: &["users", "useradd", "adduser", "login"],
+        why: "users are managed with another command",
+        advice: "Run dfsctl user list; add one with dfsctl user add alice",
     },
     Habit {
         typed: &["quota", "quotas"],

@@ -131,7 +131,7 @@ mod tests {
     fn commands_of_other_tools_get_the_command_that_does_the_same() {
         for (typed, advice) in [
             ("undelete /demo", "dfsctl cp /demo@-1h /demo"),
-            ("users", "dfsctl chown"),
+            ("users", "dfsctl user list"),
             ("quota", "dfsctl du"),
             ("mirror", "dfsctl sync"),
             ("check /", "dfsctl fsck"),

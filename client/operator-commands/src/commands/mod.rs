@@ -1,4 +1,5 @@
 //! The commands. Each has its own file. This file has their names.
+mod access;
 mod balance;
 pub(crate) mod config;
 mod connect;
@@ -7,6 +8,7 @@ mod fsck;
 mod gc;
 mod group;
 mod job;
+mod key;
 mod log;
 mod log_confirm;
 mod log_snapshot;
@@ -14,10 +16,13 @@ mod log_voids;
 mod node;
 mod profile;
 mod rack;
+mod role;
 mod safemode;
 mod scrub;
 mod status;
+mod token;
 mod top;
+mod user;
 mod verify;
 mod version;
 mod why;
@@ -63,6 +68,18 @@ pub enum Command {
     /// Show and set the racks of machines
     #[command(subcommand)]
     Rack(rack::Args),
+    /// Add, change and remove users and their groups
+    #[command(subcommand)]
+    User(user::Args),
+    /// Show and set what users may do with the cluster
+    #[command(subcommand)]
+    Role(role::Args),
+    /// Create and delete the access keys with which users sign in
+    #[command(subcommand)]
+    Key(key::Args),
+    /// Issue and revoke short-lived tokens, and accept those of other issuers
+    #[command(subcommand)]
+    Token(token::Args),
     /// Show the health of the cluster, and what to do about problems
     Status(status::Args),
     /// Show the load of each member, per second
@@ -99,6 +116,10 @@ impl Command {
                     | Command::Scrub(_)
                     | Command::Group(_)
                     | Command::Job(_)
+                    | Command::User(_)
+                    | Command::Role(_)
+                    | Command::Key(_)
+                    | Command::Token(_)
                     | Command::Safemode(_)
                     | Command::Node(_)
                     | Command::Rack(_)
@@ -114,6 +135,7 @@ impl Command {
             Command::Gc(_) => "free space",
             Command::Balance(_) => "balance disks",
             Command::Safemode(_) => "set safe mode",
+            Command::User(_) | Command::Role(_) | Command::Key(_) | Command::Token(_) => "do",
             Command::Scrub(_)
             | Command::Job(_)
             | Command::Node(_)
@@ -147,6 +169,10 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Fsck(args) => Box::pin(fsck::run(call, args)).await,
         Command::Group(args) => Box::pin(group::run(call, args)).await,
         Command::Job(args) => Box::pin(job::run(call, args)).await,
+        Command::User(args) => Box::pin(user::run(call, args)).await,
+        Command::Role(args) => Box::pin(role::run(call, args)).await,
+        Command::Key(args) => Box::pin(key::run(call, args)).await,
+        Command::Token(args) => Box::pin(token::run(call, args)).await,
         Command::Safemode(args) => Box::pin(safemode::run(call, args)).await,
         Command::Verify(args) => Box::pin(verify::run(call, args)).await,
         Command::Status(args) => Box::pin(status::run(call, args)).await,

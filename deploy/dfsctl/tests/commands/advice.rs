@@ -36,6 +36,7 @@ const ADVICE: &[(&str, Tried)] = &[
     ("job get", Looks),
     ("job list", Looks),
     ("job resume", By("jobs")),
+    ("key", By("users")),
     ("log confirm-clocks", By("examples")),
     ("log show", Looks),
     (
@@ -64,6 +65,7 @@ const ADVICE: &[(&str, Tried)] = &[
     ),
     ("put", By("files_that_are_lost_are_named_by_the_advice")),
     ("rack set", By("racks")),
+    ("role", By("users")),
     ("safemode", By("safemode")),
     (
         "serve",
@@ -74,7 +76,9 @@ const ADVICE: &[(&str, Tried)] = &[
     ("stat", Looks),
     ("status", Looks),
     ("sync", By("files_that_are_lost_are_named_by_the_advice")),
+    ("token", By("users")),
     ("top", Looks),
+    ("user", By("users")),
     ("verify digest", Looks),
     ("xattr list", Looks),
 ];

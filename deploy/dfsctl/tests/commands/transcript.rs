@@ -61,6 +61,11 @@ fn safemode() {
 }
 
 #[test]
+fn users() {
+    replay("users");
+}
+
+#[test]
 fn jobs() {
     replay("jobs");
 }
