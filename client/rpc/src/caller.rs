@@ -1,6 +1,6 @@
 //! A `Caller` is the user or process that calls a role. It also says how the role knows that.
 //!
-//! The server's side of the transport makes the `Caller` of each call. As long as connections prove nothing more, it
+//! The server's side of the transport makes the `Caller` of each call. If the call proves nothing, the `Caller`
 //! contains what the other process claims. A role decides by the `Caller` alone, never by fields of a request.
 mod headers;
 mod verified;
@@ -90,6 +90,19 @@ impl Caller {
             authentication: Authentication::User,
             address,
             verified: Some(Arc::new(verified)),
+        }
+    }
+
+    /// Returns this caller with the address of its connection.
+    pub(crate) fn at(self, address: Option<SocketAddr>) -> Caller {
+        Caller { address, ..self }
+    }
+
+    /// Returns this caller for a connection with the certificate of a member. A member is believed whom it names.
+    pub(crate) fn into_member(self) -> Caller {
+        Caller {
+            authentication: Authentication::Member,
+            ..self
         }
     }
 

@@ -1,10 +1,11 @@
 //! Finds a role. A role of this process is called directly, others over connections that stay open.
 use crate::caller::{Caller, Speaker};
+use crate::credentials::{Credentials, needs_tls};
 use crate::leading::{Dial, Leading};
 use crate::lineage::Run;
 use crate::remote::{
     Connection, RemoteFigures, RemoteLogUnit, RemoteMaterializer, RemotePeer, RemoteSequencer,
-    keep_spans, spans,
+    identified, keep_spans, spans,
 };
 use crate::roles::{Connector, Figures, LogUnit, Materializer, Peer, PeerConnector, Sequencer};
 use crate::serve::SharedRoles;
@@ -13,7 +14,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use dfs_env::Env;
 use dfs_wire::limits::PROTOCOL_VERSION;
-use dfs_wire::{Refusal, v1};
+use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -71,6 +72,34 @@ impl NodeConnector {
         self.speaker.set(caller);
     }
 
+    /// Sends these credentials with all later calls. Call it before the first one, and again to replace a token.
+    /// Connections without TLS are then refused.
+    pub fn sign_in(&self, credentials: Credentials) {
+        self.speaker.sign_in(&credentials);
+        self.connections.lock().retain(|_, kept| kept.is_encrypted);
+    }
+
+    /// Asks the sequencers which user they take this process for, and returns the first answer.
+    ///
+    /// # Errors
+    /// The error of the last one, if none answers.
+    pub async fn identified(&self) -> Result<v1::Identified, Refusal> {
+        let mut asking = stream::FuturesUnordered::new();
+        asking.extend(self.sequencers.iter().map(|at| self.identified_at(at)));
+        let mut last = Refusal::new(Code::Unavailable, "sequencer", "no address is configured");
+        while let Some(answer) = asking.next().await {
+            match answer {
+                Ok(user) => return Ok(user),
+                Err(refusal) => last = refusal,
+            }
+        }
+        Err(last)
+    }
+
+    async fn identified_at(&self, address: &str) -> Result<v1::Identified, Refusal> {
+        identified(&self.connection(address).await?).await
+    }
+
     /// Returns the run of the system that this process uses; see [`Run`].
     pub fn run(&self) -> Run {
         self.leading.run()
@@ -98,6 +127,9 @@ impl NodeConnector {
         }
         let greeting = self.greeting.lock().clone();
         let connection = Connection::open(address, greeting, self.speaker.clone()).await?;
+        if !connection.is_encrypted && self.speaker.has_credentials() {
+            return Err(needs_tls(address));
+        }
         self.connections
             .lock()
             .insert(address.to_string(), connection.clone());

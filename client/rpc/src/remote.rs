@@ -4,6 +4,7 @@ mod log_unit;
 mod materializer;
 mod peer;
 mod sequencer;
+mod sign_in;
 mod traces;
 
 pub(crate) use figures::RemoteFigures;
@@ -11,6 +12,7 @@ pub(crate) use log_unit::RemoteLogUnit;
 pub(crate) use materializer::RemoteMaterializer;
 pub(crate) use peer::RemotePeer;
 pub(crate) use sequencer::RemoteSequencer;
+pub(crate) use sign_in::identified;
 pub(crate) use traces::{keep_spans, spans};
 
 use crate::caller::{Caller, Speaker};
@@ -114,6 +116,9 @@ impl Connection {
     pub(crate) fn opening<T>(&self, caller: &Caller, message: T) -> tonic::Request<T> {
         let mut request = add_trace(tonic::Request::new(message));
         self.speaker.name_caller(caller, &mut request);
+        if self.is_encrypted {
+            self.speaker.add_credentials(&mut request);
+        }
         request
     }
 

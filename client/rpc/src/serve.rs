@@ -1,17 +1,26 @@
 //! Serves the roles of this process on one port. Each role has its own gRPC service.
 mod admin;
+mod admit;
+mod entrance;
 mod figures;
+mod lasting;
 mod log_unit;
 mod materializer;
 mod peer;
+mod refusals;
 mod sequencer;
+mod sign_in;
 mod traces;
 
+pub use refusals::refused_calls;
+
 use crate::access::Gate;
-use crate::caller::{Caller, caller_of};
+use crate::caller::Caller;
+use crate::credentials::Verifier;
 use crate::roles::{Answers, Figures, LogUnit, Materializer, Peer, Requests, Sequencer};
 use crate::status::to_status;
-use crate::trace::{TraceContext, trace_of};
+use crate::trace::TraceContext;
+use admit::Needs;
 use dfs_wire::limits::{MESSAGE_BYTES_MAX, PROTOCOL_VERSION};
 use dfs_wire::v1::admin_server::AdminServer;
 use dfs_wire::v1::figures_server::FiguresServer;
@@ -20,8 +29,10 @@ use dfs_wire::v1::log_unit_server::LogUnitServer;
 use dfs_wire::v1::materializer_server::MaterializerServer;
 use dfs_wire::v1::peer_server::PeerServer;
 use dfs_wire::v1::sequencer_server::SequencerServer;
+use dfs_wire::v1::sign_in_server::SignInServer;
 use dfs_wire::v1::traces_server::TracesServer;
 use dfs_wire::{Code, DESCRIPTORS, Refusal, v1};
+use entrance::{Entrance, UNKNOWN_BYTES_MAX};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
@@ -103,7 +114,7 @@ async fn serve_until(
     roles: SharedRoles,
     stop: BoxFuture<'static, ()>,
 ) -> Result<(), tonic::transport::Error> {
-    let front = Front { roles };
+    let front = Front::new(roles);
     let described = || {
         let describing = tonic_reflection::server::Builder::configure();
         describing.register_encoded_file_descriptor_set(DESCRIPTORS)
@@ -121,7 +132,11 @@ async fn serve_until(
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
         .max_frame_size(Some(1 << 20))
-        .add_service(HandshakeServer::new(front.clone()))
+        .layer(Entrance(front.clone()))
+        .add_service(
+            HandshakeServer::new(front.clone()).max_decoding_message_size(UNKNOWN_BYTES_MAX),
+        )
+        .add_service(SignInServer::new(front.clone()).max_decoding_message_size(UNKNOWN_BYTES_MAX))
         .add_service(
             SequencerServer::new(front.clone())
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -163,9 +178,19 @@ async fn serve_until(
 #[derive(Clone)]
 struct Front {
     roles: SharedRoles,
+    verifier: Arc<Verifier>,
+    refusals: Arc<refusals::Refusals>,
 }
 
 impl Front {
+    fn new(roles: SharedRoles) -> Front {
+        Front {
+            roles,
+            verifier: Arc::default(),
+            refusals: Arc::default(),
+        }
+    }
+
     fn sequencer(&self) -> Result<Arc<dyn Sequencer>, Status> {
         self.roles
             .read()
@@ -220,14 +245,8 @@ struct Call {
     caller: Caller,
     /// The sampled request for which the call is made.
     trace: Option<TraceContext>,
-}
-
-fn arrived<T>(request: Request<T>) -> (Call, T) {
-    let call = Call {
-        caller: caller_of(&request),
-        trace: trace_of(request.metadata()),
-    };
-    (call, request.into_inner())
+    /// `None`: nothing ends the streams of the call.
+    admission: Option<lasting::Admission>,
 }
 
 /// Returns the messages of a client. The stream ends at the first broken message, as if the client had closed it.

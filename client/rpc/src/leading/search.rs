@@ -73,6 +73,8 @@ pub(super) async fn search(
             }
             // The answer of a copy is a better explanation than that the system itself does not answer.
             Some(Err(_)) if matches!(last.code(), Code::Mismatch | Code::LogWentBack) => {}
+            // So is a refusal of the credentials.
+            Some(Err(_)) if last.code() == Code::Denied => {}
             Some(Err(refusal)) => last = refusal,
             None => return later.or(follower).ok_or(last),
         }

@@ -1,8 +1,9 @@
 //! The gRPC service of log units. It passes calls to the role's trait. The first message says which unit is meant.
-use super::{Awaited, Front, Outbound, answer, arrived, inbound, outbound};
+use super::admit::{ADMINISTER, OPERATE};
+use super::{Awaited, Front, Needs, Outbound, answer, inbound};
 use crate::roles::Requests;
 use crate::status::to_status;
-use crate::trace::{trace_of, within};
+use crate::trace::within;
 use dfs_wire::v1;
 use dfs_wire::v1::log_unit_server::LogUnit;
 use dfs_wire::v1::store_part::Part;
@@ -23,10 +24,10 @@ impl LogUnit for Front {
         &self,
         request: Request<Streaming<v1::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, Needs::Member, "append to the log")?;
         let asked = async {
-            let (first, frames) = first_of(inbound(message)).await?;
-            outbound(self.unit(first.unit_id)?.append(&call.caller, frames).await)
+            let (first, frames) = call.during(first_of(call.inbound(message))).await?;
+            call.outbound(self.unit(first.unit_id)?.append(&call.caller, frames).await)
         };
         within(call.trace, asked).await
     }
@@ -35,9 +36,9 @@ impl LogUnit for Front {
         &self,
         request: Request<v1::ScanRequest>,
     ) -> Result<Response<Self::ScanStream>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, ADMINISTER, "read the log")?;
         let asked = async {
-            outbound(
+            call.outbound(
                 self.unit(message.unit_id)?
                     .scan(&call.caller, message)
                     .await,
@@ -50,7 +51,7 @@ impl LogUnit for Front {
         &self,
         request: Request<Streaming<v1::StorePart>>,
     ) -> Result<Response<v1::Stored>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, Needs::SignedIn, "store an extent")?;
         let asked = async {
             let (first, parts) = first_of(inbound(message)).await?;
             let Some(Part::Header(header)) = first.part else {
@@ -62,16 +63,16 @@ impl LogUnit for Front {
             };
             answer(self.unit(header.unit_id)?.store(&call.caller, parts).await)
         };
-        within(call.trace, asked).await
+        within(call.trace, call.during(asked)).await
     }
 
     async fn load(
         &self,
         request: Request<v1::LoadRequest>,
     ) -> Result<Response<Self::LoadStream>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, Needs::SignedIn, "load an extent")?;
         let asked = async {
-            outbound(
+            call.outbound(
                 self.unit(message.unit_id)?
                     .load(&call.caller, message)
                     .await,
@@ -84,24 +85,24 @@ impl LogUnit for Front {
         &self,
         request: Request<v1::UnitStatusRequest>,
     ) -> Result<Response<v1::UnitStatusAnswer>, Status> {
-        let context = trace_of(request.metadata());
+        // `df` needs it.
+        let (call, request) = self.admit(request, Needs::SignedIn, "show a unit")?;
         let asked = async {
-            let request = request.into_inner();
             let id = request.unit_id;
             let unit = self.unit(id);
             let unit = unit.map_err(|absent| self.not_yet(Awaited::Unit(id), absent))?;
             answer(unit.status(request).await)
         };
-        within(context, asked).await
+        within(call.trace, asked).await
     }
 
     async fn fetch(
         &self,
         request: Request<v1::FetchRequest>,
     ) -> Result<Response<Self::FetchStream>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, Needs::Member, "copy the log")?;
         let asked = async {
-            outbound(
+            call.outbound(
                 self.unit(message.unit_id)?
                     .fetch(&call.caller, message)
                     .await,
@@ -114,7 +115,7 @@ impl LogUnit for Front {
         &self,
         request: Request<v1::DeleteRequest>,
     ) -> Result<Response<v1::Deleted>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, Needs::Member, "delete extents")?;
         let asked = async {
             let unit = self.unit(message.unit_id)?;
             answer(unit.delete_extents(&call.caller, message).await)
@@ -126,7 +127,7 @@ impl LogUnit for Front {
         &self,
         request: Request<v1::ScrubRequest>,
     ) -> Result<Response<v1::ScrubStarted>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, OPERATE, "scrub a unit")?;
         let asked = async {
             let unit = self.unit(message.unit_id)?;
             answer(unit.scrub_extents(&call.caller, message).await)
@@ -138,9 +139,9 @@ impl LogUnit for Front {
         &self,
         request: Request<v1::ReportRequest>,
     ) -> Result<Response<Self::ReportExtentsStream>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, Needs::Member, "list extents")?;
         let asked = async {
-            outbound(
+            call.outbound(
                 self.unit(message.unit_id)?
                     .report_extents(&call.caller, message)
                     .await,
@@ -153,9 +154,9 @@ impl LogUnit for Front {
         &self,
         request: Request<v1::MendRequest>,
     ) -> Result<Response<Self::MendExtentsStream>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, Needs::Member, "repair extents")?;
         let asked = async {
-            outbound(
+            call.outbound(
                 self.unit(message.unit_id)?
                     .mend_extents(&call.caller, message)
                     .await,

@@ -1,5 +1,6 @@
 //! The gRPC service of the materializer. It passes calls to the role's trait.
-use super::{Awaited, Front, Outbound, answer, arrived, inbound, outbound};
+use super::admit::OBSERVE;
+use super::{Awaited, Front, Needs, Outbound, answer};
 use crate::trace::within;
 use dfs_wire::v1;
 use dfs_wire::v1::materializer_server::Materializer;
@@ -13,11 +14,11 @@ impl Materializer for Front {
         &self,
         request: Request<Streaming<v1::RequestBatch>>,
     ) -> Result<Response<Self::RequestsStream>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, Needs::SignedIn, "use files")?;
         let asked = async {
-            outbound(
+            call.outbound(
                 self.materializer()?
-                    .requests(&call.caller, inbound(message))
+                    .requests(&call.caller, call.inbound(message))
                     .await,
             )
         };
@@ -26,11 +27,25 @@ impl Materializer for Front {
 
     async fn materializer_status(
         &self,
-        _: Request<v1::MaterializerStatusRequest>,
+        request: Request<v1::MaterializerStatusRequest>,
     ) -> Result<Response<v1::MaterializerStatusAnswer>, Status> {
+        // `df`, `setrep` and transfers need it.
+        let (call, _) = self.admit(request, Needs::SignedIn, "show a materializer")?;
         let materializer = self.materializer();
         let materializer =
             materializer.map_err(|absent| self.not_yet(Awaited::Materializer, absent))?;
-        answer(materializer.status().await)
+        let status = materializer.status().await;
+        match OBSERVE.check(&call.caller, "show paths") {
+            Ok(()) => answer(status),
+            Err(_) => answer(status.map(without_paths)),
+        }
     }
+}
+
+/// Removes the paths of conversions and merges, because they may be in directories that the user cannot list.
+fn without_paths(mut status: v1::MaterializerStatusAnswer) -> v1::MaterializerStatusAnswer {
+    for job in status.conversions.iter_mut().chain(&mut status.merges) {
+        job.path.clear();
+    }
+    status
 }

@@ -1,6 +1,7 @@
 //! The gRPC service of a voter for the other voters. The first message says which voter is meant.
+use super::admit::reconnect;
 use super::log_unit::first_of;
-use super::{Front, Outbound, absent, answer, arrived, inbound, outbound};
+use super::{Call, Front, Needs, Outbound, absent, answer};
 use crate::roles;
 use dfs_wire::format::addressed_voter;
 use dfs_wire::v1;
@@ -9,6 +10,12 @@ use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 
 impl Front {
+    /// Never answers DENIED: a voter takes that to mean that it was removed from the group.
+    fn admit_voter<T>(&self, request: Request<T>) -> Result<(Call, T), Status> {
+        self.admit(request, Needs::Member, "act as a sequencer")
+            .map_err(reconnect)
+    }
+
     fn peer(&self, head: Option<&v1::PeerHead>) -> Result<Arc<dyn roles::Peer>, Status> {
         let (voter, _) = addressed_voter(head.map_or(0, |head| head.to));
         let found = self.roles.read().peers.get(&voter).cloned();
@@ -24,9 +31,9 @@ impl Peer for Front {
         &self,
         request: Request<Streaming<v1::ReplicateRequest>>,
     ) -> Result<Response<Self::ReplicateStream>, Status> {
-        let (call, message) = arrived(request);
-        let (first, requests) = first_of(inbound(message)).await?;
-        outbound(
+        let (call, message) = self.admit_voter(request)?;
+        let (first, requests) = call.during(first_of(call.inbound(message))).await?;
+        call.outbound(
             self.peer(first.head.as_ref())?
                 .replicate(&call.caller, requests)
                 .await,
@@ -34,7 +41,7 @@ impl Peer for Front {
     }
 
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::Voted>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit_voter(request)?;
         answer(
             self.peer(message.head.as_ref())?
                 .vote(&call.caller, message)
@@ -46,20 +53,18 @@ impl Peer for Front {
         &self,
         request: Request<Streaming<v1::SnapshotPart>>,
     ) -> Result<Response<v1::SnapshotInstalled>, Status> {
-        let (call, message) = arrived(request);
-        let (first, parts) = first_of(inbound(message)).await?;
-        answer(
-            self.peer(first.head.as_ref())?
-                .install_snapshot(&call.caller, parts)
-                .await,
-        )
+        let (call, message) = self.admit_voter(request)?;
+        let (first, parts) = call.during(first_of(call.inbound(message))).await?;
+        let peer = self.peer(first.head.as_ref())?;
+        let installed = async { answer(peer.install_snapshot(&call.caller, parts).await) };
+        call.during(installed).await
     }
 
     async fn transfer_leader(
         &self,
         request: Request<v1::TransferLeaderRequest>,
     ) -> Result<Response<v1::LeaderTransferred>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit_voter(request)?;
         answer(
             self.peer(message.head.as_ref())?
                 .transfer_leader(&call.caller, message)

@@ -1,5 +1,6 @@
 //! The gRPC service of the sequencer. It passes calls to the role's trait.
-use super::{Front, Outbound, answer, arrived, inbound, outbound};
+use super::admit::{ADMINISTER, OBSERVE, OPERATE};
+use super::{Front, Needs, Outbound, answer};
 use crate::trace::within;
 use dfs_wire::v1;
 use dfs_wire::v1::sequencer_server::Sequencer;
@@ -15,7 +16,7 @@ impl Sequencer for Front {
         &self,
         request: Request<v1::RegisterRequest>,
     ) -> Result<Response<v1::Registered>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, Needs::Member, "register a process")?;
         let asked = async { answer(self.sequencer()?.register(&call.caller, message).await) };
         within(call.trace, asked).await
     }
@@ -24,11 +25,11 @@ impl Sequencer for Front {
         &self,
         request: Request<Streaming<v1::Beat>>,
     ) -> Result<Response<Self::KeepAliveStream>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, Needs::Member, "send heartbeats")?;
         let asked = async {
-            outbound(
+            call.outbound(
                 self.sequencer()?
-                    .keep_alive(&call.caller, inbound(message))
+                    .keep_alive(&call.caller, call.inbound(message))
                     .await,
             )
         };
@@ -39,7 +40,7 @@ impl Sequencer for Front {
         &self,
         request: Request<v1::OpenLaneRequest>,
     ) -> Result<Response<v1::LaneOpened>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, Needs::Member, "open a lane")?;
         let asked = async { answer(self.sequencer()?.open_lane(&call.caller, message).await) };
         within(call.trace, asked).await
     }
@@ -48,7 +49,7 @@ impl Sequencer for Front {
         &self,
         request: Request<v1::MoveLaneRequest>,
     ) -> Result<Response<v1::LaneMoved>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, Needs::Member, "move a lane")?;
         let asked = async { answer(self.sequencer()?.move_lane(&call.caller, message).await) };
         within(call.trace, asked).await
     }
@@ -57,9 +58,14 @@ impl Sequencer for Front {
         &self,
         request: Request<Streaming<v1::UnitReport>>,
     ) -> Result<Response<Self::UnitStream>, Status> {
-        let (call, message) = arrived(request);
-        let asked =
-            async { outbound(self.sequencer()?.unit(&call.caller, inbound(message)).await) };
+        let (call, message) = self.admit(request, Needs::Member, "report as a log unit")?;
+        let asked = async {
+            call.outbound(
+                self.sequencer()?
+                    .unit(&call.caller, call.inbound(message))
+                    .await,
+            )
+        };
         within(call.trace, asked).await
     }
 
@@ -67,8 +73,9 @@ impl Sequencer for Front {
         &self,
         request: Request<v1::SubscribeRequest>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
-        let (call, message) = arrived(request);
-        let asked = async { outbound(self.sequencer()?.subscribe(&call.caller, message).await) };
+        let (call, message) = self.admit(request, ADMINISTER, "read the log")?;
+        let asked =
+            async { call.outbound(self.sequencer()?.subscribe(&call.caller, message).await) };
         within(call.trace, asked).await
     }
 
@@ -76,15 +83,17 @@ impl Sequencer for Front {
         &self,
         request: Request<v1::EndRequest>,
     ) -> Result<Response<v1::EndAnswer>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, Needs::SignedIn, "read the end of the log")?;
         let asked = async { answer(self.sequencer()?.end(&call.caller, message).await) };
         within(call.trace, asked).await
     }
 
     async fn sequencer_status(
         &self,
-        _: Request<v1::SequencerStatusRequest>,
+        request: Request<v1::SequencerStatusRequest>,
     ) -> Result<Response<v1::SequencerStatusAnswer>, Status> {
+        // Every client finds the leader and the materializers by it.
+        self.admit(request, Needs::SignedIn, "list the members")?;
         answer(self.sequencer()?.status().await)
     }
 
@@ -92,7 +101,7 @@ impl Sequencer for Front {
         &self,
         request: Request<v1::HistoryRequest>,
     ) -> Result<Response<v1::HistoryAnswer>, Status> {
-        let (call, _) = arrived(request);
+        let (call, _) = self.admit(request, OBSERVE, "show the history of the log")?;
         answer(self.sequencer()?.history(&call.caller).await)
     }
 
@@ -100,7 +109,8 @@ impl Sequencer for Front {
         &self,
         request: Request<v1::HistoryChange>,
     ) -> Result<Response<v1::HistoryAnswer>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) =
+            self.admit(request, Needs::Member, "change the history of the log")?;
         let asked = async {
             answer(
                 self.sequencer()?
@@ -115,7 +125,11 @@ impl Sequencer for Front {
         &self,
         request: Request<v1::DrainUnitRequest>,
     ) -> Result<Response<v1::DrainProgress>, Status> {
-        let (call, message) = arrived(request);
+        let needs = match request.get_ref().only_progress {
+            true => OBSERVE,
+            false => OPERATE,
+        };
+        let (call, message) = self.admit(request, needs, "drain a unit")?;
         let asked = async { answer(self.sequencer()?.drain_unit(&call.caller, message).await) };
         within(call.trace, asked).await
     }
@@ -124,7 +138,7 @@ impl Sequencer for Front {
         &self,
         request: Request<v1::RemoveUnitRequest>,
     ) -> Result<Response<v1::UnitRemoved>, Status> {
-        let (call, message) = arrived(request);
+        let (call, message) = self.admit(request, ADMINISTER, "remove a unit")?;
         let asked = async { answer(self.sequencer()?.remove_unit(&call.caller, message).await) };
         within(call.trace, asked).await
     }

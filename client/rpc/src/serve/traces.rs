@@ -1,5 +1,6 @@
 //! The gRPC service that returns the spans of this process. They are the same whichever roles run here.
-use super::Front;
+use super::admit::OBSERVE;
+use super::{Front, Needs};
 use crate::trace::{joined, ring};
 use dfs_wire::v1;
 use dfs_wire::v1::traces_server::Traces;
@@ -11,7 +12,7 @@ impl Traces for Front {
         &self,
         request: Request<v1::SpansRequest>,
     ) -> Result<Response<v1::SpansAnswer>, Status> {
-        let asked = request.into_inner();
+        let (_, asked) = self.admit(request, OBSERVE, "read a trace")?;
         let trace_id = joined(asked.trace_high, asked.trace_low);
         Ok(Response::new(v1::SpansAnswer {
             spans: ring::spans_of(trace_id, dfs_env::current().now()),
@@ -23,7 +24,7 @@ impl Traces for Front {
         &self,
         request: Request<v1::SpansToKeep>,
     ) -> Result<Response<v1::SpansKept>, Status> {
-        let spans = request.into_inner();
+        let (_, spans) = self.admit(request, Needs::SignedIn, "hand over spans")?;
         ring::keep_from_client(joined(spans.trace_high, spans.trace_low), spans.spans);
         Ok(Response::new(v1::SpansKept {}))
     }

@@ -2,6 +2,7 @@
 use dfs_env::space_of;
 use dfs_rpc::metrics::Kind::{Counter, Gauge};
 use dfs_rpc::metrics::{Figure, Metric, Sample, Samples};
+use dfs_rpc::serve::refused_calls;
 use dfs_rpc::trace::ring;
 use std::path::Path;
 use std::time::Duration;
@@ -32,6 +33,7 @@ pub(super) const METRICS: &[Metric] = &[
     of("dfs_node_open_files_max", NODE, "Largest number of files and connections that the process may have open."),
     of("dfs_node_disk_total_bytes", NODE, "Size of the disk with the data directory."),
     of("dfs_node_disk_available_bytes", NODE, "Free space on the disk with the data directory."),
+    counter("dfs_node_calls_refused_total", "Calls that were refused because of their credentials or the role of their user."),
     counter("dfs_node_spans_left_out_total", "Spans of sampled requests that were not recorded, because there were too many."),
     counter("dfs_node_spans_dropped_total", "Spans that could not be sent to the collector of traces."),
 ];
@@ -50,6 +52,7 @@ pub(crate) fn own_samples(own: &Own<'_>) -> Vec<Sample> {
     samples.add("dfs_node_info", &labels, Figure::Level(1.0));
     let uptime = Figure::Level(own.uptime.as_secs_f64());
     samples.add("dfs_node_uptime_seconds", &[], uptime);
+    samples.count("dfs_node_calls_refused_total", refused_calls());
     samples.count("dfs_node_spans_left_out_total", ring::left_out());
     samples.count("dfs_node_spans_dropped_total", crate::traces::dropped());
     if let Some(bytes) = resident_bytes() {

@@ -1,0 +1,139 @@
+//! Verifies tokens of the issuers of OpenID Connect that the table lists, and keeps their public keys.
+use super::discovery::{PublicKey, public_keys};
+use super::wrong;
+use crate::access::{Access, Gate};
+use crate::caller::Proof;
+use dfs_env::Env;
+use dfs_wire::{Code, Refusal, v1};
+use jsonwebtoken::dangerous::insecure_decode_claims;
+use jsonwebtoken::{Algorithm, Header, Validation};
+use parking_lot::Mutex;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Only algorithms with public keys: with HMAC, everybody who can verify a token can also sign one.
+const ALGORITHMS: [Algorithm; 9] = [
+    Algorithm::RS256,
+    Algorithm::RS384,
+    Algorithm::RS512,
+    Algorithm::PS256,
+    Algorithm::PS384,
+    Algorithm::PS512,
+    Algorithm::ES256,
+    Algorithm::ES384,
+    Algorithm::EdDSA,
+];
+/// The clock of an issuer may differ this much from that of the cluster.
+const LEEWAY_US: u64 = 5 * 60 * 1_000_000;
+/// Keys are fetched again after this time, so that a key that the issuer has withdrawn stops working.
+const REFRESH_AFTER: Duration = Duration::from_secs(300);
+/// The shortest time between two fetches. Everybody can send a token that names an unknown key.
+const FETCH_PAUSE: Duration = Duration::from_secs(10);
+/// Shorter than the pause, so that only one fetch runs for each issuer.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(8);
+/// A token that names no key is tried with this many. Issuers have two or three while they rotate them.
+const KEYS_TRIED_MAX: usize = 4;
+
+/// The keys of each issuer, by its URL. They are fetched when its first token arrives.
+#[derive(Default)]
+pub(super) struct Issuers(Arc<Mutex<BTreeMap<String, Known>>>);
+
+#[derive(Default)]
+struct Known {
+    keys: Vec<PublicKey>,
+    /// The start of the last fetch.
+    asked: Option<Instant>,
+    /// True if the last fetch has ended, and has brought the keys.
+    is_current: bool,
+}
+
+impl Issuers {
+    /// Returns the user that a token names. The caller checks the expiry.
+    pub(super) fn verify<'a>(
+        &self,
+        gate: &Gate,
+        access: &'a Access,
+        header: &Header,
+        text: &str,
+    ) -> Result<(&'a v1::User, Proof), Refusal> {
+        // These claims only select one of the configured issuers. Its key then verifies them.
+        let unverified: Value = insecure_decode_claims(text).map_err(|_| wrong())?;
+        let mut issuers = access.table().issuers.iter();
+        let issuer = issuers.find(|it| unverified["iss"].as_str() == Some(it.url.as_str()));
+        let issuer = issuer.filter(|_| ALGORITHMS.contains(&header.alg));
+        let issuer = issuer.ok_or_else(wrong)?;
+        let mut validation = Validation::new(header.alg);
+        validation.validate_exp = false; // the library would use the clock of this machine
+        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+        validation.set_issuer(&[&issuer.url]);
+        validation.set_audience(&[&issuer.audience]);
+        let keys = self.keys(gate.env(), &issuer.url, header.kid.as_deref())?;
+        let decode =
+            |it: &PublicKey| jsonwebtoken::decode::<Value>(text, &it.key, &validation).ok();
+        let claims = keys.iter().find_map(decode).ok_or_else(wrong)?.claims;
+        let user = user_name(issuer, &claims).and_then(|name| access.user_named(name));
+        let time_us = |claim: &str| (claims[claim].as_f64().unwrap_or(0.0) * 1e6) as u64;
+        if time_us("nbf") > gate.now_us().saturating_add(LEEWAY_US) {
+            let why = "the token is not valid yet";
+            return Err(Refusal::new(Code::Denied, "credentials", why)
+                .advice("Check the clocks of the issuer and of the cluster"));
+        }
+        let proof = Proof::Issuer {
+            url: issuer.url.clone(),
+            expires_us: time_us("exp").saturating_add(LEEWAY_US),
+        };
+        Ok((user.ok_or_else(wrong)?, proof))
+    }
+
+    /// Returns the keys that may have signed a token. Starts a fetch if there are none, or if they are old.
+    fn keys(&self, env: &Env, url: &str, id: Option<&str>) -> Result<Vec<PublicKey>, Refusal> {
+        let mut all = self.0.lock();
+        let known = all.entry(url.to_owned()).or_default();
+        let fitting = known.keys.iter();
+        let fitting = fitting.filter(|key| id.is_none() || key.id.as_deref() == id);
+        let keys: Vec<PublicKey> = fitting.take(KEYS_TRIED_MAX).cloned().collect();
+        let pause = match known.is_current && !keys.is_empty() {
+            true => REFRESH_AFTER,
+            false => FETCH_PAUSE,
+        };
+        let now = env.now();
+        if known.asked.is_none_or(|asked| now - asked >= pause) {
+            (known.asked, known.is_current) = (Some(now), false);
+            self.fetch(env, url.to_owned());
+        }
+        if keys.is_empty() && !known.is_current {
+            let why = "this process has not yet been able to fetch the key that signed the token";
+            return Err(Refusal::new(Code::NotYet, "the issuer of the token", why)
+                .advice("Try again. If it lasts, the log of the process has the reason"));
+        }
+        Ok(keys)
+    }
+
+    /// Fetches the keys in the background. If that fails, the old ones stay in use.
+    fn fetch(&self, env: &Env, url: String) {
+        let (all, own) = (self.0.clone(), env.clone());
+        env.spawn("keys of an issuer", async move {
+            let fetched = own.timeout(FETCH_TIMEOUT, public_keys(&own, &url)).await;
+            match fetched.unwrap_or_else(|_| Err("it did not answer in time".to_owned())) {
+                Ok(keys) => {
+                    let mut all = all.lock();
+                    let known = all.entry(url).or_default();
+                    (known.keys, known.is_current) = (keys, true);
+                }
+                Err(why) => tracing::warn!("cannot fetch the keys of the issuer {url}: {why}"),
+            }
+        });
+    }
+}
+
+fn user_name<'a>(issuer: &v1::Issuer, claims: &'a Value) -> Option<&'a str> {
+    match issuer.name_claim.as_str() {
+        "" => claims["sub"].as_str(),
+        // Many issuers let their users enter any address.
+        "email" if claims["email_verified"].as_bool() != Some(true) => None,
+        claim => claims[claim].as_str(),
+    }
+}

@@ -1,0 +1,103 @@
+//! Issues and verifies the tokens of the cluster: JSON web tokens with HS256. No record lists them.
+use super::{no_secret, wrong};
+use crate::access::{Access, Gate, Purpose};
+use crate::caller::Proof;
+use dfs_env::hex;
+use dfs_keys::Secret;
+use dfs_wire::{Refusal, v1};
+use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
+use serde::{Deserialize, Serialize};
+use std::fmt::{self, Debug, Formatter};
+use std::time::Duration;
+
+pub(super) const ALGORITHM: Algorithm = Algorithm::HS256;
+const SECOND_US: u64 = 1_000_000;
+/// Enough that no two tokens of a cluster have the same id.
+const ID_RANDOM_BYTES: usize = 12;
+
+/// A new token. `Debug` does not print its text.
+#[derive(Clone)]
+pub struct IssuedToken {
+    /// Names the token, to revoke it. It is no secret.
+    pub id: String,
+    pub text: String,
+    pub expires_us: u64,
+}
+
+impl Debug for IssuedToken {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "IssuedToken({})", self.id)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Claims {
+    /// The name of the user, for people. Only `uid` counts.
+    sub: String,
+    uid: u32,
+    generation: u32,
+    jti: String,
+    /// In seconds since the epoch.
+    exp: u64,
+}
+
+/// Signs a token for a user. Its end is rounded up to a whole second.
+///
+/// # Errors
+/// If this process has no signing key.
+pub fn issue_token(
+    gate: &Gate,
+    user: &v1::User,
+    lifetime: Duration,
+) -> Result<IssuedToken, Refusal> {
+    let no_key = || no_secret("a new token");
+    let (key_id, key) = gate.newest_signing_key(Purpose::Token).ok_or_else(no_key)?;
+    let lifetime_us = u64::try_from(lifetime.as_micros()).unwrap_or(u64::MAX);
+    let claims = Claims {
+        sub: user.name.clone(),
+        uid: user.uid,
+        generation: user.generation,
+        jti: hex::encode(&Secret::random().expose()[..ID_RANDOM_BYTES]),
+        exp: gate
+            .now_us()
+            .saturating_add(lifetime_us)
+            .div_ceil(SECOND_US),
+    };
+    let mut header = Header::new(ALGORITHM);
+    header.kid = Some(key_id.to_string());
+    let key = EncodingKey::from_secret(key.expose()).expect("a secret is not empty");
+    Ok(IssuedToken {
+        text: jsonwebtoken::encode(&header, &claims, &key).expect("HMAC signs any claims"),
+        id: claims.jti,
+        expires_us: claims.exp.saturating_mul(SECOND_US),
+    })
+}
+
+/// Returns the user of a token that the cluster has signed and not revoked. The caller checks the expiry.
+pub(super) fn verify<'a>(
+    gate: &Gate,
+    access: &'a Access,
+    header: &Header,
+    text: &str,
+) -> Result<(&'a v1::User, Proof), Refusal> {
+    let claims = signed_claims(gate, header, text).ok_or_else(wrong)?;
+    let user = access.user(claims.uid).ok_or_else(wrong)?;
+    let revoked = &access.table().revoked_tokens;
+    if user.generation != claims.generation || revoked.iter().any(|it| it.id == claims.jti) {
+        return Err(wrong());
+    }
+    let proof = Proof::Token {
+        id: claims.jti,
+        expires_us: claims.exp.saturating_mul(SECOND_US),
+    };
+    Ok((user, proof))
+}
+
+fn signed_claims(gate: &Gate, header: &Header, text: &str) -> Option<Claims> {
+    let key = gate.signing_key(Purpose::Token, header.kid.as_ref()?.parse().ok()?)?;
+    let key = DecodingKey::from_secret(key.expose()).ok()?;
+    let mut validation = Validation::new(ALGORITHM);
+    validation.validate_exp = false; // the library would use the clock of this machine
+    let decoded = jsonwebtoken::decode::<Claims>(text, &key, &validation);
+    Some(decoded.ok()?.claims)
+}

@@ -1,0 +1,126 @@
+//! Finds the user whom credentials prove. Each call carries them, so the results are cached.
+use super::issuers::Issuers;
+use super::{Credentials, access_key, token, wrong};
+use crate::access::{Access, Gate};
+use crate::caller::{Caller, Proof, Verified};
+use crate::tls::Presented;
+use dfs_keys::{SIGNATURE_BYTES, Secret};
+use dfs_wire::{Refusal, v1};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// More credentials than are usually in use at one process. They take about a megabyte.
+const CACHED_MAX: usize = 4096;
+/// After this time credentials are verified again, because an issuer may have withdrawn its key.
+const CACHED_FOR: Duration = Duration::from_secs(60);
+
+/// Verifies access keys and tokens. Each port has one.
+pub(crate) struct Verifier {
+    issuers: Issuers,
+    /// Makes the keys of the cache. So the cache holds no secret, and the time of a search reveals none.
+    hashing: Secret,
+    cache: Mutex<BTreeMap<[u8; SIGNATURE_BYTES], Cached>>,
+}
+
+#[derive(Clone)]
+struct Cached {
+    caller: Caller,
+    /// Each change of the table ends the entry.
+    lsn: u64,
+    until: Instant,
+}
+
+impl Default for Verifier {
+    fn default() -> Verifier {
+        Verifier {
+            issuers: Issuers::default(),
+            hashing: Secret::random(),
+            cache: Mutex::default(),
+        }
+    }
+}
+
+impl Verifier {
+    /// Returns the user of the credentials in a header, without an address.
+    ///
+    /// # Errors
+    /// DENIED, or NOT_YET while the keys of an issuer are fetched.
+    pub(crate) fn user_of(&self, gate: &Gate, header: &[u8]) -> Result<Caller, Refusal> {
+        let (hash, now) = (self.hashing.sign(header), gate.env().now());
+        let cached = self.cache.lock().get(&hash).cloned();
+        if let Some(cached) = cached.filter(|it| it.lsn == gate.lsn() && now < it.until) {
+            return cached.caller.renewed();
+        }
+        let access = gate.access();
+        let (user, proof) = match Credentials::from_header(header).ok_or_else(wrong)? {
+            Credentials::AccessKey { id, secret } => {
+                access_key::verify(gate, &access, &id, &secret)?
+            }
+            Credentials::Token(text) => {
+                let head = jsonwebtoken::decode_header(&text).map_err(|_| wrong())?;
+                match head.alg == token::ALGORITHM {
+                    true => token::verify(gate, &access, &head, &text)?,
+                    false => self.issuers.verify(gate, &access, &head, &text)?,
+                }
+            }
+        };
+        let caller = signed_in(gate, &access, user, proof)?;
+        let mut cache = self.cache.lock();
+        if cache.len() >= CACHED_MAX {
+            cache.clear(); // verifying all again takes some milliseconds
+        }
+        let cached = Cached {
+            caller: caller.clone(),
+            lsn: access.lsn(),
+            until: now + CACHED_FOR,
+        };
+        cache.insert(hash, cached);
+        Ok(caller)
+    }
+}
+
+/// Returns the user of a certificate that TLS has verified, without an address; `None` if no user has presented one.
+///
+/// # Errors
+/// DENIED.
+pub(crate) fn user_of_certificate(
+    gate: &Gate,
+    presented: &Presented,
+) -> Result<Option<Caller>, Refusal> {
+    let access = gate.access();
+    let (user, expires_us) = match presented {
+        Presented::Plain | Presented::Anonymous | Presented::Member => return Ok(None),
+        Presented::User {
+            uid,
+            generation,
+            expires_us,
+        } => {
+            let user = access.user(*uid);
+            (user.filter(|it| it.generation == *generation), *expires_us)
+        }
+        Presented::Named { name, expires_us } => (access.user_named(name), *expires_us),
+    };
+    let proof = Proof::Certificate { expires_us };
+    signed_in(gate, &access, user.ok_or_else(wrong)?, proof).map(Some)
+}
+
+/// Makes the checks that all kinds of proof share: the user is enabled, and the proof has not expired.
+fn signed_in(
+    gate: &Gate,
+    access: &Access,
+    user: &v1::User,
+    proof: Proof,
+) -> Result<Caller, Refusal> {
+    if user.is_disabled {
+        return Err(wrong());
+    }
+    let verified = Verified {
+        user: user.clone(),
+        proof,
+        gate: gate.clone(),
+        lsn: access.lsn(),
+    };
+    Caller::of_user(verified, None).renewed()
+}

@@ -1,0 +1,193 @@
+//! Finds out who makes a call, and admits or refuses it (deploy/docs/sign-in.md).
+use super::lasting::Admission;
+use super::{Call, Front};
+use crate::access::Gate;
+use crate::caller::{Authentication, Caller, caller_of};
+use crate::credentials::{AUTHORIZATION, user_of_certificate};
+use crate::status::to_status;
+use crate::tls::{Presented, peer_address, presented};
+use crate::trace::trace_of;
+use dfs_wire::v1::{Security, UserRole};
+use dfs_wire::{Code, Refusal, v1};
+use tonic::{Request, Status};
+
+/// What a call needs. Members may make every call, and so may callers without credentials while they are admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Needs {
+    /// Everybody may call, also where credentials are required.
+    Nothing,
+    /// Every user may call.
+    SignedIn,
+    Role(v1::UserRole),
+    /// No user may call, not even an administrator.
+    Member,
+}
+
+pub(super) const OBSERVE: Needs = Needs::Role(UserRole::Observe);
+pub(super) const OPERATE: Needs = Needs::Role(UserRole::Operate);
+pub(super) const ADMINISTER: Needs = Needs::Role(UserRole::Administer);
+
+impl Needs {
+    /// Refuses a verified user who lacks what is needed.
+    pub(super) fn check(self, caller: &Caller, action: &str) -> Result<(), Refusal> {
+        match self {
+            Needs::Role(role) => caller.require(role, action),
+            Needs::Member if caller.authentication() == Authentication::User => {
+                let why = "only the processes of the cluster may do this";
+                Err(Refusal::new(Code::Denied, action, why)
+                    .advice("Use the commands of dfsctl, or the client library"))
+            }
+            Needs::Nothing | Needs::SignedIn | Needs::Member => Ok(()),
+        }
+    }
+}
+
+/// Who makes a call.
+pub(super) enum Identity {
+    Member,
+    User(Caller),
+    /// The caller has proved nothing, and may do everything until the cluster is in this mode.
+    Stranger {
+        until: Security,
+    },
+    /// The caller has no credentials, and needs some for this reason.
+    Unknown(Refusal),
+}
+
+impl Front {
+    /// Returns the call and its message, if the caller has what it needs. `action` names the call in refusals, such as
+    /// "remove a node".
+    pub(super) fn admit<T>(
+        &self,
+        request: Request<T>,
+        needs: Needs,
+        action: &'static str,
+    ) -> Result<(Call, T), Status> {
+        let (caller, admission) = match self.gate() {
+            Some(gate) => self.admit_at(gate, &request, needs, action)?,
+            None => (claimed(&request), None),
+        };
+        let call = Call {
+            caller,
+            trace: trace_of(request.metadata()),
+            admission,
+        };
+        Ok((call, request.into_inner()))
+    }
+
+    fn admit_at<T>(
+        &self,
+        gate: Gate,
+        request: &Request<T>,
+        needs: Needs,
+        action: &'static str,
+    ) -> Result<(Caller, Option<Admission>), Status> {
+        let refused = |caller: &Caller, refusal| self.refuse(&gate, caller, action, refusal);
+        match self.identify(&gate, request) {
+            Ok(Identity::Member) => Ok((claimed(request).into_member(), None)),
+            Ok(Identity::User(caller)) => match needs.check(&caller, action) {
+                Ok(()) => Ok((caller, Some(Admission::User { needs, action }))),
+                Err(refusal) => Err(refused(&caller, refusal)),
+            },
+            Ok(Identity::Stranger { .. } | Identity::Unknown(_)) if needs == Needs::Nothing => {
+                Ok((claimed(request), None))
+            }
+            Ok(Identity::Stranger { until }) => {
+                Ok((claimed(request), Some(Admission::Stranger { gate, until })))
+            }
+            Ok(Identity::Unknown(refusal)) | Err(refusal) => {
+                Err(refused(&claimed(request), refusal))
+            }
+        }
+    }
+
+    pub(super) fn gate(&self) -> Option<Gate> {
+        self.roles.read().gate.clone()
+    }
+
+    /// Needs only the metadata and the connection of a call.
+    ///
+    /// # Errors
+    /// If the call has credentials, and they are not accepted.
+    pub(super) fn identify<T>(
+        &self,
+        gate: &Gate,
+        request: &Request<T>,
+    ) -> Result<Identity, Refusal> {
+        let presented = presented(request);
+        if presented == Presented::Member {
+            return Ok(Identity::Member);
+        }
+        let (security, address) = (gate.access().security(), peer_address(request));
+        let header = request.metadata().get(AUTHORIZATION);
+        let is_near = address.is_some_and(|it| it.ip().to_canonical().is_loopback());
+        let is_welcome = || is_near || self.roles.read().admits_strangers;
+        if security == Security::Off && is_welcome() {
+            // Credentials are ignored now. The streams that have some must be opened again once they count.
+            let until = match (header, &presented) {
+                (None, Presented::Plain | Presented::Anonymous) => Security::Required,
+                _ => Security::Optional,
+            };
+            return Ok(Identity::Stranger { until });
+        }
+        let user = match header {
+            Some(_) if presented == Presented::Plain => return Err(sent_in_clear()),
+            Some(header) => Some(self.verifier.user_of(gate, header.as_encoded_bytes())?),
+            None => user_of_certificate(gate, &presented)?,
+        };
+        Ok(match user {
+            Some(user) => Identity::User(user.at(address)),
+            None if security == Security::Required => {
+                Identity::Unknown(missing("there are none, and this cluster requires them"))
+            }
+            None if is_welcome() => Identity::Stranger {
+                until: Security::Required,
+            },
+            None => Identity::Unknown(missing(
+                "there are none, and callers from other machines need them",
+            )),
+        })
+    }
+
+    /// Reports a refusal, and returns the answer for the caller.
+    pub(super) fn refuse(
+        &self,
+        gate: &Gate,
+        caller: &Caller,
+        action: &str,
+        refusal: Refusal,
+    ) -> Status {
+        if refusal.code() != Code::Denied {
+            return to_status(refusal);
+        }
+        self.refusals.report(gate, caller, action, &refusal);
+        let status = to_status(refusal);
+        match caller.verified().is_none() && caller.node_id().is_some() {
+            true => reconnect(status),
+            false => status,
+        }
+    }
+}
+
+/// Returns the caller that a call claims to have.
+pub(super) fn claimed<T>(request: &Request<T>) -> Caller {
+    caller_of(request).at(peer_address(request))
+}
+
+/// Turns a refusal into an error of the transport, after which the caller opens a new connection and tries again (R3).
+/// A member may still use a connection from the time before it had its certificate.
+pub(super) fn reconnect(refused: Status) -> Status {
+    Status::unavailable(refused.message())
+}
+
+fn missing(why: &str) -> Refusal {
+    Refusal::new(Code::Denied, "credentials", why).advice(
+        "Ask an administrator of the cluster for an access key, and set DFSCTL_ACCESS_KEY and DFSCTL_SECRET_KEY; \
+         deploy/docs/sign-in.md shows other ways",
+    )
+}
+
+fn sent_in_clear() -> Refusal {
+    Refusal::new(Code::Denied, "credentials", "they were sent without TLS")
+        .advice("Connect with TLS. Others may have read these credentials, so have them replaced")
+}

@@ -1,0 +1,137 @@
+//! Checks each call before its messages are read, because tonic buffers the message of a call before a service sees it.
+use super::Front;
+use super::admit::{Identity, claimed, reconnect};
+use crate::access::Gate;
+use dfs_wire::{Code, Refusal};
+use futures::FutureExt;
+use futures::future::{BoxFuture, Either};
+use http_body_util::Limited;
+use hyper::{Request, Response};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::metadata::MetadataMap;
+use tower::{Layer, Service};
+
+/// The most that a caller who is not admitted can send in one call. A greeting or a request to join is much smaller.
+pub(super) const UNKNOWN_BYTES_MAX: usize = 16 << 10;
+/// How long the refusal of wrong credentials waits if their address has failed too often. Right credentials never
+/// wait. It is shorter than the time-outs of clients, so that they still learn the reason.
+const PENALTY: Duration = Duration::from_secs(1);
+
+const PEER: &str = "/dfs.v1.Peer/";
+/// The services that take large messages. None of their calls is open to everybody.
+const CLOSED: [&str; 7] = [
+    PEER,
+    "/dfs.v1.Admin/",
+    "/dfs.v1.Figures/",
+    "/dfs.v1.LogUnit/",
+    "/dfs.v1.Materializer/",
+    "/dfs.v1.Sequencer/",
+    "/dfs.v1.Traces/",
+];
+
+/// The layer in front of all services of a port.
+#[derive(Clone)]
+pub(super) struct Entrance(pub(super) Front);
+
+impl<S> Layer<S> for Entrance {
+    type Service = Checked<S>;
+
+    fn layer(&self, services: S) -> Checked<S> {
+        let front = self.0.clone();
+        Checked { front, services }
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Checked<S> {
+    front: Front,
+    services: S,
+}
+
+enum Verdict {
+    Pass,
+    /// The service decides, but reads only [`UNKNOWN_BYTES_MAX`].
+    Limit,
+    Refuse(Status),
+    /// Refuse after [`PENALTY`].
+    RefuseLate(Status),
+}
+
+impl<S> Service<Request<Body>> for Checked<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>>,
+    S::Error: 'static,
+{
+    type Response = Response<Body>;
+    type Error = S::Error;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, S::Error>>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.services.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let Some(gate) = self.front.gate() else {
+            return Either::Left(self.services.call(request));
+        };
+        let (mut parts, body) = request.into_parts();
+        let metadata = MetadataMap::from_headers(parts.headers);
+        let head = tonic::Request::from_parts(metadata, parts.extensions, ());
+        let verdict = self.front.judge(&gate, &head, parts.uri.path());
+        let (metadata, extensions, ()) = head.into_parts();
+        parts.headers = metadata.into_headers();
+        parts.extensions = extensions;
+        let body = match verdict {
+            Verdict::Pass => body,
+            Verdict::Limit => Body::new(Limited::new(body, UNKNOWN_BYTES_MAX)),
+            Verdict::Refuse(status) => return Either::Right(refusal(status, None)),
+            Verdict::RefuseLate(status) => return Either::Right(refusal(status, Some(gate))),
+        };
+        Either::Left(self.services.call(Request::from_parts(parts, body)))
+    }
+}
+
+/// `late`: the gate by whose clock the answer waits.
+fn refusal<E: 'static>(
+    status: Status,
+    late: Option<Gate>,
+) -> BoxFuture<'static, Result<Response<Body>, E>> {
+    let answer = async move {
+        if let Some(gate) = late {
+            gate.env().sleep(PENALTY).await;
+        }
+        Ok::<_, E>(status.into_http::<Body>())
+    };
+    answer.boxed()
+}
+
+impl Front {
+    fn judge(&self, gate: &Gate, head: &tonic::Request<()>, path: &str) -> Verdict {
+        let refused = |refusal: Refusal| {
+            let status = self.refuse(gate, &claimed(head), "sign in", refusal);
+            match path.starts_with(PEER) {
+                true => reconnect(status), // see `admit_voter`
+                false => status,
+            }
+        };
+        match self.identify(gate, head) {
+            Ok(Identity::Member | Identity::User(_) | Identity::Stranger { .. }) => Verdict::Pass,
+            Ok(Identity::Unknown(refusal)) => match CLOSED.iter().any(|it| path.starts_with(*it)) {
+                true => Verdict::Refuse(refused(refusal)),
+                false => Verdict::Limit,
+            },
+            Err(refusal) => {
+                let address = crate::tls::peer_address(head);
+                let address = address.filter(|_| refusal.code() == Code::Denied);
+                let now = gate.env().now();
+                match address.is_some_and(|it| self.refusals.count_failure(it.ip(), now)) {
+                    true => Verdict::RefuseLate(refused(refusal)),
+                    false => Verdict::Refuse(refused(refusal)),
+                }
+            }
+        }
+    }
+}
