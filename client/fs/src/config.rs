@@ -3,15 +3,18 @@
 use std::time::Duration;
 
 use dfs_rpc::caller::Caller;
+use dfs_rpc::credentials::Credentials;
 
 use crate::when::Consistency;
 
 #[derive(Clone, Debug)]
 pub struct FsConfig {
-    /// The name that is stored in every record. Nobody verifies it.
+    /// The name that is stored in every record. The cluster ignores it, `uid` and `gid` if it has verified a user.
     pub actor: String,
     pub uid: u32,
     pub gid: u32,
+    /// [`crate::Fs::dial`] signs in with them. For [`crate::Fs::connect`], sign in at the connector.
+    pub credentials: Option<Credentials>,
     pub consistency: Consistency,
     /// The time from the call of an operation to its last retry. For a stream of bytes, it applies to each extent.
     pub timeout: Duration,
@@ -40,6 +43,7 @@ impl Default for FsConfig {
             actor: String::new(),
             uid: 0,
             gid: 0,
+            credentials: None,
             consistency: Consistency::default(),
             timeout: Duration::from_secs(30),
             attempt_timeout: Duration::from_secs(3),

@@ -102,6 +102,9 @@ impl Fs {
         let connector = NodeConnector::new(env.clone(), SharedRoles::default(), sequencers);
         connector.identify(cluster_id, 0, 0, "client");
         connector.speak_for(&config.caller());
+        if let Some(credentials) = &config.credentials {
+            connector.sign_in(credentials.clone());
+        }
         Fs::connect(env, connector, config).await
     }
 

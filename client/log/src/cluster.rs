@@ -12,6 +12,7 @@ use crate::follower::Follower;
 use crate::shared_log::{Follow, Lsn, SharedLog};
 
 mod cut_queue;
+mod denied;
 mod end;
 mod finding;
 mod hub;
@@ -66,7 +67,10 @@ impl SharedLog for ClusterLog {
     async fn follow(&self, from: Lsn, what: Follow) -> Result<Follower, Refusal> {
         self.hub.ready().await;
         self.hub.check_trim(from)?;
-        Ok(Follower::new(Reader::new(self.hub.clone(), from, what)))
+        Ok(Follower::new(denied::UntilDenied {
+            source: Reader::new(self.hub.clone(), from, what),
+            denied: self.hub.denied(),
+        }))
     }
 
     async fn end(&self, linearizable: bool) -> Result<v1::EndAnswer, Refusal> {

@@ -32,7 +32,18 @@ pub(crate) async fn ask_all(
     let listed = async { connector.sequencer().await?.status().await };
     let listed = patiently(env, "the sequencer", listed).await?;
     let members = listed.members.unwrap_or_default();
-    Ok(ask_each(env, connector, &members, &listed.voter_addresses).await)
+    let answers = ask_each(env, connector, &members, &listed.voter_addresses).await;
+    check_admitted(&answers)?;
+    Ok(answers)
+}
+
+/// Returns the refusal if the user may not read figures, so that healthy processes are not reported as silent.
+pub(crate) fn check_admitted(answers: &[ProcessAnswer]) -> Result<(), Refusal> {
+    let mut refusals = answers.iter().filter_map(|it| it.answer.as_ref().err());
+    match refusals.find(|it| it.code() == dfs_wire::Code::Denied) {
+        Some(denied) if answers.iter().all(|it| it.answer.is_err()) => Err(denied.clone()),
+        _ => Ok(()),
+    }
 }
 
 /// Does the same for a known list.

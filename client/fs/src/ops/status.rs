@@ -64,7 +64,11 @@ impl Fs {
         let mut asked: FuturesUnordered<_> = asked.collect();
         let mut reply = None;
         while let Some(answer) = asked.next().await {
-            let Ok(answer) = answer else { continue };
+            let answer = match answer {
+                Ok(answer) => answer,
+                Err(refusal) if refusal.code() == Code::Denied => return Err(refusal),
+                Err(_) => continue,
+            };
             let is_primary = answer.is_primary();
             reply = Some(answer);
             if is_primary {

@@ -18,7 +18,7 @@ use super::lane::Lane;
 use super::retry;
 use crate::appender::FramePlace;
 use crate::machine::Settled;
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, Wait};
 use crate::shared_log::Lsn;
 
 /// A stream is opened again if it delivers nothing for this long although there must have been cuts.
@@ -33,6 +33,8 @@ pub(super) struct CutHub {
     node: v1::Owner,
     state: Mutex<State>,
     first_base: Arc<Outcome<()>>,
+    /// Set when the sequencer refuses the user of this process.
+    denied: Arc<Outcome<Refusal>>,
     /// A unit did not answer at its address. A new Base has the current one.
     refresh: Notify,
 }
@@ -78,6 +80,7 @@ impl CutHub {
             node,
             state,
             first_base,
+            denied: Outcome::new(),
             refresh: Notify::new(),
         })
     }
@@ -85,6 +88,11 @@ impl CutHub {
     /// Waits for the first Base.
     pub(super) async fn ready(&self) {
         self.first_base.wait().await;
+    }
+
+    /// Waits until the sequencer refuses the user. `None` for a member, which keeps trying.
+    pub(super) fn denied(&self) -> Option<Wait<Refusal>> {
+        (self.node.node_id == 0).then(|| self.denied.wait())
     }
 
     pub(super) fn known(&self) -> Option<Known> {
@@ -475,6 +483,11 @@ pub(super) async fn run(hub: Arc<CutHub>) {
             continue;
         };
         tracing::debug!(%refusal, "the stream of cuts broke");
+        if refusal.code() == Code::Denied && hub.node.node_id == 0 {
+            hub.denied.set(refusal);
+            hub.first_base.set(()); // so that followers begin, and learn of the refusal
+            return;
+        }
         failures = if hub.known() == before {
             failures + 1
         } else {

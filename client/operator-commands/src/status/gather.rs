@@ -75,7 +75,7 @@ impl Seen {
 /// Asks the sequencer, then all members that it lists.
 ///
 /// # Errors
-/// If no sequencer answers.
+/// If no sequencer answers, or the user lacks the role `observe`.
 pub(crate) async fn gather(env: &Env, connector: &Arc<NodeConnector>) -> Result<Seen, Refusal> {
     let (sequencer, status) = leader(env, connector).await?;
     let group = group(env, &sequencer);
@@ -105,6 +105,7 @@ pub(crate) async fn gather(env: &Env, connector: &Arc<NodeConnector>) -> Result<
         losses,
         processes
     );
+    tellers::check_admitted(&processes)?;
     let status = Status {
         sequencer: status,
         units,
