@@ -1,6 +1,7 @@
 //! The connections of a command: chooses the profiles of its clusters, and connects to each cluster once.
 pub mod answering;
 pub mod cause;
+pub(crate) mod credentials;
 pub mod profile;
 pub mod remote;
 

@@ -1,4 +1,5 @@
 //! Profiles store where clusters are. The file is `$DFSCTL_CONFIG` or `~/.config/dfsctl/config.toml`, with mode 0600.
+use super::credentials::Hidden;
 use crate::consistency::Consistency;
 use crate::failure::{Failure, Outcome};
 use dfs_env::given::{expanded, variable};
@@ -22,6 +23,13 @@ pub struct Profile {
     /// Hexadecimal. Empty until the first contact.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cluster_id: String,
+    /// The id of an access key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access_key: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_key: Option<Hidden>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<Hidden>,
     /// How fresh reads are if `--consistency` is not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consistency: Option<Consistency>,
@@ -108,6 +116,9 @@ impl Profiles {
     /// none.
     pub fn put(&mut self, name: &str, mut profile: Profile) {
         let before = self.profiles.get(name);
+        if let Some(before) = before {
+            profile.keep_credentials_of(before);
+        }
         let kept = before.and_then(|before| before.consistency);
         profile.consistency = profile.consistency.or(kept);
         self.profiles.insert(name.to_string(), profile);
@@ -208,6 +219,7 @@ mod tests {
             sequencers: vec![SEQUENCER_DEFAULT.into()],
             cluster_id: "00ff".into(),
             consistency: Some(Consistency::Bounded(500_000)),
+            ..Profile::default()
         };
         Profiles {
             current: Some("dev".into()),

@@ -72,6 +72,9 @@ pub async fn reach(env: &Env, profile: &Profile, within: Duration) -> Outcome<Ar
         profile.sequencers.clone(),
     );
     connector.identify(cluster_id.into(), 0, 0, "client");
+    if let Some(credentials) = profile.credentials()? {
+        connector.sign_in(credentials);
+    }
     let found = find(env, &connector, within).await;
     found.map_err(|refusal| hint(Failure::from(refusal), profile))?;
     Ok(connector)

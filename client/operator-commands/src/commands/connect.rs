@@ -1,4 +1,5 @@
 //! `dfsctl connect`: asks a cluster for its identity, and stores it as a profile.
+use dfs_cli::CredentialFlags;
 use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;
 use dfs_cli::profile::{self, Profile, check_sequencer};
@@ -16,6 +17,8 @@ pub struct Args {
     /// Name of the profile, which becomes the current one
     #[arg(long, default_value = "default")]
     name: String,
+    #[command(flatten)]
+    credentials: CredentialFlags,
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
@@ -25,6 +28,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         consistency: call.options.consistency,
         ..Profile::default()
     };
+    args.credentials.store_in(&mut found)?;
     let cluster = call.connections.cluster_at(&found).await?;
     let status = cluster.fs.status().await?;
     found.cluster_id = hex::encode(&status.sequencer.cluster_id);

@@ -20,6 +20,7 @@ mod status;
 mod top;
 mod verify;
 mod version;
+mod whoami;
 mod why;
 
 use clap::Subcommand;
@@ -76,6 +77,8 @@ pub enum Command {
     Profile(profile::Args),
     /// Save a cluster as a profile
     Connect(connect::Args),
+    /// Show the user that the cluster takes you for
+    Whoami(whoami::Args),
     /// Show the versions of this program and of its protocol
     Version(version::Args),
 }
@@ -111,6 +114,7 @@ impl Command {
             Command::Log(_) | Command::Verify(_) | Command::Status(_) => "read",
             Command::Top(_) | Command::Doctor(_) | Command::Why(_) => "look at",
             Command::Fsck(_) | Command::Group(_) => "check",
+            Command::Whoami(_) => "sign in",
             Command::Gc(_) => "free space",
             Command::Balance(_) => "balance disks",
             Command::Safemode(_) => "set safe mode",
@@ -157,6 +161,7 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Rack(args) => Box::pin(rack::run(call, args)).await,
         Command::Profile(args) => Box::pin(profile::run(call, args)).await,
         Command::Connect(args) => Box::pin(connect::run(call, args)).await,
+        Command::Whoami(_) => Box::pin(whoami::run(call)).await,
         Command::Version(_) => version::run(call),
     }
 }

@@ -1,5 +1,6 @@
 //! `dfsctl profile list|use|add|remove|test`: manages the known clusters, and selects the one to use.
 use clap::Subcommand;
+use dfs_cli::CredentialFlags;
 use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;
 use dfs_cli::output::{Column, Item};
@@ -35,6 +36,8 @@ Examples:
         /// The expected id of the cluster, in hexadecimal; default: any cluster that answers
         #[arg(long, default_value = "", hide_default_value = true)]
         cluster_id: String,
+        #[command(flatten)]
+        credentials: CredentialFlags,
     },
     /// Remove a profile
     #[command(
@@ -65,7 +68,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             name,
             sequencers,
             cluster_id,
-        } => add(call, name, sequencers, cluster_id),
+            credentials,
+        } => add(call, name, sequencers, cluster_id, credentials),
         Args::Remove { name } => remove(call, &name),
         Args::Test { name } => test(call, name).await,
     }
@@ -109,14 +113,22 @@ fn select(call: &Call, name: &str) -> Outcome {
     keep(call, &profiles, name, format!("profile {name} is in use"))
 }
 
-fn add(call: &Call, name: String, sequencers: Vec<String>, cluster_id: String) -> Outcome {
+fn add(
+    call: &Call,
+    name: String,
+    sequencers: Vec<String>,
+    cluster_id: String,
+    credentials: CredentialFlags,
+) -> Outcome {
     profile::check_name(&name)?;
     let mut profiles = Profiles::load(&profile::path()?)?;
-    let profile = Profile {
+    let mut profile = Profile {
         sequencers,
         cluster_id,
         consistency: call.options.consistency,
+        ..Profile::default()
     };
+    credentials.store_in(&mut profile)?;
     profiles.put(&name, profile);
     profiles.current.get_or_insert_with(|| name.clone());
     keep(call, &profiles, &name, format!("profile {name} is saved"))
@@ -129,7 +141,9 @@ fn remove(call: &Call, name: &str) -> Outcome {
         sequencers,
         cluster_id,
         consistency,
+        ..
     } = profiles.get(name)?.clone();
+    let credentials = profiles.get(name)?.signs_in_with();
     profiles.profiles.remove(name);
     if profiles.current.as_deref() == Some(name) {
         profiles.current = None;
@@ -145,11 +159,12 @@ fn remove(call: &Call, name: &str) -> Outcome {
         true => "would be removed",
         false => "is removed",
     };
+    let with = credentials.map_or_else(String::new, |it| format!(" with its {it}"));
     keep(
         call,
         &profiles,
         name,
-        format!("profile {name} {did}; to undo: {again}"),
+        format!("profile {name} {did}{with}; to undo: {again}"),
     )
 }
 
