@@ -5,13 +5,14 @@ use crate::access::Gate;
 use crate::caller::{Authentication, Caller, caller_of};
 use crate::credentials::{AUTHORIZATION, user_of_certificate};
 use crate::status::to_status;
-use crate::tls::{Presented, peer_address, presented};
+use crate::tls::{Presented, peer_address, presented, rejection};
 use crate::trace::trace_of;
 use dfs_wire::v1::{Security, UserRole};
 use dfs_wire::{Code, Refusal, v1};
 use tonic::{Request, Status};
 
-/// What a call needs. Members may make every call, and so may callers without credentials while they are admitted.
+/// The right that a call needs. Members may make every call, and so may callers without credentials while they are
+/// admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Needs {
     /// Everybody may call, also where credentials are required.
@@ -42,7 +43,7 @@ impl Needs {
     }
 }
 
-/// Who makes a call.
+/// The caller of a call, as far as it is proved.
 pub(super) enum Identity {
     Member,
     User(Caller),
@@ -65,7 +66,7 @@ impl Front {
     ) -> Result<(Call, T), Status> {
         let (caller, admission) = match self.gate() {
             Some(gate) => self.admit_at(gate, &request, needs, action)?,
-            None => (claimed(&request), None),
+            None => (caller_of(&request), None),
         };
         let call = Call {
             caller,
@@ -84,19 +85,20 @@ impl Front {
     ) -> Result<(Caller, Option<Admission>), Status> {
         let refused = |caller: &Caller, refusal| self.refuse(&gate, caller, action, refusal);
         match self.identify(&gate, request) {
-            Ok(Identity::Member) => Ok((claimed(request).into_member(), None)),
+            Ok(Identity::Member) => Ok((caller_of(request).into_member(), None)),
             Ok(Identity::User(caller)) => match needs.check(&caller, action) {
                 Ok(()) => Ok((caller, Some(Admission::User { needs, action }))),
                 Err(refusal) => Err(refused(&caller, refusal)),
             },
             Ok(Identity::Stranger { .. } | Identity::Unknown(_)) if needs == Needs::Nothing => {
-                Ok((claimed(request), None))
+                Ok((caller_of(request), None))
             }
-            Ok(Identity::Stranger { until }) => {
-                Ok((claimed(request), Some(Admission::Stranger { gate, until })))
-            }
+            Ok(Identity::Stranger { until }) => Ok((
+                caller_of(request),
+                Some(Admission::Stranger { gate, until }),
+            )),
             Ok(Identity::Unknown(refusal)) | Err(refusal) => {
-                Err(refused(&claimed(request), refusal))
+                Err(refused(&caller_of(request), refusal))
             }
         }
     }
@@ -133,7 +135,10 @@ impl Front {
         let user = match header {
             Some(_) if presented == Presented::Plain => return Err(sent_in_clear()),
             Some(header) => Some(self.verifier.user_of(gate, header.as_encoded_bytes())?),
-            None => user_of_certificate(gate, &presented)?,
+            None => match rejection(request) {
+                Some(refusal) => return Err(refusal),
+                None => user_of_certificate(gate, &presented)?,
+            },
         };
         Ok(match user {
             Some(user) => Identity::User(user.at(address)),
@@ -169,11 +174,6 @@ impl Front {
     }
 }
 
-/// Returns the caller that a call claims to have.
-pub(super) fn claimed<T>(request: &Request<T>) -> Caller {
-    caller_of(request).at(peer_address(request))
-}
-
 /// Turns a refusal into an error of the transport, after which the caller opens a new connection and tries again (R3).
 /// A member may still use a connection from the time before it had its certificate.
 pub(super) fn reconnect(refused: Status) -> Status {
@@ -191,3 +191,6 @@ fn sent_in_clear() -> Refusal {
     Refusal::new(Code::Denied, "credentials", "they were sent without TLS")
         .advice("Connect with TLS. Others may have read these credentials, so have them replaced")
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,7 +1,8 @@
 //! Checks each call before its messages are read, because tonic buffers the message of a call before a service sees it.
 use super::Front;
-use super::admit::{Identity, claimed, reconnect};
+use super::admit::{Identity, reconnect};
 use crate::access::Gate;
+use crate::caller::caller_of;
 use dfs_wire::{Code, Refusal};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either};
@@ -111,7 +112,7 @@ fn refusal<E: 'static>(
 impl Front {
     fn judge(&self, gate: &Gate, head: &tonic::Request<()>, path: &str) -> Verdict {
         let refused = |refusal: Refusal| {
-            let status = self.refuse(gate, &claimed(head), "sign in", refusal);
+            let status = self.refuse(gate, &caller_of(head), "sign in", refusal);
             match path.starts_with(PEER) {
                 true => reconnect(status), // see `admit_voter`
                 false => status,

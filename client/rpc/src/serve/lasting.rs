@@ -34,7 +34,7 @@ impl Call {
         })
     }
 
-    /// Returns the messages of the client, for as long as it is admitted. They have their own check, because a client
+    /// Returns the messages of the client, until its admission ends. They have their own check, because a client
     /// that reads no answers would not notice the end of these.
     pub(super) fn inbound<T: Send + 'static>(&self, messages: Streaming<T>) -> Requests<T> {
         match self.end() {
@@ -65,7 +65,7 @@ impl Call {
         Ok(Response::new(answers.boxed()))
     }
 
-    /// Waits for work that reads messages of the client, for as long as it is admitted.
+    /// Waits for work that reads messages of the client, until its admission ends.
     pub(super) async fn during<T>(
         &self,
         work: impl Future<Output = Result<T, Status>>,
@@ -99,6 +99,6 @@ async fn end_of_stranger(gate: Gate, until: Security) -> Status {
     while gate.access().security() < until {
         let _changed = changes.changed().await; // it never fails while `gate` exists
     }
-    let why = "the cluster has begun to check credentials";
+    let why = "the cluster checks credentials now";
     reconnect(to_status(Refusal::new(Code::Denied, "the stream", why)))
 }
