@@ -8,6 +8,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "refusal",
         "trace",
         "access",
+        "certificates",
         "sequencer",
         "admin",
         "unit",
@@ -34,6 +35,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptors = compiler.include_source_info(true).file_descriptor_set();
     tonic_prost_build::configure()
         .bytes(".")
+        // These have tokens or keys.
+        .skip_debug([
+            ".dfs.v1.EnrolRequest",
+            ".dfs.v1.IssuedJoinToken",
+            ".dfs.v1.EnrolmentRequest",
+            ".dfs.v1.Enrolment",
+        ])
         // Every request and every answer is moved from task to task, and most of them are smaller than these.
         .boxed(".dfs.v1.Request.op.mutate")
         .boxed(".dfs.v1.Request.op.plan")

@@ -8,6 +8,7 @@ use crate::remote::{
 };
 use crate::roles::{Connector, Figures, LogUnit, Materializer, Peer, PeerConnector, Sequencer};
 use crate::serve::SharedRoles;
+use crate::tls::{RemoteCertificates, Tls};
 use crate::trace::ring;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -91,13 +92,40 @@ impl NodeConnector {
         *self.own_address.lock() = address.into();
     }
 
+    /// Returns the certificates for new connections. A client sets its CA there before the first call.
+    pub fn tls(&self) -> Tls {
+        self.local.read().tls.clone()
+    }
+
+    /// Opens a new connection to the process at this address, to ask it about certificates.
+    ///
+    /// # Errors
+    /// If the process cannot be reached.
+    pub async fn certificates(&self, address: &str) -> Result<RemoteCertificates, Refusal> {
+        Ok(RemoteCertificates::new(self.open(address).await?))
+    }
+
+    /// Returns the configured sequencers, and those that this process has heard of.
+    pub(crate) fn sequencer_addresses(&self) -> Vec<String> {
+        self.leading.addresses(&self.sequencers)
+    }
+
+    /// Lets later calls open new connections instead of using those without TLS.
+    pub(crate) fn forget_plain(&self) {
+        self.connections.lock().retain(|_, kept| kept.is_encrypted);
+    }
+
+    async fn open(&self, address: &str) -> Result<Connection, Refusal> {
+        let (greeting, tls) = (self.greeting.lock().clone(), self.tls());
+        Connection::open(address, greeting, self.speaker.clone(), &tls).await
+    }
+
     async fn connection(&self, address: &str) -> Result<Connection, Refusal> {
         let kept = self.connections.lock().get(address).cloned();
         if let Some(connection) = kept.filter(|connection| !connection.is_broken()) {
             return Ok(connection);
         }
-        let greeting = self.greeting.lock().clone();
-        let connection = Connection::open(address, greeting, self.speaker.clone()).await?;
+        let connection = self.open(address).await?;
         self.connections
             .lock()
             .insert(address.to_string(), connection.clone());
@@ -181,8 +209,7 @@ impl PeerConnector for NodeConnector {
         if let Some(local) = self.local.read().peers.get(&voter).cloned() {
             return Ok(local);
         }
-        let greeting = self.greeting.lock().clone();
-        let connection = Connection::open(address, greeting, self.speaker.clone()).await?;
+        let connection = self.open(address).await?;
         Ok(Arc::new(RemotePeer::new(connection)))
     }
 }

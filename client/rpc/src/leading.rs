@@ -74,6 +74,11 @@ impl Leading {
         })
     }
 
+    /// Returns these addresses, and those of the voters that were heard of.
+    pub(crate) fn addresses(&self, configured: &[String]) -> Vec<String> {
+        self.memory.addresses(configured).into_iter().collect()
+    }
+
     /// Returns the run of the system that this process uses, or the default if it has used none yet.
     pub fn run(&self) -> Run {
         self.memory.run()

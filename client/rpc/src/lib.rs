@@ -12,6 +12,7 @@
 //! - [`lineage`]: distinguishes the system that a process uses from a running copy of its directories
 //! - [`quorum`]: rules for which sequencer may leave, and which may lead
 //! - [`room`]: says which disks take new extents
+//! - [`tls`]: encrypts connections, and keeps the certificates of members
 //! - [`trace`]: shows which request caused a piece of work
 //! - [`status`]: converts a refusal to a gRPC status with `ErrorInfo`, and back
 //!
@@ -30,4 +31,5 @@ pub mod roles;
 pub mod room;
 pub mod serve;
 pub mod status;
+pub mod tls;
 pub mod trace;

@@ -1,4 +1,5 @@
 //! Calls roles in other processes: implements their traits over one HTTP/2 connection for each address.
+mod certificates;
 mod figures;
 mod log_unit;
 mod materializer;
@@ -6,6 +7,7 @@ mod peer;
 mod sequencer;
 mod traces;
 
+pub use certificates::RemoteCertificates;
 pub(crate) use figures::RemoteFigures;
 pub(crate) use log_unit::RemoteLogUnit;
 pub(crate) use materializer::RemoteMaterializer;
@@ -15,11 +17,9 @@ pub(crate) use traces::{keep_spans, spans};
 
 use crate::caller::{Caller, Speaker};
 use crate::roles::{Answers, Requests};
-use crate::serve::{
-    CONNECTION_WINDOW_BYTES, KEEPALIVE, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES, TCP_KEEPALIVE,
-    TCP_KEEPALIVE_TRIES,
-};
+use crate::serve::{CONNECTION_WINDOW_BYTES, KEEPALIVE, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES};
 use crate::status::{from_status, is_transport};
+use crate::tls::{Tls, dial};
 use crate::trace::add_trace;
 use dfs_wire::limits::PROTOCOL_VERSION;
 use dfs_wire::v1::handshake_client::HandshakeClient;
@@ -34,7 +34,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Response, Status, Streaming};
 
 /// An attempt to connect that takes longer than this has failed.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for small unary calls: longer than any healthy fsync, and short enough to try another node.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -43,6 +43,8 @@ pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Connection {
     pub(crate) channel: Channel,
     pub(crate) address: Arc<str>,
+    /// The connection has TLS, and the other side has proved that it is a member.
+    pub(crate) is_encrypted: bool,
     broken: Arc<AtomicBool>,
     speaker: Speaker,
 }
@@ -53,24 +55,17 @@ impl Connection {
         address: &str,
         greeting: v1::Greeting,
         speaker: Speaker,
+        tls: &Tls,
     ) -> Result<Connection, Refusal> {
-        let unreachable = |why: String| Refusal::new(Code::Unavailable, address, why);
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| Refusal::new(Code::Invalid, address, error.to_string()))?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .http2_keep_alive_interval(KEEPALIVE)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
-            .keep_alive_while_idle(true)
-            .tcp_keepalive(Some(TCP_KEEPALIVE))
-            .tcp_keepalive_interval(Some(KEEPALIVE_TIMEOUT))
-            .tcp_keepalive_retries(Some(TCP_KEEPALIVE_TRIES));
-        let channel = endpoint
-            .connect()
-            .await
-            .map_err(|error| unreachable(reason(&error)))?;
+            .keep_alive_while_idle(true);
+        let dialled = Box::pin(dial(endpoint, address, tls)).await?;
+        let channel = dialled.channel;
         let mut handshake = HandshakeClient::new(channel.clone());
         let mut call = tonic::Request::new(greeting);
         call.set_timeout(CALL_TIMEOUT);
@@ -86,6 +81,7 @@ impl Connection {
         Ok(Connection {
             channel,
             address: address.into(),
+            is_encrypted: dialled.is_encrypted,
             broken: Arc::default(),
             speaker,
         })
@@ -136,7 +132,7 @@ impl Connection {
 }
 
 /// Returns the innermost cause: "connection refused" rather than "transport error".
-fn reason(error: &dyn std::error::Error) -> String {
+pub(crate) fn reason(error: &dyn std::error::Error) -> String {
     let mut innermost = error;
     while let Some(source) = innermost.source() {
         innermost = source;

@@ -1,5 +1,6 @@
 //! Serves the roles of this process on one port. Each role has its own gRPC service.
 mod admin;
+mod certificates;
 mod figures;
 mod log_unit;
 mod materializer;
@@ -11,6 +12,7 @@ use crate::access::Gate;
 use crate::caller::{Caller, caller_of};
 use crate::roles::{Answers, Figures, LogUnit, Materializer, Peer, Requests, Sequencer};
 use crate::status::to_status;
+use crate::tls::{Keyring, Tls, accepted, rejection};
 use crate::trace::{TraceContext, trace_of};
 use dfs_wire::limits::{MESSAGE_BYTES_MAX, PROTOCOL_VERSION};
 use dfs_wire::v1::admin_server::AdminServer;
@@ -80,6 +82,12 @@ pub struct Roles {
     pub identity: v1::Greeted,
     /// Decides who may call; `None`: everybody.
     pub gate: Option<Gate>,
+    /// Callers from other machines need no credentials, unless security is required.
+    pub admits_strangers: bool,
+    /// The certificates of this process, for its port and for its own connections.
+    pub tls: Tls,
+    /// Renews and issues certificates; `None` in a client.
+    pub keyring: Option<Arc<Keyring>>,
 }
 
 /// The present [`Roles`], shared by all connections.
@@ -114,6 +122,7 @@ async fn serve_until(
         .with_keepalive(Some(TCP_KEEPALIVE))
         .with_keepalive_interval(Some(KEEPALIVE_TIMEOUT))
         .with_keepalive_retries(Some(TCP_KEEPALIVE_TRIES));
+    let incoming = accepted(incoming, front.roles.read().tls.clone());
     Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -152,6 +161,7 @@ async fn serve_until(
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX),
         )
+        .add_service(certificates::server(front.clone()))
         .add_service(TracesServer::new(front).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(described().build_v1().expect("our own descriptors"))
         .add_service(described().build_v1alpha().expect("our own descriptors"))
@@ -256,6 +266,9 @@ fn answer<T>(answer: Result<T, Refusal>) -> Result<Response<T>, Status> {
 #[tonic::async_trait]
 impl Handshake for Front {
     async fn greet(&self, request: Request<v1::Greeting>) -> Result<Response<v1::Greeted>, Status> {
+        if let Some(refusal) = rejection(&request) {
+            return Err(to_status(refusal));
+        }
         let greeting = request.into_inner();
         let greeted = self.roles.read().identity.clone();
         check_greeting(&greeting, &greeted).map_err(to_status)?;

@@ -59,7 +59,7 @@ pub(crate) fn caller_of<T>(request: &Request<T>) -> Caller {
     let bytes = bytes.filter(|bytes| bytes.len() <= CALLER_BYTES_MAX);
     let who = bytes.and_then(|bytes| v1::Asserted::decode(bytes).ok());
     Caller {
-        address: request.remote_addr(),
+        address: crate::tls::peer_address(request),
         ..Caller::from_asserted(who.unwrap_or_default())
     }
 }

@@ -4,3 +4,4 @@ mod callers;
 mod leading;
 mod loopback;
 mod reflection;
+mod tls;
