@@ -131,6 +131,7 @@ fn config(name: &str, cluster: &Cluster) -> NodeConfig {
         rack: String::new(),
         rank,
         insecure: false,
+        tls: dfs_node::config::TlsConfig::default(),
         cluster: ClusterConfig {
             log_replicas: Some(3),
             log_write_quorum: Some(2),

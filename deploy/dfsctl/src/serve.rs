@@ -3,9 +3,9 @@ use crate::config::{Set, loaded, sources};
 use crate::system::{self, End, Signals};
 use dfs_cli::options::local_path;
 use dfs_cli::{Call, Outcome};
-use dfs_env::hex;
+use dfs_env::{given, hex};
 use dfs_node::config::load::{Flag, Sources};
-use dfs_node::config::{NodeConfig, RoleName};
+use dfs_node::config::{JoinToken, NodeConfig, RoleName};
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
@@ -32,6 +32,9 @@ pub(crate) struct Args {
     /// Override a key of the configuration: --set units=3 --set retention.seconds=86400
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<Set>,
+    /// The join token of a new process, from dfsctl node add; default: DFS_JOIN_TOKEN, or the file in tls.token_file
+    #[arg(long, value_name = "TOKEN")]
+    token: Option<JoinToken>,
     /// The configuration is needed before the command runs, to choose the number of threads.
     #[arg(skip)]
     read: OnceLock<Box<Outcome<NodeConfig>>>,
@@ -67,7 +70,9 @@ impl Args {
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
-    let config = args.configuration().clone()?;
+    let mut config = args.configuration().clone()?;
+    let variable = given::text_variable("DFS_JOIN_TOKEN").map(JoinToken::from);
+    config.tls.token = args.token.clone().or(variable);
     let roles: Vec<&str> = config.roles.iter().map(|role| role.as_str()).collect();
     let roles = roles.join(", ");
     let mut signals = Signals::catch()?;

@@ -13,6 +13,7 @@ pub mod load;
 pub mod mistake;
 mod rules;
 pub mod shown;
+mod tls;
 
 use dfs_log_units::{EXTENT_SCRUB_BYTES_PER_S, EXTENT_SCRUB_EVERY};
 use dfs_materializer::SnapshotPolicy;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
+pub use tls::{JoinToken, TlsConfig};
 
 const DEFAULT_PORT: u16 = 9010;
 
@@ -59,6 +61,9 @@ pub struct NodeConfig {
     pub rank: u32,
     #[serde(default)]
     pub insecure: bool,
+    /// The certificate of the process.
+    #[serde(default)]
+    pub tls: TlsConfig,
     /// Used only when the cluster is founded, except for a larger R.
     #[serde(default)]
     pub cluster: ClusterConfig,
@@ -181,6 +186,7 @@ impl NodeConfig {
             rack: String::new(),
             rank: 0,
             insecure: false,
+            tls: TlsConfig::default(),
             cluster: ClusterConfig {
                 shard_replicas: Some(1),
                 ..ClusterConfig::default()

@@ -2,6 +2,7 @@
 //!
 //! - [`config`]: the configuration of a process
 //! - [`directory`]: the lock and the identity of a process
+//! - `certificate`: gives the process its certificate before its port serves
 //! - [`roles`]: starts the roles of a process and registers them, over TCP or simulated
 //! - [`metrics`], `http`: report the state of a process on a separate port
 //! - [`traces`]: sends spans of sampled requests to a collector
@@ -11,6 +12,7 @@
 //!
 //! Invariants: N1 a directory is used by one process at a time. N2 a missing role directory is never replaced on
 //! another disk than the one it was on. N3 a node id belongs to the directory of a process permanently.
+mod certificate;
 pub mod config;
 pub mod directory;
 mod followed;

@@ -2,6 +2,7 @@
 //!
 //! `start` and `stop` are plain functions that return boxed futures. So the roles are compiled in this crate, and not
 //! a second time in the binary.
+use crate::certificate;
 use crate::config::{NodeConfig, RoleName};
 use crate::directory::Directory;
 use crate::http::Http;
@@ -69,6 +70,9 @@ impl Node {
             .unwrap_or_else(|| address.to_string());
         connector.answer_at(advertised.clone());
         recognize(&env, &directory, &connector).await?;
+        let keyring = certificate::config(&config, &directory, &advertised)?;
+        certificate::open(&env, keyring, &shared, &connector).await?;
+        shared.write().admits_strangers = config.insecure;
         let (stop_serving, stopped) = oneshot::channel();
         let serving = serve_on(&env, listener, shared.clone(), stopped);
         let place = Place {

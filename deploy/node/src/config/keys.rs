@@ -1,7 +1,9 @@
 //! The table of keys: the meaning, the unit, the limits and the default of each, and the reasons.
 use crate::config::kind::Kind;
 use crate::config::mistake::{Mistake, Place};
+use crate::config::tls::shown_path;
 use crate::config::{NodeConfig, RoleName};
+use dfs_rpc::tls::LIFETIME_MAX;
 use toml::Value;
 
 /// The prefix of environment variables that set keys: `DFS_CLUSTER__LOG_REPLICAS`.
@@ -74,7 +76,7 @@ pub const KEYS: &[Key] = &[
         default: "",
         example: "\"127.0.0.1:9101\"",
         what: "The address at which the process answers. Port 0 chooses a free port.",
-        why: "The default is a loopback address, because connections are not encrypted or authenticated yet.",
+        why: "Other addresses than loopback need tls.enabled, or insecure.",
         get: |c| Some(c.listen.clone().into()),
     },
     Key {
@@ -195,9 +197,72 @@ pub const KEYS: &[Key] = &[
         unit: "",
         default: "",
         example: "true",
-        what: "Allows addresses that other machines can reach.",
-        why: "Everybody who can reach the port can read and change all data: use it only in a trusted network.",
+        what: "Allows addresses that other machines can reach without TLS, and admits their callers without credentials.",
+        why: "Until security is required, everybody who can reach the port can read and change all data: use it only in a trusted network.",
         get: |c| Some(c.insecure.into()),
+    },
+    Key {
+        name: "tls.enabled",
+        kind: Kind::Flag,
+        unit: "",
+        default: "",
+        example: "true",
+        what: "True if the process needs a certificate to start, and never connects without TLS.",
+        why: "The first sequencer of a new cluster then creates the CA. Every other new process needs a join token.",
+        get: |c| Some(c.tls.enabled.into()),
+    },
+    Key {
+        name: "tls.token_file",
+        kind: Kind::Path,
+        unit: "",
+        default: "none",
+        example: "\"/etc/dfs/join-token\"",
+        what: "A file with the join token of a new process, which dfsctl node add prints.",
+        why: "The token can also be given with --token or in DFS_JOIN_TOKEN. The file may be removed once the process has joined.",
+        get: |c| shown_path(c.tls.token_file.as_deref()),
+    },
+    Key {
+        name: "tls.certificate_seconds",
+        kind: Kind::Whole {
+            least: 3600,
+            most: LIFETIME_MAX.as_secs(),
+        },
+        unit: "seconds",
+        default: "",
+        example: "604800",
+        what: "The life of each certificate that the cluster's own CA gives this process. It is renewed at half of it.",
+        why: "A process that is stopped until its certificate has expired needs a new join token.",
+        get: |c| Some((c.tls.lifetime().as_secs() as i64).into()),
+    },
+    Key {
+        name: "tls.ca_file",
+        kind: Kind::Path,
+        unit: "",
+        default: "none: the cluster's own CA",
+        example: "\"/etc/dfs/ca.pem\"",
+        what: "The certificates of an external CA, in PEM.",
+        why: "Everybody who has a certificate of this CA with the DNS name dfs-member is a member of the cluster.",
+        get: |c| shown_path(c.tls.ca_file.as_deref()),
+    },
+    Key {
+        name: "tls.certificate_file",
+        kind: Kind::Path,
+        unit: "",
+        default: "none",
+        example: "\"/etc/dfs/member.pem\"",
+        what: "The certificate of this process from the external CA, followed by those of intermediate CAs.",
+        why: "The process reads the three files again when they change, without a restart.",
+        get: |c| shown_path(c.tls.certificate_file.as_deref()),
+    },
+    Key {
+        name: "tls.key_file",
+        kind: Kind::Path,
+        unit: "",
+        default: "none: the key is in certificate_file",
+        example: "\"/etc/dfs/member-key.pem\"",
+        what: "The private key of certificate_file, in PEM and not encrypted.",
+        why: "Only the user of the process should be able to read it.",
+        get: |c| shown_path(c.tls.key_file.as_deref()),
     },
     Key {
         name: "cluster.log_replicas",

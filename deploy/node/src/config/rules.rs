@@ -22,6 +22,7 @@ pub(crate) fn contradictions(config: &NodeConfig) -> Vec<Contradiction> {
     voters(config, &mut found);
     own_address(config, &mut found);
     metrics(config, &mut found);
+    external_ca(config, &mut found);
     copies(config, &mut found);
     found
 }
@@ -77,9 +78,10 @@ fn own_address(config: &NodeConfig, found: &mut Vec<Contradiction>) {
         return; // the check of its kind reports this
     };
     let shown = format!("\"{}\"", config.listen);
-    if !listen.ip().is_loopback() && !config.insecure {
-        let allowed = "allowed is only loopback, unless insecure = true: nothing is encrypted yet";
-        say(found, &["listen", "insecure"], &shown, allowed);
+    if !listen.ip().is_loopback() && !config.insecure && !config.tls.enabled {
+        let allowed = "allowed is only loopback, unless tls.enabled = true or insecure = true";
+        let keys = &["listen", "insecure", "tls.enabled"];
+        say(found, keys, &shown, allowed);
     }
     if listen.ip().is_unspecified() && config.advertise.is_none() {
         let allowed = "set `advertise` to the address at which others reach this process, which cannot be this one";
@@ -113,12 +115,29 @@ fn metrics(config: &NodeConfig, found: &mut Vec<Contradiction>) {
     };
     let shown = format!("\"{address}\"");
     if !address.ip().is_loopback() && !config.insecure {
-        let allowed = "allowed is only loopback, unless insecure = true: nothing is encrypted yet";
+        let allowed = "allowed is only loopback, unless insecure = true: this port has no TLS";
         say(found, &["metrics", "insecure"], &shown, allowed);
     }
     if address.port() != 0 && config.listen == address.to_string() {
         let allowed = "allowed is another port than that of `listen`";
         say(found, &["metrics", "listen"], &shown, allowed);
+    }
+}
+
+fn external_ca(config: &NodeConfig, found: &mut Vec<Contradiction>) {
+    let tls = &config.tls;
+    let (keys, file): (&'static [&'static str], _) = match (&tls.ca_file, &tls.certificate_file) {
+        (Some(_), Some(_)) => return,
+        (Some(_), None) => (&["tls.ca_file", "tls.certificate_file"], &tls.ca_file),
+        (None, Some(_)) => (
+            &["tls.certificate_file", "tls.ca_file"],
+            &tls.certificate_file,
+        ),
+        (None, None) => (&["tls.key_file", "tls.ca_file"], &tls.key_file),
+    };
+    if let Some(file) = file {
+        let allowed = "an external CA needs both tls.ca_file and tls.certificate_file";
+        say(found, keys, format!("\"{}\"", file.display()), allowed);
     }
 }
 

@@ -74,6 +74,7 @@ fn fields(config: &NodeConfig) -> BTreeSet<&'static str> {
         rack,
         rank,
         insecure,
+        tls,
         cluster,
         snapshots,
         retention,
@@ -111,10 +112,31 @@ fn fields(config: &NodeConfig) -> BTreeSet<&'static str> {
         digest_every,
         slowest_fsync_ms
     ));
+    all.extend(tls_fields(tls));
     all.extend(names!("snapshots.", every_records, every_mib));
     all.extend(names!("retention.", seconds, mib));
     all.extend(names!("scrub.", every_seconds, mib_per_s));
     all
+}
+
+fn tls_fields(tls: &super::TlsConfig) -> [&'static str; 6] {
+    let super::TlsConfig {
+        enabled: _,
+        token_file: _,
+        certificate_seconds: _,
+        ca_file: _,
+        certificate_file: _,
+        key_file: _,
+        token: _, // a secret, and therefore no key
+    } = tls;
+    [
+        "tls.enabled",
+        "tls.token_file",
+        "tls.certificate_seconds",
+        "tls.ca_file",
+        "tls.certificate_file",
+        "tls.key_file",
+    ]
 }
 
 #[test]
@@ -133,6 +155,9 @@ fn beside(key: &str) -> &'static str {
     match key {
         "roles" | "join" => "sequencers = ['a:1']",
         "sequencers" => "advertise = 'b:9010'",
+        "tls.ca_file" => "tls.certificate_file = 'c'",
+        "tls.certificate_file" => "tls.ca_file = 'a'",
+        "tls.key_file" => "tls.ca_file = 'a'\ntls.certificate_file = 'c'",
         "cluster.log_write_quorum" => "units = 3",
         _ => "",
     }

@@ -1,0 +1,60 @@
+//! Gives a process its certificate before its port serves.
+use crate::config::{NodeConfig, RoleName, TlsConfig};
+use crate::directory::Directory;
+use anyhow::Context;
+use dfs_env::Env;
+use dfs_rpc::connector::NodeConnector;
+use dfs_rpc::serve::SharedRoles;
+use dfs_rpc::tls::{CertificateFiles, JoinToken, Keyring, KeyringConfig};
+use std::io::ErrorKind;
+use std::sync::Arc;
+
+/// `address`: where others reach this process.
+pub(crate) fn config(
+    config: &NodeConfig,
+    directory: &Directory,
+    address: &str,
+) -> anyhow::Result<KeyringConfig> {
+    let tls = &config.tls;
+    let is_sequencer = config.runs(RoleName::Sequencer);
+    // All founders have the same list, so exactly one of them creates the CA.
+    let is_first = config.sequencers.first().is_none_or(|at| at == address);
+    let cluster_id = directory.cluster_id();
+    Ok(KeyringConfig {
+        dir: config.dir.clone(),
+        address: address.to_owned(),
+        is_sequencer,
+        needs_tls: tls.enabled,
+        is_founder: is_sequencer && is_first && !config.join && cluster_id.is_empty(),
+        cluster_id,
+        lifetime: tls.lifetime(),
+        external: tls.ca_file.clone().map(|ca| CertificateFiles {
+            ca,
+            certificate: tls.certificate_file.clone(),
+            key: tls.key_file.clone(),
+        }),
+        token: token(tls)?,
+    })
+}
+
+/// A missing or empty file is no mistake, because a token is needed only once.
+fn token(tls: &TlsConfig) -> anyhow::Result<Option<JoinToken>> {
+    let (None, Some(file)) = (&tls.token, &tls.token_file) else {
+        return Ok(tls.token.clone());
+    };
+    let text = match std::fs::read_to_string(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        read => read.with_context(|| format!("cannot read {}", file.display()))?,
+    };
+    Ok((!text.trim().is_empty()).then(|| text.into()))
+}
+
+pub(crate) async fn open(
+    env: &Env,
+    config: KeyringConfig,
+    shared: &SharedRoles,
+    connector: &Arc<NodeConnector>,
+) -> anyhow::Result<()> {
+    let opened = Keyring::open(env, config, shared, connector).await;
+    opened.context("cannot use TLS")
+}
