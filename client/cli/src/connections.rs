@@ -3,6 +3,7 @@ pub mod answering;
 pub mod cause;
 pub mod profile;
 pub mod remote;
+pub mod tls;
 
 use crate::consistency::Consistency;
 use crate::failure::{Failure, Outcome};
@@ -116,6 +117,13 @@ impl Connections {
         }
     }
 
+    /// Returns the profile for commands without an address, after its name if it is a stored one.
+    pub fn own_profile(&self) -> Outcome<(Option<String>, Profile)> {
+        let name = self.named(self.profile_in_use())?;
+        let profile = self.profile(name.as_deref())?;
+        Ok((name, profile))
+    }
+
     /// Stores these sequencers in the profile that was used. Returns false if it already has them, or none was used.
     pub fn remember_sequencers(&self, addresses: &[String]) -> Outcome<bool> {
         if !self.options.sequencers.is_empty() || addresses.is_empty() {
@@ -167,7 +175,8 @@ impl Connections {
         self.reach(&found).await
     }
 
-    async fn reach(&self, profile: &Profile) -> Outcome<Arc<NodeConnector>> {
+    /// Does the same for a cluster that need not have a stored profile.
+    pub async fn reach(&self, profile: &Profile) -> Outcome<Arc<NodeConnector>> {
         *locked(&self.looks_for) = Some(profile.sequencers.join(", "));
         let reached = remote::reach(&self.env, profile, self.options.timeout_to_find()).await;
         *locked(&self.looks_for) = None;

@@ -57,7 +57,7 @@ pub use calendar::format as format_time;
 pub use call::Call;
 pub use connections::answering::{Answering, answering};
 pub use connections::cause::{Diagnose, Stop};
-pub use connections::{answering, cause, profile, remote};
+pub use connections::{answering, cause, profile, remote, tls};
 pub use exit::Exit;
 pub use failure::{Failure, Outcome};
 pub use figures::{bytes as format_bytes, parse_bytes};

@@ -1,6 +1,7 @@
 //! Profiles store where clusters are. The file is `$DFSCTL_CONFIG` or `~/.config/dfsctl/config.toml`, with mode 0600.
 use crate::consistency::Consistency;
 use crate::failure::{Failure, Outcome};
+use crate::tls::TlsFiles;
 use dfs_env::given::{expanded, variable};
 use dfs_env::text;
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,9 @@ pub struct Profile {
     /// How fresh reads are if `--consistency` is not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consistency: Option<Consistency>,
+    /// The CA of the cluster, and the certificate of the user.
+    #[serde(default, skip_serializing_if = "TlsFiles::is_empty")]
+    pub tls: TlsFiles,
 }
 
 /// The whole file.
@@ -110,6 +114,7 @@ impl Profiles {
         let before = self.profiles.get(name);
         let kept = before.and_then(|before| before.consistency);
         profile.consistency = profile.consistency.or(kept);
+        profile.keep_tls_of(before);
         self.profiles.insert(name.to_string(), profile);
     }
 

@@ -71,6 +71,7 @@ pub async fn reach(env: &Env, profile: &Profile, within: Duration) -> Outcome<Ar
         SharedRoles::default(),
         profile.sequencers.clone(),
     );
+    profile.tls.apply_to(&connector)?;
     connector.identify(cluster_id.into(), 0, 0, "client");
     let found = find(env, &connector, within).await;
     found.map_err(|refusal| hint(Failure::from(refusal), profile))?;

@@ -3,6 +3,7 @@ use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;
 use dfs_cli::profile::{self, Profile, check_sequencer};
 use dfs_cli::remote::Cluster;
+use dfs_cli::tls::TlsFiles;
 use dfs_env::hex;
 use dfs_wire::v1::UnitState;
 use serde_json::json;
@@ -13,6 +14,8 @@ pub struct Args {
     /// Address of any sequencer; the profile stores all sequencers of the cluster
     #[arg(required = true, value_parser = check_sequencer, value_name = "HOST:PORT")]
     sequencers: Vec<String>,
+    #[command(flatten)]
+    tls: TlsFiles,
     /// Name of the profile, which becomes the current one
     #[arg(long, default_value = "default")]
     name: String,
@@ -22,6 +25,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     profile::check_name(&args.name)?;
     let mut found = Profile {
         sequencers: args.sequencers,
+        tls: args.tls.absolute()?,
         consistency: call.options.consistency,
         ..Profile::default()
     };

@@ -1,5 +1,6 @@
 //! The commands. Each has its own file. This file has their names.
 mod balance;
+mod cert;
 pub(crate) mod config;
 mod connect;
 mod doctor;
@@ -16,6 +17,7 @@ mod profile;
 mod rack;
 mod safemode;
 mod scrub;
+mod security;
 mod status;
 mod top;
 mod verify;
@@ -63,6 +65,12 @@ pub enum Command {
     /// Show and set the racks of machines
     #[command(subcommand)]
     Rack(rack::Args),
+    /// Turn TLS and users on in a running cluster, and show how far that is
+    #[command(subcommand)]
+    Security(security::Args),
+    /// Show and renew the certificates of members, and issue those of users
+    #[command(subcommand)]
+    Cert(cert::Args),
     /// Show the health of the cluster, and what to do about problems
     Status(status::Args),
     /// Show the load of each member, per second
@@ -100,6 +108,8 @@ impl Command {
                     | Command::Group(_)
                     | Command::Job(_)
                     | Command::Safemode(_)
+                    | Command::Security(_)
+                    | Command::Cert(_)
                     | Command::Node(_)
                     | Command::Rack(_)
             )
@@ -115,6 +125,8 @@ impl Command {
             Command::Balance(_) => "balance disks",
             Command::Safemode(_) => "set safe mode",
             Command::Scrub(_)
+            | Command::Security(_)
+            | Command::Cert(_)
             | Command::Job(_)
             | Command::Node(_)
             | Command::Rack(_)
@@ -148,6 +160,8 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Group(args) => Box::pin(group::run(call, args)).await,
         Command::Job(args) => Box::pin(job::run(call, args)).await,
         Command::Safemode(args) => Box::pin(safemode::run(call, args)).await,
+        Command::Security(args) => Box::pin(security::run(call, args)).await,
+        Command::Cert(args) => Box::pin(cert::run(call, args)).await,
         Command::Verify(args) => Box::pin(verify::run(call, args)).await,
         Command::Status(args) => Box::pin(status::run(call, args)).await,
         Command::Top(args) => Box::pin(top::run(call, args)).await,

@@ -41,14 +41,18 @@ Examples:
         #[arg(value_name = "NAME")]
         name: Named,
     },
-    /// Add a sequencer that was started with `join = true`
+    /// Add a sequencer that was started with `join = true`, or print a join token
     #[command(
         after_help = "The new sequencer first receives all entries as a learner, and then becomes a voter. \
             If the command is interrupted, run it again. Log units and materializers do not need this \
             command: they join the cluster when they are started.
 
+In a cluster with TLS, every new process needs a join token at its first start. Without an address, this \
+            command prints one, in the command that starts the process.
+
 Examples:
   dfsctl serve sequencer --config joins.toml &    join = true, sequencers = [\"10.0.0.1:9010\"]
+  dfsctl node add --lifetime 10m
   dfsctl node add 10.0.0.4:9010
   dfsctl node add 10.0.0.4:9010 --learner"
     )]

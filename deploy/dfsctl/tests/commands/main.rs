@@ -40,6 +40,7 @@ mod repairs;
 mod replaced;
 mod rights;
 mod scrubbed;
+mod secured;
 mod seeing;
 mod serving;
 mod space;

@@ -61,6 +61,11 @@ fn safemode() {
 }
 
 #[test]
+fn security() {
+    replay("security");
+}
+
+#[test]
 fn jobs() {
     replay("jobs");
 }

@@ -1,5 +1,7 @@
-//! `dfsctl node add`: adds a sequencer as a learner, waits until it has caught up, and makes it a voter.
+//! `dfsctl node add`: adds a sequencer as a learner, waits until it has caught up, and makes it a voter. Without
+//! an address, it prints a join token.
 use super::asked::Group;
+use crate::commands::security::token::{self, TokenFlags};
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -14,11 +16,13 @@ const ASKED_FOR: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args, Debug)]
 pub struct Args {
-    /// Address of the new sequencer
+    /// Address of the new sequencer; without it, a join token is printed
     #[arg(value_name = "HOST:PORT", value_parser = check_sequencer)]
-    address: String,
+    address: Option<String>,
+    #[command(flatten)]
+    token: TokenFlags,
     /// Add it as a learner only: it receives all entries, but has no vote
-    #[arg(long)]
+    #[arg(long, requires = "address")]
     learner: bool,
     /// Wait at most this long until it has all entries: 30s, 5m
     #[arg(long, value_name = "D", default_value = "5m", value_parser = dfs_cli::options::parse_timeout)]
@@ -26,9 +30,12 @@ pub struct Args {
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
+    let Some(address) = args.address else {
+        return token::run(call, args.token).await;
+    };
     let group = Group::find(call).await?;
-    let own = group.status_of(&args.address).await?;
-    let (id, address) = (own.voter, args.address.clone());
+    let own = group.status_of(&address).await?;
+    let id = own.voter;
     let status = group.status().await?;
     if !own.cluster_id.is_empty() && own.cluster_id != status.cluster_id {
         let what = format!("cannot add {address}");

@@ -1,0 +1,126 @@
+//! Follows `deploy/docs/security.md` with real processes: turns security on under load, and founds a cluster with TLS.
+use crate::nodes::{Serving, free_address};
+use crate::system::System;
+use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+fn configure(system: &System, name: &str, listen: &str, more: &str) -> String {
+    let file = format!("{name}.toml");
+    let text = format!("dir = {name:?}\nlisten = {listen:?}\n{more}\n");
+    system.write(&file, text);
+    file
+}
+
+/// An empty token counts as none.
+fn serve(system: &System, config: &str, token: &str) -> Serving {
+    let mut command = system.command(["serve", "--config", config]);
+    command.env("DFS_JOIN_TOKEN", token);
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    Serving(command.spawn().expect("it runs"))
+}
+
+fn until(what: &str, is_so: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !is_so() {
+        assert!(began.elapsed() < Duration::from_secs(60), "{what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// Repeats a command until it succeeds and prints this text.
+fn until_it_says(system: &System, command: &str, text: &str) {
+    until(command, || {
+        let ended = system.run(command.split(' '));
+        ended.code == 0 && String::from_utf8_lossy(&ended.stdout).contains(text)
+    });
+}
+
+/// Ends the load, also if the test fails.
+struct Ending<'a>(&'a AtomicBool);
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn security_is_turned_on_while_files_are_written() {
+    let system = System::new();
+    let all = [free_address(), free_address(), free_address()];
+    let listed = format!("sequencers = {all:?}");
+    let start = |(name, at): (&str, &String)| {
+        let config = configure(&system, name, at, &listed);
+        serve(&system, &config, "")
+    };
+    let _serving: Vec<_> = ["a", "b", "c"].into_iter().zip(&all).map(start).collect();
+    until_it_says(&system, &format!("connect {}", all[0]), "materializers 3");
+    system.write("large", vec![7; 100_000]);
+    until_it_says(&system, "put large /first", "");
+    let refused = system.refused(11, ["security", "require"]);
+    assert!(refused.contains("has no certificate"), "{refused}");
+
+    let (written, is_over) = (AtomicU32::new(0), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        let load = scope.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                let path = format!("/{}", written.load(Ordering::Relaxed));
+                system.ok(["put", "large", &path]);
+                written.fetch_add(1, Ordering::Relaxed);
+            }
+        });
+        let _ending = Ending(&is_over);
+        for step in [
+            "security on",
+            "security on",
+            "cert rotate",
+            "security require",
+        ] {
+            system.ok(step.split(' '));
+            let before = written.load(Ordering::Relaxed);
+            let goes_on = || written.load(Ordering::Relaxed) > before + 1;
+            until(step, || goes_on() || load.is_finished());
+        }
+    });
+    let status = system.ok(["security", "status"]);
+    for line in ["is required", "3 of 3 members", " 0 connections"] {
+        assert!(status.contains(line), "{status}");
+    }
+    assert_eq!(system.run(["cat", "/0"]).stdout, vec![7; 100_000]);
+    assert_eq!(system.run(["--sequencers", &all[0], "ls", "/"]).code, 5);
+
+    std::fs::remove_file(system.path("config.toml")).expect("the key is lost");
+    system.ok(["security", "recover", "admin", "--dir", "b"]);
+    system.ok(["mkdir", "/again"]);
+}
+
+#[test]
+fn a_cluster_is_founded_with_tls_and_one_process_for_each_role() {
+    let system = System::new();
+    let first = free_address();
+    let configured = |name: &str, role: &str, listen: &str| {
+        let more = format!(
+            "roles = [{role:?}]\nsequencers = [{first:?}]\ntls.enabled = true\ncluster.log_replicas = 1"
+        );
+        configure(&system, name, listen, &more)
+    };
+    let _sequencer = serve(&system, &configured("s", "sequencer", &first), "");
+    until_it_says(&system, "node add --dir s", "dfsctl serve");
+    let token = || system.ok(["node", "add", "--dir", "s", "-o", "name"]);
+    let used = token();
+    let _unit = serve(&system, &configured("u", "unit", &free_address()), &used);
+    let config = configured("m", "materializer", &free_address());
+    let _materializer = serve(&system, &config, &token());
+    let status = format!("--sequencers {first} security status");
+    until_it_says(&system, &status, "3 of 3 members");
+    until_it_says(&system, "security on --dir s", "security is optional");
+    system.ok(["security", "require"]);
+    system.ok(["mkdir", "/secured"]);
+
+    let config = configured("late", "unit", &free_address());
+    let without = system.run(["serve", "--config", &config]);
+    assert!(without.stderr.contains("no join token"), "{without:?}");
+    let again = system.run(["serve", "--config", &config, "--token", &used]);
+    assert!(again.stderr.contains("has used it"), "{again:?}");
+}
