@@ -12,7 +12,7 @@ pub(super) struct Described {
     pub(super) serial: String,
     begins_us: u64,
     pub(super) expires_us: u64,
-    /// What it proves if the CA has signed it. `Anonymous`: it names nobody.
+    /// The holder, which is proved if the CA has signed it. `Anonymous`: it names nobody.
     pub(super) names: Presented,
 }
 

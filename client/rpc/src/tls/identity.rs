@@ -25,7 +25,7 @@ const HAS_TLS_13: &str = "the provider has TLS 1.3";
 static PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
 
-/// Whom a process trusts, and how it proves who it is.
+/// The CA that a process trusts, and its own certificate.
 pub struct Identity {
     pub(super) client: Arc<ClientConfig>,
     /// Only members serve.
@@ -41,7 +41,7 @@ pub(super) struct Serving {
 /// Files in PEM.
 #[derive(Clone, Debug)]
 pub struct CertificateFiles {
-    /// One or more certificates of CAs.
+    /// The certificates of all trusted CAs.
     pub ca: PathBuf,
     /// The own certificate, followed by those of intermediate CAs.
     pub certificate: Option<PathBuf>,

@@ -2,7 +2,7 @@
 use dfs_wire::Refusal;
 use std::net::SocketAddr;
 
-/// What a connection has proved.
+/// The identity that a connection has proved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Presented {
     /// The connection has no TLS.

@@ -90,7 +90,7 @@ impl JoinToken {
     }
 }
 
-/// One use of a token.
+/// A request to use a token.
 pub(super) struct Redemption {
     pub(super) body: v1::JoinTokenBody,
     /// The fingerprint of the public key that gets the certificate.

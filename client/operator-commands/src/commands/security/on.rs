@@ -30,7 +30,7 @@ pub(super) async fn run(call: &Call, user: &str, flags: OperatorFlags) -> Outcom
     }
     let founded = founder.service.create_authority().await?;
     enrol(call, &members, founder).await?;
-    // One after the other, so that only a part of the cluster is opening connections at any time.
+    // Members reconnect in turn, so that only a part of the cluster is opening connections at any time.
     for member in &members.answered {
         member.service.reconnect().await?;
     }
