@@ -2,6 +2,7 @@
 use super::credentials::Hidden;
 use crate::consistency::Consistency;
 use crate::failure::{Failure, Outcome};
+use crate::tls::TlsFiles;
 use dfs_env::given::{expanded, variable};
 use dfs_env::text;
 use serde::{Deserialize, Serialize};
@@ -33,6 +34,9 @@ pub struct Profile {
     /// How fresh reads are if `--consistency` is not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consistency: Option<Consistency>,
+    /// The CA of the cluster, and the certificate of the user.
+    #[serde(default, skip_serializing_if = "TlsFiles::is_empty")]
+    pub tls: TlsFiles,
 }
 
 /// The whole file.
@@ -121,6 +125,7 @@ impl Profiles {
         }
         let kept = before.and_then(|before| before.consistency);
         profile.consistency = profile.consistency.or(kept);
+        profile.keep_tls_of(before);
         self.profiles.insert(name.to_string(), profile);
     }
 

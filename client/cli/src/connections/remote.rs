@@ -71,6 +71,7 @@ pub async fn reach(env: &Env, profile: &Profile, within: Duration) -> Outcome<Ar
         SharedRoles::default(),
         profile.sequencers.clone(),
     );
+    profile.tls.apply_to(&connector)?;
     connector.identify(cluster_id.into(), 0, 0, "client");
     if let Some(credentials) = profile.credentials()? {
         connector.sign_in(credentials);

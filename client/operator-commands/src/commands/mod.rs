@@ -1,6 +1,7 @@
 //! The commands. Each has its own file. This file has their names.
 mod access;
 mod balance;
+mod cert;
 pub(crate) mod config;
 mod connect;
 mod doctor;
@@ -19,6 +20,7 @@ mod rack;
 mod role;
 mod safemode;
 mod scrub;
+mod security;
 mod status;
 mod token;
 mod top;
@@ -69,6 +71,12 @@ pub enum Command {
     /// Show and set the racks of machines
     #[command(subcommand)]
     Rack(rack::Args),
+    /// Turn TLS and users on in a running cluster, and show how far that is
+    #[command(subcommand)]
+    Security(security::Args),
+    /// Show and renew the certificates of members, and issue those of users
+    #[command(subcommand)]
+    Cert(cert::Args),
     /// Add, change and remove users and their groups
     #[command(subcommand)]
     User(user::Args),
@@ -124,6 +132,8 @@ impl Command {
                     | Command::Key(_)
                     | Command::Token(_)
                     | Command::Safemode(_)
+                    | Command::Security(_)
+                    | Command::Cert(_)
                     | Command::Node(_)
                     | Command::Rack(_)
             )
@@ -141,6 +151,8 @@ impl Command {
             Command::Safemode(_) => "set safe mode",
             Command::User(_) | Command::Role(_) | Command::Key(_) | Command::Token(_) => "do",
             Command::Scrub(_)
+            | Command::Security(_)
+            | Command::Cert(_)
             | Command::Job(_)
             | Command::Node(_)
             | Command::Rack(_)
@@ -178,6 +190,8 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Key(args) => Box::pin(key::run(call, args)).await,
         Command::Token(args) => Box::pin(token::run(call, args)).await,
         Command::Safemode(args) => Box::pin(safemode::run(call, args)).await,
+        Command::Security(args) => Box::pin(security::run(call, args)).await,
+        Command::Cert(args) => Box::pin(cert::run(call, args)).await,
         Command::Verify(args) => Box::pin(verify::run(call, args)).await,
         Command::Status(args) => Box::pin(status::run(call, args)).await,
         Command::Top(args) => Box::pin(top::run(call, args)).await,
