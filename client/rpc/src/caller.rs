@@ -2,6 +2,7 @@
 //!
 //! The server's side of the transport makes the `Caller` of each call. As long as connections prove nothing more, it
 //! contains what the other process claims. A role decides by the `Caller` alone, never by fields of a request.
+mod grants;
 mod headers;
 mod verified;
 
@@ -34,6 +35,8 @@ pub struct Caller {
     /// The address of the other end of the connection.
     address: Option<SocketAddr>,
     verified: Option<Arc<Verified>>,
+    /// The valid grants of one request.
+    grants: Option<Arc<[v1::Grant]>>,
 }
 
 static OWN_PROCESS: LazyLock<Caller> = LazyLock::new(|| Caller {
@@ -41,6 +44,7 @@ static OWN_PROCESS: LazyLock<Caller> = LazyLock::new(|| Caller {
     authentication: Authentication::OwnProcess,
     address: None,
     verified: None,
+    grants: None,
 });
 
 impl Caller {
@@ -75,6 +79,7 @@ impl Caller {
             authentication: Authentication::Asserted,
             address: None,
             verified: None,
+            grants: None,
         }
     }
 
@@ -90,6 +95,7 @@ impl Caller {
             authentication: Authentication::User,
             address,
             verified: Some(Arc::new(verified)),
+            grants: None,
         }
     }
 
@@ -103,6 +109,11 @@ impl Caller {
     pub fn restricted(&self) -> Option<&Verified> {
         let verified = self.verified()?;
         (verified.user.role() != v1::UserRole::Administer).then_some(verified)
+    }
+
+    /// The grants that came with the request and are valid; see [`Caller::of_request`].
+    pub fn grants(&self) -> &[v1::Grant] {
+        self.grants.as_deref().unwrap_or_default()
     }
 
     /// Returns this caller with the groups and the role that it has now. A stream calls this for each batch.
@@ -143,6 +154,7 @@ impl Caller {
         Caller {
             authentication: Authentication::Asserted,
             verified: None,
+            grants: None,
             ..self.clone()
         }
     }
@@ -150,8 +162,12 @@ impl Caller {
     /// Returns the caller of one request in a stream. Each request names its own user, because a client may speak for
     /// several. A verified user speaks for nobody else.
     pub fn of_request(&self, request: &v1::Request) -> Caller {
-        if self.verified.is_some() {
-            return self.clone();
+        if let Some(verified) = self.verified() {
+            let valid = || verified.valid_grants(&request.grants).into();
+            return Caller {
+                grants: (!request.grants.is_empty()).then(valid),
+                ..self.clone()
+            };
         }
         let who = &*self.who;
         let is_same = who.name == request.actor && who.uid == request.uid;
