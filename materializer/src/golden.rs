@@ -310,6 +310,7 @@ fn control() -> Vec<(&'static str, Kind)> {
                 session,
                 actor: "who".to_owned(),
                 client_nonce: Bytes::from_static(&[9; 16]),
+                uid: None,
             }),
         ),
         (
@@ -411,6 +412,7 @@ fn every_kind_of_record_is_what_it_always_was() {
             v1::slot_result::Outcome::Done(v1::Done {
                 inode: 3,
                 entries: 4,
+                rights: 0,
             }),
         ),
         ("refused", v1::slot_result::Outcome::Refusal(refusal)),
@@ -540,6 +542,7 @@ fn values_of_control() -> Vec<Sample> {
     let outcome = v1::slot_result::Outcome::Done(v1::Done {
         inode: 3,
         entries: 4,
+        rights: 0,
     });
     let slot = values::SlotValue {
         seq: 8,

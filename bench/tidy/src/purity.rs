@@ -26,6 +26,7 @@ const ROOMS: &[&str] = &[
     "materializer/src/machinery/inventory/relisting",
     "materializer/src/machinery/inventory/repairing",
     "materializer/src/machinery/inventory/unneeded",
+    "materializer/src/permit",
     "materializer/src/plan",
     "materializer/src/shard",
     "sequencer/src/membership",

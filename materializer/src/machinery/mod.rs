@@ -64,6 +64,7 @@ mod metrics;
 mod notes;
 mod open;
 mod own_extents;
+mod permitted;
 mod persist;
 mod promoted_log;
 mod published;

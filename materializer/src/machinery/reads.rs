@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_log::{Event, Follow};
+use dfs_rpc::caller::Caller;
 use dfs_rpc::trace::{Span, Who};
 use dfs_wire::v1::request::Op as Asked;
 use dfs_wire::v1::view::View as Wanted;
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 use super::gathered::{Batch, Group, Read};
 use super::hub::RoleHub;
 use super::open::view_failed;
+use super::permitted;
 use super::requester::{Arrival, Requester, Waiter};
 use super::streams::{Body, Reply};
 use super::views::{CachedState, Seen};
@@ -216,7 +218,7 @@ fn serve_next(hub: &Arc<RoleHub>, seen: &Seen, cached: &CachedState, client: &mu
     };
     if let Some(read) = batch.reads.pop_front() {
         let may_be = read.may_be_cached() && read.reply.is_drained();
-        let find = || cached.read(|cached| body_of(hub, cached, &read.asked));
+        let find = || cached.read(|cached| read.body(hub, cached));
         // A panic must not reach the reads of other clients. The dropped reply reports an unknown outcome.
         match catch_unwind(AssertUnwindSafe(|| may_be.then(find).flatten())) {
             Ok(Some(body)) if !read.is_elsewhere(&body) => read.answer(seen, body),
@@ -290,7 +292,7 @@ fn serve_one(hub: &Arc<RoleHub>, seen: &Seen, read: Read) {
         hub.env.spawn("refold", task);
         return;
     }
-    let body = body_of(hub, seen, &read.asked);
+    let body = read.body(hub, seen);
     if read.is_elsewhere(&body) {
         hub.env.spawn("find", find(hub.clone(), seen.clone(), read));
         return;
@@ -301,7 +303,16 @@ fn serve_one(hub: &Arc<RoleHub>, seen: &Seen, read: Read) {
 /// Answers a request for an entry that was renamed or removed since the client saw it.
 async fn find(hub: Arc<RoleHub>, seen: Seen, read: Read) {
     let wait = read.deadline.saturating_duration_since(hub.env.now());
-    let found = hub.env.timeout(wait, followed(&hub, &seen, &read.asked));
+    let found = async {
+        match (read.reply.user.as_deref(), &read.asked) {
+            (Some(user), Asked::Stat(request)) if user.restricted().is_some() => {
+                let entry = permitted::stat(&hub, &seen, user, request).await?;
+                Ok(Body::Entry(Box::new(entry)))
+            }
+            _ => followed(&hub, &seen, &read.asked).await,
+        }
+    };
+    let found = hub.env.timeout(wait, Box::pin(found));
     let found = found.await.unwrap_or_else(|_| Err(too_late()));
     read.answer(&seen, found);
 }
@@ -374,6 +385,12 @@ impl Read {
         }
     }
 
+    fn body(&self, hub: &RoleHub, seen: &Seen) -> Result<Body, Refusal> {
+        let user = self.reply.user.as_deref();
+        permitted::body_of(hub, seen, user, &self.asked)
+            .unwrap_or_else(|| body_of(hub, seen, &self.asked))
+    }
+
     /// Returns whether the name now belongs to another entry, or to none, although the request also names the inode.
     fn is_elsewhere(&self, found: &Result<Body, Refusal>) -> bool {
         let Asked::Stat(request) = &self.asked else {
@@ -381,6 +398,8 @@ impl Read {
         };
         let there = match found {
             Ok(Body::Entry(entry)) => entry.inode == request.inode,
+            // FOLD-M5: the file has another place today, which decides too.
+            Err(refusal) if refusal.code() == Code::Moved => return true,
             Err(refusal) => refusal.code() != Code::NotFound,
             Ok(_) => true,
         };
@@ -501,7 +520,7 @@ pub(crate) async fn read_source(hub: Arc<RoleHub>, copy: v1::Copy, arrival: Arri
         return;
     };
     // FOLD-S3: an earlier attempt may have taken effect, so a refusal must also be recorded in the slot.
-    let source = source_of(&hub, copy, hub.time_at(waiter.deadline_us)).await;
+    let source = source_of(&hub, copy, &caller, hub.time_at(waiter.deadline_us)).await;
     let work = Work::Mutate {
         request,
         source: Some(source.map(Box::new)),
@@ -518,6 +537,7 @@ pub(crate) async fn read_source(hub: Arc<RoleHub>, copy: v1::Copy, arrival: Arri
 async fn source_of(
     hub: &Arc<RoleHub>,
     copy: v1::Copy,
+    caller: &Caller,
     deadline: Instant,
 ) -> Result<CopySource, Refusal> {
     let view = copy.from_view.unwrap_or_default();
@@ -525,6 +545,12 @@ async fn source_of(
     let seen = hub.env.timeout(wait, hub.seen(&view, deadline)).await;
     let seen = seen.unwrap_or_else(|_| Err(too_late()))?;
     let from = copy.from.unwrap_or_default();
+    if caller.restricted().is_some() {
+        let check = Box::pin(permitted::check_source(hub, &seen, caller, &from));
+        let wait = deadline.saturating_duration_since(hub.env.now());
+        let checked = hub.env.timeout(wait, check).await;
+        checked.unwrap_or_else(|_| Err(too_late()))?;
+    }
     let read = hub.on_store(move || CopySource::read(seen.at()?, &from));
     read.await?
 }

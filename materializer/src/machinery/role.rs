@@ -30,6 +30,7 @@ use super::inventory;
 use super::kept_stores;
 use super::metrics::Counted;
 use super::open::{self, Opened};
+use super::permitted;
 use super::persist;
 use super::promoted_log;
 use super::reads;
@@ -193,6 +194,7 @@ impl Materializer for MaterializerRole {
         caller: &Caller,
         requests: Requests<v1::RequestBatch>,
     ) -> Result<Answers<v1::AnswerBatch>, Refusal> {
+        caller.renewed()?;
         self.hub.published.newest()?;
         let stream = Stream::new(
             self.hub.env.clone(),
@@ -288,7 +290,7 @@ impl Drop for Leaving {
 async fn pump(
     hub: Arc<RoleHub>,
     incoming: Incoming,
-    caller: Caller,
+    mut caller: Caller,
     mut requests: Requests<v1::RequestBatch>,
 ) {
     let stream = &incoming.0;
@@ -305,6 +307,10 @@ async fn pump(
             if !stream.admit(rest.len()).await {
                 return;
             }
+            caller = match caller.renewed() {
+                Ok(renewed) => renewed,
+                Err(why) => return permitted::end_stream(&hub, stream, &rest, &why),
+            };
             take_in(&hub, stream, &caller, rest).await;
             rest = later;
         }
@@ -324,6 +330,9 @@ async fn take_in(
         let counted = Counted::of(&request, now);
         let reply = stream.reply_to(request.id, counted, span_of(hub, &request, counted));
         let deadline = now + deadline_of(&request);
+        let Some(reply) = permitted::admit(caller, &mut request, reply) else {
+            continue;
+        };
         let asked = request.op.take();
         if let Some(Asked::Plan(_)) = asked {
             request.slot = None; // with a slot, the request would be carried out

@@ -3,6 +3,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use dfs_env::Env;
+use dfs_rpc::caller::Caller;
 use dfs_rpc::trace::{Span, TraceContext};
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
@@ -88,6 +89,7 @@ impl Stream {
         Reply {
             stream: Some(self.clone()),
             id,
+            user: None,
             counted,
             span,
         }
@@ -213,6 +215,8 @@ impl Drop for Incoming {
 pub(crate) struct Reply {
     stream: Option<Arc<Stream>>,
     id: u64,
+    /// The caller, if it is a verified user.
+    pub(crate) user: Option<Box<Caller>>,
     counted: Counted,
     /// The span lasts until the request is answered.
     span: Span,
@@ -245,13 +249,16 @@ impl Reply {
     pub(crate) fn answer(mut self, lsn: u64, log_time_us: u64, body: Body) {
         drop(std::mem::take(&mut self.span)); // the span ends before the client gets the answer
         if let Some(stream) = self.stream.take() {
-            let answer = v1::Answer {
+            let mut answer = v1::Answer {
                 id: self.id,
                 lsn,
                 log_time_us,
                 body: Some(body),
                 ..v1::Answer::default()
             };
+            if let Some(user) = &self.user {
+                super::permitted::complete(user, &mut answer);
+            }
             stream.answer(self.counted, answer);
         }
     }

@@ -45,6 +45,11 @@ impl Seen {
         })
     }
 
+    /// Returns the newest state of the same snapshot.
+    pub(crate) fn today(&self) -> Seen {
+        Seen::head(self.snapshot.clone(), self.now_us)
+    }
+
     /// Returns the part of the same state that is in memory. Returns `None` for a past state, which is not kept in
     /// memory.
     pub(crate) fn cached(&self) -> Option<CachedState> {

@@ -159,6 +159,7 @@ pub fn open_session(
         session,
         actor: context.caller.name().to_owned(),
         client_nonce: nonce.clone(),
+        uid: context.caller.verified().map(|verified| verified.user.uid),
     };
     let planned = Box::new(fact(context, Kind::SessionOpened(opened)));
     Ok(SessionPlan::Planned { session, planned })

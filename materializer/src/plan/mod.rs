@@ -37,6 +37,7 @@ pub(crate) use ops::safe_mode;
 pub use overlay::Overlay;
 pub use retention::{Retention, next_floor};
 
+use crate::permit;
 use crate::read::{self, At};
 use crate::view::Read;
 use bytes::Bytes;
@@ -138,10 +139,14 @@ pub fn mutate(
     context: &Context<'_>,
     ids: &mut Ids,
 ) -> Result<Planned, Unplanned> {
+    let permitted = permit::change(planning, request, source, context)?;
+    let permitted = permitted.as_ref();
     let mut plan = ops::Plan {
         planning,
         context,
         ids,
+        permitted,
     };
-    ops::plan(&mut plan, request, source)
+    let instead = permitted.and_then(|permitted| permitted.instead.as_ref());
+    ops::plan(&mut plan, instead.unwrap_or(request), source)
 }

@@ -22,5 +22,6 @@ pub(crate) fn opening(
         session: slot.session,
         actor: context.caller.name().to_owned(),
         client_nonce: newcomer.client_nonce(),
+        uid: context.caller.verified().map(|verified| verified.user.uid),
     })))
 }

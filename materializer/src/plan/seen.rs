@@ -5,10 +5,11 @@ use crate::fold::PROVISIONAL_LSN;
 use crate::state::content::Stretch;
 use crate::state::keys::{self, letter};
 use crate::state::rows::{self, Row, Versioned};
-use crate::state::values::{DirectoryValue, EntryValue, PlaceValue, SettingValue};
+use crate::state::values::{DirectoryValue, EntryValue, HoldValue, PlaceValue, SettingValue};
 use crate::state::walk::{Located, Names, store_failed};
 use crate::state::{self, content, copying, linked};
 use crate::view::{Keyspace, Read, ViewError};
+use bytes::Bytes;
 use dfs_wire::{Code, Refusal, v1};
 
 impl From<ViewError> for Unplanned {
@@ -72,6 +73,36 @@ impl Planning<'_> {
     pub(crate) fn children(&self, tree: u64, inode: u64) -> Result<u64, Unplanned> {
         let own = self.own_row(tree, inode)?;
         Ok(own.map_or(0, |own| own.value.children))
+    }
+
+    /// Returns true if it is known that a directory has no subdirectories (FOLD-N4).
+    pub(crate) fn is_leaf(&self, tree: u64, inode: u64) -> Result<bool, Unplanned> {
+        match self.own_row(tree, inode) {
+            Ok(own) => {
+                Ok(own.is_some_and(|own| own.value.is_counted && own.value.subdirectories == 0))
+            }
+            Err(Unplanned::Blocked(_)) => Ok(false),
+            Err(refused) => Err(refused),
+        }
+    }
+
+    /// Returns the first entries of a directory with their names, without those that locked frames add.
+    pub(crate) fn entries(
+        &self,
+        tree: u64,
+        inode: u64,
+        most: usize,
+    ) -> Result<Vec<(Bytes, EntryValue)>, Unplanned> {
+        let (from, to) = keys::names_from(tree, inode, &[]);
+        let seen = self.overlay.over(self.folded);
+        let own = |inode| self.row(Versioned::Namespace, &keys::own(tree, inode));
+        let mut entries = Vec::new();
+        for row in seen.scan(Keyspace::Head, &from, &to).take(most) {
+            let (key, row) = row?;
+            let entry = linked::whole(rows::decode::<EntryValue>(&row)?, own)?;
+            entries.push((Bytes::copy_from_slice(keys::name_of(&key)), entry.value));
+        }
+        Ok(entries)
     }
 
     /// Returns the time of the last change. For a directory, this is a derived value, like its number of entries.
@@ -219,6 +250,27 @@ impl Planning<'_> {
 
     pub(crate) fn session_is_open(&self, session: u64) -> Result<bool, Unplanned> {
         Ok(state::session(&self.overlay.over(self.folded), session)?.is_some())
+    }
+
+    /// Returns the verified user who opened a session.
+    pub(crate) fn session_user(&self, session: u64) -> Result<Option<u32>, Unplanned> {
+        Ok(state::session_user(
+            &self.overlay.over(self.folded),
+            session,
+        )?)
+    }
+
+    /// Returns whether a file refers to an extent now.
+    pub(crate) fn has_extent(
+        &self,
+        tree: u64,
+        file: &EntryValue,
+        extent: &v1::ExtentId,
+    ) -> Result<bool, Unplanned> {
+        let key = keys::hold(extent, tree, file.content_key());
+        let hold = self.overlay.over(self.folded).get(Keyspace::Blocks, &key)?;
+        let hold = hold.map(rows::value_of::<HoldValue>).transpose()?;
+        Ok(hold.is_some_and(|hold| hold.released == 0))
     }
 
     pub(crate) fn group(&self, group: u64) -> Result<Option<v1::Group>, Unplanned> {

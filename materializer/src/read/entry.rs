@@ -70,6 +70,7 @@ pub(crate) fn entry(
         acl: value.acl.clone(),
         default_acl: value.default_acl.clone(),
         xattrs: Vec::new(),
+        grants: Vec::new(),
         special: value.special,
         atime_ns: value.atime_ns,
         content_offset: 0,

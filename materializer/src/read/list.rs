@@ -5,7 +5,7 @@ use super::stat::check_whole;
 use crate::state::keys;
 use crate::state::rows::{self, Row};
 use crate::state::values::EntryValue;
-use crate::state::walk::{self, Operation, store_failed};
+use crate::state::walk::{self, Located, Operation, store_failed};
 use bytes::Bytes;
 use dfs_wire::limits::{LIST_ENTRIES_MAX, PART_EXTENTS};
 use dfs_wire::{Code, Refusal, v1};
@@ -26,6 +26,19 @@ pub fn list(at: At<'_>, request: &v1::ListRequest) -> Result<v1::Listing, Refusa
         path: &path,
     };
     let located = walk::locate(&at, operation).map_err(|refusal| refusal.at(at.lsn))?;
+    list_located(at, operation, request, located, &|_, _| Ok(true))
+}
+
+/// Does the same for a directory that was already found. If `is_readable` is false for a name and its file, the entry has
+/// neither content nor checksum.
+pub(crate) fn list_located(
+    at: At<'_>,
+    operation: Operation<'_>,
+    request: &v1::ListRequest,
+    located: Located,
+    is_readable: &impl Fn(&[u8], &EntryValue) -> Result<bool, Refusal>,
+) -> Result<v1::Listing, Refusal> {
+    let path = operation.path;
     let Some(row) = located.entry else {
         return Err(operation.not_found().at(at.lsn));
     };
@@ -36,7 +49,7 @@ pub fn list(at: At<'_>, request: &v1::ListRequest) -> Result<v1::Listing, Refusa
             .at(at.lsn));
     }
     let inode = row.value.inode;
-    let mut listing = page(at, operation, inode, request)?;
+    let mut listing = page(at, operation, inode, request, is_readable)?;
     let none = Wanted::Nothing;
     let directory = entry(at, path.tree, located.parent, located.name, row, none);
     listing.directory = Some(directory.map_err(store_failed)?);
@@ -48,6 +61,7 @@ fn page(
     operation: Operation<'_>,
     inode: u64,
     request: &v1::ListRequest,
+    is_readable: &impl Fn(&[u8], &EntryValue) -> Result<bool, Refusal>,
 ) -> Result<v1::Listing, Refusal> {
     let tree = operation.path.tree;
     let limit = match request.limit {
@@ -89,7 +103,8 @@ fn page(
             0 => request.without_inline,
             extents => request.without_large && extents > PART_EXTENTS,
         };
-        let wanted = Wanted::all_if(request.with_content && !is_left_out);
+        let is_shown = row.value.kind() != v1::Kind::File || is_readable(&name, &row.value)?;
+        let wanted = Wanted::all_if(request.with_content && is_shown && !is_left_out);
         if wanted == Wanted::All && extents(&row.value) > PART_EXTENTS {
             let path = [&operation.path.path[..], b"/", &name].concat().into();
             let path = &v1::Path {
@@ -100,6 +115,7 @@ fn page(
         }
         let mut entry = entry(at, tree, inode, name, row, wanted).map_err(store_failed)?;
         for_client(&mut entry, request.codecs);
+        entry.crc32c = if is_shown { entry.crc32c } else { 0 };
         let content = entry.content.as_ref();
         content_bytes += content.map_or(entry.link_target.len(), prost::Message::encoded_len);
         listing.entries.push(entry);

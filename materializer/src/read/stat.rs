@@ -19,15 +19,24 @@ use dfs_wire::{Code, Refusal, compression, redundancy, v1};
 pub fn answer_stat(at: At<'_>, request: &v1::StatRequest) -> Result<v1::Entry, Refusal> {
     let root = v1::Path::default();
     let path = request.path.as_ref().unwrap_or(&root);
+    let (located, row) = located(at, path)?;
+    stat_located(at, request, located, row)
+}
+
+/// Does the same for an entry that was already found.
+pub(crate) fn stat_located(
+    at: At<'_>,
+    request: &v1::StatRequest,
+    located: Located,
+    row: Row<EntryValue>,
+) -> Result<v1::Entry, Refusal> {
+    let root = v1::Path::default();
+    let path = request.path.as_ref().unwrap_or(&root);
     let wanted = Wanted::by(request);
     if wanted == Wanted::All {
-        check_whole(
-            &located(at, path)?.1.value,
-            Operation { verb: "read", path },
-            at,
-        )?;
+        check_whole(&row.value, Operation { verb: "read", path }, at)?;
     }
-    let mut entry = whole(at, path, wanted, request.with_xattrs)?;
+    let mut entry = of_row(at, located, row, wanted, request.with_xattrs)?;
     for_client(&mut entry, request.codecs);
     if request.with_policy && entry.kind() == v1::Kind::Directory {
         add_policies(at, path.tree, &mut entry)?;
@@ -139,12 +148,22 @@ fn whole(
     with_xattrs: bool,
 ) -> Result<v1::Entry, Refusal> {
     let (located, row) = located(at, path)?;
+    of_row(at, located, row, wanted, with_xattrs)
+}
+
+fn of_row(
+    at: At<'_>,
+    located: Located,
+    row: Row<EntryValue>,
+    wanted: Wanted<'_>,
+    with_xattrs: bool,
+) -> Result<v1::Entry, Refusal> {
     let xattrs = row.value.xattrs.iter().filter(|_| with_xattrs);
     // The answer contains the policies of a directory as separate fields, not as attributes.
     let is_policy = |name: &[u8]| [redundancy::ATTRIBUTE, compression::ATTRIBUTE].contains(&name);
     let xattrs = xattrs.filter(|xattr| !is_policy(&xattr.name)).cloned();
     let xattrs = xattrs.collect();
-    let (tree, parent) = (path.tree, located.parent);
+    let (tree, parent) = (located.tree, located.parent);
     let entry = entry(at, tree, parent, located.name, row, wanted);
     let entry = entry.map_err(store_failed)?;
     Ok(v1::Entry { xattrs, ..entry })

@@ -169,6 +169,12 @@ impl Trail {
             Kind::Moved(moved) if (moved.from_parent, &moved.from_name) == here => {
                 Some((moved.to_parent, moved.to_name.clone()))
             }
+            Kind::Exchanged(both) if (both.first_parent, &both.first_name) == here => {
+                Some((both.second_parent, both.second_name.clone()))
+            }
+            Kind::Exchanged(both) if (both.second_parent, &both.second_name) == here => {
+                Some((both.first_parent, both.first_name.clone()))
+            }
             _ => None,
         });
         if let Some((parent, name)) = moves.next() {

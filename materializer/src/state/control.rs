@@ -3,7 +3,7 @@ use super::keys::{self, letter};
 use super::rows::value_of;
 use super::values::{
     AgreedValue, CountingValue, CountsValue, DigestValue, EndedValue, FloorValue, ForgottenValue,
-    FormatValue, NonceValue, OrderValue, SessionValue, SlotValue, TermValue,
+    FormatValue, NonceValue, OrderValue, SessionUserValue, SessionValue, SlotValue, TermValue,
 };
 use super::{Session, Slot, Term};
 use crate::view::{Keyspace, Read, ViewError};
@@ -125,6 +125,15 @@ pub fn cluster(read: &dyn Read) -> Result<Option<v1::ClusterCreated>, ViewError>
 pub fn session(read: &dyn Read, session: u64) -> Result<Option<Session>, ViewError> {
     let found = value::<SessionValue>(read, &keys::control(letter::SESSION, &[session]))?;
     Ok(found.map(|value| of_value(session, value)))
+}
+
+/// Returns the uid of the verified user who opened a session, also after its end while its results are known. `None`:
+/// there is no such session, or its client was not verified.
+///
+/// Signature: `state::session_user(read: &dyn Read, session: u64) -> Result<Option<u32>, ViewError>`.
+pub(crate) fn session_user(read: &dyn Read, session: u64) -> Result<Option<u32>, ViewError> {
+    let key = keys::control(letter::SESSION_USER, &[session]);
+    Ok(value::<SessionUserValue>(read, &key)?.map(|user| user.uid))
 }
 
 fn of_value(session: u64, value: SessionValue) -> Session {

@@ -44,6 +44,7 @@ pub(crate) mod letter {
     pub(crate) const REPLICA: u8 = b'r';
     pub(crate) const REMAINS: u8 = b'R';
     pub(crate) const SESSION: u8 = b's';
+    pub(crate) const SESSION_USER: u8 = b'w';
     pub(crate) const SNAPSHOT: u8 = b'S';
     pub(crate) const TERM: u8 = b't';
     pub(crate) const LSN_OF: u8 = b'T';

@@ -24,7 +24,7 @@ pub(crate) mod walk;
 pub(crate) use checksums::checksums;
 pub(crate) use control::{
     agreed, counting, counts, ended_until, forgotten_lsn, is_replica, log_bytes, old_snapshots,
-    value, voids_noted,
+    session_user, value, voids_noted,
 };
 pub use control::{
     cluster, digest, digest_every, digests_told, entries, floor, format, group, groups, replicas,

@@ -173,6 +173,13 @@ pub(crate) struct SessionValue {
     pub(crate) opened_log_time_us: u64,
 }
 
+/// The verified user who opened a session. The row stays as long as the results of the session (FOLD-M6).
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct SessionUserValue {
+    #[prost(uint32, tag = "1")]
+    pub(crate) uid: u32,
+}
+
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct NonceValue {
     #[prost(uint64, tag = "1")]

@@ -1,8 +1,10 @@
 //! `SessionOpened`, `SessionExpired`, `SessionsEnded`, `ResultsForgotten` (FOLD-S1).
 use crate::fold::Stage;
 use crate::state::keys::{self, letter};
-use crate::state::values::{EndedSession, EndedValue, ForgottenValue, NonceValue, SessionValue};
-use crate::state::{ended_until, value};
+use crate::state::values::{
+    EndedSession, EndedValue, ForgottenValue, NonceValue, SessionUserValue, SessionValue,
+};
+use crate::state::{ended_until, session_user, value};
 use crate::view::{Keyspace, Read, ViewError};
 use dfs_wire::v1;
 
@@ -15,6 +17,10 @@ pub(crate) fn opened(stage: &mut Stage<'_>, opened: &v1::SessionOpened) -> Resul
     };
     let key = keys::control(letter::SESSION, &[opened.session]);
     stage.put(Keyspace::Control, &key, Some(&session))?;
+    if let Some(uid) = opened.uid {
+        let key = keys::control(letter::SESSION_USER, &[opened.session]);
+        stage.put(Keyspace::Control, &key, Some(&SessionUserValue { uid }))?;
+    }
     let nonce = NonceValue {
         session: opened.session,
     };
@@ -43,7 +49,13 @@ pub(crate) fn expired(
     remove_slots(stage, expired.session)
 }
 
+/// Removes the results of a session, and the row that says whose they are.
 fn remove_slots(stage: &mut Stage<'_>, session: u64) -> Result<(), ViewError> {
+    let user = session_user(&stage.read(), session)?;
+    if user.is_some() {
+        let key = keys::control(letter::SESSION_USER, &[session]);
+        stage.put::<()>(Keyspace::Control, &key, None)?;
+    }
     let (from, to) = keys::slots(session);
     let slots: Result<Vec<_>, _> = stage.read().scan(Keyspace::Slots, &from, &to).collect();
     for (key, _) in slots? {

@@ -10,6 +10,7 @@ mod handover;
 mod inventory;
 mod on_disk;
 mod past;
+mod permissions;
 mod remains;
 mod repairs;
 mod replicas;

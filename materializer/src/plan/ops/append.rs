@@ -1,7 +1,7 @@
 //! Adds bytes at the end of a file.
 use super::{Plan, file, path_of, splice};
 use crate::plan::{Planned, Unplanned};
-use crate::state::walk::{self, Operation};
+use crate::state::walk::Operation;
 use dfs_wire::{Code, v1};
 
 pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Append) -> Result<Planned, Unplanned> {
@@ -10,7 +10,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Append) -> Result<Planned, Unpl
         verb: "append to",
         path: &path,
     };
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     let entry = file(operation, &located)?.value;
     let size = splice::size_of(&entry);
     if let Some(if_size) = op.if_size

@@ -4,7 +4,7 @@ use super::{FILE_MODE, Plan, condition, content, is_regular, kind_in_words, path
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::values::EntryValue;
-use crate::state::walk::{self, Located, Operation};
+use crate::state::walk::{Located, Operation};
 use dfs_wire::{Code, Refusal, v1};
 
 pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Commit) -> Result<Planned, Unplanned> {
@@ -13,7 +13,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Commit) -> Result<Planned, Unpl
         verb: "put",
         path: &path,
     };
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     check_target(operation, op.mode(), &located)?;
     if let Some(if_lsn) = op.if_lsn {
         condition::check_at(plan, operation, &located, if_lsn)?;
@@ -55,7 +55,8 @@ pub(crate) fn put(
         return plan.set_content(draft, at, &entry, given);
     };
     plan.set_content(draft, at, &entry.value, given)?;
-    let owner = asked.map(|attr| (attr.mode, attr.uid, attr.gid));
+    let sets_owner = asked.is_some() || plan.permitted.is_some();
+    let owner = sets_owner.then_some((attr.mode, attr.uid, attr.gid));
     plan.set_attr(draft, at, entry.value.inode, owner, attr.mtime_ns);
     Ok(())
 }

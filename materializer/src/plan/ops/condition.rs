@@ -1,7 +1,7 @@
 //! Compare-and-set: an operation is planned only if the entry still has the version that the client has seen.
 use super::{Plan, path_of, set_settings};
 use crate::plan::Unplanned;
-use crate::state::walk::{self, Located, Operation};
+use crate::state::walk::{Located, Operation};
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::{Code, Refusal, v1};
 
@@ -15,7 +15,7 @@ pub(crate) fn check(plan: &Plan<'_>, op: &Op, if_lsn: u64) -> Result<(), Unplann
     let (verb, path) = judged(op);
     let path = path_of(path);
     let operation = Operation { verb, path: &path };
-    let version = match walk::locate(&plan.planning, operation) {
+    let version = match plan.locate(operation) {
         Ok(located) => plan.planning.version(&located, if_lsn)?,
         // If a directory on the path is missing, the entry does not exist either.
         Err(Unplanned::Refused(refusal)) if refusal.code() == Code::NotFound => 0,

@@ -4,7 +4,7 @@ use crate::control::placing;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state;
-use crate::state::walk::{self, Operation};
+use crate::state::walk::Operation;
 use dfs_wire::format::{CONVERTS, MERGES};
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, v1};
@@ -43,7 +43,7 @@ pub(super) fn begin(
     operation: Operation<'_>,
     wanted: v1::ConversionBegun,
 ) -> Result<Planned, Unplanned> {
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     let Some(entry) = &located.entry else {
         return Err(operation.not_found().into());
     };

@@ -5,7 +5,7 @@ use crate::plan::draft::RecordDraft;
 use crate::plan::{CopySource, Planned, Unplanned};
 use crate::state::copying;
 use crate::state::values::EntryValue;
-use crate::state::walk::{self, Located, Operation};
+use crate::state::walk::{Located, Operation};
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, v1};
 
@@ -28,7 +28,7 @@ pub(crate) fn plan(
         // The entry of the current content has holds on its extents until this record adds the new holds, so no guard
         // is needed.
         None => {
-            let located = walk::locate(&plan.planning, from_operation)?;
+            let located = plan.locate(from_operation)?;
             let entry = file(from_operation, &located)?.value;
             let given = what_stands(plan, from_path.tree, &entry)?;
             (entry, given)
@@ -50,7 +50,7 @@ pub(crate) fn plan(
             return Err(from_operation.refuse(Code::WrongKind, why).into());
         }
     };
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     commit::check_target(operation, op.mode(), &located)?;
     let mtime_ns = plan.context.now_ns;
     let same = match op.keep_time {
@@ -59,7 +59,7 @@ pub(crate) fn plan(
     };
     let attr = op.attr.or(same);
     commit::put(plan, operation, &located, &mut draft, attr, given)?;
-    if op.attr.is_some() {
+    if op.attr.is_some() || plan.permitted.is_some_and(|permitted| permitted.only_bytes) {
         return plan.finish(operation, draft);
     }
     let inode = match &located.entry {
@@ -133,7 +133,9 @@ fn carry(
         parent: at.parent,
         name: at.name.clone(),
         inode,
-        mode: from.attr.map(|attr| attr.mode),
+        mode: from
+            .attr
+            .map(|attr| plan.imposed(attr).unwrap_or(attr).mode),
         ..v1::AttrSet::default()
     }));
     Ok(())

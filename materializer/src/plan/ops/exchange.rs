@@ -4,7 +4,7 @@ use super::{Plan, path_of};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::values::EntryValue;
-use crate::state::walk::{self, Located, Operation};
+use crate::state::walk::{Located, Operation};
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, v1};
 
@@ -50,7 +50,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Exchange) -> Result<Planned, Un
 
 /// Finds an entry that can be moved to another place.
 fn standing(plan: &Plan<'_>, operation: Operation<'_>) -> Result<(Located, EntryValue), Unplanned> {
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     if let Some(why) = located.stays() {
         return Err(operation.refuse(Code::Invalid, why).into());
     }

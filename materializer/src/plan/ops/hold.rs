@@ -4,7 +4,7 @@ use super::{FILE_MODE, Plan, kind_in_words, path_of};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::values::EntryValue;
-use crate::state::walk::{self, Located, Names, Operation};
+use crate::state::walk::{Located, Names, Operation};
 use bytes::Bytes;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, v1};
@@ -16,7 +16,7 @@ pub(crate) fn hold(plan: &mut Plan<'_>, op: &v1::Hold) -> Result<Planned, Unplan
         path: &path,
     };
     plan.check_posix(operation)?;
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     let entry = located.entry.ok_or_else(|| operation.not_found())?.value;
     if entry.kind() == v1::Kind::Directory {
         let why = "it is a directory, and only files can stay open after they are removed";
@@ -55,7 +55,7 @@ pub(crate) fn make_unnamed(
     };
     plan.check_posix(operation)?;
     let attr = plan.attr(operation, op.attr, FILE_MODE)?;
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     let directory = located.entry.ok_or_else(|| operation.not_found())?.value;
     if directory.kind() != v1::Kind::Directory {
         let why = format!("it is {}, not a directory", kind_in_words(&directory));

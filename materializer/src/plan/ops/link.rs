@@ -2,7 +2,7 @@
 use super::{Plan, kind_in_words, path_of, place};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
-use crate::state::walk::{self, Operation};
+use crate::state::walk::Operation;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, v1};
 
@@ -17,7 +17,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Link) -> Result<Planned, Unplan
         verb: "link to",
         path: &to_path,
     };
-    let from = walk::locate(&plan.planning, from_operation)?;
+    let from = plan.locate(from_operation)?;
     let Some(entry) = &from.entry else {
         return Err(from_operation.not_found().into());
     };
@@ -25,7 +25,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Link) -> Result<Planned, Unplan
         let why = "it is a directory, and directories cannot have hard links";
         return Err(from_operation.refuse(Code::WrongKind, why).into());
     }
-    let to = walk::locate(&plan.planning, operation)?;
+    let to = plan.locate(operation)?;
     if let Some(there) = &to.entry {
         let why = format!("it already exists, and is {}", kind_in_words(&there.value));
         return Err(operation.refuse(Code::Exists, why).into());

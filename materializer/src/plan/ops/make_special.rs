@@ -3,7 +3,7 @@ use super::{FILE_MODE, Plan, kind_in_words, path_of};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::values::EntryValue;
-use crate::state::walk::{self, Operation};
+use crate::state::walk::Operation;
 use dfs_wire::v1::SpecialKind;
 use dfs_wire::{Code, Refusal, v1};
 
@@ -16,7 +16,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::MakeSpecial) -> Result<Planned,
     plan.check_posix(operation)?;
     let special = op.special.unwrap_or_default();
     check(operation, special)?;
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     let attr = plan.attr(operation, op.attr, FILE_MODE)?;
     if let Some(there) = &located.entry {
         let why = format!("it already exists, and is {}", kind_in_words(&there.value));

@@ -3,7 +3,7 @@ use super::{Plan, SYMLINK_MODE, kind_in_words, path_of};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::values::EntryValue;
-use crate::state::walk::{self, Located, Operation};
+use crate::state::walk::{Located, Operation};
 use dfs_wire::limits::PATH_BYTES_MAX;
 use dfs_wire::{Code, Refusal, v1};
 
@@ -14,7 +14,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::MakeSymlink) -> Result<Planned,
         path: &path,
     };
     check_link(operation, &op.target)?;
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     let attr = plan.attr(operation, op.attr, SYMLINK_MODE)?;
     let mut draft = RecordDraft::default();
     if let Some(entry) = &located.entry {

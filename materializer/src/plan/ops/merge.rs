@@ -55,6 +55,7 @@ pub(crate) fn replace_extents(
         planning,
         context: &context,
         ids,
+        permitted: None,
     };
     let range = run.offset..run.offset + run.bytes();
     let mut present = match range.end <= splice::size_of(&entry) {

@@ -29,6 +29,7 @@ use self::content::Given;
 use super::acl::{self, Acls};
 use super::draft::RecordDraft;
 use super::{Context, CopySource, Ids, Planned, Planning, Unplanned, opening};
+use crate::permit::Permitted;
 use crate::state::POSIX;
 use crate::state::rows::Row;
 use crate::state::values::EntryValue;
@@ -47,6 +48,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) planning: Planning<'a>,
     pub(crate) context: &'a Context<'a>,
     pub(crate) ids: &'a mut Ids,
+    /// Present if permissions limit the caller.
+    pub(crate) permitted: Option<&'a Permitted>,
 }
 
 pub(crate) fn plan(
@@ -98,6 +101,14 @@ fn path_of(path: &Option<v1::Path>) -> v1::Path {
 }
 
 impl Plan<'_> {
+    /// Finds the end of a path. Reads no row if the check of permissions has found it.
+    fn locate(&self, operation: Operation<'_>) -> Result<Located, Unplanned> {
+        match self.permitted.and_then(|it| it.located(operation.path)) {
+            Some(located) => Ok(located.clone()),
+            None => walk::locate(&self.planning, operation),
+        }
+    }
+
     fn finish(&self, operation: Operation<'_>, draft: RecordDraft) -> Result<Planned, Unplanned> {
         let what = operation.refuse(Code::Invalid, "");
         self.finish_as(&what.get().what, draft)
@@ -105,6 +116,13 @@ impl Plan<'_> {
 
     /// Completes the plan. Refusals call the operation `what`.
     fn finish_as(&self, what: &str, mut draft: RecordDraft) -> Result<Planned, Unplanned> {
+        if let Some(permitted) = self.permitted {
+            draft
+                .mutations
+                .extend(permitted.also.clone().map(Kind::AttrSet));
+            // A dry run gets no grant: another file will have the inode that it names.
+            draft.done.rights = self.context.slot.map_or(0, |_| permitted.rights);
+        }
         draft
             .mutations
             .extend(opening(self.planning, self.context)?);
@@ -143,7 +161,12 @@ impl Plan<'_> {
             mtime_ns: now_ns,
         });
         check_mode(operation, attr.mode)?;
-        Ok(attr)
+        Ok(self.imposed(attr).unwrap_or(attr))
+    }
+
+    /// Returns the attributes that permissions impose in place of the requested ones.
+    fn imposed(&self, asked: v1::Attr) -> Option<v1::Attr> {
+        Some(self.permitted?.imposed?.on(asked))
     }
 
     /// Makes a new entry at an empty place, and updates the parent.

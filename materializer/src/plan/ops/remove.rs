@@ -2,7 +2,7 @@
 use super::{Plan, path_of};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
-use crate::state::walk::{self, Operation};
+use crate::state::walk::Operation;
 use dfs_wire::{Code, v1};
 
 pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Remove) -> Result<Planned, Unplanned> {
@@ -11,7 +11,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Remove) -> Result<Planned, Unpl
         verb: "remove",
         path: &path,
     };
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     if let Some(why) = located.stays() {
         return Err(operation.refuse(Code::Invalid, why).into());
     }

@@ -17,14 +17,14 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Rename) -> Result<Planned, Unpl
         verb: "move to",
         path: &to_path,
     };
-    let from = walk::locate(&plan.planning, from_operation)?;
+    let from = plan.locate(from_operation)?;
     if let Some(why) = from.stays() {
         return Err(from_operation.refuse(Code::Invalid, why).into());
     }
     let Some(entry) = from.entry.as_ref().map(|entry| entry.value.clone()) else {
         return Err(from_operation.not_found().into());
     };
-    let to = walk::locate(&plan.planning, operation)?;
+    let to = plan.locate(operation)?;
     let mut draft = RecordDraft::default();
     draft.done.inode = entry.inode;
     if is_same(&to, &entry) {

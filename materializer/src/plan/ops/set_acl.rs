@@ -2,7 +2,7 @@
 use super::{Plan, kind_in_words, path_of};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned, acl};
-use crate::state::walk::{self, Operation};
+use crate::state::walk::Operation;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, v1};
 
@@ -12,7 +12,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::SetAcl) -> Result<Planned, Unpl
         verb: "set the ACL of",
         path: &path,
     };
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     let Some(entry) = located.entry.as_ref().map(|entry| &entry.value) else {
         return Err(operation.not_found().into());
     };

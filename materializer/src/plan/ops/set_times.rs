@@ -2,7 +2,7 @@
 use super::{Plan, path_of};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
-use crate::state::walk::{self, Operation};
+use crate::state::walk::Operation;
 use dfs_wire::v1;
 use dfs_wire::v1::mutation::Kind;
 
@@ -13,7 +13,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::SetTimes) -> Result<Planned, Un
         path: &path,
     };
     plan.check_posix(operation)?;
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     let Some(entry) = &located.entry else {
         return Err(operation.not_found().into());
     };

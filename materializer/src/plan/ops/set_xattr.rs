@@ -5,7 +5,7 @@ use crate::control::placing;
 use crate::fold::kinds::xattrs_after;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
-use crate::state::walk::{self, Operation};
+use crate::state::walk::Operation;
 use dfs_wire::format::COMPRESSED;
 use dfs_wire::limits::{XATTR_BYTES_MAX, XATTR_NAME_BYTES_MAX};
 use dfs_wire::redundancy::ENCODED;
@@ -64,7 +64,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::SetXattr) -> Result<Planned, Un
             return Err(operation.refuse(Code::Invalid, why).into());
         }
     }
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     let Some(entry) = &located.entry else {
         return Err(operation.not_found().into());
     };

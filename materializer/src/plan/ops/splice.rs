@@ -10,7 +10,7 @@ use crate::state::content::{
 use crate::state::copying;
 use crate::state::extent_groups::without_group;
 use crate::state::values::EntryValue;
-use crate::state::walk::{self, Located, Operation};
+use crate::state::walk::{Located, Operation};
 use bytes::Bytes;
 use dfs_wire::crc32c::{combine, crc32c, of_zeros};
 use dfs_wire::limits::EXTENT_BYTES_MAX;
@@ -37,7 +37,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Splice) -> Result<Planned, Unpl
         verb: "write into",
         path: &path,
     };
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     let entry = file(operation, &located)?.value;
     let size = size_of(&entry);
     let Some(rest) = size.checked_sub(op.offset) else {

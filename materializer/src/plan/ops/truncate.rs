@@ -5,7 +5,7 @@ use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::content::is_in_extents;
 use crate::state::values::EntryValue;
-use crate::state::walk::{self, Operation};
+use crate::state::walk::Operation;
 use bytes::Bytes;
 use dfs_wire::crc32c::{combine, crc32c, of_zeros};
 use dfs_wire::limits::HOLE_BYTES_MAX;
@@ -17,7 +17,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Truncate) -> Result<Planned, Un
         verb: "truncate",
         path: &path,
     };
-    let located = walk::locate(&plan.planning, operation)?;
+    let located = plan.locate(operation)?;
     let entry = file(operation, &located)?.value;
     let size = splice::size_of(&entry);
     let mut draft = RecordDraft::default();

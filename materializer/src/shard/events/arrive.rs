@@ -1,6 +1,7 @@
 //! A request arrives. It is admitted, joined to the same request in flight, or sent to another node (FOLD-S3, P4).
 use crate::control::Duty;
 use crate::failure::{Failure, stopped};
+use crate::permit;
 use crate::shard::node_role::NodeRole;
 use crate::shard::requests::{Answered, Arrival, OpId, Work, too_late};
 use crate::shard::slots::Slot;
@@ -137,6 +138,11 @@ impl<A> Shard<A> {
             self.tell(arrival, Err(beyond));
             return Ok(());
         }
+        if !is_new && let Some(refusal) = self.refuse_stranger(&arrival.caller, session)? {
+            let id = self.requests.add(arrival);
+            self.refuse_later(id, refusal);
+            return Ok(());
+        }
         let is_open = is_new || self.control.leases.keep(session, self.now());
         let folded = match is_open && self.slots.has_earlier(session, at, seq) {
             true => None,
@@ -169,6 +175,22 @@ impl<A> Shard<A> {
         };
         self.tell(arrival, answered);
         Ok(())
+    }
+
+    /// FOLD-M6: returns the refusal for a user to whom the session does not belong.
+    pub(super) fn refuse_stranger(
+        &self,
+        caller: &Caller,
+        session: u64,
+    ) -> Result<Option<Refusal>, Failure> {
+        let Some(verified) = caller.restricted() else {
+            return Ok(None);
+        };
+        Ok(match state::session_user(&self.folded, session)? {
+            Some(uid) if uid == verified.user.uid => None,
+            None if !self.control.leases.has(session) => Some(session_gone(session)),
+            _ => Some(permit::foreign_session(&verified.user, session)),
+        })
     }
 
     /// Adds the request to the queue.

@@ -41,7 +41,14 @@ impl<A> Shard<A> {
             Some(planned)
         });
         match planned.flatten() {
-            Some(Ok(SessionPlan::Open(session))) => self.keep_session(id, session),
+            Some(Ok(SessionPlan::Open(session))) => {
+                let op = self.requests.get(id);
+                let refused = op.map(|op| self.refuse_stranger(&op.caller, session));
+                match refused.transpose()?.flatten() {
+                    Some(refusal) => self.refuse_later(id, refusal),
+                    None => self.keep_session(id, session),
+                }
+            }
             Some(Ok(SessionPlan::Planned { session, planned })) => {
                 // This record has the same privilege as the deletions for which the session is opened (FOLD-T5).
                 self.append(id, *planned, PendingAnswer::Session(session), true);

@@ -19,6 +19,12 @@ impl<A> Shard<A> {
         let Some(op) = self.requests.get(id) else {
             return Ok(()); // the request was given up
         };
+        if let Work::KeepSession(session) | Work::CloseSession(session) = &op.work
+            && let Some(refusal) = self.refuse_stranger(&op.caller, *session)?
+        {
+            self.refuse_later(id, refusal);
+            return Ok(());
+        }
         match &op.work {
             Work::Mutate { .. } => self.plan_mutation(id),
             Work::OpenSession(_) => self.open_session(id),

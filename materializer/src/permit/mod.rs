@@ -1,0 +1,28 @@
+//! Decides what a verified user may do (FOLD-M rules). Other callers, and administrators, may do everything.
+//!
+//! - `bits`: mode bits and ACLs
+//! - `who`: the user with the grants of one request, and the words of refusals
+//! - `way`: follows a path, with the permission to search each directory
+//! - `target`: an entry that a change names, and the rules for its name and its owner
+//! - `changes`, `subtree`: every mutation
+//! - `reads`: stats and listings, now and in the past
+//! - `requests`: the role that each request needs
+//! - `explain`: answers `dfsctl policy can`
+mod bits;
+mod changes;
+mod explain;
+mod reads;
+mod requests;
+mod subtree;
+mod target;
+mod way;
+mod who;
+
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub(crate) use changes::{Permitted, change};
+pub(crate) use explain::explain;
+pub(crate) use reads::{Looked, check_moved, followed, list, stat};
+pub(crate) use requests::{check_role, foreign_session, own_by_default};
+pub(crate) use who::Who;

@@ -1,0 +1,66 @@
+//! The rules for a request that need no state: the role that it needs (FOLD-M7), and who owns what an administrator makes.
+use dfs_rpc::caller::Caller;
+use dfs_wire::v1::UserRole::{Administer, Observe, Operate};
+use dfs_wire::v1::mutate::Op;
+use dfs_wire::v1::request::Op as Asked;
+use dfs_wire::{Code, Refusal, v1};
+
+pub(crate) fn check_role(caller: &Caller, asked: &Asked) -> Result<(), Refusal> {
+    let (role, action) = match asked {
+        // Permissions of files decide.
+        Asked::Stat(_) | Asked::List(_) | Asked::Mutate(_) | Asked::Plan(_) => return Ok(()),
+        // The primary checks whose session it is.
+        Asked::OpenSession(_) | Asked::KeepSession(_) | Asked::CloseSession(_) => return Ok(()),
+        // Every client needs these to read and write.
+        Asked::Resolve(_) | Asked::Settings(_) | Asked::Groups(_) | Asked::Place(_) => {
+            return Ok(());
+        }
+        // `machinery/access.rs` checks the role for each question.
+        Asked::Access(_) => return Ok(()),
+        Asked::Can(can) if can.user == caller.name() => return Ok(()),
+        Asked::Can(_) => (Administer, "ask about the permissions of another user"),
+        Asked::SettingHistory(_) => (Observe, "read the history of settings"),
+        Asked::Space(_) => (Observe, "read what the space is used for"),
+        Asked::Voids(_) => (Observe, "list void frames"),
+        Asked::Digest(digest) if digest.at_lsn == 0 => (Observe, "read a digest"),
+        Asked::Digest(_) => (Operate, "fold the log again"),
+        Asked::TakeSnapshot(_) => (Operate, "take a snapshot"),
+        Asked::ConfirmTime(_) => (Operate, "confirm the time"),
+        Asked::ForgetHistory(_) => (Operate, "delete history"),
+        // Their answers have the names or the extents of all users.
+        Asked::Search(_) => (Administer, "search all files by their extents"),
+        Asked::References(_) => (Administer, "list the references to extents"),
+        Asked::Known(_) => (Administer, "ask which extents are needed"),
+    };
+    caller.require(role, action)
+}
+
+/// FOLD-M6: refuses the use of another user's session.
+pub(crate) fn foreign_session(user: &v1::User, session: u64) -> Refusal {
+    let why = format!("{} did not open it", user.name);
+    Refusal::new(Code::Denied, format!("session {session}"), why)
+        .advice("Open a session of your own")
+}
+
+/// Clients name the user of their own machine as the owner of new entries. This puts the verified user in that place. An
+/// administrator can still name any other owner.
+pub(crate) fn own_by_default(user: &v1::User, request: &mut v1::Request) {
+    let Some(Asked::Mutate(mutate) | Asked::Plan(mutate)) = &mut request.op else {
+        return;
+    };
+    let attr = match &mut mutate.op {
+        Some(Op::MakeDirectory(op)) => &mut op.attr,
+        Some(Op::Commit(op)) => &mut op.attr,
+        Some(Op::MakeSymlink(op)) => &mut op.attr,
+        Some(Op::MakeSpecial(op)) => &mut op.attr,
+        Some(Op::MakeUnnamed(op)) => &mut op.attr,
+        Some(Op::Copy(op)) => &mut op.attr,
+        _ => return,
+    };
+    if let Some(attr) = attr
+        && (attr.uid, attr.gid) == (request.uid, request.gid)
+    {
+        attr.uid = user.uid;
+        attr.gid = user.gids.first().copied().unwrap_or_default();
+    }
+}
