@@ -142,7 +142,10 @@ impl Copying<'_> {
         let when = self.from.when;
         let set = stream::iter(made).map(|Goes { at, entry, to }| async move {
             let extended = to.fs.copy_extended(&at, when, &to.at).await;
-            let set = to.fs.set_attr(&to.at, AttrChange::of(&entry)).await;
+            let set = to
+                .fs
+                .set_attr(&to.at, to.fs.kept_of(AttrChange::of(&entry)))
+                .await;
             extended.and(set)
         });
         let mut set = set.buffer_unordered(self.jobs);
@@ -187,7 +190,9 @@ impl Copying<'_> {
             }
             Kind::File => fs.copy_with(at, from.when, &to.at, options).await,
             Kind::Directory => {
-                let made = fs.mkdir(&to.at, Some(entry.mode), true).await;
+                let made = fs
+                    .mkdir(&to.at, Some(fs.mode_to_fill(entry.mode)), true)
+                    .await;
                 made.map_err(|refusal| match refusal.code() {
                     Code::Exists => {
                         refusal.advice("Remove the existing entry, or choose another target")

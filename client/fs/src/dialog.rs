@@ -1,5 +1,6 @@
 //! Sends requests to materializers: chooses a materializer and a stream, and retries until the deadline.
 
+mod grants;
 mod kinds;
 mod link;
 mod newest;
@@ -21,6 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
+pub(crate) use grants::with_opened;
 pub(crate) use kinds::kind_of;
 pub(crate) use link::Failed;
 pub(crate) use pauses::Pauses;
@@ -29,6 +31,7 @@ pub(crate) use places::Places;
 pub(crate) use reading::{asks_again, silent};
 
 use crate::config::FsConfig;
+use grants::{Grants, Holding};
 use link::Link;
 use newest::Newest;
 use pending_retries::PendingRetries;
@@ -40,6 +43,7 @@ pub(crate) struct Dialog {
     pub(crate) config: FsConfig,
     pub(crate) places: Places,
     pub(crate) newest: Newest,
+    pub(crate) grants: Grants,
     pending_retries: Arc<PendingRetries>,
     /// The streams by address. A stream that ended is replaced at the next request.
     links: Mutex<BTreeMap<String, Arc<OnceCell<Link>>>>,
@@ -50,6 +54,7 @@ impl Dialog {
         Dialog {
             places: Places::new(env.random_u64()),
             newest: Newest::default(),
+            grants: Grants::new(),
             pending_retries: Arc::default(),
             env,
             connector,
@@ -104,7 +109,7 @@ impl Dialog {
     pub(crate) async fn ask_at(
         &self,
         address: &str,
-        op: Op,
+        mut op: Op,
         slot: Option<v1::SlotUse>,
         deadline: Instant,
     ) -> Result<v1::Answer, Failed> {
@@ -112,6 +117,7 @@ impl Dialog {
         let cell = self.link_cell(address);
         let opened = cell.get_or_try_init(|| self.open_link(address)).await;
         let link = opened.map_err(Failed::NotSent)?;
+        let holding = Holding::of(&op);
         let request = v1::Request {
             id: 0,
             deadline_us: self.left(deadline).as_micros() as u64,
@@ -119,10 +125,12 @@ impl Dialog {
             uid: self.config.uid,
             gid: self.config.gid,
             slot,
+            grants: self.grants.carried(&mut op),
             op: Some(op),
             trace: current().map(TraceContext::to_wire),
         };
-        let answer = link.ask(request).await?;
+        let mut answer = link.ask(request).await?;
+        self.grants.hear(&mut answer, holding);
         self.newest.see(answer.lsn);
         Ok(answer)
     }

@@ -4,6 +4,7 @@ use dfs_wire::v1::mutate::Op;
 use dfs_wire::{Code, Refusal, v1};
 
 use crate::address::Address;
+use crate::dialog::with_opened;
 use crate::entry::{Committed, Entry};
 use crate::fs::Fs;
 use crate::links::places;
@@ -33,7 +34,8 @@ impl Fs {
                 *path = at.now_at(&entry).to_wire();
             }
             let version = self.if_lsn.unwrap_or(entry.lsn);
-            match self.with_if_lsn(Some(version)).mutate_there(at, op).await {
+            let fs = self.with_if_lsn(Some(version));
+            match with_opened(entry.inode, fs.mutate_there(at, op)).await {
                 Err(refusal) if refusal.code() == Code::Conflict && self.if_lsn.is_none() => {
                     refused = Some((entry.lsn, refusal));
                 }

@@ -62,6 +62,7 @@ pub use ops::digest::Digest;
 pub use ops::locate::Stretch;
 pub use ops::lost_groups::LostGroups;
 pub use ops::read::Reading;
+pub use ops::remove::Removal;
 pub use ops::resolve::Moment;
 pub use ops::search::Search;
 pub use ops::set_attr::AttrChange;

@@ -3,6 +3,7 @@
 
 pub(crate) mod append;
 mod as_new;
+mod can;
 pub(crate) mod checksum;
 mod confirm_time;
 mod convert;
@@ -21,7 +22,7 @@ mod make_special;
 pub(crate) mod policy;
 pub(crate) mod read;
 mod references;
-mod remove;
+pub(crate) mod remove;
 mod removed_files;
 mod rename;
 pub(crate) mod resolve;

@@ -49,11 +49,14 @@ struct Walk {
     contents: Contents,
     listing: VecDeque<Task<Listing>>,
     ready: VecDeque<Walked>,
+    /// The refusal of the first directory that the user may not list.
+    denied: Option<Refusal>,
 }
 
 impl Fs {
     /// Returns all entries below `at`, without `at` itself; nothing if it is no directory. A directory comes before
-    /// its entries. Apart from that, the order is not defined.
+    /// its entries. Apart from that, the order is not defined. If the user may not list a directory, the stream ends with
+    /// `Denied` after all other entries.
     pub fn walk(&self, at: &Address, when: When) -> BoxStream<'static, Result<Walked, Refusal>> {
         self.walk_to(at, when, usize::MAX)
     }
@@ -105,6 +108,7 @@ impl Fs {
                 contents,
                 listing: VecDeque::new(),
                 ready: VecDeque::new(),
+                denied: None,
             };
             Ok::<_, Refusal>(stream::try_unfold(walk, |mut walk| async move {
                 Ok(walk.next().await?.map(|walked| (walked, walk)))
@@ -122,14 +126,19 @@ impl Walk {
             }
             self.start();
             let Some(first) = self.listing.front_mut() else {
-                return Ok(None);
+                return self.denied.take().map_or(Ok(None), Err);
             };
             let listed = first.await;
             self.listing.pop_front();
             let stopped =
                 |_| Refusal::new(Code::Unavailable, "the walk", "this client is stopping");
             let (listed, page) = listed.map_err(stopped)?;
-            self.take(listed, page?)?;
+            match page {
+                Err(refusal) if refusal.code() == Code::Denied => {
+                    self.denied.get_or_insert(refusal);
+                }
+                page => self.take(listed, page?)?,
+            }
         }
     }
 

@@ -53,8 +53,8 @@ async fn once(
     entry: &Entry,
     moved: &Moved,
 ) -> Result<Got, Refusal> {
-    if entry.content.is_none() && entry.extents > 0 {
-        // Listings omit the extents of files that have thousands of them.
+    if entry.content.is_none() && entry.is_file() && entry.size > 0 {
+        // Listings omit the extents of files that have thousands of them, and all contents that the user may not read.
         let whole = get.fs.stat_with_content(remote, get.when).await?.value;
         return Box::pin(once(get, path, remote, &whole, moved)).await;
     }

@@ -134,17 +134,24 @@ impl Put {
 }
 
 /// Compares mode, owner and time, with the precision of the local file system.
-pub(super) fn same_attr(entry: &Entry, found: &Found) -> bool {
+pub(super) fn same_attr(fs: &Fs, entry: &Entry, found: &Found) -> bool {
     let attr = &found.attr;
-    (entry.mode, entry.uid, entry.gid) == (attr.mode, attr.uid, attr.gid)
+    entry.mode == attr.mode
+        && ((entry.uid, entry.gid) == (attr.uid, attr.gid) || !fs.keeps_owner(attr.uid, attr.gid))
         && found.has_time(entry.mtime_ns)
 }
 
-pub(super) fn change(attr: &v1::Attr) -> AttrChange {
-    AttrChange {
+pub(super) fn change(fs: &Fs, attr: &v1::Attr) -> AttrChange {
+    fs.kept_of(AttrChange {
         mode: Some(attr.mode),
         uid: Some(attr.uid),
         gid: Some(attr.gid),
         mtime_ns: Some(attr.mtime_ns),
-    }
+    })
+}
+
+/// Returns the attributes of a directory that is still to be filled.
+pub(super) fn to_fill(fs: &Fs, attr: v1::Attr) -> v1::Attr {
+    let mode = fs.mode_to_fill(attr.mode);
+    v1::Attr { mode, ..attr }
 }

@@ -178,12 +178,12 @@ async fn keep(
     there: &Entry,
     if_lsn: Option<u64>,
 ) -> Result<Outcome, Refusal> {
-    if !put::same_attr(there, found) {
+    if !put::same_attr(&put.fs, there, found) {
         let alone = Alone::new(&put.fs, remote, Some(there).filter(|_| put.alone));
         let alone = alone.await?;
         let if_lsn = if_lsn.filter(|_| alone.place() == remote);
         let fs = put.fs.with_if_lsn(if_lsn);
-        let set = fs.set_attr(alone.place(), change(&found.attr)).await;
+        let set = fs.set_attr(alone.place(), change(&fs, &found.attr)).await;
         let set = match alone.done(set).await {
             // The content may have changed, too.
             Err(refusal) if if_lsn.is_some() && refusal.code() == Code::Conflict => {

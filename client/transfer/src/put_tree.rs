@@ -8,13 +8,13 @@ use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use dfs_fs::{Address, Entry, Fs, Kind, UNFINISHED_PREFIX, When};
+use dfs_fs::{Address, AttrChange, Entry, Fs, Kind, UNFINISHED_PREFIX, When};
 use dfs_wire::{Code, Refusal, Subject};
 
 use super::listing::{self, Listed, Named};
 use super::local::{self, Found};
 use super::progress::{Progress, Summary, add};
-use super::put::{Paths, Put, There, change, same_attr};
+use super::put::{Paths, Put, There, change, same_attr, to_fill};
 use super::put_file::{self, Before};
 use super::schedule::{self, Batch, Way};
 use super::tally::Tally;
@@ -166,12 +166,11 @@ impl Put {
         if let Some(entry) = there {
             return self.keep(directory, &entry).await;
         }
-        match self
-            .fs
-            .make_directory(at, directory.found.attr, false)
-            .await
-        {
+        let attr = to_fill(&self.fs, directory.found.attr);
+        match self.fs.make_directory(at, attr, false).await {
             Ok(made) => {
+                let differs = attr != directory.found.attr;
+                directory.differs.store(differs, Ordering::Relaxed);
                 self.committed(&made);
                 let _ = directory.holds.set(HashMap::new());
                 if let Some(touched) = &directory.parent_touched {
@@ -196,9 +195,24 @@ impl Put {
             let refusal = Refusal::new(Code::WrongKind, directory.remote.to_string(), why);
             return Err(refusal.found(entry.kind.into()).about(Subject::Entry));
         }
-        let differs = !same_attr(entry, &directory.found);
+        let is_opened = self.open(&directory.remote, entry).await;
+        let differs = is_opened || !same_attr(&self.fs, entry, &directory.found);
         directory.differs.store(differs, Ordering::Relaxed);
         self.list(directory, entry.children).await
+    }
+
+    /// Lets the owner change a read-only directory until it is complete. Returns true if its mode was changed.
+    async fn open(&self, at: &Address, entry: &Entry) -> bool {
+        let mode = self.fs.mode_to_fill(entry.mode);
+        if mode == entry.mode || !self.options.keep_attr {
+            return false;
+        }
+        let open = AttrChange {
+            mode: Some(mode),
+            ..AttrChange::default()
+        };
+        // If it belongs to another user, its entries report what is not allowed.
+        self.fs.set_attr(at, open).await.is_ok()
     }
 
     async fn list(&self, directory: &Directory, children: u64) -> Result<(), Refusal> {
@@ -239,7 +253,10 @@ impl Put {
         let moved = directory.touched.load(Ordering::Relaxed);
         let differs = moved || directory.differs.load(Ordering::Relaxed);
         if differs && self.options.keep_attr {
-            let set = self.fs.set_attr(at, change(&directory.found.attr)).await;
+            let set = self
+                .fs
+                .set_attr(at, change(&self.fs, &directory.found.attr))
+                .await;
             unset.extend(self.noted(set)?);
         }
         self.tally.unset(&directory.local, at, unset);
@@ -276,7 +293,7 @@ impl Put {
         self.options.skip == Skip::SameSizeAndTime
             && there.kind == found.kind
             && is_same
-            && same_attr(there, found)
+            && same_attr(&self.fs, there, found)
     }
 
     fn sort(&self, directory: &Directory, listed: Listed<Named, ReadDir>) -> Batch<Put> {

@@ -312,7 +312,7 @@ impl Sync {
     }
 
     fn both(&mut self, path: Vec<u8>, left: Node, is_equal: bool, changes: &Changes) {
-        let differs = self.act.attributes_differ(changes);
+        let differs = self.act.attributes_differ(&left, changes);
         if left.is_directory() {
             self.settle(path.clone(), &left, false);
             return self.open.push(Open {

@@ -596,7 +596,7 @@ fn a_transfer_reads_one_moment() {
     });
 }
 
-/// A new entry in a directory with a default ACL has this ACL from its first moment on. A chmod sets the mask. ACLs are not enforced yet.
+/// A new entry in a directory with a default ACL has this ACL from its first moment on. A chmod sets the mask.
 #[test]
 fn a_default_acl_is_inherited_at_once() {
     quiet(SEED, |[writer, reader, _]| async move {
@@ -622,7 +622,7 @@ fn a_default_acl_is_inherited_at_once() {
     });
 }
 
-/// All twelve mode bits are stored, including set-uid, set-gid and sticky, but not enforced yet. Times have nanoseconds, and may be before 1970.
+/// All twelve mode bits are stored, including set-uid, set-gid and sticky. Times have nanoseconds, and may be before 1970.
 #[test]
 fn attributes_are_kept_as_given() {
     quiet(SEED, |[fs, other, _]| async move {

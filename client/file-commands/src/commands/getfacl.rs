@@ -14,7 +14,7 @@ use std::ffi::OsString;
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "The output has the form of getfacl(1). Names of users and groups are looked up on \
-        this machine. ACLs are stored, but not enforced yet.
+        this machine. ACLs apply to users who have signed in.
 
 Examples:
   dfsctl getfacl /demo/a.txt

@@ -19,6 +19,7 @@ mod ln;
 mod ls;
 mod mkdir;
 mod mv;
+mod policy;
 mod put;
 mod rm;
 mod setfacl;
@@ -93,6 +94,9 @@ pub enum Command {
     Setfacl(setfacl::Args),
     /// Show access control lists
     Getfacl(getfacl::Args),
+    /// Explain what a user may do
+    #[command(subcommand)]
+    Policy(policy::Args),
     /// Show and change extended attributes
     #[command(subcommand)]
     Xattr(xattr::Args),
@@ -154,7 +158,7 @@ impl Command {
             Command::Compress(args) => args.verb(),
             Command::Cat(_) | Command::Head(_) | Command::Tail(_) => "read",
             Command::Stat(_) | Command::Getfacl(_) => "look at",
-            Command::Test(_) => "look at",
+            Command::Test(_) | Command::Policy(_) => "look at",
             Command::Df(_) => "read",
             Command::Block(args) => args.verb(),
         }
@@ -197,6 +201,7 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Chown(args) => Box::pin(chown::run(call, args)).await,
         Command::Setfacl(args) => Box::pin(setfacl::run(call, args)).await,
         Command::Getfacl(args) => Box::pin(getfacl::run(call, args)).await,
+        Command::Policy(args) => Box::pin(policy::run(call, args)).await,
         Command::Xattr(args) => Box::pin(xattr::run(call, args)).await,
         Command::Ec(args) => Box::pin(ec::run(call, args)).await,
         Command::Compress(args) => Box::pin(compress::run(call, args)).await,

@@ -53,12 +53,15 @@ async fn remove(call: &Call, path: &OsString, args: &Args) -> Outcome {
 
 async fn remove_at(call: &Call, place: &ResolvedAddress, args: &Args) -> Outcome {
     let below = check(call, place, args).await?;
-    let done = place.fs.remove(&place.at, args.recursive).await;
-    let done = done.map_err(|refusal| match refusal.code() {
-        Code::NotEmpty => refusal.advice("Add -r to remove the directory with everything below it"),
+    let done = place.fs.removal(&place.at, args.recursive).await;
+    let removal = done.map_err(|refusal| match refusal.code() {
+        Code::NotEmpty if !args.recursive => {
+            refusal.advice("Add -r to remove the directory with everything below it")
+        }
         _ => refusal,
     })?;
-    call.undoing.has_removed(place, done.lsn);
+    call.undoing.has_removed(place, removal.first_lsn);
+    let done = removal.last;
     // The record has the number of entries in the directory itself, but not of those below them.
     let below = if done.entries == 0 { Some(0) } else { below };
     let more = match below {

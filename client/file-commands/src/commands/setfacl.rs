@@ -20,7 +20,7 @@ use std::ffi::OsString;
         changes the mask instead of the permissions of the group.
 
 Names are looked up on this machine and stored as numbers. If ADDRESS is a symlink, the ACL of its \
-        target is changed. ACLs are stored, but not enforced yet.
+        target is changed. ACLs apply to users who have signed in.
 
 Examples:
   dfsctl setfacl -m u:1000:rwx,g:100:rx /demo/a.txt

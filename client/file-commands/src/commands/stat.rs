@@ -63,12 +63,15 @@ struct Stored {
 }
 
 impl Stored {
-    /// Finds nothing for an entry without extents.
+    /// Finds nothing for an entry without extents, and for a file that the user may not read.
     async fn find(place: &ResolvedAddress, seen: &Seen<Entry>) -> Outcome<Stored> {
         if seen.extents == 0 {
             return Ok(Stored::default());
         }
-        let stretches = place.fs.locate(&place.at, When::Lsn(seen.lsn)).await?;
+        let stretches = match place.fs.locate(&place.at, When::Lsn(seen.lsn)).await {
+            Err(refusal) if refusal.code() == dfs_fs::Code::Denied => return Ok(Stored::default()),
+            stretches => stretches?,
+        };
         let groups = stretches
             .iter()
             .filter_map(|stretch| stretch.group.as_ref());

@@ -76,7 +76,8 @@ impl Fs {
     }
 
     async fn checksum_of(&self, at: &Address, when: When, entry: &Entry) -> Result<u32, Refusal> {
-        if entry.crc32c != 0 || entry.extents == 0 {
+        // The checksum is also 0 if the user may not read the file. Then the read is refused.
+        if entry.crc32c != 0 || !entry.is_file() || entry.size == 0 {
             return Ok(entry.crc32c);
         }
         let mut bytes = self.read(at, when, None).await?.bytes;

@@ -4,6 +4,7 @@ use dfs_wire::v1::mutate;
 use dfs_wire::{Refusal, v1};
 
 use crate::address::Address;
+use crate::dialog::with_opened;
 use crate::entry::Committed;
 use crate::fs::Fs;
 use crate::when::When;
@@ -77,6 +78,7 @@ impl Fs {
         to: &Address,
         copy: v1::Copy,
     ) -> Result<Committed, Refusal> {
+        let opened = from.known().map_or(0, |known| known.inode);
         let (from, when) = &Box::pin(self.source_at(from, when)).await?;
         let when = *when;
         // Every attempt must see the same source: the state at one LSN, or the current state when the primary plans
@@ -92,7 +94,7 @@ impl Fs {
             to: Some(to.to_wire()),
             ..copy
         };
-        self.mutate(to, mutate::Op::Copy(copy)).await
+        with_opened(opened, Box::pin(self.mutate(to, mutate::Op::Copy(copy)))).await
     }
 
     /// Returns a name and a moment at which the source has the content that it has at `when`.

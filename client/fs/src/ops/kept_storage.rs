@@ -26,7 +26,7 @@ pub(crate) struct KnownGroups(Mutex<BTreeMap<u64, v1::Redundancy>>);
 impl Fs {
     /// Returns the redundancy of a file; `None` if it has no extents, because its bytes are in the record or it has
     /// none. If its parts differ, that of the best protected one counts. If the entry does not carry its content, only
-    /// the last extents of the file are compared.
+    /// the last extents of the file are compared. It is also `None` if the user may not read the file.
     ///
     /// Entries of [`Fs::walk_with_extents`] need no further request, except for groups that this client does not know.
     pub async fn redundancy_of(
@@ -38,10 +38,10 @@ impl Fs {
         match &entry.content {
             _ if entry.extents == 0 => Ok(None),
             Some(content) => self.redundancy_in(&content.extents).await,
-            None => {
-                let last = self.stat_with_part(at, when, ExtentsAt::End).await?;
-                self.redundancy_in(last.extents()).await
-            }
+            None => match self.stat_with_part(at, when, ExtentsAt::End).await {
+                Err(refusal) if refusal.code() == Code::Denied => Ok(None),
+                last => self.redundancy_in(last?.extents()).await,
+            },
         }
     }
 
@@ -49,8 +49,8 @@ impl Fs {
     pub(super) async fn storage_to_add(&self, at: &Address) -> Result<Storage, Refusal> {
         match self.last_part(at).await {
             Ok((end, last)) => self.storage_like(&end, &last).await,
-            // The change itself reports what is wrong with the path.
-            Err(refusal) if matches!(refusal.code(), Code::NotFound | Code::WrongKind) => {
+            // The change itself reports what is wrong with the path. A writer need not be allowed to read.
+            Err(it) if matches!(it.code(), Code::NotFound | Code::WrongKind | Code::Denied) => {
                 self.storage_at(at).await
             }
             Err(refusal) => Err(refusal),

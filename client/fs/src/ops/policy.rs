@@ -162,6 +162,10 @@ impl Fs {
         let policies = match end {
             Ok(read) => read.value,
             Err(refusal) if is_no_directory(&refusal) => return Ok(Policies::default()),
+            // A file that is open can be written even if its directory cannot be reached any more.
+            Err(refusal) if refusal.code() == Code::Denied && at.known().is_some() => {
+                return Ok(Policies::default());
+            }
             Err(refusal) => return Err(refusal),
         };
         self.shared.policies.keep(directory, policies, now);

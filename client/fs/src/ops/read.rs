@@ -112,6 +112,7 @@ impl Fs {
             fs: self.clone(),
             at: at.clone(),
             lsn: entry.lsn,
+            inode: entry.inode,
         };
         let name = at.to_string();
         let content = entry.content.as_ref();

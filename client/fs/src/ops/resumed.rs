@@ -8,6 +8,7 @@ use dfs_wire::{Code, Refusal};
 use futures::stream::{StreamExt, TryStreamExt, try_unfold};
 
 use crate::address::Address;
+use crate::dialog::with_opened;
 use crate::fs::Fs;
 use crate::when::When;
 
@@ -16,6 +17,7 @@ pub(super) struct Version {
     pub(super) fs: Fs,
     pub(super) at: Address,
     pub(super) lsn: u64,
+    pub(super) inode: u64,
 }
 
 struct Resumed {
@@ -62,7 +64,8 @@ pub(super) fn resumed(version: Version, parts: Parts, range: Range<u64>) -> Part
 impl Version {
     async fn parts(&self, range: Range<u64>) -> Result<Parts, Refusal> {
         let (fs, when) = (&self.fs, When::Lsn(self.lsn));
-        let found = fs.stat_with_extents(&self.at, when, range.clone()).await?;
+        let found = Box::pin(fs.stat_with_extents(&self.at, when, range.clone()));
+        let found = with_opened(self.inode, found).await?;
         let within = range.start - found.begins..range.end - found.begins;
         let extents = &fs.shared.extents;
         Ok(extents.read_parts(found.extents(), within, Some(&self.at.to_string())))

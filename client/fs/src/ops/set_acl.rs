@@ -1,4 +1,4 @@
-//! Adds, changes and removes entries of an ACL in one record. ACLs are stored, but not enforced yet.
+//! Adds, changes and removes entries of an ACL in one record.
 
 use dfs_wire::v1::mutate;
 use dfs_wire::{Refusal, v1};

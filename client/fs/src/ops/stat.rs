@@ -9,6 +9,7 @@ use dfs_wire::v1::request::Op;
 use dfs_wire::{Code, Refusal, v1};
 
 use crate::address::Address;
+use crate::dialog::with_opened;
 use crate::entry::{Entry, Kind, Seen};
 use crate::fs::Fs;
 use crate::links::Last;
@@ -128,9 +129,8 @@ impl Fs {
             .await?;
         let then = When::Lsn(found.entry.lsn);
         while found.ends < range.end.min(found.entry.size) && !found.extents().is_empty() {
-            let next = self
-                .stat_with_part(at, then, ExtentsAt::Offset(found.ends))
-                .await?;
+            let next = self.stat_with_part(at, then, ExtentsAt::Offset(found.ends));
+            let next = with_opened(found.entry.inode, Box::pin(next)).await?;
             if next.begins != found.ends {
                 // Released materializers always return all extents. The caller compares these with the size.
                 break;

@@ -19,7 +19,7 @@ use crate::extended::{self, Original};
 use crate::get::Get;
 use crate::opened::{For, Opened};
 use crate::progress::{Moved, Progress, Summary, add};
-use crate::put::{Paths, Put, change};
+use crate::put::{Paths, Put, change, to_fill};
 use crate::put_file::{self, Before};
 use crate::tally::Tally;
 use crate::{
@@ -270,8 +270,13 @@ impl Act {
         add(&self.progress.skipped_bytes, node.size);
     }
 
-    pub(super) fn attributes_differ(&self, changes: &Changes) -> bool {
-        let owner_counts = self.keep_owner || !matches!(self.way, Way::Get(..));
+    pub(super) fn attributes_differ(&self, source: &Node, changes: &Changes) -> bool {
+        let owner_counts = match &self.way {
+            Way::Get(..) => self.keep_owner,
+            Way::Put(Putting { put, .. }) | Way::Copy(Copying { put, .. }) => {
+                put.fs.keeps_owner(source.attr.uid, source.attr.gid)
+            }
+        };
         changes.mode || changes.mtime || changes.owner && owner_counts
     }
 
@@ -435,7 +440,7 @@ impl Act {
                 let made = async {
                     let made = put
                         .fs
-                        .make_directory(&to.join(path)?, node.attr, false)
+                        .make_directory(&to.join(path)?, to_fill(&put.fs, node.attr), false)
                         .await?;
                     self.committed(&made);
                     Ok(())
@@ -492,7 +497,10 @@ impl Act {
                 let set = async {
                     let at = to.join(path)?;
                     let alone = Alone::at(&put.fs, &at, node.kind == Kind::File).await?;
-                    let set = put.fs.set_attr(alone.place(), change(&node.attr)).await;
+                    let set = put
+                        .fs
+                        .set_attr(alone.place(), change(&put.fs, &node.attr))
+                        .await;
                     let unset = put.noted(alone.done(set).await)?;
                     Ok(unset.into_iter().collect())
                 };

@@ -255,6 +255,7 @@ impl Namespace {
         Ok(v1::Done {
             inode: lsn,
             entries: 1,
+            rights: 0,
         })
     }
 
@@ -305,6 +306,7 @@ impl Namespace {
         Ok(v1::Done {
             inode: entry.inode,
             entries: entry.children,
+            rights: 0,
         })
     }
 
@@ -340,7 +342,11 @@ impl Namespace {
         };
         let inode = node.inode;
         self.keep(&at);
-        Ok(v1::Done { inode, entries: 0 })
+        Ok(v1::Done {
+            inode,
+            entries: 0,
+            rights: 0,
+        })
     }
 
     fn append(&mut self, append: v1::Append) -> Result<v1::Done, Refusal> {
@@ -363,6 +369,10 @@ impl Namespace {
         node.content.extents.extend(more.extents);
         let inode = node.inode;
         self.keep(&at);
-        Ok(v1::Done { inode, entries: 0 })
+        Ok(v1::Done {
+            inode,
+            entries: 0,
+            rights: 0,
+        })
     }
 }
