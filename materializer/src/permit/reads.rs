@@ -26,7 +26,7 @@ struct Reader<'a> {
     operation: Operation<'a>,
 }
 
-/// Whether the user may read a file.
+/// Says if the user may read a file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Readable {
     Yes,

@@ -139,7 +139,7 @@ fn every_user_gets_the_answer_of_the_table() {
 fn changes_leave_the_owners_and_bits_that_posix_prescribes() {
     let mut rig = Rig::new();
     for (name, command, at, expected) in [
-        // A new entry belongs to the user, whatever the request says.
+        // A new entry belongs to the user, even if the request names another one.
         ("bob", "put /tmp/n 640", "/tmp/n", "640 1002 101"),
         ("bob", "mkdir-p /tmp/d/e 500", "/tmp/d", "700 1002 101"),
         ("bob", "cp /a/f /tmp/c", "/tmp/c", "644 1002 101"),
