@@ -15,7 +15,7 @@ use std::ffi::OsString;
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "The output has the form of getfacl(1). Names of users and groups are those of the cluster, or of \
-        this machine if the cluster has no users. ACLs are stored, but not enforced yet.
+        this machine if the cluster has no users. ACLs apply to users who have signed in.
 
 Examples:
   dfsctl getfacl /demo/a.txt
