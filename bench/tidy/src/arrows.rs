@@ -8,9 +8,10 @@ const BELOW_FS: &[&str] = &[
     "client/extents",
     "client/rpc",
     "client/wire",
+    "client/keys",
     "client/env",
 ];
-const BELOW_RPC: &[&str] = &["client/wire", "client/env"];
+const BELOW_RPC: &[&str] = &["client/wire", "client/keys", "client/env"];
 const RPC: &[&str] = &["client/rpc"];
 const EXTENTS: &[&str] = &["client/extents"];
 const FS: &[&str] = &["client/fs"];
@@ -32,9 +33,10 @@ const MODEL: &[&str] = &["bench/model"];
 
 /// Each crate with the crates that its code may import. Only deploy/node imports the servers, because it combines them,
 /// and nothing imports dfsctl. A crate that is not listed does not belong to the workspace.
-const ARROWS: [(&str, &[&[&str]]); 24] = [
+const ARROWS: [(&str, &[&[&str]]); 25] = [
     ("client/wire", &[]),
     ("client/env", &[]),
+    ("client/keys", &[&["client/env"]]),
     ("client/rpc", &[BELOW_RPC]),
     ("client/log", &[RPC, BELOW_RPC]),
     ("client/extents", &[RPC, BELOW_RPC]),
@@ -47,7 +49,7 @@ const ARROWS: [(&str, &[&[&str]]); 24] = [
         &[FILE_COMMANDS, CLI, TRANSFER, FS, BELOW_FS],
     ),
     ("client/operator-commands", &[CLI, FS, BELOW_FS]),
-    ("log-units/segment", &[&["client/env"]]),
+    ("log-units/segment", &[&["client/keys", "client/env"]]),
     ("log-units", &[SEGMENT, EXTENTS, RPC, BELOW_RPC]),
     ("sequencer", &[SEGMENT, RPC, BELOW_RPC]),
     ("materializer", &[BELOW_FS]),
