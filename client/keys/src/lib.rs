@@ -1,6 +1,12 @@
 //! Secret keys, and what is done with them: deriving other keys, signing, and encrypting small values.
 //!
 //! - [`Secret`]: a key of 256 bits
+//! - `rest.rs`: the keys of encryption at rest: [`MasterKeys`], [`Vault`], [`KeyRing`], [`DataKey`]
+mod rest;
 mod secret;
 
+pub use rest::{
+    DataKey, KEY_FILES, KEY_NAME_BYTES, KeyError, KeyName, KeyRing, MasterKeys, TAG_BYTES,
+    Unlocked, Vault, Wrapping, read_ring,
+};
 pub use secret::{SECRET_BYTES, SIGNATURE_BYTES, Secret};

@@ -77,12 +77,12 @@ impl Secret {
         Some(body)
     }
 
-    fn cipher(&self) -> LessSafeKey {
+    pub(crate) fn cipher(&self) -> LessSafeKey {
         LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &self.0).expect("a key has 32 bytes"))
     }
 }
 
-fn random_bytes<const N: usize>() -> [u8; N] {
+pub(crate) fn random_bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     aws_lc_rs::rand::fill(&mut bytes).expect("the operating system has random numbers");
     bytes

@@ -1,0 +1,141 @@
+//! Opens the rings of the directories of a process, and wraps them again when the master key changes.
+use super::error::KeyError;
+use super::key_file::{Copies, Wrapped};
+use super::master::MasterKeys;
+use super::ring::KeyRing;
+use crate::Secret;
+use dfs_env::{Disk, is_full};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug, Formatter};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+
+/// The master keys of a process, and the rings that its roles use. The default has no master key, so it encrypts
+/// nothing. Clones share everything.
+#[derive(Clone, Default)]
+pub struct Vault(Arc<Mutex<Held>>);
+
+#[derive(Default)]
+struct Held {
+    masters: Option<MasterKeys>,
+    /// Only the roles keep their disks open.
+    directories: BTreeMap<PathBuf, (Weak<dyn Disk>, KeyRing)>,
+}
+
+/// A directory that a role uses.
+pub struct Unlocked {
+    pub disk: Arc<dyn Disk>,
+    ring: KeyRing,
+}
+
+/// The state of the files with the ring of a directory.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Wrapping {
+    /// The ids of the master keys that they need. There are two if a rotation was interrupted.
+    pub masters: Vec<String>,
+    /// Both files are intact and equal.
+    pub is_whole: bool,
+}
+
+impl Vault {
+    pub fn new(masters: MasterKeys) -> Vault {
+        let vault = Vault::default();
+        vault.set_masters(masters);
+        vault
+    }
+
+    /// Returns `None` if encryption is off.
+    pub fn masters(&self) -> Option<MasterKeys> {
+        self.0.lock().masters.clone()
+    }
+
+    /// Sets the keys with which rings are opened from now on.
+    pub fn set_masters(&self, masters: MasterKeys) {
+        self.0.lock().masters = Some(masters);
+    }
+
+    /// Returns the ring of the directory `dir`, or `None` if encryption is off. Repairs one file of the ring from the
+    /// other. A directory without a ring gets a new one, unless it is known to have encrypted data (`is_encrypted`).
+    ///
+    /// # Errors
+    /// A [`KeyError`], after which nothing was changed, or the error of the disk.
+    pub async fn unlock(
+        &self,
+        dir: &Path,
+        disk: &Arc<dyn Disk>,
+        is_encrypted: bool,
+    ) -> io::Result<Option<KeyRing>> {
+        let masters = match self.masters() {
+            Some(masters) => masters,
+            None if is_encrypted => return Err(KeyError::NoMasterKey.into()),
+            None => return Ok(None),
+        };
+        let copies = Copies::read(&**disk).await?;
+        let ring = match copies.newest()? {
+            Some(newest) => {
+                let ring = newest.open(&masters)?;
+                if !copies.are_equal() {
+                    match newest.save(&**disk).await {
+                        // A full disk must stay readable. The next start or rotation tries again.
+                        Err(e) if is_full(&e) && copies.intact.len() == 1 => {}
+                        saved => saved?,
+                    }
+                }
+                ring
+            }
+            None if is_encrypted => return Err(KeyError::RingIsLost.into()),
+            None => {
+                let first = Secret::random();
+                let wrapped = Wrapped::new(first.expose(), masters.current());
+                wrapped.save(&**disk).await?;
+                KeyRing::new(first)
+            }
+        };
+        let open = (Arc::downgrade(disk), ring.clone());
+        self.0.lock().directories.insert(dir.to_path_buf(), open);
+        Ok(Some(ring))
+    }
+
+    /// Returns `None` if no role has the directory open.
+    pub fn unlocked(&self, dir: &Path) -> Option<Unlocked> {
+        let (disk, ring) = self.0.lock().directories.get(dir)?.clone();
+        let disk = disk.upgrade()?;
+        Some(Unlocked { disk, ring })
+    }
+}
+
+impl Unlocked {
+    /// Reads which master keys the directory needs.
+    pub async fn wrapping(&self) -> io::Result<Wrapping> {
+        let copies = Copies::read(&*self.disk).await?;
+        let masters = copies.intact.iter().map(|copy| copy.master.clone());
+        let mut masters: Vec<String> = masters.collect();
+        masters.dedup();
+        let is_whole = copies.are_equal();
+        Ok(Wrapping { masters, is_whole })
+    }
+
+    /// Wraps the ring with the first master key, unless both files have that already. The ring also gets a new key,
+    /// so the old master key and an old copy of the files do not open future data. That key is used only after both
+    /// files have it. Calls for one directory must not overlap.
+    pub async fn rotate(&self, masters: &MasterKeys) -> io::Result<()> {
+        let wrapping = self.wrapping().await?;
+        if wrapping.is_whole && wrapping.masters == [masters.current_id()] {
+            return Ok(());
+        }
+        let (mut keys, added) = (self.ring.expose(), Secret::random());
+        keys.extend_from_slice(added.expose());
+        let wrapped = Wrapped::new(&keys, masters.current());
+        wrapped.save(&*self.disk).await?;
+        self.ring.add(added);
+        Ok(())
+    }
+}
+
+impl Debug for Vault {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Vault").finish_non_exhaustive()
+    }
+}
