@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dfs_env::Disk;
+use dfs_keys::KeyRing;
 use dfs_wire::v1;
 
 /// The size of the frames that are kept in memory for followers: some seconds of a busy log.
@@ -37,6 +38,9 @@ pub struct UnitConfig {
     pub node: v1::Owner,
     pub log: Arc<dyn Disk>,
     pub extents: Arc<dyn Disk>,
+    /// The keys of the two disks, from [`crate::unlock`]; `None`: new data is stored in clear.
+    pub log_keys: Option<KeyRing>,
+    pub extent_keys: Option<KeyRing>,
     /// The path of the directory behind `extents`, for people; empty: there is none on this machine.
     pub extents_directory: String,
     /// The number of bytes of frames that are kept in memory.
@@ -80,6 +84,8 @@ impl UnitConfig {
             node,
             log,
             extents,
+            log_keys: None,
+            extent_keys: None,
             extents_directory: String::new(),
             cache_bytes: CACHE_BYTES,
             segment_bytes_min: 8 << 20,

@@ -4,9 +4,12 @@ use std::io;
 
 use bytes::Bytes;
 use dfs_env::{Disk, Env, hex};
+use dfs_keys::KEY_FILES;
 
 const FILE: &str = "IDENTITY";
 const FORMAT: &str = "1";
+/// Builds that cannot decrypt refuse this format.
+const ENCRYPTED_FORMAT: &str = "2";
 
 /// The identity of the two directories of one unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +18,8 @@ pub struct Identity {
     pub nonce: Bytes,
     /// 16 bytes after the unit was bound to a cluster; empty before.
     pub cluster_id: Bytes,
+    /// Both directories have keys, and may have encrypted data.
+    pub is_encrypted: bool,
 }
 
 /// Reads the identity of the unit in these two directories. If both are empty, makes them a new unit.
@@ -42,6 +47,7 @@ pub async fn format_or_open(env: &Env, log: &dyn Disk, extents: &dyn Disk) -> io
             let identity = Identity {
                 nonce,
                 cluster_id: Bytes::new(),
+                is_encrypted: false,
             };
             write(&identity, log, extents).await?;
             Ok(identity)
@@ -66,20 +72,28 @@ pub async fn bind(
         return Err(wrong("the unit belongs to another cluster"));
     }
     let bound = Identity {
-        nonce: identity.nonce.clone(),
         cluster_id: cluster_id.clone(),
+        ..identity.clone()
     };
     write(&bound, log, extents).await?;
     Ok(bound)
 }
 
 /// Writes the identity of the log last. While it is missing, the directories do not count as formatted.
-async fn write(identity: &Identity, log: &dyn Disk, extents: &dyn Disk) -> io::Result<()> {
+pub(crate) async fn write(
+    identity: &Identity,
+    log: &dyn Disk,
+    extents: &dyn Disk,
+) -> io::Result<()> {
     let (nonce, cluster) = (
         hex::encode(&identity.nonce),
         hex::encode(&identity.cluster_id),
     );
-    let text = format!("format = {FORMAT}\nnonce = {nonce}\ncluster = {cluster}\n");
+    let format = match identity.is_encrypted {
+        true => ENCRYPTED_FORMAT,
+        false => FORMAT,
+    };
+    let text = format!("format = {format}\nnonce = {nonce}\ncluster = {cluster}\n");
     extents
         .replace_small(FILE, Bytes::from(text.clone()))
         .await?;
@@ -87,7 +101,9 @@ async fn write(identity: &Identity, log: &dyn Disk, extents: &dyn Disk) -> io::R
 }
 
 async fn is_empty(disk: &dyn Disk) -> io::Result<bool> {
-    Ok(disk.list().await?.iter().all(|file| file.name == FILE))
+    let has_no_data = |name: &str| name == FILE || KEY_FILES.contains(&name);
+    let files = disk.list().await?;
+    Ok(files.iter().all(|file| has_no_data(&file.name)))
 }
 
 pub(crate) async fn read(disk: &dyn Disk) -> io::Result<Option<Identity>> {
@@ -101,7 +117,8 @@ pub(crate) async fn read(disk: &dyn Disk) -> io::Result<Option<Identity>> {
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(" = "));
         line.ok_or_else(|| wrong("the file IDENTITY has a missing field"))
     };
-    if field("format")? != FORMAT {
+    let is_encrypted = field("format")? == ENCRYPTED_FORMAT;
+    if !is_encrypted && field("format")? != FORMAT {
         return Err(wrong(
             "this build does not know the format of the directory",
         ));
@@ -117,6 +134,7 @@ pub(crate) async fn read(disk: &dyn Disk) -> io::Result<Option<Identity>> {
         (Some(nonce), Some(cluster_id)) => Ok(Some(Identity {
             nonce: nonce.into(),
             cluster_id: cluster_id.into(),
+            is_encrypted,
         })),
         _ => Err(wrong("IDENTITY is damaged")),
     }

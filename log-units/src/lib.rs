@@ -8,6 +8,7 @@
 //! - `service.rs`: [`UnitRole`], the role; `config.rs`: [`UnitConfig`]; `identity.rs`: [`format_or_open`], [`bind`]
 //! - `order_copy.rs`: the copy of the sequencer's decisions; `survey.rs`: [`survey`] reads the directory of a stopped
 //!   unit
+//! - `encryption.rs`: [`unlock`] opens the keys of encryption at rest
 //! - `failure.rs`: reports that the role has to end
 //!
 //! # Invariants
@@ -26,6 +27,7 @@
 
 mod boundary;
 mod config;
+mod encryption;
 mod extents;
 mod failure;
 mod identity;
@@ -39,6 +41,7 @@ mod tests;
 mod unit;
 
 pub use config::{EXTENT_SCRUB_BYTES_PER_S, EXTENT_SCRUB_EVERY, UnitConfig};
+pub use encryption::{clear_bytes, unlock};
 pub use identity::{Identity, bind, format_or_open};
 pub use log::stream::RecoverError;
 pub use metrics::METRICS;

@@ -87,7 +87,7 @@ impl UnitRole {
             ledger: ledger.clone(),
             queue: queue.clone(),
             connector: connector.clone(),
-            keeper: OrderCopyWriter::start(&env, ledger.config.log.clone()),
+            keeper: OrderCopyWriter::start(&env, &ledger.config),
         };
         env.spawn("sequencer", conversation.run());
         let repair = Repair {

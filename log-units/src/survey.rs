@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use dfs_env::Disk;
+use dfs_keys::{KeyError, KeyRing};
 use dfs_segment::{Scanned, look};
 use dfs_wire::v1;
 
@@ -51,20 +52,23 @@ pub struct LaneSurvey {
     pub terms: BTreeMap<u64, u64>,
 }
 
-/// Reads the disk of a unit's log.
+/// Reads the disk of a unit's log. `keys`: its ring, if it has one.
 ///
 /// # Errors
 /// If the disk does not belong to a unit, cannot be read, or was written by a newer build.
-pub async fn survey(log: &dyn Disk) -> Result<Survey, RecoverError> {
+pub async fn survey(log: &dyn Disk, keys: Option<KeyRing>) -> Result<Survey, RecoverError> {
     let identity = identity::read(log).await?.ok_or(RecoverError::NoUnit)?;
-    let (reader, _) = look(log, DIR).await?;
+    if identity.is_encrypted && keys.is_none() {
+        return Err(RecoverError::Read(KeyError::RingIsLost.into()));
+    }
+    let (reader, _) = look(log, DIR, keys.clone()).await?;
     let mut state = Unit::new(0, identity.cluster_id.to_vec());
     state.recovering(reader.start().0);
     let mut found = Survey {
         nonce: identity.nonce,
         cluster_id: identity.cluster_id,
         is_trimmed: reader.start().0 > 0,
-        order: order_copy::read(log).await?,
+        order: order_copy::read(log, keys.as_ref()).await?,
         ..Survey::default()
     };
     let mut owners = BTreeMap::new();

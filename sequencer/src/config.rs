@@ -1,6 +1,7 @@
 //! The configuration of a sequencer.
 use crate::order::CUTS_HELD_MAX;
 pub use crate::order::command::Redundancy;
+use dfs_keys::{KeyRing, Vault};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -33,6 +34,10 @@ pub struct SequencerConfig {
     /// The longest expected time of one fsync. Every time-out that waits for a disk depends on it. The time to
     /// replace a missing leader does not.
     pub slowest_fsync: Duration,
+    /// If it has a master key, the journal and the snapshot are encrypted.
+    pub vault: Vault,
+    /// The keys of the directory. The start takes them from the vault.
+    pub(crate) keys: Option<KeyRing>,
 }
 
 /// A slower disk counts as one that does not work. With a larger value, votes and entries to a voter that has
@@ -62,6 +67,8 @@ impl SequencerConfig {
             segment_bytes: SEGMENT_BYTES,
             set_aside_from: CUTS_HELD_MAX / 2,
             slowest_fsync: SLOWEST_FSYNC,
+            vault: Vault::default(),
+            keys: None,
         }
     }
 

@@ -81,8 +81,9 @@ pub(crate) async fn start(
     settings: &SequencerConfig,
 ) -> io::Result<Started> {
     let mut identity = standing::identify(env, &*disk, settings).await?;
-    let mut journal = Journal::open(env, disk.clone(), settings.segment_bytes).await?;
-    let machine = Machine::open(disk.clone(), board.clone()).await?;
+    let (segment_bytes, keys) = (settings.segment_bytes, &settings.keys);
+    let mut journal = Journal::open(env, disk.clone(), segment_bytes, keys.clone()).await?;
+    let machine = Machine::open(disk.clone(), keys.clone(), board.clone()).await?;
     check_whole(&journal, &machine)?;
     new_group::continue_without(&*disk, &mut journal, &machine, &mut identity, settings).await?;
     let formats = Formats::new(identity.clone(), disk);

@@ -30,6 +30,7 @@ use crate::raft::{Group, Started, journal};
 use crate::{leader, metrics, raft};
 use async_trait::async_trait;
 use dfs_env::{Disk, Env};
+use dfs_keys::KeyError;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::metrics::Calls;
 use dfs_rpc::roles::{Answers, PeerConnector, Requests, Sequencer};
@@ -69,11 +70,19 @@ impl SequencerRole {
     pub(crate) async fn begin(
         env: &Env,
         dir: &Path,
-        config: SequencerConfig,
+        mut config: SequencerConfig,
         peers: Arc<dyn PeerConnector>,
     ) -> Result<Arc<SequencerRole>, Refusal> {
         let env = env.group("sequencer");
         let disk = env.disk(dir).map_err(|e| unopened(&e, &config))?;
+        if config.vault.masters().is_some() {
+            let unlocked = async {
+                let is_encrypted = dfs_segment::usage(&*disk).await?.is_encrypted;
+                config.vault.unlock(dir, &disk, is_encrypted).await
+            };
+            let keys = unlocked.await;
+            config.keys = keys.map_err(|e| unopened(&e, &config))?;
+        }
         SequencerRole::start_on(env, disk, config, peers).await
     }
 
@@ -401,6 +410,7 @@ fn unopened(e: &std::io::Error, config: &SequencerConfig) -> Refusal {
             "Look at the directory named in the configuration and start again",
         ),
     };
+    let advice = KeyError::behind(e).map_or(advice, KeyError::advice);
     Refusal::new(code, "the sequencer's journal", e.to_string()).advice(advice)
 }
 

@@ -15,7 +15,7 @@ use crate::walk::read_salvaging;
 
 /// A file that begins with this many zeros counts as never used.
 const BLANK_BYTES: usize = 64 << 10;
-const SUFFIX: &str = ".segment";
+pub(crate) const SUFFIX: &str = ".segment";
 
 /// A file with a header, which is part of the stream.
 pub(crate) struct Live {
@@ -133,7 +133,7 @@ pub(crate) async fn find(disk: &dyn Disk, dir: &str) -> Result<Found, FindError>
 
 /// Returns the copy of the header that was written last. If both have the same number, it is the one with the higher
 /// `kept_from`, which only grows. An older use of the file has a lower number.
-fn newest_copy(front: &[u8]) -> Result<Option<SegmentHeader>, UnknownVersion> {
+pub(crate) fn newest_copy(front: &[u8]) -> Result<Option<SegmentHeader>, UnknownVersion> {
     let mut newest: Option<SegmentHeader> = None;
     for at in SEGMENT_HEADER_AT {
         let Some(copy) = front.get(at as usize..at as usize + SEGMENT_HEADER_BYTES) else {

@@ -5,6 +5,8 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 /// The version of all layouts in this file.
 pub(crate) const VERSION: u16 = 1;
+/// The version in the header of a segment whose writer encrypts. Builds that cannot decrypt refuse it.
+pub(crate) const ENCRYPTED_VERSION: u16 = 2;
 
 pub(crate) const SEGMENT_MAGIC: [u8; 8] = *b"dfs-segm";
 pub(crate) const BATCH_MAGIC: [u8; 4] = *b"dfsB";
@@ -37,6 +39,8 @@ const _: () = assert!(MARK_AT / 4096 == SEGMENT_HEADER_AT[0] / 4096);
 
 /// Segment flag: the segment begins with batches that were written again from above the mark of `previous`.
 pub(crate) const FLAG_REWRITE: u16 = 1;
+/// Segment flag: the batches that were written again may have entries from before the stream was encrypted.
+pub(crate) const FLAG_CLEAR: u16 = 2;
 /// Batch flag: the footer of a closed segment. It takes no space in the stream.
 pub(crate) const FLAG_FOOTER: u16 = 1;
 
@@ -46,6 +50,13 @@ pub(crate) const KIND_OLD_ENDS: u8 = 255;
 pub(crate) const OLD_ENDS_BYTES: usize = 4096;
 /// The kind of an entry that contains rows of `IndexRow`, in a footer.
 pub(crate) const KIND_INDEX: u8 = 254;
+/// The kind of an entry that contains an entry of the caller, encrypted.
+pub(crate) const KIND_ENCRYPTED: u8 = 253;
+
+/// Returns true if an entry of this kind was appended by the caller.
+pub(crate) fn is_appended(kind: u8) -> bool {
+    kind <= crate::KIND_MAX || kind == KIND_ENCRYPTED
+}
 
 /// Stored at 0 and at 4,096 of each segment file. The rest of the two pages is zeros, except for the mark at
 /// `MARK_AT`.
@@ -155,7 +166,8 @@ pub(crate) struct UnknownVersion(pub(crate) u16);
 
 impl SegmentHeader {
     pub(crate) fn sealed(mut self) -> SegmentHeader {
-        (self.magic, self.version) = (SEGMENT_MAGIC, VERSION.into());
+        self.magic = SEGMENT_MAGIC;
+        self.version = self.version.get().max(VERSION).into();
         self.crc = crc_of_header(self.as_bytes()).into();
         self
     }
@@ -169,9 +181,14 @@ impl SegmentHeader {
             return Ok(None);
         }
         match header.version.get() {
-            VERSION => Ok(Some(header)),
+            VERSION | ENCRYPTED_VERSION => Ok(Some(header)),
             version => Err(UnknownVersion(version)),
         }
+    }
+
+    /// Returns true unless all entries of the caller in this segment are encrypted.
+    pub(crate) fn may_be_clear(&self) -> bool {
+        self.version.get() != ENCRYPTED_VERSION || self.flags.get() & FLAG_CLEAR != 0
     }
 
     pub(crate) fn is_rewrite(&self) -> bool {

@@ -7,6 +7,7 @@
 //! # Map
 //! - `layout.rs`: the headers on disk (FORMAT.md), and checksums.
 //! - `stage.rs`: collects entries in batches. Pure.
+//! - `cipher.rs`: encrypts and decrypts entries; `usage.rs`: says which files are still in clear.
 //! - `walk.rs`: reads one batch of a segment after the other, and skips damaged parts.
 //! - `judge.rs`: decides which parts are torn, which are corrupt, and which must be written again. Pure.
 //! - `chain.rs`: finds the files that form the stream. Pure.
@@ -29,8 +30,11 @@
 //! - S7 The two copies of a header are never written in one sector or by one sync, except at activation. The mark has
 //!   its own place, and is written there without a sync. It is in the page of the copy that is written first, so the
 //!   other page is not being written at that time.
+//! - S8 A writer encrypts only with data keys that it has made itself, and assigns each position once. So no nonce is
+//!   used twice with one key, even if files are cut, used again or restored.
 
 mod chain;
+mod cipher;
 mod file;
 mod judge;
 mod layout;
@@ -40,6 +44,7 @@ mod recover;
 mod scan;
 mod spare;
 mod stage;
+mod usage;
 mod walk;
 mod writer;
 
@@ -53,11 +58,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dfs_env::Space;
+use dfs_keys::KeyRing;
 
 pub use look::look;
 pub use reader::{ReadError, Reader};
 pub use recover::{OpenError, Opened, Report, open};
 pub use scan::{Scan, Scanned};
+pub use usage::{Usage, usage};
 pub use writer::Writer;
 
 /// A byte offset in the stream. The position of an entry is that of its header.
@@ -94,6 +101,8 @@ pub struct Options {
     pub segment_bytes_max: u64,
     /// A new segment is refused (`Full`) if fewer bytes would stay free on the disk. This does not apply to an open.
     pub keep_free_bytes: u64,
+    /// If set, new entries are encrypted. From then on, the stream cannot be opened without these keys.
+    pub keys: Option<KeyRing>,
     /// Breaks a rule on purpose, to check that the tests detect it.
     #[cfg(test)]
     pub(crate) sabotage: Option<tests::Sabotage>,
@@ -106,6 +115,7 @@ impl Default for Options {
             segment_bytes_min: 8 << 20,
             segment_bytes_max: 256 << 20,
             keep_free_bytes: 0,
+            keys: None,
             #[cfg(test)]
             sabotage: None,
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use dfs_env::Disk;
+use dfs_keys::KeyRing;
 use parking_lot::RwLock;
 
 use crate::file::find;
@@ -14,8 +15,15 @@ use crate::{Options, Position};
 ///
 /// # Errors
 /// The same as for [`crate::open`], except that a full disk is no error.
-pub async fn look(disk: &dyn Disk, dir: &str) -> Result<(Reader, Report), OpenError> {
-    let options = Options::default();
+pub async fn look(
+    disk: &dyn Disk,
+    dir: &str,
+    keys: Option<KeyRing>,
+) -> Result<(Reader, Report), OpenError> {
+    let options = Options {
+        keys,
+        ..Options::default()
+    };
     let old = OldStream::of(find(disk, dir).await?.live, &options).await?;
     let end = old.rewrite_to();
     let report = old.report(end);
@@ -26,6 +34,7 @@ pub async fn look(disk: &dyn Disk, dir: &str) -> Result<(Reader, Report), OpenEr
         segments: segments.into_iter().map(Arc::new).collect(),
         kept_from,
         end,
+        keys: options.keys.clone(),
     };
     let reader = Reader {
         stream: Arc::new(RwLock::new(stream)),

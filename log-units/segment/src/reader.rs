@@ -4,14 +4,16 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dfs_keys::KeyRing;
 use parking_lot::RwLock;
 use zerocopy::FromBytes;
 
+use crate::cipher::{ADDED_BYTES, Decrypter};
 use crate::file::Live;
-use crate::layout::{ENTRY_HEADER_BYTES, EntryHeader};
+use crate::layout::{ENTRY_HEADER_BYTES, EntryHeader, is_appended};
 use crate::scan::Scan;
 use crate::walk::read_salvaging;
-use crate::{Entry, KIND_MAX, Position};
+use crate::{Entry, Position};
 
 /// The bytes read with the header of an entry of unknown length, so that small entries need only one read.
 const GUESS_BYTES: usize = 4096;
@@ -25,6 +27,7 @@ pub(crate) struct Stream {
     pub(crate) kept_from: u64,
     /// Everything below this position is synced.
     pub(crate) end: u64,
+    pub(crate) keys: Option<KeyRing>,
 }
 
 impl Stream {
@@ -81,7 +84,13 @@ impl Reader {
     /// Like `read`, but needs only one read of the disk if the entry is not longer than `len`.
     pub async fn read_sized(&self, at: Position, len: usize) -> Result<Entry, ReadError> {
         let (live, limit) = self.locate(at)?;
-        let entry = read_entry(&live, limit, at, len.min(self.entry_bytes_max)).await?;
+        let keys = self.stream.read().keys.clone();
+        let added = if keys.is_some() { ADDED_BYTES } else { 0 };
+        let guess = len.min(self.entry_bytes_max) + added;
+        let entry = match read_entry(&live, limit, at, guess).await? {
+            Some(stored) => Decrypter::new(keys).decrypt(at.0, stored)?,
+            None => None,
+        };
         match entry {
             Some(entry) => Ok(entry),
             None => {
@@ -128,7 +137,7 @@ async fn read_entry(
         return Ok(None);
     };
     let len = header.len.get() as usize;
-    if header.kind > KIND_MAX || ENTRY_HEADER_BYTES + len > room {
+    if !is_appended(header.kind) || ENTRY_HEADER_BYTES + len > room {
         return Ok(None);
     }
     if bytes.len() < ENTRY_HEADER_BYTES + len {

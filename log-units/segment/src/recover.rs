@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use dfs_env::{Disk, Env};
+use dfs_keys::KeyError;
 use parking_lot::RwLock;
 use zerocopy::{FromZeros, IntoBytes};
 
@@ -13,8 +14,8 @@ use crate::chain::{Chain, chain_below};
 use crate::file::{FindError, Found, Live, Spare, find, front_pages, name_of, write_mark};
 use crate::judge::{Survey, Verdict, is_complete, judge};
 use crate::layout::{
-    BATCH_ALIGN, BATCH_HEADER_BYTES, BatchHeader, DATA_AT, FLAG_REWRITE, KIND_OLD_ENDS,
-    OLD_ENDS_BYTES, OldEnds, SegmentHeader, UnknownVersion,
+    BATCH_ALIGN, BATCH_HEADER_BYTES, BatchHeader, DATA_AT, ENCRYPTED_VERSION, FLAG_CLEAR,
+    FLAG_REWRITE, KIND_OLD_ENDS, OLD_ENDS_BYTES, OldEnds, SegmentHeader, UnknownVersion,
 };
 use crate::reader::{Reader, Stream};
 use crate::spare::make_at_once;
@@ -56,7 +57,7 @@ pub enum OpenError {
     Io(#[from] io::Error),
     #[error("the disk is full: an open needs one new segment")]
     Full,
-    #[error("segment file {file} has format version {version}; this program knows 1")]
+    #[error("segment file {file} has format version {version}; this program knows 1 and 2")]
     UnknownVersion { file: String, version: u16 },
 }
 
@@ -87,7 +88,7 @@ pub async fn open(
     } = find(&*disk, dir).await?;
     let highest = live.first().map_or(0, |live| live.header.number.get());
     let old = OldStream::of(live, &options).await?;
-    let plan = Plan::new(&old, highest + 1, env.random_u64() as u32);
+    let plan = Plan::new(&old, highest + 1, env.random_u64() as u32, &options);
     if !blank.is_empty() {
         disk.sync_dir().await?; // an earlier run may have ended before the names were durable
     }
@@ -112,7 +113,8 @@ pub async fn open(
     let end = fresh.end;
     let report = old.report(end);
     let surplus = take_surplus(&mut blank, options.segment_bytes_min);
-    let stream = clean_up(&*disk, old, fresh, unknown, surplus).await?;
+    let mut stream = clean_up(&*disk, old, fresh, unknown, surplus).await?;
+    stream.keys.clone_from(&options.keys);
     let stream = Arc::new(RwLock::new(stream));
     let entry_bytes_max = options.entry_bytes_max();
     let reader = Reader {
@@ -197,6 +199,10 @@ pub(crate) struct OldStream {
 impl OldStream {
     /// Sorts the files of a stream into these groups. `live` must be in descending order of numbers.
     pub(crate) async fn of(live: Vec<Live>, options: &Options) -> Result<OldStream, OpenError> {
+        let is_encrypted = |live: &Live| live.header.version.get() == ENCRYPTED_VERSION;
+        if options.keys.is_none() && live.iter().any(is_encrypted) {
+            return Err(OpenError::Io(KeyError::NoMasterKey.into()));
+        }
         let (mut newest, mut garbage, mut others) = (None, Vec::new(), Vec::new());
         let (mut mark, mut kept_from) = (0, 0);
         for live in live {
@@ -315,11 +321,20 @@ struct Plan {
 }
 
 impl Plan {
-    fn new(old: &OldStream, number: u64, salt: u32) -> Plan {
+    fn new(old: &OldStream, number: u64, salt: u32, options: &Options) -> Plan {
         let verdict = old.newest.as_ref().map(|(_, verdict)| verdict);
         let base = verdict.map_or(old.mark, |verdict| verdict.keep_below);
         let mut header = SegmentHeader::new_zeroed();
         header.flags = FLAG_REWRITE.into();
+        if options.keys.is_some() {
+            header.version = ENCRYPTED_VERSION.into();
+            // After an orderly stop, only a batch without entries is above the mark.
+            let has_entries = old.rewrite_to() - base > BATCH_ALIGN;
+            let newest = old.newest.as_ref();
+            if has_entries && newest.is_some_and(|(live, _)| live.header.may_be_clear()) {
+                header.flags = (FLAG_REWRITE | FLAG_CLEAR).into();
+            }
+        }
         header.salt = salt.into();
         header.number = number.into();
         header.base = base.into();
@@ -496,5 +511,6 @@ async fn clean_up(
         segments,
         kept_from,
         end: fresh.end,
+        keys: None,
     })
 }

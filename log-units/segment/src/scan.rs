@@ -4,11 +4,14 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::RwLock;
 
+use crate::cipher::Decrypter;
+use crate::layout::{BatchHeader, entry_bytes, is_appended};
 use crate::reader::Stream;
 use crate::walk::{Step, Walk, entries};
-use crate::{Damage, Entry, KIND_MAX, Position};
+use crate::{Damage, Entry, Position};
 
 /// A result of a scan.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,17 +30,20 @@ pub struct Scan {
     at: u64,
     walk: Option<(Walk, u64)>,
     ready: VecDeque<Scanned>,
+    decrypter: Decrypter,
 }
 
 impl Scan {
     pub(crate) fn new(stream: Arc<RwLock<Stream>>, from: Position) -> Scan {
         let from = from.0.max(stream.read().kept_from);
+        let decrypter = Decrypter::new(stream.read().keys.clone());
         Scan {
             stream,
             from,
             at: from,
             walk: None,
             ready: VecDeque::new(),
+            decrypter,
         }
     }
 
@@ -56,12 +62,7 @@ impl Scan {
             match walk.next().await? {
                 Step::Batch(header, body) => {
                     self.at = header.offset.get() + header.batch_bytes();
-                    let entries = entries(&header, &body).into_iter();
-                    let wanted =
-                        entries.filter(|(at, kind, _)| *at >= self.from && *kind <= KIND_MAX);
-                    self.ready.extend(wanted.map(|(at, kind, bytes)| {
-                        Scanned::Entry(Position(at), Entry { kind, bytes })
-                    }));
+                    self.take(&header, &body)?;
                 }
                 Step::Bad(bad, _) => {
                     self.at = bad.end;
@@ -77,6 +78,22 @@ impl Scan {
                 }
             }
         }
+    }
+
+    /// Makes the wanted entries of an intact batch ready.
+    fn take(&mut self, header: &BatchHeader, body: &Bytes) -> io::Result<()> {
+        for (at, kind, bytes) in entries(header, body) {
+            if at < self.from || !is_appended(kind) {
+                continue;
+            }
+            let end = at + entry_bytes(bytes.len()) as u64;
+            let scanned = match self.decrypter.decrypt(at, Entry { kind, bytes })? {
+                Some(entry) => Scanned::Entry(Position(at), entry),
+                None => Scanned::Corrupt(Position(at)..Position(end)),
+            };
+            self.ready.push_back(scanned);
+        }
+        Ok(())
     }
 
     /// Begins to read the segment that contains `at`. Returns false at the end of the stream.

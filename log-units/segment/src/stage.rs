@@ -60,13 +60,17 @@ impl Batch {
         self.offset + self.bytes()
     }
 
+    fn next_position(&self) -> u64 {
+        self.offset + (BATCH_HEADER_BYTES + self.body_bytes) as u64
+    }
+
     pub(crate) fn rows(&self) -> &[IndexRow] {
         &self.rows
     }
 
     /// Adds an entry and returns its position.
     pub(crate) fn push(&mut self, kind: u8, bytes: Bytes) -> u64 {
-        let position = self.offset + (BATCH_HEADER_BYTES + self.body_bytes) as u64;
+        let position = self.next_position();
         let header = EntryHeader::new(position, kind, &bytes);
         let (len, taken) = (bytes.len(), entry_bytes(bytes.len()));
         self.run.extend_from_slice(header.as_bytes());
@@ -141,6 +145,14 @@ impl Stage {
 
     pub(crate) fn end(&self) -> u64 {
         self.batches.back().map_or(self.end, Batch::end)
+    }
+
+    /// Returns the position that the next entry gets.
+    pub(crate) fn next_position(&self) -> u64 {
+        match self.batches.back() {
+            Some(batch) if batch.body_bytes < self.target => batch.next_position(),
+            _ => self.end() + BATCH_HEADER_BYTES as u64,
+        }
     }
 
     pub(crate) fn push(&mut self, kind: u8, bytes: Bytes) -> u64 {

@@ -2,6 +2,7 @@
 
 mod controls;
 mod damage;
+mod encrypted;
 mod format;
 mod golden;
 mod judge;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dfs_env::sim::{SimDisk, SimWorld};
 use dfs_env::{Disk, Env};
+use dfs_keys::{KeyRing, Secret};
 
 use crate::{Entry, OpenError, Opened, Options, Scanned, open};
 
@@ -40,7 +42,16 @@ fn options(sabotage: Option<Sabotage>) -> Options {
         segment_bytes_min,
         segment_bytes_max,
         keep_free_bytes: 0,
+        keys: None,
         sabotage,
+    }
+}
+
+/// The same with encryption. The same byte gives the same keys.
+fn with_key(byte: u8) -> Options {
+    Options {
+        keys: Some(KeyRing::new(Secret::from_bytes([byte; 32]))),
+        ..options(None)
     }
 }
 

@@ -6,11 +6,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dfs_env::{Disk, Env, Task, is_full};
+use dfs_keys::{DataKey, KeyRing};
 use parking_lot::RwLock;
 use zerocopy::{FromZeros, IntoBytes};
 
+use crate::cipher::encrypt;
 use crate::file::{Live, Spare, front_pages, name_of, write_mark};
-use crate::layout::{FLAG_FOOTER, IndexRow, KIND_INDEX, SEGMENT_HEADER_AT, SegmentHeader};
+use crate::layout::{
+    FLAG_FOOTER, IndexRow, KIND_ENCRYPTED, KIND_INDEX, SEGMENT_HEADER_AT, SegmentHeader,
+};
 use crate::reader::Stream;
 use crate::spare::{Filled, Making};
 use crate::stage::{Batch, Stage};
@@ -35,6 +39,8 @@ pub struct Writer {
     /// The entries of the active segment, for its footer.
     rows: Vec<IndexRow>,
     stage: Stage,
+    /// Encrypts the entries that are staged while this segment is active.
+    key: Option<DataKey>,
     /// Everything below this position is synced.
     synced: u64,
     /// The highest mark that has been written.
@@ -86,6 +92,7 @@ impl Writer {
         let stage = Stage::new(end, options.batch_bytes_target());
         let (front, rows, busy, poison) = (None, Vec::new(), false, None);
         let (synced, marked) = (end, end);
+        let key = options.keys.as_ref().map(KeyRing::new_data_key);
         let mut writer = Writer {
             env,
             disk,
@@ -97,6 +104,7 @@ impl Writer {
             is_spoiled: false,
             rows,
             stage,
+            key,
             synced,
             marked,
             spare: SpareState::None,
@@ -128,7 +136,14 @@ impl Writer {
         if entry.kind > KIND_MAX {
             return Err(AppendError::ReservedKind(entry.kind));
         }
-        Ok(Position(self.stage.push(entry.kind, entry.bytes)))
+        let Some(key) = &self.key else {
+            return Ok(Position(self.stage.push(entry.kind, entry.bytes)));
+        };
+        let position = self.stage.next_position();
+        let encrypted = encrypt(key, position, &entry);
+        let staged_at = self.stage.push(KIND_ENCRYPTED, encrypted);
+        assert_eq!(staged_at, position);
+        Ok(Position(position))
     }
 
     /// Returns the bytes that the next commit writes.
@@ -267,6 +282,7 @@ impl Writer {
             false => self.synced,
         };
         let mut header = SegmentHeader::new_zeroed();
+        header.version = former.version;
         header.salt = (self.env.random_u64() as u32).into();
         header.number = (former.number.get() + 1).into();
         header.base = base.into();
@@ -295,6 +311,7 @@ impl Writer {
             stream.segments.push(self.active.clone());
         }
         self.front = Some(front);
+        self.key = self.options.keys.as_ref().map(KeyRing::new_data_key);
         self.is_spoiled = false;
         self.rows.clear();
         self.filled.set(0, spare.len);
@@ -476,7 +493,9 @@ impl Writer {
     /// Keeps a released file of full length as the spare, if there is none, and removes others.
     async fn recycle(&mut self, live: &Live) -> Result<(), CommitError> {
         let whole = live.len == live.header.file_bytes.get();
-        if whole && matches!(self.spare, SpareState::None) {
+        // A file that is used again keeps its old content until that is overwritten.
+        let reveals = self.key.is_some() && live.header.may_be_clear();
+        if whole && !reveals && matches!(self.spare, SpareState::None) {
             let (name, file, len) = (live.name.clone(), live.file.clone(), live.len);
             self.spare = SpareState::Ready(Spare {
                 name,

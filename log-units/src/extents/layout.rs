@@ -18,6 +18,8 @@ pub(crate) const MARK_AT: u64 = 512;
 pub(crate) const VERSION: u16 = 1;
 /// The version of a [`CopyBegin`], and of files that may have one.
 pub(crate) const COPY_VERSION: u16 = 2;
+/// The version of files in which all copies are encrypted (`cipher.rs`).
+pub(crate) const ENCRYPTED_VERSION: u16 = 3;
 /// The longest label: half of what one read of a page returns.
 pub(crate) const LABEL_BYTES_MAX: usize = 4096;
 const FILE_MAGIC: [u8; 4] = *b"dfsX";
@@ -180,7 +182,7 @@ pub(crate) fn encode_file_header(file_nonce: u64, file_no: u32, version: u16) ->
 pub(crate) fn decode_file_header(bytes: &[u8], file_no: u32) -> Option<(u64, u16)> {
     let (header, _) = FileHeader::read_from_prefix(bytes).ok()?;
     let intact = header.magic == FILE_MAGIC
-        && (VERSION..=COPY_VERSION).contains(&header.version.get())
+        && (VERSION..=ENCRYPTED_VERSION).contains(&header.version.get())
         && header.file_no.get() == file_no
         && header.crc32c.get() == crc_of(header.as_bytes());
     intact.then_some((header.file_nonce.get(), header.version.get()))

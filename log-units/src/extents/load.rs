@@ -14,6 +14,7 @@ use dfs_wire::{Code, Refusal, v1};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::extents::assemble::Encoded;
+use crate::extents::cipher::Envelope;
 use crate::extents::index::{Id, Index, name};
 use crate::extents::layout::{BEGIN_BYTES, Placed};
 use crate::extents::open::{read_data, read_tail};
@@ -36,6 +37,8 @@ struct Reading {
     label: Bytes,
     /// All data, if it was read together with the checksums.
     data: Option<Bytes>,
+    /// Set if the copy is encrypted.
+    envelope: Option<Box<Envelope>>,
 }
 
 /// Shared by all loads of a unit.
@@ -123,6 +126,7 @@ impl Extents {
             session: id.session,
             counter: id.counter,
             length: entry.length,
+            shard: id.shard,
             label_bytes: entry.label_bytes,
             ..Placed::default()
         };
@@ -140,6 +144,15 @@ impl Extents {
         drop(waits);
         let tail = tail.map_err(|e| self.loads.refused(id, entry.file_no, entry.offset(), &e))?;
         let tail = tail.ok_or_else(|| corrupt(id, "its table of checksums is damaged"))?;
+        let envelope = match &found.keys {
+            // The start has found the keys of all copies, so an unknown one is damage here.
+            Some(keys) => match Envelope::open(keys, &placed, &tail) {
+                Ok(Some(envelope)) => Some(Box::new(envelope)),
+                _ => return Err(corrupt(id, "its table of checksums is damaged")),
+            },
+            None => None,
+        };
+        let tail = envelope.as_ref().map_or(tail, |it| it.clear.clone());
         Ok(Reading {
             id,
             file: found.file,
@@ -151,6 +164,7 @@ impl Extents {
             length: entry.length,
             label: tail.label,
             data,
+            envelope,
         })
     }
 }
@@ -201,15 +215,21 @@ impl Reading {
                 read.map_err(|e| loads.refused(self.id, self.file_no, at, &e))?
             }
         };
-        let sums = self.blocks.get(first..self.next_block).unwrap_or_default();
-        let blocks = data.chunks(BLOCK_BYTES);
-        let intact =
-            data.len() == end - start && blocks.zip(sums).all(|(block, crc)| crc32c(block) == *crc);
-        if intact {
-            Ok(Some(data))
-        } else {
-            Err(corrupt(self.id, "a block is damaged"))
+        match self.verified(first, data) {
+            Some(data) if data.len() == end - start => Ok(Some(data)),
+            _ => Err(corrupt(self.id, "a block is damaged")),
         }
+    }
+
+    /// Returns the blocks from the block `first` on in clear, if all of them are intact.
+    fn verified(&self, first: usize, data: Bytes) -> Option<Bytes> {
+        if let Some(envelope) = &self.envelope {
+            let mut data = BytesMut::from(data);
+            return envelope.decrypt(first, &mut data).then(|| data.freeze());
+        }
+        let mut blocks = data.chunks(BLOCK_BYTES).zip(self.blocks.get(first..)?);
+        let is_intact = blocks.all(|(block, crc)| crc32c(block) == *crc);
+        is_intact.then_some(data)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Extents are immutable bytes of files. They are stored in separate large files, and not in the log.
 //!
-//! - `layout.rs`: the layout of the files (FORMAT.md); `sums.rs`: checksums
+//! - `layout.rs`: the layout of the files (FORMAT.md); `sums.rs`: checksums; `cipher.rs`: encryption
 //! - `index.rs`: records which extents are held; `open.rs`: rebuilds the index after a restart
 //! - `writer.rs`: assigns space to extents, and makes one fdatasync for all that wait (LOG-U2); `free_space.rs`: tracks
 //!   the free space of the disk
@@ -12,6 +12,7 @@
 //! - `scrub.rs`: reads all extents from time to time to find damage; `waiting.rs`: counts the requests that go first
 //! - `report.rs`: reports all extents and their changes; `mend.rs`: fetches missing extents from other units
 pub(crate) mod assemble;
+pub(crate) mod cipher;
 pub(crate) mod decoded;
 pub(crate) mod delete;
 pub(crate) mod free_space;

@@ -9,20 +9,27 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dfs_env::{Disk, DiskFailure, DiskFile, OpenMode, is_full};
+use dfs_keys::{KeyError, KeyRing};
 use dfs_wire::frame::crc32c;
 use dfs_wire::limits::{BLOCK_BYTES, PART_BYTES_MAX};
 
+use crate::extents::cipher::Envelope;
 use crate::extents::index::{Entry, Id, Index};
 use crate::extents::layout::{
-    ALIGN_BYTES, BEGIN_BYTES, BEGIN_MAGIC, Head, KIND_VOID, MARK_AT, Placed, Tail, VERSION,
-    decode_begin, decode_file_header, decode_mark, decode_tail, encode_begin, encode_mark,
-    tail_bytes,
+    ALIGN_BYTES, BEGIN_BYTES, BEGIN_MAGIC, ENCRYPTED_VERSION, Head, KIND_VOID, MARK_AT, Placed,
+    Tail, VERSION, decode_begin, decode_file_header, decode_mark, decode_tail, encode_begin,
+    encode_mark, tail_bytes,
 };
 
 const PREFIX: &str = "extents-";
 
 pub(crate) fn file_name(file_no: u32) -> String {
     format!("{PREFIX}{file_no:08}")
+}
+
+/// Returns `None` if this is not the name of an extent file.
+pub(crate) fn file_no_of(name: &str) -> Option<u32> {
+    name.strip_prefix(PREFIX)?.parse().ok()
 }
 
 /// A file of extents that was found or created.
@@ -32,6 +39,8 @@ pub(crate) struct Found {
     pub(crate) file_nonce: u64,
     /// The version in its header.
     pub(crate) version: u16,
+    /// Set if its copies are encrypted.
+    pub(crate) keys: Option<KeyRing>,
     pub(crate) file: Arc<dyn DiskFile>,
     /// The offset of the next extent.
     pub(crate) next_offset: u64,
@@ -51,6 +60,7 @@ struct Walk<'a> {
     file_no: u32,
     index: &'a Index,
     file_nonce: u64,
+    keys: Option<KeyRing>,
     len: u64,
     offset: u64,
     mark: u64,
@@ -79,14 +89,16 @@ impl Careful<'_> {
 }
 
 /// Opens every file in ascending order of file numbers, and fills `index`. Also returns the first unused number.
-pub(crate) async fn open_files(disk: &dyn Disk, index: &Index) -> io::Result<(Vec<Found>, u32)> {
+pub(crate) async fn open_files(
+    disk: &dyn Disk,
+    index: &Index,
+    keys: Option<&KeyRing>,
+) -> io::Result<(Vec<Found>, u32)> {
     let (mut found, mut next_file_no) = (Vec::new(), 1);
     for info in disk.list().await? {
-        let no = info
-            .name
-            .strip_prefix(PREFIX)
-            .and_then(|no| no.parse::<u32>().ok());
-        let Some(file_no) = no else { continue };
+        let Some(file_no) = file_no_of(&info.name) else {
+            continue;
+        };
         next_file_no = next_file_no.max(file_no + 1);
         let file = disk.open(&info.name, OpenMode::Existing).await?;
         let careful = Careful {
@@ -97,7 +109,11 @@ pub(crate) async fn open_files(disk: &dyn Disk, index: &Index) -> io::Result<(Ve
         let head = careful.read(0, ALIGN_BYTES as usize).await?;
         match decode_file_header(&head, file_no) {
             Some((nonce, version)) => {
-                let opened = open_file(file, file_no, nonce, index).await?;
+                let keys = match version {
+                    ENCRYPTED_VERSION => Some(keys.ok_or(KeyError::NoMasterKey)?.clone()),
+                    _ => None,
+                };
+                let opened = open_file(file, file_no, nonce, keys, index).await?;
                 let had_copies = opened.next_offset > ALIGN_BYTES;
                 let is_dead = had_copies && !opened.is_given_up && index.is_unused(file_no);
                 // All of its extents were deleted.
@@ -120,6 +136,7 @@ async fn open_file(
     file: Arc<dyn DiskFile>,
     file_no: u32,
     file_nonce: u64,
+    keys: Option<KeyRing>,
     index: &Index,
 ) -> io::Result<Found> {
     let len = file.len().await?;
@@ -136,6 +153,7 @@ async fn open_file(
         file_no,
         index,
         file_nonce,
+        keys: keys.clone(),
         len,
         offset,
         mark,
@@ -163,6 +181,7 @@ async fn open_file(
         file_no,
         file_nonce,
         version: VERSION,
+        keys,
         file,
         next_offset,
         is_given_up,
@@ -237,7 +256,14 @@ impl Walk<'_> {
         let at = placed.offset + BEGIN_BYTES + u64::from(placed.length);
         let bytes = tail_bytes(placed.length, placed.label_bytes);
         let tail = self.careful().read(at, bytes).await?;
-        let tail = decode_tail(&tail, &placed);
+        let tail = match (decode_tail(&tail, &placed), &self.keys) {
+            // The index needs the checksum of the clear data. Those of the blocks stay the stored ones.
+            (Some(stored), Some(keys)) => Envelope::open(keys, &placed, &stored)?.map(|it| Tail {
+                data_crc32c: it.clear.data_crc32c,
+                ..stored
+            }),
+            (tail, _) => tail,
+        };
         Ok(Stretch::Extent { placed, tail })
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dfs_env::{Disk, Env, is_full};
+use dfs_keys::KeyRing;
 use dfs_rpc::metrics::{Spread, Tally};
 use dfs_rpc::roles::Requests;
 use dfs_rpc::trace::{Span, Who};
@@ -19,6 +20,7 @@ use std::io;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::config::UnitConfig;
+use crate::extents::cipher::{Encrypter, envelope_bytes};
 use crate::extents::delete::Unfreed;
 use crate::extents::index::{Begun, Entry, Id, Index, Storing, name};
 use crate::extents::layout::{
@@ -45,6 +47,8 @@ pub(crate) struct Extents {
     pub(crate) index: Index,
     pub(crate) files: Arc<Mutex<BTreeMap<u32, Found>>>,
     orders: mpsc::Sender<Order>,
+    /// If set, new copies are encrypted.
+    keys: Option<KeyRing>,
     stores: Semaphore,
     /// Allows one fetch from another unit at a time.
     pub(crate) mends: Semaphore,
@@ -73,7 +77,8 @@ impl Extents {
     ) -> io::Result<Extents> {
         // This number differs between processes, and between several starts within one process.
         let index = Index::new(config.node.incarnation ^ env.wall_us());
-        let (found, next_file_no) = open_files(&*config.extents, &index).await?;
+        let keys = config.extent_keys.clone();
+        let (found, next_file_no) = open_files(&*config.extents, &index, keys.as_ref()).await?;
         let scrub = Control::open(config.extents.clone(), &index).await;
         let owner = ExtentWriter::new(
             env.clone(),
@@ -99,6 +104,7 @@ impl Extents {
             index,
             files,
             orders,
+            keys,
             stores,
             mends: Semaphore::new(1),
             unfreed: tokio::sync::Mutex::default(),
@@ -158,7 +164,7 @@ impl Extents {
         mut incoming: Incoming<'_>,
     ) -> Result<v1::Stored, Refusal> {
         let id = storing.id;
-        let placed = Placed {
+        let mut placed = Placed {
             session: id.session,
             counter: id.counter,
             group: id.group,
@@ -168,6 +174,10 @@ impl Extents {
             label_bytes: header.label.len() as u16,
             ..Placed::default()
         };
+        if let Some(keys) = &self.keys {
+            placed.label_bytes = envelope_bytes(placed.length, placed.label_bytes);
+            incoming.encrypter = Some(Box::new(Encrypter::new(keys, &placed)));
+        }
         if header.length as usize <= PART_BYTES_MAX {
             return self.store_short(storing, header, placed, incoming).await;
         }
@@ -188,10 +198,10 @@ impl Extents {
             bytes += data.len() as u64;
             pending.push(data);
         }
-        let tail = incoming.tail(storing, header)?;
+        let (tail, crc32c) = incoming.tail(storing, header)?;
         pending.push(encode_tail(&placed, &tail));
         self.write(&room, at, pending).await?;
-        let entry = Entry::new(room.file_no, &placed, tail.data_crc32c);
+        let entry = Entry::new(room.file_no, &placed, crc32c);
         let finished = self.sync(|reply| {
             room.fill();
             Order::Finish { id, entry, reply }
@@ -215,13 +225,13 @@ impl Extents {
         while let Some(part) = incoming.next().await? {
             data.push(part);
         }
-        let tail = incoming.tail(storing, header)?;
-        let crc32c = tail.data_crc32c;
+        let (tail, crc32c) = incoming.tail(storing, header)?;
         let short = Short {
             id,
             placed,
             data,
             tail,
+            crc32c,
             privileged: header.privileged,
         };
         self.sync(|reply| Order::Store { short, reply }).await?;
@@ -318,6 +328,7 @@ pub(crate) struct Incoming<'a> {
     parts: Requests<v1::StorePart>,
     sums: Sums,
     trailer: Option<u32>,
+    encrypter: Option<Box<Encrypter>>,
 }
 
 impl<'a> Incoming<'a> {
@@ -329,6 +340,7 @@ impl<'a> Incoming<'a> {
             parts,
             sums: Sums::default(),
             trailer: None,
+            encrypter: None,
         }
     }
 
@@ -336,7 +348,7 @@ impl<'a> Incoming<'a> {
         Refusal::new(Code::Invalid, name(self.id), why)
     }
 
-    /// Returns the next data; `None` after the trailer.
+    /// Returns the next bytes to store; `None` after the trailer.
     async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
         let waited = self.env.timeout(PART_WAIT, self.parts.next()).await;
         let part = waited.map_err(|_| {
@@ -352,7 +364,10 @@ impl<'a> Incoming<'a> {
                 if data.len() > PART_BYTES_MAX || self.sums.length() > u64::from(self.length) {
                     return Err(self.invalid("more data than was announced, or a part above 1 MiB"));
                 }
-                Ok(Some(data))
+                Ok(Some(match &mut self.encrypter {
+                    Some(encrypter) => encrypter.encrypt(&data),
+                    None => data,
+                }))
             }
             Some(Part::Trailer(trailer)) => {
                 self.trailer = Some(trailer.crc32c);
@@ -378,18 +393,24 @@ impl<'a> Incoming<'a> {
         Ok((blocks, crc32c))
     }
 
-    /// Returns what follows the data on disk, after the same checks. An extent that replaces an unreadable one must have
-    /// its bytes.
-    fn tail(self, storing: &Storing, header: &v1::StoreHeader) -> Result<Tail, Refusal> {
+    /// Returns what follows the data on disk, and the checksum of the clear data, after the same checks. An extent that
+    /// replaces an unreadable one must have its bytes.
+    fn tail(mut self, storing: &Storing, header: &v1::StoreHeader) -> Result<(Tail, u32), Refusal> {
+        let encrypter = self.encrypter.take();
         let (blocks, data_crc32c) = self.finish()?;
         if let Some(before) = &storing.replaces {
             check_same(storing.id, before, header.length, data_crc32c)?;
         }
-        Ok(Tail {
+        let clear = Tail {
             label: header.label.clone(),
             blocks,
             data_crc32c,
-        })
+        };
+        let stored = match encrypter {
+            Some(encrypter) => encrypter.finish(&clear),
+            None => clear,
+        };
+        Ok((stored, data_crc32c))
     }
 
     /// FOLD-S4: compares the data with the stored copy. Equal bytes get the answer Stored, and others are refused.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dfs_env::{Disk, DiskFile, Env, OpenMode, is_full};
+use dfs_keys::KeyRing;
 use dfs_rpc::metrics::Spread;
 use dfs_wire::{Code, Refusal};
 use futures::future::OptionFuture;
@@ -21,8 +22,8 @@ use crate::config::UnitConfig;
 use crate::extents::free_space::FreeSpace;
 use crate::extents::index::{Entry, Id, Index};
 use crate::extents::layout::{
-    ALIGN_BYTES, KIND_EXTENT, MARK_AT, Placed, Tail, encode_begin, encode_file_header, encode_mark,
-    encode_tail, span_bytes,
+    ALIGN_BYTES, ENCRYPTED_VERSION, KIND_EXTENT, MARK_AT, Placed, Tail, encode_begin,
+    encode_file_header, encode_mark, encode_tail, span_bytes,
 };
 use crate::extents::open::{Found, file_name, write_void};
 use crate::failure::Failure;
@@ -77,6 +78,8 @@ pub(crate) struct Short {
     pub(crate) placed: Placed,
     pub(crate) data: Vec<Bytes>,
     pub(crate) tail: Tail,
+    /// The checksum of the data in clear.
+    pub(crate) crc32c: u32,
     pub(crate) privileged: bool,
 }
 
@@ -204,6 +207,7 @@ struct Synced {
 pub(crate) struct ExtentWriter {
     env: Env,
     disk: Arc<dyn Disk>,
+    keys: Option<KeyRing>,
     free_space: FreeSpace,
     file_bytes_max: u64,
     index: Index,
@@ -246,6 +250,7 @@ impl ExtentWriter {
             free_space: FreeSpace::new(env.clone(), config.extents.clone()),
             env,
             disk: config.extents.clone(),
+            keys: config.extent_keys.clone(),
             file_bytes_max: config.extent_file_bytes,
             index,
             failure,
@@ -363,7 +368,7 @@ impl ExtentWriter {
         let mut bufs = vec![encode_begin(&placed, KIND_EXTENT, room.synced_through)];
         bufs.extend(short.data);
         bufs.push(encode_tail(&placed, &tail));
-        let entry = Entry::new(room.file_no, &placed, tail.data_crc32c);
+        let entry = Entry::new(room.file_no, &placed, short.crc32c);
         room.fill();
         self.finish(id, entry, bufs, reply).await;
         Ok(())
@@ -590,6 +595,7 @@ impl ExtentWriter {
         if !self.free_space.take(span, promised, privileged).await? {
             return Ok(Err(no_space()));
         }
+        let version = self.keys.as_ref().map_or(version, |_| ENCRYPTED_VERSION);
         let newest = self.files.get(&(self.next_file_no.wrapping_sub(1)));
         let newest_version = newest.map_or(version, |open| open.found.version);
         let fits = newest.is_some_and(|open| {
@@ -639,6 +645,7 @@ impl ExtentWriter {
             file_no,
             file_nonce,
             version,
+            keys: self.keys.clone(),
             file,
             next_offset: ALIGN_BYTES,
             is_given_up: false,

@@ -34,6 +34,7 @@ pub(crate) async fn open_log(
         segment_bytes_min: config.segment_bytes_min,
         segment_bytes_max: config.segment_bytes_max,
         keep_free_bytes: config.log.space().await?.headroom(),
+        keys: config.log_keys.clone(),
     };
     let opened = dfs_segment::open(env, config.log.clone(), DIR, options).await?;
     let unit_id = config.unit_id;

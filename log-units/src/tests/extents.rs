@@ -17,7 +17,7 @@ use futures::future::join_all;
 use futures::{StreamExt, stream};
 
 use super::fake::UNIT;
-use super::rig::{NODE, Rig, find, noise, run};
+use super::rig::{NODE, Rig, encrypt, find, noise, run};
 use crate::UnitConfig;
 
 fn extent(counter: u64) -> Option<v1::ExtentId> {
@@ -63,7 +63,7 @@ pub(super) async fn store(rig: &Rig, counter: u64, data: &Bytes) -> Result<v1::S
         .await
 }
 
-async fn load(
+pub(super) async fn load(
     rig: &Rig,
     counter: u64,
     offset: u32,
@@ -461,11 +461,14 @@ async fn judge(rig: &Rig, kept: &mut Kept) -> Result<(), String> {
 }
 
 /// Loses power three times during stores. Returns the number of Stored and of incomplete extents. `full_one_in`: one
-/// of this many syncs finds a full disk.
+/// of this many syncs finds a full disk. With an odd seed, the unit encrypts.
 fn stored_survives(seed: u64, lies: bool, full_one_in: u32) -> Result<(usize, usize), String> {
     let change = move |config: &mut UnitConfig| {
         config.extent_file_bytes = 1 << 20;
         config.reports_before_sync = lies;
+        if seed % 2 == 1 {
+            encrypt(config);
+        }
     };
     run(seed, |world: SimWorld| async move {
         let mut rig = Rig::with(&world, change).await;

@@ -12,12 +12,14 @@
 //! - `scrub.rs`: reading all extents to find damage
 //! - `doubt.rs`: copies that may be damaged
 //! - `shards.rs`: extents of which a unit holds a shard
+//! - `encrypted.rs`: encryption at rest
 //! - `survey.rs`: reading the directory of a stopped unit
 //! - `extents.rs`: store and load; `format.rs`: FORMAT.md against the code
 mod copies;
 mod damage;
 mod deletes;
 mod doubt;
+mod encrypted;
 mod extents;
 mod fake;
 mod format;

@@ -9,7 +9,7 @@ use dfs_wire::Tag;
 use dfs_wire::frame::Frame;
 
 use super::fake::Known;
-use super::rig::{Appender, NODE, Rig, run};
+use super::rig::{Appender, NODE, Rig, encrypt, run};
 use crate::UnitConfig;
 
 const LANES: u64 = 3;
@@ -152,6 +152,17 @@ fn nothing_that_was_durable_is_lost() {
         records += lived.unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));
     }
     assert!(records > 2000, "only {records} records were cut");
+}
+
+#[test]
+fn nothing_that_was_durable_and_encrypted_is_lost() {
+    let encrypted = |config: &mut UnitConfig| {
+        small(config);
+        encrypt(config);
+    };
+    for seed in 0..15 {
+        lives(seed, encrypted).unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));
+    }
 }
 
 /// Tests the check itself: it must detect a unit that reports frames before its fdatasync.

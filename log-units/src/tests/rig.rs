@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dfs_env::OpenMode;
 use dfs_env::sim::{SimDisk, SimWorld};
+use dfs_keys::{KeyRing, Secret};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::{Answers, LogUnit};
 use dfs_wire::frame::{Frame, FrameDraft};
@@ -34,6 +35,15 @@ where
         let run = env.timeout(TEST_TIME_MAX, f(world)).await;
         run.unwrap_or_else(|_| panic!("seed {seed}: waits for ever"))
     })
+}
+
+pub(super) fn ring(byte: u8) -> KeyRing {
+    KeyRing::new(Secret::from_bytes([byte; 32]))
+}
+
+/// Turns encryption on, with the same keys at each start.
+pub(super) fn encrypt(config: &mut UnitConfig) {
+    (config.log_keys, config.extent_keys) = (Some(ring(1)), Some(ring(2)));
 }
 
 pub(super) struct Rig {

@@ -11,7 +11,7 @@ use dfs_wire::v1::ExtentState::{Damaged, Held};
 use dfs_wire::{limits::PART_BYTES_MAX, v1};
 
 use super::reports::{Id, Listener, load, mend, store};
-use super::rig::{find, noise, run};
+use super::rig::{encrypt, find, noise, run};
 use super::trio::{Trio, name, small};
 use crate::UnitConfig;
 
@@ -135,6 +135,23 @@ fn a_scrub_that_believes_what_it_reads_finds_nothing() {
         let pass = scrub(&trio).await.pass;
         assert_eq!(ended(&trio, pass).await.1.damaged, 0);
         load(&trio, 1, id(0)).await.expect_err("damaged");
+    });
+}
+
+#[test]
+fn damage_in_an_encrypted_copy_is_found_and_repaired() {
+    run(70, |world| async move {
+        let encrypted = |config: &mut UnitConfig| {
+            on_request(config);
+            encrypt(config);
+        };
+        let (trio, contents, disk) = stored(&world, encrypted).await;
+        disk.flip_bit("extents-00000001", 100_000, 1);
+        let first = scrub(&trio).await.pass;
+        assert_eq!(ended(&trio, first).await.1.damaged, 1);
+        let mended = mend(&trio, &[id(0)], BYTES, &[2, 3]).await;
+        assert!(mended.iter().all(|mended| mended.refusal.is_none()));
+        assert_eq!(load(&trio, 1, id(0)).await.expect("whole"), contents[0]);
     });
 }
 

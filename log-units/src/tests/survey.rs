@@ -49,7 +49,7 @@ fn stamped_records_are_told_from_those_that_were_only_durable() {
 
         let disk = world.node(NODE).disk(Path::new("log")).expect("free");
         let before = disk.list().await.expect("listed");
-        let found = survey(&*disk).await.expect("surveyed");
+        let found = survey(&*disk, None).await.expect("surveyed");
         assert_eq!(disk.list().await.expect("listed"), before);
         assert_eq!(
             found.cluster_id,

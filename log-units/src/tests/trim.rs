@@ -66,7 +66,7 @@ fn what_is_trimmed_is_released_and_refused_and_the_rest_stays() {
         seconds(2).await;
         rig.role.stop().await;
         let disk = world.node(NODE).disk(Path::new("log")).expect("free");
-        let found = survey(&*disk).await.expect("surveyed");
+        let found = survey(&*disk, None).await.expect("surveyed");
         let lsns = &found.lsns[..];
         assert!(
             matches!(lsns, [all] if all.start <= 101 && all.end == 125),

@@ -2,6 +2,7 @@
 use crate::order::Order;
 use crate::raft::promoted;
 use dfs_env::{Disk, Env};
+use dfs_keys::KeyRing;
 use futures::future::BoxFuture;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,8 +11,8 @@ use std::path::{Path, PathBuf};
 ///
 /// # Errors
 /// If it is no such directory, or cannot be read.
-pub fn read<'a>(disk: &'a dyn Disk) -> BoxFuture<'a, io::Result<Order>> {
-    Box::pin(promoted::read(disk))
+pub fn read<'a>(disk: &'a dyn Disk, keys: Option<KeyRing>) -> BoxFuture<'a, io::Result<Order>> {
+    Box::pin(promoted::read(disk, keys))
 }
 
 /// The suffix of a new directory until everything in it is synced.

@@ -13,6 +13,7 @@ use crate::raft::record_stream::{Position, RecordStream};
 use crate::raft::{Entry, LogId, Membership, Types, Vote};
 use bytes::Bytes;
 use dfs_env::{Disk, Env};
+use dfs_keys::KeyRing;
 use dfs_rpc::metrics::Spread;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
@@ -259,8 +260,9 @@ impl Journal {
         env: &Env,
         disk: Arc<dyn Disk>,
         segment_bytes: u64,
+        keys: Option<KeyRing>,
     ) -> io::Result<Journal> {
-        let (record_stream, found) = RecordStream::open(env, disk, segment_bytes).await?;
+        let (record_stream, found) = RecordStream::open(env, disk, segment_bytes, keys).await?;
         let mut kept = Kept::default();
         let mut written = VecDeque::new();
         for (place, body) in found {

@@ -5,6 +5,7 @@ use crate::raft::journal::invalid;
 use crate::raft::snapshot::{Picture, Snapshots};
 use crate::raft::{LogId, StoredMembership, Types};
 use dfs_env::{Disk, current};
+use dfs_keys::KeyRing;
 use futures::{Stream, TryStreamExt};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::storage::EntryResponder;
@@ -26,8 +27,12 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(crate) async fn open(disk: Arc<dyn Disk>, board: Arc<Board>) -> io::Result<Machine> {
-        let (snapshots, newest) = Snapshots::open(disk).await?;
+    pub(crate) async fn open(
+        disk: Arc<dyn Disk>,
+        keys: Option<KeyRing>,
+        board: Arc<Board>,
+    ) -> io::Result<Machine> {
+        let (snapshots, newest) = Snapshots::open(disk, keys).await?;
         let mut machine = Machine {
             board,
             snapshots,

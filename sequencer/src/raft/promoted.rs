@@ -6,6 +6,7 @@ use super::{LogId, Membership, StoredMembership, Vote};
 use crate::config::SequencerConfig;
 use crate::order::Order;
 use dfs_env::{Disk, Env};
+use dfs_keys::KeyRing;
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::storage::RaftLogStorage;
 use openraft::{BasicNode, EntryPayload};
@@ -18,18 +19,18 @@ use std::path::PathBuf;
 const TERM: u64 = 1;
 
 /// Reads the order up to the last entry that this directory knows to be committed. Changes nothing there.
-pub(crate) async fn read(disk: &dyn Disk) -> io::Result<Order> {
+pub(crate) async fn read(disk: &dyn Disk, keys: Option<KeyRing>) -> io::Result<Order> {
     Identity::read(disk)
         .await?
         .ok_or_else(|| invalid("it is not the directory of a sequencer"))?;
-    let picture = snapshot::load(disk).await?;
+    let picture = snapshot::load(disk, keys.as_ref()).await?;
     let (mut order, mut next, mut voters) = (Order::default(), 0, 0);
     if let Some(picture) = &picture {
         order = Order::decode(&picture.order).map_err(|e| invalid(e.to_string()))?;
         next = picture.last().map_or(0, |id| id.index + 1);
         voters = picture.membership()?.voter_ids().count();
     }
-    let journal = look::read(disk).await?;
+    let journal = look::read(disk, keys).await?;
     voters = journal
         .membership
         .map_or(voters, |membership| membership.voter_ids().count());
@@ -87,10 +88,10 @@ async fn write_one(
     last: LogId,
 ) -> io::Result<()> {
     let disk = env.disk(dir)?;
-    let (snapshots, _) = Snapshots::open(disk.clone()).await?;
+    let (snapshots, _) = Snapshots::open(disk.clone(), None).await?;
     snapshots.save(env, picture).await?;
     let segment_bytes = SequencerConfig::single("", 1, 1).segment_bytes;
-    let mut journal = Journal::open(env, disk.clone(), segment_bytes).await?;
+    let mut journal = Journal::open(env, disk.clone(), segment_bytes, None).await?;
     let vote = Vote {
         leader_id: last.leader_id,
         committed: true,

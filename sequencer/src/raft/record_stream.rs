@@ -3,6 +3,7 @@
 use crate::raft::journal::invalid;
 use bytes::Bytes;
 use dfs_env::{Disk, Env};
+use dfs_keys::KeyRing;
 use dfs_segment::{AppendError, CommitError, Entry, OpenError, Opened, Options, Scanned, Writer};
 use std::io;
 use std::sync::Arc;
@@ -29,10 +30,12 @@ impl RecordStream {
         env: &Env,
         disk: Arc<dyn Disk>,
         segment_bytes: u64,
+        keys: Option<KeyRing>,
     ) -> io::Result<(RecordStream, Vec<(Position, Bytes)>)> {
         let options = Options {
             segment_bytes_min: segment_bytes,
             segment_bytes_max: 4 * segment_bytes,
+            keys,
             ..Options::default()
         };
         let Opened {
@@ -119,7 +122,7 @@ impl RecordStream {
     }
 }
 
-fn unopened(e: OpenError) -> io::Error {
+pub(super) fn unopened(e: OpenError) -> io::Error {
     match e {
         OpenError::Io(e) => e,
         OpenError::Full => io::Error::new(io::ErrorKind::StorageFull, e.to_string()),

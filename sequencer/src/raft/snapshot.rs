@@ -4,6 +4,7 @@ use crate::raft::record::LogIdRecord;
 use crate::raft::{LogId, StoredMembership};
 use bytes::Bytes;
 use dfs_env::{Disk, Env, OpenMode, is_full};
+use dfs_keys::{KeyError, KeyRing};
 use dfs_wire::frame::crc32c;
 use prost::Message;
 use std::io;
@@ -18,6 +19,7 @@ const NAME_ASIDE: &str = "snapshot.new";
 /// The interval at which a snapshot is tried again while the disk is full.
 const FULL_AGAIN: Duration = Duration::from_millis(500);
 const MAGIC: &[u8; 8] = b"dfsRaft\x01";
+const ENCRYPTED_MAGIC: &[u8; 8] = b"dfsRaft\x02";
 /// The header: magic, crc32c of the body, and length of the body.
 const HEADER_BYTES: usize = 8 + 4 + 8;
 
@@ -25,6 +27,7 @@ const HEADER_BYTES: usize = 8 + 4 + 8;
 #[derive(Clone)]
 pub(crate) struct Snapshots {
     disk: Arc<dyn Disk>,
+    keys: Option<KeyRing>,
     published: Arc<Mutex<Published>>,
 }
 
@@ -74,15 +77,29 @@ impl Picture {
 
 impl Snapshots {
     /// Removes unfinished snapshots of an earlier incarnation, and reads the published one.
-    pub(crate) async fn open(disk: Arc<dyn Disk>) -> io::Result<(Snapshots, Option<Picture>)> {
+    pub(crate) async fn open(
+        disk: Arc<dyn Disk>,
+        keys: Option<KeyRing>,
+    ) -> io::Result<(Snapshots, Option<Picture>)> {
         for file in disk.list().await? {
             if file.name.starts_with(NAME_ASIDE) {
                 disk.remove(&file.name).await?;
             }
         }
         let published = Arc::default();
-        let snapshots = Snapshots { disk, published };
+        let snapshots = Snapshots {
+            disk,
+            keys,
+            published,
+        };
         let newest = snapshots.load().await?;
+        // Only a snapshot in clear can be read without the keys. It is encrypted now, because the next one may be far.
+        if snapshots.keys.is_some()
+            && let Ok(Some(clear)) = load(&*snapshots.disk, None).await
+            && let Err(error) = snapshots.publish(&clear).await
+        {
+            warn!(%error, "the snapshot of the sequencer's state cannot be encrypted");
+        }
         let last = newest.as_ref().and_then(Picture::last);
         snapshots.published.lock().await.last_index = last.map(|id| id.index);
         Ok((snapshots, newest))
@@ -133,8 +150,15 @@ impl Snapshots {
 
     async fn write(&self, name: &str, picture: &Picture) -> io::Result<()> {
         let body = picture.encode_to_vec();
+        let (magic, body) = match &self.keys {
+            Some(keys) => {
+                let sealed = keys.new_data_key().seal(0, ENCRYPTED_MAGIC, &[&body[..]]);
+                (ENCRYPTED_MAGIC, sealed)
+            }
+            None => (MAGIC, body),
+        };
         let mut header = Vec::with_capacity(HEADER_BYTES);
-        header.extend_from_slice(MAGIC);
+        header.extend_from_slice(magic);
         header.extend_from_slice(&crc32c(&body).to_le_bytes());
         header.extend_from_slice(&(body.len() as u64).to_le_bytes());
         let file = self.disk.open(name, OpenMode::OpenOrCreate).await?;
@@ -143,31 +167,37 @@ impl Snapshots {
     }
 
     pub(crate) async fn load(&self) -> io::Result<Option<Picture>> {
-        load(&*self.disk).await
+        load(&*self.disk, self.keys.as_ref()).await
     }
 }
 
 /// Returns `None` if no snapshot was ever saved. A damaged snapshot is an error, because the journal has no entries
 /// below it.
-pub(crate) async fn load(disk: &dyn Disk) -> io::Result<Option<Picture>> {
+pub(crate) async fn load(disk: &dyn Disk, keys: Option<&KeyRing>) -> io::Result<Option<Picture>> {
     let file = match disk.open(NAME, OpenMode::Existing).await {
         Ok(file) => file,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(e) => return Err(e),
     };
     let bytes = file.read_at(0, file.len().await? as usize).await?;
-    let body = body_of(&bytes)
-        .ok_or_else(|| invalid("the snapshot of the sequencer's state is damaged"))?;
-    Picture::decode(body)
+    let body = match body_of(&bytes, ENCRYPTED_MAGIC) {
+        Some(sealed) => {
+            let key = keys.ok_or(KeyError::NoMasterKey)?.data_key(sealed)?;
+            key.open(0, ENCRYPTED_MAGIC, sealed)
+        }
+        None => body_of(&bytes, MAGIC).map(<[u8]>::to_vec),
+    };
+    let body = body.ok_or_else(|| invalid("the snapshot of the sequencer's state is damaged"))?;
+    Picture::decode(&body[..])
         .map(Some)
         .map_err(|e| invalid(e.to_string()))
 }
 
-fn body_of(bytes: &[u8]) -> Option<&[u8]> {
+fn body_of<'a>(bytes: &'a [u8], expected: &[u8; 8]) -> Option<&'a [u8]> {
     let (header, body) = bytes.split_at_checked(HEADER_BYTES)?;
     let (magic, rest) = header.split_at(MAGIC.len());
     let (crc, len) = rest.split_at(4);
-    let whole = magic == MAGIC
+    let whole = magic == expected
         && len == (body.len() as u64).to_le_bytes()
         && crc == crc32c(body).to_le_bytes();
     whole.then_some(body)
@@ -202,7 +232,7 @@ mod tests {
             SimWorld::run(seed, |world| async move {
                 let env = world.node("n");
                 let disk = env.disk("sequencer-1".as_ref()).expect("it is free");
-                let (snapshots, none) = Snapshots::open(disk).await.expect("it is empty");
+                let (snapshots, none) = Snapshots::open(disk, None).await.expect("it is empty");
                 assert!(none.is_none());
                 let saves = [30, 80, 50].map(|index| {
                     let (env, snapshots) = (env.clone(), snapshots.clone());
@@ -217,6 +247,21 @@ mod tests {
     }
 
     #[test]
+    fn a_snapshot_in_clear_is_encrypted_at_the_start() {
+        SimWorld::run(1, |world| async move {
+            let env = world.node("n");
+            let disk = env.disk("sequencer-1".as_ref()).expect("it is free");
+            let (clear, _) = Snapshots::open(disk.clone(), None).await.expect("empty");
+            clear.save(&env, &picture(9)).await.expect("saved");
+            let keys = Some(KeyRing::new(dfs_keys::Secret::random()));
+            let (encrypted, _) = Snapshots::open(disk, keys).await.expect("it is well");
+            assert_eq!(index_on_disk(&encrypted).await, 9);
+            let error = clear.load().await.map(drop).expect_err("it has no key");
+            assert_eq!(KeyError::behind(&error), Some(&KeyError::NoMasterKey));
+        });
+    }
+
+    #[test]
     fn a_full_disk_is_waited_for_and_leftovers_are_removed() {
         SimWorld::run(1, |world| async move {
             let env = world.node("n");
@@ -226,7 +271,7 @@ mod tests {
             let leftover = leftover.expect("a name");
             let written = leftover.write_at(0, vec![Bytes::from("x")]).await;
             written.expect("there is room");
-            let (snapshots, _) = Snapshots::open(disk).await.expect("it is well");
+            let (snapshots, _) = Snapshots::open(disk, None).await.expect("it is well");
             assert!(platter.files().is_empty());
             platter.set_capacity(platter.used() + 100);
             let ninth = picture(9);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::judge::{Fault, reopen};
 use super::power::{Run, Step, steps};
-use super::{Machine, Sabotage, options};
+use super::{Machine, Sabotage, with_key};
 use crate::layout::{
     BATCH_ALIGN, BatchHeader, DATA_AT, MARK_AT, MARK_OFFSET, SEGMENT_HEADER_AT,
     SEGMENT_HEADER_BYTES, SegmentHeader,
@@ -154,6 +154,9 @@ pub(super) fn run(
 ) -> Result<(), String> {
     SimWorld::run(seed, |world| async move {
         let mut run = Run::new(&world, sabotage);
+        if seed.is_multiple_of(3) {
+            run.options.keys = with_key(1).keys;
+        }
         for step in steps {
             run.step(step)
                 .await
@@ -164,7 +167,7 @@ pub(super) fn run(
         let before = marks(&run.machine).await;
         do_harm(&run.machine, harms, &before);
         run.ledger.protected = Some(surviving_mark(&run.machine, &before).await);
-        let options = options(sabotage);
+        let options = run.options.clone();
         let first = reopen(&run.machine, &mut run.ledger, &options, Fault::Damage).await?;
         drop(first);
         // The result must be permanent: a second open, after a power loss, finds the same.

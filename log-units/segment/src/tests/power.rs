@@ -7,8 +7,8 @@ use proptest::prelude::{Strategy, any, prop, prop_oneof};
 use proptest::{prop_assert_eq, proptest};
 
 use super::judge::{Fault, Ledger, reopen};
-use super::{Machine, NODE, Sabotage, entry, options};
-use crate::{CommitError, Opened, Position};
+use super::{Machine, NODE, Sabotage, entry, options, with_key};
+use crate::{CommitError, Opened, Options, Position};
 
 #[derive(Debug, Clone)]
 pub(super) enum Step {
@@ -63,7 +63,7 @@ pub(super) struct Run {
     pub(super) machine: Machine,
     pub(super) ledger: Ledger,
     pub(super) opened: Option<Opened>,
-    sabotage: Option<Sabotage>,
+    pub(super) options: Options,
     appended: u32,
 }
 
@@ -74,14 +74,14 @@ impl Run {
             machine,
             ledger,
             opened: None,
-            sabotage,
+            options: options(sabotage),
             appended: 0,
         }
     }
 
     pub(super) async fn opened(&mut self) -> Result<&mut Opened, String> {
         if self.opened.is_none() {
-            let options = options(self.sabotage);
+            let options = self.options.clone();
             let opened = reopen(&self.machine, &mut self.ledger, &options, Fault::Crash).await?;
             self.opened = Some(opened);
         }
@@ -218,7 +218,7 @@ impl Run {
         self.opened().await?;
         self.restart(true);
         for (us, power) in crashes {
-            let options = options(self.sabotage);
+            let options = self.options.clone();
             let open = self.machine.open(&options);
             let _ = self
                 .machine
@@ -248,8 +248,13 @@ impl Run {
 
 /// Runs steps in a world with this seed. Returns the result of the judge.
 pub(super) fn run(seed: u64, steps: &[Step], sabotage: Option<Sabotage>) -> Result<(), String> {
+    run_with(seed, steps, options(sabotage))
+}
+
+fn run_with(seed: u64, steps: &[Step], options: Options) -> Result<(), String> {
     SimWorld::run(seed, |world| async move {
-        let mut run = Run::new(&world, sabotage);
+        let mut run = Run::new(&world, None);
+        run.options = options;
         for (at, step) in steps.iter().enumerate() {
             run.step(step)
                 .await
@@ -267,5 +272,10 @@ proptest! {
     #[test]
     fn crashes_lose_nothing_acknowledged(seed in any::<u64>(), steps in steps()) {
         prop_assert_eq!(run(seed, &steps, None), Ok(()));
+    }
+
+    #[test]
+    fn crashes_lose_nothing_that_is_encrypted(seed in any::<u64>(), steps in steps()) {
+        prop_assert_eq!(run_with(seed, &steps, with_key(1)), Ok(()));
     }
 }

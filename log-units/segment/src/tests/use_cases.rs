@@ -159,7 +159,7 @@ fn a_stream_at_rest_is_read_without_a_change() {
         let disk = machine.disk.clone();
         let before = disk.list().await.expect("listed");
         let syncs = machine.platter().syncs();
-        let (reader, report) = crate::look(&*disk, super::DIR).await.expect("read");
+        let (reader, report) = crate::look(&*disk, super::DIR, None).await.expect("read");
         let (mut scan, mut all) = (reader.scan(reader.start()), Vec::new());
         while let Some(scanned) = scan.next().await.expect("readable") {
             all.push(scanned);

@@ -1,12 +1,15 @@
 //! Compares a copy on the disk with its checksums and with what the index says of it. Pure.
 
+use dfs_keys::KeyRing;
 use dfs_wire::limits::PART_BYTES_MAX;
 
+use crate::extents::cipher::Envelope;
 use crate::extents::index::{Entry, Id};
 use crate::extents::layout::{BEGIN_BYTES, decode_begin, decode_tail, tail_bytes};
 use crate::extents::sums::Sums;
 
-/// Takes the bytes of a copy in parts, so that memory does not depend on its size.
+/// Takes the bytes of a copy in parts, so that memory does not depend on its size. Only an encrypted copy is kept
+/// whole, because its tags come last.
 pub(super) struct Check {
     id: Id,
     entry: Entry,
@@ -15,10 +18,13 @@ pub(super) struct Check {
     head: Vec<u8>,
     sums: Sums,
     tail: Vec<u8>,
+    keys: Option<KeyRing>,
+    encrypted: Vec<u8>,
 }
 
 impl Check {
-    pub(super) fn new(id: Id, entry: Entry) -> Check {
+    /// `keys`: those of its file.
+    pub(super) fn new(id: Id, entry: Entry, keys: Option<KeyRing>) -> Check {
         Check {
             id,
             entry,
@@ -26,6 +32,8 @@ impl Check {
             head: Vec::new(),
             sums: Sums::default(),
             tail: Vec::new(),
+            keys,
+            encrypted: Vec::new(),
         }
     }
 
@@ -47,14 +55,17 @@ impl Check {
         let up_to = |end: u64| (end.saturating_sub(self.read) as usize).min(part.len());
         let (data, tail) = (up_to(BEGIN_BYTES), up_to(self.tail_at()));
         self.head.extend_from_slice(&part[..data]);
-        self.sums.update(&part[data..tail]);
+        match self.keys {
+            Some(_) => self.encrypted.extend_from_slice(&part[data..tail]),
+            None => self.sums.update(&part[data..tail]),
+        }
         self.tail.extend_from_slice(&part[tail..]);
         self.read += part.len() as u64;
         is_whole
     }
 
     /// Returns the checksum of the data, or what is wrong with the copy.
-    pub(super) fn finish(self, file_nonce: u64) -> Result<u32, &'static str> {
+    pub(super) fn finish(mut self, file_nonce: u64) -> Result<u32, &'static str> {
         let entry = &self.entry;
         let head = decode_begin(&self.head, file_nonce, entry.offset());
         let head = head.ok_or("its header is damaged")?;
@@ -64,7 +75,16 @@ impl Check {
             return Err("another extent is stored in its place");
         }
         let tail = decode_tail(&self.tail, &placed);
-        let tail = tail.ok_or("its table of checksums is damaged")?;
+        let mut tail = tail.ok_or("its table of checksums is damaged")?;
+        if let Some(keys) = &self.keys {
+            let envelope = Envelope::open(keys, &placed, &tail).ok().flatten();
+            let envelope = envelope.ok_or("its table of checksums is damaged")?;
+            if !envelope.decrypt(0, &mut self.encrypted) {
+                return Err("a block is damaged");
+            }
+            self.sums.update(&self.encrypted);
+            tail = envelope.clear;
+        }
         let (blocks, crc32c) = self.sums.finish();
         if blocks != tail.blocks {
             return Err("a block is damaged");

@@ -40,7 +40,7 @@ impl Examining {
     pub(super) fn new(found: &Found, id: Id, entry: Entry) -> Examining {
         Examining {
             found: found.clone(),
-            check: Some(Check::new(id, entry)),
+            check: Some(Check::new(id, entry, found.keys.clone())),
         }
     }
 

@@ -1,9 +1,10 @@
 //! Reads a journal without writing, because the directory may be the only one that is left.
 use super::{Kept, Record};
 use crate::raft::journal::invalid;
-use crate::raft::record_stream::DIR;
+use crate::raft::record_stream::{DIR, unopened};
 use crate::raft::{Entry, Membership};
 use dfs_env::Disk;
+use dfs_keys::KeyRing;
 use dfs_segment::{Scanned, look};
 use openraft::EntryPayload;
 use prost::Message;
@@ -17,8 +18,8 @@ pub(in crate::raft) struct Looked {
     pub(in crate::raft) membership: Option<Membership>,
 }
 
-pub(in crate::raft) async fn read(disk: &dyn Disk) -> io::Result<Looked> {
-    let (reader, _) = look(disk, DIR).await.map_err(|e| invalid(e.to_string()))?;
+pub(in crate::raft) async fn read(disk: &dyn Disk, keys: Option<KeyRing>) -> io::Result<Looked> {
+    let (reader, _) = look(disk, DIR, keys).await.map_err(unopened)?;
     let mut kept = Kept::default();
     let mut scan = reader.scan(reader.start());
     while let Some(Scanned::Entry(_, entry)) = scan.next().await? {

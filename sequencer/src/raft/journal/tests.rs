@@ -36,7 +36,7 @@ fn who_writes_while_the_mark_fails_hears_of_it() {
     SimWorld::run(1, |world| async move {
         let env: Env = world.node("sequencer");
         let disk = world.disk("sequencer", "journal");
-        let opened = Journal::open(&env, disk.open_disk(), 1 << 20).await;
+        let opened = Journal::open(&env, disk.open_disk(), 1 << 20, None).await;
         let mut journal = opened.expect("it is new");
         let leader_id = entry(1).log_id.leader_id;
         let vote = Vote {
