@@ -14,6 +14,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "record",
         "materializer",
         "figures",
+        "encryption",
     ]
     .map(|name| format!("proto/{name}.proto"));
     for file in &files {

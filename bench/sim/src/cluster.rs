@@ -9,7 +9,8 @@ use bytes::Bytes;
 use dfs_env::Env;
 use dfs_env::sim::SimWorld;
 use dfs_node::config::{
-    ClusterConfig, NodeConfig, RetentionConfig, RoleName, ScrubConfig, SnapshotConfig,
+    ClusterConfig, EncryptionConfig, NodeConfig, RetentionConfig, RoleName, ScrubConfig,
+    SnapshotConfig,
 };
 use dfs_node::directory::Directory;
 use dfs_node::roles::view::MemoryView;
@@ -148,6 +149,7 @@ fn config(name: &str, cluster: &Cluster) -> NodeConfig {
             seconds: Some(cluster.retention_s),
             mib: None,
         },
+        encryption: EncryptionConfig::default(),
         scrub: ScrubConfig {
             every_seconds: Some(0), // `rot.rs` asks for it
             mib_per_s: None,

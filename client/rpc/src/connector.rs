@@ -1,10 +1,11 @@
 //! Finds a role. A role of this process is called directly, others over connections that stay open.
 use crate::caller::{Caller, Speaker};
+use crate::encryption::Encryption;
 use crate::leading::{Dial, Leading};
 use crate::lineage::Run;
 use crate::remote::{
-    Connection, RemoteFigures, RemoteLogUnit, RemoteMaterializer, RemotePeer, RemoteSequencer,
-    keep_spans, spans,
+    Connection, RemoteEncryption, RemoteFigures, RemoteLogUnit, RemoteMaterializer, RemotePeer,
+    RemoteSequencer, keep_spans, spans,
 };
 use crate::roles::{Connector, Figures, LogUnit, Materializer, Peer, PeerConnector, Sequencer};
 use crate::serve::SharedRoles;
@@ -111,6 +112,15 @@ impl NodeConnector {
     pub async fn figures(&self, address: &str) -> Result<Arc<dyn Figures>, Refusal> {
         let connection = self.connection(address).await?;
         Ok(Arc::new(RemoteFigures::new(connection)))
+    }
+
+    /// Returns the process at this address, to see or rotate the keys of its disks.
+    ///
+    /// # Errors
+    /// If the process cannot be reached.
+    pub async fn encryption(&self, address: &str) -> Result<Arc<dyn Encryption>, Refusal> {
+        let connection = self.connection(address).await?;
+        Ok(Arc::new(RemoteEncryption::new(connection)))
     }
 
     /// Returns the spans that the process at this address has kept of a request.

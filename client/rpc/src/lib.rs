@@ -3,6 +3,7 @@
 //! - [`roles`]: the traits of the roles, and the `Connector` that finds them
 //! - [`caller`]: the user or process that calls a role
 //! - [`access`]: who may use the cluster
+//! - [`encryption`]: shows and rotates the keys with which a process encrypts its disks
 //! - [`members`]: the keep-alive stream of a process
 //! - [`metrics`]: counters and histograms of the roles
 //! - [`serve`]: serves the roles of this process on one port
@@ -20,6 +21,7 @@
 pub mod access;
 pub mod caller;
 pub mod connector;
+pub mod encryption;
 pub mod leading;
 pub mod lineage;
 pub mod members;

@@ -1,5 +1,6 @@
 //! Serves the roles of this process on one port. Each role has its own gRPC service.
 mod admin;
+mod encryption;
 mod figures;
 mod log_unit;
 mod materializer;
@@ -9,11 +10,13 @@ mod traces;
 
 use crate::access::Gate;
 use crate::caller::{Caller, caller_of};
+use crate::encryption::Encryption;
 use crate::roles::{Answers, Figures, LogUnit, Materializer, Peer, Requests, Sequencer};
 use crate::status::to_status;
 use crate::trace::{TraceContext, trace_of};
 use dfs_wire::limits::{MESSAGE_BYTES_MAX, PROTOCOL_VERSION};
 use dfs_wire::v1::admin_server::AdminServer;
+use dfs_wire::v1::encryption_server::EncryptionServer;
 use dfs_wire::v1::figures_server::FiguresServer;
 use dfs_wire::v1::handshake_server::{Handshake, HandshakeServer};
 use dfs_wire::v1::log_unit_server::LogUnitServer;
@@ -73,6 +76,8 @@ pub struct Roles {
     pub materializer: Option<Arc<dyn Materializer>>,
     /// The source of the process's metrics; `None` until its roles run.
     pub figures: Option<Arc<dyn Figures>>,
+    /// The keys of the process's disks; `None` until its roles run.
+    pub encryption: Option<Arc<dyn Encryption>>,
     /// Why roles of this process do not run yet, for people who ask for their state. For all other requests, such a role
     /// is absent.
     pub awaited: BTreeMap<Awaited, String>,
@@ -152,6 +157,7 @@ async fn serve_until(
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX),
         )
+        .add_service(EncryptionServer::new(front.clone()))
         .add_service(TracesServer::new(front).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(described().build_v1().expect("our own descriptors"))
         .add_service(described().build_v1alpha().expect("our own descriptors"))

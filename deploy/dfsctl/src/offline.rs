@@ -3,7 +3,10 @@ mod inspect;
 mod promote;
 
 use clap::Subcommand;
+use dfs_cli::options::local_path;
 use dfs_cli::{Call, Outcome};
+use dfs_node::config::EncryptionConfig;
+use dfs_node::offline::Inspection;
 use std::path::PathBuf;
 
 #[derive(Subcommand, Debug)]
@@ -32,6 +35,19 @@ struct Directories {
     /// This is needed only if the log units come from an older build and have no list of the members yet.
     #[arg(long, value_name = "SEQUENCER_DIR")]
     old: Option<PathBuf>,
+    /// File with the master keys of encrypted directories; default: the source in DFS_ENCRYPTION__KEY_…
+    #[arg(long, value_name = "FILE", value_parser = local_path())]
+    key_file: Option<PathBuf>,
+}
+
+impl Directories {
+    async fn open(self, call: &Call) -> Outcome<Inspection> {
+        let (old, keys) = (
+            self.old.as_deref(),
+            EncryptionConfig::of_command(self.key_file),
+        );
+        Ok(Inspection::open(&call.env, &self.units, old, &keys).await?)
+    }
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {

@@ -2,11 +2,13 @@
 //! each key.
 //!
 //! - [`keys`]: the table of keys, which the help, the defaults and the checks use
+//! - `encryption.rs`: reads the master keys from their source
 //! - [`kind`]: the allowed values of a key
 //! - [`load`]: combines flags, environment, file and defaults, in this order of priority, and records where each
 //!   value comes from
 //! - [`mistake`]: describes an invalid value: its place, and what is allowed
 //! - `rules.rs`: finds keys that contradict each other; [`shown`]: prints a configuration as text
+mod encryption;
 pub mod keys;
 pub mod kind;
 pub mod load;
@@ -19,6 +21,7 @@ use dfs_materializer::SnapshotPolicy;
 pub use dfs_wire::roles::RoleName;
 use dfs_wire::settings;
 use dfs_wire::v1::Setting;
+pub use encryption::EncryptionConfig;
 pub use mistake::ConfigError;
 use mistake::{Mistake, Place};
 use serde::de::Error as _;
@@ -71,6 +74,9 @@ pub struct NodeConfig {
     /// How units look for damage in the contents of files.
     #[serde(default)]
     pub scrub: ScrubConfig,
+    /// Where the master key of encryption at rest comes from.
+    #[serde(default)]
+    pub encryption: EncryptionConfig,
 }
 
 /// A unit reads all extents once in each interval, to find damage before the other copies are damaged, too.
@@ -188,6 +194,7 @@ impl NodeConfig {
             snapshots: SnapshotConfig::default(),
             retention: RetentionConfig::default(),
             scrub: ScrubConfig::default(),
+            encryption: EncryptionConfig::default(),
         }
     }
 

@@ -1,8 +1,10 @@
 //! The directory of a process, with its lock, its identity, and the directories of its roles.
 use crate::config::{NodeConfig, RoleName};
+use crate::encryption::{locked, open_vault};
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use dfs_env::{Disk, Env, hex};
+use dfs_keys::{KeyError, Vault};
 use dfs_wire::{Code, Refusal};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
@@ -15,6 +17,8 @@ use std::sync::Arc;
 
 const IDENTITY: &str = "IDENTITY";
 const FORMAT: u32 = 1;
+/// The format after the first start with a master key. Builds that cannot decrypt refuse it.
+const ENCRYPTED_FORMAT: u32 = 2;
 const RESTORE_IDENTITY: &str = "Restore the file from a backup, or start with another, empty directory; the data is not changed";
 
 /// The permanent identity of a process. It is stored outside of its roles' directories.
@@ -38,6 +42,8 @@ pub struct Directory {
     root: PathBuf,
     disk: Arc<dyn Disk>,
     pub identity: Identity,
+    /// The keys of encryption at rest.
+    pub(crate) vault: Vault,
     _lock: Option<File>,
 }
 
@@ -88,6 +94,7 @@ impl Directory {
             root,
             disk,
             identity,
+            vault: Vault::default(),
             _lock: lock,
         };
         if !env.is_simulated() {
@@ -96,11 +103,42 @@ impl Directory {
                 tell_left_out(slot, &directory.unit(slot));
             }
         }
+        let unlocked = directory.unlock(env, config).await;
+        unlocked.context("cannot use the data directory")?;
         // The identity is written only if it has changed, so that the process can also start on a full disk.
         if kept.as_ref() != Some(&directory.identity) {
             directory.save().await?;
         }
         Ok(directory)
+    }
+
+    /// Reads the master keys, if a role needs them. A missing or wrong key is refused before anything is changed.
+    async fn unlock(&mut self, env: &Env, config: &NodeConfig) -> Result<(), Refusal> {
+        let dirs = self.with_keys(config);
+        if dirs.is_empty() {
+            return Ok(());
+        }
+        self.vault = open_vault(env, &config.encryption, &dirs).await?;
+        if self.vault.masters().is_some() {
+            self.identity.format = ENCRYPTED_FORMAT;
+        } else if self.identity.format == ENCRYPTED_FORMAT {
+            let what = self.root.display().to_string();
+            return Err(locked(what, &KeyError::NoMasterKey));
+        }
+        Ok(())
+    }
+
+    /// Returns the directories that have keys if encryption is on.
+    pub(crate) fn with_keys(&self, config: &NodeConfig) -> Vec<PathBuf> {
+        let mut dirs = Vec::new();
+        if config.runs(RoleName::Sequencer) {
+            dirs.extend((1..=config.voters).map(|slot| self.sequencer(slot)));
+        }
+        if config.runs(RoleName::Unit) {
+            let units = (1..=config.units).map(|slot| self.unit(slot));
+            dirs.extend(units.flat_map(|unit| [unit.join("log"), unit.join("extents")]));
+        }
+        dirs
     }
 
     /// Returns the disk for small files of the process itself.
@@ -266,10 +304,10 @@ fn parse(text: &[u8], root: &Path) -> anyhow::Result<Identity> {
     };
     let text = std::str::from_utf8(text).map_err(|e| damaged(e.to_string()))?;
     let identity: Identity = toml::from_str(text).map_err(|e| damaged(e.message().to_string()))?;
-    if identity.format != FORMAT {
+    if !(FORMAT..=ENCRYPTED_FORMAT).contains(&identity.format) {
         let what = format!("{}/{IDENTITY}", root.display());
         let why = format!(
-            "its format is {}, and this build only knows {FORMAT}",
+            "its format is {}, and this build only knows {FORMAT} and {ENCRYPTED_FORMAT}",
             identity.format
         );
         let refusal = Refusal::new(Code::State, what, why);

@@ -2,6 +2,7 @@
 //!
 //! - [`config`]: the configuration of a process
 //! - [`directory`]: the lock and the identity of a process
+//! - `encryption`: checks and rotates the master key of a process
 //! - [`roles`]: starts the roles of a process and registers them, over TCP or simulated
 //! - [`metrics`], `http`: report the state of a process on a separate port
 //! - [`traces`]: sends spans of sampled requests to a collector
@@ -13,6 +14,7 @@
 //! another disk than the one it was on. N3 a node id belongs to the directory of a process permanently.
 pub mod config;
 pub mod directory;
+mod encryption;
 mod followed;
 mod http;
 pub mod metrics;

@@ -1,6 +1,7 @@
 //! Reads the directories of stopped processes: finds out how much of the log their units prove, and creates new
 //! sequencers that continue it.
 use dfs_env::{Disk, Env, hex};
+use dfs_keys::{KeyError, MasterKeys, read_ring};
 use dfs_log_units::{RecoverError, Survey, survey};
 use dfs_rpc::lineage::Run;
 use dfs_sequencer::order::Order;
@@ -12,7 +13,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::config::EncryptionConfig;
 use crate::directory::{is_empty, make_identity};
+use crate::encryption::locked;
 use crate::followed;
 
 /// The log as the units hold it. Until this is closed, no process can use their directories.
@@ -48,9 +51,11 @@ impl Inspection {
         env: &Env,
         dirs: &[PathBuf],
         old: Option<&Path>,
+        encryption: &EncryptionConfig,
     ) -> Result<Inspection, Refusal> {
+        let masters = encryption.read(env).await?;
         let env = env.group("offline");
-        let found = find(&env, dirs, old).await;
+        let found = find(&env, dirs, old, masters.as_ref()).await;
         match found {
             Ok((units, order, findings)) => Ok(Inspection {
                 env,
@@ -145,13 +150,20 @@ impl Inspection {
 
 type Found = (Vec<SurveyedUnit>, Order, Findings);
 
-async fn find(env: &Env, dirs: &[PathBuf], old: Option<&Path>) -> Result<Found, Refusal> {
+async fn find(
+    env: &Env,
+    dirs: &[PathBuf],
+    old: Option<&Path>,
+    masters: Option<&MasterKeys>,
+) -> Result<Found, Refusal> {
     let mut units = Vec::new();
     for dir in dirs {
         for unit in units_in(dir)? {
             let log = unit.join("log");
             let disk = open(env, &log)?;
-            let survey = survey(&*disk).await;
+            let keys = read_ring(&*disk, masters).await;
+            let keys = keys.map_err(|e| unreadable(&log.display().to_string(), &e))?;
+            let survey = survey(&*disk, keys).await;
             let survey = survey.map_err(|e| unreadable_unit(&unit, &e))?;
             units.push(SurveyedUnit {
                 dir: unit,
@@ -160,7 +172,7 @@ async fn find(env: &Env, dirs: &[PathBuf], old: Option<&Path>) -> Result<Found, 
             });
         }
     }
-    let order = newest_order(env, &units, old).await?;
+    let order = newest_order(env, &units, old, masters).await?;
     for unit in &mut units {
         let (own, newest) = (&unit.survey.cluster_id, &order.cluster_id);
         if !own.is_empty() && own != newest {
@@ -220,6 +232,7 @@ async fn newest_order(
     env: &Env,
     units: &[SurveyedUnit],
     old: Option<&Path>,
+    masters: Option<&MasterKeys>,
 ) -> Result<Order, Refusal> {
     let damaged = |e: String| Refusal::new(Code::Corrupt, "a copy of the sequencer's order", e);
     let mut orders = Vec::new();
@@ -227,8 +240,10 @@ async fn newest_order(
         orders.push(Order::decode(copy).map_err(|e| damaged(e.to_string()))?);
     }
     if let Some(old) = old {
-        let read = promotion::read(&*open(env, old)?).await;
-        orders.push(read.map_err(|e| unreadable(&old.display().to_string(), &e))?);
+        let unusable = |e: io::Error| unreadable(&old.display().to_string(), &e);
+        let disk = open(env, old)?;
+        let keys = read_ring(&*disk, masters).await.map_err(unusable)?;
+        orders.push(promotion::read(&*disk, keys).await.map_err(unusable)?);
     }
     let newest = orders.into_iter().max_by_key(|order| order.applied_index);
     let Some(mut order) = newest.filter(|order| !order.cluster_id.is_empty()) else {
@@ -298,6 +313,9 @@ fn in_use(what: &str) -> Refusal {
 }
 
 fn unreadable(what: &str, error: &io::Error) -> Refusal {
+    if let Some(key) = KeyError::behind(error) {
+        return locked(what, key);
+    }
     let code = match error.kind() {
         io::ErrorKind::ResourceBusy => return in_use(what),
         io::ErrorKind::NotFound => Code::NotFound,
@@ -311,6 +329,11 @@ fn unreadable(what: &str, error: &io::Error) -> Refusal {
 
 fn unreadable_unit(dir: &Path, error: &RecoverError) -> Refusal {
     let what = dir.display().to_string();
+    if let RecoverError::Read(error) = error
+        && let Some(key) = KeyError::behind(error)
+    {
+        return locked(what, key);
+    }
     Refusal::new(Code::Corrupt, what, error.to_string())
         .advice("Omit this directory: the command then names the data that only it has")
 }

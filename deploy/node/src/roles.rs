@@ -10,6 +10,7 @@ mod unit;
 
 use crate::config::{NodeConfig, RoleName};
 use crate::directory::Directory;
+use crate::encryption::ProcessKeys;
 use anyhow::Context;
 use dfs_env::{Env, Task};
 /// For callers that keep folded state in another store than the disk.
@@ -103,6 +104,7 @@ impl RoleSet {
         };
         identify(&place, &registered, incarnation);
         let units = units.start(&place, &registered, owner);
+        show_keys(&place);
         let materializers = Materializers::new();
         let (heard, beating) = {
             let source = beats(&place, owner, units.clone(), materializers.clone());
@@ -165,6 +167,7 @@ impl RoleSet {
         let mut shared = self.shared.write();
         shared.peers.clear();
         (shared.sequencer, shared.materializer, shared.figures) = (None, None, None);
+        shared.encryption = None;
         shared.units.clear();
         shared.awaited.clear();
     }
@@ -175,6 +178,14 @@ async fn open_voters(place: &Place) -> anyhow::Result<Option<Arc<Voters>>> {
         return Ok(None);
     }
     Voters::open(place).await.map(Some)
+}
+
+/// Lets operators see and rotate the keys of this process.
+fn show_keys(place: &Place) {
+    let (config, vault) = (&place.config, place.directory.vault.clone());
+    let dirs = place.directory.with_keys(config);
+    let keys = ProcessKeys::new(place.env.clone(), config.encryption.clone(), vault, dirs);
+    place.shared.write().encryption = Some(Arc::new(keys));
 }
 
 /// Waits until a role is open. In the meantime, people who ask for its state learn that nobody has to start it.

@@ -3,6 +3,7 @@ mod balance;
 pub(crate) mod config;
 mod connect;
 mod doctor;
+mod encrypt;
 mod fsck;
 mod gc;
 mod group;
@@ -43,6 +44,9 @@ pub enum Command {
     Balance(balance::Args),
     /// Read all contents of files on the disks now, to find and repair damage
     Scrub(scrub::Args),
+    /// Show and rotate the keys with which disks are encrypted
+    #[command(subcommand)]
+    Encrypt(encrypt::Args),
     /// List the files that cannot be read, or that lack copies or shards
     Fsck(fsck::Args),
     /// Show the groups of log units that store files
@@ -97,6 +101,7 @@ impl Command {
                 Command::Gc(_)
                     | Command::Balance(_)
                     | Command::Scrub(_)
+                    | Command::Encrypt(_)
                     | Command::Group(_)
                     | Command::Job(_)
                     | Command::Safemode(_)
@@ -115,6 +120,7 @@ impl Command {
             Command::Balance(_) => "balance disks",
             Command::Safemode(_) => "set safe mode",
             Command::Scrub(_)
+            | Command::Encrypt(_)
             | Command::Job(_)
             | Command::Node(_)
             | Command::Rack(_)
@@ -144,6 +150,7 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Gc(args) => Box::pin(gc::run(call, args)).await,
         Command::Balance(args) => Box::pin(balance::run(call, args)).await,
         Command::Scrub(args) => Box::pin(scrub::run(call, args)).await,
+        Command::Encrypt(args) => Box::pin(encrypt::run(call, args)).await,
         Command::Fsck(args) => Box::pin(fsck::run(call, args)).await,
         Command::Group(args) => Box::pin(group::run(call, args)).await,
         Command::Job(args) => Box::pin(job::run(call, args)).await,

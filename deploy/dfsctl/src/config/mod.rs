@@ -65,15 +65,15 @@ pub(crate) fn elsewhere(name: &str) -> Option<(String, String)> {
 pub(crate) async fn run(call: &Call, args: Args) -> Exit {
     match args {
         Args::Cluster(config) => dfs_operator_commands::run_config(call, config, elsewhere).await,
+        Args::Validate(args) => system::end(call, validate::run(call, &args).await),
         args => system::end(call, of_processes(call, &args)),
     }
 }
 
 fn of_processes(call: &Call, args: &Args) -> Outcome<End> {
     match args {
-        Args::Cluster(_) => Ok(End::Done),
+        Args::Cluster(_) | Args::Validate(_) => Ok(End::Done),
         Args::View(args) => view::run(call, args).map(|()| End::Done),
-        Args::Validate(args) => validate::run(call, args),
         Args::Diff(args) => diff::run(call, args),
     }
 }

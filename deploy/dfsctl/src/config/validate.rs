@@ -11,7 +11,8 @@ use std::path::PathBuf;
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "The command makes the same checks as dfsctl serve, including the DFS_… variables of \
-        this shell. It prints nothing for files without a mistake. The exit code is 2 if there is a mistake.
+        this shell. So it reads the master key, and runs `encryption.key_command`. It \
+        prints nothing for files without a mistake. The exit code is 2 if there is a mistake.
 
 Examples:
   dfsctl config validate deploy/config/one-host/*.toml
@@ -26,14 +27,15 @@ pub(crate) struct Args {
     set: Vec<Set>,
 }
 
-pub(super) fn run(call: &Call, args: &Args) -> Outcome<End> {
+pub(super) async fn run(call: &Call, args: &Args) -> Outcome<End> {
     let mut list = call.output.list("MistakeList", vec![Column::text("")]);
     let mut mistakes = 0;
     for file in &args.files {
-        let Err(error) = load(&sources(Some(file), &args.set)) else {
-            continue;
+        let found = match load(&sources(Some(file), &args.set)) {
+            Ok(loaded) => Vec::from_iter(loaded.unreadable_key(&call.env).await),
+            Err(error) => error.mistakes,
         };
-        for mistake in &error.mistakes {
+        for mistake in &found {
             list.push(0, item(mistake))?;
             mistakes += 1;
         }

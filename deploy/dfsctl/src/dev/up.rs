@@ -9,7 +9,7 @@ use dfs_cli::options::local_path;
 use dfs_cli::profile::{self, Profiles};
 use dfs_cli::{Call, Exit, Failure, Outcome};
 use dfs_env::hex;
-use dfs_node::config::{ClusterConfig, NodeConfig, RoleName};
+use dfs_node::config::{ClusterConfig, EncryptionConfig, NodeConfig, RoleName};
 use serde_json::json;
 use std::cmp::Ordering;
 use std::fs::File;
@@ -79,6 +79,10 @@ pub(crate) struct Place {
     /// Port on 127.0.0.1; 0 chooses a free one; default: 9010, or as before
     #[arg(long, value_name = "P")]
     port: Option<u16>,
+    /// Encrypt logs and contents with the master key in this file; every later start needs it. Default: the source in
+    /// DFS_ENCRYPTION__KEY_…, or none
+    #[arg(long, value_name = "FILE", value_parser = local_path())]
+    key_file: Option<PathBuf>,
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
@@ -87,6 +91,10 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
     if directory.is_served()? {
         let running = use_running(call, &directory).await?;
         tell(call, &directory, &running, "runs already")?;
+        if args.place.key_file.is_some() {
+            let note = "--key-file only counts at a start: see dfsctl encrypt status";
+            call.messages.note(note);
+        }
         return Ok(End::Done);
     }
     let name = Name::of_directory(call, &directory)?;
@@ -308,6 +316,7 @@ async fn start_here(
     let port = place.port(call, directory)?;
     let mut config = NodeConfig::embedded(directory.path().into(), units, port);
     config.voters = sequencers;
+    config.encryption = EncryptionConfig::of_command(place.key_file.clone());
     config.retention.seconds = retention_seconds;
     config.cluster.shard_replicas = Some(materializers);
     let node = match system::start(call, config.clone(), signals).await? {
@@ -427,6 +436,9 @@ fn detach(
     ]);
     if let Some(profile) = call.options.profile() {
         command.args(["--profile", profile]);
+    }
+    if let Some(file) = &place.key_file {
+        command.arg("--key-file").arg(file);
     }
     if let Some(seconds) = place.retention {
         command.args(["--retention", &seconds.to_string()]);

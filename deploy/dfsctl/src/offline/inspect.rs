@@ -22,8 +22,7 @@ pub(crate) struct Args {
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
-    let Directories { units, old } = args.directories;
-    let found = Inspection::open(&call.env, &units, old.as_deref()).await?;
+    let found = args.directories.open(call).await?;
     let last_lsn = found.findings.next_lsn() - 1;
     let cluster = hex::encode(found.cluster_id());
     let (fields, text) = (fields(&found, &cluster), text(&found, &cluster));

@@ -1,7 +1,6 @@
 //! `dfsctl offline log promote`: creates a directory for a new sequencer, with which the same cluster continues.
 use super::Directories;
 use dfs_cli::{Call, Outcome};
-use dfs_node::offline::Inspection;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -32,8 +31,7 @@ pub(crate) struct Args {
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
-    let Directories { units, old } = args.directories;
-    let found = Inspection::open(&call.env, &units, old.as_deref()).await?;
+    let found = args.directories.open(call).await?;
     let promoted = found.promote(&args.to, &args.give_up).await;
     found.close().await;
     let promoted = promoted?;

@@ -27,6 +27,10 @@ const ADVICE: &[(&str, Tried)] = &[
     ("ec get", Looks),
     ("ec list", Looks),
     ("ec set", By("policies")),
+    (
+        "encrypt",
+        By("disks_reveal_nothing_and_open_only_with_the_rotated_key"),
+    ),
     ("find", By("files_that_are_lost_are_named_by_the_advice")),
     ("fsck", By("files_that_are_lost_are_named_by_the_advice")),
     ("get", By("a_file_is_stored_again_as_it_is_or_not_at_all")),

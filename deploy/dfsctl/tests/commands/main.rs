@@ -11,6 +11,7 @@ mod demo;
 mod disks;
 mod embedded;
 mod encoded;
+mod encrypted;
 mod examples;
 mod figures;
 mod first_hour;

@@ -1,4 +1,5 @@
 //! The table of keys: the meaning, the unit, the limits and the default of each, and the reasons.
+use crate::config::encryption::{KEY_COMMAND, KEY_FILE, KEY_VARIABLE};
 use crate::config::kind::Kind;
 use crate::config::mistake::{Mistake, Place};
 use crate::config::{NodeConfig, RoleName};
@@ -318,6 +319,41 @@ pub const KEYS: &[Key] = &[
         what: "Limits the history by the size of the log as well; 0: no limit. Used only when the cluster is created.",
         why: "With many changes, a week of history could fill the disks. Later, change it with dfsctl config set retention_mib.",
         get: |c| Some((c.retention.mib() as i64).into()),
+    },
+    Key {
+        name: KEY_FILE,
+        kind: Kind::Path,
+        unit: "",
+        default: "none",
+        example: "\"/etc/dfs/master.key\"",
+        what: "The file with the master key. With it, sequencers and log units encrypt what they write.",
+        why: "Without the key, nobody can read the data: keep a copy elsewhere. dfsctl encrypt new-key makes one.",
+        get: |c| {
+            c.encryption
+                .key_file
+                .as_ref()
+                .map(|path| path.display().to_string().into())
+        },
+    },
+    Key {
+        name: KEY_VARIABLE,
+        kind: Kind::Text { bytes_max: 256 },
+        unit: "",
+        default: "none",
+        example: "\"MASTER_KEY\"",
+        what: "The name of an environment variable with the master key, instead of a file.",
+        why: "Container platforms pass secrets in this way. A new key then needs a restart.",
+        get: |c| c.encryption.key_variable.clone().map(Value::from),
+    },
+    Key {
+        name: KEY_COMMAND,
+        kind: Kind::Text { bytes_max: 4096 },
+        unit: "",
+        default: "none",
+        example: "\"vault kv get -field=keys secret/dfs\"",
+        what: "A shell command that prints the master key, instead of a file. It runs at each start and rotation.",
+        why: "With it, any key service can be used. The command is shown to people, so it must not contain a password.",
+        get: |c| c.encryption.key_command.clone().map(Value::from),
     },
     Key {
         name: "scrub.every_seconds",

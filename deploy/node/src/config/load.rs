@@ -4,7 +4,7 @@ use crate::config::keys::{self, KEYS, Key, VARIABLES_BEGIN};
 use crate::config::kind::Kind;
 use crate::config::mistake::{ConfigError, Mistake, Place};
 use crate::config::{NodeConfig, rules};
-use dfs_env::{given, text};
+use dfs_env::{Env, given, text};
 use dfs_wire::settings;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,6 +47,19 @@ pub struct Loaded {
 impl Loaded {
     pub fn place(&self, key: &Key) -> Place {
         self.places.get(key.name).cloned().unwrap_or(Place::Default)
+    }
+
+    /// Reads the master key as a start would, and returns the mistake if that fails.
+    pub async fn unreadable_key(&self, env: &Env) -> Option<Mistake> {
+        let encryption = &self.config.encryption;
+        let (key, _) = encryption.sources().into_iter().next()?;
+        let refusal = encryption.read(env).await.err()?;
+        Some(Mistake {
+            place: self.places.get(key).cloned().unwrap_or(Place::Default),
+            key: key.into(),
+            found: " gives no master key".into(),
+            allowed: refusal.get().why.clone(),
+        })
     }
 }
 

@@ -1,5 +1,7 @@
 //! Finds keys that contradict each other, although each value is allowed by itself.
+use crate::config::encryption::{KEY_COMMAND, KEY_FILE, KEY_VARIABLE};
 use crate::config::{NodeConfig, RoleName};
+use dfs_keys::MasterKeys;
 use std::net::SocketAddr;
 
 /// Keys that contradict each other.
@@ -23,6 +25,7 @@ pub(crate) fn contradictions(config: &NodeConfig) -> Vec<Contradiction> {
     own_address(config, &mut found);
     metrics(config, &mut found);
     copies(config, &mut found);
+    master_key(config, &mut found);
     found
 }
 
@@ -119,6 +122,24 @@ fn metrics(config: &NodeConfig, found: &mut Vec<Contradiction>) {
     if address.port() != 0 && config.listen == address.to_string() {
         let allowed = "allowed is another port than that of `listen`";
         say(found, &["metrics", "listen"], &shown, allowed);
+    }
+}
+
+/// The values are not shown, because somebody may have written the key itself there.
+fn master_key(config: &NodeConfig, found: &mut Vec<Contradiction>) {
+    for (at, (name, value)) in config.encryption.sources().into_iter().enumerate() {
+        let keys: &'static [&'static str] = match name {
+            KEY_FILE => &[KEY_FILE],
+            KEY_VARIABLE => &[KEY_VARIABLE],
+            _ => &[KEY_COMMAND],
+        };
+        if MasterKeys::parse(&value).is_ok() {
+            let allowed = "name the place of the master key, and do not write the key itself here";
+            say(found, keys, "(hidden)", allowed);
+        } else if at > 0 {
+            let allowed = "set only one of key_file, key_variable and key_command";
+            say(found, keys, "(hidden)", allowed);
+        }
     }
 }
 

@@ -2,7 +2,8 @@
 use super::keys::{KEYS, find};
 use super::load::{Flag, Loaded, Sources, load};
 use super::{
-    ClusterConfig, NodeConfig, RetentionConfig, RoleName, ScrubConfig, SnapshotConfig, shown,
+    ClusterConfig, EncryptionConfig, NodeConfig, RetentionConfig, RoleName, ScrubConfig,
+    SnapshotConfig, shown,
 };
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -78,7 +79,13 @@ fn fields(config: &NodeConfig) -> BTreeSet<&'static str> {
         snapshots,
         retention,
         scrub,
+        encryption,
     } = config;
+    let EncryptionConfig {
+        key_file,
+        key_variable,
+        key_command,
+    } = encryption;
     let ClusterConfig {
         log_replicas,
         log_write_quorum,
@@ -113,6 +120,7 @@ fn fields(config: &NodeConfig) -> BTreeSet<&'static str> {
     ));
     all.extend(names!("snapshots.", every_records, every_mib));
     all.extend(names!("retention.", seconds, mib));
+    all.extend(names!("encryption.", key_file, key_variable, key_command));
     all.extend(names!("scrub.", every_seconds, mib_per_s));
     all
 }

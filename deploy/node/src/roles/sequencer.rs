@@ -125,6 +125,7 @@ fn config(place: &Place, voter: u64, list: &BTreeMap<u64, String>) -> SequencerC
     config.replicas_are_asked = asked.log_replicas.is_some();
     config.redundancy_is_asked = config.replicas_are_asked || asked.log_write_quorum.is_some();
     config.voter = voter;
+    config.vault = place.directory.vault.clone();
     config.voters.clone_from(list);
     config.places = place.config.sequencers.iter().cloned().collect();
     let slowest = place.config.cluster.slowest_fsync_ms;

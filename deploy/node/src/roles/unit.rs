@@ -5,7 +5,8 @@ use super::{Place, opened};
 use crate::config::{RoleName, ScrubConfig};
 use anyhow::Context;
 use dfs_env::{Disk, Env, Task};
-use dfs_log_units::{Identity, UnitConfig, UnitRole, bind, format_or_open};
+use dfs_keys::{KeyError, Vault};
+use dfs_log_units::{Identity, UnitConfig, UnitRole, bind, format_or_open, unlock};
 use dfs_rpc::roles::{Connector, LogUnit as _};
 use dfs_rpc::serve::{Awaited, SharedRoles};
 use dfs_wire::{Code, Refusal, v1};
@@ -49,6 +50,7 @@ pub(super) struct Units {
     cluster_id: bytes::Bytes,
     owner: v1::Owner,
     scrub: ScrubConfig,
+    vault: Vault,
     slots: Vec<(u64, Slot)>,
     running: Mutex<Vec<Option<Arc<UnitRole>>>>,
     /// The last report of each running unit about its disks.
@@ -169,6 +171,10 @@ impl Units {
     async fn start(&self, at: usize, env: &Env) -> Result<(Arc<UnitRole>, UnitDisks), Refusal> {
         let (unit_id, slot) = &self.slots[at];
         let unusable = |error: std::io::Error| {
+            if let Some(key) = KeyError::behind(&error) {
+                let (what, why) = (format!("unit {unit_id}"), key.to_string());
+                return Refusal::new(Code::Mismatch, what, why).advice(key.advice());
+            }
             let code = match dfs_env::is_full(&error) {
                 true => Code::NoSpace,
                 false => Code::Unavailable,
@@ -176,7 +182,7 @@ impl Units {
             Refusal::new(code, format!("unit {unit_id}"), error.to_string())
         };
         let (identity, log, extents) = identify(env, &slot.dir).await.map_err(unusable)?;
-        bind(&identity, &self.cluster_id, &*log, &*extents)
+        let identity = bind(&identity, &self.cluster_id, &*log, &*extents)
             .await
             .map_err(unusable)?;
         let nonce = slot.nonce.clone();
@@ -189,6 +195,8 @@ impl Units {
         let disks = [log.clone(), extents.clone()];
         let cluster_id = self.cluster_id.clone();
         let mut config = UnitConfig::new(*unit_id, nonce, cluster_id, self.owner, log, extents);
+        let unlocked = unlock(&mut config, &identity, &self.vault, &slot.dir).await;
+        unlocked.map_err(unusable)?;
         let shared = FRAMES_KEPT_BYTES / self.slots.len().max(1);
         config.cache_bytes = shared.max(FRAMES_KEPT_BYTES_MIN);
         config.extent_scrub_every = self.scrub.every();
@@ -250,6 +258,7 @@ impl Formatted {
             cluster_id: registered.cluster_id.clone(),
             owner,
             scrub: place.config.scrub,
+            vault: place.directory.vault.clone(),
             slots: registered
                 .unit_ids
                 .iter()

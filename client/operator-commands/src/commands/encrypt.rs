@@ -1,0 +1,73 @@
+//! `dfsctl encrypt`: makes, shows and rotates the master keys with which sequencers and log units encrypt their disks.
+mod new_key;
+mod rotate;
+mod status;
+
+use super::node::asked::Group;
+use crate::tellers::addresses;
+use clap::Subcommand;
+use dfs_cli::call::Call;
+use dfs_cli::failure::Outcome;
+use dfs_wire::{Code, Refusal, v1};
+use futures::future::join_all;
+use std::time::Duration;
+
+/// A process may wait 20 s for its key service, and then syncs two files in each directory.
+const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+
+#[derive(Subcommand, Debug)]
+pub enum Args {
+    /// Show the master key of each directory, and how much is still stored in clear
+    Status(status::Args),
+    /// Wrap the keys of all directories with the newest master key; no data is written again
+    Rotate(rotate::Args),
+    /// Make a new master key
+    NewKey(new_key::Args),
+}
+
+pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    match args {
+        Args::Status(_) => status::run(call).await,
+        Args::Rotate(_) => rotate::run(call).await,
+        Args::NewKey(args) => new_key::run(call, &args),
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Ask {
+    State,
+    Rotate,
+}
+
+/// A process with a sequencer or log units.
+struct Process {
+    address: String,
+    state: Result<v1::EncryptionState, Refusal>,
+}
+
+/// Asks all processes at the same time.
+async fn ask_all(call: &Call, ask: Ask) -> Outcome<Vec<Process>> {
+    let group = Group::find(call).await?;
+    let status = group.status().await?;
+    let mut members = status.members.unwrap_or_default();
+    let has_disks = |member: &v1::Member| member.roles.iter().any(|role| role != "materializer");
+    members.members.retain(has_disks);
+    let all = addresses(&members, status.voter_addresses).into_iter();
+    Ok(join_all(all.map(|address| ask_one(call, &group, address, ask))).await)
+}
+
+async fn ask_one(call: &Call, group: &Group<'_>, address: String, ask: Ask) -> Process {
+    let asked = async {
+        let process = group.connector.encryption(&address).await?;
+        match ask {
+            Ask::State => process.state().await,
+            Ask::Rotate => process.rotate().await,
+        }
+    };
+    let state = call.env.timeout(ANSWER_WITHIN, asked).await;
+    let state = state.unwrap_or_else(|_| {
+        let why = "it did not answer in time";
+        Err(Refusal::new(Code::TimedOut, address.clone(), why))
+    });
+    Process { address, state }
+}

@@ -1,0 +1,91 @@
+//! Encrypts a system at rest, searches its disks for planted strings, and rotates its master key.
+use crate::system::{System, local_tree};
+use serde_json::Value;
+
+const PLANTED: &str = "planted-7f3a9c";
+const UP: [&str; 6] = ["dev", "up", "--port", "0", "--key-file", "master.key"];
+
+/// Returns the files of units and sequencers that have the text.
+fn files_with(system: &System, text: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for dir in ["dev/unit-1", "dev/sequencer-1"] {
+        for (path, _, _, _, bytes) in local_tree(&system.path(dir)) {
+            if String::from_utf8_lossy(&bytes).contains(text) {
+                found.push(format!("{dir}/{}", path.display()));
+            }
+        }
+    }
+    found
+}
+
+fn json(system: &System, verb: &str) -> Value {
+    serde_json::from_str(&system.ok(["encrypt", verb, "-o", "json"])).expect("JSON")
+}
+
+fn new_key(system: &System) -> String {
+    let id = system.ok(["encrypt", "new-key", "--to", "master.key", "-o", "name"]);
+    id.trim().to_owned()
+}
+
+#[test]
+fn disks_reveal_nothing_and_open_only_with_the_rotated_key() {
+    let system = System::up();
+    let before = "clear-51be02".repeat(2000);
+    system.write("before", &before);
+    system.ok(["put", "before", "/before"]);
+    assert_eq!(json(&system, "status")["items"][0]["encrypted"], false);
+    system.ok(["dev", "down"]);
+
+    let old = new_key(&system);
+    system.ok(UP);
+    // The files are stored in a record, in a short extent, and in a long extent.
+    let files =
+        [1, 2000, 100_000].map(|times| (format!("{PLANTED}-{times}"), PLANTED.repeat(times)));
+    for (name, text) in &files {
+        system.write(name, text);
+        system.ok(["put", name.as_str(), format!("/{name}").as_str()]);
+    }
+    system.ok(["scrub", "--wait"]);
+    let status = json(&system, "status");
+    let extents = &status["items"][2];
+    assert_eq!(extents["master_keys"][0], old.as_str(), "{status}");
+    let clear = extents["clear_bytes"].as_u64().expect("it is known");
+    assert!((24_000..100_000).contains(&clear), "{status}");
+
+    let new = new_key(&system);
+    let rotated = json(&system, "rotate");
+    assert_eq!(rotated["master_keys"][0], new.as_str(), "{rotated}");
+    assert_eq!(rotated["unneeded_keys"][0], old.as_str(), "{rotated}");
+    system.ok(["dev", "down"]);
+    assert_eq!(files_with(&system, PLANTED), Vec::<String>::new());
+    assert!(!files_with(&system, "clear-51be02").is_empty());
+
+    let keys = std::fs::read_to_string(system.path("master.key")).expect("two lines");
+    let (new_line, old_line) = keys.split_once('\n').expect("two lines");
+    let unit = local_tree(&system.path("dev/unit-1"));
+    let missing = system.refused(5, ["dev", "up"]);
+    assert!(missing.contains("no master key is given"), "{missing}");
+    let missing = system.refused(5, ["offline", "log", "inspect", "dev"]);
+    assert!(missing.contains("no master key is given"), "{missing}");
+    system.write("master.key", old_line);
+    let wrong = system.refused(5, UP);
+    assert!(wrong.contains(&new) && wrong.contains(&old), "{wrong}");
+    assert!(local_tree(&system.path("dev/unit-1")) == unit);
+
+    system.write("master.key", new_line);
+    system.ok([
+        "offline",
+        "log",
+        "inspect",
+        "dev",
+        "--key-file",
+        "master.key",
+    ]);
+    // The tree is computed again from the log.
+    std::fs::remove_dir_all(system.path("dev/materializer-1")).expect("removed");
+    system.ok(UP);
+    assert!(system.ok(["cat", "/before"]) == before);
+    for (name, text) in &files {
+        assert!(system.ok(["cat", format!("/{name}").as_str()]) == *text);
+    }
+}
