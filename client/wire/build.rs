@@ -15,6 +15,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "record",
         "materializer",
         "figures",
+        "encryption",
     ]
     .map(|name| format!("proto/{name}.proto"));
     for file in &files {

@@ -1,6 +1,7 @@
 //! The configuration of a sequencer.
 use crate::order::CUTS_HELD_MAX;
 pub use crate::order::command::Redundancy;
+use dfs_keys::{KeyRing, Vault};
 use dfs_rpc::access::Gate;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,6 +37,10 @@ pub struct SequencerConfig {
     pub slowest_fsync: Duration,
     /// The gate of the process. `None`: this voter passes no table of users on.
     pub gate: Option<Gate>,
+    /// If it has a master key, the journal and the snapshot are encrypted.
+    pub vault: Vault,
+    /// The keys of the directory. The start takes them from the vault.
+    pub(crate) keys: Option<KeyRing>,
 }
 
 /// A slower disk counts as one that does not work. With a larger value, votes and entries to a voter that has
@@ -66,6 +71,8 @@ impl SequencerConfig {
             set_aside_from: CUTS_HELD_MAX / 2,
             slowest_fsync: SLOWEST_FSYNC,
             gate: None,
+            vault: Vault::default(),
+            keys: None,
         }
     }
 

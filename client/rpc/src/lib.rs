@@ -4,6 +4,7 @@
 //! - [`caller`]: the user or process that calls a role
 //! - [`access`]: who may use the cluster
 //! - [`credentials`]: access keys and tokens
+//! - [`encryption`]: shows and rotates the keys with which a process encrypts its disks
 //! - [`members`]: the keep-alive stream of a process
 //! - [`metrics`]: counters and histograms of the roles
 //! - [`serve`]: serves the roles of this process on one port
@@ -23,6 +24,7 @@ pub mod access;
 pub mod caller;
 pub mod connector;
 pub mod credentials;
+pub mod encryption;
 pub mod leading;
 pub mod lineage;
 pub mod members;

@@ -1,5 +1,6 @@
 //! Calls roles in other processes: implements their traits over one HTTP/2 connection for each address.
 mod certificates;
+mod encryption;
 mod figures;
 mod log_unit;
 mod materializer;
@@ -9,6 +10,7 @@ mod sign_in;
 mod traces;
 
 pub use certificates::RemoteCertificates;
+pub(crate) use encryption::RemoteEncryption;
 pub(crate) use figures::RemoteFigures;
 pub(crate) use log_unit::RemoteLogUnit;
 pub(crate) use materializer::RemoteMaterializer;

@@ -2,6 +2,7 @@
 mod admin;
 mod admit;
 mod certificates;
+mod encryption;
 mod entrance;
 mod figures;
 mod lasting;
@@ -18,6 +19,7 @@ pub use refusals::refused_calls;
 use crate::access::Gate;
 use crate::caller::Caller;
 use crate::credentials::Verifier;
+use crate::encryption::Encryption;
 use crate::roles::{Answers, Figures, LogUnit, Materializer, Peer, Requests, Sequencer};
 use crate::status::to_status;
 use crate::tls::{Keyring, Tls, accepted, rejection};
@@ -25,6 +27,7 @@ use crate::trace::TraceContext;
 use admit::Needs;
 use dfs_wire::limits::{MESSAGE_BYTES_MAX, PROTOCOL_VERSION};
 use dfs_wire::v1::admin_server::AdminServer;
+use dfs_wire::v1::encryption_server::EncryptionServer;
 use dfs_wire::v1::figures_server::FiguresServer;
 use dfs_wire::v1::handshake_server::{Handshake, HandshakeServer};
 use dfs_wire::v1::log_unit_server::LogUnitServer;
@@ -86,6 +89,8 @@ pub struct Roles {
     pub materializer: Option<Arc<dyn Materializer>>,
     /// The source of the process's metrics; `None` until its roles run.
     pub figures: Option<Arc<dyn Figures>>,
+    /// The keys of the process's disks; `None` until its roles run.
+    pub encryption: Option<Arc<dyn Encryption>>,
     /// Why roles of this process do not run yet, for people who ask for their state. For all other requests, such a role
     /// is absent.
     pub awaited: BTreeMap<Awaited, String>,
@@ -177,6 +182,7 @@ async fn serve_until(
                 .max_encoding_message_size(MESSAGE_BYTES_MAX),
         )
         .add_service(certificates::server(front.clone()))
+        .add_service(EncryptionServer::new(front.clone()))
         .add_service(TracesServer::new(front).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(described().build_v1().expect("our own descriptors"))
         .add_service(described().build_v1alpha().expect("our own descriptors"))

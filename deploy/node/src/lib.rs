@@ -4,6 +4,7 @@
 //! - [`directory`]: the lock and the identity of a process
 //! - `access_file`: the table of users that a process starts with
 //! - `certificate`: gives the process its certificate before its port serves
+//! - `encryption`: checks and rotates the master key of a process
 //! - [`roles`]: starts the roles of a process and registers them, over TCP or simulated
 //! - [`metrics`], `http`: report the state of a process on a separate port
 //! - [`traces`]: sends spans of sampled requests to a collector
@@ -17,6 +18,7 @@ mod access_file;
 mod certificate;
 pub mod config;
 pub mod directory;
+mod encryption;
 mod followed;
 mod http;
 pub mod metrics;

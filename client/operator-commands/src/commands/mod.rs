@@ -5,6 +5,7 @@ mod cert;
 pub(crate) mod config;
 mod connect;
 mod doctor;
+mod encrypt;
 mod fsck;
 mod gc;
 mod group;
@@ -51,6 +52,9 @@ pub enum Command {
     Balance(balance::Args),
     /// Read all contents of files on the disks now, to find and repair damage
     Scrub(scrub::Args),
+    /// Show and rotate the keys with which disks are encrypted
+    #[command(subcommand)]
+    Encrypt(encrypt::Args),
     /// List the files that cannot be read, or that lack copies or shards
     Fsck(fsck::Args),
     /// Show the groups of log units that store files
@@ -125,6 +129,7 @@ impl Command {
                 Command::Gc(_)
                     | Command::Balance(_)
                     | Command::Scrub(_)
+                    | Command::Encrypt(_)
                     | Command::Group(_)
                     | Command::Job(_)
                     | Command::User(_)
@@ -153,6 +158,7 @@ impl Command {
             Command::Scrub(_)
             | Command::Security(_)
             | Command::Cert(_)
+            | Command::Encrypt(_)
             | Command::Job(_)
             | Command::Node(_)
             | Command::Rack(_)
@@ -182,6 +188,7 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Gc(args) => Box::pin(gc::run(call, args)).await,
         Command::Balance(args) => Box::pin(balance::run(call, args)).await,
         Command::Scrub(args) => Box::pin(scrub::run(call, args)).await,
+        Command::Encrypt(args) => Box::pin(encrypt::run(call, args)).await,
         Command::Fsck(args) => Box::pin(fsck::run(call, args)).await,
         Command::Group(args) => Box::pin(group::run(call, args)).await,
         Command::Job(args) => Box::pin(job::run(call, args)).await,

@@ -1,5 +1,7 @@
 //! Finds keys that contradict each other, although each value is allowed by itself.
+use crate::config::encryption::{KEY_COMMAND, KEY_FILE, KEY_VARIABLE};
 use crate::config::{NodeConfig, RoleName};
+use dfs_keys::MasterKeys;
 use std::net::SocketAddr;
 
 /// Keys that contradict each other.
@@ -24,6 +26,7 @@ pub(crate) fn contradictions(config: &NodeConfig) -> Vec<Contradiction> {
     metrics(config, &mut found);
     external_ca(config, &mut found);
     copies(config, &mut found);
+    master_key(config, &mut found);
     found
 }
 
@@ -138,6 +141,24 @@ fn external_ca(config: &NodeConfig, found: &mut Vec<Contradiction>) {
     if let Some(file) = file {
         let allowed = "an external CA needs both tls.ca_file and tls.certificate_file";
         say(found, keys, format!("\"{}\"", file.display()), allowed);
+    }
+}
+
+/// The values are not shown, because somebody may have written the key itself there.
+fn master_key(config: &NodeConfig, found: &mut Vec<Contradiction>) {
+    for (at, (name, value)) in config.encryption.sources().into_iter().enumerate() {
+        let keys: &'static [&'static str] = match name {
+            KEY_FILE => &[KEY_FILE],
+            KEY_VARIABLE => &[KEY_VARIABLE],
+            _ => &[KEY_COMMAND],
+        };
+        if MasterKeys::parse(&value).is_ok() {
+            let allowed = "name the place of the master key, and do not write the key itself here";
+            say(found, keys, "(hidden)", allowed);
+        } else if at > 0 {
+            let allowed = "set only one of key_file, key_variable and key_command";
+            say(found, keys, "(hidden)", allowed);
+        }
     }
 }
 
