@@ -1,7 +1,9 @@
 //! What a process knows about who may use the cluster.
 //!
 //! - [`Access`]: the table of users, groups and keys at one LSN
+//! - [`capability`]: lets one user load or store certain extents
 //! - [`Gate`]: the newest table that this process has heard of, and the secret of the cluster
+pub mod capability;
 mod gate;
 mod table;
 

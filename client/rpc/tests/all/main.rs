@@ -1,6 +1,7 @@
 //! Tests calls between processes.
 
 mod callers;
+mod capabilities;
 mod leading;
 mod loopback;
 mod reflection;
