@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dfs_env::{Env, Space};
+use dfs_rpc::access::capability;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::metrics::QueueLength;
 use dfs_rpc::roles::{Answers, Connector, LogUnit, Requests};
@@ -184,23 +185,27 @@ impl LogUnit for UnitRole {
 
     async fn store(
         &self,
-        _: &Caller,
+        caller: &Caller,
         parts: Requests<v1::StorePart>,
     ) -> Result<v1::Stored, Refusal> {
         let span = self.span("unit.store");
-        let stored = span.run(self.counted(metrics::STORE, self.store_parts(&span, parts)));
+        let stored = span.run(self.counted(metrics::STORE, self.store_parts(caller, &span, parts)));
         stored.await.inspect_err(|refusal| span.refused(refusal))
     }
 
     async fn load(
         &self,
-        _: &Caller,
+        caller: &Caller,
         request: v1::LoadRequest,
     ) -> Result<Answers<v1::LoadPart>, Refusal> {
         // Only what few clients need is boxed, so that the usual load stays cheap.
         let load = self.counted(metrics::LOAD, async {
             self.check_running()?;
             check_unit(&self.ledger.config, request.unit_id)?;
+            // FOLD-B20. Everything below reads only this extent, also if it asks other units.
+            if let Some(verified) = caller.restricted() {
+                capability::check_load(verified, &request)?;
+            }
             self.ledger.metrics.loads.add(request.late_unit_id);
             let id = Id::of(request.extent, request.shard, request.group)?;
             if let Some(stored) = id.extent().to_decode() {
@@ -320,6 +325,7 @@ impl UnitRole {
 
     async fn store_parts(
         &self,
+        caller: &Caller,
         span: &Span,
         mut parts: Requests<v1::StorePart>,
     ) -> Result<v1::Stored, Refusal> {
@@ -338,6 +344,9 @@ impl UnitRole {
             ));
         };
         check_unit(&self.ledger.config, header.unit_id)?;
+        if let Some(verified) = caller.restricted() {
+            capability::check_store(verified, &header)?;
+        }
         if let Some(refusal) = self.ledger.no_new_extents() {
             return Err(refusal);
         }

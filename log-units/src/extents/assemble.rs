@@ -275,7 +275,11 @@ impl Placer for Labelled {
         let is_named =
             |unit: &v1::UnitRef| groups.iter().any(|it| it.unit_ids.contains(&unit.unit_id));
         units.retain(is_named);
-        Ok(v1::Placement { groups, units })
+        Ok(v1::Placement {
+            groups,
+            units,
+            ..v1::Placement::default()
+        })
     }
 
     async fn next_extent(&self) -> Result<v1::ExtentId, Refusal> {

@@ -138,7 +138,7 @@ impl Mending {
             shard: lacking.shard,
             generation: lacking.generation,
             label,
-            privileged: false,
+            ..v1::StoreHeader::default()
         };
         let trailer = Part::Trailer(v1::StoreTrailer { crc32c });
         let parts = data.into_iter().map(Part::Data).chain([trailer]);

@@ -12,8 +12,10 @@
 //! - `scrub.rs`: reading all extents to find damage
 //! - `doubt.rs`: copies that may be damaged
 //! - `shards.rs`: extents of which a unit holds a shard
+//! - `capabilities.rs`: who may store and load
 //! - `survey.rs`: reading the directory of a stopped unit
 //! - `extents.rs`: store and load; `format.rs`: FORMAT.md against the code
+mod capabilities;
 mod copies;
 mod damage;
 mod deletes;

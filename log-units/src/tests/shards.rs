@@ -53,7 +53,7 @@ async fn store(trio: &Trio, unit_id: u64, shard: u32, data: &Bytes, label: &Byte
         shard,
         generation: shard.min(1),
         label: label.clone(),
-        privileged: false,
+        ..v1::StoreHeader::default()
     };
     let crc32c = crc32c(data);
     let parts = [
