@@ -1,8 +1,9 @@
 //! Stores extents again if their group no longer accepts any (FOLD-B1).
-use dfs_wire::{Refusal, v1};
+use dfs_wire::{Code, Refusal, v1};
 use futures::TryStreamExt;
 
 use crate::extents::Extents;
+use crate::writer::Writer;
 
 impl Extents {
     /// Copies the extents that lie in frozen groups to open groups, and returns all extents. Reads the bytes from the
@@ -30,12 +31,38 @@ impl Extents {
             let holders = placement.holders(run[0].group, false).await?;
             let writer = self.writer(Some(bytes), holders.group.redundancy);
             let mut writer = writer.compressed(run[0].codec());
-            let mut parts = self.read_parts(run, 0..bytes, None);
-            while let Some(part) = parts.try_next().await? {
-                writer.push_part(part).await?;
-            }
+            self.copy_own(run, &mut writer, holders.group.redundancy.as_ref())
+                .await?;
             stored.extend(writer.finish().await?.extents);
         }
         Ok(stored)
+    }
+
+    /// Gives the bytes of extents that this session has stored to a writer. No file has them yet, so the capability for
+    /// storing is used to load them. It is renewed with the open groups for `redundancy`.
+    async fn copy_own(
+        &self,
+        extents: &[v1::ExtentRef],
+        writer: &mut Writer,
+        redundancy: Option<&v1::Redundancy>,
+    ) -> Result<(), Refusal> {
+        let (placement, health) = (&self.shared.placement, &self.shared.health);
+        let read = |from| self.read_with(extents, &[placement.capability()], from..u64::MAX, None);
+        let (mut parts, mut copied, mut is_fresh) = (read(0), 0, false);
+        loop {
+            match parts.try_next().await {
+                Ok(None) => return Ok(()),
+                Ok(Some(part)) => {
+                    (copied, is_fresh) = (copied + part.length(), false);
+                    writer.push_part(part).await?;
+                }
+                Err(refusal) if refusal.code() == Code::Denied && !is_fresh => {
+                    placement.forget_capabilities();
+                    placement.open(redundancy, &[], health).await?;
+                    (parts, is_fresh) = (read(copied), true);
+                }
+                Err(refusal) => return Err(refusal),
+            }
+        }
     }
 }

@@ -79,6 +79,7 @@ pub(crate) async fn load(
     let wanted = piece.offset..piece.offset + piece.length;
     let reading = Reading {
         extent: piece.extent,
+        capability: piece.capability.clone(),
         shared,
         file,
     };
@@ -111,6 +112,7 @@ pub(crate) async fn load(
 struct Reading {
     shared: Arc<Shared>,
     extent: v1::ExtentRef,
+    capability: Bytes,
     file: Option<Arc<str>>,
 }
 
@@ -121,6 +123,7 @@ impl Reading {
             offset: range.start,
             length: range.end - range.start,
             shard: 0,
+            capability: self.capability.clone(),
         };
         let parts = load_stored(self.shared.clone(), piece, self.file.clone()).await?;
         Ok(match <[Bytes; 1]>::try_from(parts) {

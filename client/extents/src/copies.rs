@@ -46,7 +46,7 @@ pub(crate) async fn load(
         match shared.alarm.within(asking.patience, next).await {
             Some(Some((_, Ok(loaded)))) => return Ok(loaded.bytes),
             Some(Some((member, Err(refusal)))) => {
-                shared.health.failed(member.unit_id);
+                shared.health.refused(member.unit_id, &refusal);
                 failures.add(&member, refusal);
                 asking.start_next(None);
             }

@@ -31,6 +31,8 @@ pub(crate) struct Failures {
     /// Holders that may serve the piece later.
     unserved: Vec<String>,
     last: Option<Refusal>,
+    /// A holder has refused the capability. It may serve the piece with a new one.
+    denied: Option<Refusal>,
     is_any_there: bool,
     is_any_dead: bool,
     is_any_reaped: bool,
@@ -52,6 +54,10 @@ impl Failures {
         let id = member.unit_id;
         if matches!(refusal.code(), Code::Corrupt) {
             tracing::warn!(unit = id, %refusal, "a copy is damaged");
+        }
+        if refusal.code() == Code::Denied {
+            self.denied = Some(refusal);
+            return;
         }
         self.is_any_reaped |= refusal.code() == Code::Reaped;
         let never = [Code::Corrupt, Code::Absent, Code::Lost, Code::Reaped];
@@ -91,6 +97,9 @@ impl Failures {
     /// Explains that a holder may serve the piece later, unless a holder said that waiting does not help.
     /// `all_listed`: each holder has an address.
     pub(crate) fn unserved(mut self, piece: &Piece, all_listed: bool) -> Unserved {
+        if let Some(denied) = self.denied.take() {
+            return denied.into();
+        }
         let last = match self.last.take() {
             None if all_listed => return self.lost(piece),
             None => {

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dfs_env::{Backoff, Env};
-use dfs_wire::v1;
+use dfs_rpc::access::capability::concerns_caller;
+use dfs_wire::{Refusal, v1};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -196,7 +197,11 @@ impl Health {
         }
     }
 
-    pub(crate) fn failed(&self, unit_id: u64) {
+    /// Counts a refusal against the unit, unless it concerns only the caller.
+    pub(crate) fn refused(&self, unit_id: u64, refusal: &Refusal) {
+        if concerns_caller(refusal) {
+            return; // EXTENTS-C1
+        }
         let until = self.env.now() + SUSPECT_FOR;
         let mut state = self.state.lock();
         state.units.entry(unit_id).or_default().suspect_until = Some(until);

@@ -33,6 +33,8 @@
 //! - R3 Only the extent that a reader needs now may be loaded without a share of the read-ahead budget.
 //! - R4 Late answers cause at most 4 % more requests to units, and 8 more of a new client. Only the requests that wait
 //!   for a unit when it proves slow are made again beside these.
+//! - C1 A refused capability counts against no unit and no group. A writer asks the placer for a new one; a read ends
+//!   with `Denied`, and its caller does so. A unit that does not know the key yet is asked again (FOLD-B20).
 
 mod again;
 mod alarm;

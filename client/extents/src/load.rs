@@ -21,6 +21,8 @@ pub(crate) struct Piece {
     /// 0: the piece belongs to the whole extent. Otherwise it belongs to the shard with this number, counted from 1:
     /// `extent.stored_length` is the length of the shard, and no record has its checksum.
     pub(crate) shard: u32,
+    /// Lets this client load the extent; empty if it needs none.
+    pub(crate) capability: Bytes,
 }
 
 /// The answer of a member.
@@ -81,6 +83,7 @@ async fn load_at(
         shard: piece.shard,
         group: piece.extent.group,
         late_unit_id: late.unwrap_or_default(),
+        capability: piece.capability.clone(),
     };
     let begun = async {
         shared

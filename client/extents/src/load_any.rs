@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dfs_wire::Refusal;
+use dfs_wire::{Code, Refusal};
 
 use crate::coding::Scheme;
 use crate::extents::{Shared, stopped};
@@ -36,6 +36,9 @@ pub(crate) async fn load_stored(
             away,
             is_damaged,
         } = unserved;
+        if refusal.code() == Code::Denied {
+            return Err(refusal); // only the caller can get another capability
+        }
         let waited = shared.env.now().saturating_duration_since(begun);
         // The cached list of the group may be out of date. Only a fresh list can prove that the piece is lost or its
         // holders are away.

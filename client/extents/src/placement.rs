@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use dfs_env::Env;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
@@ -25,6 +26,8 @@ const GROUPS_MAX: usize = 4096;
 pub(crate) struct Holders {
     pub(crate) group: v1::Group,
     pub(crate) units: Vec<v1::UnitRef>,
+    /// Lets this client store extents in the group. Only [`PlacementCache::open`] sets it, if the client needs one.
+    pub(crate) capability: Bytes,
 }
 
 impl Holders {
@@ -48,11 +51,15 @@ struct State {
     epoch: u64,
     groups: Recent<Holders>,
     turn: usize,
+    /// The capability that came with the last open groups.
+    capability: Bytes,
 }
 
 struct Open {
     groups: Vec<u64>,
     since: Instant,
+    /// It lasts much longer than [`OPEN_FOR`].
+    capability: Bytes,
 }
 
 impl PlacementCache {
@@ -65,6 +72,7 @@ impl PlacementCache {
                 epoch: 0,
                 groups: Recent::new(GROUPS_MAX),
                 turn: 0,
+                capability: Bytes::new(),
             }),
         }
     }
@@ -88,18 +96,21 @@ impl PlacementCache {
             .placer
             .place(redundancy.cloned(), failed.to_vec())
             .await?;
-        let open: Vec<u64> = answer.groups.iter().map(|group| group.group).collect();
+        let open = Open {
+            groups: answer.groups.iter().map(|group| group.group).collect(),
+            since: self.env.now(),
+            capability: answer.capability.clone(),
+        };
         let holders = {
             let mut state = self.state.lock();
             state.learn(answer);
+            state.capability = open.capability.clone();
             state.enter(self.placer.epoch());
             state.turn = state.turn.wrapping_add(1);
             let holders = state.one_of(&open, health);
             // The settings changed after the question was sent. This answer is used once, and not cached.
             if epoch == state.epoch {
-                let since = self.env.now();
-                let groups = open;
-                state.open.insert(key, Open { groups, since });
+                state.open.insert(key, open);
             }
             holders
         };
@@ -118,7 +129,7 @@ impl PlacementCache {
         if now.duration_since(open.since) > OPEN_FOR {
             return None;
         }
-        state.one_of(&open.groups, health)
+        state.one_of(open, health)
     }
 
     /// Notes that this group failed a writer, so it is not offered again by this client.
@@ -127,6 +138,16 @@ impl PlacementCache {
         for open in state.open.values_mut() {
             open.groups.retain(|known| *known != group);
         }
+    }
+
+    /// Forgets all open groups, so that the next writer gets a new capability.
+    pub(crate) fn forget_capabilities(&self) {
+        self.state.lock().open.clear();
+    }
+
+    /// Returns the newest capability for the extents of this client's session. It may have expired.
+    pub(crate) fn capability(&self) -> Bytes {
+        self.state.lock().capability.clone()
     }
 
     /// Returns the units of a group. `refresh`: the cached answer was of no use, so the placer is asked again.
@@ -155,15 +176,21 @@ impl State {
     }
 
     /// Returns one of the open groups with the fewest units that are slow or failed lately, each in turn.
-    fn one_of(&self, open: &[u64], health: &Health) -> Option<Holders> {
-        let known = open.iter().filter_map(|group| self.groups.get(*group));
+    fn one_of(&self, open: &Open, health: &Health) -> Option<Holders> {
+        let known = open
+            .groups
+            .iter()
+            .filter_map(|group| self.groups.get(*group));
         let known: Vec<(usize, &Holders)> = known
             .map(|holders| (health.unwell(&holders.units), holders))
             .collect();
         let fewest = known.iter().map(|(unwell, _)| *unwell).min()?;
         let best = known.iter().filter(|(unwell, _)| *unwell == fewest);
         let best: Vec<&Holders> = best.map(|(_, holders)| *holders).collect();
-        best.get(self.turn % best.len()).map(|it| (*it).clone())
+        Some(Holders {
+            capability: open.capability.clone(),
+            ..(*best.get(self.turn % best.len())?).clone()
+        })
     }
 
     fn learn(&mut self, answer: v1::Placement) {
@@ -178,8 +205,12 @@ impl State {
                 .iter()
                 .filter_map(|id| units.get(id).cloned())
                 .collect();
-            self.groups
-                .learn(group.group, Holders { group, units: held });
+            let holders = Holders {
+                group,
+                units: held,
+                capability: Bytes::new(),
+            };
+            self.groups.learn(holders.group.group, holders);
         }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dfs_env::Task;
+use dfs_rpc::access::capability::Finder;
 use dfs_rpc::trace::carried;
 use dfs_wire::{Refusal, v1};
 use futures::stream::{self, BoxStream, StreamExt};
@@ -39,10 +40,22 @@ impl Extents {
         range: Range<u64>,
         file: Option<&str>,
     ) -> Parts {
+        self.read_with(extents, &[], range, file)
+    }
+
+    /// Does the same with the capabilities that a materializer has sent with these extents. The stream ends with
+    /// `Denied` when they have expired (EXTENTS-C1).
+    pub fn read_with(
+        &self,
+        extents: &[v1::ExtentRef],
+        capabilities: &[Bytes],
+        range: Range<u64>,
+        file: Option<&str>,
+    ) -> Parts {
         let reading = Reading {
             shared: self.shared.clone(),
             file: file.map(Arc::from),
-            pieces: pieces(extents, range),
+            pieces: pieces(extents, capabilities, range),
             coming: VecDeque::new(),
             ready: VecDeque::new(),
         };
@@ -54,7 +67,8 @@ impl Extents {
 }
 
 /// Returns the pieces of extents that make up `range`.
-fn pieces(extents: &[v1::ExtentRef], range: Range<u64>) -> VecDeque<Piece> {
+fn pieces(extents: &[v1::ExtentRef], capabilities: &[Bytes], range: Range<u64>) -> VecDeque<Piece> {
+    let mut finder = Finder::new(capabilities);
     let mut pieces = VecDeque::new();
     let mut at = 0u64;
     for extent in extents {
@@ -67,6 +81,7 @@ fn pieces(extents: &[v1::ExtentRef], range: Range<u64>) -> VecDeque<Piece> {
                 offset: extent.skip + from as u32,
                 length: (to - from) as u32,
                 shard: 0,
+                capability: extent.extent.map(|id| finder.find(id)).unwrap_or_default(),
             });
         }
         at += length;

@@ -238,6 +238,7 @@ impl<'a> Gathering<'a> {
             offset: self.rows.start,
             length: self.rows.end - self.rows.start,
             shard: shard + 1,
+            capability: self.piece.capability.clone(),
         };
         self.loading.push(Box::pin(async move {
             (shard, load_from(shared, unit, &piece, late).await)
@@ -258,7 +259,7 @@ impl<'a> Gathering<'a> {
             Ok(bytes) => drop(self.held.insert(shard, bytes)),
             Err(refusal) => {
                 if let Some(unit) = self.holders.holder(shard) {
-                    self.shared.health.failed(unit.unit_id);
+                    self.shared.health.refused(unit.unit_id, &refusal);
                     self.failures.add(unit, refusal);
                 }
                 self.start_others(self.loading.len());
@@ -416,6 +417,7 @@ mod tests {
             offset: 0,
             length,
             shard: 0,
+            capability: Bytes::new(),
         };
         let (first, third) = (Bytes::from("first"), Bytes::from("third"));
         check_whole(&piece(10), &[first.clone(), third.clone()]).unwrap();

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use dfs_rpc::access::capability::terms_of;
 use dfs_wire::{Code, Refusal, v1};
 use futures::future::join_all;
 
@@ -34,6 +35,12 @@ pub(crate) async fn store(
         let refusal = match place(&shared, redundancy.as_ref(), &failed).await {
             Ok((holders, extent)) => match store_in(&shared, &holders, extent, &cut).await {
                 Ok(stored) => return Ok(stored),
+                // EXTENTS-C1: the group has not failed.
+                Err(refusal) if refusal.code() == Code::Denied => {
+                    shared.placement.forget_capabilities();
+                    refused += 1;
+                    refusal
+                }
                 Err(refusal) => {
                     let group = holders.group.group;
                     tracing::info!(group, %refusal, "storing an extent in another group");
@@ -73,7 +80,14 @@ async fn place(
 ) -> Result<(Holders, v1::ExtentId), Refusal> {
     let placement = &shared.placement;
     let holders = placement.open(redundancy, failed, &shared.health).await?;
-    Ok((holders, shared.placer.next_extent().await?))
+    let extent = shared.placer.next_extent().await?;
+    if terms_of(&holders.capability).is_none_or(|terms| terms.session == extent.session) {
+        return Ok((holders, extent));
+    }
+    // The session was opened after the groups were offered.
+    placement.forget_capabilities();
+    let holders = Box::pin(placement.open(redundancy, failed, &shared.health)).await?;
+    Ok((holders, extent))
 }
 
 async fn store_in(
@@ -96,6 +110,7 @@ async fn store_in(
         group: group.group,
         length: cut.length,
         privileged: shared.config.privileged,
+        capability: holders.capability.clone(),
         ..v1::StoreHeader::default()
     };
     match Scheme::of(&holders.group)? {

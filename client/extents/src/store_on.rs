@@ -38,7 +38,7 @@ pub(crate) async fn store_on(
             time: shared.env.now().saturating_duration_since(begun),
         }),
         Err(refusal) => {
-            shared.health.failed(unit_id);
+            shared.health.refused(unit_id, &refusal);
             Err(refusal)
         }
     }
@@ -59,13 +59,15 @@ async fn store_at(
     };
     let storing = async {
         let unit = shared.unit(member).await?;
-        match send(unit, &header, cut).await {
-            Err(refusal) if !matches!(refusal.code(), Code::NoSpace | Code::Busy) => {
+        match send_until_known(shared, unit, &header, cut).await {
+            Err(refusal)
+                if !matches!(refusal.code(), Code::NoSpace | Code::Busy | Code::Denied) =>
+            {
                 tracing::info!(unit = unit_id, %refusal, "storing an extent again on this unit");
                 // The unit ends the first attempt when it notices that the connection is broken.
                 shared.pause(0).await;
                 let unit = shared.unit(member).await?;
-                send(unit, &header, cut).await
+                send_until_known(shared, unit, &header, cut).await
             }
             sent => sent,
         }
@@ -76,6 +78,24 @@ async fn store_at(
         let why = "the unit did not answer in time";
         Err(Refusal::new(Code::Unavailable, what, why))
     })
+}
+
+/// Sends the bytes again while the unit has not heard of the key that signed the capability. The caller limits the time.
+async fn send_until_known(
+    shared: &Shared,
+    unit: Arc<dyn LogUnit>,
+    header: &v1::StoreHeader,
+    cut: &Cut,
+) -> Result<(), Refusal> {
+    let mut round = 0;
+    loop {
+        match send(unit.clone(), header, cut).await {
+            Err(refusal) if refusal.code() == Code::NotYet && !shared.env.is_crashed() => {}
+            sent => return sent,
+        }
+        shared.pause(round).await;
+        round += 1;
+    }
 }
 
 async fn send(unit: Arc<dyn LogUnit>, header: &v1::StoreHeader, cut: &Cut) -> Result<(), Refusal> {

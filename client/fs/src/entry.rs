@@ -105,6 +105,8 @@ pub struct Entry {
     pub link_target: Bytes,
     /// Present only if the caller requested it.
     pub content: Option<v1::Content>,
+    /// Let this user load the extents of `content` for some minutes. Empty if the user needs none.
+    pub capabilities: Vec<Bytes>,
     /// Present only if the caller requested them. Sorted by name.
     pub xattrs: Vec<v1::Xattr>,
     /// Permissions of further users and groups (as in `AclSet`). If it is present, the group bits of `mode` are its
@@ -193,6 +195,7 @@ impl Entry {
             subdirectories: wire.subdirectories,
             link_target: wire.link_target,
             content: wire.content,
+            capabilities: wire.capabilities,
             xattrs: wire.xattrs,
             acl: wire.acl,
             default_acl: wire.default_acl,

@@ -42,6 +42,7 @@ impl Placer for Placing {
             redundancy,
             failed_groups,
             is_question: false,
+            session: self.session.open().map_or(0, |(session, _)| session),
         }))
         .await
     }

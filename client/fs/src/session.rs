@@ -232,7 +232,7 @@ impl Session {
     }
 
     /// Returns the open session and the address of the primary that granted it.
-    fn open(&self) -> Option<(u64, String)> {
+    pub(crate) fn open(&self) -> Option<(u64, String)> {
         if let Some(Ok(grant)) = &self.state.borrow().granted {
             return Some((grant.session, grant.primary.clone()));
         }

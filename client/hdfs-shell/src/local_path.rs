@@ -228,6 +228,7 @@ fn entry_of(path: &Path, metadata: &Metadata) -> Entry {
         subdirectories: None,
         link_target: Bytes::new(),
         content: None,
+        capabilities: Vec::new(),
         xattrs: Vec::new(),
         acl: None,
         default_acl: None,

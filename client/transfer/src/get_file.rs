@@ -64,6 +64,7 @@ async fn once(
         path: path.to_owned(),
         entry: Entry {
             content: None,
+            capabilities: Vec::new(),
             ..entry.clone()
         },
         skip: get.options.skip,

@@ -36,8 +36,7 @@ pub(super) async fn get(
     let (open, there) = begun;
     add(&get.tally.progress.skipped_bytes, there);
     let range = (there > 0).then_some(there..entry.size);
-    let shown = remote.to_string();
-    let mut parts = get.fs.read_parts(&shown, entry.content.as_ref(), range)?;
+    let mut parts = get.fs.read_entry(remote, get.when, entry, range)?;
     while let Some(part) = parts.try_next().await? {
         let length = part.length();
         let (writing, file) = (target.clone(), open.file.clone());

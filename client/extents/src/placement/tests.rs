@@ -28,7 +28,7 @@ impl Placer for Turning {
         };
         Ok(v1::Placement {
             groups: vec![group],
-            units: Vec::new(),
+            ..v1::Placement::default()
         })
     }
 
@@ -86,7 +86,7 @@ impl Placer for All {
         });
         Ok(v1::Placement {
             groups: groups.collect(),
-            units: Vec::new(),
+            ..v1::Placement::default()
         })
     }
 
@@ -101,5 +101,19 @@ async fn old_groups_are_found_however_many_newer_ones_are_known() {
     for group in (1..=GROUPS_MAX as u64 + 2).rev() {
         let found = cache.holders(group, false).await;
         assert_eq!(found.map(|found| found.group.group), Ok(group));
+    }
+}
+
+#[tokio::test]
+async fn a_refused_capability_leaves_the_unit_well() {
+    let health = Health::new(Env::real());
+    let units = [v1::UnitRef {
+        unit_id: 1,
+        live: true,
+        ..v1::UnitRef::default()
+    }];
+    for (code, unwell) in [(Code::Denied, 0), (Code::NotYet, 0), (Code::Unavailable, 1)] {
+        health.refused(1, &Refusal::new(code, "a load", "a test"));
+        assert_eq!(health.unwell(&units), unwell, "{code:?}");
     }
 }

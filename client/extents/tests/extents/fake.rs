@@ -35,6 +35,8 @@ pub(crate) enum Fault {
     /// Reports another extent as stored.
     StoresOther,
     Absent,
+    /// Refuses loads because it has not heard of the key of their capability.
+    LacksKey,
     /// Flips this bit of the data it sends.
     FlipsBit(usize),
     /// Flips this bit and sends checksums that match the wrong data.
@@ -55,6 +57,8 @@ pub(crate) enum Fault {
 pub(crate) struct Unit {
     pub(crate) fault: Mutex<Fault>,
     pub(crate) extents: Mutex<BTreeMap<Key, Kept>>,
+    /// The only capability that it accepts. The placer gives that of the first unit.
+    pub(crate) capability: Mutex<Bytes>,
     pub(crate) loads: AtomicU64,
     pub(crate) held_bytes: AtomicU64,
     pub(crate) released: Notify,
@@ -80,6 +84,14 @@ fn key(extent: Option<v1::ExtentId>, shard: u32) -> Key {
 impl Unit {
     fn fault(&self) -> Fault {
         *self.fault.lock()
+    }
+
+    fn check(&self, capability: &Bytes) -> Result<(), Refusal> {
+        match self.fault() {
+            Fault::LacksKey => Err(Refusal::new(Code::NotYet, "a capability", "a fake")),
+            _ if *self.capability.lock() == *capability => Ok(()),
+            _ => Err(Refusal::new(Code::Denied, "a capability", "a fake")),
+        }
     }
 
     /// Waits as long as the unit takes for its next answer.
@@ -165,6 +177,7 @@ impl LogUnit for Unit {
             }
         }
         let header = header.expect("a header first");
+        self.check(&header.capability)?;
         assert_eq!(header.length as usize, data.len());
         assert_eq!(
             sum,
@@ -214,6 +227,7 @@ impl LogUnit for Unit {
         request: v1::LoadRequest,
     ) -> Result<Answers<v1::LoadPart>, Refusal> {
         let turn = self.loads.fetch_add(1, Ordering::SeqCst);
+        self.check(&request.capability)?;
         self.take_time(turn).await;
         if self.fault() == Fault::Hangs {
             std::future::pending::<()>().await;
@@ -322,6 +336,7 @@ impl Cluster {
         v1::Placement {
             groups: groups.collect(),
             units: units.collect(),
+            capability: Bytes::new(),
         }
     }
 }
@@ -340,8 +355,11 @@ impl Placer for Cluster {
         }
         let offered = self.offered.load(Ordering::SeqCst);
         let groups = placement.groups.into_iter().take(offered).collect();
+        let first = self.units.values().next().expect("a unit");
+        let capability = first.capability.lock().clone();
         Ok(v1::Placement {
             groups,
+            capability,
             ..placement
         })
     }

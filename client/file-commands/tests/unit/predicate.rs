@@ -24,6 +24,7 @@ fn entry() -> Entry {
         subdirectories: None,
         link_target: Bytes::new(),
         content: None,
+        capabilities: Vec::new(),
         xattrs: Vec::new(),
         acl: None,
         default_acl: None,

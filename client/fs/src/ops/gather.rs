@@ -35,7 +35,8 @@ impl Fs {
         let (name, extents) = (at.to_string(), &self.shared.extents);
         let storage = self.storage_like(at, &last).await?;
         let mut writer = self.writer(storage, Some(replaced));
-        let mut parts = extents.read_parts(short, 0..replaced, Some(&name));
+        let mut parts =
+            extents.read_with(short, &last.entry.capabilities, 0..replaced, Some(&name));
         while let Some(part) = parts.try_next().await? {
             writer.push_part(part).await?;
         }

@@ -38,6 +38,16 @@ impl Reading {
     }
 }
 
+/// Says where a content comes from.
+#[derive(Default)]
+struct Origin<'a> {
+    /// The offset in the file at which the first extent of the content begins.
+    begins: u64,
+    capabilities: &'a [Bytes],
+    /// With the version of the file, a read continues if its extents move or its capabilities expire.
+    version: Option<Version>,
+}
+
 impl Fs {
     /// Reads the bytes `range` of a file (`None`: all). Follows symlinks. Ignores the part of the range that lies
     /// beyond the end of the file. If all bytes are read, they have the checksum of the record, or the stream ends
@@ -108,14 +118,12 @@ impl Fs {
                 false => refusal,
             });
         }
-        let version = Version {
-            fs: self.clone(),
-            at: at.clone(),
-            lsn: entry.lsn,
+        let origin = Origin {
+            begins,
+            capabilities: &entry.capabilities,
+            version: Some(Version::of(self, at, When::Lsn(entry.lsn), &entry)),
         };
-        let name = at.to_string();
-        let content = entry.content.as_ref();
-        let parts = self.read_from(&name, content, begins, Some(version), range)?;
+        let parts = self.read_from(&at.to_string(), entry.content.as_ref(), origin, range)?;
         let (fs, then) = (self.clone(), When::Lsn(entry.lsn));
         let bytes = filled(parts).or_else(move |refusal| {
             let fs = fs.clone();
@@ -125,7 +133,26 @@ impl Fs {
         Ok(Reading { entry, bytes })
     }
 
-    /// Reads content that is already known. `name` is for refusals.
+    /// Reads an entry that was looked up with all of its content at `at` and `when`, and returns holes as holes. Renews
+    /// its capabilities when they have expired.
+    pub fn read_entry(
+        &self,
+        at: &Address,
+        when: When,
+        entry: &Entry,
+        range: Option<Range<u64>>,
+    ) -> Result<Parts, Refusal> {
+        let expires = !entry.capabilities.is_empty();
+        let origin = Origin {
+            begins: 0,
+            capabilities: &entry.capabilities,
+            version: expires.then(|| Version::of(self, at, when, entry)),
+        };
+        self.read_from(&at.to_string(), entry.content.as_ref(), origin, range)
+    }
+
+    /// Reads content that is already known. `name` is for refusals. A user whom permissions limit can read extents only
+    /// with [`Fs::read_entry`] or [`Fs::read`].
     pub fn read_content(
         &self,
         name: &str,
@@ -142,17 +169,14 @@ impl Fs {
         content: Option<&v1::Content>,
         range: Option<Range<u64>>,
     ) -> Result<Parts, Refusal> {
-        self.read_from(name, content, 0, None, range)
+        self.read_from(name, content, Origin::default(), range)
     }
 
-    /// Does the same if the first extent of `content` begins in the middle of the file. With the version of the file, the read
-    /// continues if its extents move.
     fn read_from(
         &self,
         name: &str,
         content: Option<&v1::Content>,
-        begins: u64,
-        version: Option<Version>,
+        origin: Origin<'_>,
         range: Option<Range<u64>>,
     ) -> Result<Parts, Refusal> {
         let Some(content) = content else {
@@ -169,10 +193,11 @@ impl Fs {
             return Ok(source_of(bytes));
         }
         let whole = range == (0..content.size);
+        let begins = origin.begins;
         let within = range.start.saturating_sub(begins)..range.end.saturating_sub(begins);
         let extents = &self.shared.extents;
-        let parts = extents.read_parts(&content.extents, within, Some(name));
-        let parts = match version {
+        let parts = extents.read_with(&content.extents, origin.capabilities, within, Some(name));
+        let parts = match origin.version {
             Some(version) => resumed(version, parts, range),
             None => parts,
         };

@@ -1,5 +1,5 @@
 //! Continues a read whose extents have moved to other groups since they were looked up, because the file gets another
-//! redundancy (FOLD-B13).
+//! redundancy (FOLD-B13), or whose capabilities have expired (FOLD-B20).
 
 use std::ops::Range;
 
@@ -8,14 +8,19 @@ use dfs_wire::{Code, Refusal};
 use futures::stream::{StreamExt, TryStreamExt, try_unfold};
 
 use crate::address::Address;
+use crate::entry::Entry;
 use crate::fs::Fs;
 use crate::when::When;
 
 /// The version of a file that is read.
 pub(super) struct Version {
-    pub(super) fs: Fs,
-    pub(super) at: Address,
-    pub(super) lsn: u64,
+    fs: Fs,
+    at: Address,
+    /// The moment at which it was looked up.
+    when: When,
+    inode: u64,
+    /// The LSN of the record that made it.
+    lsn: u64,
 }
 
 struct Resumed {
@@ -27,7 +32,8 @@ struct Resumed {
     is_fresh: bool,
 }
 
-/// Looks the same version up again if units have deleted an extent. `parts` are the bytes `range` of the file.
+/// Looks the same version up again if units have deleted an extent or refuse a capability. `parts` are the bytes `range`
+/// of the file.
 pub(super) fn resumed(version: Version, parts: Parts, range: Range<u64>) -> Parts {
     let resumed = Resumed {
         version,
@@ -48,11 +54,18 @@ pub(super) fn resumed(version: Version, parts: Parts, range: Range<u64>) -> Part
             };
             // A unit that was started again does not know what it has deleted.
             let is_gone = matches!(refusal.code(), Code::Trimmed | Code::Lost);
-            if !is_gone || resumed.is_fresh {
+            let is_denied = refusal.code() == Code::Denied;
+            if !(is_gone || is_denied) || resumed.is_fresh {
                 return Err(refusal);
             }
-            let found = resumed.version.parts(resumed.left.clone()).await;
-            resumed.parts = found.map_err(|_| refusal)?;
+            let (version, left) = (&resumed.version, resumed.left.clone());
+            resumed.parts = match is_denied {
+                true => Box::pin(version.renewed(left)).await?,
+                false => version
+                    .parts(version.when, left)
+                    .await
+                    .map_err(|_| refusal)?,
+            };
             resumed.is_fresh = true;
         }
     });
@@ -60,11 +73,37 @@ pub(super) fn resumed(version: Version, parts: Parts, range: Range<u64>) -> Part
 }
 
 impl Version {
-    async fn parts(&self, range: Range<u64>) -> Result<Parts, Refusal> {
-        let (fs, when) = (&self.fs, When::Lsn(self.lsn));
+    pub(super) fn of(fs: &Fs, at: &Address, when: When, entry: &Entry) -> Version {
+        Version {
+            fs: fs.clone(),
+            at: at.clone(),
+            when,
+            inode: entry.inode,
+            lsn: entry.lsn,
+        }
+    }
+
+    /// Reads with new capabilities. A read may last longer than the retention, if the file does not change.
+    async fn renewed(&self, range: Range<u64>) -> Result<Parts, Refusal> {
+        match self.parts(self.when, range.clone()).await {
+            Err(too_old) if too_old.code() == Code::Trimmed => {
+                self.parts(When::Head, range).await.map_err(|_| too_old)
+            }
+            found => found,
+        }
+    }
+
+    async fn parts(&self, when: When, range: Range<u64>) -> Result<Parts, Refusal> {
+        let (fs, name) = (&self.fs, self.at.to_string());
         let found = fs.stat_with_extents(&self.at, when, range.clone()).await?;
+        let entry = &found.entry.value;
+        let is_same = entry.inode == self.inode && entry.lsn == self.lsn;
+        if !is_same && !matches!(when, When::Lsn(_)) {
+            let why = "it was changed while it was read";
+            return Err(Refusal::new(Code::Conflict, name, why).advice("Read it again"));
+        }
         let within = range.start - found.begins..range.end - found.begins;
         let extents = &fs.shared.extents;
-        Ok(extents.read_parts(found.extents(), within, Some(&self.at.to_string())))
+        Ok(extents.read_with(found.extents(), &entry.capabilities, within, Some(&name)))
     }
 }

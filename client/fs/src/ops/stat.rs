@@ -138,6 +138,8 @@ impl Fs {
             found.ends = next.ends;
             let content = found.entry.value.content.get_or_insert_default();
             content.extents.extend_from_slice(next.extents());
+            let capabilities = next.entry.value.capabilities;
+            found.entry.value.capabilities.extend(capabilities);
         }
         Ok(found)
     }

@@ -384,7 +384,7 @@ impl Act {
             }
             let moved = moved.clone();
             let read = fs.stat_with_content(&from, when).await?.value;
-            let parts = fs.read_parts(&from.to_string(), read.content.as_ref(), None)?;
+            let parts = fs.read_entry(&from, when, &read, None)?;
             let counted = parts.inspect(move |part| {
                 let length = part.as_ref().map_or(0, Part::length);
                 moved.add(length);

@@ -34,6 +34,7 @@ pub(crate) fn placement() -> v1::Placement {
     v1::Placement {
         groups: vec![group],
         units: vec![unit],
+        ..v1::Placement::default()
     }
 }
 
