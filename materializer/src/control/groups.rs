@@ -157,6 +157,7 @@ impl Groups {
             let placement = v1::Placement {
                 groups: usable,
                 units,
+                ..v1::Placement::default()
             };
             return Ok(Offer::Groups(placement, new.ok().filter(|_| more)));
         }

@@ -36,6 +36,7 @@
 //!   has caught up; `suspect.rs`: replaces a wrong state
 //! - `streams.rs`: receives requests and sends answers; `requester.rs`: the streams and tasks that wait for an answer from
 //!   the shard; `gathered.rs`: the reads of several clients that are answered together
+//! - `capabilities.rs`: adds capabilities for extents to answers
 //! - `lanes.rs`: appends; `traced.rs`: spans of sampled requests; `notes.rs`: log messages; `metrics.rs`: counts
 //! - `handover.rs`: offers the shard to another replica while this store cannot accept writes
 //! - `expiry.rs`: the time that decides about deletions; `entered_times.rs`: times that people enter while log time is ahead
@@ -44,6 +45,7 @@ mod affected;
 mod agreement;
 mod boundary;
 mod campaigns;
+mod capabilities;
 mod carry_out;
 mod config;
 mod converting;

@@ -122,7 +122,7 @@ impl Placer for Own {
         let place = v1::Place {
             redundancy,
             failed_groups,
-            is_question: false,
+            ..v1::Place::default()
         };
         match ask(&self.hub, Work::Place(place)).await?.body {
             Body::Placement(placement) => Ok(placement),
@@ -213,7 +213,11 @@ pub(super) async fn known(hub: &RoleHub, ids: Vec<u64>) -> Result<Vec<v1::Group>
 
 pub(super) fn placement(hub: &RoleHub, groups: Vec<v1::Group>) -> v1::Placement {
     let units = Units::new(&hub.members()).of(&groups);
-    v1::Placement { groups, units }
+    v1::Placement {
+        groups,
+        units,
+        ..v1::Placement::default()
+    }
 }
 
 fn only_loads() -> Refusal {

@@ -464,7 +464,11 @@ fn groups(hub: &RoleHub, seen: &Seen, ids: &[u64]) -> Result<v1::Placement, Refu
         groups.push(group.ok_or_else(unknown)?);
     }
     let units = Units::new(&hub.members()).of(&groups);
-    Ok(v1::Placement { groups, units })
+    Ok(v1::Placement {
+        groups,
+        units,
+        ..v1::Placement::default()
+    })
 }
 
 fn view_of(asked: &Asked) -> v1::View {

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::capabilities::Recipient;
 use super::config::{
     ARRIVALS_MAX, COMMANDS_MAX, DEADLINE_DEFAULT, DEADLINE_MAX, MaterializerConfig, REQUESTS_CHUNK,
 };
@@ -323,6 +324,7 @@ async fn take_in(
     for mut request in requests {
         let counted = Counted::of(&request, now);
         let reply = stream.reply_to(request.id, counted, span_of(hub, &request, counted));
+        let reply = reply.for_recipient(Recipient::of(caller, &request));
         let deadline = now + deadline_of(&request);
         let asked = request.op.take();
         if let Some(Asked::Plan(_)) = asked {

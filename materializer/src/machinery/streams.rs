@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::{Notify, Semaphore};
 
+use super::capabilities::Recipient;
 use super::config::{ANSWER_BYTES_MAX, ANSWERS_MAX, HELD_BYTES_MAX, STREAM_REQUESTS_MAX};
 use super::metrics::{Counted, Metrics};
 
@@ -90,6 +91,7 @@ impl Stream {
             id,
             counted,
             span,
+            recipient: None,
         }
     }
 
@@ -216,9 +218,16 @@ pub(crate) struct Reply {
     counted: Counted,
     /// The span lasts until the request is answered.
     span: Span,
+    recipient: Option<Box<Recipient>>,
 }
 
 impl Reply {
+    /// Lets the answer carry capabilities for this user.
+    pub(crate) fn for_recipient(mut self, recipient: Option<Box<Recipient>>) -> Reply {
+        self.recipient = recipient;
+        self
+    }
+
     /// Returns the trace context for work that belongs to the request.
     pub(crate) fn trace(&self) -> Option<TraceContext> {
         self.span.context()
@@ -242,7 +251,12 @@ impl Reply {
         self.stream.as_ref().map(Arc::as_ptr)
     }
 
-    pub(crate) fn answer(mut self, lsn: u64, log_time_us: u64, body: Body) {
+    pub(crate) fn answer(mut self, lsn: u64, log_time_us: u64, mut body: Body) {
+        if let Some(recipient) = self.recipient.take()
+            && let Err(refusal) = recipient.add_to(&mut body)
+        {
+            return self.refuse(refusal);
+        }
         drop(std::mem::take(&mut self.span)); // the span ends before the client gets the answer
         if let Some(stream) = self.stream.take() {
             let answer = v1::Answer {

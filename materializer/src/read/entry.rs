@@ -57,6 +57,7 @@ pub(crate) fn entry(
         lsn: row.lsn,
         log_time_us: row.log_time_us,
         content: None,
+        capabilities: Vec::new(),
         // The target is copied, because it may be a part of a page, which an answer must not keep in memory.
         link_target: Bytes::copy_from_slice(&value.link_target),
         children: 0,

@@ -5,7 +5,7 @@ use super::*;
 use dfs_rpc::metrics::Figure;
 
 /// Makes a file of one extent, which belongs to a group.
-fn stored(path: &str, session: u64, group: u64) -> v1::mutate::Op {
+pub(super) fn stored(path: &str, session: u64, group: u64) -> v1::mutate::Op {
     let v1::mutate::Op::Commit(mut file) = commit(path, b"bytes", v1::CommitMode::Create) else {
         panic!("a commit")
     };
@@ -43,7 +43,7 @@ impl Client {
         let place = v1::Place {
             redundancy: Some(replicated(copies)),
             failed_groups: vec![],
-            is_question: false,
+            ..v1::Place::default()
         };
         let answer = self.ask(request(Op::Place(place))).await.unwrap();
         let Some(Body::Placement(placed)) = answer.body else {

@@ -249,7 +249,7 @@ fn groups_are_placed_from_members() {
             request(Op::Place(v1::Place {
                 redundancy: Some(replicated(copies)),
                 failed_groups,
-                is_question: false,
+                ..v1::Place::default()
             }))
         };
         let none = client.ask(place(1, vec![])).await;

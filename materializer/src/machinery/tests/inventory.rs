@@ -91,7 +91,7 @@ impl Depot {
         let place = v1::Place {
             redundancy: Some(self.rule),
             failed_groups: vec![],
-            is_question: false,
+            ..v1::Place::default()
         };
         let answer = self.client.ask(request(Op::Place(place))).await.unwrap();
         let Some(Body::Placement(placed)) = answer.body else {

@@ -154,6 +154,17 @@ impl<A> Shard<A> {
         let Some((Work::Place(place), caller)) = op else {
             return Ok(());
         };
+        // FOLD-B20: the answer gets a capability for this session.
+        if place.session != 0 && caller.restricted().is_some() {
+            let refusal = match self.control.leases.has(place.session) {
+                true => self.refuse_stranger(caller, place.session)?,
+                false => Some(session_gone(place.session)),
+            };
+            if let Some(refusal) = refusal {
+                self.refuse_later(id, refusal);
+                return Ok(());
+            }
+        }
         let format = state::format(&self.folded)?;
         let (settings, members) = (&self.control.settings, &self.external.members);
         // Snapshots of the tree are written in safe mode too.
