@@ -8,6 +8,7 @@ use dfs_wire::{Code, Refusal};
 use futures::stream::{StreamExt, TryStreamExt, try_unfold};
 
 use crate::address::Address;
+use crate::dialog::with_opened;
 use crate::entry::Entry;
 use crate::fs::Fs;
 use crate::when::When;
@@ -95,7 +96,8 @@ impl Version {
 
     async fn parts(&self, when: When, range: Range<u64>) -> Result<Parts, Refusal> {
         let (fs, name) = (&self.fs, self.at.to_string());
-        let found = fs.stat_with_extents(&self.at, when, range.clone()).await?;
+        let found = Box::pin(fs.stat_with_extents(&self.at, when, range.clone()));
+        let found = with_opened(self.inode, found).await?;
         let entry = &found.entry.value;
         let is_same = entry.inode == self.inode && entry.lsn == self.lsn;
         if !is_same && !matches!(when, When::Lsn(_)) {
