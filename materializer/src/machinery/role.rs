@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::access::{self, Question};
+use super::capabilities::Recipient;
 use super::config::{
     ARRIVALS_MAX, COMMANDS_MAX, DEADLINE_DEFAULT, DEADLINE_MAX, MaterializerConfig, REQUESTS_CHUNK,
 };
@@ -331,6 +332,7 @@ async fn take_in(
     for mut request in requests {
         let counted = Counted::of(&request, now);
         let reply = stream.reply_to(request.id, counted, span_of(hub, &request, counted));
+        let reply = reply.for_recipient(Recipient::of(caller, &request));
         let deadline = now + deadline_of(&request);
         let Some(reply) = permitted::admit(caller, &mut request, reply) else {
             continue;
