@@ -7,6 +7,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "handshake",
         "refusal",
         "trace",
+        "audit",
         "access",
         "sequencer",
         "admin",

@@ -4,7 +4,7 @@ use crate::leading::{Dial, Leading};
 use crate::lineage::Run;
 use crate::remote::{
     Connection, RemoteFigures, RemoteLogUnit, RemoteMaterializer, RemotePeer, RemoteSequencer,
-    keep_spans, spans,
+    audit_page, keep_spans, spans,
 };
 use crate::roles::{Connector, Figures, LogUnit, Materializer, Peer, PeerConnector, Sequencer};
 use crate::serve::SharedRoles;
@@ -111,6 +111,15 @@ impl NodeConnector {
     pub async fn figures(&self, address: &str) -> Result<Arc<dyn Figures>, Refusal> {
         let connection = self.connection(address).await?;
         Ok(Arc::new(RemoteFigures::new(connection)))
+    }
+
+    /// Returns a page of the audit stream of the process at this address.
+    pub async fn audit_page(
+        &self,
+        address: &str,
+        request: v1::AuditRequest,
+    ) -> Result<v1::AuditPage, Refusal> {
+        audit_page(&self.connection(address).await?, request).await
     }
 
     /// Returns the spans that the process at this address has kept of a request.

@@ -3,6 +3,7 @@
 //! - [`roles`]: the traits of the roles, and the `Connector` that finds them
 //! - [`caller`]: the user or process that calls a role
 //! - [`access`]: who may use the cluster
+//! - [`audit`]: writes refused requests and reads to files
 //! - [`members`]: the keep-alive stream of a process
 //! - [`metrics`]: counters and histograms of the roles
 //! - [`serve`]: serves the roles of this process on one port
@@ -18,6 +19,7 @@
 //! Invariants: R1 a connection carries nothing before its handshake has succeeded. R2 a refusal that is converted to
 //! a status and back is unchanged. R3 after a transport error, no new call uses the connection.
 pub mod access;
+pub mod audit;
 pub mod caller;
 pub mod connector;
 pub mod leading;

@@ -1,4 +1,5 @@
 //! Calls roles in other processes: implements their traits over one HTTP/2 connection for each address.
+mod audit;
 mod figures;
 mod log_unit;
 mod materializer;
@@ -6,6 +7,7 @@ mod peer;
 mod sequencer;
 mod traces;
 
+pub(crate) use audit::audit_page;
 pub(crate) use figures::RemoteFigures;
 pub(crate) use log_unit::RemoteLogUnit;
 pub(crate) use materializer::RemoteMaterializer;

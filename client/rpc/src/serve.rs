@@ -1,5 +1,6 @@
 //! Serves the roles of this process on one port. Each role has its own gRPC service.
 mod admin;
+mod audit;
 mod figures;
 mod log_unit;
 mod materializer;
@@ -14,6 +15,7 @@ use crate::status::to_status;
 use crate::trace::{TraceContext, trace_of};
 use dfs_wire::limits::{MESSAGE_BYTES_MAX, PROTOCOL_VERSION};
 use dfs_wire::v1::admin_server::AdminServer;
+use dfs_wire::v1::audit_server::AuditServer;
 use dfs_wire::v1::figures_server::FiguresServer;
 use dfs_wire::v1::handshake_server::{Handshake, HandshakeServer};
 use dfs_wire::v1::log_unit_server::LogUnitServer;
@@ -152,6 +154,7 @@ async fn serve_until(
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX),
         )
+        .add_service(AuditServer::new(front.clone()))
         .add_service(TracesServer::new(front).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(described().build_v1().expect("our own descriptors"))
         .add_service(described().build_v1alpha().expect("our own descriptors"))

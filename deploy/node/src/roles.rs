@@ -85,6 +85,10 @@ impl RoleSet {
     }
 
     async fn begin(mut place: Place) -> anyhow::Result<RoleSet> {
+        let gate = place.shared.read().gate.clone();
+        if let Some(gate) = gate {
+            dfs_rpc::audit::start(&place.env, &gate, place.config.dir.join("audit")).await;
+        }
         let voters = open_voters(&place).await?;
         // Supervision begins here, because the process joins through its own sequencer, whose disk may fail in the
         // meantime.
@@ -161,6 +165,10 @@ impl RoleSet {
         self.units.stop().await;
         if let Some(voters) = &self.voters {
             voters.stop().await;
+        }
+        let gate = self.shared.read().gate.clone();
+        if let Some(gate) = gate {
+            dfs_rpc::audit::flush(&gate).await;
         }
         let mut shared = self.shared.write();
         shared.peers.clear();

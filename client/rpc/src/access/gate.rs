@@ -1,5 +1,6 @@
 //! The newest table of users that a process has heard of, the secret of the cluster, and the time for expiries.
 use super::Access;
+use crate::audit::Sink;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use dfs_env::Env;
 use dfs_keys::Secret;
@@ -32,6 +33,7 @@ pub struct Gate(Arc<Shared>);
 
 struct Shared {
     env: Env,
+    audit: Sink,
     state: ArcSwap<State>,
     /// Has the LSN of the table. Its lock also orders the changes of `state`.
     changed: watch::Sender<u64>,
@@ -73,6 +75,7 @@ impl Gate {
     pub fn new(env: Env) -> Gate {
         Gate(Arc::new(Shared {
             env,
+            audit: Sink::default(),
             state: ArcSwap::default(),
             changed: watch::Sender::new(0),
             heard_time: ArcSwapOption::empty(),
@@ -81,6 +84,10 @@ impl Gate {
 
     pub fn env(&self) -> &Env {
         &self.0.env
+    }
+
+    pub(crate) fn audit(&self) -> &Sink {
+        &self.0.audit
     }
 
     pub fn access(&self) -> Arc<Access> {

@@ -1,5 +1,6 @@
 //! The gRPC service of log units. It passes calls to the role's trait. The first message says which unit is meant.
 use super::{Awaited, Front, Outbound, answer, arrived, inbound, outbound};
+use crate::audit::note_denial;
 use crate::roles::Requests;
 use crate::status::to_status;
 use crate::trace::{trace_of, within};
@@ -60,7 +61,8 @@ impl LogUnit for Front {
                     "it does not begin with a header",
                 )));
             };
-            answer(self.unit(header.unit_id)?.store(&call.caller, parts).await)
+            let stored = self.unit(header.unit_id)?.store(&call.caller, parts).await;
+            answer(stored.inspect_err(|why| note_denial(&call.caller, "store", why)))
         };
         within(call.trace, asked).await
     }
@@ -74,7 +76,8 @@ impl LogUnit for Front {
             outbound(
                 self.unit(message.unit_id)?
                     .load(&call.caller, message)
-                    .await,
+                    .await
+                    .inspect_err(|why| note_denial(&call.caller, "load", why)),
             )
         };
         within(call.trace, asked).await
