@@ -433,6 +433,7 @@ fn every_kind_of_record_is_what_it_always_was() {
                     mutations,
                     actor: "who".to_owned(),
                     slot: None,
+                    verified: None,
                 },
             )
         });

@@ -37,11 +37,13 @@
 //! - `streams.rs`: receives requests and sends answers; `requester.rs`: the streams and tasks that wait for an answer from
 //!   the shard; `gathered.rs`: the reads of several clients that are answered together
 //! - `lanes.rs`: appends; `traced.rs`: spans of sampled requests; `notes.rs`: log messages; `metrics.rs`: counts
+//! - `audited.rs`: passes denied requests and reads to the audit stream
 //! - `handover.rs`: offers the shard to another replica while this store cannot accept writes
 //! - `expiry.rs`: the time that decides about deletions; `entered_times.rs`: times that people enter while log time is ahead
 //! - `ignored_settings.rs`: settings in a process's own configuration that differ from the log
 mod affected;
 mod agreement;
+mod audited;
 mod boundary;
 mod campaigns;
 mod carry_out;

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::audited::Auditor;
 use super::config::{
     ARRIVALS_MAX, COMMANDS_MAX, DEADLINE_DEFAULT, DEADLINE_MAX, MaterializerConfig, REQUESTS_CHUNK,
 };
@@ -194,11 +195,14 @@ impl Materializer for MaterializerRole {
         requests: Requests<v1::RequestBatch>,
     ) -> Result<Answers<v1::AnswerBatch>, Refusal> {
         self.hub.published.newest()?;
+        let gate = self.hub.gate.as_ref();
+        let auditor = gate.map(|gate| Auditor::new(gate, caller));
         let stream = Stream::new(
             self.hub.env.clone(),
             self.hub.metrics.clone(),
             self.hub.room.clone(),
             self.hub.settings_lsn.clone(),
+            auditor,
         );
         let (hub, incoming) = (self.hub.clone(), Incoming(stream.clone()));
         self.hub
@@ -320,10 +324,12 @@ async fn take_in(
 ) {
     let now = hub.env.now();
     let (mut reads, mut arrivals) = (Vec::new(), Vec::new());
+    let auditor = stream.auditor.as_ref().filter(|it| it.wants_reads());
     for mut request in requests {
         let counted = Counted::of(&request, now);
         let reply = stream.reply_to(request.id, counted, span_of(hub, &request, counted));
         let deadline = now + deadline_of(&request);
+        let reply = reply.with_read(auditor.and_then(|it| it.read_of(&request)));
         let asked = request.op.take();
         if let Some(Asked::Plan(_)) = asked {
             request.slot = None; // with a slot, the request would be carried out

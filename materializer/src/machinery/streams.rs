@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::{Notify, Semaphore};
 
+use super::audited::{AuditedRead, Auditor};
 use super::config::{ANSWER_BYTES_MAX, ANSWERS_MAX, HELD_BYTES_MAX, STREAM_REQUESTS_MAX};
 use super::metrics::{Counted, Metrics};
 
@@ -31,6 +32,8 @@ pub(crate) struct Stream {
     settings_lsn: Arc<AtomicU64>,
     env: Env,
     metrics: Arc<Metrics>,
+    /// `None` if the process has no gate.
+    pub(crate) auditor: Option<Auditor>,
 }
 
 #[derive(Default)]
@@ -51,6 +54,7 @@ impl Stream {
         metrics: Arc<Metrics>,
         room_of_all: Arc<Semaphore>,
         settings_lsn: Arc<AtomicU64>,
+        auditor: Option<Auditor>,
     ) -> Arc<Stream> {
         Arc::new(Stream {
             state: Mutex::default(),
@@ -63,6 +67,7 @@ impl Stream {
             settings_lsn,
             env,
             metrics,
+            auditor,
         })
     }
 
@@ -87,6 +92,7 @@ impl Stream {
     pub(crate) fn reply_to(self: &Arc<Self>, id: u64, counted: Counted, span: Span) -> Reply {
         Reply {
             stream: Some(self.clone()),
+            read: None,
             id,
             counted,
             span,
@@ -212,6 +218,8 @@ impl Drop for Incoming {
 /// Must send one answer. If it is dropped without an answer, it reports an unknown outcome.
 pub(crate) struct Reply {
     stream: Option<Arc<Stream>>,
+    /// Present if the request is a read for the audit stream.
+    read: Option<Box<AuditedRead>>,
     id: u64,
     counted: Counted,
     /// The span lasts until the request is answered.
@@ -222,6 +230,12 @@ impl Reply {
     /// Returns the trace context for work that belongs to the request.
     pub(crate) fn trace(&self) -> Option<TraceContext> {
         self.span.context()
+    }
+
+    /// Lets the answer add this read to the audit stream.
+    pub(crate) fn with_read(mut self, read: Option<Box<AuditedRead>>) -> Reply {
+        self.read = read;
+        self
     }
 
     pub(crate) async fn drained(&self) {
@@ -252,6 +266,9 @@ impl Reply {
                 body: Some(body),
                 ..v1::Answer::default()
             };
+            if let Some(auditor) = &stream.auditor {
+                auditor.answered(self.counted.kind(), self.read.as_deref(), &answer);
+            }
             stream.answer(self.counted, answer);
         }
     }
@@ -291,7 +308,13 @@ mod tests {
     #[tokio::test]
     async fn who_waits_for_room_is_let_go_when_the_asker_leaves() {
         let room = Arc::new(Semaphore::new(2 * STREAM_REQUESTS_MAX));
-        let stream = Stream::new(dfs_env::Env::real(), Arc::default(), room, Arc::default());
+        let stream = Stream::new(
+            dfs_env::Env::real(),
+            Arc::default(),
+            room,
+            Arc::default(),
+            None,
+        );
         assert!(stream.admit(STREAM_REQUESTS_MAX).await);
         let mut waiting = pin!(stream.admit(1));
         assert_eq!(waiting.as_mut().now_or_never(), None);

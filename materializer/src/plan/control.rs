@@ -1,5 +1,5 @@
 //! Plans of CONTROL: genesis, terms, replicas, sessions, groups, ticks, digests.
-use super::draft::{buckets, planned, record, term_guard};
+use super::draft::{buckets, planned, record, record_of, term_guard};
 use super::{Context, Ids, Planned, Planning, Unplanned};
 use crate::state::EXPIRY;
 use dfs_wire::format::FIRST_FORMAT;
@@ -105,7 +105,7 @@ pub fn term_taken_over(shard: u64, prev_term: u64, owner: v1::Owner) -> Planned 
 
 /// Plans a fact of CONTROL in the planner's own term.
 fn fact(context: &Context<'_>, kind: Kind) -> Planned {
-    let record = record(vec![kind], context.caller.name(), None);
+    let record = record_of(context, vec![kind], None);
     planned(record, tags_of(context.shard), [term_guard(context)], true)
 }
 

@@ -80,7 +80,7 @@ impl RecordDraft {
         let slot = context
             .slot
             .map(|slot| done_in(slot, Outcome::Done(self.done)));
-        let record = record(self.mutations, context.caller.name(), slot);
+        let record = record_of(context, self.mutations, slot);
         let planned = Planned {
             done: self.done,
             foreign: !foreign.is_empty(),
@@ -167,6 +167,19 @@ pub(crate) fn record(kinds: Vec<Kind>, actor: &str, slot: Option<v1::SlotDone>) 
         mutations,
         actor: actor.to_owned(),
         slot,
+        verified: None,
+    }
+}
+
+/// Makes the record of a change that a user may have asked for. Verified users exist only from format 11 on.
+pub(crate) fn record_of(
+    context: &Context<'_>,
+    kinds: Vec<Kind>,
+    slot: Option<v1::SlotDone>,
+) -> v1::Record {
+    v1::Record {
+        verified: dfs_rpc::audit::verified_actor(context.caller),
+        ..record(kinds, context.caller.name(), slot)
     }
 }
 

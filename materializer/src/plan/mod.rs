@@ -9,6 +9,8 @@ mod seen;
 #[cfg(test)]
 mod attributes_tests;
 #[cfg(test)]
+mod audit_tests;
+#[cfg(test)]
 mod compressed_tests;
 #[cfg(test)]
 mod held_tests;
