@@ -48,7 +48,7 @@ pub(crate) async fn ask_each(
 
 /// Returns the addresses of all processes that should answer. A process that is gone is included only if it still has
 /// a unit or a materializer.
-fn addresses(members: &v1::Members, voters: Vec<String>) -> BTreeSet<String> {
+pub(crate) fn addresses(members: &v1::Members, voters: Vec<String>) -> BTreeSet<String> {
     let has_unit = |member: &v1::Member| {
         let mut units = members.units.iter();
         units.any(|unit| unit.node_id == member.node_id && unit.state() != v1::UnitState::Dead)

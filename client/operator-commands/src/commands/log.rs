@@ -13,7 +13,7 @@ use dfs_log::{Batch, Event, Follow, FrameAt, SharedLog};
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
 use serde_json::json;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 /// The same default as in tail(1).
 const LIMIT_DEFAULT: u64 = 10;
@@ -71,15 +71,15 @@ pub struct TailArgs {
 }
 
 /// A record and its LSN.
-struct Placed {
-    lsn: u64,
-    log_time_us: u64,
+pub(super) struct Placed {
+    pub(super) lsn: u64,
+    pub(super) log_time_us: u64,
     lane: u64,
     idx: u64,
     order: Option<(u64, u64, u64)>,
-    record: v1::Record,
+    pub(super) record: v1::Record,
     /// True if the record had no effect; `None`: not known.
-    void: Option<bool>,
+    pub(super) void: Option<bool>,
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
@@ -110,22 +110,25 @@ async fn tail(call: &Call, args: TailArgs) -> Outcome {
     let mut list = call.output.list("RecordList", columns());
     let mut lsn = end.saturating_sub(1);
     let until = if args.follow { u64::MAX } else { end };
-    read(call, from..until, limit, |placed| {
+    read(call, from..until, limit, async |placed: Placed| {
         lsn = placed.lsn;
         list.push(placed.lsn, item(&placed))?;
         // With --follow, each record has to appear immediately.
-        if args.follow { list.flush() } else { Ok(()) }
+        if args.follow {
+            list.flush()?;
+        }
+        Ok(ControlFlow::Continue(()))
     })
     .await?;
     list.end(lsn, false)
 }
 
-/// Passes the records in `lsns` to `take`, at most `limit` of them.
-async fn read(
+/// Passes the records in `lsns` to `take`, at most `limit` of them, until it breaks.
+pub(super) async fn read(
     call: &Call,
     lsns: Range<u64>,
     limit: u64,
-    mut take: impl FnMut(Placed) -> Outcome,
+    mut take: impl AsyncFnMut(Placed) -> Outcome<ControlFlow<()>>,
 ) -> Outcome {
     if lsns.is_empty() || limit == 0 {
         return Ok(());
@@ -151,7 +154,9 @@ async fn read(
         let marks = marking.of(call, found).await;
         for placed in placed {
             let void = marks.is_void(placed.lsn);
-            take(Placed { void, ..placed })?;
+            if take(Placed { void, ..placed }).await?.is_break() {
+                return Ok(());
+            }
         }
         if ended || left == 0 {
             return Ok(());
@@ -326,9 +331,9 @@ async fn show(call: &Call, lsn: u64) -> Outcome {
         ));
     }
     let mut shown = None;
-    read(call, lsn..lsn + 1, 1, |placed| {
+    read(call, lsn..lsn + 1, 1, async |placed: Placed| {
         shown = Some(placed);
-        Ok(())
+        Ok(ControlFlow::Break(()))
     })
     .await?;
     let Some(placed) = shown else {

@@ -1,4 +1,5 @@
 //! The commands. Each has its own file. This file has their names.
+mod audit;
 mod balance;
 pub(crate) mod config;
 mod connect;
@@ -36,6 +37,8 @@ pub enum Command {
     /// Show the records of the log, and take snapshots
     #[command(subcommand)]
     Log(log::Args),
+    /// Show who changed what, when and from where, and who was refused
+    Audit(audit::Args),
     /// Free the space of deleted files
     #[command(subcommand)]
     Gc(gc::Args),
@@ -109,6 +112,7 @@ impl Command {
     fn verb(&self) -> &'static str {
         match self {
             Command::Log(_) | Command::Verify(_) | Command::Status(_) => "read",
+            Command::Audit(_) => "audit",
             Command::Top(_) | Command::Doctor(_) | Command::Why(_) => "look at",
             Command::Fsck(_) | Command::Group(_) => "check",
             Command::Gc(_) => "free space",
@@ -141,6 +145,7 @@ async fn begun(call: &Call, command: Command) -> Outcome {
     // Boxed, because a future of all commands together would be as large as the largest.
     match command {
         Command::Log(args) => Box::pin(log::run(call, args)).await,
+        Command::Audit(args) => Box::pin(audit::run(call, args)).await,
         Command::Gc(args) => Box::pin(gc::run(call, args)).await,
         Command::Balance(args) => Box::pin(balance::run(call, args)).await,
         Command::Scrub(args) => Box::pin(scrub::run(call, args)).await,

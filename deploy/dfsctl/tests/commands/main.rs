@@ -4,6 +4,7 @@
     reason = "its threads read and write beside real processes"
 )]
 mod advice;
+mod audit;
 mod bench;
 mod blocks;
 mod config;

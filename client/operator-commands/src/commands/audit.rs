@@ -1,0 +1,141 @@
+//! `dfsctl audit`: shows who changed what, who was refused, and who read what.
+//!
+//! - `history.rs`: reads changes from the log; `change.rs`: says what a mutation did
+//! - `events.rs`: collects the audit streams of all processes; `reads.rs`: turns the audit of reads on and off
+//! - `paths.rs`: makes whole paths from inodes; `rows.rs`: prints the results
+mod change;
+mod events;
+mod history;
+mod paths;
+mod reads;
+mod rows;
+
+use dfs_cli::call::Call;
+use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::moment::{self, Moment};
+use dfs_wire::v1::AuditKind;
+use std::ffi::OsString;
+
+#[derive(clap::Args, Debug)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    after_help = "Changes come from the log, so they are known for as long as the retention keeps them. Paths are \
+        shown as they were at that moment. The oldest row comes first. The proof `claimed` means that nobody has \
+        verified the name.
+
+Examples:
+  dfsctl audit --since 1h
+  dfsctl audit /demo --by alice --since 2days --until 1h
+  dfsctl audit --refused --since 1h --json
+  dfsctl audit --reads --path /demo --limit 20"
+)]
+pub struct Args {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// Show only what happened at or below this path; it need not exist any more
+    #[arg(value_name = "PATH", conflicts_with = "path")]
+    address: Option<OsString>,
+    /// The same as PATH
+    #[arg(long, value_name = "PATH")]
+    path: Option<OsString>,
+    /// Show only what this user did
+    #[arg(long, value_name = "USER")]
+    by: Option<String>,
+    /// Begin at this moment: 1h (one hour ago), a time, or an LSN; default: as early as possible
+    #[arg(long, value_name = "WHEN", value_parser = parse_moment, allow_hyphen_values = true)]
+    since: Option<Moment>,
+    /// End at this moment; default: now
+    #[arg(long, value_name = "WHEN", value_parser = parse_moment, allow_hyphen_values = true)]
+    until: Option<Moment>,
+    /// Stop after this many rows; changes that belong to the same record are always complete
+    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+    /// Print a JSON object on each line, as -o jsonl does
+    #[arg(long)]
+    json: bool,
+    /// Show the requests that were denied, and not changes
+    #[arg(long, conflicts_with = "reads")]
+    refused: bool,
+    /// Show reads, and not changes; `dfsctl audit reads on` lets the cluster record them
+    #[arg(long)]
+    reads: bool,
+}
+
+#[derive(clap::Subcommand, Debug)]
+enum Command {
+    /// Show or set whether reads are recorded
+    Reads(reads::Args),
+}
+
+/// Selects the rows.
+struct Query {
+    /// Without a slash at either end; `None`: no limit on paths.
+    path: Option<Vec<u8>>,
+    by: Option<String>,
+    since: Option<Moment>,
+    until: Option<Moment>,
+    limit: u64,
+    is_json: bool,
+}
+
+/// Accepts a moment as in an address, and also a duration without its `-`.
+fn parse_moment(text: &str) -> Result<Moment, String> {
+    let is_number = text.bytes().all(|byte| byte.is_ascii_digit());
+    match moment::microseconds(text) {
+        Ok(us) if !is_number => Ok(Moment::AgoUs(us)),
+        _ => text.parse(),
+    }
+}
+
+pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    if let Some(Command::Reads(args)) = args.command {
+        return reads::run(call, args).await;
+    }
+    let path = match args.address.or(args.path) {
+        Some(typed) => path_of(call, typed).await?,
+        None => None,
+    };
+    let query = Query {
+        path,
+        by: args.by,
+        since: args.since,
+        until: args.until.or(call.options.at),
+        limit: args.limit.unwrap_or(u64::MAX),
+        is_json: args.json,
+    };
+    match (args.refused, args.reads) {
+        (true, _) => Box::pin(events::show(call, &query, AuditKind::Refused)).await,
+        (_, true) => Box::pin(events::show(call, &query, AuditKind::Read)).await,
+        _ => Box::pin(history::show(call, &query)).await,
+    }
+}
+
+/// Returns the path of an address, and selects its cluster. The root is no limit.
+async fn path_of(call: &Call, typed: OsString) -> Outcome<Option<Vec<u8>>> {
+    let place = call.place_unresolved(typed).await?;
+    if let Some(moment) = place.typed.moment {
+        let what = format!("cannot audit {}", place.typed);
+        let why = format!("@{moment} is a moment, and an audit is about a period");
+        let advice = "Use --since and --until; if the @ is part of the name, write @@";
+        return Err(Failure::usage(what, why, advice));
+    }
+    if let Some(profile) = place.profile {
+        call.connections.use_profile(profile);
+    }
+    Ok((!place.at.is_root()).then(|| place.at.path().to_vec()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_moment_is_a_duration_a_time_or_an_lsn() {
+        let hour = Ok(Moment::AgoUs(3_600_000_000));
+        assert_eq!(parse_moment("1h"), hour);
+        assert_eq!(parse_moment("-1h"), hour);
+        assert_eq!(parse_moment("12"), Ok(Moment::Lsn(12)));
+        assert_eq!(parse_moment("1970-01-01"), Ok(Moment::TimeUs(0)));
+        assert!(parse_moment("soon").is_err() && parse_moment("0").is_err());
+    }
+}

@@ -1,0 +1,61 @@
+//! Tests `dfsctl audit` on a cluster without security.
+use crate::system::{System, lsn};
+use serde_json::Value;
+
+/// Returns each change as `action path [to]`.
+fn audit(system: &System, words: &[&str]) -> Vec<String> {
+    let printed = system.ok([&["audit", "--json"][..], words].concat());
+    let row = |line: &str| {
+        let row: Value = serde_json::from_str(line).expect("JSON");
+        assert_eq!(row["by"], "tester", "{row}");
+        assert_eq!(row["proof"], "claimed", "{row}");
+        assert_eq!(row["effect_known"], true, "{row}");
+        let parts = ["action", "path", "to"].map(|key| row[key].as_str());
+        parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
+    };
+    printed.lines().map(row).collect()
+}
+
+#[test]
+fn changes_have_the_paths_of_their_moment() {
+    let system = System::up();
+    system.write("f", "small");
+    system.ok(["mkdir", "-p", "/a/b"]);
+    system.ok(["put", "f", "/a/b/f"]);
+    let chmod = lsn(&system.ok(["chmod", "600", "/a/b/f"])).to_string();
+    system.ok(["mv", "/a", "/c"]);
+    system.ok(["mv", "/c/b/f", "/c/b/g"]);
+    let removed = lsn(&system.ok(["rm", "-r", "/c"])).to_string();
+    system.ok(["mkdir", "/ab"]);
+    let all = [
+        "create /a",
+        "create /a/b",
+        "create /a/b/f",
+        "set attributes /a/b/f",
+        "rename /a /c",
+        "rename /c/b/f /c/b/g",
+        "remove /c",
+        "create /ab",
+    ];
+    assert_eq!(audit(&system, &["--since", "1h"]), all);
+    // These directories were made before the start, and no longer exist.
+    let period = ["--since", chmod.as_str(), "--until", removed.as_str()];
+    assert_eq!(audit(&system, &period), all[3..7]);
+    assert_eq!(audit(&system, &["/a"]), all[..5]);
+    assert_eq!(audit(&system, &["--path", "/c/b/g"]), all[4..7]);
+    assert_eq!(audit(&system, &["--limit", "3"]), all[..3]);
+    assert!(audit(&system, &["--by", "bob"]).is_empty());
+    assert!(audit(&system, &["--until", "1h"]).is_empty());
+    system.refused(2, ["audit", "/a@5"]);
+
+    let refused = system.run(["audit", "--refused"]);
+    assert_eq!(refused.code, 0, "{}", refused.stderr);
+    assert!(refused.stderr.contains("security is off"));
+    assert!(refused.stdout.is_empty() && !system.path("dev/audit").exists());
+
+    system.ok(["gc", "run", "--keep", "0s", "-y"]);
+    let later = system.run(["audit", "/a", "--since", "1h"]);
+    assert!(later.stdout.is_empty());
+    let said = later.stderr;
+    assert!(said.contains("the history begins at LSN"), "{said}");
+}
