@@ -6,7 +6,7 @@ use crate::leading::{Dial, Leading};
 use crate::lineage::Run;
 use crate::remote::{
     Connection, RemoteEncryption, RemoteFigures, RemoteLogUnit, RemoteMaterializer, RemotePeer,
-    RemoteSequencer, identified, keep_spans, spans,
+    RemoteSequencer, audit_page, identified, keep_spans, spans,
 };
 use crate::roles::{Connector, Figures, LogUnit, Materializer, Peer, PeerConnector, Sequencer};
 use crate::serve::SharedRoles;
@@ -181,6 +181,15 @@ impl NodeConnector {
     pub async fn encryption(&self, address: &str) -> Result<Arc<dyn Encryption>, Refusal> {
         let connection = self.connection(address).await?;
         Ok(Arc::new(RemoteEncryption::new(connection)))
+    }
+
+    /// Returns a page of the audit stream of the process at this address.
+    pub async fn audit_page(
+        &self,
+        address: &str,
+        request: v1::AuditRequest,
+    ) -> Result<v1::AuditPage, Refusal> {
+        audit_page(&self.connection(address).await?, request).await
     }
 
     /// Returns the spans that the process at this address has kept of a request.

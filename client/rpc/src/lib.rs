@@ -5,6 +5,7 @@
 //! - [`access`]: who may use the cluster
 //! - [`credentials`]: access keys and tokens
 //! - [`encryption`]: shows and rotates the keys with which a process encrypts its disks
+//! - [`audit`]: writes refused requests and reads to files
 //! - [`members`]: the keep-alive stream of a process
 //! - [`metrics`]: counters and histograms of the roles
 //! - [`serve`]: serves the roles of this process on one port
@@ -21,6 +22,7 @@
 //! Invariants: R1 a connection carries nothing before its handshake has succeeded. R2 a refusal that is converted to
 //! a status and back is unchanged. R3 after a transport error, no new call uses the connection.
 pub mod access;
+pub mod audit;
 pub mod caller;
 pub mod connector;
 pub mod credentials;

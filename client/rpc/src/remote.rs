@@ -1,4 +1,5 @@
 //! Calls roles in other processes: implements their traits over one HTTP/2 connection for each address.
+mod audit;
 mod certificates;
 mod encryption;
 mod figures;
@@ -9,6 +10,7 @@ mod sequencer;
 mod sign_in;
 mod traces;
 
+pub(crate) use audit::audit_page;
 pub use certificates::RemoteCertificates;
 pub(crate) use encryption::RemoteEncryption;
 pub(crate) use figures::RemoteFigures;

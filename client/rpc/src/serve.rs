@@ -4,6 +4,7 @@ mod admit;
 mod certificates;
 mod encryption;
 mod entrance;
+mod audit;
 mod figures;
 mod lasting;
 mod log_unit;
@@ -27,6 +28,7 @@ use crate::trace::TraceContext;
 use admit::Needs;
 use dfs_wire::limits::{MESSAGE_BYTES_MAX, PROTOCOL_VERSION};
 use dfs_wire::v1::admin_server::AdminServer;
+use dfs_wire::v1::audit_server::AuditServer;
 use dfs_wire::v1::encryption_server::EncryptionServer;
 use dfs_wire::v1::figures_server::FiguresServer;
 use dfs_wire::v1::handshake_server::{Handshake, HandshakeServer};
@@ -183,6 +185,7 @@ async fn serve_until(
         )
         .add_service(certificates::server(front.clone()))
         .add_service(EncryptionServer::new(front.clone()))
+        .add_service(AuditServer::new(front.clone()))
         .add_service(TracesServer::new(front).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(described().build_v1().expect("our own descriptors"))
         .add_service(described().build_v1alpha().expect("our own descriptors"))

@@ -1,6 +1,7 @@
 //! The gRPC service of log units. It passes calls to the role's trait. The first message says which unit is meant.
 use super::admit::{ADMINISTER, OPERATE};
 use super::{Awaited, Front, Needs, Outbound, answer, inbound};
+use crate::audit::note_denial;
 use crate::roles::Requests;
 use crate::status::to_status;
 use crate::trace::within;
@@ -61,7 +62,8 @@ impl LogUnit for Front {
                     "it does not begin with a header",
                 )));
             };
-            answer(self.unit(header.unit_id)?.store(&call.caller, parts).await)
+            let stored = self.unit(header.unit_id)?.store(&call.caller, parts).await;
+            answer(stored.inspect_err(|why| note_denial(&call.caller, "store", why)))
         };
         within(call.trace, call.during(asked)).await
     }
@@ -75,7 +77,8 @@ impl LogUnit for Front {
             call.outbound(
                 self.unit(message.unit_id)?
                     .load(&call.caller, message)
-                    .await,
+                    .await
+                    .inspect_err(|why| note_denial(&call.caller, "load", why)),
             )
         };
         within(call.trace, asked).await
