@@ -40,6 +40,7 @@ impl Auditor {
             Op::List(list) if list.with_content => ("read entries", &list.path),
             Op::List(list) => ("list", &list.path),
             Op::Search(search) => ("search", &search.path),
+            Op::Can(can) => ("can", &can.path),
             // The record of a copy does not name its source.
             Op::Mutate(mutate) => match &mutate.op {
                 Some(v1::mutate::Op::Copy(copy)) => ("copy", &copy.from),
@@ -100,6 +101,11 @@ mod tests {
         audit::start(&env, &gate, dir.path().to_owned()).await;
         let auditor = Auditor::new(&gate, &Caller::asserted("alice", 1, 1));
         assert!(auditor.read_of(&v1::Request::default()).is_none());
+        let can = auditor.read_of(&v1::Request {
+            op: Some(Op::Can(v1::CanRequest::default())),
+            ..v1::Request::default()
+        });
+        assert_eq!(can.map(|can| can.action), Some("can"));
         let read = auditor.read_of(&v1::Request {
             op: Some(Op::List(v1::ListRequest::default())),
             ..v1::Request::default()

@@ -1,6 +1,7 @@
 //! Applies the rules of `permit` to the requests of verified users, and signs their grants.
 use std::sync::Arc;
 
+use dfs_rpc::audit;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::trace::Span;
 use dfs_wire::v1::request::Op as Asked;
@@ -28,6 +29,11 @@ pub(super) fn admit(caller: &Caller, request: &mut v1::Request, mut reply: Reply
     }
     permit::own_by_default(&verified.user, request);
     Some(reply)
+}
+
+/// Adds the denial of a whole stream to the audit stream. No answer has this denial, so the auditor does not see it.
+pub(super) fn note_ended(caller: &Caller, why: &Refusal) {
+    audit::note_denial(caller, "use files", why);
 }
 
 /// Refuses the last requests of a stream whose credentials have ended. The client may have newer ones, so it is asked to

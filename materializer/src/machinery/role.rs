@@ -19,8 +19,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::access::{self, Question};
-use super::capabilities::Recipient;
 use super::audited::Auditor;
+use super::capabilities::Recipient;
 use super::config::{
     ARRIVALS_MAX, COMMANDS_MAX, DEADLINE_DEFAULT, DEADLINE_MAX, MaterializerConfig, REQUESTS_CHUNK,
 };
@@ -198,7 +198,8 @@ impl Materializer for MaterializerRole {
         caller: &Caller,
         requests: Requests<v1::RequestBatch>,
     ) -> Result<Answers<v1::AnswerBatch>, Refusal> {
-        caller.renewed()?;
+        let renewed = caller.renewed();
+        renewed.inspect_err(|why| permitted::note_ended(caller, why))?;
         self.hub.published.newest()?;
         let gate = self.hub.gate.as_ref();
         let auditor = gate.map(|gate| Auditor::new(gate, caller));
@@ -316,7 +317,10 @@ async fn pump(
             }
             caller = match caller.renewed() {
                 Ok(renewed) => renewed,
-                Err(why) => return permitted::end_stream(&hub, stream, &rest, &why),
+                Err(why) => {
+                    permitted::note_ended(&caller, &why);
+                    return permitted::end_stream(&hub, stream, &rest, &why);
+                }
             };
             take_in(&hub, stream, &caller, rest).await;
             rest = later;
@@ -338,8 +342,8 @@ async fn take_in(
         let counted = Counted::of(&request, now);
         let reply = stream.reply_to(request.id, counted, span_of(hub, &request, counted));
         let reply = reply.for_recipient(Recipient::of(caller, &request));
-        let deadline = now + deadline_of(&request);
         let reply = reply.with_read(auditor.and_then(|it| it.read_of(&request)));
+        let deadline = now + deadline_of(&request);
         let Some(reply) = permitted::admit(caller, &mut request, reply) else {
             continue;
         };
@@ -353,14 +357,8 @@ async fn take_in(
                 reply.refuse(invalid("a mutation needs a slot"));
             }
             Some(Asked::Mutate(mutate) | Asked::Plan(mutate)) => {
-                match arrival_of(
-                    hub,
-                    caller.of_request(&request),
-                    &request,
-                    mutate,
-                    reply,
-                    deadline,
-                ) {
+                let caller = caller.of_request(&request);
+                match arrival_of(hub, caller, &request, mutate, reply, deadline) {
                     (arrival, None) => arrivals.push(arrival),
                     (arrival, Some(copy)) => {
                         hub.env

@@ -129,8 +129,6 @@ pub fn session(read: &dyn Read, session: u64) -> Result<Option<Session>, ViewErr
 
 /// Returns the uid of the verified user who opened a session, also after its end while its results are known. `None`:
 /// there is no such session, or its client was not verified.
-///
-/// Signature: `state::session_user(read: &dyn Read, session: u64) -> Result<Option<u32>, ViewError>`.
 pub(crate) fn session_user(read: &dyn Read, session: u64) -> Result<Option<u32>, ViewError> {
     let key = keys::control(letter::SESSION_USER, &[session]);
     Ok(value::<SessionUserValue>(read, &key)?.map(|user| user.uid))
