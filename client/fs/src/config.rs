@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use dfs_rpc::caller::Caller;
 use dfs_rpc::credentials::Credentials;
+use dfs_rpc::tls::CertificateFiles;
 
 use crate::when::Consistency;
 
@@ -13,7 +14,10 @@ pub struct FsConfig {
     pub actor: String,
     pub uid: u32,
     pub gid: u32,
-    /// [`crate::Fs::dial`] signs in with them. For [`crate::Fs::connect`], sign in at the connector.
+    /// The CA of the cluster, and the certificate of the user if there is one. With them, [`crate::Fs::dial`] connects
+    /// only with TLS. For [`crate::Fs::connect`], set them at the connector.
+    pub tls: Option<CertificateFiles>,
+    /// [`crate::Fs::dial`] signs in with them, which needs `tls`. For [`crate::Fs::connect`], sign in at the connector.
     pub credentials: Option<Credentials>,
     pub consistency: Consistency,
     /// The time from the call of an operation to its last retry. For a stream of bytes, it applies to each extent.
@@ -43,6 +47,7 @@ impl Default for FsConfig {
             actor: String::new(),
             uid: 0,
             gid: 0,
+            tls: None,
             credentials: None,
             consistency: Consistency::default(),
             timeout: Duration::from_secs(30),

@@ -102,6 +102,10 @@ impl Fs {
         let connector = NodeConnector::new(env.clone(), SharedRoles::default(), sequencers);
         connector.identify(cluster_id, 0, 0, "client");
         connector.speak_for(&config.caller());
+        if let Some(files) = config.tls.clone() {
+            let identity = env.blocking(move || files.of_client()).await?;
+            connector.tls().set(identity);
+        }
         if let Some(credentials) = &config.credentials {
             connector.sign_in(credentials.clone());
         }

@@ -384,3 +384,17 @@ async fn a_file_is_stored_again_when_its_group_was_frozen_meanwhile() {
     let small = fs.write(&path, source_of("small"), options);
     assert_eq!(small.await.unwrap_err().code(), Code::Conflict);
 }
+
+#[tokio::test]
+async fn a_client_whose_ca_is_missing_does_not_connect_without_tls() {
+    let config = FsConfig {
+        tls: Some(dfs_fs::CertificateFiles {
+            ca: concat!(env!("CARGO_TARGET_TMPDIR"), "/absent-ca.pem").into(),
+            certificate: None,
+            key: None,
+        }),
+        ..FsConfig::default()
+    };
+    let dialled = Fs::dial(dfs_env::Env::real(), Vec::new(), Bytes::new(), config).await;
+    assert_eq!(dialled.err().map(|it| it.code()), Some(Code::NotFound));
+}
