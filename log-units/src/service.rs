@@ -1,10 +1,12 @@
 //! The role of a log unit: starts its parts, answers requests, and stops the parts in order.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use dfs_env::{Env, Space};
+use dfs_keys::KeyError;
 use dfs_rpc::access::capability;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::metrics::QueueLength;
@@ -31,7 +33,7 @@ use crate::log::outdated::{Outdated, accepted};
 use crate::log::repair::Repair;
 use crate::log::scan::scan;
 use crate::log::scrub::Scrub;
-use crate::log::stream::open_log;
+use crate::log::stream::{RecoverError, open_log};
 use crate::log::writer::{LogWriter, Order, QUEUE_MAX};
 use crate::metrics;
 use crate::order_copy::OrderCopyWriter;
@@ -65,11 +67,12 @@ impl UnitRole {
         let env = env.group(format!("unit-{}", config.unit_id));
         let failure = Failure::new();
         let what = format!("start unit {}", config.unit_id);
-        let (opened, mut state) = open_log(&env, &config)
-            .await
-            .map_err(|e| Refusal::new(Code::State, what.clone(), e.to_string()))?;
+        let unusable = |e: std::io::Error| not_started(&what, &e, KeyError::behind(&e));
+        let (opened, mut state) = open_log(&env, &config).await.map_err(|e| match &e {
+            RecoverError::Read(read) => not_started(&what, &e, KeyError::behind(read)),
+            _ => not_started(&what, &e, None),
+        })?;
         let extents = Extents::open(&env, &config, failure.clone()).await;
-        let unusable = |e: std::io::Error| Refusal::new(Code::State, what.clone(), e.to_string());
         let extents = extents.map_err(unusable)?;
         state.accept_losses(accepted(&*config.log).await.map_err(unusable)?);
         let ledger = Arc::new(Ledger::new(config, state, opened.reader, failure));
@@ -154,6 +157,15 @@ pub(crate) fn check_unit(config: &UnitConfig, unit_id: u64) -> Result<(), Refusa
     }
     let why = format!("this is unit {}", config.unit_id);
     Err(Refusal::new(Code::Mismatch, format!("unit {unit_id}"), why))
+}
+
+/// Explains a failed start. If a key is missing, the advice says to keep the directory, because nothing is damaged.
+fn not_started(what: &str, why: &dyn Display, missing: Option<&KeyError>) -> Refusal {
+    let refusal = Refusal::new(Code::State, what, why.to_string());
+    match missing {
+        Some(missing) => refusal.advice(missing.advice()),
+        None => refusal,
+    }
 }
 
 #[async_trait]

@@ -3,6 +3,7 @@
 use std::io;
 
 use dfs_env::Env;
+use dfs_keys::KeyError;
 use dfs_segment::{OpenError, Opened, Options, Position, Scanned};
 
 use crate::config::UnitConfig;
@@ -18,11 +19,21 @@ pub enum RecoverError {
     #[error("there is no log unit: its IDENTITY is missing")]
     NoUnit,
     #[error(transparent)]
-    Open(#[from] OpenError),
+    Open(OpenError),
     #[error("read the log: {0}")]
     Read(#[from] io::Error),
     #[error("read the log at {0}: {1}")]
     Entry(Position, EntryError),
+}
+
+/// A missing key is always [`RecoverError::Read`], so that callers find it in one place, and never take it for damage.
+impl From<OpenError> for RecoverError {
+    fn from(error: OpenError) -> RecoverError {
+        match error {
+            OpenError::Io(e) if KeyError::behind(&e).is_some() => RecoverError::Read(e),
+            other => RecoverError::Open(other),
+        }
+    }
 }
 
 /// Opens the stream, and rebuilds the state from all of its entries.

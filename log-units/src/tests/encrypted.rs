@@ -1,8 +1,11 @@
 //! Tests a unit that is encrypted from some start on: old and new data, damage, and keys that do not fit.
 
+use std::path::Path;
+
 use bytes::Bytes;
 use dfs_env::OpenMode;
 use dfs_env::sim::SimDisk;
+use dfs_keys::KeyError;
 use dfs_wire::Code;
 use dfs_wire::limits::BLOCK_BYTES;
 
@@ -11,7 +14,7 @@ use super::fake::UNIT;
 use super::rig::{NODE, Rig, encrypt, noise, one_lane, ring, run, start_unit};
 use crate::extents::layout::{ALIGN_BYTES, BEGIN_BYTES};
 use crate::extents::open::file_name;
-use crate::{UnitConfig, clear_bytes};
+use crate::{RecoverError, UnitConfig, clear_bytes, survey};
 
 async fn holds(disk: &SimDisk, needle: &[u8]) -> bool {
     for info in disk.files() {
@@ -74,6 +77,33 @@ fn frames_are_not_on_the_disk() {
 }
 
 #[test]
+fn a_log_without_its_key_is_not_called_damaged() {
+    run(4, |world| async move {
+        let (rig, _appender) = one_lane(&world, encrypt).await;
+        rig.role.stop().await;
+        let cases = [
+            (None, KeyError::NoMasterKey),
+            (Some(ring(9)), KeyError::UnknownDataKey),
+        ];
+        for (keys, missing) in cases {
+            let disk = world.node(NODE).disk(Path::new("log")).expect("free");
+            let Err(RecoverError::Read(error)) = survey(&*disk, keys.clone()).await else {
+                panic!("it was not refused for its key");
+            };
+            assert_eq!(KeyError::behind(&error), Some(&missing));
+            drop(disk);
+            let change = |config: &mut UnitConfig| {
+                encrypt(config);
+                config.log_keys = keys;
+            };
+            let started = start_unit(&world, NODE, UNIT, &rig.fake, change).await;
+            let refusal = started.map(drop).expect_err("a key is missing");
+            assert_eq!(refusal.get().advice, missing.advice());
+        }
+    });
+}
+
+#[test]
 fn damage_stays_in_its_block_and_a_missing_key_is_no_damage() {
     run(3, |world| async move {
         let mut rig = Rig::with(&world, encrypt).await;
@@ -89,6 +119,7 @@ fn damage_stays_in_its_block_and_a_missing_key_is_no_damage() {
             let started = start_unit(&world, NODE, UNIT, &rig.fake, change).await;
             let refusal = started.map(drop).expect_err("a key is missing");
             assert!(refusal.get().why.contains("encrypted"), "{refusal}");
+            assert!(refusal.get().advice.contains("Keep the directory"));
         }
         rig.restart_with(encrypt).await;
         assert_loads(&rig, 1, &data).await;
