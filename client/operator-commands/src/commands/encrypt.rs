@@ -52,7 +52,9 @@ async fn ask_all(call: &Call, ask: Ask) -> Outcome<Vec<Process>> {
     let mut members = status.members.unwrap_or_default();
     let has_disks = |member: &v1::Member| member.roles.iter().any(|role| role != "materializer");
     members.members.retain(has_disks);
-    let all = addresses(&members, status.voter_addresses).into_iter();
+    // Learners have encrypted directories, too.
+    let sequencers = status.group.into_iter().map(|member| member.address);
+    let all = addresses(&members, sequencers.collect()).into_iter();
     Ok(join_all(all.map(|address| ask_one(call, &group, address, ask))).await)
 }
 
