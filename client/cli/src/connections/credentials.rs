@@ -81,7 +81,12 @@ impl Profile {
     pub fn keep_credentials_of(&mut self, before: &Profile) {
         let ids = [&self.cluster_id, &before.cluster_id];
         let is_same = ids[0] == ids[1] || ids.iter().any(|id| id.is_empty());
-        if is_same && self.signs_in_with().is_none() {
+        // Another CA stands for other servers, which must not get the secret.
+        let is_trusted =
+            self.tls.ca.is_none() || before.tls.ca.is_none() || self.tls.ca == before.tls.ca;
+        // A key or a token would have priority over a new certificate.
+        let has_own = self.signs_in_with().is_some() || self.tls.certificate.is_some();
+        if is_same && is_trusted && !has_own {
             self.access_key = before.access_key.clone();
             self.secret_key = before.secret_key.clone();
             self.token = before.token.clone();
@@ -154,6 +159,24 @@ mod tests {
                 is_kept,
                 "{cluster_id}"
             );
+        }
+    }
+
+    #[test]
+    fn a_token_is_not_kept_with_another_ca_or_a_certificate() {
+        let parsed = |more: &str| -> Profile {
+            toml::from_str(&format!("sequencers = []\n{more}")).expect("a profile")
+        };
+        let before = parsed("token = 't'\ntls.ca = '/a'");
+        for (more, is_kept) in [
+            ("", true),
+            ("tls.ca = '/a'", true),
+            ("tls.ca = '/b'", false),
+            ("tls.ca = '/a'\ntls.certificate = '/c'", false),
+        ] {
+            let mut next = parsed(more);
+            next.keep_credentials_of(&before);
+            assert_eq!(next.token.is_some(), is_kept, "{more}");
         }
     }
 }

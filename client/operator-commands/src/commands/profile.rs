@@ -5,7 +5,10 @@ use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;
 use dfs_cli::output::{Column, Item};
 use dfs_cli::profile::{self, Profile, Profiles, check_sequencer};
+use dfs_cli::quote;
+use dfs_cli::tls::TlsFiles;
 use serde_json::json;
+use std::os::unix::ffi::OsStrExt;
 
 #[derive(Subcommand, Debug)]
 pub enum Args {
@@ -36,6 +39,8 @@ Examples:
         /// The expected id of the cluster, in hexadecimal; default: any cluster that answers
         #[arg(long, default_value = "", hide_default_value = true)]
         cluster_id: String,
+        #[command(flatten)]
+        tls: TlsFiles,
         #[command(flatten)]
         credentials: CredentialFlags,
     },
@@ -68,8 +73,20 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             name,
             sequencers,
             cluster_id,
+            tls,
             credentials,
-        } => add(call, name, sequencers, cluster_id, credentials),
+        } => {
+            profile::check_name(&name)?;
+            let mut profile = Profile {
+                sequencers,
+                cluster_id,
+                consistency: call.options.consistency,
+                tls: tls.absolute()?,
+                ..Profile::default()
+            };
+            credentials.store_in(&mut profile)?;
+            add(call, name, profile)
+        }
         Args::Remove { name } => remove(call, &name),
         Args::Test { name } => test(call, name).await,
     }
@@ -113,22 +130,8 @@ fn select(call: &Call, name: &str) -> Outcome {
     keep(call, &profiles, name, format!("profile {name} is in use"))
 }
 
-fn add(
-    call: &Call,
-    name: String,
-    sequencers: Vec<String>,
-    cluster_id: String,
-    credentials: CredentialFlags,
-) -> Outcome {
-    profile::check_name(&name)?;
+fn add(call: &Call, name: String, profile: Profile) -> Outcome {
     let mut profiles = Profiles::load(&profile::path()?)?;
-    let mut profile = Profile {
-        sequencers,
-        cluster_id,
-        consistency: call.options.consistency,
-        ..Profile::default()
-    };
-    credentials.store_in(&mut profile)?;
     profiles.put(&name, profile);
     profiles.current.get_or_insert_with(|| name.clone());
     keep(call, &profiles, &name, format!("profile {name} is saved"))
@@ -141,6 +144,7 @@ fn remove(call: &Call, name: &str) -> Outcome {
         sequencers,
         cluster_id,
         consistency,
+        tls,
         ..
     } = profiles.get(name)?.clone();
     let credentials = profiles.get(name)?.signs_in_with();
@@ -154,6 +158,16 @@ fn remove(call: &Call, name: &str) -> Outcome {
     }
     if let Some(consistency) = consistency {
         again.push_str(&format!(" --consistency {consistency}"));
+    }
+    for (flag, file) in [
+        ("ca", tls.ca),
+        ("certificate", tls.certificate),
+        ("certificate-key", tls.certificate_key),
+    ] {
+        if let Some(file) = file {
+            let file = quote::for_shell(file.as_os_str().as_bytes());
+            again.push_str(&format!(" --{flag} {file}"));
+        }
     }
     let did = match call.options.dry_run {
         true => "would be removed",

@@ -1,7 +1,6 @@
 //! `dfsctl whoami`: shows the user whom the credentials of the command prove.
 use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;
-use dfs_wire::v1;
 use serde_json::json;
 
 #[derive(clap::Args, Debug)]
@@ -10,12 +9,7 @@ pub struct Args {}
 
 pub(crate) async fn run(call: &Call) -> Outcome {
     let user = call.connections.connector().await?.identified().await?;
-    let role = match user.role() {
-        v1::UserRole::None => "none",
-        v1::UserRole::Observe => "observe",
-        v1::UserRole::Operate => "operate",
-        v1::UserRole::Administer => "administer",
-    };
+    let role = user.role().word();
     if user.name.is_empty() {
         let line = "not signed in: the cluster does not check who this caller is";
         let fields = json!({ "signed_in": false });

@@ -49,12 +49,16 @@ impl Name {
     /// Returns the profile of a running system. Any profile that refers to the system is accepted.
     pub(super) fn of_running(call: &Call, running: &Running) -> Outcome<Name> {
         let name = Name::of(call);
-        let profile = running.profile();
+        // A profile may also have a CA and credentials.
+        let own = running.profile();
+        let refers = |profile: &Profile| {
+            profile.cluster_id == own.cluster_id && profile.sequencers == own.sequencers
+        };
         let profiles = Profiles::load(&profile::path()?)?.profiles;
-        if name.is_given || profiles.get(&name.profile) == Some(&profile) {
+        if name.is_given || profiles.get(&name.profile).is_some_and(refers) {
             return Ok(name);
         }
-        let mut others = profiles.into_iter().filter(|(_, other)| *other == profile);
+        let mut others = profiles.into_iter().filter(|(_, other)| refers(other));
         Ok(others.next().map_or(name, |(profile, _)| Name {
             profile,
             is_given: true,
