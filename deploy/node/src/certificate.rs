@@ -49,6 +49,7 @@ fn token(tls: &TlsConfig) -> anyhow::Result<Option<JoinToken>> {
     Ok((!text.trim().is_empty()).then(|| text.into()))
 }
 
+/// `shared` must have its gate, with the stored table. A failure stops `env`, whose tasks hold the data directory.
 pub(crate) async fn open(
     env: &Env,
     config: KeyringConfig,
@@ -56,5 +57,8 @@ pub(crate) async fn open(
     connector: &Arc<NodeConnector>,
 ) -> anyhow::Result<()> {
     let opened = Keyring::open(env, config, shared, connector).await;
+    if opened.is_err() {
+        env.stop().await;
+    }
     opened.context("cannot use TLS")
 }

@@ -62,15 +62,15 @@ impl Node {
             Some(listen) => Some(Http::open(&env, listen).await?),
             None => None,
         };
-        let shared = access_file::open(&env, directory.disk()).await?;
-        let connector = NodeConnector::new(env.clone(), shared.clone(), sequencers(&config));
         let advertised = config
             .advertise
             .clone()
             .unwrap_or_else(|| address.to_string());
+        let keyring = certificate::config(&config, &directory, &advertised)?;
+        let shared = access_file::open(&env, directory.disk()).await?;
+        let connector = NodeConnector::new(env.clone(), shared.clone(), sequencers(&config));
         connector.answer_at(advertised.clone());
         recognize(&env, &directory, &connector).await?;
-        let keyring = certificate::config(&config, &directory, &advertised)?;
         certificate::open(&env, keyring, &shared, &connector).await?;
         shared.write().admits_strangers = config.insecure;
         let (stop_serving, stopped) = oneshot::channel();
