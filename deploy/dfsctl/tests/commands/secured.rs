@@ -2,8 +2,10 @@
 use crate::nodes::{Serving, free_address};
 use crate::system::System;
 use std::process::Stdio;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::mpsc::{TrySendError, sync_channel};
 use std::time::{Duration, Instant};
+
+const WITHIN: Duration = Duration::from_secs(60);
 
 fn configure(system: &System, name: &str, listen: &str, more: &str) -> String {
     let file = format!("{name}.toml");
@@ -20,28 +22,15 @@ fn serve(system: &System, config: &str, token: &str) -> Serving {
     Serving(command.spawn().expect("it runs"))
 }
 
-fn until(what: &str, is_so: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < Duration::from_secs(60), "{what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
 /// Repeats a command until it succeeds and prints this text.
 fn until_it_says(system: &System, command: &str, text: &str) {
-    until(command, || {
+    let began = Instant::now();
+    loop {
         let ended = system.run(command.split(' '));
-        ended.code == 0 && String::from_utf8_lossy(&ended.stdout).contains(text)
-    });
-}
-
-/// Ends the load, also if the test fails.
-struct Ending<'a>(&'a AtomicBool);
-
-impl Drop for Ending<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
+        if ended.code == 0 && String::from_utf8_lossy(&ended.stdout).contains(text) {
+            return;
+        }
+        assert!(began.elapsed() < WITHIN, "{command}: {ended:?}");
     }
 }
 
@@ -61,16 +50,18 @@ fn security_is_turned_on_while_files_are_written() {
     let refused = system.refused(11, ["security", "require"]);
     assert!(refused.contains("has no certificate"), "{refused}");
 
-    let (written, is_over) = (AtomicU32::new(0), AtomicBool::new(false));
     std::thread::scope(|scope| {
-        let load = scope.spawn(|| {
-            while !is_over.load(Ordering::Relaxed) {
-                let path = format!("/{}", written.load(Ordering::Relaxed));
-                system.ok(["put", "large", &path]);
-                written.fetch_add(1, Ordering::Relaxed);
+        // The load ends when `written` is dropped, also if the test fails.
+        let (wrote, written) = sync_channel(1);
+        let system = &system;
+        scope.spawn(move || {
+            for number in 0..u32::MAX {
+                system.ok(["put", "large", format!("/{number}").as_str()]);
+                if wrote.try_send(()) == Err(TrySendError::Disconnected(())) {
+                    return;
+                }
             }
         });
-        let _ending = Ending(&is_over);
         for step in [
             "security on",
             "security on",
@@ -78,9 +69,10 @@ fn security_is_turned_on_while_files_are_written() {
             "security require",
         ] {
             system.ok(step.split(' '));
-            let before = written.load(Ordering::Relaxed);
-            let goes_on = || written.load(Ordering::Relaxed) > before + 1;
-            until(step, || goes_on() || load.is_finished());
+            // The first two files may have been begun before the step ended.
+            for _ in 0..3 {
+                written.recv_timeout(WITHIN).expect(step);
+            }
         }
     });
     let status = system.ok(["security", "status"]);

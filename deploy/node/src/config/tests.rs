@@ -82,11 +82,6 @@ fn fields(config: &NodeConfig) -> BTreeSet<&'static str> {
         scrub,
         encryption,
     } = config;
-    let EncryptionConfig {
-        key_file,
-        key_variable,
-        key_command,
-    } = encryption;
     let ClusterConfig {
         log_replicas,
         log_write_quorum,
@@ -122,9 +117,22 @@ fn fields(config: &NodeConfig) -> BTreeSet<&'static str> {
     all.extend(tls_fields(tls));
     all.extend(names!("snapshots.", every_records, every_mib));
     all.extend(names!("retention.", seconds, mib));
-    all.extend(names!("encryption.", key_file, key_variable, key_command));
+    all.extend(encryption_fields(encryption));
     all.extend(names!("scrub.", every_seconds, mib_per_s));
     all
+}
+
+fn encryption_fields(encryption: &EncryptionConfig) -> [&'static str; 3] {
+    let EncryptionConfig {
+        key_file: _,
+        key_variable: _,
+        key_command: _,
+    } = encryption;
+    [
+        "encryption.key_file",
+        "encryption.key_variable",
+        "encryption.key_command",
+    ]
 }
 
 fn tls_fields(tls: &super::TlsConfig) -> [&'static str; 6] {
