@@ -4,7 +4,7 @@
 #   docker compose run --rm --volume "$PWD:/here:ro" dfsctl put /here /demo
 #   docker compose run --rm --volume "$PWD:/here" --user "$(id -u):$(id -g)" dfsctl get /demo /here/back
 # Grafana: http://127.0.0.1:3000 (admin, admin); Prometheus: http://127.0.0.1:9090. No other port is published,
-# because connections are not authenticated yet.
+# because this example runs without security.
 # Needs Compose 2 (docker-compose 1.29 refuses `name`). Tested with Docker 26.1 and Compose 2.26, except Grafana:
 # bench/acceptance/containers.sh repeats this test.
 name: dfs
