@@ -69,7 +69,7 @@ fn security_is_turned_on_while_files_are_written() {
             "security require",
         ] {
             system.ok(step.split(' '));
-            // The first two files may have been begun before the step ended.
+            // The first two writes may be older than the end of the step.
             for _ in 0..3 {
                 written.recv_timeout(WITHIN).expect(step);
             }
