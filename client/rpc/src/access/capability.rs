@@ -87,7 +87,7 @@ fn runs_of(extents: &[v1::ExtentRef]) -> Vec<v1::ExtentRun> {
     let runs = runs.map(|run| v1::ExtentRun {
         session: run[0].session,
         first_counter: run[0].counter,
-        count: run.len() as u32,
+        extents: run.len() as u32,
     });
     runs.collect()
 }
@@ -106,7 +106,7 @@ fn allows_load(terms: &v1::CapabilityTerms, id: v1::ExtentId) -> bool {
     let id = stored(id);
     let is_in = |run: &v1::ExtentRun| {
         let place = id.counter.checked_sub(run.first_counter);
-        run.session == id.session && place.is_some_and(|place| place < u64::from(run.count))
+        run.session == id.session && place.is_some_and(|place| place < u64::from(run.extents))
     };
     is_of_session(terms, id) || terms.extents.iter().any(is_in)
 }
