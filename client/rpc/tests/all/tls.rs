@@ -136,6 +136,20 @@ async fn a_member_joins_and_renews_while_its_connections_stay_open() {
 }
 
 #[tokio::test]
+async fn a_new_member_requires_credentials_before_it_has_registered() {
+    let first = founder().await;
+    first.gate().hear(v1::Access {
+        lsn: 1,
+        security: v1::Security::Required as i32,
+        ..v1::Access::default()
+    });
+    let second = first.joined_by(first.token()).await.expect("it joins");
+    let stranger = client(Some(first.only_ca()));
+    let asked = second.asked_by(&stranger).await.expect("connected");
+    assert!(why(asked.state().await).contains("requires them"));
+}
+
+#[tokio::test]
 async fn wrong_used_and_expired_tokens_have_different_reasons() {
     let first = founder().await;
     let token = first.token();

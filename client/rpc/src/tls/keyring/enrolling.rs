@@ -141,7 +141,11 @@ impl Keyring {
             ..self.enrolment_request(&request)
         };
         let issuer = connector.certificates(&body.address).await?;
-        let enrolment = issuer.redeem_join_token(asked).await?;
+        let mut enrolment = issuer.redeem_join_token(asked).await?;
+        // With an empty table, this process would issue tokens and certificates to every caller on its machine.
+        if let Some(table) = enrolment.access.take() {
+            self.gate.hear(table);
+        }
         let held = Held {
             own: own_text(&enrolment.certificate, &enrolment.ca, &request),
             secret: Some(secret_of(&enrolment)?),

@@ -30,7 +30,8 @@ impl Keyring {
             key: fingerprint(&public_key(&request.signing_request)?),
             now_us,
         };
-        let enrolment = self.enrolment(&request)?;
+        let mut enrolment = self.enrolment(&request)?;
+        enrolment.access = Some(self.gate.access().table().clone());
         self.on_disk(move |directory| directory.note(&redemption))
             .await?;
         Ok(enrolment)
