@@ -1,10 +1,10 @@
 //! Serves the roles of this process on one port. Each role has its own gRPC service.
 mod admin;
 mod admit;
+mod audit;
 mod certificates;
 mod encryption;
 mod entrance;
-mod audit;
 mod figures;
 mod lasting;
 mod log_unit;

@@ -53,6 +53,11 @@ fn failed(error: rcgen::Error) -> Refusal {
     Refusal::new(Code::Invalid, "making a certificate", error.to_string())
 }
 
+/// Uses the curve P-256, because each handshake verifies several signatures, and the default curve is much slower.
+fn new_key() -> Result<KeyPair, Refusal> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)
+}
+
 fn params(name: &str, validity: Validity) -> CertificateParams {
     let now = date_time_ymd(1970, 1, 1) + Duration::from_secs(validity.now_us / 1_000_000);
     let mut params = CertificateParams::default();
@@ -81,7 +86,7 @@ impl Authority {
         let mut params = params(&name, Validity { now_us, lifetime });
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = new_key()?;
         Ok(Authority {
             certificate: params.self_signed(&key).map_err(failed)?.pem(),
             key: key.serialize_pem(),
@@ -149,7 +154,7 @@ impl Validity {
 impl SigningRequest {
     /// Makes a new key.
     pub fn new() -> Result<SigningRequest, Refusal> {
-        SigningRequest::of_key(KeyPair::generate().map_err(failed)?.serialize_pem())
+        SigningRequest::of_key(new_key()?.serialize_pem())
     }
 
     pub(super) fn of_key(key: String) -> Result<SigningRequest, Refusal> {

@@ -17,14 +17,14 @@ const REPORT_EVERY: u64 = 300;
 impl Keyring {
     pub(super) async fn keep_valid(self: Arc<Self>) {
         let mut changes = self.gate.changes();
-        let mut failures = 0;
+        let mut failures: u64 = 0;
         loop {
             // With an external CA, the first table of users makes the secret necessary.
             let _ = self.env.timeout(LOOK_EVERY, changes.changed()).await;
             match Box::pin(self.look()).await {
                 Ok(()) => failures = 0,
                 Err(refusal) => {
-                    if failures % REPORT_EVERY == 0 {
+                    if failures.is_multiple_of(REPORT_EVERY) {
                         tracing::warn!(%refusal, "cannot renew the certificate or get the secret; trying again");
                     }
                     failures += 1;
