@@ -85,7 +85,10 @@ mod tests {
     fn a_stripe_is_whole_once_what_was_noted_of_it_is_durable() {
         let mut complete_stripes = CompleteStripes::default();
         complete_stripes.settle([1, 2]);
-        assert_eq!(complete_stripes.take_new(notes(3, 0), |id| id == 1), []);
+        assert_eq!(
+            complete_stripes.take_new(notes(3, 0), |id| id == 1),
+            [0u64; 0]
+        );
         assert_eq!(complete_stripes.take_new(notes(9, 3), |id| id == 1), [1]);
         assert_eq!(complete_stripes.all(), [1]);
     }
@@ -100,7 +103,7 @@ mod tests {
             (complete_stripes.all(), complete_stripes.take_torn()),
             (vec![], vec![1])
         );
-        assert_eq!(complete_stripes.take_torn(), []);
+        assert_eq!(complete_stripes.take_torn(), [0u64; 0]);
         complete_stripes.tell_torn_again();
         assert_eq!(complete_stripes.take_torn(), [1]);
         assert_eq!(complete_stripes.take_new(notes(0, 0), |_| true), [1]);

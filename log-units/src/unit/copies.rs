@@ -95,7 +95,7 @@ mod tests {
         copies.named(1, 10..=19);
         copies.named(2, 15..=29);
         assert_eq!(copies.first_unknown(1, 12), Some(12..20));
-        assert_eq!(copies.trim(19), []);
+        assert_eq!(copies.trim(19), [0u64; 0]);
         assert_eq!(copies.trim(20), [1]);
         assert!(!copies.has(1) && copies.has(2));
     }

@@ -179,8 +179,8 @@ mod tests {
         stripes.learn(&state(2, &[8, 9]));
         assert!(stripes.has(1) && !stripes.has(2));
         assert_eq!(stripes.peers(1)[0].unit_id, 8);
-        assert_eq!(stripes.at(&(0..10)), []);
+        assert_eq!(stripes.at(&(0..10)), [0u64; 0]);
         assert_eq!(stripes.at(&(19..30)), [1]);
-        assert_eq!(stripes.at(&(20..30)), []);
+        assert_eq!(stripes.at(&(20..30)), [0u64; 0]);
     }
 }

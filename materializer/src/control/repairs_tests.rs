@@ -285,7 +285,7 @@ fn a_group_that_cannot_be_read_waits_for_its_unit() {
     world.whole.clear();
     world.turns(100);
     let chosen = groups.map(|group| world.row(group).next_unit_ids);
-    assert_eq!(chosen, [vec![], vec![]]);
+    assert_eq!(chosen, [Vec::<u64>::new(), Vec::new()]);
 }
 
 /// A group takes no step of a paused job, also in the middle of a change. Other jobs go on.

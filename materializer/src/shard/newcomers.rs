@@ -98,9 +98,13 @@ mod tests {
         assert_eq!(newcomers.session(&anna, 7, 0, || 20), Some(20));
         assert_eq!(newcomers.session(&anna, 7, 5, || 21), Some(20));
         let later_us = 5 + SILENT_US;
-        assert_eq!(newcomers.forget(later_us - 1, 9, idle), []);
-        assert_eq!(newcomers.forget(later_us, 9, |_| true), []);
-        assert_eq!(newcomers.forget(later_us, 7, idle), [], "the log is idle");
+        assert_eq!(newcomers.forget(later_us - 1, 9, idle), [0u64; 0]);
+        assert_eq!(newcomers.forget(later_us, 9, |_| true), [0u64; 0]);
+        assert_eq!(
+            newcomers.forget(later_us, 7, idle),
+            [0u64; 0],
+            "the log is idle"
+        );
         assert_eq!(newcomers.forget(later_us, 8, idle), [20]);
         assert_eq!(newcomers.session(&anna, 7, later_us, || 22), None);
         assert_eq!(newcomers.session(&bert, 8, later_us, || 22), Some(22));

@@ -398,7 +398,7 @@ fn a_sequencer_starts_from_it_and_its_directory_is_read_again() {
             .await
             .expect("written");
         let disk = env.disk(&dirs[0]).expect("free");
-        let read = promoted::read(&*disk).await.expect("read");
+        let read = promoted::read(&*disk, None).await.expect("read");
         assert_eq!((read.next_lsn, &read.cuts), (13, &new.cuts));
         drop(disk);
         let mut config = SequencerConfig::single("here:1", 3, 2);

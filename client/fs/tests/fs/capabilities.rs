@@ -63,7 +63,7 @@ impl Guarded {
                 extents: vec![v1::ExtentRun {
                     session: id.session,
                     first_counter: id.counter,
-                    count: 1,
+                    extents: 1,
                 }],
                 ..v1::CapabilityTerms::default()
             };
