@@ -1,9 +1,9 @@
-//! Passes the table of users from the primary to the other members, over their keep-alive streams (FOLD-A4).
+//! Passes the table of users between the members, over their keep-alive streams (FOLD-A4).
 use super::SequencerRole;
 use crate::board::Board;
 use dfs_rpc::access::Gate;
 use dfs_rpc::caller::{Authentication, Caller};
-use dfs_wire::{CONTROL_SHARD, v1};
+use dfs_wire::v1;
 use tokio::sync::mpsc;
 
 /// The interval at which a member gets the time. Clocks drift far less in it than expiries allow for.
@@ -11,7 +11,6 @@ const TIME_EVERY_US: u64 = 1_000_000;
 
 /// The part of a beat that is about the table.
 pub(super) struct Offer {
-    /// Only the primary's table counts.
     table: Option<Box<v1::Access>>,
     member_lsn: u64,
 }
@@ -19,9 +18,8 @@ pub(super) struct Offer {
 impl Offer {
     /// Takes the table out of the beat, because the board keeps the last beat of each member.
     pub(super) fn take(beat: &mut v1::Beat) -> Offer {
-        let is_primary = beat.primary_of.contains(&CONTROL_SHARD);
         Offer {
-            table: beat.access.take().filter(|_| is_primary),
+            table: beat.access.take(),
             member_lsn: beat.access_lsn,
         }
     }
@@ -38,7 +36,7 @@ pub(super) struct Relay {
     sent_us: Option<u64>,
 }
 
-/// Returns true if a caller may send and receive the table. A process without a certificate proves nothing, but until
+/// Returns true if a caller may take part in the exchange. A process without a certificate proves nothing, but until
 /// credentials are required it may read and change the table anyway.
 fn is_trusted(gate: &Gate, authentication: Authentication) -> bool {
     match authentication {
@@ -46,6 +44,18 @@ fn is_trusted(gate: &Gate, authentication: Authentication) -> bool {
         Authentication::Asserted => gate.access().security() != v1::Security::Required,
         Authentication::User => false,
     }
+}
+
+/// Returns true if the table of a caller is accepted. The own table may be outdated, and credentials may be required
+/// by now. So only a certificate counts once security has been on: `security on` gives every member one before it
+/// changes the table.
+fn may_offer(gate: &Gate, authentication: Authentication) -> bool {
+    let access = gate.access();
+    // The first access key is made by `security on`, and `security off` keeps the keys.
+    let has_been_on = access.security() != v1::Security::Off || !access.table().keys.is_empty();
+    let needs_certificate = has_been_on && gate.secret().is_some();
+    is_trusted(gate, authentication)
+        && !(needs_certificate && authentication == Authentication::Asserted)
 }
 
 impl SequencerRole {
@@ -83,11 +93,11 @@ impl Relay {
         self.answer(member_lsn, now_us)
     }
 
-    /// Puts the table of the primary in force. No table can be newer than the log.
+    /// Puts the table of a member in force, if it is newer. No table can be newer than the log.
     fn receive(&mut self, offer: Offer, next_lsn: u64) {
         if let Some(table) = offer.table
             && table.lsn < next_lsn
-            && is_trusted(&self.gate, self.authentication)
+            && may_offer(&self.gate, self.authentication)
         {
             self.carried_lsn = self.carried_lsn.max(table.lsn);
             self.gate.hear(*table);
@@ -149,20 +159,36 @@ mod tests {
         let (gate, (sender, _news)) = (Gate::new(Env::real()), mpsc::channel(1));
         let caller = Caller::member(3);
         let mut relay = Relay::new(Some(&gate), &caller, sender.clone()).expect("trusted");
-        let mut send = |primary_of: &[u64], table| {
+        let mut send = |table| {
             let mut beat = v1::Beat {
-                primary_of: primary_of.to_vec(),
                 access: Some(Box::new(table)),
                 ..v1::Beat::default()
             };
             relay.receive(Offer::take(&mut beat), 10);
             gate.lsn()
         };
-        assert_eq!(send(&[], table(4, v1::Security::Off)), 0, "no primary");
-        assert_eq!(send(&[CONTROL_SHARD], table(10, v1::Security::Off)), 0);
-        assert_eq!(send(&[CONTROL_SHARD], table(5, v1::Security::Required)), 5);
-        assert_eq!(send(&[CONTROL_SHARD], table(6, v1::Security::Off)), 5);
+        assert_eq!(send(table(10, v1::Security::Off)), 0);
+        assert_eq!(send(table(4, v1::Security::Optional)), 4);
+        assert_eq!(send(table(5, v1::Security::Required)), 5);
+        assert_eq!(send(table(6, v1::Security::Off)), 5);
         assert!(!relay.answer(5, 0));
         assert!(Relay::new(Some(&gate), &caller, sender).is_none());
+    }
+
+    #[tokio::test]
+    async fn a_table_needs_a_certificate_once_security_has_been_on() {
+        let gate = Gate::new(Env::real());
+        gate.set_secret(dfs_keys::Secret::random());
+        let mut off_again = table(3, v1::Security::Off);
+        off_again.keys.push(v1::AccessKey::default());
+        for (own, is_open) in [
+            (table(1, v1::Security::Off), true),
+            (table(2, v1::Security::Optional), false),
+            (off_again, false),
+        ] {
+            gate.hear(own);
+            assert_eq!(may_offer(&gate, Authentication::Asserted), is_open);
+            assert!(may_offer(&gate, Authentication::Member));
+        }
     }
 }
