@@ -106,8 +106,8 @@ impl Relay {
 
     /// Answers a beat, if there are news. A cluster that never had users has none.
     ///
-    /// Returns false if the stream must end, because credentials are required now. The member still gets the table that
-    /// says so, because it would otherwise stay open to everybody.
+    /// Returns false if the stream must end, because credentials are required now. The transport ends it at the same
+    /// time, so the member may not get the table that says so.
     fn answer(&mut self, member_lsn: u64, now_us: u64) -> bool {
         let goes_on = is_trusted(&self.gate, self.authentication);
         let access = self.gate.access();
