@@ -62,3 +62,16 @@ pub(crate) async fn open(
     }
     opened.context("cannot use TLS")
 }
+
+/// Lets a process with a certificate admit only members until it has a table of users or has registered (FOLD-A4).
+///
+/// A sequencer that founds the cluster or belongs to it is left open. Nobody may be able to register before it has
+/// answered other sequencers, which may have no certificates yet.
+pub(crate) fn await_table(config: &NodeConfig, directory: &Directory, shared: &SharedRoles) {
+    let Some(gate) = shared.read().gate.clone() else {
+        return;
+    };
+    let has_certificate = config.tls.ca_file.is_some() || gate.secret().is_some();
+    let joins = !config.runs(RoleName::Sequencer) || (config.join && directory.node_id() == 0);
+    gate.set_joining(has_certificate && joins);
+}

@@ -72,6 +72,7 @@ impl Node {
         connector.answer_at(advertised.clone());
         recognize(&env, &directory, &connector).await?;
         certificate::open(&env, keyring, &shared, &connector).await?;
+        certificate::await_table(&config, &directory, &shared);
         shared.write().admits_strangers = config.insecure;
         let (stop_serving, stopped) = oneshot::channel();
         let serving = serve_on(&env, listener, shared.clone(), stopped);

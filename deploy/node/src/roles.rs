@@ -309,8 +309,11 @@ async fn register(
 fn identify(place: &Place, registered: &v1::Registered, incarnation: u64) {
     // FOLD-A4: a process that is new, or was away, has the table of users before its units and materializer serve.
     let gate = place.shared.read().gate.clone();
-    if let (Some(gate), Some(table)) = (gate, registered.access.as_deref()) {
-        gate.hear(table.clone());
+    if let Some(gate) = gate {
+        if let Some(table) = registered.access.as_deref() {
+            gate.hear(table.clone());
+        }
+        gate.set_joining(false);
     }
     place.shared.write().identity = v1::Greeted {
         cluster_id: registered.cluster_id.clone(),

@@ -8,7 +8,7 @@ use dfs_wire::v1;
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug, Formatter};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -43,6 +43,7 @@ struct Shared {
     changed: watch::Sender<u64>,
     heard_time: ArcSwapOption<HeardTime>,
     stored_lsn: AtomicU64,
+    is_joining: AtomicBool,
 }
 
 #[derive(Default)]
@@ -85,6 +86,7 @@ impl Gate {
             changed: watch::Sender::new(0),
             heard_time: ArcSwapOption::empty(),
             stored_lsn: AtomicU64::new(0),
+            is_joining: AtomicBool::new(false),
         }))
     }
 
@@ -116,6 +118,16 @@ impl Gate {
             self.0.state.store(Arc::new(state));
             true
         })
+    }
+
+    /// While this is set, the lack of a table does not mean that security is off.
+    pub fn set_joining(&self, is_joining: bool) {
+        self.0.is_joining.store(is_joining, Ordering::Release);
+    }
+
+    /// Returns true if this process does not know the mode of its cluster yet.
+    pub(crate) fn awaits_table(&self) -> bool {
+        self.0.is_joining.load(Ordering::Acquire) && self.lsn() == 0
     }
 
     /// The LSN of the table that this process would have after a restart.

@@ -51,7 +51,7 @@ pub(super) enum Identity {
     Stranger {
         until: Security,
     },
-    /// The caller has no credentials, and needs some for this reason.
+    /// The caller has proved nothing, and is not admitted for this reason.
     Unknown(Refusal),
 }
 
@@ -120,6 +120,9 @@ impl Front {
         if presented == Presented::Member {
             return Ok(Identity::Member);
         }
+        if gate.awaits_table() {
+            return Ok(Identity::Unknown(still_joining()));
+        }
         let (security, address) = (gate.access().security(), peer_address(request));
         let header = request.metadata().get(AUTHORIZATION);
         let is_near = address.is_some_and(|it| it.ip().to_canonical().is_loopback());
@@ -185,6 +188,12 @@ fn missing(why: &str) -> Refusal {
         "Ask an administrator of the cluster for an access key, and set DFSCTL_ACCESS_KEY and DFSCTL_SECRET_KEY; \
          deploy/docs/sign-in.md shows other ways",
     )
+}
+
+fn still_joining() -> Refusal {
+    let why = "it has not registered yet, so it does not know who may call it";
+    Refusal::new(Code::Unavailable, "this process", why)
+        .advice("Try again. If this lasts, check that the process reaches a sequencer")
 }
 
 fn sent_in_clear() -> Refusal {

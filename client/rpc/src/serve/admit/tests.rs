@@ -149,7 +149,7 @@ struct Rig {
 }
 
 impl Rig {
-    async fn start(security: Security) -> Rig {
+    async fn without_table() -> Rig {
         let env = Env::real();
         let (gate, now_us) = (Gate::new(env.clone()), env.wall_us());
         gate.set_secret(Secret::random());
@@ -173,12 +173,16 @@ impl Rig {
         let address = listener.local_addr().expect("bound").to_string();
         let roles = Arc::new(RwLock::new(roles));
         env.spawn("serve", serve(listener, roles, std::future::pending()));
-        let rig = Rig {
+        Rig {
             gate,
             address,
             ca,
             member,
-        };
+        }
+    }
+
+    async fn start(security: Security) -> Rig {
+        let rig = Rig::without_table().await;
         rig.change(|table| {
             table.set_security(security);
             table.signing_keys.push(v1::SigningKey::default());
@@ -334,6 +338,24 @@ async fn the_mode_decides_about_missing_and_wrong_credentials() {
             assert_eq!(name.map_err(Refusal::code), expected, "{security:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_joining_process_admits_only_members_until_it_knows_the_mode() {
+    const STATUS: &str = "Materializer/MaterializerStatus";
+    let rig = Rig::without_table().await;
+    let stranger = rig.channel(&Tls::default()).await;
+    let ask = || call(stranger.clone(), None, STATUS, &[]);
+    rig.gate.set_joining(true);
+    let refused = from_status(&ask().await.expect("refused"), STATUS);
+    assert_eq!(refused.code(), Code::Unavailable);
+    let member = rig.channel(&rig.member).await;
+    assert!(call(member, None, STATUS, &[]).await.is_none());
+    rig.gate.set_joining(false);
+    assert!(ask().await.is_none(), "the cluster has no table");
+    rig.gate.set_joining(true);
+    rig.change(|table| table.set_security(Security::Optional));
+    assert!(ask().await.is_none(), "the table admits strangers");
 }
 
 #[tokio::test]
