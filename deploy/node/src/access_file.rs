@@ -7,6 +7,8 @@ use dfs_rpc::access::Gate;
 use dfs_rpc::serve::SharedRoles;
 use dfs_wire::crc32c::crc32c;
 use dfs_wire::{Code, Refusal, v1};
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +37,29 @@ fn damaged() -> Refusal {
     let advice = "Copy this file from another process of the cluster. If there is none, remove the file, and keep \
                   clients away until the process serves: the log has the users, too";
     Refusal::new(Code::Corrupt, format!("the file {NAME}"), why).advice(advice)
+}
+
+/// Stores the newest table that this disk or the data directories of these stopped processes have.
+///
+/// # Errors
+/// Also if a file is damaged and none is whole, because the process would start with security off.
+pub(crate) async fn inherit(disk: &dyn Disk, members: &[PathBuf]) -> io::Result<()> {
+    let mut files: Vec<Bytes> = disk.read_small(NAME).await?.into_iter().collect();
+    for dir in members {
+        match std::fs::read(dir.join(NAME)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            read => files.push(read?.into()),
+        }
+    }
+    let tables = files.iter().filter_map(|bytes| decode(bytes));
+    match tables.max_by_key(|table| table.lsn) {
+        Some(table) => disk.replace_small(NAME, encode(&table)).await,
+        None if files.is_empty() => Ok(()),
+        None => {
+            let why = format!("every file {NAME} in the data directories is damaged");
+            Err(io::Error::new(ErrorKind::InvalidData, why))
+        }
+    }
 }
 
 /// Stores each new table.
@@ -78,6 +103,28 @@ fn decode(bytes: &[u8]) -> Option<v1::Access> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_newest_whole_table_is_inherited() {
+        let root = tempfile::tempdir().unwrap();
+        let file = |lsn| {
+            encode(&v1::Access {
+                lsn,
+                ..v1::Access::default()
+            })
+        };
+        let dirs = ["damaged", "new", "old", "heir"].map(|name| root.path().join(name));
+        for dir in &dirs {
+            std::fs::create_dir(dir).unwrap();
+        }
+        for (dir, bytes) in dirs.iter().zip([Bytes::new(), file(9), file(4)]) {
+            std::fs::write(dir.join(NAME), bytes).unwrap();
+        }
+        let disk = Env::real().disk(&dirs[3]).unwrap();
+        assert!(inherit(&*disk, &dirs[..1]).await.is_err());
+        inherit(&*disk, &dirs).await.unwrap();
+        assert_eq!(disk.read_small(NAME).await.unwrap(), Some(file(9)));
+    }
 
     #[test]
     fn no_damage_is_read_as_a_table() {

@@ -4,6 +4,7 @@ use dfs_env::{Disk, Env, hex};
 use dfs_keys::{KeyError, MasterKeys, read_ring};
 use dfs_log_units::{RecoverError, Survey, survey};
 use dfs_rpc::lineage::Run;
+use dfs_rpc::tls::SecurityDirectory;
 use dfs_sequencer::order::Order;
 use dfs_sequencer::promotion::{self, Findings, LaneFound, UnitFound};
 use dfs_wire::format::understand;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use crate::config::EncryptionConfig;
 use crate::directory::{is_empty, make_identity};
 use crate::encryption::locked;
-use crate::followed;
+use crate::{access_file, followed};
 
 /// The log as the units hold it. Until this is closed, no process can use their directories.
 pub struct Inspection {
@@ -87,7 +88,7 @@ impl Inspection {
     /// Writes directories for sequencers that continue the log. `give_up`: the names of data that may be lost.
     ///
     /// # Errors
-    /// If other data would be lost, or if a directory is not empty.
+    /// If other data would be lost, if a directory is not empty, or if the sequencer would lack a certificate.
     pub async fn promote(&self, to: &[PathBuf], give_up: &[String]) -> Result<Promoted, Refusal> {
         let parents = to.iter().map(|dir| check_target(dir));
         let parents = parents.collect::<Result<BTreeSet<PathBuf>, _>>()?;
@@ -109,6 +110,7 @@ impl Inspection {
             let unusable = |e: io::Error| unreadable(&parent.display().to_string(), &e);
             // The directory is locked until the end, so that no process starts there.
             let disk = self.env.disk(parent).map_err(unusable)?;
+            self.pass_on_security(parent, &*disk).await?;
             let made = make_identity(&self.env, &*disk, &order.cluster_id).await;
             made.map_err(unusable)?;
         }
@@ -118,6 +120,18 @@ impl Inspection {
             next_lsn,
             given_up: losses,
         })
+    }
+
+    /// Gives the data directory of a new sequencer the keys and the table of users that the processes of the units
+    /// have. Without them it would start with security off.
+    async fn pass_on_security(&self, to: &Path, disk: &dyn Disk) -> Result<(), Refusal> {
+        let parents = self.units.iter().filter_map(|unit| unit.dir.parent());
+        let members: Vec<PathBuf> = parents.map(Path::to_path_buf).collect();
+        let others: Vec<_> = members.iter().map(|it| SecurityDirectory::of(it)).collect();
+        let heir = SecurityDirectory::of(to);
+        self.env.blocking(move || heir.inherit(&others)).await?;
+        let copied = access_file::inherit(disk, &members).await;
+        copied.map_err(|e| unreadable("the table of users", &e))
     }
 
     fn refuse_loss(&self, unnamed: &[&String]) -> Refusal {

@@ -136,6 +136,37 @@ impl SecurityDirectory {
         })
     }
 
+    /// Gives a sequencer that replaces all others the secret and the CA from the directories of other members. It signs
+    /// its own certificate when it starts. Nothing is written if the cluster has no TLS.
+    ///
+    /// # Errors
+    /// If the sequencer needs a certificate, and no directory has the key of the CA.
+    pub fn inherit(&self, members: &[SecurityDirectory]) -> Result<(), Refusal> {
+        let _writing = self.writing.lock();
+        let own = self.load()?;
+        let is_new = own.secret.is_none();
+        let found = members.iter().map(SecurityDirectory::load);
+        let mut found = found.collect::<Result<Vec<Held>, Refusal>>()?;
+        found.retain(|held| held.secret.is_some() && (is_new || held.ca == own.ca));
+        let Some(best) = found.iter().max_by_key(|held| held.authority().is_some()) else {
+            return Ok(());
+        };
+        if best.authority().is_some() {
+            self.write(CA_KEY, &best.ca_key)?;
+            self.write(CA, &best.ca)?;
+        } else if is_new && !best.ca.is_empty() {
+            let what = self.path.display().to_string();
+            let why = "the cluster uses TLS, and none of the directories has the key of its CA";
+            let advice = "Copy the directory `security` of a lost sequencer to this path, and run this again. If there \
+                          is none, copy that of another member; then no certificate can be renewed";
+            return Err(Refusal::new(Code::NotFound, what, why).advice(advice));
+        }
+        match is_new {
+            true => self.write_secret(best),
+            false => Ok(()),
+        }
+    }
+
     pub(super) fn id(&self) -> Result<String, Refusal> {
         self.read(ID)
     }

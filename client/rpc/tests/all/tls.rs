@@ -150,6 +150,22 @@ async fn a_new_member_requires_credentials_before_it_has_registered() {
 }
 
 #[tokio::test]
+async fn a_promoted_sequencer_inherits_the_ca_or_is_refused() {
+    let first = founder().await;
+    let second = first.joined_by(first.token()).await.expect("it joins");
+    let dir = tempfile::tempdir().expect("a directory");
+    let heir = SecurityDirectory::of(dir.path());
+    assert!(why(heir.inherit(&[second.directory()])).contains("the key of its CA"));
+    assert!(!dir.path().join("security").exists());
+    let both = [first.directory(), second.directory()];
+    heir.inherit(&both).expect("one has the key");
+    for name in ["security/ca.pem", "security/ca-key.pem", "security/secret"] {
+        let read = |dir: &TempDir| std::fs::read(dir.path().join(name)).expect("there");
+        assert!(read(&dir) == read(&first.dir), "{name}");
+    }
+}
+
+#[tokio::test]
 async fn wrong_used_and_expired_tokens_have_different_reasons() {
     let first = founder().await;
     let token = first.token();
