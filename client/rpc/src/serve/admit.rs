@@ -87,7 +87,7 @@ impl Front {
         match self.identify(&gate, request) {
             Ok(Identity::Member) => Ok((caller_of(request).into_member(), None)),
             Ok(Identity::User(caller)) => match needs.check(&caller, action) {
-                Ok(()) => Ok((caller, Some(Admission::User { needs, action }))),
+                Ok(()) => Ok((caller, Some(Admission::of_user(needs, action)))),
                 Err(refusal) => Err(refused(&caller, refusal)),
             },
             Ok(Identity::Stranger { .. } | Identity::Unknown(_)) if needs == Needs::Nothing => {

@@ -2,6 +2,7 @@
 use super::admit::{Needs, reconnect};
 use super::{Call, Outbound, inbound, outbound};
 use crate::access::Gate;
+use crate::audit::note_denial;
 use crate::caller::Caller;
 use crate::roles::{Answers, Requests};
 use crate::status::to_status;
@@ -9,6 +10,8 @@ use dfs_wire::v1::Security;
 use dfs_wire::{Code, Refusal};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 use tonic::{Response, Status, Streaming};
@@ -18,17 +21,34 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// The reason why a call was admitted, if that reason can end.
 pub(super) enum Admission {
-    User { needs: Needs, action: &'static str },
+    User(Arc<UserAdmission>),
     Stranger { gate: Gate, until: Security },
+}
+
+pub(super) struct UserAdmission {
+    needs: Needs,
+    action: &'static str,
+    /// Both directions of a call notice its end, and only the first writes the audit event.
+    has_ended: AtomicBool,
+}
+
+impl Admission {
+    pub(super) fn of_user(needs: Needs, action: &'static str) -> Admission {
+        Admission::User(Arc::new(UserAdmission {
+            needs,
+            action,
+            has_ended: AtomicBool::new(false),
+        }))
+    }
 }
 
 impl Call {
     /// Returns a future that resolves when the caller is no longer admitted; `None` if that cannot happen.
     fn end(&self) -> Option<BoxFuture<'static, Status>> {
         Some(match self.admission.as_ref()? {
-            Admission::User { needs, action } => {
+            Admission::User(admission) => {
                 let gate = self.caller.verified()?.gate.clone();
-                end_of_user(gate, self.caller.clone(), *needs, action).boxed()
+                end_of_user(gate, self.caller.clone(), admission.clone()).boxed()
             }
             Admission::Stranger { gate, until } => end_of_stranger(gate.clone(), *until).boxed(),
         })
@@ -81,13 +101,19 @@ impl Call {
     }
 }
 
-async fn end_of_user(gate: Gate, mut caller: Caller, needs: Needs, action: &'static str) -> Status {
+async fn end_of_user(gate: Gate, mut caller: Caller, admission: Arc<UserAdmission>) -> Status {
+    let (needs, action) = (admission.needs, admission.action);
     let mut changes = gate.changes();
     loop {
         let renewed = caller.renewed();
         caller = match renewed.and_then(|it| needs.check(&it, action).map(|()| it)) {
             Ok(renewed) => renewed,
-            Err(refusal) => return to_status(refusal),
+            Err(refusal) => {
+                if !admission.has_ended.swap(true, Ordering::Relaxed) {
+                    note_denial(&caller, action, &refusal);
+                }
+                return to_status(refusal);
+            }
         };
         let _changed = gate.env().timeout(CHECK_EVERY, changes.changed()).await;
     }

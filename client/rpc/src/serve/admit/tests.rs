@@ -393,6 +393,21 @@ async fn streams_end_when_their_callers_are_no_longer_admitted() {
 }
 
 #[tokio::test]
+async fn the_end_of_a_revoked_stream_is_audited() {
+    let rig = Rig::start(Security::Required).await;
+    let dir = tempfile::tempdir().expect("a directory");
+    crate::audit::start(rig.gate.env(), &rig.gate, dir.path().to_owned()).await;
+    let client = rig.client(Some(rig.token(0)));
+    let answers = rig.stream(&client).await.expect("admitted");
+    rig.change(|table| table.users[0].generation += 1);
+    assert_eq!(rig.end_of(answers).await, Code::Denied);
+    crate::audit::flush(&rig.gate).await;
+    let text = std::fs::read_to_string(dir.path().join("refused-000001.jsonl")).expect("written");
+    assert_eq!(text.lines().count(), 1, "{text}");
+    assert!(text.contains("user0") && text.contains("revoked"), "{text}");
+}
+
+#[tokio::test]
 async fn a_caller_without_credentials_is_refused_before_its_message_is_read() {
     let rig = Rig::start(Security::Required).await;
     let channel = rig.channel(&Tls::default()).await;
