@@ -4,7 +4,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use std::fmt::{self, Debug, Formatter};
 
 pub const SECRET_BYTES: usize = 32;
-/// Nobody guesses 128 bits by asking a server, and many messages carry a signature.
+/// Signatures are short because many messages carry one. 128 bits are too many to guess by asking a server.
 pub const SIGNATURE_BYTES: usize = 16;
 
 /// A secret key. It is never printed. Use each key for one purpose only, and [`Secret::derive`] the others.

@@ -1,4 +1,4 @@
-//! What a process knows about who may use the cluster.
+//! Keeps the table of users and the keys with which a process checks its callers.
 //!
 //! - [`Access`]: the table of users, groups and keys at one LSN
 //! - [`capability`]: lets one user load or store certain extents

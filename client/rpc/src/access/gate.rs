@@ -15,7 +15,7 @@ use tokio::time::Instant;
 /// A new signing key signs only after this time, so that no member gets a proof before it has the key.
 const SIGNS_AFTER_US: u64 = 2_000_000;
 
-/// What a signature is for. Each purpose has its own keys, so one kind of proof is never taken for another.
+/// The purpose of a signature. Each purpose has its own keys, so one kind of proof is never taken for another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     Token,

@@ -43,7 +43,7 @@ impl Needs {
     }
 }
 
-/// The caller of a call, as far as it is proved.
+/// The result of checking a caller's credentials.
 pub(super) enum Identity {
     Member,
     User(Caller),

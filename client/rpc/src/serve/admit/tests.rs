@@ -37,7 +37,7 @@ const ROLES: [UserRole; 4] = [
     UserRole::Administer,
 ];
 
-/// What each method needs if its message is empty.
+/// The right that each method needs if its message is empty.
 #[rustfmt::skip]
 const METHODS: &[(&str, Needs)] = &[
     ("Admin/Administer", Needs::Member),
