@@ -105,6 +105,11 @@ impl GlobalOptions {
             == (&other.sequencers, other.consistency, other.timeout_given)
     }
 
+    /// Returns true if `--at` names another moment than the present.
+    pub fn asks_for_past(&self) -> bool {
+        !matches!(self.at, None | Some(Moment::Head))
+    }
+
     /// Refuses `--if-lsn` for commands that make more than one record. The condition would apply to each of them, and
     /// the first may change the entries of the others.
     pub fn one_record(&self, several: &str) -> Outcome {
@@ -188,4 +193,21 @@ pub fn parse_timeout(text: &str) -> Result<Duration, String> {
     (!timeout.is_zero())
         .then_some(timeout)
         .ok_or_else(|| "the timeout must not be 0".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn head_is_not_the_past() {
+        let asks = [None, Some(Moment::Head), Some(Moment::Lsn(3))].map(|at| {
+            let options = GlobalOptions {
+                at,
+                ..GlobalOptions::default()
+            };
+            options.asks_for_past()
+        });
+        assert_eq!(asks, [false, false, true]);
+    }
 }

@@ -50,20 +50,17 @@ impl Call {
             let advice = "Omit the moment; if the @ is part of the name, write @@";
             return Err(Failure::usage(what(), why, advice));
         }
-        match self.options.at {
-            None | Some(Moment::Head) => self.place(argument).await,
-            Some(_) => Err(Failure::usage(
-                what(),
-                "the past cannot be changed",
-                "Omit --at",
-            )),
+        if self.options.asks_for_past() {
+            let why = "the past cannot be changed";
+            return Err(Failure::usage(what(), why, "Omit --at"));
         }
+        self.place(argument).await
     }
 
     /// Says that `--at` has no effect, for commands that only know the present. It is not refused, because it may be
     /// meant for the other commands of a list.
     pub fn note_present_only(&self) {
-        if !matches!(self.options.at, None | Some(Moment::Head)) {
+        if self.options.asks_for_past() {
             self.messages
                 .note("--at has no effect: this command only knows the present");
         }

@@ -88,7 +88,7 @@ async fn seen_by(call: &Call) -> Outcome<(Fs, When)> {
 
 /// Makes all changes in one record.
 pub(super) async fn change(call: &Call, changes: Vec<(&'static Setting, Option<u64>)>) -> Outcome {
-    if !matches!(call.options.at, None | Some(Moment::Head)) {
+    if call.options.asks_for_past() {
         let why = "the past cannot be changed";
         return Err(Failure::usage("cannot change settings", why, "Omit --at"));
     }
