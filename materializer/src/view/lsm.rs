@@ -374,10 +374,11 @@ impl View for LsmView {
         self.forget_remembered(&mut newest);
         // A start repeats every clear that is in the journal, and then holds all later rows in memory.
         let is_empty = |space: &fjall::Keyspace| space.is_empty().unwrap_or(false);
-        if self.store.spaces.iter().all(is_empty) {
-            return self.mark_unfinished();
-        }
+        let was_empty = self.store.spaces.iter().all(is_empty);
         self.mark_unfinished()?;
+        if was_empty {
+            return Ok(());
+        }
         // The keyspace with the mark is cleared last. If a crash happens before that, the store does not count as
         // complete.
         for space in Keyspace::ALL.into_iter().rev() {
