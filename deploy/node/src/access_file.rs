@@ -120,7 +120,8 @@ mod tests {
         for (dir, bytes) in dirs.iter().zip([Bytes::new(), file(9), file(4)]) {
             std::fs::write(dir.join(NAME), bytes).unwrap();
         }
-        let disk = Env::real().disk(&dirs[3]).unwrap();
+        let env = Env::real();
+        let disk = env.disk(&dirs[3]).unwrap();
         assert!(inherit(&*disk, &dirs[..1]).await.is_err());
         inherit(&*disk, &dirs).await.unwrap();
         assert_eq!(disk.read_small(NAME).await.unwrap(), Some(file(9)));

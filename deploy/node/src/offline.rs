@@ -131,7 +131,15 @@ impl Inspection {
         let heir = SecurityDirectory::of(to);
         self.env.blocking(move || heir.inherit(&others)).await?;
         let copied = access_file::inherit(disk, &members).await;
-        copied.map_err(|e| unreadable("the table of users", &e))
+        copied.map_err(|e| {
+            let refusal = unreadable("the table of users", &e);
+            let advice = "Copy the file ACCESS of another process into the new data directory. If there is none, \
+                          remove the damaged files, and keep clients away until the cluster serves";
+            match e.kind() {
+                io::ErrorKind::InvalidData => refusal.advice(advice),
+                _ => refusal,
+            }
+        })
     }
 
     fn refuse_loss(&self, unnamed: &[&String]) -> Refusal {
