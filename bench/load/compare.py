@@ -102,4 +102,5 @@ def main():
     sys.exit(show(rounds, options.limit))
 
 
-main()
+if __name__ == "__main__":
+    main()
