@@ -7,12 +7,16 @@ fn main() -> Result<(), Box<dyn Error>> {
         "handshake",
         "refusal",
         "trace",
+        "audit",
+        "access",
+        "certificates",
         "sequencer",
         "admin",
         "unit",
         "record",
         "materializer",
         "figures",
+        "encryption",
     ]
     .map(|name| format!("proto/{name}.proto"));
     for file in &files {
@@ -33,6 +37,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptors = compiler.include_source_info(true).file_descriptor_set();
     tonic_prost_build::configure()
         .bytes(".")
+        // These have tokens or keys.
+        .skip_debug([
+            ".dfs.v1.EnrolRequest",
+            ".dfs.v1.IssuedJoinToken",
+            ".dfs.v1.EnrolmentRequest",
+            ".dfs.v1.Enrolment",
+        ])
         // Every request and every answer is moved from task to task, and most of them are smaller than these.
         .boxed(".dfs.v1.Request.op.mutate")
         .boxed(".dfs.v1.Request.op.plan")
@@ -40,6 +51,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".dfs.v1.Answer.body.found")
         .boxed(".dfs.v1.Answer.body.entry")
         .boxed(".dfs.v1.Answer.body.listing")
+        .boxed(".dfs.v1.Answer.body.access")
+        .boxed(".dfs.v1.Answer.body.access_done")
+        .boxed(".dfs.v1.Beat.access")
+        .boxed(".dfs.v1.Members.access_news")
+        .boxed(".dfs.v1.Registered.access")
+        // It has a secret: `src/access.rs` prints the rest.
+        .skip_debug([".dfs.v1.AccessDone"])
         .compile_fds(descriptors)?;
     Ok(())
 }

@@ -1,10 +1,13 @@
 //! The role of a log unit: starts its parts, answers requests, and stops the parts in order.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use dfs_env::{Env, Space};
+use dfs_keys::KeyError;
+use dfs_rpc::access::capability;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::metrics::QueueLength;
 use dfs_rpc::roles::{Answers, Connector, LogUnit, Requests};
@@ -30,7 +33,7 @@ use crate::log::outdated::{Outdated, accepted};
 use crate::log::repair::Repair;
 use crate::log::scan::scan;
 use crate::log::scrub::Scrub;
-use crate::log::stream::open_log;
+use crate::log::stream::{RecoverError, open_log};
 use crate::log::writer::{LogWriter, Order, QUEUE_MAX};
 use crate::metrics;
 use crate::order_copy::OrderCopyWriter;
@@ -64,11 +67,12 @@ impl UnitRole {
         let env = env.group(format!("unit-{}", config.unit_id));
         let failure = Failure::new();
         let what = format!("start unit {}", config.unit_id);
-        let (opened, mut state) = open_log(&env, &config)
-            .await
-            .map_err(|e| Refusal::new(Code::State, what.clone(), e.to_string()))?;
+        let unusable = |e: std::io::Error| not_started(&what, &e, KeyError::behind(&e));
+        let (opened, mut state) = open_log(&env, &config).await.map_err(|e| match &e {
+            RecoverError::Read(read) => not_started(&what, &e, KeyError::behind(read)),
+            _ => not_started(&what, &e, None),
+        })?;
         let extents = Extents::open(&env, &config, failure.clone()).await;
-        let unusable = |e: std::io::Error| Refusal::new(Code::State, what.clone(), e.to_string());
         let extents = extents.map_err(unusable)?;
         state.accept_losses(accepted(&*config.log).await.map_err(unusable)?);
         let ledger = Arc::new(Ledger::new(config, state, opened.reader, failure));
@@ -87,7 +91,7 @@ impl UnitRole {
             ledger: ledger.clone(),
             queue: queue.clone(),
             connector: connector.clone(),
-            keeper: OrderCopyWriter::start(&env, ledger.config.log.clone()),
+            keeper: OrderCopyWriter::start(&env, &ledger.config),
         };
         env.spawn("sequencer", conversation.run());
         let repair = Repair {
@@ -155,6 +159,15 @@ pub(crate) fn check_unit(config: &UnitConfig, unit_id: u64) -> Result<(), Refusa
     Err(Refusal::new(Code::Mismatch, format!("unit {unit_id}"), why))
 }
 
+/// Explains a failed start. If a key is missing, the advice says to keep the directory, because nothing is damaged.
+fn not_started(what: &str, why: &dyn Display, missing: Option<&KeyError>) -> Refusal {
+    let refusal = Refusal::new(Code::State, what, why.to_string());
+    match missing {
+        Some(missing) => refusal.advice(missing.advice()),
+        None => refusal,
+    }
+}
+
 #[async_trait]
 impl LogUnit for UnitRole {
     async fn append(
@@ -184,23 +197,27 @@ impl LogUnit for UnitRole {
 
     async fn store(
         &self,
-        _: &Caller,
+        caller: &Caller,
         parts: Requests<v1::StorePart>,
     ) -> Result<v1::Stored, Refusal> {
         let span = self.span("unit.store");
-        let stored = span.run(self.counted(metrics::STORE, self.store_parts(&span, parts)));
+        let stored = span.run(self.counted(metrics::STORE, self.store_parts(caller, &span, parts)));
         stored.await.inspect_err(|refusal| span.refused(refusal))
     }
 
     async fn load(
         &self,
-        _: &Caller,
+        caller: &Caller,
         request: v1::LoadRequest,
     ) -> Result<Answers<v1::LoadPart>, Refusal> {
         // Only what few clients need is boxed, so that the usual load stays cheap.
         let load = self.counted(metrics::LOAD, async {
             self.check_running()?;
             check_unit(&self.ledger.config, request.unit_id)?;
+            // FOLD-B20. Everything below reads only this extent, also if it asks other units.
+            if let Some(verified) = caller.restricted() {
+                capability::check_load(verified, &request)?;
+            }
             self.ledger.metrics.loads.add(request.late_unit_id);
             let id = Id::of(request.extent, request.shard, request.group)?;
             if let Some(stored) = id.extent().to_decode() {
@@ -320,6 +337,7 @@ impl UnitRole {
 
     async fn store_parts(
         &self,
+        caller: &Caller,
         span: &Span,
         mut parts: Requests<v1::StorePart>,
     ) -> Result<v1::Stored, Refusal> {
@@ -338,6 +356,9 @@ impl UnitRole {
             ));
         };
         check_unit(&self.ledger.config, header.unit_id)?;
+        if let Some(verified) = caller.restricted() {
+            capability::check_store(verified, &header)?;
+        }
         if let Some(refusal) = self.ledger.no_new_extents() {
             return Err(refusal);
         }

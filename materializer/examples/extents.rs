@@ -361,6 +361,7 @@ fn config(
         snapshots: Default::default(),
         after_failure: false,
         suspect: None,
+        gate: None,
     }
 }
 

@@ -10,6 +10,7 @@ mod move_lane;
 mod open_lane;
 mod peer;
 mod register;
+mod relay;
 pub(crate) mod removal;
 pub(crate) mod remove_unit;
 mod retire;
@@ -30,6 +31,7 @@ use crate::raft::{Group, Started, journal};
 use crate::{leader, metrics, raft};
 use async_trait::async_trait;
 use dfs_env::{Disk, Env};
+use dfs_keys::KeyError;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::metrics::Calls;
 use dfs_rpc::roles::{Answers, PeerConnector, Requests, Sequencer};
@@ -69,11 +71,19 @@ impl SequencerRole {
     pub(crate) async fn begin(
         env: &Env,
         dir: &Path,
-        config: SequencerConfig,
+        mut config: SequencerConfig,
         peers: Arc<dyn PeerConnector>,
     ) -> Result<Arc<SequencerRole>, Refusal> {
         let env = env.group("sequencer");
         let disk = env.disk(dir).map_err(|e| unopened(&e, &config))?;
+        if config.vault.masters().is_some() {
+            let unlocked = async {
+                let is_encrypted = dfs_segment::usage(&*disk).await?.is_encrypted;
+                config.vault.unlock(dir, &disk, is_encrypted).await
+            };
+            let keys = unlocked.await;
+            config.keys = keys.map_err(|e| unopened(&e, &config))?;
+        }
         SequencerRole::start_on(env, disk, config, peers).await
     }
 
@@ -401,6 +411,7 @@ fn unopened(e: &std::io::Error, config: &SequencerConfig) -> Refusal {
             "Look at the directory named in the configuration and start again",
         ),
     };
+    let advice = KeyError::behind(e).map_or(advice, KeyError::advice);
     Refusal::new(code, "the sequencer's journal", e.to_string()).advice(advice)
 }
 
@@ -408,19 +419,19 @@ fn unopened(e: &std::io::Error, config: &SequencerConfig) -> Refusal {
 impl Sequencer for SequencerRole {
     async fn register(
         &self,
-        _: &Caller,
+        caller: &Caller,
         request: v1::RegisterRequest,
     ) -> Result<v1::Registered, Refusal> {
-        self.counted(metrics::REGISTER, self.register_process(request))
+        self.counted(metrics::REGISTER, self.register_process(caller, request))
             .await
     }
 
     async fn keep_alive(
         &self,
-        _: &Caller,
+        caller: &Caller,
         beats: Requests<v1::Beat>,
     ) -> Result<Answers<v1::Members>, Refusal> {
-        self.counted(metrics::KEEP_ALIVE, self.keep_process_alive(beats))
+        self.counted(metrics::KEEP_ALIVE, self.keep_process_alive(caller, beats))
             .await
     }
 

@@ -9,6 +9,7 @@ use crate::rust::RustFile;
 const ROOMS: &[&str] = &[
     "bench/model/src",
     "log-units/src/unit",
+    "materializer/src/access",
     "materializer/src/control",
     "materializer/src/fold",
     "materializer/src/machinery/inventory/cluster_view",
@@ -26,6 +27,7 @@ const ROOMS: &[&str] = &[
     "materializer/src/machinery/inventory/relisting",
     "materializer/src/machinery/inventory/repairing",
     "materializer/src/machinery/inventory/unneeded",
+    "materializer/src/permit",
     "materializer/src/plan",
     "materializer/src/shard",
     "sequencer/src/membership",

@@ -3,15 +3,22 @@
 use std::time::Duration;
 
 use dfs_rpc::caller::Caller;
+use dfs_rpc::credentials::Credentials;
+use dfs_rpc::tls::CertificateFiles;
 
 use crate::when::Consistency;
 
 #[derive(Clone, Debug)]
 pub struct FsConfig {
-    /// The name that is stored in every record. Nobody verifies it.
+    /// The name that is stored in every record. The cluster ignores it, `uid` and `gid` if it has verified a user.
     pub actor: String,
     pub uid: u32,
     pub gid: u32,
+    /// The CA of the cluster, and the certificate of the user if there is one. With them, [`crate::Fs::dial`] connects
+    /// only with TLS. For [`crate::Fs::connect`], set them at the connector.
+    pub tls: Option<CertificateFiles>,
+    /// [`crate::Fs::dial`] signs in with them, which needs `tls`. For [`crate::Fs::connect`], sign in at the connector.
+    pub credentials: Option<Credentials>,
     pub consistency: Consistency,
     /// The time from the call of an operation to its last retry. For a stream of bytes, it applies to each extent.
     pub timeout: Duration,
@@ -40,6 +47,8 @@ impl Default for FsConfig {
             actor: String::new(),
             uid: 0,
             gid: 0,
+            tls: None,
+            credentials: None,
             consistency: Consistency::default(),
             timeout: Duration::from_secs(30),
             attempt_timeout: Duration::from_secs(3),

@@ -1,8 +1,10 @@
 //! Each operation has its own file. This file has their shared parts: sending requests, and refusing answers of the
 //! wrong kind.
 
+mod access;
 pub(crate) mod append;
 mod as_new;
+mod can;
 pub(crate) mod checksum;
 mod confirm_time;
 mod convert;
@@ -21,7 +23,7 @@ mod make_special;
 pub(crate) mod policy;
 pub(crate) mod read;
 mod references;
-mod remove;
+pub(crate) mod remove;
 mod removed_files;
 mod rename;
 pub(crate) mod resolve;

@@ -1,19 +1,22 @@
 //! Finds a role. A role of this process is called directly, others over connections that stay open.
 use crate::caller::{Caller, Speaker};
+use crate::credentials::{Credentials, needs_tls};
+use crate::encryption::Encryption;
 use crate::leading::{Dial, Leading};
 use crate::lineage::Run;
 use crate::remote::{
-    Connection, RemoteFigures, RemoteLogUnit, RemoteMaterializer, RemotePeer, RemoteSequencer,
-    keep_spans, spans,
+    Connection, RemoteEncryption, RemoteFigures, RemoteLogUnit, RemoteMaterializer, RemotePeer,
+    RemoteSequencer, audit_page, identified, keep_spans, spans,
 };
 use crate::roles::{Connector, Figures, LogUnit, Materializer, Peer, PeerConnector, Sequencer};
 use crate::serve::SharedRoles;
+use crate::tls::{RemoteCertificates, Tls};
 use crate::trace::ring;
 use async_trait::async_trait;
 use bytes::Bytes;
 use dfs_env::Env;
 use dfs_wire::limits::PROTOCOL_VERSION;
-use dfs_wire::{Refusal, v1};
+use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -71,6 +74,34 @@ impl NodeConnector {
         self.speaker.set(caller);
     }
 
+    /// Sends these credentials with all later calls. Call it before the first one, and again to replace a token.
+    /// Connections without TLS are then refused.
+    pub fn sign_in(&self, credentials: Credentials) {
+        self.speaker.sign_in(&credentials);
+        self.connections.lock().retain(|_, kept| kept.is_encrypted);
+    }
+
+    /// Asks the sequencers which user they take this process for, and returns the first answer.
+    ///
+    /// # Errors
+    /// The error of the last one, if none answers.
+    pub async fn identified(&self) -> Result<v1::Identified, Refusal> {
+        let mut asking = stream::FuturesUnordered::new();
+        asking.extend(self.sequencers.iter().map(|at| self.identified_at(at)));
+        let mut last = Refusal::new(Code::Unavailable, "sequencer", "no address is configured");
+        while let Some(answer) = asking.next().await {
+            match answer {
+                Ok(user) => return Ok(user),
+                Err(refusal) => last = refusal,
+            }
+        }
+        Err(last)
+    }
+
+    async fn identified_at(&self, address: &str) -> Result<v1::Identified, Refusal> {
+        identified(&self.connection(address).await?).await
+    }
+
     /// Returns the run of the system that this process uses; see [`Run`].
     pub fn run(&self) -> Run {
         self.leading.run()
@@ -91,13 +122,43 @@ impl NodeConnector {
         *self.own_address.lock() = address.into();
     }
 
+    /// Returns the certificates for new connections. A client sets its CA there before the first call.
+    pub fn tls(&self) -> Tls {
+        self.local.read().tls.clone()
+    }
+
+    /// Opens a new connection to the process at this address, to ask it about certificates.
+    ///
+    /// # Errors
+    /// If the process cannot be reached.
+    pub async fn certificates(&self, address: &str) -> Result<RemoteCertificates, Refusal> {
+        Ok(RemoteCertificates::new(self.open(address).await?))
+    }
+
+    /// Returns the configured sequencers, and those that this process has heard of.
+    pub(crate) fn sequencer_addresses(&self) -> Vec<String> {
+        self.leading.addresses(&self.sequencers)
+    }
+
+    /// Lets later calls open new connections instead of using those without TLS.
+    pub(crate) fn forget_plain(&self) {
+        self.connections.lock().retain(|_, kept| kept.is_encrypted);
+    }
+
+    async fn open(&self, address: &str) -> Result<Connection, Refusal> {
+        let (greeting, tls) = (self.greeting.lock().clone(), self.tls());
+        Connection::open(address, greeting, self.speaker.clone(), &tls).await
+    }
+
     async fn connection(&self, address: &str) -> Result<Connection, Refusal> {
         let kept = self.connections.lock().get(address).cloned();
         if let Some(connection) = kept.filter(|connection| !connection.is_broken()) {
             return Ok(connection);
         }
-        let greeting = self.greeting.lock().clone();
-        let connection = Connection::open(address, greeting, self.speaker.clone()).await?;
+        let connection = self.open(address).await?;
+        if !connection.is_encrypted && self.speaker.has_credentials() {
+            return Err(needs_tls(address));
+        }
         self.connections
             .lock()
             .insert(address.to_string(), connection.clone());
@@ -111,6 +172,24 @@ impl NodeConnector {
     pub async fn figures(&self, address: &str) -> Result<Arc<dyn Figures>, Refusal> {
         let connection = self.connection(address).await?;
         Ok(Arc::new(RemoteFigures::new(connection)))
+    }
+
+    /// Returns the process at this address, to see or rotate the keys of its disks.
+    ///
+    /// # Errors
+    /// If the process cannot be reached.
+    pub async fn encryption(&self, address: &str) -> Result<Arc<dyn Encryption>, Refusal> {
+        let connection = self.connection(address).await?;
+        Ok(Arc::new(RemoteEncryption::new(connection)))
+    }
+
+    /// Returns a page of the audit stream of the process at this address.
+    pub async fn audit_page(
+        &self,
+        address: &str,
+        request: v1::AuditRequest,
+    ) -> Result<v1::AuditPage, Refusal> {
+        audit_page(&self.connection(address).await?, request).await
     }
 
     /// Returns the spans that the process at this address has kept of a request.
@@ -181,8 +260,7 @@ impl PeerConnector for NodeConnector {
         if let Some(local) = self.local.read().peers.get(&voter).cloned() {
             return Ok(local);
         }
-        let greeting = self.greeting.lock().clone();
-        let connection = Connection::open(address, greeting, self.speaker.clone()).await?;
+        let connection = self.open(address).await?;
         Ok(Arc::new(RemotePeer::new(connection)))
     }
 }

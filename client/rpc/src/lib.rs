@@ -2,6 +2,10 @@
 //!
 //! - [`roles`]: the traits of the roles, and the `Connector` that finds them
 //! - [`caller`]: the user or process that calls a role
+//! - [`access`]: who may use the cluster
+//! - [`credentials`]: access keys and tokens
+//! - [`encryption`]: shows and rotates the keys with which a process encrypts its disks
+//! - [`audit`]: writes refused requests and reads to files
 //! - [`members`]: the keep-alive stream of a process
 //! - [`metrics`]: counters and histograms of the roles
 //! - [`serve`]: serves the roles of this process on one port
@@ -11,13 +15,18 @@
 //! - [`lineage`]: distinguishes the system that a process uses from a running copy of its directories
 //! - [`quorum`]: rules for which sequencer may leave, and which may lead
 //! - [`room`]: says which disks take new extents
+//! - [`tls`]: encrypts connections, and keeps the certificates of members
 //! - [`trace`]: shows which request caused a piece of work
 //! - [`status`]: converts a refusal to a gRPC status with `ErrorInfo`, and back
 //!
 //! Invariants: R1 a connection carries nothing before its handshake has succeeded. R2 a refusal that is converted to
 //! a status and back is unchanged. R3 after a transport error, no new call uses the connection.
+pub mod access;
+pub mod audit;
 pub mod caller;
 pub mod connector;
+pub mod credentials;
+pub mod encryption;
 pub mod leading;
 pub mod lineage;
 pub mod members;
@@ -28,4 +37,5 @@ pub mod roles;
 pub mod room;
 pub mod serve;
 pub mod status;
+pub mod tls;
 pub mod trace;

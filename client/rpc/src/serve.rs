@@ -1,26 +1,45 @@
 //! Serves the roles of this process on one port. Each role has its own gRPC service.
 mod admin;
+mod admit;
+mod audit;
+mod certificates;
+mod encryption;
+mod entrance;
 mod figures;
+mod lasting;
 mod log_unit;
 mod materializer;
 mod peer;
+mod refusals;
 mod sequencer;
+mod sign_in;
 mod traces;
 
-use crate::caller::{Caller, caller_of};
+pub use refusals::refused_calls;
+
+use crate::access::Gate;
+use crate::caller::Caller;
+use crate::credentials::Verifier;
+use crate::encryption::Encryption;
 use crate::roles::{Answers, Figures, LogUnit, Materializer, Peer, Requests, Sequencer};
 use crate::status::to_status;
-use crate::trace::{TraceContext, trace_of};
+use crate::tls::{Keyring, Tls, accepted, rejection};
+use crate::trace::TraceContext;
+use admit::Needs;
 use dfs_wire::limits::{MESSAGE_BYTES_MAX, PROTOCOL_VERSION};
 use dfs_wire::v1::admin_server::AdminServer;
+use dfs_wire::v1::audit_server::AuditServer;
+use dfs_wire::v1::encryption_server::EncryptionServer;
 use dfs_wire::v1::figures_server::FiguresServer;
 use dfs_wire::v1::handshake_server::{Handshake, HandshakeServer};
 use dfs_wire::v1::log_unit_server::LogUnitServer;
 use dfs_wire::v1::materializer_server::MaterializerServer;
 use dfs_wire::v1::peer_server::PeerServer;
 use dfs_wire::v1::sequencer_server::SequencerServer;
+use dfs_wire::v1::sign_in_server::SignInServer;
 use dfs_wire::v1::traces_server::TracesServer;
 use dfs_wire::{Code, DESCRIPTORS, Refusal, v1};
+use entrance::{Entrance, UNKNOWN_BYTES_MAX};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
@@ -72,11 +91,21 @@ pub struct Roles {
     pub materializer: Option<Arc<dyn Materializer>>,
     /// The source of the process's metrics; `None` until its roles run.
     pub figures: Option<Arc<dyn Figures>>,
+    /// The keys of the process's disks; `None` until its roles run.
+    pub encryption: Option<Arc<dyn Encryption>>,
     /// Why roles of this process do not run yet, for people who ask for their state. For all other requests, such a role
     /// is absent.
     pub awaited: BTreeMap<Awaited, String>,
     /// The answer to the handshake; empty until the process is registered.
     pub identity: v1::Greeted,
+    /// Decides who may call; `None`: everybody.
+    pub gate: Option<Gate>,
+    /// Callers from other machines need no credentials, unless security is required.
+    pub admits_strangers: bool,
+    /// The certificates of this process, for its port and for its own connections.
+    pub tls: Tls,
+    /// Renews and issues certificates; `None` in a client.
+    pub keyring: Option<Arc<Keyring>>,
 }
 
 /// The present [`Roles`], shared by all connections.
@@ -100,7 +129,7 @@ async fn serve_until(
     roles: SharedRoles,
     stop: BoxFuture<'static, ()>,
 ) -> Result<(), tonic::transport::Error> {
-    let front = Front { roles };
+    let front = Front::new(roles);
     let described = || {
         let describing = tonic_reflection::server::Builder::configure();
         describing.register_encoded_file_descriptor_set(DESCRIPTORS)
@@ -111,6 +140,7 @@ async fn serve_until(
         .with_keepalive(Some(TCP_KEEPALIVE))
         .with_keepalive_interval(Some(KEEPALIVE_TIMEOUT))
         .with_keepalive_retries(Some(TCP_KEEPALIVE_TRIES));
+    let incoming = accepted(incoming, front.roles.read().tls.clone());
     Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -118,7 +148,11 @@ async fn serve_until(
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
         .max_frame_size(Some(1 << 20))
-        .add_service(HandshakeServer::new(front.clone()))
+        .layer(Entrance(front.clone()))
+        .add_service(
+            HandshakeServer::new(front.clone()).max_decoding_message_size(UNKNOWN_BYTES_MAX),
+        )
+        .add_service(SignInServer::new(front.clone()).max_decoding_message_size(UNKNOWN_BYTES_MAX))
         .add_service(
             SequencerServer::new(front.clone())
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -149,6 +183,9 @@ async fn serve_until(
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX),
         )
+        .add_service(certificates::server(front.clone()))
+        .add_service(EncryptionServer::new(front.clone()))
+        .add_service(AuditServer::new(front.clone()))
         .add_service(TracesServer::new(front).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(described().build_v1().expect("our own descriptors"))
         .add_service(described().build_v1alpha().expect("our own descriptors"))
@@ -160,9 +197,19 @@ async fn serve_until(
 #[derive(Clone)]
 struct Front {
     roles: SharedRoles,
+    verifier: Arc<Verifier>,
+    refusals: Arc<refusals::Refusals>,
 }
 
 impl Front {
+    fn new(roles: SharedRoles) -> Front {
+        Front {
+            roles,
+            verifier: Arc::default(),
+            refusals: Arc::default(),
+        }
+    }
+
     fn sequencer(&self) -> Result<Arc<dyn Sequencer>, Status> {
         self.roles
             .read()
@@ -217,14 +264,8 @@ struct Call {
     caller: Caller,
     /// The sampled request for which the call is made.
     trace: Option<TraceContext>,
-}
-
-fn arrived<T>(request: Request<T>) -> (Call, T) {
-    let call = Call {
-        caller: caller_of(&request),
-        trace: trace_of(request.metadata()),
-    };
-    (call, request.into_inner())
+    /// `None`: nothing ends the streams of the call.
+    admission: Option<lasting::Admission>,
 }
 
 /// Returns the messages of a client. The stream ends at the first broken message, as if the client had closed it.
@@ -253,6 +294,9 @@ fn answer<T>(answer: Result<T, Refusal>) -> Result<Response<T>, Status> {
 #[tonic::async_trait]
 impl Handshake for Front {
     async fn greet(&self, request: Request<v1::Greeting>) -> Result<Response<v1::Greeted>, Status> {
+        if let Some(refusal) = rejection(&request) {
+            return Err(to_status(refusal));
+        }
         let greeting = request.into_inner();
         let greeted = self.roles.read().identity.clone();
         check_greeting(&greeting, &greeted).map_err(to_status)?;

@@ -2,23 +2,27 @@
 //! each key.
 //!
 //! - [`keys`]: the table of keys, which the help, the defaults and the checks use
+//! - `encryption.rs`: reads the master keys from their source
 //! - [`kind`]: the allowed values of a key
 //! - [`load`]: combines flags, environment, file and defaults, in this order of priority, and records where each
 //!   value comes from
 //! - [`mistake`]: describes an invalid value: its place, and what is allowed
 //! - `rules.rs`: finds keys that contradict each other; [`shown`]: prints a configuration as text
+mod encryption;
 pub mod keys;
 pub mod kind;
 pub mod load;
 pub mod mistake;
 mod rules;
 pub mod shown;
+mod tls;
 
 use dfs_log_units::{EXTENT_SCRUB_BYTES_PER_S, EXTENT_SCRUB_EVERY};
 use dfs_materializer::SnapshotPolicy;
 pub use dfs_wire::roles::RoleName;
 use dfs_wire::settings;
 use dfs_wire::v1::Setting;
+pub use encryption::EncryptionConfig;
 pub use mistake::ConfigError;
 use mistake::{Mistake, Place};
 use serde::de::Error as _;
@@ -26,6 +30,7 @@ use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
+pub use tls::{JoinToken, TlsConfig};
 
 const DEFAULT_PORT: u16 = 9010;
 
@@ -59,6 +64,9 @@ pub struct NodeConfig {
     pub rank: u32,
     #[serde(default)]
     pub insecure: bool,
+    /// The certificate of the process.
+    #[serde(default)]
+    pub tls: TlsConfig,
     /// Used only when the cluster is founded, except for a larger R.
     #[serde(default)]
     pub cluster: ClusterConfig,
@@ -71,6 +79,9 @@ pub struct NodeConfig {
     /// How units look for damage in the contents of files.
     #[serde(default)]
     pub scrub: ScrubConfig,
+    /// Where the master key of encryption at rest comes from.
+    #[serde(default)]
+    pub encryption: EncryptionConfig,
 }
 
 /// A unit reads all extents once in each interval, to find damage before the other copies are damaged, too.
@@ -181,6 +192,7 @@ impl NodeConfig {
             rack: String::new(),
             rank: 0,
             insecure: false,
+            tls: TlsConfig::default(),
             cluster: ClusterConfig {
                 shard_replicas: Some(1),
                 ..ClusterConfig::default()
@@ -188,6 +200,7 @@ impl NodeConfig {
             snapshots: SnapshotConfig::default(),
             retention: RetentionConfig::default(),
             scrub: ScrubConfig::default(),
+            encryption: EncryptionConfig::default(),
         }
     }
 

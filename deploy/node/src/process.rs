@@ -2,12 +2,13 @@
 //!
 //! `start` and `stop` are plain functions that return boxed futures. So the roles are compiled in this crate, and not
 //! a second time in the binary.
+use crate::certificate;
 use crate::config::{NodeConfig, RoleName};
 use crate::directory::Directory;
 use crate::http::Http;
 use crate::roles::{Place, RoleSet};
 use crate::traces::Traces;
-use crate::{followed, port};
+use crate::{access_file, followed, port};
 use dfs_env::{Env, Task};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::connector::NodeConnector;
@@ -61,14 +62,18 @@ impl Node {
             Some(listen) => Some(Http::open(&env, listen).await?),
             None => None,
         };
-        let shared = SharedRoles::default();
-        let connector = NodeConnector::new(env.clone(), shared.clone(), sequencers(&config));
         let advertised = config
             .advertise
             .clone()
             .unwrap_or_else(|| address.to_string());
+        let keyring = certificate::config(&config, &directory, &advertised)?;
+        let shared = access_file::open(&env, directory.disk()).await?;
+        let connector = NodeConnector::new(env.clone(), shared.clone(), sequencers(&config));
         connector.answer_at(advertised.clone());
         recognize(&env, &directory, &connector).await?;
+        certificate::open(&env, keyring, &shared, &connector).await?;
+        certificate::await_table(&config, &directory, &shared);
+        shared.write().admits_strangers = config.insecure;
         let (stop_serving, stopped) = oneshot::channel();
         let serving = serve_on(&env, listener, shared.clone(), stopped);
         let place = Place {

@@ -10,6 +10,7 @@ mod unit;
 
 use crate::config::{NodeConfig, RoleName};
 use crate::directory::Directory;
+use crate::encryption::ProcessKeys;
 use anyhow::Context;
 use dfs_env::{Env, Task};
 /// For callers that keep folded state in another store than the disk.
@@ -85,6 +86,10 @@ impl RoleSet {
     }
 
     async fn begin(mut place: Place) -> anyhow::Result<RoleSet> {
+        let gate = place.shared.read().gate.clone();
+        if let Some(gate) = gate {
+            dfs_rpc::audit::start(&place.env, &gate, place.config.dir.join("audit")).await;
+        }
         let voters = open_voters(&place).await?;
         // Supervision begins here, because the process joins through its own sequencer, whose disk may fail in the
         // meantime.
@@ -103,10 +108,12 @@ impl RoleSet {
         };
         identify(&place, &registered, incarnation);
         let units = units.start(&place, &registered, owner);
+        show_keys(&place);
         let materializers = Materializers::new();
         let (heard, beating) = {
             let source = beats(&place, owner, units.clone(), materializers.clone());
-            keep_alive(&place.env, place.connector.clone(), source)
+            let gate = place.shared.read().gate.clone();
+            keep_alive(&place.env, place.connector.clone(), source, gate)
         };
         let watching = led::tell(place.env.clone(), heard.is_led.clone());
         tasks.extend([beating, place.env.spawn("led", watching)]);
@@ -162,9 +169,14 @@ impl RoleSet {
         if let Some(voters) = &self.voters {
             voters.stop().await;
         }
+        let gate = self.shared.read().gate.clone();
+        if let Some(gate) = gate {
+            dfs_rpc::audit::flush(&gate).await;
+        }
         let mut shared = self.shared.write();
         shared.peers.clear();
         (shared.sequencer, shared.materializer, shared.figures) = (None, None, None);
+        shared.encryption = None;
         shared.units.clear();
         shared.awaited.clear();
     }
@@ -175,6 +187,14 @@ async fn open_voters(place: &Place) -> anyhow::Result<Option<Arc<Voters>>> {
         return Ok(None);
     }
     Voters::open(place).await.map(Some)
+}
+
+/// Lets operators see and rotate the keys of this process.
+fn show_keys(place: &Place) {
+    let (config, vault) = (&place.config, place.directory.vault.clone());
+    let dirs = place.directory.with_keys(config);
+    let keys = ProcessKeys::new(place.env.clone(), config.encryption.clone(), vault, dirs);
+    place.shared.write().encryption = Some(Arc::new(keys));
 }
 
 /// Waits until a role is open. In the meantime, people who ask for its state learn that nobody has to start it.
@@ -287,6 +307,14 @@ async fn register(
 }
 
 fn identify(place: &Place, registered: &v1::Registered, incarnation: u64) {
+    // FOLD-A4: a process that is new, or was away, has the table of users before its units and materializer serve.
+    let gate = place.shared.read().gate.clone();
+    if let Some(gate) = gate {
+        if let Some(table) = registered.access.as_deref() {
+            gate.hear(table.clone());
+        }
+        gate.set_joining(false);
+    }
     place.shared.write().identity = v1::Greeted {
         cluster_id: registered.cluster_id.clone(),
         protocol: PROTOCOL_VERSION,
@@ -330,6 +358,7 @@ fn beats(
             leaving: progress.leaving,
             primary_of: progress.primary_of,
             repair_after_s: progress.repair_after_s,
+            ..v1::Beat::default()
         }
     })
 }

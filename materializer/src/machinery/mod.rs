@@ -15,6 +15,7 @@
 //!
 //! **Tasks beside the loop**
 //! - `reads.rs`, `views.rs`, `refold.rs`: reads; `status.rs`: the status, and the values of all metrics
+//! - `access.rs`: the table of users for the gate and for clients, new keys and tokens
 //! - `search.rs`: finds files by their extents; `affected.rs`: judges which of them lack copies or shards
 //! - `persist.rs`: makes the store durable; `store_watchdog.rs`: notices calls into the store that do not return; `sweep.rs`:
 //!   deletes rows below the floor
@@ -36,14 +37,19 @@
 //!   has caught up; `suspect.rs`: replaces a wrong state
 //! - `streams.rs`: receives requests and sends answers; `requester.rs`: the streams and tasks that wait for an answer from
 //!   the shard; `gathered.rs`: the reads of several clients that are answered together
+//! - `capabilities.rs`: adds capabilities for extents to answers
 //! - `lanes.rs`: appends; `traced.rs`: spans of sampled requests; `notes.rs`: log messages; `metrics.rs`: counts
+//! - `audited.rs`: passes denied requests and reads to the audit stream
 //! - `handover.rs`: offers the shard to another replica while this store cannot accept writes
 //! - `expiry.rs`: the time that decides about deletions; `entered_times.rs`: times that people enter while log time is ahead
 //! - `ignored_settings.rs`: settings in a process's own configuration that differ from the log
+mod access;
 mod affected;
 mod agreement;
+mod audited;
 mod boundary;
 mod campaigns;
+mod capabilities;
 mod carry_out;
 mod config;
 mod converting;
@@ -64,6 +70,7 @@ mod metrics;
 mod notes;
 mod open;
 mod own_extents;
+mod permitted;
 mod persist;
 mod promoted_log;
 mod published;

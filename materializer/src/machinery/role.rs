@@ -18,6 +18,9 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::access::{self, Question};
+use super::audited::Auditor;
+use super::capabilities::Recipient;
 use super::config::{
     ARRIVALS_MAX, COMMANDS_MAX, DEADLINE_DEFAULT, DEADLINE_MAX, MaterializerConfig, REQUESTS_CHUNK,
 };
@@ -30,6 +33,7 @@ use super::inventory;
 use super::kept_stores;
 use super::metrics::Counted;
 use super::open::{self, Opened};
+use super::permitted;
 use super::persist;
 use super::promoted_log;
 use super::reads;
@@ -87,6 +91,7 @@ impl MaterializerRole {
             log,
             members: config.members,
             units: config.units,
+            gate: config.gate,
             suspect,
             begun_lsn,
             dir,
@@ -193,12 +198,17 @@ impl Materializer for MaterializerRole {
         caller: &Caller,
         requests: Requests<v1::RequestBatch>,
     ) -> Result<Answers<v1::AnswerBatch>, Refusal> {
+        let renewed = caller.renewed();
+        renewed.inspect_err(|why| permitted::note_ended(caller, why))?;
         self.hub.published.newest()?;
+        let gate = self.hub.gate.as_ref();
+        let auditor = gate.map(|gate| Auditor::new(gate, caller));
         let stream = Stream::new(
             self.hub.env.clone(),
             self.hub.metrics.clone(),
             self.hub.room.clone(),
             self.hub.settings_lsn.clone(),
+            auditor,
         );
         let (hub, incoming) = (self.hub.clone(), Incoming(stream.clone()));
         self.hub
@@ -288,7 +298,7 @@ impl Drop for Leaving {
 async fn pump(
     hub: Arc<RoleHub>,
     incoming: Incoming,
-    caller: Caller,
+    mut caller: Caller,
     mut requests: Requests<v1::RequestBatch>,
 ) {
     let stream = &incoming.0;
@@ -305,6 +315,13 @@ async fn pump(
             if !stream.admit(rest.len()).await {
                 return;
             }
+            caller = match caller.renewed() {
+                Ok(renewed) => renewed,
+                Err(why) => {
+                    permitted::note_ended(&caller, &why);
+                    return permitted::end_stream(&hub, stream, &rest, &why);
+                }
+            };
             take_in(&hub, stream, &caller, rest).await;
             rest = later;
         }
@@ -320,10 +337,16 @@ async fn take_in(
 ) {
     let now = hub.env.now();
     let (mut reads, mut arrivals) = (Vec::new(), Vec::new());
+    let auditor = stream.auditor.as_ref().filter(|it| it.wants_reads());
     for mut request in requests {
         let counted = Counted::of(&request, now);
         let reply = stream.reply_to(request.id, counted, span_of(hub, &request, counted));
+        let reply = reply.for_recipient(Recipient::of(caller, &request));
+        let reply = reply.with_read(auditor.and_then(|it| it.read_of(&request)));
         let deadline = now + deadline_of(&request);
+        let Some(reply) = permitted::admit(caller, &mut request, reply) else {
+            continue;
+        };
         let asked = request.op.take();
         if let Some(Asked::Plan(_)) = asked {
             request.slot = None; // with a slot, the request would be carried out
@@ -334,20 +357,17 @@ async fn take_in(
                 reply.refuse(invalid("a mutation needs a slot"));
             }
             Some(Asked::Mutate(mutate) | Asked::Plan(mutate)) => {
-                match arrival_of(
-                    hub,
-                    caller.of_request(&request),
-                    &request,
-                    mutate,
-                    reply,
-                    deadline,
-                ) {
+                let caller = caller.of_request(&request);
+                match arrival_of(hub, caller, &request, mutate, reply, deadline) {
                     (arrival, None) => arrivals.push(arrival),
                     (arrival, Some(copy)) => {
                         hub.env
                             .spawn("copy", reads::read_source(hub.clone(), copy, arrival));
                     }
                 }
+            }
+            Some(Asked::Access(asked)) => {
+                access::serve(hub, Question::new(asked, caller, deadline), reply);
             }
             Some(asked) => match work_of(asked) {
                 Ok(work) => {

@@ -3,12 +3,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use dfs_env::Env;
+use dfs_rpc::caller::Caller;
 use dfs_rpc::trace::{Span, TraceContext};
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::{Notify, Semaphore};
 
+use super::audited::{AuditedRead, Auditor};
+use super::capabilities::Recipient;
 use super::config::{ANSWER_BYTES_MAX, ANSWERS_MAX, HELD_BYTES_MAX, STREAM_REQUESTS_MAX};
 use super::metrics::{Counted, Metrics};
 
@@ -31,6 +34,8 @@ pub(crate) struct Stream {
     settings_lsn: Arc<AtomicU64>,
     env: Env,
     metrics: Arc<Metrics>,
+    /// `None` if the process has no gate.
+    pub(crate) auditor: Option<Auditor>,
 }
 
 #[derive(Default)]
@@ -51,6 +56,7 @@ impl Stream {
         metrics: Arc<Metrics>,
         room_of_all: Arc<Semaphore>,
         settings_lsn: Arc<AtomicU64>,
+        auditor: Option<Auditor>,
     ) -> Arc<Stream> {
         Arc::new(Stream {
             state: Mutex::default(),
@@ -63,6 +69,7 @@ impl Stream {
             settings_lsn,
             env,
             metrics,
+            auditor,
         })
     }
 
@@ -87,9 +94,12 @@ impl Stream {
     pub(crate) fn reply_to(self: &Arc<Self>, id: u64, counted: Counted, span: Span) -> Reply {
         Reply {
             stream: Some(self.clone()),
+            read: None,
             id,
+            user: None,
             counted,
             span,
+            recipient: None,
         }
     }
 
@@ -195,6 +205,7 @@ fn bytes_of(answer: &v1::Answer) -> usize {
             entry.encoded_len()
         }
         Some(Body::Found(found)) => found.encoded_len(),
+        Some(Body::Access(table)) => table.encoded_len(),
         Some(Body::Placement(placement)) => placement.encoded_len(),
         _ => 64,
     }
@@ -212,16 +223,33 @@ impl Drop for Incoming {
 /// Must send one answer. If it is dropped without an answer, it reports an unknown outcome.
 pub(crate) struct Reply {
     stream: Option<Arc<Stream>>,
+    /// Present if the request is a read for the audit stream.
+    read: Option<Box<AuditedRead>>,
     id: u64,
+    /// The caller, if it is a verified user.
+    pub(crate) user: Option<Box<Caller>>,
     counted: Counted,
     /// The span lasts until the request is answered.
     span: Span,
+    recipient: Option<Box<Recipient>>,
 }
 
 impl Reply {
+    /// Lets the answer carry capabilities for this user.
+    pub(crate) fn for_recipient(mut self, recipient: Option<Box<Recipient>>) -> Reply {
+        self.recipient = recipient;
+        self
+    }
+
     /// Returns the trace context for work that belongs to the request.
     pub(crate) fn trace(&self) -> Option<TraceContext> {
         self.span.context()
+    }
+
+    /// Lets the answer add this read to the audit stream.
+    pub(crate) fn with_read(mut self, read: Option<Box<AuditedRead>>) -> Reply {
+        self.read = read;
+        self
     }
 
     pub(crate) async fn drained(&self) {
@@ -242,16 +270,27 @@ impl Reply {
         self.stream.as_ref().map(Arc::as_ptr)
     }
 
-    pub(crate) fn answer(mut self, lsn: u64, log_time_us: u64, body: Body) {
+    pub(crate) fn answer(mut self, lsn: u64, log_time_us: u64, mut body: Body) {
+        if let Some(recipient) = self.recipient.take()
+            && let Err(refusal) = recipient.add_to(&mut body)
+        {
+            return self.refuse(refusal);
+        }
         drop(std::mem::take(&mut self.span)); // the span ends before the client gets the answer
         if let Some(stream) = self.stream.take() {
-            let answer = v1::Answer {
+            let mut answer = v1::Answer {
                 id: self.id,
                 lsn,
                 log_time_us,
                 body: Some(body),
                 ..v1::Answer::default()
             };
+            if let Some(user) = &self.user {
+                super::permitted::complete(user, &mut answer);
+            }
+            if let Some(auditor) = &stream.auditor {
+                auditor.answered(self.counted.kind(), self.read.as_deref(), &answer);
+            }
             stream.answer(self.counted, answer);
         }
     }
@@ -291,7 +330,13 @@ mod tests {
     #[tokio::test]
     async fn who_waits_for_room_is_let_go_when_the_asker_leaves() {
         let room = Arc::new(Semaphore::new(2 * STREAM_REQUESTS_MAX));
-        let stream = Stream::new(dfs_env::Env::real(), Arc::default(), room, Arc::default());
+        let stream = Stream::new(
+            dfs_env::Env::real(),
+            Arc::default(),
+            room,
+            Arc::default(),
+            None,
+        );
         assert!(stream.admit(STREAM_REQUESTS_MAX).await);
         let mut waiting = pin!(stream.admit(1));
         assert_eq!(waiting.as_mut().now_or_never(), None);

@@ -10,6 +10,7 @@ mod left_behind;
 mod settings;
 mod short_extents;
 
+pub(crate) mod access;
 pub(crate) mod content;
 pub(crate) mod copying;
 pub(crate) mod extent_groups;
@@ -24,7 +25,7 @@ pub(crate) mod walk;
 pub(crate) use checksums::checksums;
 pub(crate) use control::{
     agreed, counting, counts, ended_until, forgotten_lsn, is_replica, log_bytes, old_snapshots,
-    value, voids_noted,
+    session_user, value, voids_noted,
 };
 pub use control::{
     cluster, digest, digest_every, digests_told, entries, floor, format, group, groups, replicas,

@@ -1,12 +1,17 @@
 //! The commands. Each has its own file. This file has their names.
+mod access;
+mod audit;
 mod balance;
+mod cert;
 pub(crate) mod config;
 mod connect;
 mod doctor;
+mod encrypt;
 mod fsck;
 mod gc;
 mod group;
 mod job;
+mod key;
 mod log;
 mod log_confirm;
 mod log_snapshot;
@@ -14,12 +19,17 @@ mod log_voids;
 mod node;
 mod profile;
 mod rack;
+mod role;
 mod safemode;
 mod scrub;
+mod security;
 mod status;
+mod token;
 mod top;
+mod user;
 mod verify;
 mod version;
+mod whoami;
 mod why;
 
 use clap::Subcommand;
@@ -36,6 +46,8 @@ pub enum Command {
     /// Show the records of the log, and take snapshots
     #[command(subcommand)]
     Log(log::Args),
+    /// Show who changed what, when and from where, and who was refused
+    Audit(audit::Args),
     /// Free the space of deleted files
     #[command(subcommand)]
     Gc(gc::Args),
@@ -43,6 +55,9 @@ pub enum Command {
     Balance(balance::Args),
     /// Read all contents of files on the disks now, to find and repair damage
     Scrub(scrub::Args),
+    /// Show and rotate the keys with which disks are encrypted
+    #[command(subcommand)]
+    Encrypt(encrypt::Args),
     /// List the files that cannot be read, or that lack copies or shards
     Fsck(fsck::Args),
     /// Show the groups of log units that store files
@@ -63,6 +78,24 @@ pub enum Command {
     /// Show and set the racks of machines
     #[command(subcommand)]
     Rack(rack::Args),
+    /// Turn TLS and users on in a running cluster, and show how far that is
+    #[command(subcommand)]
+    Security(security::Args),
+    /// Show and renew the certificates of members, and issue those of users
+    #[command(subcommand)]
+    Cert(cert::Args),
+    /// Add, change and remove users and their groups
+    #[command(subcommand)]
+    User(user::Args),
+    /// Show and set what users may do with the cluster
+    #[command(subcommand)]
+    Role(role::Args),
+    /// Create and delete the access keys with which users sign in
+    #[command(subcommand)]
+    Key(key::Args),
+    /// Issue and revoke short-lived tokens, and accept those of other issuers
+    #[command(subcommand)]
+    Token(token::Args),
     /// Show the health of the cluster, and what to do about problems
     Status(status::Args),
     /// Show the load of each member, per second
@@ -76,6 +109,8 @@ pub enum Command {
     Profile(profile::Args),
     /// Save a cluster as a profile
     Connect(connect::Args),
+    /// Show the user that the cluster takes you for
+    Whoami(whoami::Args),
     /// Show the versions of this program and of its protocol
     Version(version::Args),
 }
@@ -97,9 +132,16 @@ impl Command {
                 Command::Gc(_)
                     | Command::Balance(_)
                     | Command::Scrub(_)
+                    | Command::Encrypt(_)
                     | Command::Group(_)
                     | Command::Job(_)
+                    | Command::User(_)
+                    | Command::Role(_)
+                    | Command::Key(_)
+                    | Command::Token(_)
                     | Command::Safemode(_)
+                    | Command::Security(_)
+                    | Command::Cert(_)
                     | Command::Node(_)
                     | Command::Rack(_)
             )
@@ -109,12 +151,18 @@ impl Command {
     fn verb(&self) -> &'static str {
         match self {
             Command::Log(_) | Command::Verify(_) | Command::Status(_) => "read",
+            Command::Audit(_) => "audit",
             Command::Top(_) | Command::Doctor(_) | Command::Why(_) => "look at",
             Command::Fsck(_) | Command::Group(_) => "check",
+            Command::Whoami(_) => "sign in",
             Command::Gc(_) => "free space",
             Command::Balance(_) => "balance disks",
             Command::Safemode(_) => "set safe mode",
+            Command::User(_) | Command::Role(_) | Command::Key(_) | Command::Token(_) => "do",
             Command::Scrub(_)
+            | Command::Security(_)
+            | Command::Cert(_)
+            | Command::Encrypt(_)
             | Command::Job(_)
             | Command::Node(_)
             | Command::Rack(_)
@@ -141,13 +189,21 @@ async fn begun(call: &Call, command: Command) -> Outcome {
     // Boxed, because a future of all commands together would be as large as the largest.
     match command {
         Command::Log(args) => Box::pin(log::run(call, args)).await,
+        Command::Audit(args) => Box::pin(audit::run(call, args)).await,
         Command::Gc(args) => Box::pin(gc::run(call, args)).await,
         Command::Balance(args) => Box::pin(balance::run(call, args)).await,
         Command::Scrub(args) => Box::pin(scrub::run(call, args)).await,
+        Command::Encrypt(args) => Box::pin(encrypt::run(call, args)).await,
         Command::Fsck(args) => Box::pin(fsck::run(call, args)).await,
         Command::Group(args) => Box::pin(group::run(call, args)).await,
         Command::Job(args) => Box::pin(job::run(call, args)).await,
+        Command::User(args) => Box::pin(user::run(call, args)).await,
+        Command::Role(args) => Box::pin(role::run(call, args)).await,
+        Command::Key(args) => Box::pin(key::run(call, args)).await,
+        Command::Token(args) => Box::pin(token::run(call, args)).await,
         Command::Safemode(args) => Box::pin(safemode::run(call, args)).await,
+        Command::Security(args) => Box::pin(security::run(call, args)).await,
+        Command::Cert(args) => Box::pin(cert::run(call, args)).await,
         Command::Verify(args) => Box::pin(verify::run(call, args)).await,
         Command::Status(args) => Box::pin(status::run(call, args)).await,
         Command::Top(args) => Box::pin(top::run(call, args)).await,
@@ -157,6 +213,7 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Rack(args) => Box::pin(rack::run(call, args)).await,
         Command::Profile(args) => Box::pin(profile::run(call, args)).await,
         Command::Connect(args) => Box::pin(connect::run(call, args)).await,
+        Command::Whoami(_) => Box::pin(whoami::run(call)).await,
         Command::Version(_) => version::run(call),
     }
 }

@@ -27,6 +27,10 @@ const ADVICE: &[(&str, Tried)] = &[
     ("ec get", Looks),
     ("ec list", Looks),
     ("ec set", By("policies")),
+    (
+        "encrypt",
+        By("disks_reveal_nothing_and_open_only_with_the_rotated_key"),
+    ),
     ("find", By("files_that_are_lost_are_named_by_the_advice")),
     ("fsck", By("files_that_are_lost_are_named_by_the_advice")),
     ("get", By("a_file_is_stored_again_as_it_is_or_not_at_all")),
@@ -36,6 +40,7 @@ const ADVICE: &[(&str, Tried)] = &[
     ("job get", Looks),
     ("job list", Looks),
     ("job resume", By("jobs")),
+    ("key", By("users")),
     ("log confirm-clocks", By("examples")),
     ("log show", Looks),
     (
@@ -64,6 +69,7 @@ const ADVICE: &[(&str, Tried)] = &[
     ),
     ("put", By("files_that_are_lost_are_named_by_the_advice")),
     ("rack set", By("racks")),
+    ("role", By("users")),
     ("safemode", By("safemode")),
     (
         "serve",
@@ -74,7 +80,9 @@ const ADVICE: &[(&str, Tried)] = &[
     ("stat", Looks),
     ("status", Looks),
     ("sync", By("files_that_are_lost_are_named_by_the_advice")),
+    ("token", By("users")),
     ("top", Looks),
+    ("user", By("users")),
     ("verify digest", Looks),
     ("xattr list", Looks),
 ];

@@ -4,6 +4,7 @@
     reason = "its threads read and write beside real processes"
 )]
 mod advice;
+mod audit;
 mod bench;
 mod blocks;
 mod config;
@@ -11,6 +12,7 @@ mod demo;
 mod disks;
 mod embedded;
 mod encoded;
+mod encrypted;
 mod examples;
 mod figures;
 mod first_hour;
@@ -40,6 +42,7 @@ mod repairs;
 mod replaced;
 mod rights;
 mod scrubbed;
+mod secured;
 mod seeing;
 mod serving;
 mod space;

@@ -61,6 +61,16 @@ fn safemode() {
 }
 
 #[test]
+fn security() {
+    replay("security");
+}
+
+#[test]
+fn users() {
+    replay("users");
+}
+
+#[test]
 fn jobs() {
     replay("jobs");
 }

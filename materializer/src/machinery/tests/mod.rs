@@ -1,4 +1,5 @@
 //! Tests the role on a log in memory, in a simulated world. The tests make the clients, nodes and members themselves.
+mod capabilities;
 mod conversions;
 mod copies;
 mod digests;
@@ -10,6 +11,7 @@ mod handover;
 mod inventory;
 mod on_disk;
 mod past;
+mod permissions;
 mod remains;
 mod repairs;
 mod replicas;
@@ -132,6 +134,7 @@ impl Cluster {
             snapshots: self.snapshots,
             after_failure,
             suspect,
+            gate: None,
         };
         let role = MaterializerRole::start(env.clone(), config, self.log.clone()).await?;
         Ok(Node { env, role })

@@ -41,7 +41,14 @@ impl<A> Shard<A> {
             Some(planned)
         });
         match planned.flatten() {
-            Some(Ok(SessionPlan::Open(session))) => self.keep_session(id, session),
+            Some(Ok(SessionPlan::Open(session))) => {
+                let op = self.requests.get(id);
+                let refused = op.map(|op| self.refuse_stranger(&op.caller, session));
+                match refused.transpose()?.flatten() {
+                    Some(refusal) => self.refuse_later(id, refusal),
+                    None => self.keep_session(id, session),
+                }
+            }
             Some(Ok(SessionPlan::Planned { session, planned })) => {
                 // This record has the same privilege as the deletions for which the session is opened (FOLD-T5).
                 self.append(id, *planned, PendingAnswer::Session(session), true);
@@ -154,6 +161,17 @@ impl<A> Shard<A> {
         let Some((Work::Place(place), caller)) = op else {
             return Ok(());
         };
+        // FOLD-B20: the answer gets a capability for this session.
+        if place.session != 0 && caller.restricted().is_some() {
+            let refusal = match self.control.leases.has(place.session) {
+                true => self.refuse_stranger(caller, place.session)?,
+                false => Some(session_gone(place.session)),
+            };
+            if let Some(refusal) = refusal {
+                self.refuse_later(id, refusal);
+                return Ok(());
+            }
+        }
         let format = state::format(&self.folded)?;
         let (settings, members) = (&self.control.settings, &self.external.members);
         // Snapshots of the tree are written in safe mode too.

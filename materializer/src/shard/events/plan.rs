@@ -19,6 +19,12 @@ impl<A> Shard<A> {
         let Some(op) = self.requests.get(id) else {
             return Ok(()); // the request was given up
         };
+        if let Work::KeepSession(session) | Work::CloseSession(session) = &op.work
+            && let Some(refusal) = self.refuse_stranger(&op.caller, *session)?
+        {
+            self.refuse_later(id, refusal);
+            return Ok(());
+        }
         match &op.work {
             Work::Mutate { .. } => self.plan_mutation(id),
             Work::OpenSession(_) => self.open_session(id),
@@ -146,8 +152,11 @@ fn context<'a, A>(op: &'a Op<A>, own: &Own, term: u64, settings: &'a v1::Setting
 }
 
 /// FOLD-T5: returns whether the request frees space, as a shorter retention does. Such a request is accepted even if
-/// there is no space.
+/// there is no space. So is a change of users: full disks must not keep a stolen key valid.
 fn makes_room(request: &v1::Mutate) -> bool {
     use v1::mutate::Op;
-    matches!(request.op, Some(Op::Remove(_) | Op::SetSettings(_)))
+    matches!(
+        request.op,
+        Some(Op::Remove(_) | Op::SetSettings(_) | Op::ChangeAccess(_))
+    )
 }
