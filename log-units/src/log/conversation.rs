@@ -122,10 +122,12 @@ impl Conversation {
         let Some(refused) = refused else {
             return false; // an election does not mean that the unit is accepted again: only a `Base` does
         };
-        if self.ledger.refused().is_none() {
+        let is_new = self.ledger.refused().is_none();
+        // Set before the warning, so that whoever reads the warning gets the same reason from `/readyz`.
+        self.ledger.set_refused(Some(refused.clone()));
+        if is_new {
             tracing::warn!(unit_id, %refused, "the sequencer refuses this unit, so the unit accepts no extents");
         }
-        self.ledger.set_refused(Some(refused));
         true
     }
 
