@@ -44,6 +44,18 @@ impl v1::User {
     }
 }
 
+impl v1::CreateKey {
+    /// Returns when the drawn key expires, by the clock of the sequencer; 0 if it never does.
+    pub fn expires_us(&self) -> u64 {
+        match &self.drawn {
+            Some(drawn) if self.lifetime_us != 0 => {
+                drawn.created_us.saturating_add(self.lifetime_us)
+            }
+            _ => 0,
+        }
+    }
+}
+
 impl v1::Access {
     /// Returns true if the owners of files are names of the cluster, and not of the machine where a command runs.
     pub fn has_names(&self) -> bool {

@@ -34,9 +34,6 @@ impl Draft<'_> {
         if self.table.keys.iter().any(|key| key.id == drawn.id) {
             return Err(self.refuse(Code::Exists, "a key with this id exists already"));
         }
-        if create.expires_us != 0 && create.expires_us <= self.asking.now_us {
-            return Err(self.refuse(Code::Invalid, "its expiry is in the past"));
-        }
         if self.keys_of(user.uid).count() >= KEYS_OF_USER_MAX {
             let name = &user.name;
             let why = format!("{name} has {KEYS_OF_USER_MAX} keys, which is the limit");
@@ -46,7 +43,7 @@ impl Draft<'_> {
         self.check_room()?;
         self.facts.push(Fact::Key(v1::AccessKey {
             created_us: self.asking.now_us,
-            expires_us: create.expires_us,
+            expires_us: create.expires_us(),
             ..drawn.clone()
         }));
         Ok(())

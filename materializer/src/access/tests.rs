@@ -67,7 +67,7 @@ fn key_id(number: u32) -> String {
 fn key(owner: &v1::User, number: u32) -> Change {
     Change::CreateKey(v1::CreateKey {
         user: owner.name.clone(),
-        expires_us: 0,
+        lifetime_us: 0,
         drawn: Some(v1::AccessKey {
             id: key_id(number),
             uid: owner.uid,
@@ -183,6 +183,27 @@ async fn users_manage_only_their_own_keys_until_they_are_revoked() {
     assert_eq!(table(&alone).keys.len(), 1);
     alone.caller = before;
     assert_eq!(act(&mut alone, key(&ann, 4)), Err(Code::Denied));
+}
+
+#[test]
+fn the_lifetime_of_a_key_begins_when_it_is_drawn() {
+    let mut alone = with_users();
+    let ann = user(&alone, "ann");
+    for (number, lifetime_us) in [(1, 0), (2, 60)] {
+        let create = v1::CreateKey {
+            user: ann.name.clone(),
+            lifetime_us,
+            drawn: Some(v1::AccessKey {
+                id: key_id(number),
+                uid: ann.uid,
+                created_us: 1000,
+                ..v1::AccessKey::default()
+            }),
+        };
+        act(&mut alone, Change::CreateKey(create)).unwrap();
+    }
+    let keys = table(&alone).keys;
+    assert_eq!((keys[0].expires_us, keys[1].expires_us), (0, 1060));
 }
 
 #[test]

@@ -32,7 +32,7 @@ impl Fs {
                 .credential(Wanted::DrawKey(create.user.clone()))
                 .await?;
             create.drawn = done.drawn.take();
-            done.expires_us = create.expires_us;
+            done.expires_us = create.expires_us();
         }
         // Files store only numbers, so no other process needs these names at once.
         let waits = !matches!(change.change, Some(Change::AddNames(_)));

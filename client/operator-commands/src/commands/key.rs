@@ -75,10 +75,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 }
 
 async fn create(call: &Call, user: String, lifetime_us: Option<u64>) -> Outcome {
-    let expires_us = lifetime_us.map(|us| call.env.wall_us().saturating_add(us));
     let create = Change::CreateKey(v1::CreateKey {
         user,
-        expires_us: expires_us.unwrap_or(0),
+        lifetime_us: lifetime_us.unwrap_or(0),
         drawn: None,
     });
     let done = access::change(call, create).await?;
@@ -91,6 +90,7 @@ async fn create(call: &Call, user: String, lifetime_us: Option<u64>) -> Outcome 
         };
         return report.print(call, 0);
     }
+    let expires_us = (done.expires_us != 0).then_some(done.expires_us);
     let (lsn, id, secret) = (done.lsn, done.key_id, done.secret);
     let fields = json!({
         "access_key": id, "secret_key": secret, "expires_us": expires_us, "dry_run": false,
