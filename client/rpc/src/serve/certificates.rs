@@ -1,8 +1,8 @@
 //! The gRPC service that shows the certificate of this process, and gives certificates to others.
 use super::admit::{ADMINISTER, Needs, OBSERVE, OPERATE};
 use super::{Front, absent, answer};
-use crate::status::to_status;
-use crate::tls::{Keyring, Presented, peer_address, presented};
+use crate::caller::caller_of;
+use crate::tls::{Keyring, Presented, presented};
 use dfs_wire::v1::certificates_server::{Certificates, CertificatesServer};
 use dfs_wire::{Code, Refusal, v1};
 use std::sync::Arc;
@@ -77,17 +77,23 @@ impl Certificates for Front {
         &self,
         request: Request<v1::EnrolmentRequest>,
     ) -> Result<Response<v1::Enrolment>, Status> {
-        if presented(&request) == Presented::Plain {
+        let action = "join the cluster";
+        let is_plain = presented(&request) == Presented::Plain;
+        let (call, message) = self.admit(request, Needs::Nothing, action)?;
+        let enrolment = if is_plain {
             let why = "it is only accepted over TLS";
-            return Err(to_status(Refusal::new(Code::Denied, "the join token", why)));
+            Err(Refusal::new(Code::Denied, "the join token", why))
+        } else {
+            self.keyring()?.redeem(message).await
+        };
+        let caller = call.caller;
+        match enrolment {
+            Ok(enrolment) => {
+                tracing::info!(from = ?caller.address(), "a process has redeemed a join token");
+                Ok(Response::new(enrolment))
+            }
+            Err(refusal) => Err(self.refuse_proof(&caller, action, refusal).await),
         }
-        let from = peer_address(&request);
-        let (_, message) = self.admit(request, Needs::Nothing, "join the cluster")?;
-        let enrolment = self.keyring()?.redeem(message).await;
-        if enrolment.is_ok() {
-            tracing::info!(?from, "a process has redeemed a join token");
-        }
-        answer(enrolment)
     }
 
     async fn renew_certificate(
@@ -98,7 +104,8 @@ impl Certificates for Front {
         if presented(&request) != Presented::Member {
             let why = "the connection does not have the certificate of a member";
             let refusal = Refusal::new(Code::Denied, "renewing a certificate", why);
-            return Err(to_status(refusal));
+            let (caller, action) = (caller_of(&request), "renew a certificate");
+            return Err(self.refuse_proof(&caller, action, refusal).await);
         }
         answer(self.keyring()?.enrolment(request.get_ref()))
     }

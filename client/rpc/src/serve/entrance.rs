@@ -2,12 +2,14 @@
 use super::Front;
 use super::admit::{Identity, reconnect};
 use crate::access::Gate;
-use crate::caller::caller_of;
+use crate::caller::{Caller, caller_of};
+use crate::status::to_status;
 use dfs_wire::{Code, Refusal};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either};
 use http_body_util::Limited;
 use hyper::{Request, Response};
+use std::net::SocketAddr;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tonic::Status;
@@ -110,6 +112,28 @@ fn refusal<E: 'static>(
 }
 
 impl Front {
+    /// Returns the answer for a refusal by a service that checks a proof itself, such as a join token. A denial is
+    /// reported, and counts as a failed attempt.
+    pub(super) async fn refuse_proof(
+        &self,
+        caller: &Caller,
+        action: &str,
+        refusal: Refusal,
+    ) -> Status {
+        if let Some(gate) = self.gate().filter(|_| refusal.code() == Code::Denied) {
+            self.refusals.report(&gate, caller, action, &refusal);
+            if self.count_failure(&gate, caller.address()) {
+                gate.env().sleep(PENALTY).await;
+            }
+        }
+        to_status(refusal)
+    }
+
+    /// Counts a failed attempt. Returns true if its refusal has to wait.
+    fn count_failure(&self, gate: &Gate, address: Option<SocketAddr>) -> bool {
+        address.is_some_and(|it| self.refusals.count_failure(it.ip(), gate.env().now()))
+    }
+
     fn judge(&self, gate: &Gate, head: &tonic::Request<()>, path: &str) -> Verdict {
         let refused = |refusal: Refusal| {
             let status = self.refuse(gate, &caller_of(head), "sign in", refusal);
@@ -126,9 +150,7 @@ impl Front {
             },
             Err(refusal) => {
                 let address = crate::tls::peer_address(head);
-                let address = address.filter(|_| refusal.code() == Code::Denied);
-                let now = gate.env().now();
-                match address.is_some_and(|it| self.refusals.count_failure(it.ip(), now)) {
+                match refusal.code() == Code::Denied && self.count_failure(gate, address) {
                     true => Verdict::RefuseLate(refused(refusal)),
                     false => Verdict::Refuse(refused(refusal)),
                 }

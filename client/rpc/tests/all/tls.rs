@@ -186,6 +186,28 @@ async fn wrong_used_and_expired_tokens_have_different_reasons() {
 }
 
 #[tokio::test]
+async fn a_refused_join_token_is_audited_without_its_text() {
+    let first = founder().await;
+    let (gate, dir) = (first.gate(), first.dir.path().join("audit"));
+    gate.hear(v1::Access {
+        lsn: 1,
+        security: v1::Security::Required as i32,
+        ..v1::Access::default()
+    });
+    dfs_rpc::audit::start(gate.env(), &gate, dir.clone()).await;
+    let old = first.directory().join_token(for_an_hour(0));
+    let old = old.expect("issued").token;
+    assert!(why(first.joined_by(old.clone()).await).contains("expired"));
+    dfs_rpc::audit::flush(&gate).await;
+    let text = std::fs::read_to_string(dir.join("refused-000001.jsonl")).expect("written");
+    assert!(
+        text.contains("join the cluster") && text.contains("expired"),
+        "{text}"
+    );
+    assert!(!text.contains(&old), "{text}");
+}
+
+#[tokio::test]
 async fn certificates_of_another_cluster_are_refused_on_both_sides() {
     let (one, other) = (founder().await, founder().await);
     let refusal = one.asked_by(&other.connector).await.err().expect("refused");
