@@ -24,15 +24,11 @@ pub(super) const UNKNOWN_BYTES_MAX: usize = 16 << 10;
 const PENALTY: Duration = Duration::from_secs(1);
 
 const PEER: &str = "/dfs.v1.Peer/";
-/// The services that take large messages. None of their calls is open to everybody.
-const CLOSED: [&str; 7] = [
-    PEER,
-    "/dfs.v1.Admin/",
-    "/dfs.v1.Figures/",
-    "/dfs.v1.LogUnit/",
-    "/dfs.v1.Materializer/",
-    "/dfs.v1.Sequencer/",
-    "/dfs.v1.Traces/",
+/// The paths of the calls that are open to everybody begin like this. All other calls, also new ones, are closed.
+const OPEN: [&str; 3] = [
+    "/dfs.v1.Handshake/Greet",
+    "/dfs.v1.Certificates/RedeemJoinToken",
+    "/grpc.reflection.",
 ];
 
 /// The layer in front of all services of a port.
@@ -144,9 +140,9 @@ impl Front {
         };
         match self.identify(gate, head) {
             Ok(Identity::Member | Identity::User(_) | Identity::Stranger { .. }) => Verdict::Pass,
-            Ok(Identity::Unknown(refusal)) => match CLOSED.iter().any(|it| path.starts_with(*it)) {
-                true => Verdict::Refuse(refused(refusal)),
-                false => Verdict::Limit,
+            Ok(Identity::Unknown(refusal)) => match OPEN.iter().any(|it| path.starts_with(*it)) {
+                true => Verdict::Limit,
+                false => Verdict::Refuse(refused(refusal)),
             },
             Err(refusal) => {
                 let address = crate::tls::peer_address(head);

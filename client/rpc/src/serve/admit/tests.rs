@@ -412,8 +412,10 @@ async fn a_caller_without_credentials_is_refused_before_its_message_is_read() {
     let rig = Rig::start(Security::Required).await;
     let channel = rig.channel(&Tls::default()).await;
     // These bytes are no valid message, so a service that read them would answer with another code.
-    let status = call(channel.clone(), None, "Sequencer/Register", &[0xff; 64]).await;
-    assert!(is_refused("Sequencer/Register", status));
+    for (method, _) in METHODS.iter().filter(|it| it.1 != Needs::Nothing) {
+        let status = call(channel.clone(), None, method, &[0xff; 64]).await;
+        assert!(is_refused(method, status), "{method}");
+    }
     for (length, is_greeted) in [(1 << 10, true), (20 << 10, false)] {
         let greeting = v1::Greeting {
             protocol: dfs_wire::limits::PROTOCOL_VERSION,
