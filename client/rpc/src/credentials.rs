@@ -11,6 +11,7 @@ mod token;
 mod verifier;
 
 pub use access_key::new_access_key;
+pub use discovery::may_fetch_keys_from;
 pub use token::{IssuedToken, issue_token};
 pub(crate) use verifier::{Verifier, user_of_certificate};
 

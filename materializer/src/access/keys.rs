@@ -2,6 +2,7 @@
 use super::Draft;
 use super::rights::{holder, limited, require_lasting_proof};
 use dfs_rpc::caller::Proof;
+use dfs_rpc::credentials::may_fetch_keys_from;
 use dfs_wire::access::{
     ISSUERS_MAX, KEYS_OF_USER_MAX, NAME_BYTES_MAX, REVOKED_TOKENS_MAX, SALT_BYTES,
     SIGNING_KEYS_MAX, TOKEN_US_MAX,
@@ -142,7 +143,7 @@ impl Draft<'_> {
             );
             return Err(self.refuse(Code::Invalid, why));
         }
-        if !is_protected(&issuer.url) {
+        if !may_fetch_keys_from(&issuer.url) {
             let why = "the URL must begin with https://, unless its host is loopback";
             return Err(self.refuse(Code::Invalid, why));
         }
@@ -175,22 +176,5 @@ impl Draft<'_> {
         facts.extend(tokens.map(|token| Fact::TokenForgotten(token.id.clone())));
         facts.append(&mut self.facts);
         self.facts = facts;
-    }
-}
-
-/// Returns true if nobody on the network can forge the keys that processes fetch from this URL.
-fn is_protected(url: &str) -> bool {
-    let Some((scheme, rest)) = url.split_once("://") else {
-        return false;
-    };
-    let authority = rest.split('/').next().unwrap_or_default();
-    let host = match authority.rsplit_once(':') {
-        Some((host, port)) if port.parse::<u16>().is_ok() => host,
-        _ => authority,
-    };
-    match scheme {
-        "https" => !host.is_empty(),
-        "http" => ["localhost", "127.0.0.1", "[::1]"].contains(&host),
-        _ => false,
     }
 }

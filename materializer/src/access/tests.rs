@@ -223,6 +223,29 @@ fn old_signing_keys_and_revocations_are_dropped_by_a_later_change() {
 }
 
 #[test]
+fn an_issuer_needs_a_url_from_which_keys_are_fetched() {
+    let mut alone = with_users();
+    for (url, expected) in [
+        ("https://id.example/realm", Ok(())),
+        ("http://127.0.0.2:8080", Ok(())),
+        ("http://id.example", Err(Code::Invalid)),
+        ("https://<host>", Err(Code::Invalid)),
+        ("https://", Err(Code::Invalid)),
+    ] {
+        let issuer = v1::Issuer {
+            url: url.into(),
+            audience: "dfs".into(),
+            ..v1::Issuer::default()
+        };
+        assert_eq!(
+            act(&mut alone, Change::AddIssuer(issuer)),
+            expected,
+            "{url}"
+        );
+    }
+}
+
+#[test]
 fn a_change_waits_for_the_one_in_flight() {
     let mut alone = with_users();
     let request = op(request(add("bob", None)));

@@ -54,6 +54,11 @@ impl Place {
     }
 }
 
+/// Returns true if the URL is valid, and nobody on the network can forge the keys that come from it.
+pub fn may_fetch_keys_from(url: &str) -> bool {
+    Place::parse(url).is_ok_and(|place| !place.host.is_empty())
+}
+
 /// Returns the keys with which the issuer signs. The error is a reason for the log.
 pub(super) async fn public_keys(env: &Env, issuer: &str) -> Result<Vec<PublicKey>, String> {
     let base = issuer.trim_end_matches('/');
