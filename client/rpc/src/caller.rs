@@ -104,7 +104,7 @@ impl Caller {
         Caller { address, ..self }
     }
 
-    /// Returns this caller for a connection with the certificate of a member. A member is believed whom it names.
+    /// Returns this caller for a connection with the certificate of a member. The name that a member gives is trusted.
     pub(crate) fn into_member(self) -> Caller {
         Caller {
             authentication: Authentication::Member,
@@ -152,11 +152,7 @@ impl Caller {
         {
             return Ok(());
         }
-        let role = role
-            .as_str_name()
-            .trim_start_matches("USER_ROLE_")
-            .to_lowercase();
-        let name = self.name();
+        let (name, role) = (self.name(), role.word());
         let why = format!("{name} does not have the role `{role}`");
         let advice = format!("An administrator can give it with `dfsctl role set {name} {role}`");
         Err(Refusal::new(Code::Denied, action, why).advice(advice))

@@ -1,6 +1,6 @@
 //! Answers stats and listings for a user, now and in the past (FOLD-M1, FOLD-M4, FOLD-M5). The grants in the answers are not signed yet.
 use super::bits::{FOUND, Node, READ, SEARCH, WRITE};
-use super::way::{Above, Reached, Way, climb, closed_today};
+use super::way::{Above, Reached, WHOLE_PATH, Way, climb, closed_today};
 use super::who::Who;
 use crate::read::{self, At};
 use crate::state::ROOT_INODE;
@@ -151,7 +151,7 @@ pub(crate) fn stat(at: At<'_>, who: Who<'_>, request: &v1::StatRequest) -> Resul
         _ => reader.readable(located.parent, &located.name, node)?,
     };
     if node.kind == v1::Kind::Directory && request.with_xattrs {
-        way.need(&row.value, READ, usize::MAX, searched)?;
+        way.need(&row.value, READ, WHOLE_PATH, searched)?;
     } else if wants_secrets(request, node.kind) {
         reader.need_readable(readable, node)?;
     }
@@ -260,7 +260,7 @@ pub(crate) fn list(
         && row.value.kind() == v1::Kind::Directory
     {
         let searched = located.above.is_some().then_some(located.parent);
-        way.need(&row.value, READ | SEARCH, usize::MAX, searched)?;
+        way.need(&row.value, READ | SEARCH, WHOLE_PATH, searched)?;
         inode = row.value.inode;
     }
     let is_readable = |name: &[u8], file: &EntryValue| -> Result<bool, Refusal> {

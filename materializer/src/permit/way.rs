@@ -9,6 +9,9 @@ use crate::state::walk::{self, Located, Names, Operation};
 use dfs_wire::limits::PATH_BYTES_MAX;
 use dfs_wire::{Code, Refusal, v1};
 
+/// A depth that includes all names of a path.
+pub(super) const WHOLE_PATH: usize = usize::MAX;
+
 /// A path, and the states in which it is checked.
 pub(super) struct Way<'a, N> {
     pub(super) state: &'a N,
@@ -46,7 +49,7 @@ impl MayWait for Unplanned {
     }
 }
 
-/// The answer of the directories above a directory.
+/// Says whether the directories above a directory let the user through.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Above {
     Open,

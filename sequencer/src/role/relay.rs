@@ -104,7 +104,7 @@ impl Relay {
         }
     }
 
-    /// Answers a beat, if there are news. A cluster that never had users has none.
+    /// Answers a beat, if there is news. A cluster that never had users has none.
     ///
     /// Returns false if the stream must end, because credentials are required now. The transport ends it at the same
     /// time, so the member may not get the table that says so.

@@ -2,11 +2,11 @@
 use dfs_wire::v1;
 use std::collections::BTreeMap;
 
-/// Never changes: a change makes a new one.
+/// An immutable table. Each change makes a new one.
 #[derive(Debug, Default)]
 pub struct Access {
     table: v1::Access,
-    /// The indexes have places in the lists of the table.
+    /// Each index maps to a position in a list of the table.
     users_by_name: BTreeMap<String, usize>,
     users_by_uid: BTreeMap<u32, usize>,
     groups_by_gid: BTreeMap<u32, usize>,

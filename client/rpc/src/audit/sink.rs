@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Events of this long a time share one sync, so that the stream does not slow the log down. A crash loses them.
+/// The events of this interval share one sync, so that the stream does not slow the log down. A crash loses them.
 const GATHER: Duration = Duration::from_millis(200);
 
 /// The part of a [`Gate`] that takes the events of its process.

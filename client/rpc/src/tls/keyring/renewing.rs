@@ -9,9 +9,9 @@ use dfs_wire::{Code, Refusal, v1};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A look costs three small reads with an external CA, and next to nothing otherwise.
+/// Each check costs three small reads with an external CA, and next to nothing otherwise.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Only one in this many failed looks is logged.
+/// Only one in this many failed checks is logged.
 const REPORT_EVERY: u64 = 300;
 
 impl Keyring {
