@@ -282,6 +282,7 @@ impl RoleHub {
         Clocks {
             now_us: self.us_at(self.env.now()),
             wall_us: self.env.wall_us(),
+            sequencer_us: self.gate.as_ref().map(|gate| gate.now_us()),
         }
     }
 

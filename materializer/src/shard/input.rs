@@ -18,6 +18,8 @@ pub(crate) struct Clocks {
     /// The time of the monotonic clock. Only differences are meaningful.
     pub(crate) now_us: u64,
     pub(crate) wall_us: u64,
+    /// The time of the sequencer, by which credentials expire; `None` if the process has no gate.
+    pub(crate) sequencer_us: Option<u64>,
 }
 
 pub(crate) enum Input<A> {

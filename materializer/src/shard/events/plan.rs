@@ -1,6 +1,7 @@
 //! Turns the next request into a record or a refusal (FOLD P).
 use crate::failure::Failure;
 use crate::plan::{self, Context, Planned, Planning, Unplanned};
+use crate::shard::input::Clocks;
 use crate::shard::node_role::{NodeRole, Primary};
 use crate::shard::records::PendingAnswer;
 use crate::shard::requests::{Op, OpId, Work};
@@ -74,7 +75,7 @@ impl<A> Shard<A> {
             folded: &self.folded,
         };
         let context = Context {
-            now_ns: i64::try_from(self.clocks.wall_us * 1000).unwrap_or(i64::MAX),
+            now_ns: i64::try_from(time_us(self.clocks, request) * 1000).unwrap_or(i64::MAX),
             ..context(op, &self.own, primary.term, &self.control.settings)
         };
         let is_asked_only = slot.is_none();
@@ -151,6 +152,15 @@ fn context<'a, A>(op: &'a Op<A>, own: &Own, term: u64, settings: &'a v1::Setting
     }
 }
 
+/// Returns the time of a request. All processes compare the times in the table of users with that of the sequencer
+/// (FOLD-A4), so these must come from the same clock.
+fn time_us(clocks: Clocks, request: &v1::Mutate) -> u64 {
+    match (&request.op, clocks.sequencer_us) {
+        (Some(v1::mutate::Op::ChangeAccess(_)), Some(sequencer_us)) => sequencer_us,
+        _ => clocks.wall_us,
+    }
+}
+
 /// FOLD-T5: returns whether the request frees space, as a shorter retention does. Such a request is accepted even if
 /// there is no space. So is a change of users: full disks must not keep a stolen key valid.
 fn makes_room(request: &v1::Mutate) -> bool {
@@ -159,4 +169,25 @@ fn makes_room(request: &v1::Mutate) -> bool {
         request.op,
         Some(Op::Remove(_) | Op::SetSettings(_) | Op::ChangeAccess(_))
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Clocks, time_us};
+    use dfs_wire::v1::{self, mutate::Op};
+
+    #[test]
+    fn only_a_change_of_users_has_the_time_of_the_sequencer() {
+        let clocks = Clocks {
+            now_us: 0,
+            wall_us: 1,
+            sequencer_us: Some(2),
+        };
+        let time_of = |op| {
+            let (op, if_lsn) = (Some(op), None);
+            time_us(clocks, &v1::Mutate { op, if_lsn })
+        };
+        assert_eq!(time_of(Op::Remove(v1::Remove::default())), 1);
+        assert_eq!(time_of(Op::ChangeAccess(v1::ChangeAccess::default())), 2);
+    }
 }

@@ -87,6 +87,7 @@ impl World {
         let clocks = Clocks {
             now_us: 0,
             wall_us: 1_000_000_000,
+            sequencer_us: None,
         };
         let shard = Shard::open(own, folder.snapshot().clone(), None, clocks).unwrap();
         let mut world = World {
