@@ -72,6 +72,10 @@ pub(crate) const TCP_KEEPALIVE_TRIES: u32 = 3;
 /// The most concurrent requests of a connection. A client has a handful of streams; extents in flight make up most of
 /// them.
 const STREAMS_PER_CONNECTION_MAX: u32 = 1024;
+/// A connection is closed after this many streams with errors of HTTP/2, because each one takes memory until its peer
+/// reads the answer (RUSTSEC-2024-0003). tonic's default is no limit. hyper's 1,024 is too few for a connection that
+/// lasts for months: late data of a call that has ended counts too.
+const BROKEN_STREAMS_MAX: usize = 1 << 16;
 
 /// A role that a process has, whether it runs already or not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -145,6 +149,7 @@ async fn serve_until(
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
+        .http2_max_local_error_reset_streams(Some(BROKEN_STREAMS_MAX))
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
         .max_frame_size(Some(1 << 20))

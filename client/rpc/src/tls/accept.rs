@@ -23,6 +23,8 @@ const HANDSHAKES_MAX: usize = 512;
 const HANDSHAKES_OF_ONE_MAX: usize = 128;
 /// A handshake takes two round trips and a millisecond of CPU.
 pub(super) const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
+/// tonic accepts again at once after an error. Without a pause, a process with too many open files would use a core.
+const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(100);
 
 /// The handshakes in flight from each address.
 type InFlight = Arc<Mutex<BTreeMap<IpAddr, usize>>>;
@@ -74,7 +76,11 @@ async fn arrive(
 ) -> Option<io::Result<Link>> {
     let socket = match socket {
         Ok(socket) => socket,
-        Err(error) => return Some(Err(error)),
+        Err(error) => {
+            let env = dfs_env::current();
+            env.sleep(PAUSE_AFTER_ERROR).await;
+            return Some(Err(error));
+        }
     };
     let Some(serving) = tls.identity().and_then(|it| it.serving.clone()) else {
         // A client that begins with TLS gets an answer of HTTP/2, and so learns that there is no certificate.
