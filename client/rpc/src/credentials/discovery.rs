@@ -2,7 +2,7 @@
 use bytes::Bytes;
 use dfs_env::Env;
 use http_body_util::{BodyExt, Empty, Limited};
-use hyper::header::{ACCEPT, HOST};
+use hyper::header::{ACCEPT, HOST, USER_AGENT};
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use jsonwebtoken::jwk::Jwk;
@@ -20,6 +20,8 @@ use tokio_rustls::TlsConnector;
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 /// Far more keys than an issuer uses at one time.
 const KEYS_MAX: usize = 128;
+/// hyper sends none, and the firewalls of many issuers refuse requests without one.
+const AGENT: &str = concat!("dfs/", env!("CARGO_PKG_VERSION"));
 
 #[derive(Clone)]
 pub(super) struct PublicKey {
@@ -119,6 +121,7 @@ where
     let request = Request::get(uri.path_and_query().map_or("/", |it| it.as_str()))
         .header(HOST, uri.authority().map_or("", |it| it.as_str()))
         .header(ACCEPT, "application/json")
+        .header(USER_AGENT, AGENT)
         .body(Empty::<Bytes>::new())
         .map_err(reason)?;
     let opened = hyper::client::conn::http1::handshake::<_, Empty<Bytes>>(TokioIo::new(stream));

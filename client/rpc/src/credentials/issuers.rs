@@ -30,6 +30,8 @@ const ALGORITHMS: [Algorithm; 9] = [
 const LEEWAY_US: u64 = 5 * 60 * 1_000_000;
 /// Keys are fetched again after this time, so that a key that the issuer has withdrawn stops working.
 const REFRESH_AFTER: Duration = Duration::from_secs(300);
+/// Only a token starts a fetch, so keys can be weeks old. After this time, tokens wait until the fetch has ended.
+const STALE_AFTER: Duration = Duration::from_secs(600);
 /// The shortest time between two fetches. Everybody can send a token that names an unknown key.
 const FETCH_PAUSE: Duration = Duration::from_secs(10);
 /// Shorter than the pause, so that only one fetch runs for each issuer.
@@ -48,6 +50,29 @@ struct Known {
     asked: Option<Instant>,
     /// True if the last fetch has ended, and has brought the keys.
     is_current: bool,
+    /// True while a fetch runs that has begun after [`STALE_AFTER`].
+    is_stale: bool,
+}
+
+impl Known {
+    /// Notes the start of a fetch, unless the last one began less than `pause` ago. Returns true if it starts.
+    fn begin_fetch(&mut self, now: Instant, pause: Duration) -> bool {
+        let age = self.asked.map(|asked| now - asked);
+        if age.is_some_and(|age| age < pause) {
+            return false;
+        }
+        (self.asked, self.is_current) = (Some(now), false);
+        self.is_stale = age.is_some_and(|age| age >= STALE_AFTER);
+        true
+    }
+
+    /// `None`: the fetch has failed, and the old keys stay in use.
+    fn end_fetch(&mut self, keys: Option<Vec<PublicKey>>) {
+        self.is_stale = false;
+        if let Some(keys) = keys {
+            (self.keys, self.is_current) = (keys, true);
+        }
+    }
 }
 
 impl Issuers {
@@ -74,6 +99,10 @@ impl Issuers {
         let decode =
             |it: &PublicKey| jsonwebtoken::decode::<Value>(text, &it.key, &validation).ok();
         let claims = keys.iter().find_map(decode).ok_or_else(wrong)?.claims;
+        // The library checks the type of `nbf` only if it also checks the time.
+        if !claims["nbf"].is_null() && !claims["nbf"].is_number() {
+            return Err(wrong());
+        }
         let user = user_name(issuer, &claims).and_then(|name| access.user_named(name));
         let time_us = |claim: &str| (claims[claim].as_f64().unwrap_or(0.0) * 1e6) as u64;
         if time_us("nbf") > gate.now_us().saturating_add(LEEWAY_US) {
@@ -99,12 +128,10 @@ impl Issuers {
             true => REFRESH_AFTER,
             false => FETCH_PAUSE,
         };
-        let now = env.now();
-        if known.asked.is_none_or(|asked| now - asked >= pause) {
-            (known.asked, known.is_current) = (Some(now), false);
+        if known.begin_fetch(env.now(), pause) {
             self.fetch(env, url.to_owned());
         }
-        if keys.is_empty() && !known.is_current {
+        if known.is_stale || (keys.is_empty() && !known.is_current) {
             let why = "this process has not yet been able to fetch the key that signed the token";
             return Err(Refusal::new(Code::NotYet, "the issuer of the token", why)
                 .advice("Try again. If it lasts, the log of the process has the reason"));
@@ -117,14 +144,11 @@ impl Issuers {
         let (all, own) = (self.0.clone(), env.clone());
         env.spawn("keys of an issuer", async move {
             let fetched = own.timeout(FETCH_TIMEOUT, public_keys(&own, &url)).await;
-            match fetched.unwrap_or_else(|_| Err("it did not answer in time".to_owned())) {
-                Ok(keys) => {
-                    let mut all = all.lock();
-                    let known = all.entry(url).or_default();
-                    (known.keys, known.is_current) = (keys, true);
-                }
-                Err(why) => tracing::warn!("cannot fetch the keys of the issuer {url}: {why}"),
+            let fetched = fetched.unwrap_or_else(|_| Err("it did not answer in time".to_owned()));
+            if let Err(why) = &fetched {
+                tracing::warn!("cannot fetch the keys of the issuer {url}: {why}");
             }
+            all.lock().entry(url).or_default().end_fetch(fetched.ok());
         });
     }
 }
@@ -135,5 +159,25 @@ fn user_name<'a>(issuer: &v1::Issuer, claims: &'a Value) -> Option<&'a str> {
         // Many issuers let their users enter any address.
         "email" if claims["email_verified"].as_bool() != Some(true) => None,
         claim => claims[claim].as_str(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Env, Known, REFRESH_AFTER, STALE_AFTER};
+
+    #[tokio::test]
+    async fn tokens_wait_for_a_fetch_only_after_a_long_pause() {
+        let (mut known, mut now) = (Known::default(), Env::real().now());
+        assert!(known.begin_fetch(now, REFRESH_AFTER));
+        known.end_fetch(Some(Vec::new()));
+        assert!(!known.begin_fetch(now, REFRESH_AFTER));
+        for (pause, waits) in [(REFRESH_AFTER, false), (STALE_AFTER, true)] {
+            now += pause;
+            assert!(known.begin_fetch(now, REFRESH_AFTER));
+            assert_eq!(known.is_stale, waits);
+            known.end_fetch(None);
+            assert!(!known.is_stale, "the old keys stay in use");
+        }
     }
 }

@@ -182,12 +182,17 @@ async fn start_issuer(env: &Env, key: &EncodingKey) -> String {
         while let Ok((mut stream, _)) = listener.accept().await {
             let (reading, mut writing) = stream.split();
             let mut lines = BufReader::new(reading).lines();
-            while lines
-                .next_line()
-                .await
-                .expect("a line")
-                .is_some_and(|it| !it.is_empty())
-            {}
+            let mut has_agent = false;
+            loop {
+                match lines.next_line().await.expect("a line") {
+                    Some(line) if !line.is_empty() => has_agent |= line.starts_with("user-agent:"),
+                    _ => break,
+                }
+            }
+            let answer = match has_agent {
+                true => answer.as_str(),
+                false => "HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n",
+            };
             writing.write_all(answer.as_bytes()).await.expect("sent");
         }
     });
@@ -238,6 +243,7 @@ async fn tokens_of_a_configured_issuer_are_accepted() {
         rig.refuses(&signed(&key, claim, json!("other")));
         rig.refuses(&signed(&key, claim, Value::Null));
     }
+    rig.refuses(&signed(&key, "nbf", json!("tomorrow")));
     rig.refuses(&signed(&issuer_key(), "nbf", json!(now)));
     rig.change(|table| table.issuers.clear());
     rig.refuses(&right);
