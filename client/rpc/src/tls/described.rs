@@ -58,7 +58,8 @@ impl Described {
         let others = certificate.subject_alternative_name().ok()?;
         let others = others.map(|it| it.value.general_names.clone());
         let others = others.unwrap_or_default();
-        let common = certificate.subject().iter_common_name().next();
+        // The last one is the most specific (RFC 2818, 3.1). Active Directory has `CN=Users` before the user.
+        let common = certificate.subject().iter_common_name().last();
         let named = common.and_then(|name| name.as_str().ok()).map(|name| {
             let name = name.to_owned();
             Presented::Named { name, expires_us }

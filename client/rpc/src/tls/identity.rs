@@ -275,4 +275,16 @@ mod tests {
         let described = Described::of(params.self_signed(&key).unwrap().der()).unwrap();
         assert!(matches!(described.names, Presented::Named { name, .. } if name == "dfs-member"));
     }
+
+    #[test]
+    fn the_last_common_name_names_the_user() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut params = rcgen::CertificateParams::default();
+        let name = &mut params.distinguished_name;
+        name.push(rcgen::DnType::CommonName, "Users");
+        // rcgen keeps one value of each type, so the second common name is given by its number.
+        name.push(rcgen::DnType::CustomDnType(vec![2, 5, 4, 3]), "alice");
+        let described = Described::of(params.self_signed(&key).unwrap().der()).unwrap();
+        assert!(matches!(described.names, Presented::Named { name, .. } if name == "alice"));
+    }
 }
