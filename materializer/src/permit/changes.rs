@@ -113,11 +113,7 @@ impl<'a> Check<'a> {
                 target.need_xattrs(op)?;
                 Ok(Permitted::at(target))
             }
-            Op::SetAcl(op) => {
-                let target = self.file("set the ACL of", &op.path)?;
-                target.need_owner("change the ACL of")?;
-                Ok(Permitted::at(target))
-            }
+            Op::SetAcl(op) => self.set_acl(op),
             Op::Hold(op) => self.hold(op),
             // It releases only what the session of the request holds.
             Op::Release(_) => Ok(Permitted::default()),
@@ -368,6 +364,17 @@ impl<'a> Check<'a> {
             ..op.clone()
         });
         Ok(self.instead(target, op))
+    }
+
+    fn set_acl(&self, op: &v1::SetAcl) -> Checked {
+        let target = self.file("set the ACL of", &op.path)?;
+        target.need_owner("change the ACL of")?;
+        let node = target.entry().map(Node::from);
+        let imposed = node.map(|node| Imposed::with_acl(self.who, node));
+        Ok(Permitted {
+            imposed,
+            ..Permitted::at(target)
+        })
     }
 
     fn set_times(&self, op: &v1::SetTimes) -> Checked {

@@ -72,6 +72,18 @@ impl Imposed {
         }
     }
 
+    /// Returns the attributes for an entry whose ACL changes. That changes its mode, so the rule of `chmod` applies.
+    pub(super) fn with_acl(who: Who<'_>, node: Node<'_>) -> Imposed {
+        let v1::Attr { uid, gid, .. } = node.attr;
+        let keeps = node.kind == v1::Kind::Directory || who.is_in(gid);
+        Imposed {
+            uid,
+            gid,
+            cleared: if keeps { 0 } else { SET_GID },
+            ..Imposed::default()
+        }
+    }
+
     /// A copy keeps set-uid and set-gid only with the owner and the group of its source.
     pub(super) fn copied_from(mut self, source: v1::Attr) -> Imposed {
         if (source.uid, source.gid) != (self.uid, self.gid) {

@@ -147,6 +147,21 @@ fn changes_leave_the_owners_and_bits_that_posix_prescribes() {
         ("bob", "put /team/n 2755", "/team/n", "2755 1002 100"),
         ("bob", "mkdir-p /team/m/n", "/team/m/n", "2755 1002 100"),
         ("dave", "put /pub/gid/n 2755", "/pub/gid/n", "755 1004 100"),
+        // Only a member of the group of a file keeps set-gid with a new ACL.
+        ("bob", "acl /team/n u:1003:5", "/team/n", "2755 1002 100"),
+        ("dave", "put /pub/gid/a 644", "/pub/gid/a", "644 1004 100"),
+        (
+            "root",
+            "chmod /pub/gid/a 2755",
+            "/pub/gid/a",
+            "2755 1004 100",
+        ),
+        (
+            "dave",
+            "acl /pub/gid/a u:1003:5",
+            "/pub/gid/a",
+            "755 1004 100",
+        ),
         // Only a member of the group of a file can set set-gid.
         (
             "dave",

@@ -24,17 +24,22 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::SetAcl) -> Result<Planned, Unpl
             format!("it is {words}: symlinks have no ACL, and only directories have a default ACL");
         return Err(operation.refuse(Code::WrongKind, why).into());
     }
-    let before = entry.attr.unwrap_or_default().mode;
+    let before = entry.attr.unwrap_or_default();
     let acls = acl::changed(entry, op).map_err(|why| operation.refuse(Code::Invalid, why))?;
+    let asked = v1::Attr {
+        mode: acls.mode,
+        ..before
+    };
+    let mode = plan.imposed(asked).unwrap_or(asked).mode;
     let mut draft = RecordDraft::default();
     draft.done.inode = entry.inode;
-    if acls.mode != before {
+    if mode != before.mode {
         draft.push(Kind::AttrSet(v1::AttrSet {
             tree: located.tree,
             parent: located.parent,
             name: located.name.clone(),
             inode: entry.inode,
-            mode: Some(acls.mode),
+            mode: Some(mode),
             ..v1::AttrSet::default()
         }));
     }
