@@ -211,7 +211,11 @@ fn write_private(path: &Path, text: &str) -> io::Result<()> {
         .and_then(|()| fs::rename(&draft, path))
         .inspect_err(|_| {
             let _ = fs::remove_file(&draft);
-        })
+        })?;
+    // The file may have the only copy of a secret. Not every file system can sync a directory, so this may fail.
+    let directory = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let _ = fs::File::open(directory.unwrap_or(Path::new("."))).and_then(|it| it.sync_all());
+    Ok(())
 }
 
 #[cfg(test)]

@@ -61,7 +61,7 @@ pub(super) fn unusable(path: &Path, error: &io::Error) -> Refusal {
 /// Replaces a file durably and in one step. Only its owner can read it.
 pub fn write_private(path: &Path, text: &str) -> io::Result<()> {
     let mut draft = path.as_os_str().to_owned();
-    draft.push(".new");
+    draft.push(".dfs-draft"); // no file of a user has this name
     let _ = fs::remove_file(&draft); // a crash may have left one
     let mut options = File::options();
     let mut file = options
@@ -69,9 +69,12 @@ pub fn write_private(path: &Path, text: &str) -> io::Result<()> {
         .create_new(true)
         .mode(0o600)
         .open(&draft)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&draft, path)?;
+    let written = file.write_all(text.as_bytes());
+    let synced = written.and_then(|()| file.sync_all());
+    if let Err(error) = synced.and_then(|()| fs::rename(&draft, path)) {
+        let _ = fs::remove_file(&draft); // it may have a key
+        return Err(error);
+    }
     sync_parent(path)
 }
 
@@ -268,4 +271,21 @@ pub(super) fn cannot_sign() -> Refusal {
     let why = "this process does not have the key of the CA";
     Refusal::new(Code::State, "issuing a certificate", why)
         .advice("Ask a sequencer; dfsctl cert list shows which members have the key")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{fs, write_private};
+
+    #[test]
+    fn a_write_removes_no_other_file_and_leaves_no_draft() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
+        fs::write(at("a.pem.new"), "mine").unwrap();
+        write_private(&at("a.pem"), "key").unwrap();
+        assert_eq!(fs::read_to_string(at("a.pem.new")).unwrap(), "mine");
+        fs::create_dir(at("directory")).unwrap();
+        assert!(write_private(&at("directory"), "key").is_err());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 3);
+    }
 }
