@@ -50,7 +50,7 @@ struct Known {
     asked: Option<Instant>,
     /// True if the last fetch has ended, and has brought the keys.
     is_current: bool,
-    /// True while a fetch runs that has begun after [`STALE_AFTER`].
+    /// Tokens wait for the running fetch, because the keys are older than [`STALE_AFTER`].
     is_stale: bool,
 }
 
