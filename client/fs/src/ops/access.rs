@@ -13,13 +13,14 @@ use crate::entry::Seen;
 use crate::fs::Fs;
 use crate::when::{Consistency, When};
 
-/// How long a change waits for all members. They usually need three beats of 100 ms.
-const IN_FORCE_WITHIN: Duration = Duration::from_secs(2);
+/// How long a change waits for all members. They usually need three beats of 100 ms, but each one also syncs a
+/// file, which takes seconds on a busy disk.
+const IN_FORCE_WITHIN: Duration = Duration::from_secs(10);
 /// The interval between two questions to the sequencer in that time.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 impl Fs {
-    /// Changes the table of users in one record. Returns when all running members have the change, or after two
+    /// Changes the table of users in one record. Returns when all running members have the change, or after ten
     /// seconds with their numbers in `late_nodes`. Only the result of `create_key` ever has the secret of the key.
     pub async fn change_access(
         &self,
@@ -102,20 +103,26 @@ impl Fs {
         Ok(done.await?.value)
     }
 
-    /// Waits until all running members have stored the table of this LSN. Returns those that have not.
+    /// Waits until all running members have stored the table of this LSN. Returns those that have not. A member that
+    /// falls silent during the wait still counts, because half a second of silence does not mean that it has stopped.
     async fn late_nodes(&self, lsn: u64) -> Vec<u64> {
-        let mut late = Vec::new();
+        let mut late: Vec<u64> = Vec::new();
         let looking = async {
             loop {
-                // The change itself may have ended this client's right to ask.
-                let Ok(members) = self.running_members().await else {
-                    late.clear();
-                    return;
-                };
-                let behind = members.iter().filter(|member| member.access_lsn < lsn);
-                late = behind.map(|member| member.node_id).collect();
-                if late.is_empty() {
-                    return;
+                match self.members_behind(lsn).await {
+                    Ok(mut behind) => {
+                        behind.retain(|it| !it.gone || late.contains(&it.node_id));
+                        late = behind.iter().map(|it| it.node_id).collect();
+                        if late.is_empty() {
+                            return;
+                        }
+                    }
+                    Err(refusal) if refusal.is_retryable() => {}
+                    // The change itself may have ended this client's right to ask.
+                    Err(_) => {
+                        late.clear();
+                        return;
+                    }
                 }
                 self.env().sleep(LOOK_EVERY).await;
             }
@@ -124,11 +131,11 @@ impl Fs {
         late
     }
 
-    async fn running_members(&self) -> Result<Vec<v1::Member>, Refusal> {
+    async fn members_behind(&self, lsn: u64) -> Result<Vec<v1::Member>, Refusal> {
         let sequencer = self.shared.dialog.connector.sequencer().await?;
         let status = sequencer.status().await?;
         let mut members = status.members.unwrap_or_default().members;
-        members.retain(|it| !it.gone && !it.removed && !it.roles.is_empty());
+        members.retain(|it| it.access_lsn < lsn && !it.removed && !it.roles.is_empty());
         Ok(members)
     }
 }

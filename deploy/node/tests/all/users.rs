@@ -8,6 +8,7 @@ use dfs_node::process::Node;
 use dfs_wire::v1;
 use dfs_wire::v1::access_change::Change;
 use std::path::Path;
+use std::time::Duration;
 
 fn config(dir: &Path, roles: &[RoleName], sequencer: Option<&Node>) -> NodeConfig {
     let text = format!("dir = {dir:?}\nlisten = \"127.0.0.1:0\"");
@@ -23,6 +24,21 @@ fn stored(dir: &Path) -> v1::Access {
     v1::Access::from_bytes(&bytes[..bytes.len() - 4]).unwrap()
 }
 
+/// Waits until the sequencer has a beat from this number of processes. Before that, they do not count as running.
+async fn until_running(env: &Env, fs: &Fs, count: usize) {
+    let deadline = env.now() + Duration::from_secs(60);
+    loop {
+        let status = fs.status().await.unwrap();
+        let members = status.sequencer.members.unwrap_or_default().members;
+        let running = members.iter().filter(|it| !it.gone && !it.roles.is_empty());
+        if running.count() == count {
+            return;
+        }
+        assert!(env.now() < deadline, "{members:?}");
+        env.sleep(Duration::from_millis(5)).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_process_has_stored_a_change_when_it_returns() {
     let (root, env) = (tempfile::tempdir().unwrap(), Env::real());
@@ -36,6 +52,7 @@ async fn every_process_has_stored_a_change_when_it_returns() {
     let unit = Node::start(&env, unit_config()).await.unwrap();
     let fs = Fs::connect(env.clone(), log.connector(), FsConfig::default());
     let fs = fs.await.unwrap();
+    Box::pin(until_running(&env, &fs, dirs.len())).await;
 
     let change = Some(Change::AddUser(v1::AddUser {
         name: "root".into(),
