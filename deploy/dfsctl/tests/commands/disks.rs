@@ -166,7 +166,7 @@ fn a_system_goes_on_after_calls_into_its_disk_have_failed() {
         .stdout(Stdio::null())
         .stderr(Stdio::null());
     let mut serving = Serving(command.spawn().expect("it runs"));
-    system.ok(["connect", &address]);
+    system.connect(&address);
     for (n, point) in POINTS.into_iter().enumerate() {
         let seen = system.path(&format!("seen-{n}"));
         // Requests may be refused while the disk fails.

@@ -63,7 +63,7 @@ fn disks_reveal_nothing_and_open_only_with_the_rotated_key() {
     let keys = std::fs::read_to_string(system.path("master.key")).expect("two lines");
     let (new_line, old_line) = keys.split_once('\n').expect("two lines");
     let unit = local_tree(&system.path("dev/unit-1"));
-    let missing = system.refused(5, ["dev", "up"]);
+    let missing = system.refused(5, ["dev", "up", "--port", "0"]);
     assert!(missing.contains("no master key is given"), "{missing}");
     let missing = system.refused(5, ["offline", "log", "inspect", "dev"]);
     assert!(missing.contains("no master key is given"), "{missing}");

@@ -39,7 +39,7 @@ impl Host {
         };
         host.serve("main", roles);
         let at = host.addresses["main"].clone();
-        host.system.ok(["connect", &at]);
+        host.system.connect(&at);
         host
     }
 

@@ -88,7 +88,7 @@ fn a_group_grows_moves_its_leadership_and_shrinks() {
     // A server that accepts connections and sends nothing must not block the command.
     let mute = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let at = mute.local_addr().expect("it has one").to_string();
-    let output = system.refused(6, ["node", "add", &at, "--timeout", "300ms"]);
+    let output = system.refused_by_cluster(6, &["node", "add", &at, "--timeout", "300ms"]);
     assert!(output.contains("it did not answer in time"), "{output}");
     let (second, two) = serve(&system, "two", &one);
     let added = system.ok(["node", "add", &two]);

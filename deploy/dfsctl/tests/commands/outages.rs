@@ -55,7 +55,7 @@ fn without_a_materializer_the_cause_is_told() {
     let (_serving, address) = serve(&system, "log", 1, "\"sequencer\", \"unit\"");
     let sequencers = ["--sequencers", &address, "--timeout", "5s"];
     let wait = ["node", "wait", "unit/1", "--for", "live"];
-    system.ok([&wait[..], &sequencers].concat());
+    system.ok([&wait[..], &["--sequencers", &address, "--timeout", "30s"]].concat());
     let why = system.run([&["why", "/d"][..], &sequencers].concat());
     assert_eq!(why.code, 6, "{}", why.stderr);
     let output = String::from_utf8(why.stdout).expect("text");
@@ -76,7 +76,7 @@ fn without_a_materializer_the_cause_is_told() {
     );
     system.refused(6, [&["ls", "/", "-q"][..], &sequencers].concat());
     let sequencers = ["--sequencers", &address, "--timeout", "500ms"];
-    let said = system.refused(6, [&["mkdir", "/d"][..], &sequencers].concat());
+    let said = system.refused_by_cluster(6, &[&["mkdir", "/d"][..], &sequencers].concat());
     assert!(said.contains("the cluster has no materializer"), "{said}");
 }
 
@@ -89,7 +89,7 @@ fn a_put_without_units_tells_of_the_units_and_why_does_too() {
     let (_serving, address) = serve_with(&system, "head", 1, roles, more);
     let known = format!("sequencers = [{address:?}]\n");
     let (unit, _) = serve_with(&system, "unit", 1, "\"unit\"", &known);
-    system.ok(["connect", &address]);
+    system.connect(&address);
     system.ok(["mkdir", "/d"]);
     drop(unit);
     let file = system.write("file", "content");
@@ -115,7 +115,7 @@ fn a_unit_that_the_configuration_leaves_out_is_named() {
     let roles = "\"sequencer\", \"unit\", \"materializer\"";
     let system = System::new();
     let (serving, address) = serve(&system, "all", 3, roles);
-    system.ok(["connect", &address]);
+    system.connect(&address);
     system.ok(["node", "wait", "unit/3", "--for", "live"]);
     system.ok(["mkdir", "/before"]);
     drop(serving);
@@ -123,7 +123,7 @@ fn a_unit_that_the_configuration_leaves_out_is_named() {
     let mut lines = logged(serving.0.stderr.take().expect("piped"));
     said(&mut lines, "set units = 3");
     said(&mut lines, "serving sequencer, unit, materializer");
-    system.ok(["connect", &address]);
+    system.connect(&address);
     assert_eq!(system.ok(["ls", "-o", "name", "/"]), "/before\n");
     system.ok(["mkdir", "/after"]);
     // At first, the unit may only be late.

@@ -170,7 +170,7 @@ fn an_emptied_sequencer_is_named_and_the_advice_replaces_it() {
     let _one = voters.serve(0, "one", false);
     let _two = voters.serve(1, "two", false);
     let three = voters.serve(2, "three", false);
-    voters.system.ok(["connect", &voters.addresses[0]]);
+    voters.system.connect(&voters.addresses[0]);
     let live = |status: &Value, count: usize| {
         let all = status["sequencer"]["voters"]
             .as_array()

@@ -47,6 +47,8 @@ fn security_is_turned_on_while_files_are_written() {
     until_it_says(&system, &format!("connect {}", all[0]), "materializers 3");
     system.write("large", vec![7; 100_000]);
     until_it_says(&system, "put large /first", "");
+    // Three founders begin with the first data format, and switch to the one with users when all have reported.
+    until_it_says(&system, "user add admin --dry-run", "");
     let refused = system.refused(11, ["security", "require"]);
     assert!(refused.contains("has no certificate"), "{refused}");
 

@@ -2,6 +2,7 @@
 use crate::system::System;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use std::cell::Cell;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStderr, Command, Stdio};
 use std::sync::mpsc::sync_channel;
@@ -54,11 +55,16 @@ fn every_line_is_json_and_nohup_means_what_it_says() {
     let line = format!("trap '' HUP; exec {program} serve --config node.toml");
     command.args(["-c", &line]).stderr(Stdio::piped());
     let mut serving = command.spawn().expect("it runs");
-    let mut lines = logged(serving.stderr.take().expect("piped"));
-    said(&mut lines, "this sequencer is the leader");
+    // Another task logs this line, so it may come before or after the next two.
+    let (leads, has_led) = ("this sequencer is the leader", Cell::new(false));
+    let note = |line: &Value| has_led.set(has_led.get() || line["fields"]["message"] == leads);
+    let mut lines = logged(serving.stderr.take().expect("piped")).inspect(note);
     let serves = said(&mut lines, "serving sequencer, unit, materializer");
     assert_eq!(serves["fields"]["node_id"], 1, "{serves}");
     said(&mut lines, "metrics on http://127.0.0.1:");
+    if !has_led.get() {
+        said(&mut lines, leads);
+    }
     assert!(ignores_hang_up(&serving), "it caught what nohup ignores");
     kill_process(Pid::from_child(&serving), Signal::TERM).expect("it runs");
     said(&mut lines, "stopping because of SIGTERM");

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 pub(crate) struct System {
@@ -102,6 +103,24 @@ impl System {
         }
         assert!(ended.stdout.is_empty(), "{:?}", ended.stdout);
         ended.stderr
+    }
+
+    /// Does the same for a command with a short `--timeout`. That also limits the search for the cluster, so the
+    /// command is repeated until it has found it.
+    pub(crate) fn refused_by_cluster(&self, code: i32, words: &[&str]) -> String {
+        let begun = Instant::now();
+        loop {
+            let said = self.refused(code, words);
+            if !said.contains("no cluster answers at") {
+                return said;
+            }
+            assert!(begun.elapsed() < Duration::from_secs(60), "{said}");
+        }
+    }
+
+    /// Connects to a process that has just been started. By default, a command looks for it for only five seconds.
+    pub(crate) fn connect(&self, address: &str) {
+        self.ok(["connect", address, "--timeout", "30s"]);
     }
 }
 

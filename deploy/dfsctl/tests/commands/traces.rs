@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::process::{Child, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -294,11 +294,21 @@ fn an_interrupted_command_says_by_which_id_to_ask_for_it() {
     let system = System::up();
     system.write("file", "a line\n");
     system.ok(["put", "file", "/file"]);
-    let (_, ended) = interrupted(&system, &["tail", "-f", "/file"]);
-    assert_eq!(ended.code, 130);
-    let (_, id) = ended.stderr.split_once("request_id ").expect("it says it");
-    let why = system.ok(["why", id.trim_end()]);
-    assert!(why.contains("cli.command in the cli"), "{why}");
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let begun = Instant::now();
+        let (_, ended) = interrupted(&system, &["tail", "-f", "/file"]);
+        // A command gives up sending its spans after this time.
+        let was_slow = begun.elapsed() >= Duration::from_millis(300);
+        assert_eq!(ended.code, 130);
+        let (_, id) = ended.stderr.split_once("request_id ").expect("it says it");
+        let why = system.run(["why", id.trim_end()]);
+        let text = String::from_utf8_lossy(&why.stdout);
+        if why.code == 0 && text.contains("cli.command in the cli") {
+            return;
+        }
+        assert!(was_slow && begun < deadline, "{text}{}", why.stderr);
+    }
 }
 
 #[tokio::test]

@@ -167,7 +167,9 @@ fn shown(ended: &Ended) -> String {
         let apart = line.is_empty() || ["# ", "$ ", "? "].iter().any(|mark| line.starts_with(mark));
         let _ = writeln!(text, "{}{}", if apart { "|" } else { "" }, steady(line));
     }
-    for line in ended.stderr.lines() {
+    // Any command may print what it waits for, if the machine is slow.
+    let lines = ended.stderr.lines();
+    for line in lines.filter(|line| !line.starts_with("waiting: ")) {
         let _ = writeln!(text, "2> {}", steady(line));
     }
     if ended.code != 0 {
