@@ -1,9 +1,9 @@
 //! Tests that one sequencer becomes three with the commands that people type, and that invalid requests are refused.
 use crate::system::System;
-use std::net::TcpListener;
 use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
+use tokio::net::TcpSocket;
 
 /// The maximum time in which a leader notices that it has no majority.
 const WITHIN: Duration = Duration::from_secs(60);
@@ -29,7 +29,10 @@ pub(crate) fn free_address() -> String {
         let next = first.wrapping_add(GIVEN.fetch_add(1, Ordering::Relaxed));
         let port = PORTS.start + next % (PORTS.end - PORTS.start);
         let address = format!("127.0.0.1:{port}");
-        if TcpListener::bind(&address).is_ok() {
+        // A child of another test holds a copy of the probe until its program starts. A listener would block the port.
+        let probe = TcpSocket::new_v4().expect("a socket");
+        probe.set_reuseaddr(true).expect("set");
+        if probe.bind(address.parse().expect("an address")).is_ok() {
             return address;
         }
     }

@@ -5,6 +5,7 @@
     reason = "a process to be killed has a runtime of its own, which no env knows"
 )]
 
+use crate::ports::free_address;
 use crate::records::{append_one, assert_each_once, read};
 use dfs_env::Env;
 use dfs_log::{Appender, ClusterLog, SharedLog};
@@ -13,7 +14,6 @@ use dfs_node::process::Node;
 use dfs_rpc::roles::Connector;
 use dfs_wire::v1::SequencerStatusAnswer;
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
@@ -26,15 +26,6 @@ fn config(dir: &Path, listen: &str, role: RoleName, sequencers: &[String]) -> No
     let mut config: NodeConfig = toml::from_str(&text).unwrap();
     config.roles = vec![role];
     config
-}
-
-/// Returns addresses that are free now.
-fn free_addresses(count: usize) -> Vec<String> {
-    let held: Vec<_> = (0..count)
-        .map(|_| TcpListener::bind("127.0.0.1:0").unwrap())
-        .collect();
-    let addresses = held.iter().map(|one| one.local_addr().unwrap().to_string());
-    addresses.collect()
 }
 
 async fn status(node: &Node) -> SequencerStatusAnswer {
@@ -102,7 +93,7 @@ impl Process {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_go_on_when_the_leading_process_is_killed() {
     let dir = tempfile::tempdir().unwrap();
-    let addresses = free_addresses(3);
+    let addresses = [(); 3].map(|()| free_address().to_string());
     let env = Env::real();
     let start = |voter: u64| {
         let address = &addresses[voter as usize - 1];

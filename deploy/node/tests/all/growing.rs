@@ -1,6 +1,7 @@
 //! Tests that one sequencer can become three, five and three again, in separate processes, while records are written.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use crate::ports::free_address;
 use crate::records::{append_one, assert_each_once, read};
 use dfs_env::Env;
 use dfs_log::{Appender, ClusterLog, SharedLog};
@@ -168,8 +169,7 @@ async fn a_cluster_grows_and_exchanges_its_sequencers_under_load() {
 
 /// Gives all remaining sequencers new addresses at the same time. Their positions in the list do not match their ids.
 async fn move_all(env: &Env, dir: &Path) {
-    let ports = [(); 3].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
-    let mut places = ports.map(|port| port.local_addr().unwrap().to_string());
+    let mut places = [(); 3].map(|()| free_address().to_string());
     places.sort();
     let starting = ["s5", "s3", "s4"]
         .into_iter()

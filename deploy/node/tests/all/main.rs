@@ -5,6 +5,7 @@ mod extents;
 mod failover;
 mod growing;
 mod metrics;
+mod ports;
 mod processes;
 mod records;
 mod replicas;

@@ -1,6 +1,7 @@
 //! Tests what a live process reports over HTTP: exactly the metrics of the tables, its health, and its voters.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use crate::ports::free_address;
 use dfs_env::Env;
 use dfs_node::config::{NodeConfig, RoleName};
 use dfs_node::metrics::table;
@@ -14,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
 /// Returns the status and the body.
 async fn get(node: &Node, path: &str) -> (u16, String) {
@@ -196,9 +197,7 @@ async fn health_and_voters_are_told() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_waits_for_its_cluster_is_healthy_and_not_ready() {
     let dir = tempfile::tempdir().unwrap();
-    let free = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = free.local_addr().unwrap();
-    drop(free);
+    let address = free_address();
     let mut config = NodeConfig::embedded(dir.path().into(), 1, 0);
     config.roles = vec![RoleName::Unit];
     config.sequencers = vec!["127.0.0.1:1".into()];
