@@ -1,9 +1,9 @@
 //! Tests that one sequencer becomes three with the commands that people type, and that invalid requests are refused.
 use crate::system::System;
-use std::net::TcpListener;
 use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
+use tokio::net::TcpSocket;
 
 /// The maximum time in which a leader notices that it has no majority.
 const WITHIN: Duration = Duration::from_secs(60);
@@ -29,7 +29,10 @@ pub(crate) fn free_address() -> String {
         let next = first.wrapping_add(GIVEN.fetch_add(1, Ordering::Relaxed));
         let port = PORTS.start + next % (PORTS.end - PORTS.start);
         let address = format!("127.0.0.1:{port}");
-        if TcpListener::bind(&address).is_ok() {
+        // A child of another test holds a copy of the probe until its program starts. A listener would block the port.
+        let probe = TcpSocket::new_v4().expect("a socket");
+        probe.set_reuseaddr(true).expect("set");
+        if probe.bind(address.parse().expect("an address")).is_ok() {
             return address;
         }
     }
@@ -88,7 +91,7 @@ fn a_group_grows_moves_its_leadership_and_shrinks() {
     // A server that accepts connections and sends nothing must not block the command.
     let mute = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let at = mute.local_addr().expect("it has one").to_string();
-    let output = system.refused(6, ["node", "add", &at, "--timeout", "300ms"]);
+    let output = system.refused_by_cluster(6, &["node", "add", &at, "--timeout", "300ms"]);
     assert!(output.contains("it did not answer in time"), "{output}");
     let (second, two) = serve(&system, "two", &one);
     let added = system.ok(["node", "add", &two]);
