@@ -159,7 +159,7 @@ impl Caller {
         let name = self.name();
         let why = format!("{name} does not have the role `{role}`");
         let advice = format!("An administrator can give it with `dfsctl role set {name} {role}`");
-        Err(Refusal::new(Code::Denied, action, why).advice(advice))
+        Err(Refusal::new(Code::Denied, format!("cannot {action}"), why).advice(advice))
     }
 
     /// Returns this caller as another process may see it. What was proved here is not proved there.

@@ -29,7 +29,7 @@ struct Draft<'a> {
     /// The table before the change, with the users and groups that the change has added so far.
     table: v1::Access,
     asking: Asking<'a>,
-    /// The action as refusals name it, such as "remove the user etl".
+    /// The first line of refusals, such as "cannot remove the user etl".
     what: String,
     facts: Vec<Fact>,
 }
@@ -42,12 +42,16 @@ pub(crate) fn decide(
 ) -> Result<Vec<Fact>, Refusal> {
     let Some(change) = request.change.as_ref().and_then(|it| it.change.as_ref()) else {
         let why = "this build does not know the change";
-        return Err(Refusal::new(Code::Invalid, "change users or keys", why));
+        return Err(Refusal::new(
+            Code::Invalid,
+            "cannot change users or keys",
+            why,
+        ));
     };
     let mut draft = Draft {
         table,
         asking,
-        what: action(change),
+        what: format!("cannot {}", action(change)),
         facts: Vec::new(),
     };
     // Users may change their own keys, so the rules for keys check the caller themselves.

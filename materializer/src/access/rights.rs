@@ -112,7 +112,7 @@ pub(crate) fn holder<'a>(
 /// Returns the table without sealed secrets and salts. Users who are no administrators see only their own keys.
 pub(crate) fn visible(table: &v1::Access, caller: &Caller) -> Result<v1::Access, Refusal> {
     let mut seen = table.clone();
-    if let Some(own) = limited(table, caller, "read the users")? {
+    if let Some(own) = limited(table, caller, "cannot read the users")? {
         seen.keys.retain(|key| key.uid == own.uid);
         seen.revoked_tokens.clear();
     }

@@ -79,7 +79,7 @@ async fn find(hub: &RoleHub, question: &Question, reply: &Reply) -> Result<(Stam
             return Ok((stamp, Body::Access(Box::new(visible(table, caller)?))));
         }
         Some(Wanted::DrawKey(user)) => {
-            let what = "create a key";
+            let what = "cannot create a key";
             let user = holder(table, caller, user, what)?;
             let (drawn, secret) = new_access_key(gate(hub, what)?, user.uid, 0)?;
             v1::AccessDone {
@@ -104,7 +104,7 @@ fn token(
     caller: &Caller,
     issue: &v1::IssueToken,
 ) -> Result<v1::AccessDone, Refusal> {
-    let what = "issue a token";
+    let what = "cannot issue a token";
     let user = holder(table, caller, &issue.user, what)?;
     if !(1..=TOKEN_US_MAX).contains(&issue.lifetime_us) {
         let why = "its lifetime must be more than 0 and at most 24 hours";

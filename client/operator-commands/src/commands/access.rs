@@ -41,7 +41,12 @@ pub(super) fn user<'a>(access: &'a Access, name: &str) -> Outcome<&'a v1::User> 
     access.user_named(name).ok_or_else(|| {
         let why = "the cluster has no user with this name";
         let advice = "dfsctl user list shows all users";
-        Failure::new(Exit::NotFound, format!("no user {name}"), why, advice)
+        Failure::new(
+            Exit::NotFound,
+            format!("cannot find the user {name}"),
+            why,
+            advice,
+        )
     })
 }
 

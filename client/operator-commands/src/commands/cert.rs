@@ -73,7 +73,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     }
     list.end(0, false)?;
     for silent in members.silent {
-        let what = format!("the certificate of {}", silent.name);
+        let what = format!("cannot read the certificate of {}", silent.name);
         call.failed(&silent.refusal.naming(what).into());
     }
     Ok(())

@@ -27,7 +27,7 @@ pub fn new_access_key(
     uid: u32,
     expires_us: u64,
 ) -> Result<(v1::AccessKey, String), Refusal> {
-    let sealing = sealing_key(gate).ok_or_else(|| no_secret("a new access key"))?;
+    let sealing = sealing_key(gate).ok_or_else(|| no_secret("cannot create a key"))?;
     let mut id = ID_PREFIX.to_owned();
     for byte in &Secret::random().expose()[..ID_LENGTH - ID_PREFIX.len()] {
         id.push(char::from(

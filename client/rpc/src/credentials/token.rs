@@ -50,7 +50,7 @@ pub fn issue_token(
     user: &v1::User,
     lifetime: Duration,
 ) -> Result<IssuedToken, Refusal> {
-    let no_key = || no_secret("a new token");
+    let no_key = || no_secret("cannot issue a token");
     let (key_id, key) = gate.newest_signing_key(Purpose::Token).ok_or_else(no_key)?;
     let lifetime_us = u64::try_from(lifetime.as_micros()).unwrap_or(u64::MAX);
     let claims = Claims {

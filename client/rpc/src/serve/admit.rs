@@ -35,7 +35,7 @@ impl Needs {
             Needs::Role(role) => caller.require(role, action),
             Needs::Member if caller.authentication() == Authentication::User => {
                 let why = "only the processes of the cluster may do this";
-                Err(Refusal::new(Code::Denied, action, why)
+                Err(Refusal::new(Code::Denied, format!("cannot {action}"), why)
                     .advice("Use the commands of dfsctl, or the client library"))
             }
             Needs::Nothing | Needs::SignedIn | Needs::Member => Ok(()),

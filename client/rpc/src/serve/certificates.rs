@@ -97,7 +97,7 @@ impl Certificates for Front {
         // The answer has the secret of the cluster, so this holds in every mode of security.
         if presented(&request) != Presented::Member {
             let why = "the connection does not have the certificate of a member";
-            let refusal = Refusal::new(Code::Denied, "renewing a certificate", why);
+            let refusal = Refusal::new(Code::Denied, "cannot renew a certificate", why);
             return Err(to_status(refusal));
         }
         answer(self.keyring()?.enrolment(request.get_ref()))

@@ -141,7 +141,7 @@ impl Validity {
         if !self.lifetime.is_zero() && self.lifetime <= LIFETIME_MAX {
             return Ok(());
         }
-        let what = format!("a lifetime of {} s", self.lifetime.as_secs());
+        let what = format!("cannot use a lifetime of {} s", self.lifetime.as_secs());
         let why = "it must be more than 0, and at most 10 years";
         Err(Refusal::new(Code::Invalid, what, why))
     }

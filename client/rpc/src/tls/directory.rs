@@ -266,6 +266,6 @@ impl SecurityDirectory {
 
 pub(super) fn cannot_sign() -> Refusal {
     let why = "this process does not have the key of the CA";
-    Refusal::new(Code::State, "issuing a certificate", why)
+    Refusal::new(Code::State, "cannot issue a certificate", why)
         .advice("Ask a sequencer; dfsctl cert list shows which members have the key")
 }

@@ -11,7 +11,7 @@ use dfs_wire::format::USERS;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
 
-const WHAT: &str = "a change of users or keys";
+const WHAT: &str = "cannot change users or keys";
 
 pub(crate) fn plan(plan: &Plan<'_>, op: &v1::ChangeAccess) -> Result<Planned, Unplanned> {
     placing::require_format(WHAT, USERS, plan.planning.format()?)?;

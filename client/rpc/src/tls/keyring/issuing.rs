@@ -72,7 +72,8 @@ impl Keyring {
         let authority = self.held().authority().ok_or_else(cannot_sign)?;
         let access = self.gate.access();
         let refused = |code: Code, why: &str| {
-            Refusal::new(code, format!("a certificate for {}", request.user), why)
+            let what = format!("cannot issue a certificate for {}", request.user);
+            Refusal::new(code, what, why)
         };
         if access.lsn() < request.access_lsn {
             return Err(refused(Code::NotYet, "the table of users is on its way"));

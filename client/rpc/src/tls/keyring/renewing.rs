@@ -67,7 +67,8 @@ impl Keyring {
             let secret = held.secret;
             self.adopt(Held { secret, ..read }).await?;
         } else if held.own.is_empty() {
-            let refusal = Refusal::new(Code::State, &self.config.address, "it has no certificate");
+            let what = format!("cannot rotate the certificate of {}", self.config.address);
+            let refusal = Refusal::new(Code::State, what, "it has no certificate");
             return Err(refusal.advice("Give every member one: dfsctl security on"));
         } else if held.authority().is_some() {
             self.sign_own(held).await?;
