@@ -310,6 +310,7 @@ fn identify(place: &Place, registered: &v1::Registered, incarnation: u64) {
     // FOLD-A4: a process that is new, or was away, has the table of users before its units and materializer serve.
     let gate = place.shared.read().gate.clone();
     if let Some(gate) = gate {
+        gate.hear_renewals(&registered.renewals);
         if let Some(table) = registered.access.as_deref() {
             gate.hear(table.clone());
         }

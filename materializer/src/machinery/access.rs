@@ -22,7 +22,9 @@ pub(super) fn tell_gate(hub: &RoleHub, newest: &Snapshot) -> Result<(), Refusal>
     if let Some(gate) = &hub.gate
         && state::access::lsn(newest).map_err(view_failed)? > gate.lsn()
     {
-        gate.hear(state::access::table(newest).map_err(view_failed)?);
+        let mut table = state::access::table(newest).map_err(view_failed)?;
+        table.log_time_us = newest.stamp.log_time_us;
+        gate.hear(table);
     }
     Ok(())
 }

@@ -58,6 +58,7 @@ impl SequencerRole {
                         unit_ids,
                         format: seen.order.format,
                         access,
+                        renewals: seen.order.renewals.clone(),
                     })
                 })
             }

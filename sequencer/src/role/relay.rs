@@ -88,7 +88,11 @@ impl Relay {
     /// Handles one beat. Returns false if the stream must end.
     pub(super) fn exchange(&mut self, board: &Board, offer: Offer) -> bool {
         let member_lsn = offer.member_lsn;
-        let (next_lsn, now_us) = board.with(|seen| (seen.order.next_lsn, board.clock_us(seen)));
+        let (next_lsn, now_us) = board.with(|seen| {
+            // The process of this sequencer may not have registered yet.
+            self.gate.hear_renewals(&seen.order.renewals);
+            (seen.order.next_lsn, board.clock_us(seen))
+        });
         self.receive(offer, next_lsn);
         self.answer(member_lsn, now_us)
     }

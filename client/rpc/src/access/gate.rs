@@ -41,6 +41,7 @@ struct Shared {
     state: ArcSwap<State>,
     /// Has the LSN of the table. Its lock also orders the changes of `state`.
     changed: watch::Sender<u64>,
+    renewals: ArcSwap<Vec<v1::Renewal>>,
     heard_time: ArcSwapOption<HeardTime>,
     stored_lsn: AtomicU64,
     is_joining: AtomicBool,
@@ -84,6 +85,7 @@ impl Gate {
             audit: Sink::default(),
             state: ArcSwap::default(),
             changed: watch::Sender::new(0),
+            renewals: ArcSwap::default(),
             heard_time: ArcSwapOption::empty(),
             stored_lsn: AtomicU64::new(0),
             is_joining: AtomicBool::new(false),
@@ -108,16 +110,46 @@ impl Gate {
     }
 
     /// Puts a table in force if it is newer than the present one. Returns true if it is.
-    pub fn hear(&self, table: v1::Access) -> bool {
+    pub fn hear(&self, mut table: v1::Access) -> bool {
         self.0.changed.send_if_modified(|lsn| {
+            table.lsn = self.lsn_in_present_log(&table);
             if table.lsn <= *lsn {
                 return false;
             }
             *lsn = table.lsn;
-            let state = State::new(Arc::new(Access::new(table)), self.secret());
-            self.0.state.store(Arc::new(state));
+            self.put_in_force(table);
             true
         })
+    }
+
+    /// Notes where the log was promoted. A table from the records that were lost or reordered there stays in force, but
+    /// with a lower LSN, so that every later change replaces it (FOLD-A4).
+    pub fn hear_renewals(&self, renewals: &[v1::Renewal]) {
+        if self.0.renewals.load().as_slice() == renewals {
+            return;
+        }
+        self.0.changed.send_modify(|lsn| {
+            self.0.renewals.store(Arc::new(renewals.to_vec()));
+            let mut table = self.access().table().clone();
+            table.lsn = self.lsn_in_present_log(&table);
+            *lsn = table.lsn;
+            self.put_in_force(table);
+        });
+    }
+
+    fn lsn_in_present_log(&self, table: &v1::Access) -> u64 {
+        let renewals = self.0.renewals.load();
+        let later = renewals.iter();
+        let later = later.filter(|renewal| table.log_time_us < renewal.log_time_us);
+        // The LSN 0 would mean that there is no table. The first record of a log never changes users.
+        let last_kept = later.map(|renewal| renewal.from_lsn.max(2) - 1);
+        last_kept.fold(table.lsn, u64::min)
+    }
+
+    /// The caller holds the lock of `changed`.
+    fn put_in_force(&self, table: v1::Access) {
+        let state = State::new(Arc::new(Access::new(table)), self.secret());
+        self.0.state.store(Arc::new(state));
     }
 
     /// While this is set, the lack of a table does not mean that security is off.
@@ -195,5 +227,32 @@ impl Gate {
 impl Debug for Gate {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "Gate(lsn {})", self.lsn())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_table_from_the_lost_end_of_the_log_yields_to_the_next_change() {
+        let table = |lsn, log_time_us| v1::Access {
+            lsn,
+            log_time_us,
+            security: v1::Security::Required.into(),
+            ..v1::Access::default()
+        };
+        let gate = Gate::new(Env::real());
+        gate.hear(table(90, 500));
+        gate.hear_renewals(&[v1::Renewal {
+            from_lsn: 20,
+            log_time_us: 700,
+        }]);
+        assert_eq!(gate.lsn(), 19);
+        assert_eq!(gate.access().security(), v1::Security::Required);
+        assert!(!gate.hear(table(8, 800)), "it is older than the lost one");
+        assert!(gate.hear(table(20, 700)));
+        assert!(!gate.hear(table(90, 500)), "another process still has it");
+        assert_eq!(gate.lsn(), 20);
     }
 }
