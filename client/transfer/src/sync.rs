@@ -2,6 +2,7 @@
 
 mod act;
 mod going;
+mod read_only;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -12,6 +12,7 @@ use futures::StreamExt;
 
 use super::SyncOptions;
 use super::going::Going;
+use super::read_only::{self, ReadOnly};
 use crate::alone::Alone;
 use crate::attributes::{self, On, Unset};
 use crate::compare::{Changes, Node, Side, Unfinished};
@@ -34,6 +35,7 @@ pub(super) struct Act {
     /// Counts the work of this file. Put and get have their own tallies.
     tally: Tally,
     keep_owner: bool,
+    read_only: ReadOnly,
 }
 
 enum Way {
@@ -114,6 +116,7 @@ impl Act {
             env: env.clone(),
             way,
             keep_owner: options.transfer.keep_owner,
+            read_only: ReadOnly::default(),
         })
     }
 
@@ -236,10 +239,13 @@ impl Act {
         }
     }
 
-    /// Restores the modes of these directories, except for those that are about to get their attributes.
+    /// Restores the modes of all opened directories, except for those that are about to get their attributes.
     pub(super) async fn close_opened(&self, to_finish: &[(Vec<u8>, v1::Attr)]) {
-        let Way::Get(Getting { get, to, .. }) = &self.way else {
-            return;
+        let (get, to) = match &self.way {
+            Way::Get(Getting { get, to, .. }) => (get, to),
+            Way::Put(Putting { put, to, .. }) | Way::Copy(Copying { put, to, .. }) => {
+                return self.read_only.close(&put.fs, to, to_finish).await;
+            }
         };
         for (path, _) in to_finish {
             get.opened.forget(&local::below(to, path));
@@ -249,8 +255,11 @@ impl Act {
 
     /// Lets the owner change the directory of this path, if it is part of the sync.
     async fn open_above(&self, path: &[u8]) {
-        let Way::Get(Getting { get, to, .. }) = &self.way else {
-            return;
+        let (get, to) = match &self.way {
+            Way::Get(Getting { get, to, .. }) => (get, to),
+            Way::Put(Putting { put, to, .. }) | Way::Copy(Copying { put, to, .. }) => {
+                return self.read_only.open_above(&put.fs, to, path).await;
+            }
         };
         let above = local::below(to, path).parent().map(Path::to_owned);
         if let Some(above) = above.filter(|_| !path.is_empty()) {
@@ -647,7 +656,7 @@ impl Act {
             }
             Way::Put(Putting { put, to, .. }) | Way::Copy(Copying { put, to, .. }) => (put, to),
         };
-        match put.fs.remove(&to.join(path)?, all.is_some()).await {
+        match read_only::remove(&put.fs, &to.join(path)?, all.is_some()).await {
             Ok(removed) => self.committed(&removed),
             Err(refusal) if refusal.code() == Code::NotFound => return Ok(()), // already removed
             Err(refusal) => return Err(refusal),
