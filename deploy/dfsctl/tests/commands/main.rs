@@ -27,6 +27,7 @@ mod names;
 mod nodes;
 mod older_sequencer;
 mod on_the_way;
+mod ordinary;
 mod outages;
 mod outdated;
 mod past;

@@ -100,6 +100,29 @@ fn a_grant_outlasts_the_mode_but_serves_only_its_user_and_its_file() {
 }
 
 #[test]
+fn a_grant_is_accepted_after_a_failover() {
+    SimWorld::run(233, |world| async move {
+        let mut cluster = Cluster::new(&world);
+        let (first, gate) = start(&mut cluster).await;
+        let second = cluster.start(2).await;
+        let mut alice = User::new(&first, &gate, "alice").await;
+        let made = alice.run("put /f 444").await.unwrap();
+        second.applied(made.lsn).await;
+        first.env.sleep(std::time::Duration::from_secs(1)).await; // the second becomes a replica
+        world.crash("node 1");
+        cluster.set_gone(1, true);
+        second.is("primary").await;
+        // The same nonce gives the same session, so its slot goes on.
+        let seq = alice.seq;
+        let mut alice = User::new(&second, &gate, "alice").await;
+        alice.seq = seq;
+        let append = || change("append /f");
+        assert_eq!(code(&alice.send(append(), &[]).await), DENIED);
+        assert_eq!(code(&alice.send(append(), &made.grants).await), None);
+    });
+}
+
+#[test]
 fn sessions_and_roles_are_checked_and_a_revoked_stream_ends() {
     SimWorld::run(231, |world| async move {
         let mut cluster = Cluster::new(&world);

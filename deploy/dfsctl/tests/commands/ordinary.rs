@@ -1,0 +1,89 @@
+//! Tests commands on trees for a user who is no administrator.
+use crate::system::{Ended, System, assert_equal_trees, lsn};
+use std::process::Command;
+
+/// A system with security, in which alice owns `/home`.
+struct Alice {
+    system: System,
+    token: String,
+}
+
+impl Alice {
+    fn new() -> Alice {
+        let system = System::up();
+        for command in [
+            "security on",
+            "user add alice",
+            "mkdir /home",
+            "chown alice /home",
+        ] {
+            system.ok(command.split(' '));
+        }
+        let token = system.ok(["token", "issue", "alice"]).trim().to_owned();
+        let alice = Alice { system, token };
+        assert_eq!(alice.run("mkdir /other").code, 5);
+        alice
+    }
+
+    fn run(&self, words: &str) -> Ended {
+        let mut command = self.system.command(words.split(' '));
+        command.env("DFSCTL_TOKEN", &self.token);
+        Ended::of(command.output().expect("it runs"))
+    }
+
+    fn ok(&self, words: &str) -> String {
+        let ended = self.run(words);
+        assert_eq!(ended.code, 0, "{words}: {}", ended.stderr);
+        String::from_utf8(ended.stdout).expect("text")
+    }
+
+    fn shell(&self, script: &str) {
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-ec", script])
+            .current_dir(self.system.path(""));
+        assert!(shell.status().expect("it runs").success(), "{script}");
+    }
+}
+
+#[test]
+fn read_only_trees_are_put_got_and_synced() {
+    let alice = Alice::new();
+    for name in ["t/a/changed", "t/a/gone", "t/a/old/deep/f", "t/same/f"] {
+        alice.system.write(name, name);
+    }
+    alice.system.write("t/a/large", vec![7; 100_000]);
+    alice.shell("chmod -R a-w t");
+    let is_equal =
+        |local: &str| assert_equal_trees(&alice.system.path("t"), &alice.system.path(local));
+    alice.ok("put t /home/put");
+    alice.ok("get /home/put back");
+    is_equal("back");
+    alice.ok("sync /home/put /home/copy");
+
+    alice.shell(
+        "chmod -R u+w t; rm -r t/a/gone t/a/old; echo more >> t/a/changed; echo more >> t/a/large
+         mkdir t/a/new; echo new > t/a/new/f; echo top > t/top; chmod -R a-w t",
+    );
+    alice.ok("sync --delete t /home/put");
+    alice.ok("sync --delete /home/put /home/copy");
+    alice.ok("sync --delete /home/copy ./back");
+    is_equal("back");
+    alice.shell("chmod -R u+w t back");
+}
+
+/// FOLD-M3: one check reads 4,096 entries, and the subdirectory makes it read these.
+#[test]
+fn a_large_tree_is_removed_in_parts() {
+    const FILES: u64 = 4096;
+    let alice = Alice::new();
+    for number in 0..FILES {
+        alice.system.write(&format!("t/large/{number}"), "");
+    }
+    alice.system.write("t/large/sub/f", "");
+    alice.ok("put t /home/t");
+    let before = lsn(&alice.ok("mkdir /home/before"));
+    alice.ok("rm -r -y /home/t");
+    assert!(lsn(&alice.ok("mkdir /home/after")) > before + FILES);
+    assert_eq!(alice.run("stat /home/t").code, 3);
+}
