@@ -28,12 +28,12 @@ impl ReadOnly {
         }
         let above = &path[..path.iter().rposition(|b| *b == b'/').unwrap_or(0)];
         let former = self.0.lock().entry(above.to_vec()).or_default().clone();
-        let opening = async {
+        let opening = Box::pin(async {
             let at = target.join(above).ok()?;
             let entry = fs.stat(&at, When::Head).await.ok()?.value;
             open(fs, &at, &entry).await.then_some(entry.mode)
-        };
-        former.get_or_init(|| Box::pin(opening)).await;
+        });
+        former.get_or_init(|| opening).await;
     }
 
     /// Restores the modes, the deepest first, except for the directories that are about to get their attributes.
@@ -59,7 +59,7 @@ pub(super) async fn remove(fs: &Fs, at: &Address, all: bool) -> Result<Committed
     match fs.remove(at, all).await {
         Err(refusal) if refusal.code() == Code::Denied && all => {
             Box::pin(open_tree(fs, at)).await.map_err(|_| refusal)?;
-            fs.remove(at, all).await
+            Box::pin(fs.remove(at, all)).await
         }
         removed => removed,
     }
@@ -98,5 +98,5 @@ async fn set_mode(fs: &Fs, at: &Address, mode: u32) -> Result<Committed, Refusal
         mode: Some(mode),
         ..AttrChange::default()
     };
-    fs.set_attr(at, change).await
+    Box::pin(fs.set_attr(at, change)).await
 }
