@@ -22,7 +22,9 @@ pub(super) fn tell_gate(hub: &RoleHub, newest: &Snapshot) -> Result<(), Refusal>
     if let Some(gate) = &hub.gate
         && state::access::lsn(newest).map_err(view_failed)? > gate.lsn()
     {
-        gate.hear(state::access::table(newest).map_err(view_failed)?);
+        let mut table = state::access::table(newest).map_err(view_failed)?;
+        table.log_time_us = newest.stamp.log_time_us;
+        gate.hear(table);
     }
     Ok(())
 }
@@ -79,7 +81,7 @@ async fn find(hub: &RoleHub, question: &Question, reply: &Reply) -> Result<(Stam
             return Ok((stamp, Body::Access(Box::new(visible(table, caller)?))));
         }
         Some(Wanted::DrawKey(user)) => {
-            let what = "create a key";
+            let what = "cannot create a key";
             let user = holder(table, caller, user, what)?;
             let (drawn, secret) = new_access_key(gate(hub, what)?, user.uid, 0)?;
             v1::AccessDone {
@@ -104,7 +106,7 @@ fn token(
     caller: &Caller,
     issue: &v1::IssueToken,
 ) -> Result<v1::AccessDone, Refusal> {
-    let what = "issue a token";
+    let what = "cannot issue a token";
     let user = holder(table, caller, &issue.user, what)?;
     if !(1..=TOKEN_US_MAX).contains(&issue.lifetime_us) {
         let why = "its lifetime must be more than 0 and at most 24 hours";

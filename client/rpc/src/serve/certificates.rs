@@ -103,7 +103,7 @@ impl Certificates for Front {
         // The answer has the secret of the cluster, so this holds in every mode of security.
         if presented(&request) != Presented::Member {
             let why = "the connection does not have the certificate of a member";
-            let refusal = Refusal::new(Code::Denied, "renewing a certificate", why);
+            let refusal = Refusal::new(Code::Denied, "cannot renew a certificate", why);
             let (caller, action) = (caller_of(&request), "renew a certificate");
             return Err(self.refuse_proof(&caller, action, refusal).await);
         }
