@@ -8,7 +8,7 @@ pub const USERS_MAX: usize = 10_000;
 /// A table of this size refuses additions. Revocations still fit, and the table stays below 1 MiB: a process gets it
 /// in one message, and stores it in one small file.
 pub const TABLE_BYTES_MAX: usize = 800_000;
-/// The name of a user or group, or the id of a token. It is long enough for most email addresses.
+/// The name of a user or group. It is long enough for most email addresses.
 pub const NAME_BYTES_MAX: usize = 64;
 /// The groups of a user. Each check of a permission may look at all of them.
 pub const GROUPS_OF_USER_MAX: usize = 64;

@@ -2,10 +2,9 @@
 use super::Draft;
 use super::rights::{holder, limited, require_lasting_proof};
 use dfs_rpc::caller::Proof;
-use dfs_rpc::credentials::may_fetch_keys_from;
+use dfs_rpc::credentials::{is_token_id, may_fetch_keys_from};
 use dfs_wire::access::{
-    ISSUERS_MAX, KEYS_OF_USER_MAX, NAME_BYTES_MAX, REVOKED_TOKENS_MAX, SALT_BYTES,
-    SIGNING_KEYS_MAX, TOKEN_US_MAX,
+    ISSUERS_MAX, KEYS_OF_USER_MAX, REVOKED_TOKENS_MAX, SALT_BYTES, SIGNING_KEYS_MAX, TOKEN_US_MAX,
 };
 use dfs_wire::v1::access_changed::Fact;
 use dfs_wire::{Code, Refusal, v1};
@@ -112,11 +111,12 @@ impl Draft<'_> {
     }
 
     pub(super) fn revoke_token(&mut self, id: &str) -> Result<(), Refusal> {
-        let is_of_id = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-        if id.is_empty() || id.len() > NAME_BYTES_MAX || !id.bytes().all(is_of_id) {
-            let advice = "Use the id that `dfsctl token issue` has shown, not the token itself";
-            let refusal = self.refuse(Code::Invalid, "this is not the id of a token");
-            return Err(refusal.advice(advice));
+        // No record lists tokens, so only the form of the id can reveal a mistake.
+        if !is_token_id(id) {
+            let advice = "Use the id that `dfsctl token issue` has shown, not the token itself. \
+                To end all credentials of a user: `dfsctl user revoke NAME`";
+            let why = "this is not the id of a token, which has 24 characters of 0-9 and a-f";
+            return Err(self.refuse(Code::Invalid, why).advice(advice));
         }
         let now_us = self.asking.now_us;
         let tokens = self.table.revoked_tokens.iter();

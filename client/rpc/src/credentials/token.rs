@@ -30,6 +30,12 @@ impl Debug for IssuedToken {
     }
 }
 
+/// Returns true if [`issue_token`] can give a token this id.
+pub fn is_token_id(text: &str) -> bool {
+    let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    text.len() == 2 * ID_RANDOM_BYTES && text.bytes().all(is_digit)
+}
+
 #[derive(Serialize, Deserialize)]
 struct Claims {
     /// The name of the user, for people. Only `uid` counts.

@@ -87,3 +87,15 @@ fn a_large_tree_is_removed_in_parts() {
     assert!(lsn(&alice.ok("mkdir /home/after")) > before + FILES);
     assert_eq!(alice.run("stat /home/t").code, 3);
 }
+
+#[test]
+fn a_token_is_revoked_only_by_its_exact_id() {
+    let alice = Alice::new();
+    let identity = alice.ok("whoami");
+    let id = identity.split_whitespace().last().expect("the id");
+    let capitals = format!("A{}", &id[1..]);
+    for wrong in ["alice", &id[1..], capitals.as_str()] {
+        alice.system.refused(2, ["token", "revoke", wrong]);
+    }
+    alice.system.ok(["token", "revoke", id]);
+}
