@@ -268,6 +268,7 @@ async fn join(
                 return Ok(registered);
             }
             Err(refusal) if !refusal.is_retryable() && !tells_why(place, &refusal, attempts) => {
+                let refusal = advise_joining(place, refusal);
                 return Err(refusal).context("the cluster refuses this process");
             }
             Err(refusal) => {
@@ -279,6 +280,20 @@ async fn join(
             }
         }
     }
+}
+
+/// Replaces the advice to get an access key, which is meant for users. A process needs a certificate.
+fn advise_joining(place: &Place, refusal: Refusal) -> Refusal {
+    let gate = place.shared.read().gate.clone();
+    let has_certificate =
+        place.config.tls.ca_file.is_some() || gate.is_some_and(|gate| gate.secret().is_some());
+    if refusal.code() != Code::Denied || has_certificate {
+        return refusal;
+    }
+    refusal.advice(
+        "Get a join token with `dfsctl node add`, and start this process with --token TOKEN. \
+         For an external CA, see deploy/docs/security.md",
+    )
 }
 
 /// A sequencer whose directory is older than the log of the units keeps answering, so that `dfsctl status` can show the

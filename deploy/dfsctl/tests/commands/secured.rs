@@ -83,6 +83,10 @@ fn security_is_turned_on_while_files_are_written() {
     }
     assert_eq!(system.run(["cat", "/0"]).stdout, vec![7; 100_000]);
     assert_eq!(system.run(["--sequencers", &all[0], "ls", "/"]).code, 5);
+    let unit = format!("roles = [\"unit\"]\nsequencers = [{:?}]", all[0]);
+    let config = configure(&system, "late", &free_address(), &unit);
+    let late = system.run(["serve", "--config", &config]);
+    assert!(late.stderr.contains("Get a join token"), "{late:?}");
 
     std::fs::remove_file(system.path("config.toml")).expect("the key is lost");
     system.ok(["security", "recover", "admin", "--dir", "b"]);
