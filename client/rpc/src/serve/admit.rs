@@ -185,8 +185,8 @@ pub(super) fn reconnect(refused: Status) -> Status {
 
 fn missing(why: &str) -> Refusal {
     Refusal::new(Code::Denied, "credentials", why).advice(
-        "Ask an administrator of the cluster for an access key, and set DFSCTL_ACCESS_KEY and DFSCTL_SECRET_KEY; \
-         deploy/docs/sign-in.md shows other ways",
+        "Ask an administrator of the cluster for its CA and an access key, and set DFSCTL_CA, DFSCTL_ACCESS_KEY and \
+         DFSCTL_SECRET_KEY; deploy/docs/sign-in.md shows other ways",
     )
 }
 

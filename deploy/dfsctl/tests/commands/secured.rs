@@ -82,7 +82,9 @@ fn security_is_turned_on_while_files_are_written() {
         assert!(status.contains(line), "{status}");
     }
     assert_eq!(system.run(["cat", "/0"]).stdout, vec![7; 100_000]);
-    assert_eq!(system.run(["--sequencers", &all[0], "ls", "/"]).code, 5);
+    let stranger = system.run(["--sequencers", &all[0], "ls", "/"]);
+    assert_eq!(stranger.code, 5);
+    assert!(stranger.stderr.contains("DFSCTL_CA"), "{stranger:?}");
     let unit = format!("roles = [\"unit\"]\nsequencers = [{:?}]", all[0]);
     let config = configure(&system, "late", &free_address(), &unit);
     let late = system.run(["serve", "--config", &config]);
