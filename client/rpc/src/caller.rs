@@ -154,7 +154,10 @@ impl Caller {
         }
         let (name, role) = (self.name(), role.word());
         let why = format!("{name} does not have the role `{role}`");
-        let advice = format!("An administrator can give it with `dfsctl role set {name} {role}`");
+        let advice = format!(
+            "Ask an administrator to do it, or for a role (`dfsctl role set {name} ROLE`). Other steps of a \
+             command may need a higher role: see deploy/docs/sign-in.md"
+        );
         Err(Refusal::new(Code::Denied, format!("cannot {action}"), why).advice(advice))
     }
 
