@@ -79,7 +79,7 @@ impl<'a> Who<'a> {
             SEARCH => "search",
             _ => "list",
         };
-        let (name, owner) = (&self.user.name, self.user_name(node.attr.uid));
+        let name = &self.user.name;
         let then = self.past_lsn.map(|lsn| format!(" as it was at LSN {lsn}"));
         let why = format!(
             "{name} may not {verb} {shown}{}: {}",
@@ -95,7 +95,8 @@ impl<'a> Who<'a> {
                     format!("Change the mode of {shown}, which belongs to you")
                 }
                 None => format!(
-                    "Ask {owner} or an administrator to change the mode or the ACL of {shown}"
+                    "Ask {} to change the mode or the ACL of {shown}",
+                    self.in_charge_of(node)
                 ),
             })
     }
@@ -112,8 +113,16 @@ impl<'a> Who<'a> {
         }
         let (name, owner) = (&self.user.name, self.user_name(node.attr.uid));
         let why = format!("{name} may not {action} it: only its owner {owner} may");
-        let advice = format!("Ask {owner} or an administrator to do it");
+        let advice = format!("Ask {} to do it", self.in_charge_of(node));
         Err(operation.refuse(Code::Denied, why).advice(advice))
+    }
+
+    /// Returns whom to ask for a change. An owner without a name, such as that of the root, cannot be asked.
+    fn in_charge_of(self, node: Node<'_>) -> String {
+        let access = self.gate.access();
+        let owner = access.user(node.attr.uid);
+        let owner = owner.map(|owner| format!("{} or ", owner.name));
+        format!("{}an administrator", owner.unwrap_or_default())
     }
 
     /// Refuses what only an administrator may do. `why` follows the name of the user.

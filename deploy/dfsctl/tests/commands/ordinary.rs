@@ -99,3 +99,12 @@ fn a_token_is_revoked_only_by_its_exact_id() {
     }
     alice.system.ok(["token", "revoke", id]);
 }
+
+#[test]
+fn an_owner_without_a_name_is_not_to_be_asked() {
+    let alice = Alice::new();
+    for command in ["mkdir /other", "chmod 777 /"] {
+        let said = alice.run(command).stderr;
+        assert!(said.contains("Ask an administrator to"), "{said}");
+    }
+}
