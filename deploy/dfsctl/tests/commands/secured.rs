@@ -93,6 +93,8 @@ fn security_is_turned_on_while_files_are_written() {
     std::fs::remove_file(system.path("config.toml")).expect("the key is lost");
     system.ok(["security", "recover", "admin", "--dir", "b"]);
     system.ok(["mkdir", "/again"]);
+    let other = system.run("security recover admin --dir b --name other".split(' '));
+    assert!(other.stderr.contains("profile use other"), "{other:?}");
 }
 
 #[test]

@@ -101,8 +101,13 @@ impl Operator {
         let (name, id) = (&self.name, &key.key_id);
         let note = format!("{user} is an administrator; profile {name} has the access key {id}");
         self.saved.use_access_key(key.key_id, key.secret);
-        profile::remember(&self.name, self.saved.clone(), false)?;
+        let is_selected = profile::remember(&self.name, self.saved.clone(), false)?;
         call.messages.note(&note);
+        if !is_selected {
+            let note =
+                format!("another profile is selected; to change that: dfsctl profile use {name}");
+            call.messages.note(&note);
+        }
         Ok(key.lsn)
     }
 }
