@@ -13,6 +13,9 @@ use serde_json::json;
         that may have data from before encryption was turned on. deploy/docs/encryption.md says how to turn it on, \
         and how to get rid of such files.
 
+The directories of materializers are not listed, and are never encrypted. They have all names and small files: \
+        put them on an encrypted volume.
+
 Examples:
   dfsctl encrypt status
   dfsctl encrypt status -o json"
