@@ -1,7 +1,8 @@
 //! Finds the credentials of a command: in its flags, in variables, or in its profile.
 use super::profile::Profile;
+use super::tls::CERTIFICATE;
 use crate::failure::{Failure, Outcome};
-use dfs_env::given::{expanded, text_variable};
+use dfs_env::given::{expanded, text_variable, variable};
 use dfs_rpc::credentials::Credentials;
 use serde::{Deserialize, Serialize};
 use std::fmt::{self, Debug, Formatter};
@@ -97,7 +98,8 @@ impl Profile {
     pub(super) fn credentials(&self) -> Outcome<Option<Credentials>> {
         let names = [ACCESS_KEY, SECRET_KEY, TOKEN];
         let values = names.map(|name| text_variable(name).map(|it| it.trim().to_owned()));
-        if values.iter().any(Option::is_some) {
+        // The key of the profile would have priority over the certificate, and may belong to another user.
+        if values.iter().any(Option::is_some) || variable(CERTIFICATE).is_some() {
             return chosen(values, names);
         }
         let shown = |secret: &Option<Hidden>| secret.as_ref().map(|it| it.0.clone());

@@ -8,6 +8,8 @@ use dfs_rpc::tls::CertificateFiles;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
+pub(super) const CERTIFICATE: &str = "DFSCTL_CERTIFICATE";
+
 // The section `tls` of a profile, and the flags that set it. This is no doc comment, because clap would show it as the
 // help of the command.
 #[derive(clap::Args, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +54,7 @@ impl TlsFiles {
     pub(super) fn apply_to(&self, connector: &NodeConnector) -> Outcome {
         let given = |name: &str| variable(name).map(|path| expanded(Path::new(&path)));
         let own = |path: &Option<PathBuf>| path.as_deref().map(expanded);
-        let (certificate, key) = match given("DFSCTL_CERTIFICATE") {
+        let (certificate, key) = match given(CERTIFICATE) {
             Some(certificate) => (Some(certificate), given("DFSCTL_CERTIFICATE_KEY")),
             None => (own(&self.certificate), own(&self.certificate_key)),
         };

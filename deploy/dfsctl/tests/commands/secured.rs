@@ -118,3 +118,15 @@ fn a_cluster_is_founded_with_tls_and_one_process_for_each_role() {
     let again = system.run(["serve", "--config", &config, "--token", &used]);
     assert!(again.stderr.contains("has used it"), "{again:?}");
 }
+
+#[test]
+fn a_certificate_in_a_variable_has_priority_over_the_key_of_the_profile() {
+    let system = System::up();
+    system.ok(["security", "on"]);
+    system.ok(["user", "add", "alice"]);
+    until_it_says(&system, "cert issue alice", "alice.pem");
+    let mut whoami = system.command(["whoami"]);
+    whoami.env("DFSCTL_CERTIFICATE", system.path("alice.pem"));
+    let ended = whoami.output().expect("it runs");
+    assert!(ended.stdout.starts_with(b"alice "), "{ended:?}");
+}
