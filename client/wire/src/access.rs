@@ -8,7 +8,7 @@ pub const USERS_MAX: usize = 10_000;
 /// A table of this size refuses additions. Revocations still fit, and the table stays below 1 MiB: a process gets it
 /// in one message, and stores it in one small file.
 pub const TABLE_BYTES_MAX: usize = 800_000;
-/// The name of a user or group, or the id of a token. It is long enough for most email addresses.
+/// The name of a user or group. It is long enough for most email addresses.
 pub const NAME_BYTES_MAX: usize = 64;
 /// The groups of a user. Each check of a permission may look at all of them.
 pub const GROUPS_OF_USER_MAX: usize = 64;
@@ -22,6 +22,8 @@ pub const SIGNING_KEYS_MAX: usize = 64;
 pub const ISSUERS_MAX: usize = 16;
 /// The longest life of a token, in µs: one day. A revoked token stays in the table an hour longer.
 pub const TOKEN_US_MAX: u64 = 24 * 3600 * 1_000_000;
+/// The random bytes in the id of a token: enough that no two tokens of a cluster have the same id.
+pub const TOKEN_ID_BYTES: usize = 12;
 /// The random bytes in the salt of a signing key.
 pub const SALT_BYTES: usize = 16;
 

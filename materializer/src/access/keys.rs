@@ -4,8 +4,8 @@ use super::rights::{holder, limited, require_lasting_proof};
 use dfs_rpc::caller::Proof;
 use dfs_rpc::credentials::may_fetch_keys_from;
 use dfs_wire::access::{
-    ISSUERS_MAX, KEYS_OF_USER_MAX, NAME_BYTES_MAX, REVOKED_TOKENS_MAX, SALT_BYTES,
-    SIGNING_KEYS_MAX, TOKEN_US_MAX,
+    ISSUERS_MAX, KEYS_OF_USER_MAX, REVOKED_TOKENS_MAX, SALT_BYTES, SIGNING_KEYS_MAX,
+    TOKEN_ID_BYTES, TOKEN_US_MAX,
 };
 use dfs_wire::v1::access_changed::Fact;
 use dfs_wire::{Code, Refusal, v1};
@@ -112,9 +112,11 @@ impl Draft<'_> {
     }
 
     pub(super) fn revoke_token(&mut self, id: &str) -> Result<(), Refusal> {
-        let is_of_id = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-        if id.is_empty() || id.len() > NAME_BYTES_MAX || !id.bytes().all(is_of_id) {
-            let advice = "Use the id that `dfsctl token issue` has shown, not the token itself";
+        // No record lists tokens, so only its form shows that a text would revoke nothing.
+        let is_of_id = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+        if id.len() != 2 * TOKEN_ID_BYTES || !id.bytes().all(is_of_id) {
+            let advice =
+                "Use the whole id that `dfsctl token issue` has shown, not the token itself";
             let refusal = self.refuse(Code::Invalid, "this is not the id of a token");
             return Err(refusal.advice(advice));
         }

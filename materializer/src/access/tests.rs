@@ -207,10 +207,19 @@ fn the_lifetime_of_a_key_begins_when_it_is_drawn() {
 }
 
 #[test]
+fn a_text_that_no_token_has_as_its_id_is_not_revoked() {
+    let mut alone = with_users();
+    for text in ["", "alice", "0af7651916cd", "0AF7651916CD43DD8448EB21"] {
+        let revoked = act(&mut alone, Change::RevokeToken(text.into()));
+        assert_eq!(revoked, Err(Code::Invalid), "{text}");
+    }
+}
+
+#[test]
 fn old_signing_keys_and_revocations_are_dropped_by_a_later_change() {
     let mut alone = with_users();
     act(&mut alone, Change::RotateSigningKey(true)).unwrap();
-    act(&mut alone, Change::RevokeToken("ab12".into())).unwrap();
+    act(&mut alone, Change::RevokeToken("ab12".repeat(6))).unwrap();
     let mut left_after = |us: u64| {
         alone.now_ns += us as i64 * 1000;
         act(&mut alone, Change::AuditReads(true)).unwrap();

@@ -4,6 +4,7 @@ use crate::access::{Access, Gate, Purpose};
 use crate::caller::Proof;
 use dfs_env::hex;
 use dfs_keys::Secret;
+use dfs_wire::access::TOKEN_ID_BYTES;
 use dfs_wire::{Refusal, v1};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use serde::{Deserialize, Serialize};
@@ -12,8 +13,6 @@ use std::time::Duration;
 
 pub(super) const ALGORITHM: Algorithm = Algorithm::HS256;
 const SECOND_US: u64 = 1_000_000;
-/// Enough that no two tokens of a cluster have the same id.
-const ID_RANDOM_BYTES: usize = 12;
 
 /// A new token. `Debug` does not print its text.
 #[derive(Clone)]
@@ -57,7 +56,7 @@ pub fn issue_token(
         sub: user.name.clone(),
         uid: user.uid,
         generation: user.generation,
-        jti: hex::encode(&Secret::random().expose()[..ID_RANDOM_BYTES]),
+        jti: hex::encode(&Secret::random().expose()[..TOKEN_ID_BYTES]),
         exp: gate
             .now_us()
             .saturating_add(lifetime_us)
