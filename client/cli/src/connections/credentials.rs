@@ -59,7 +59,8 @@ fn read(path: &Path) -> Outcome<Hidden> {
             .and_then(|file| file.take(SECRET_BYTES_MAX).read_to_string(&mut text)),
     };
     done.map_err(|error| Failure::local("read", path, &error))?;
-    let secret = text.trim();
+    // Some editors begin a file with a byte order mark.
+    let secret = text.trim_start_matches('\u{feff}').trim();
     if secret.is_empty() || !secret.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(Failure::usage(
             format!("cannot use {}", path.display()),

@@ -29,6 +29,8 @@ impl MasterKeys {
     /// Says what is wrong, and never contains any of the text.
     pub fn parse(text: &str) -> Result<MasterKeys, String> {
         let mut keys = Vec::new();
+        // Some editors begin a file with a byte order mark.
+        let text = text.trim_start_matches('\u{feff}');
         for (number, line) in (1..).zip(text.lines()) {
             let line = line.split('#').next().unwrap_or_default();
             let words = line.split(|c: char| c == ',' || c.is_whitespace());

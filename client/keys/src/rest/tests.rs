@@ -44,6 +44,7 @@ fn the_text_of_keys_is_checked_and_never_shown() {
     let why = MasterKeys::parse(&format!("{one}\n{}", &two[2..])).expect_err("too short");
     assert_eq!(why, "line 2 is no key of 64 hex digits");
     assert!(MasterKeys::parse("# nothing\n").is_err());
+    assert!(MasterKeys::parse(&format!("\u{feff}{one}\r\n")).is_ok());
 }
 
 #[test]

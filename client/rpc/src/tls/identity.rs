@@ -5,6 +5,7 @@ use super::directory::unusable;
 use super::verifiers::{
     JudgedLater, MembersOnly, Trusted, member_name, refused, tolerantly, unix_time,
 };
+use dfs_env::text;
 use dfs_wire::{Code, Refusal};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WantsClientCert};
@@ -14,7 +15,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::version::TLS13;
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, ConfigBuilder, Error, RootCertStore, ServerConfig};
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
@@ -50,7 +51,8 @@ pub struct CertificateFiles {
 }
 
 fn read(path: &Path) -> Result<String, Refusal> {
-    std::fs::read_to_string(path).map_err(|error| unusable(path, &error))
+    let bytes = std::fs::read(path).map_err(|error| unusable(path, &error))?;
+    text::decode(&bytes).map_err(|_| invalid(&path.display().to_string(), "it is binary, not PEM"))
 }
 
 impl CertificateFiles {
@@ -60,6 +62,15 @@ impl CertificateFiles {
     /// If one cannot be read, or lacks what it should have.
     pub fn of_client(&self) -> Result<Identity, Refusal> {
         Identity::of_client(&self.read_ca()?, self.read_own()?.as_deref())
+    }
+
+    /// Reads the files as those of a member.
+    ///
+    /// # Errors
+    /// If one cannot be read, or other members would refuse the certificate at `now_us`.
+    pub fn of_member(&self, now_us: u64) -> Result<Identity, Refusal> {
+        let own = self.read_own()?.unwrap_or_default();
+        Identity::of_member(&self.read_ca()?, &own, now_us)
     }
 
     pub(super) fn read_ca(&self) -> Result<String, Refusal> {
@@ -79,6 +90,15 @@ impl CertificateFiles {
 fn invalid(what: &str, why: impl Display) -> Refusal {
     Refusal::new(Code::Invalid, what, why.to_string())
         .advice("Name files in PEM: the CA, a certificate that it has signed, and its key")
+}
+
+/// Explains why a certificate and a key cannot be used together.
+fn unpaired(what: &str, error: &Error) -> Refusal {
+    match error {
+        Error::InconsistentKeys(_) => invalid(what, "the key belongs to another certificate"),
+        Error::InvalidCertificate(_) => refused(Code::Invalid, what, error),
+        error => invalid(what, error),
+    }
 }
 
 /// Errors of the parser are not shown, because they may quote a key.
@@ -128,7 +148,7 @@ impl Identity {
             None => builder.with_no_client_auth(),
             Some(own) => builder
                 .with_client_auth_cert(certificates("the own certificate", own)?, key(own)?)
-                .map_err(|error| invalid("the own certificate", error))?,
+                .map_err(|error| unpaired("the own certificate", &error))?,
         };
         Ok(Identity::with(config))
     }
@@ -151,7 +171,7 @@ impl Identity {
             .expect(HAS_TLS_13)
             .with_client_cert_verifier(Arc::new(later))
             .with_single_cert(chain.clone(), key(own)?)
-            .map_err(|error| invalid(WHAT, error))?;
+            .map_err(|error| unpaired(WHAT, &error))?;
         config.alpn_protocols = vec![HTTP_2.to_vec()];
         config.send_tls13_tickets = 0;
         let serving = Serving {
@@ -250,6 +270,20 @@ mod tests {
         assert_eq!(judged(&authority, &own, NOW_US), Ok(user));
         let as_server = Identity::of_member(authority.certificate(), &own, NOW_US);
         assert!(as_server.err().unwrap().get().why.contains("another use"));
+    }
+
+    #[test]
+    fn usual_mistakes_in_the_files_are_explained() {
+        let authority = Authority::create(NOW_US).unwrap();
+        let (ca, own) = (authority.certificate(), signed(&authority, &Holder::Member));
+        let why = |own: String| {
+            let refusal = Identity::of_member(ca, &own, NOW_US).err().unwrap();
+            refusal.get().why.clone()
+        };
+        assert!(why(format!("{ca}{own}")).starts_with("its form does not fit"));
+        let other = SigningRequest::new().unwrap();
+        let mixed = why(format!("{}{own}", other.key()));
+        assert_eq!(mixed, "the key belongs to another certificate");
     }
 
     #[test]

@@ -41,7 +41,8 @@ pub(super) fn refused(code: Code, what: impl Into<String>, error: &Error) -> Ref
     let (why, advice) = match error {
         Error::InvalidCertificate(Why::UnknownIssuer | Why::BadSignature) => (
             "another CA has signed it, so it belongs to another cluster".to_owned(),
-            "Check the address, and use the CA, the certificate and the join token of this cluster",
+            "Check the address, and use the CA, the certificate and the join token of this cluster. \
+             Intermediate CAs must follow a certificate in its file",
         ),
         Error::InvalidCertificate(Why::Expired | Why::ExpiredContext { .. }) => (
             "it has expired".to_owned(),
@@ -51,14 +52,18 @@ pub(super) fn refused(code: Code, what: impl Into<String>, error: &Error) -> Ref
             "it is not valid yet".to_owned(),
             "Set the clocks of both machines",
         ),
-        Error::InvalidCertificate(
-            Why::NotValidForName
-            | Why::NotValidForNameContext { .. }
-            | Why::InvalidPurpose
-            | Why::InvalidPurposeContext { .. },
-        ) => (
+        Error::InvalidCertificate(Why::NotValidForName | Why::NotValidForNameContext { .. }) => (
             format!("it was issued for another use; a member needs the DNS name {MEMBER_NAME}"),
-            "Give members certificates for servers and clients, and users certificates for clients",
+            "Give members certificates with this subject alternative name; a common name does not count",
+        ),
+        Error::InvalidCertificate(Why::InvalidPurpose | Why::InvalidPurposeContext { .. }) => (
+            "it was issued for another use: its extended key usage does not allow this one"
+                .to_owned(),
+            "Give members certificates with serverAuth and clientAuth, and users certificates with clientAuth",
+        ),
+        Error::InvalidCertificate(Why::Other(cause)) => (
+            format!("its form does not fit a member or a user ({cause})"),
+            "Use a certificate of X.509 version 3 that is not a CA, and put it first in its file",
         ),
         error => (error.to_string(), "Get a new certificate"),
     };
