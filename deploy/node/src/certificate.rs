@@ -5,7 +5,7 @@ use anyhow::Context;
 use dfs_env::Env;
 use dfs_rpc::connector::NodeConnector;
 use dfs_rpc::serve::SharedRoles;
-use dfs_rpc::tls::{CertificateFiles, JoinToken, Keyring, KeyringConfig};
+use dfs_rpc::tls::{JoinToken, Keyring, KeyringConfig};
 use std::io::ErrorKind;
 use std::sync::Arc;
 
@@ -28,11 +28,7 @@ pub(crate) fn config(
         is_founder: is_sequencer && is_first && !config.join && cluster_id.is_empty(),
         cluster_id,
         lifetime: tls.lifetime(),
-        external: tls.ca_file.clone().map(|ca| CertificateFiles {
-            ca,
-            certificate: tls.certificate_file.clone(),
-            key: tls.key_file.clone(),
-        }),
+        external: tls.external(),
         token: token(tls)?,
     })
 }

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "The command makes the same checks as dfsctl serve, including the DFS_… variables of \
-        this shell. So it reads the master key, and runs `encryption.key_command`. It \
+        this shell. So it reads the certificates and the master key, and runs `encryption.key_command`. It \
         prints nothing for files without a mistake. The exit code is 2 if there is a mistake.
 
 Examples:
@@ -32,7 +32,11 @@ pub(super) async fn run(call: &Call, args: &Args) -> Outcome<End> {
     let mut mistakes = 0;
     for file in &args.files {
         let found = match load(&sources(Some(file), &args.set)) {
-            Ok(loaded) => Vec::from_iter(loaded.unreadable_key(&call.env).await),
+            Ok(loaded) => {
+                let key = loaded.unreadable_key(&call.env).await;
+                let certificate = loaded.unusable_certificate(&call.env).await;
+                key.into_iter().chain(certificate).collect()
+            }
             Err(error) => error.mistakes,
         };
         for mistake in &found {

@@ -32,6 +32,18 @@ fn a_wrong_configuration_is_refused_at_start_and_all_its_mistakes_are_listed() {
 }
 
 #[test]
+fn validate_reads_the_files_from_an_external_ca() {
+    let system = System::new();
+    let text = "dir = 'd'\n[tls]\nca_file = 'ca.pem'\ncertificate_file = 'own.der'\n";
+    system.write("node.toml", text);
+    system.write("own.der", [0x30, 0x82, 0x01, 0xff]);
+    let listed = system.run(["config", "validate", "node.toml"]);
+    assert_eq!(listed.code, 2, "{}", listed.stderr);
+    let said = String::from_utf8(listed.stdout).expect("text");
+    assert!(said.contains("own.der: it is binary, not PEM"), "{said}");
+}
+
+#[test]
 fn a_mistake_in_the_environment_names_the_variable() {
     let system = System::new();
     system.write("node.toml", "dir = \"d\"\n");

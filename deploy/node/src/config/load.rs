@@ -61,6 +61,21 @@ impl Loaded {
             allowed: refusal.get().why.clone(),
         })
     }
+
+    /// Reads the files from an external CA as a start would, and returns the mistake if that fails.
+    pub async fn unusable_certificate(&self, env: &Env) -> Option<Mistake> {
+        const KEY: &str = "tls.certificate_file";
+        let (files, now_us) = (self.config.tls.external()?, env.wall_us());
+        let read = move || files.of_member(now_us).err();
+        let refusal = env.blocking(read).await?;
+        let said = refusal.get();
+        Some(Mistake {
+            place: self.places.get(KEY).cloned().unwrap_or(Place::Default),
+            key: KEY.into(),
+            found: " cannot be used".into(),
+            allowed: format!("{}: {}. {}", said.what, said.why, said.advice),
+        })
+    }
 }
 
 /// Reads all sources, checks them and combines them.

@@ -1,4 +1,5 @@
 //! The section `tls` of the configuration.
+use dfs_rpc::tls::CertificateFiles;
 pub use dfs_rpc::tls::JoinToken;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
@@ -25,6 +26,15 @@ pub struct TlsConfig {
 }
 
 impl TlsConfig {
+    /// Returns the files from an external CA, if one is configured.
+    pub(crate) fn external(&self) -> Option<CertificateFiles> {
+        self.ca_file.clone().map(|ca| CertificateFiles {
+            ca,
+            certificate: self.certificate_file.clone(),
+            key: self.key_file.clone(),
+        })
+    }
+
     pub(crate) fn lifetime(&self) -> Duration {
         Duration::from_secs(self.certificate_seconds.unwrap_or(CERTIFICATE_SECONDS))
     }
