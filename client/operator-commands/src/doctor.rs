@@ -1,7 +1,8 @@
 //! Judges the figures of members for `dfsctl doctor`. Each finding says what was seen and what to do. Pure.
 //!
 //! - `members.rs`: each process and its roles; `cluster.rs`: the whole cluster; `clocks.rs`: wrong clocks;
-//!   `local.rs`: this machine
+//!   `certificates.rs`: certificates that end soon; `local.rs`: this machine
+pub(crate) mod certificates;
 mod clocks;
 mod cluster;
 pub(crate) mod local;

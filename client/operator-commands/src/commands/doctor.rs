@@ -1,5 +1,6 @@
 //! `dfsctl doctor`: checks for common problems, and advises what to do.
-use crate::doctor::{self, Finding, Verdict, local};
+use super::security::members::Members;
+use crate::doctor::{self, Finding, Verdict, certificates, local};
 use crate::status::gather;
 use crate::tellers::ask_all;
 use dfs_cli::call::Call;
@@ -7,14 +8,21 @@ use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::options::local_path;
 use dfs_cli::output::{Column, Item};
+use dfs_rpc::connector::NodeConnector;
 use serde_json::json;
+use std::cmp::Reverse;
 use std::path::PathBuf;
+use std::time::Duration;
+
+/// Other checks report a member that does not answer, so the check of certificates does not wait longer for it.
+const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "The checks are: health (the problems that dfsctl status reports), version, clock (of \
         each process, compared with this machine), reach (whether each port answers), disk (fsync times), \
-        lag, limits (open files), memory and space. Checks without a problem are only counted, unless you \
+        lag, limits (open files), memory, space and certificate (when it expires). \
+        Checks without a problem are only counted, unless you \
         give -o wide or -o json.
 
 Exit code 0: no problem, or only warnings. 1: there is a problem. 6: no cluster answers.
@@ -48,16 +56,29 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 
 async fn cluster(call: &Call) -> Outcome<(u64, Vec<Finding>)> {
     let connector = call.connections.connector().await?;
-    let (seen, answers) = futures::join!(
+    let (seen, answers, expiring) = futures::join!(
         gather::gather(&call.env, &connector),
-        ask_all(&call.env, &connector)
+        ask_all(&call.env, &connector),
+        Box::pin(of_certificates(call, &connector))
     );
     let (seen, answers) = (
         seen.map_err(Failure::from)?,
         answers.map_err(Failure::from)?,
     );
-    let findings = doctor::examine(&seen, &answers, env!("CARGO_PKG_VERSION"));
+    let mut findings = doctor::examine(&seen, &answers, env!("CARGO_PKG_VERSION"));
+    findings.extend(expiring);
+    findings.sort_by_key(|finding| Reverse(finding.verdict));
     Ok((seen.last_lsn(), findings))
+}
+
+async fn of_certificates(call: &Call, connector: &NodeConnector) -> Vec<Finding> {
+    let Ok(Ok(members)) = call.env.timeout(PATIENCE, Members::behind(connector)).await else {
+        return Vec::new();
+    };
+    let now_us = call.env.wall_us();
+    let all = members.answered.iter();
+    all.filter_map(|it| certificates::finding(&it.name, &it.state, now_us))
+        .collect()
 }
 
 fn tell(call: &Call, lsn: u64, findings: &[Finding]) -> Outcome {

@@ -50,7 +50,7 @@ impl Members {
         Members::behind(&connector).await
     }
 
-    pub(super) async fn behind(connector: &NodeConnector) -> Outcome<Members> {
+    pub(in crate::commands) async fn behind(connector: &NodeConnector) -> Outcome<Members> {
         let status = connector.sequencer().await?.status().await?;
         let mut listed = status.members.clone().unwrap_or_default().members;
         listed.retain(|member| !member.removed && !member.roles.is_empty());
