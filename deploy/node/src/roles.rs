@@ -268,6 +268,14 @@ async fn join(
                 return Ok(registered);
             }
             Err(refusal) if !refusal.is_retryable() && !tells_why(place, &refusal, attempts) => {
+                // The advice of the sequencer is for users, and no access key admits a process.
+                let refusal = match refusal.code() {
+                    Code::Denied => refusal.advice(
+                        "Start it with the token that dfsctl node add prints, or with a certificate \
+                         from the external CA of the cluster",
+                    ),
+                    _ => refusal,
+                };
                 return Err(refusal).context("the cluster refuses this process");
             }
             Err(refusal) => {

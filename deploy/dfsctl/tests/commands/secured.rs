@@ -130,3 +130,18 @@ fn a_certificate_in_a_variable_has_priority_over_the_key_of_the_profile() {
     let ended = whoami.output().expect("it runs");
     assert!(ended.stdout.starts_with(b"alice "), "{ended:?}");
 }
+
+#[test]
+fn a_process_without_a_certificate_is_advised_to_get_a_token() {
+    let system = System::new();
+    let at = free_address();
+    let _serving = serve(&system, &configure(&system, "a", &at, ""), "");
+    until_it_says(&system, &format!("connect {at}"), "materializers 1");
+    until_it_says(&system, "user add admin --dry-run", "");
+    system.ok(["security", "on"]);
+    system.ok(["security", "require"]);
+    let more = format!("roles = ['unit']\nsequencers = [{at:?}]");
+    let config = configure(&system, "b", &free_address(), &more);
+    let said = system.run(["serve", "--config", config.as_str()]).stderr;
+    assert!(said.contains("the token that dfsctl node add"), "{said}");
+}
