@@ -87,6 +87,16 @@ fn parse_moment(text: &str) -> Result<Moment, String> {
     }
 }
 
+/// Compares only moments of the same kind; others would need the cluster.
+fn is_backwards(since: Option<Moment>, until: Option<Moment>) -> bool {
+    match (since, until) {
+        (Some(Moment::AgoUs(since)), Some(Moment::AgoUs(until))) => since < until,
+        (Some(Moment::TimeUs(since)), Some(Moment::TimeUs(until))) => since > until,
+        (Some(Moment::Lsn(since)), Some(Moment::Lsn(until))) => since > until,
+        _ => false,
+    }
+}
+
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     if let Some(Command::Reads(args)) = args.command {
         return reads::run(call, args).await;
@@ -103,6 +113,13 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         limit: args.limit.unwrap_or(u64::MAX),
         is_json: args.json,
     };
+    if is_backwards(query.since, query.until) {
+        return Err(Failure::usage(
+            "cannot audit this period",
+            "it ends before it begins",
+            "Give the earlier moment to --since, as in --since 2h --until 1h",
+        ));
+    }
     match (args.refused, args.reads) {
         (true, _) => Box::pin(events::show(call, &query, AuditKind::Refused)).await,
         (_, true) => Box::pin(events::show(call, &query, AuditKind::Read)).await,

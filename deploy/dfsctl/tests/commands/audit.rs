@@ -47,6 +47,7 @@ fn changes_have_the_paths_of_their_moment() {
     assert!(audit(&system, &["--by", "bob"]).is_empty());
     assert!(audit(&system, &["--until", "1h"]).is_empty());
     system.refused(2, ["audit", "/a@5"]);
+    system.refused(2, ["audit", "--since", "1h", "--until", "2h"]);
 
     let refused = system.run(["audit", "--refused"]);
     assert_eq!(refused.code, 0, "{}", refused.stderr);
