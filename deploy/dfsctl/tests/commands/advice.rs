@@ -16,6 +16,7 @@ use Tried::{By, Looks};
 
 const ADVICE: &[(&str, Tried)] = &[
     ("balance", Looks),
+    ("cert", By("security")),
     ("compress get", Looks),
     ("config history", Looks),
     ("config set", By("advice_about_members_works")),
