@@ -207,6 +207,15 @@ fn the_lifetime_of_a_key_begins_when_it_is_drawn() {
 }
 
 #[test]
+fn a_text_that_no_token_has_as_its_id_is_not_revoked() {
+    let mut alone = with_users();
+    for text in ["", "alice", "0af7651916cd", "0AF7651916CD43DD8448EB21"] {
+        let revoked = act(&mut alone, Change::RevokeToken(text.into()));
+        assert_eq!(revoked, Err(Code::Invalid), "{text}");
+    }
+}
+
+#[test]
 fn old_signing_keys_and_revocations_are_dropped_by_a_later_change() {
     let mut alone = with_users();
     act(&mut alone, Change::RotateSigningKey(true)).unwrap();
