@@ -171,12 +171,14 @@ def rotate_keys(cluster):
 def revoke(cluster, user):
     """The time counts from the start of the command, which is before the change."""
     by_key, by_certificate = cluster.with_new_key(user), with_new_certificate(cluster, user)
+    # A refusal takes a second, so each operation of a second has its own loop. Otherwise the loads would end minutes late.
+    amount = 50, "50/s"
     loads = {
-        "files, by key": light_load(by_key, f"/home/{user}/key"),
-        "files, by certificate": light_load(by_certificate, f"/home/{user}/certificate"),
+        "files, by key": Load(by_key, "mixed", f"/home/{user}/key", *amount).begin(),
+        "files, by certificate": Load(by_certificate, "mixed", f"/home/{user}/certificate", *amount).begin(),
     }
     for node in cluster.nodes:
-        loads[node.name] = Load(by_key, "whoami", "/", 2, "100/s", at=node.address).begin()
+        loads[node.name] = Load(by_key, "whoami", "/", *amount, at=node.address).begin()
     time.sleep(1)
     begun_us = time.time() * 1e6
     step(cluster, "user", "revoke", user, "-y")

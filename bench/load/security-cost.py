@@ -35,6 +35,17 @@ GB_PER_CPU_SECOND_MIN = 1
 CPU = "cpu_us_per_operation"
 
 
+def place_leader(cluster):
+    """Puts the leading sequencer on another node than the primary. Elections leave that to chance, and it changes the
+    number of messages by more than security costs."""
+    rows = [line.split() for line in cluster.run("status").splitlines() if line.startswith(("sequencer/", "materializer/"))]
+    primary = next(row for row in rows if row[1] == "primary")
+    on_its_node = next(row for row in rows if row[0].startswith("sequencer/") and row[-1] == primary[-1])
+    if on_its_node[1] == "leader":
+        cluster.run("node", "transfer-leader")
+        cluster.wait_until_healthy()
+
+
 def measure(cluster, workload, directory):
     """The figures of one round on one cluster."""
     load = Load(cluster, workload, f"/home/alice/{directory}", *AMOUNTS[workload])
@@ -124,6 +135,8 @@ def main():
                 secured.connect()
                 secured.secure()
                 secured.add_user("alice")
+                place_leader(without)
+                place_leader(secured)
                 clusters = [without, secured.with_new_key("alice")]
                 print(f"{'':34}{'without':>10}{'with':>10}   ratio (95 % interval)", flush=True)
                 if part == "large":
