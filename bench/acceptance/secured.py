@@ -130,7 +130,7 @@ def rotation(cluster, rate):
     print(f"certificates and keys are replaced, and a user is revoked, under {rate:,} operations a second")
     for user in ("etl", "carol", "bob"):
         cluster.add_user(user)
-    main_load = Load(cluster.with_new_key("etl"), "mixed", "/home/etl/load", 128, f"{rate}/s").begin()
+    main_load = Load(cluster.with_new_key("etl"), "mixed", "/home/etl/load", 256, f"{rate}/s").begin()
     time.sleep(SETTLE_SECONDS)
     renew_certificates(cluster)
     rotate_keys(cluster)

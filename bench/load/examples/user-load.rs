@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `creates`, `stats` | makes an empty file; reads the attributes of a file |
 //! | `puts`, `gets` | writes a large file; reads one of the first four that `puts` has written |
-//! | `mixed` | of 100: 78 stats, 20 creates, and one write and one read of a file in extents |
+//! | `mixed` | of 500: 473 stats, 25 creates, and one write and one read of a file in extents |
 //! | `whoami`, `connects` | asks who the caller is, on an open connection or on a new one |
 //!
 //! It prints `ready`, and begins when it has read a line. It then makes COUNT operations, or RATE in each second until
@@ -126,10 +126,10 @@ struct Mixed {
 #[async_trait]
 impl Operation for Mixed {
     async fn once(&self, worker: u64, n: u64) -> Result<()> {
-        match n % 100 {
+        match n % 500 {
             1 => self.puts.once(worker, n).await,
-            51 => self.gets.once(worker, n).await,
-            share if share.is_multiple_of(5) => self.creates.once(worker, n).await,
+            11 => self.gets.once(worker, n).await,
+            share if share.is_multiple_of(20) => self.creates.once(worker, n).await,
             _ => self.stats.once(worker, n).await,
         }
     }
