@@ -144,6 +144,7 @@ impl Client {
         let op = Some(Op::Mutate(Box::new(v1::Mutate {
             op: Some(make),
             if_lsn: None,
+            mode_not_chosen: false,
         })));
         client
             .ask(vec![v1::Request {
@@ -248,6 +249,7 @@ fn create(name: String) -> Op {
     Op::Mutate(Box::new(v1::Mutate {
         op: Some(v1::mutate::Op::Commit(commit)),
         if_lsn: None,
+        mode_not_chosen: false,
     }))
 }
 

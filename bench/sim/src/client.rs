@@ -125,6 +125,7 @@ impl Client {
             Box::new(v1::Mutate {
                 op: Some(op),
                 if_lsn: None,
+                mode_not_chosen: false,
             }),
             outcome,
         );

@@ -3,6 +3,9 @@ use dfs_cli::owner::{IdOf, Name, Names};
 use dfs_fs::Entry;
 use dfs_fs::v1::{self, AclTag};
 
+/// The bit for `X` in parsed permissions. [`with_x_decided`] removes it before a request.
+const X_IF_EXECUTABLE: u32 = 8;
+
 /// The entries in an argument, for the access ACL and for the default ACL.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Spec {
@@ -93,6 +96,7 @@ fn bits_of(text: &str) -> Option<u32> {
             'r' => 4,
             'w' => 2,
             'x' => 1,
+            'X' => X_IF_EXECUTABLE,
             '-' => 0,
             _ => return None,
         };
@@ -182,6 +186,21 @@ pub fn for_kind(change: &v1::SetAcl, entry: &Entry) -> v1::SetAcl {
     if !entry.is_directory() {
         change.remove_in_default.clear();
         change.modify_in_default.clear();
+    }
+    change
+}
+
+/// Turns `X` into `x` if the entry is a directory or somebody may execute it, and otherwise into nothing.
+pub fn with_x_decided(mut change: v1::SetAcl, entry: &Entry) -> v1::SetAcl {
+    let execute = u32::from(entry.is_directory() || entry.mode & 0o111 != 0);
+    for given in change
+        .modify
+        .iter_mut()
+        .chain(&mut change.modify_in_default)
+    {
+        if given.perms & X_IF_EXECUTABLE != 0 {
+            given.perms = (given.perms & !X_IF_EXECUTABLE) | execute;
+        }
     }
     change
 }

@@ -1,5 +1,5 @@
 //! Changes attributes of one entry, or of everything below it, for chmod and chown.
-use dfs_cli::failure::Outcome;
+use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::{AttrChange, Code, Entry, Kind, Refusal};
 use futures::{StreamExt, TryStreamExt};
@@ -23,12 +23,14 @@ pub enum Below {
 }
 
 /// Applies the change that `wanted` returns to `root`, which stands at `place`, and to entries below it.
+/// In a tree, it passes each lack of permission to `report`, and goes on.
 pub async fn change(
     call: &Call,
     place: &ResolvedAddress,
     root: &Entry,
     below: Below,
     wanted: impl Fn(&Entry) -> AttrChange,
+    report: impl Fn(Failure),
 ) -> Outcome<Changed> {
     if below != Below::Nothing {
         call.options.one_record("-R changes many entries")?;
@@ -36,12 +38,16 @@ pub async fn change(
     let set = async |at: dfs_fs::Address, change: AttrChange| {
         place.fs.set_attr(&at, change).await.map(|done| done.lsn)
     };
-    let mut changed = Changed {
-        entries: 1,
-        lsn: set(place.at.clone(), wanted(root)).await?,
-    };
+    let first = set(place.at.clone(), wanted(root)).await;
     if below == Below::Nothing || !root.is_directory() {
-        return Ok(changed);
+        let lsn = first?;
+        return Ok(Changed { entries: 1, lsn });
+    }
+    let mut changed = Changed::default();
+    match first {
+        Ok(lsn) => changed = Changed { entries: 1, lsn },
+        Err(refusal) if refusal.code() == Code::Denied => report(refusal.into()),
+        Err(refusal) => return Err(refusal.into()),
     }
     let walk = place.fs.walk(&place.at, place.when);
     let sent = walk.try_filter_map(async |walked| {
@@ -53,12 +59,18 @@ pub async fn change(
     let sent = sent.map_ok(|(at, change)| async move { Ok::<_, Refusal>(set(at, change).await) });
     let mut done = std::pin::pin!(sent.try_buffer_unordered(IN_FLIGHT));
     while let Some(lsn) = done.next().await {
-        match lsn? {
+        match lsn {
+            Ok(Ok(lsn)) => {
+                changed.lsn = changed.lsn.max(lsn);
+                changed.entries += 1;
+            }
             // The entry was removed after it was listed.
-            Err(refusal) if refusal.code() == Code::NotFound => continue,
-            lsn => changed.lsn = changed.lsn.max(lsn?),
+            Ok(Err(refusal)) if refusal.code() == Code::NotFound => {}
+            Ok(Err(refusal)) | Err(refusal) => match refusal.code() {
+                Code::Denied => report(refusal.into()),
+                _ => return Err(refusal.into()),
+            },
         }
-        changed.entries += 1;
     }
     Ok(changed)
 }

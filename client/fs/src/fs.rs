@@ -29,6 +29,8 @@ pub struct Fs {
     pub(crate) dry_run: bool,
     /// New entries get default attributes, even if the caller asks for others.
     pub(crate) makes_new: bool,
+    /// The modes in its requests are defaults, which nobody chose.
+    pub(crate) mode_not_chosen: bool,
     /// How files are stored, instead of the policies of their directories.
     pub(crate) redundancy: Option<v1::Redundancy>,
     pub(crate) codec: Option<v1::Codec>,
@@ -84,6 +86,7 @@ impl Fs {
             if_lsn: None,
             dry_run: false,
             makes_new: false,
+            mode_not_chosen: false,
             redundancy: None,
             codec: None,
             extensions: Arc::default(),

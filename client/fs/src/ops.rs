@@ -111,15 +111,13 @@ impl Fs {
     pub(crate) async fn mutate_there(
         &self,
         what: &(dyn Display + Sync),
-        op: mutate::Op,
+        mut op: mutate::Op,
     ) -> Result<Committed, Refusal> {
-        let op = match self.makes_new {
-            true => self.as_new(op),
-            false => op,
-        };
+        let has_defaults = self.makes_new && self.give_defaults(&mut op);
         let mutate = v1::Mutate {
             op: Some(op),
             if_lsn: self.if_lsn,
+            mode_not_chosen: has_defaults || self.mode_not_chosen,
         };
         if !self.dry_run {
             return self.mutate_stored(what, mutate).await;

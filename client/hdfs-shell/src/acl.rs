@@ -3,7 +3,7 @@ use super::words::Words;
 use super::{Complaint, Path, ShellResult, action, print, resolve};
 use dfs_cli::call::Call;
 use dfs_cli::owner::{IdOf, Names, Unknown, Wanted};
-use dfs_file_commands::acl::{self, Perms, Spec, for_kind};
+use dfs_file_commands::acl::{self, Perms, Spec, for_kind, with_x_decided};
 use dfs_fs::v1::{self, AclTag};
 use dfs_fs::{Entry, Kind};
 
@@ -76,6 +76,7 @@ pub(super) async fn set(call: &Call, mut words: Words) -> ShellResult {
     let set = |path: Path, entry: Entry| async move {
         let names = call.names_for(&path.place, typed, unknown).await?;
         let asked = change(what, text, &mut |name| names.id(name))?;
+        let asked = with_x_decided(asked, &entry);
         let mut wanted = match recursive {
             true => for_kind(&asked, &entry),
             false => asked,

@@ -6,6 +6,7 @@ use super::location::Location;
 use super::words::Words;
 use super::{Complaint, Path, ShellResult, action, complain, print, resolve, uri};
 use dfs_cli::ask;
+use dfs_cli::failure::Failure;
 use dfs_cli::figures::parse_bytes;
 use dfs_cli::owner::{Owner, OwnerIds, Unknown};
 use dfs_cli::quote;
@@ -348,7 +349,8 @@ pub(super) async fn change(call: &Call, name: &str, mut words: Words) -> ShellRe
         let owner = change.ids(call, &path).await?;
         let wanted = |entry: &Entry| change.of(entry, owner);
         let set = async {
-            attributes::change(call, &path.place, &seen, below, wanted).await?;
+            let report = |failure: Failure| complain(call, name, &Complaint::from(failure));
+            attributes::change(call, &path.place, &seen, below, wanted, report).await?;
             Ok(())
         };
         let changed = format!("changed the {} of {}{also}", change.what(), path.shown);

@@ -108,6 +108,7 @@ impl Bench {
         let request = v1::Mutate {
             op: Some(op),
             if_lsn: None,
+            mode_not_chosen: false,
         };
         let planned = plan::mutate(planning, &request, None, &context, &mut self.ids)
             .map_err(|unplanned| format!("{unplanned:?}"))?;

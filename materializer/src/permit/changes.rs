@@ -392,7 +392,11 @@ impl<'a> Check<'a> {
     fn instead(&self, target: Target<'_>, op: Op) -> Permitted {
         let (op, if_lsn) = (Some(op), self.if_lsn);
         Permitted {
-            instead: Some(v1::Mutate { op, if_lsn }),
+            instead: Some(v1::Mutate {
+                op,
+                if_lsn,
+                mode_not_chosen: false,
+            }),
             ..Permitted::at(target)
         }
     }

@@ -148,6 +148,7 @@ pub fn mutate(
         context,
         ids,
         permitted,
+        mode_not_chosen: request.mode_not_chosen,
     };
     let instead = permitted.and_then(|permitted| permitted.instead.as_ref());
     ops::plan(&mut plan, instead.unwrap_or(request), source)

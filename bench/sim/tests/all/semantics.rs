@@ -610,7 +610,7 @@ fn a_default_acl_is_inherited_at_once() {
         let made = put(&writer, "/d/f", filled(1, 10)).await.unwrap();
         let first = reader.stat(&at("/d/f"), When::Lsn(made.lsn)).await;
         let first = first.unwrap().value;
-        assert_eq!((first.acl.unwrap().entries.len(), first.mode), (2, 0o644));
+        assert_eq!((first.acl.unwrap().entries.len(), first.mode), (2, 0o664));
         let none = AttrChange {
             mode: Some(0o600),
             ..AttrChange::default()

@@ -3,7 +3,7 @@ use crate::attributes::{self, Below};
 use crate::links;
 use crate::mode::Mode;
 use dfs_cli::call::Call;
-use dfs_cli::failure::Outcome;
+use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
 use dfs_cli::wrote::Wrote;
 use dfs_fs::{AttrChange, Entry};
@@ -46,7 +46,11 @@ async fn change(call: &Call, path: &OsString, args: &Args) -> Outcome {
         true => Below::AllButSymlinks,
         false => Below::Nothing,
     };
-    let changed = attributes::change(call, &place, &seen, below, wanted).await?;
+    let report = |failure: Failure| call.failed(&failure);
+    let changed = attributes::change(call, &place, &seen, below, wanted, report).await?;
+    if changed.entries == 0 {
+        return Ok(()); // all refusals are reported, and set the exit code
+    }
     let mode = after(&seen);
     let more = match args.recursive {
         true => format!("  {}", figures::count(changed.entries, "entry", "entries")),

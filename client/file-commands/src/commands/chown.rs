@@ -2,7 +2,7 @@
 use crate::attributes::{self, Below};
 use crate::links;
 use dfs_cli::call::Call;
-use dfs_cli::failure::Outcome;
+use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
 use dfs_cli::owner::{self, Owner, OwnerIds, Unknown};
 use dfs_cli::wrote::Wrote;
@@ -64,7 +64,11 @@ async fn change(call: &Call, path: &OsString, args: &Args) -> Outcome {
         true => Below::All,
         false => Below::Nothing,
     };
-    let changed = attributes::change(call, &place, &seen, below, wanted).await?;
+    let report = |failure: Failure| call.failed(&failure);
+    let changed = attributes::change(call, &place, &seen, below, wanted, report).await?;
+    if changed.entries == 0 {
+        return Ok(()); // all refusals are reported, and set the exit code
+    }
     let (uid, gid) = (uid.unwrap_or(seen.uid), gid.unwrap_or(seen.gid));
     let more = match args.recursive {
         true => format!("  {}", figures::count(changed.entries, "entry", "entries")),

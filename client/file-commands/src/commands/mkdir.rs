@@ -17,9 +17,9 @@ pub struct Args {
     /// Also create missing parent directories; existing directories are no error
     #[arg(short, long)]
     parents: bool,
-    /// Permissions of the new directories, in octal
-    #[arg(short, long, default_value = "755", value_parser = crate::mode::parse_octal)]
-    mode: u32,
+    /// Permissions of the new directories, in octal; the default is 755, or what a default ACL gives
+    #[arg(short, long, value_parser = crate::mode::parse_octal)]
+    mode: Option<u32>,
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
@@ -34,7 +34,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 async fn make(call: &Call, directory: &OsString, args: &Args) -> Outcome {
     let place = call.target(directory).await?;
     let existed = args.parents && is_there(&place).await;
-    let mkdir = place.fs.mkdir(&place.at, Some(args.mode), args.parents);
+    let mkdir = place.fs.mkdir(&place.at, args.mode, args.parents);
     let done = mkdir.await?;
     let (did, more) = match existed {
         true => ("found", ", which exists already"),

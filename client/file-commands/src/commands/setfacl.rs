@@ -1,5 +1,5 @@
 //! `dfsctl setfacl`: changes the ACL of an entry, and the default ACL for new entries in a directory.
-use crate::acl::{self, Perms, Spec, for_kind};
+use crate::acl::{self, Perms, Spec, for_kind, with_x_decided};
 use crate::links;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
@@ -18,7 +18,8 @@ use std::ffi::OsString;
         o::rwx are the owner, the group and all others, and m::rwx is the mask. An entry that begins with d: \
         belongs to the default ACL of a directory, which new files and directories in it inherit. Unless \
         you give the mask, it is the union of the permissions that it limits. If an ACL has a mask, chmod \
-        changes the mask instead of the permissions of the group.
+        changes the mask instead of the permissions of the group. X is x only for directories, and for \
+        files that are executable already.
 
 Names are looked up as by chown, and stored as numbers. If ADDRESS is a symlink, the ACL of its \
         target is changed. ACLs apply to users who have signed in.
@@ -115,7 +116,8 @@ async fn set(call: &Call, path: &OsString, args: &Args, named: &Named) -> Outcom
     let change = &change_of(args, &mut |name| names.id(name))?;
     let (entries, lsn) = match recursive && seen.is_directory() {
         true => {
-            let first = place.fs.set_acl(&place.at, change.clone()).await?;
+            let wanted = with_x_decided(change.clone(), &seen);
+            let first = place.fs.set_acl(&place.at, wanted).await?;
             let (below, lsn) = below(&place, change).await?;
             (below + 1, lsn.max(first.lsn))
         }
@@ -124,6 +126,7 @@ async fn set(call: &Call, path: &OsString, args: &Args, named: &Named) -> Outcom
                 true => for_kind(change, &seen),
                 false => change.clone(),
             };
+            let wanted = with_x_decided(wanted, &seen);
             (1, place.fs.set_acl(&place.at, wanted).await?.lsn)
         }
     };
@@ -150,7 +153,7 @@ async fn below(place: &ResolvedAddress, change: &v1::SetAcl) -> Outcome<(u64, u6
         if found.entry.kind == Kind::Symlink {
             continue;
         }
-        let wanted = for_kind(change, &found.entry);
+        let wanted = with_x_decided(for_kind(change, &found.entry), &found.entry);
         lsn = place.fs.set_acl(&found.address, wanted).await?.lsn;
         entries += 1;
     }

@@ -13,17 +13,26 @@ impl Fs {
         }
     }
 
+    /// Returns the same client, which tells the cluster whether somebody chose the mode of new entries.
+    pub(super) fn for_mode(&self, chosen: Option<u32>) -> Fs {
+        Fs {
+            mode_not_chosen: chosen.is_none(),
+            ..self.clone()
+        }
+    }
+
     /// Replaces the requested attributes by defaults. A commit that must create a file writes the unfinished file of
     /// a put, and keeps them: no other client reads that file, and its bytes get their attributes by a copy.
-    pub(super) fn as_new(&self, mut op: Op) -> Op {
-        let (attr, mode) = match &mut op {
+    /// Returns whether it replaced them.
+    pub(super) fn give_defaults(&self, op: &mut Op) -> bool {
+        let (attr, mode) = match op {
             Op::Commit(commit) if commit.mode() != CommitMode::Create => (&mut commit.attr, 0o644),
             Op::Copy(copy) => (&mut copy.attr, 0o644),
             Op::MakeDirectory(make) => (&mut make.attr, 0o755),
             Op::MakeSpecial(make) => (&mut make.attr, 0o644),
             Op::MakeUnnamed(make) => (&mut make.attr, 0o644),
             Op::MakeSymlink(make) => (&mut make.attr, 0o777),
-            _ => return op,
+            _ => return false,
         };
         *attr = Some(v1::Attr {
             mode,
@@ -31,6 +40,6 @@ impl Fs {
             gid: self.config().gid,
             mtime_ns: self.now_ns(),
         });
-        op
+        true
     }
 }

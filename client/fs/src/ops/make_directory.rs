@@ -11,7 +11,7 @@ use crate::when::When;
 
 impl Fs {
     /// Makes a directory. `parents` also makes the missing ones above it, and accepts an existing directory, as
-    /// `mkdir -p` does. `mode` `None`: 0755.
+    /// `mkdir -p` does. `mode` `None`: 0755, or what a default ACL gives.
     pub async fn mkdir(
         &self,
         at: &Address,
@@ -24,7 +24,8 @@ impl Fs {
             gid: self.config().gid,
             mtime_ns: self.now_ns(),
         };
-        self.make_directory(at, attr, parents).await
+        let fs = self.for_mode(mode);
+        fs.make_directory(at, attr, parents).await
     }
 
     /// Like [`mkdir`](Fs::mkdir), with these attributes.

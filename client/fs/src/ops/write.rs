@@ -24,7 +24,7 @@ pub fn source_of(bytes: impl Into<Bytes>) -> Source {
 /// How a file is written.
 #[derive(Clone, Debug, Default)]
 pub struct WriteOptions {
-    /// Permission bits; `None`: 0644.
+    /// Permission bits; `None`: 0644, or what a default ACL gives to a new file.
     pub mode: Option<u32>,
     /// `None`: the user and group of the configuration.
     pub uid: Option<u32>,
@@ -64,7 +64,8 @@ impl Fs {
         if span.is_kept() {
             span.set("path", at);
         }
-        span.covers(Box::pin(self.write_file(at, source, options)))
+        let fs = self.for_mode(options.mode);
+        span.covers(Box::pin(fs.write_file(at, source, options)))
             .await
     }
 

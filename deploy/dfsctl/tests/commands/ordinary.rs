@@ -108,3 +108,51 @@ fn an_owner_without_a_name_is_not_to_be_asked() {
         assert!(said.contains("Ask an administrator to"), "{said}");
     }
 }
+
+#[test]
+fn only_a_chosen_mode_limits_a_default_acl() {
+    let alice = Alice::new();
+    alice.system.write("local", "x");
+    alice.system.ok(["mkdir", "/d"]);
+    alice.system.ok(["setfacl", "-m", "d:u:alice:rwx", "/d"]);
+    for (command, path, mask) in [
+        ("mkdir -p", "/d/a/b", "rwx"),
+        ("touch", "/d/a/f", "rw-"),
+        ("hdfs dfs -mkdir", "/d/h", "rwx"),
+        ("hdfs dfs -put local", "/d/h/f", "rw-"),
+        ("mkdir -m 755", "/d/chosen", "r-x"),
+    ] {
+        alice.system.ok(command.split(' ').chain([path]));
+        let shown = alice.system.ok(["getfacl", path]);
+        assert!(shown.contains(&format!("\nmask::{mask}")), "{shown}");
+    }
+    alice.ok("touch /d/a/b/mine");
+    assert_eq!(alice.run("touch /d/chosen/mine").code, 5);
+}
+
+#[test]
+fn capital_x_is_for_directories_and_executable_files() {
+    let alice = Alice::new();
+    alice.ok("touch /home/plain /home/program");
+    alice.ok("chmod u+x /home/program");
+    alice.ok("setfacl -R -m u:alice:rX /home");
+    for (path, perms) in [("", "r-x"), ("/plain", "r--"), ("/program", "r-x")] {
+        let shown = alice.ok(&format!("getfacl /home{path}"));
+        assert!(shown.contains(&format!("user:alice:{perms}")), "{shown}");
+    }
+}
+
+#[test]
+fn chmod_of_a_tree_goes_on_after_refusals() {
+    let alice = Alice::new();
+    alice.ok("touch /home/mine");
+    alice.system.ok(["touch", "/home/a", "/home/z"]);
+    let ended = alice.run("chmod -R o+w /");
+    assert_eq!(ended.code, 5, "{}", ended.stderr);
+    for refused in ["/home/a", "/home/z"] {
+        assert!(ended.stderr.contains(refused), "{}", ended.stderr);
+    }
+    assert!(alice.ok("ls -l /home/mine").contains("-rw-r--rw-"));
+    assert_eq!(alice.run("hdfs dfs -chmod -R o-w /").code, 1);
+    assert!(alice.ok("ls -l /home/mine").contains("-rw-r--r--"));
+}

@@ -47,6 +47,7 @@ fn refusals_are_reads_and_come_back_on_an_idle_log() {
         let unslotted = request(Op::Mutate(Box::new(v1::Mutate {
             op: Some(mkdir("d")),
             if_lsn: None,
+            mode_not_chosen: false,
         })));
         assert_eq!(code(&client.ask(unslotted).await), Some(Code::Invalid));
     });
@@ -67,6 +68,7 @@ fn what_is_only_planned_is_answered_and_never_appended() {
             let mutate = v1::Mutate {
                 op: Some(op),
                 if_lsn: None,
+                mode_not_chosen: false,
             };
             v1::Request {
                 slot, // the slot does not count
@@ -109,6 +111,7 @@ fn a_plan_without_room_is_refused_whatever_is_in_flight() {
         let plan = Op::Plan(Box::new(v1::Mutate {
             op: Some(mkdir("b")),
             if_lsn: None,
+            mode_not_chosen: false,
         }));
         assert_eq!(code(&client.ask(request(plan)).await), Some(Code::NoSpace));
     });

@@ -355,6 +355,7 @@ impl Client {
             ..request(Op::Mutate(Box::new(v1::Mutate {
                 op: Some(op),
                 if_lsn: None,
+                mode_not_chosen: false,
             })))
         }
     }

@@ -56,6 +56,7 @@ pub(crate) fn replace_extents(
         context: &context,
         ids,
         permitted: None,
+        mode_not_chosen: false,
     };
     let range = run.offset..run.offset + run.bytes();
     let mut present = match range.end <= splice::size_of(&entry) {

@@ -51,6 +51,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) ids: &'a mut Ids,
     /// Present if permissions limit the caller.
     pub(crate) permitted: Option<&'a Permitted>,
+    /// The mode of new entries is only a default, so it does not limit what they inherit.
+    pub(crate) mode_not_chosen: bool,
 }
 
 pub(crate) fn plan(
@@ -225,8 +227,13 @@ impl Plan<'_> {
                 above.and_then(|above| above.value.default_acl)
             }
         };
-        let mode = entry.attr.unwrap_or_default().mode;
         let is_directory = entry.kind() == v1::Kind::Directory;
+        let added = match (self.mode_not_chosen, is_directory) {
+            (false, _) => 0,
+            (true, false) => 0o666,
+            (true, true) => 0o777,
+        };
+        let mode = entry.attr.unwrap_or_default().mode | added;
         Ok(default.map(|default| acl::inherited(&default, mode, is_directory)))
     }
 

@@ -185,7 +185,14 @@ mod tests {
         };
         let time_of = |op| {
             let (op, if_lsn) = (Some(op), None);
-            time_us(clocks, &v1::Mutate { op, if_lsn })
+            time_us(
+                clocks,
+                &v1::Mutate {
+                    op,
+                    if_lsn,
+                    mode_not_chosen: false,
+                },
+            )
         };
         assert_eq!(time_of(Op::Remove(v1::Remove::default())), 1);
         assert_eq!(time_of(Op::ChangeAccess(v1::ChangeAccess::default())), 2);

@@ -326,6 +326,7 @@ impl World {
         let request = v1::Mutate {
             op: Some(op),
             if_lsn: None,
+            mode_not_chosen: false,
         };
         self.ask(
             who,
