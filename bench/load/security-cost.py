@@ -16,6 +16,7 @@ are checked. The other cluster has none of this.
 The default directory lies in memory, for the reason that compare.py gives. Exit code 1: a promise is not shown.
 """
 import argparse
+import contextlib
 import pathlib
 import statistics
 import sys
@@ -29,6 +30,7 @@ from three_nodes import DFSCTL, Load, ThreeNodes  # noqa: E402
 PARTS = ["creates", "stats", "large", "connects"]
 # The operations in flight, and those of one round.
 AMOUNTS = {"creates": (64, 10_000), "stats": (64, 40_000), "puts": (2, 4), "gets": (2, 16), "connects": (1, 100)}
+SMALL_ROUNDS_MIN = 8
 # As in examples/user-load.rs.
 LARGE_BYTES = 32 << 20
 GB_PER_CPU_SECOND_MIN = 1
@@ -44,6 +46,25 @@ def place_leader(cluster):
     if on_its_node[1] == "leader":
         cluster.run("node", "transfer-leader")
         cluster.wait_until_healthy()
+
+
+@contextlib.contextmanager
+def side_by_side(options):
+    """Starts a cluster without security and one with it. Returns both as their client sees them."""
+    with tempfile.TemporaryDirectory(prefix="security-cost-", dir=options.dir) as directory:
+        work, more = pathlib.Path(directory), "cluster.file_copies = 1\n"
+        with (
+            ThreeNodes(options.dfsctl, work / "without", more=more) as without,
+            ThreeNodes(options.dfsctl, work / "with", encrypted=True, more=more) as secured,
+        ):
+            without.connect()
+            without.run("mkdir", "-p", "/home/alice")
+            secured.connect()
+            secured.secure()
+            secured.add_user("alice")
+            place_leader(without)
+            place_leader(secured)
+            yield [without, secured.with_new_key("alice")]
 
 
 def measure(cluster, workload, directory):
@@ -72,21 +93,24 @@ def medians(rounds, workload, column):
     return [statistics.median(found[side][workload][column] for found in rounds) for side in (0, 1)]
 
 
-def small(clusters, workload, options):
-    rounds = []
+def small(workloads, options):
+    """Each round has new clusters: two clusters of the same kind differ by more than two rounds on one of them."""
+    rounds, broken = [], []
     while len(rounds) < max(options.rounds, ROUNDS_MIN):
-        add_round(rounds, clusters, workload, [workload])
-        if len(rounds) >= ROUNDS_MIN and Ratio(rounds, workload, CPU).is_clear(options.limit):
+        with side_by_side(options) as clusters:
+            add_round(rounds, clusters, "small", workloads)
+        if len(rounds) >= SMALL_ROUNDS_MIN and all(Ratio(rounds, name, CPU).is_clear(options.limit) for name in workloads):
             break
-    print(f"{workload}, {len(rounds)} rounds")
     columns = {"client": "µs of CPU, client", "nodes": "µs of CPU, nodes", CPU: "µs of CPU, together", "per_second": "a second"}
-    for column, title in columns.items():
-        without, secured = medians(rounds, workload, column)
-        print(f"  {title:32}{without:10,.1f}{secured:10,.1f}   {Ratio(rounds, workload, column)}")
-    ratio = Ratio(rounds, workload, CPU)
-    if ratio.high > options.limit:
-        return [f"{workload}: the ratio {ratio} {'is' if ratio.low > options.limit else 'may be'} above {options.limit}"]
-    return []
+    for workload in workloads:
+        print(f"{workload}, {AMOUNTS[workload][0]} in flight, {len(rounds)} rounds")
+        for column, title in columns.items():
+            without, secured = medians(rounds, workload, column)
+            print(f"  {title:32}{without:10,.1f}{secured:10,.1f}   {Ratio(rounds, workload, column)}")
+        ratio = Ratio(rounds, workload, CPU)
+        if ratio.high > options.limit:
+            broken.append(f"{workload}: the ratio {ratio} {'is' if ratio.low > options.limit else 'may be'} above {options.limit}")
+    return broken
 
 
 def large(clusters):
@@ -121,30 +145,16 @@ def main():
     parser.add_argument("--rounds", type=int, default=30, help="at most this many of creates and of stats")
     parser.add_argument("--limit", type=float, default=1.05, help="the ratio that is still allowed")
     options = parser.parse_args()
-    broken = []
-    for part in options.only or PARTS:
-        # Each part has new clusters, so that none pays for the background work of another one.
-        with tempfile.TemporaryDirectory(prefix="security-cost-", dir=options.dir) as directory:
-            work, more = pathlib.Path(directory), "cluster.file_copies = 1\n"
-            with (
-                ThreeNodes(options.dfsctl, work / "without", more=more) as without,
-                ThreeNodes(options.dfsctl, work / "with", encrypted=True, more=more) as secured,
-            ):
-                without.connect()
-                without.run("mkdir", "-p", "/home/alice")
-                secured.connect()
-                secured.secure()
-                secured.add_user("alice")
-                place_leader(without)
-                place_leader(secured)
-                clusters = [without, secured.with_new_key("alice")]
-                print(f"{'':34}{'without':>10}{'with':>10}   ratio (95 % interval)", flush=True)
-                if part == "large":
-                    broken += large(clusters)
-                elif part == "connects":
-                    connects(clusters)
-                else:
-                    broken += small(clusters, part, options)
+    parts, broken = options.only or PARTS, []
+    print(f"{'':34}{'without':>10}{'with':>10}   ratio (95 % interval)", flush=True)
+    if workloads := [part for part in parts if part in ("creates", "stats")]:
+        broken += small(workloads, options)
+    if "large" in parts:
+        with side_by_side(options) as clusters:
+            broken += large(clusters)
+    if "connects" in parts:
+        with side_by_side(options) as clusters:
+            connects(clusters)
     print("\n  ".join(["not shown:", *broken]) if broken else "all promises hold")
     sys.exit(1 if broken else 0)
 
