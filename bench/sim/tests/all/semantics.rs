@@ -596,7 +596,7 @@ fn a_transfer_reads_one_moment() {
     });
 }
 
-/// A new entry in a directory with a default ACL has this ACL from its first moment on. A chmod sets the mask.
+/// A new entry in a directory with a default ACL has this ACL from its first moment on. A chmod sets the mask. A mode that the caller chose limits the inherited permissions; without one, the limit is 0666 for a file and 0777 for a directory.
 #[test]
 fn a_default_acl_is_inherited_at_once() {
     quiet(SEED, |[writer, reader, _]| async move {
