@@ -123,7 +123,7 @@ impl Conversation {
             return false; // an election does not mean that the unit is accepted again: only a `Base` does
         };
         let is_new = self.ledger.refused().is_none();
-        // Set before the warning, so that whoever reads the warning gets the same reason from `/readyz`.
+        // Set it before the warning, so that `/readyz` already has the reason when the warning appears.
         self.ledger.set_refused(Some(refused.clone()));
         if is_new {
             tracing::warn!(unit_id, %refused, "the sequencer refuses this unit, so the unit accepts no extents");
