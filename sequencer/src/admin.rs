@@ -25,7 +25,6 @@ use dfs_wire::v1::admin_request::Op;
 use dfs_wire::{Code, Refusal, v1};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::raft::Precondition;
 use openraft::{BasicNode, ChangeMembers, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -183,18 +182,12 @@ impl SequencerRole {
         known: &Known,
         change: ChangeMembers<u64, BasicNode>,
     ) -> Result<u64, Refusal> {
-        let (group, at) = (self.group().clone(), known.at);
+        let (group, standing, at) = (self.group().clone(), self.standing(), known.at);
         let changed = self
-            .inside(async move {
-                let only = Precondition::LastMembershipLogId {
-                    last_membership_log_id: at,
-                };
-                // A former voter stays as a learner, so that it learns about this change.
-                Ok(group.change_membership_if(change, true, [only]).await)
-            })
+            .inside(async move { Ok(standing.changes.make(&group, at, change).await) })
             .await?;
-        let written = changed.map_err(|e| self.unchanged(what, e))?;
-        Ok(written.log_id.index)
+        let index = changed.map_err(|e| self.unchanged(what, *e))?;
+        index.ok_or_else(|| busy(what))
     }
 
     fn unchanged(&self, what: &str, e: RaftError<Types, ClientWriteError<Types>>) -> Refusal {

@@ -147,7 +147,8 @@ async fn settle(env: &Env, group: &Group, standing: &Standing, config: &Sequence
                 }
             },
         };
-        if let Err(e) = group.change_membership(change, true).await {
+        let at = *membership.log_id();
+        if let Err(e) = standing.changes.make(group, at, change).await {
             debug!("the group cannot be settled yet: {e}");
         }
         env.sleep(ASSERT_AGAIN).await;

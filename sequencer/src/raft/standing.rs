@@ -2,6 +2,7 @@
 use crate::board::Board;
 use crate::config::SequencerConfig;
 use crate::raft::addresses::VoterAddresses;
+use crate::raft::changes::Changes;
 use crate::raft::formats::Formats;
 use crate::raft::identity::Identity;
 use crate::raft::journal::Journal;
@@ -37,6 +38,7 @@ pub(crate) struct Standing {
     /// The address of this voter.
     address: String,
     pub(crate) places: Arc<VoterAddresses>,
+    pub(crate) changes: Changes,
     board: Arc<Board>,
     journal: Journal,
     pub(crate) formats: Formats,
@@ -103,6 +105,7 @@ impl Standing {
             began_at: journal.next_index(),
             address: settings.own_address().cloned().unwrap_or_default(),
             places: Arc::new(VoterAddresses::new(settings)),
+            changes: Changes::default(),
             board,
             journal,
             formats,

@@ -13,7 +13,10 @@ use dfs_wire::v1::admin_request::Op;
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tracing::{Event, Level, Metadata, Subscriber, span};
 
 async fn ask(mesh: &Mesh, voter: u64, op: Op) -> Result<Answer, Refusal> {
     let (_, role) = mesh.role(voter);
@@ -556,4 +559,48 @@ fn two_materializers_that_are_removed_at_once_do_not_count_on_each_other() {
             assert!(one.is_err() || other.is_err(), "seed {seed}");
         });
     }
+}
+
+/// Counts the changes of the membership that openraft has refused. It logs an ERROR for each of them.
+struct RefusedChanges(Arc<AtomicU64>);
+
+impl Subscriber for RefusedChanges {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        *metadata.level() == Level::ERROR && metadata.target() == "openraft::raft::api::management"
+    }
+
+    fn event(&self, _: &Event<'_>) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+    fn enter(&self, _: &span::Id) {}
+    fn exit(&self, _: &span::Id) {}
+}
+
+/// A client repeats a request after a time-out, while the first one still runs.
+#[test]
+fn a_change_that_overlaps_another_is_refused_without_an_error_in_the_log() {
+    let refused = Arc::new(AtomicU64::new(0));
+    let _counting = tracing::subscriber::set_default(RefusedChanges(refused.clone()));
+    SimWorld::run(3, |world| async move {
+        let (env, mesh) = (world.node("judge"), Mesh::start(&world).await);
+        let leader = mesh.leader(&env).await;
+        begin(&mesh, &env, leader).await;
+        let (id, _) = mesh.start_joiner(leader, "four").await;
+        let (one, other) = futures::join!(ask(&mesh, leader, add(id)), ask(&mesh, leader, add(id)));
+        assert_ne!(one.is_ok(), other.is_ok(), "{one:?}, {other:?}");
+        let there = caught_up(&mesh, leader, id, Duration::from_secs(5)).await;
+        assert!(there.caught_up, "{there:?}");
+        let promoting = || ask(&mesh, leader, promote(id));
+        let (one, other) = futures::join!(promoting(), promoting());
+        assert_ne!(one.is_ok(), other.is_ok(), "{one:?}, {other:?}");
+        assert_eq!(voters(&mesh, leader).await.len(), 4);
+    });
+    assert_eq!(refused.load(Ordering::Relaxed), 0);
 }
