@@ -124,8 +124,8 @@ async fn lead(
     }
 }
 
-/// Finishes a change of voters that a former leader began, and updates the addresses of voters in the
-/// membership.
+/// Finishes a change of voters that a former leader began or that has failed halfway, and updates the addresses of
+/// voters in the membership.
 async fn settle(env: &Env, group: &Group, standing: &Standing, config: &SequencerConfig) {
     loop {
         let membership = group
@@ -138,7 +138,11 @@ async fn settle(env: &Env, group: &Group, standing: &Standing, config: &Sequence
             true => ChangeMembers::AddVoterIds(BTreeSet::new()),
             false => match moved(membership.nodes(), config, &found) {
                 moved if moved.is_empty() => {
-                    standing.places.moved.notified().await;
+                    tokio::select! {
+                        biased;
+                        () = standing.places.moved.notified() => {}
+                        () = standing.changes.failed.notified() => {}
+                    }
                     continue;
                 }
                 moved => {

@@ -5,13 +5,16 @@ use crate::raft::{Group, LogId, Types};
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use openraft::{BasicNode, ChangeMembers};
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::{Mutex, Notify, oneshot};
 
 /// The only way in which a running voter changes the membership.
 #[derive(Default)]
 pub(crate) struct Changes {
     /// Held through both steps of joint consensus, so that no other task proposes the second step.
     running: Mutex<()>,
+    /// Notified when a change has failed. The group may then be left in joint consensus under the same leader, for
+    /// example if its lease had expired between the two steps.
+    pub(crate) failed: Notify,
 }
 
 impl Changes {
@@ -35,7 +38,10 @@ impl Changes {
         // A former voter stays as a learner, so that it learns about this change.
         match group.change_membership_if(change, true, [only]).await {
             Ok(written) => Ok(Some(written.log_id.index)),
-            Err(e) => Err(Box::new(e)),
+            Err(e) => {
+                self.failed.notify_one();
+                Err(Box::new(e))
+            }
         }
     }
 }
