@@ -15,7 +15,11 @@ pub(crate) enum Lines {
 
 /// Roles also log changes of the leader and of the members, which are a few lines a day. Requests and connections log
 /// only warnings.
-const SERVER: &str = "warn,openraft=error,dfsctl=info,dfs_node=info,dfs_sequencer=info,dfs_materializer=info,dfs_log_units=info";
+///
+/// The only errors that `openraft::raft::api::management` logs are refused changes of voters, for example after the
+/// leader's lease has expired. It also returns them, and the sequencer tries again or passes them to its caller.
+const SERVER: &str = "warn,openraft=error,openraft::raft::api::management=off,\
+                      dfsctl=info,dfs_node=info,dfs_sequencer=info,dfs_materializer=info,dfs_log_units=info";
 
 /// Starts the log. Call it once, before anything is logged.
 pub(crate) fn start(lines: Lines, quiet: bool, verbose: u8) {
@@ -24,7 +28,7 @@ pub(crate) fn start(lines: Lines, quiet: bool, verbose: u8) {
         (true, _) => "error",
         (false, 0) if lines == Lines::Json => SERVER,
         // Raft logs warnings in every election, even if there is no problem.
-        (false, 0) => "warn,openraft=error",
+        (false, 0) => "warn,openraft=error,openraft::raft::api::management=off",
         (false, 1) => "info",
         (false, 2) => "debug",
         (false, _) => "trace",
