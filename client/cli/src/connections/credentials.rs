@@ -3,6 +3,7 @@ use super::profile::Profile;
 use super::tls::CERTIFICATE;
 use crate::failure::{Failure, Outcome};
 use dfs_env::given::{expanded, text_variable, variable};
+use dfs_env::text;
 use dfs_rpc::credentials::Credentials;
 use serde::{Deserialize, Serialize};
 use std::fmt::{self, Debug, Formatter};
@@ -52,15 +53,19 @@ impl CredentialFlags {
 }
 
 fn read(path: &Path) -> Outcome<Hidden> {
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let done = match path == Path::new("-") {
-        true => io::stdin().take(SECRET_BYTES_MAX).read_to_string(&mut text),
+        true => io::stdin().take(SECRET_BYTES_MAX).read_to_end(&mut bytes),
         false => std::fs::File::open(expanded(path))
-            .and_then(|file| file.take(SECRET_BYTES_MAX).read_to_string(&mut text)),
+            .and_then(|file| file.take(SECRET_BYTES_MAX).read_to_end(&mut bytes)),
     };
     done.map_err(|error| Failure::local("read", path, &error))?;
-    // Some editors begin a file with a byte order mark.
-    let secret = text.trim_start_matches('\u{feff}').trim();
+    // The decoder's own reason shows a byte, which may belong to the secret.
+    let text = text::decode(&bytes).map_err(|_| {
+        let what = format!("cannot use {}", path.display());
+        Failure::usage(what, "it is neither UTF-8 nor UTF-16", text::SAVE_AS_UTF_8)
+    })?;
+    let secret = text.trim();
     if secret.is_empty() || !secret.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(Failure::usage(
             format!("cannot use {}", path.display()),
@@ -181,5 +186,22 @@ mod tests {
             next.keep_credentials_of(&before);
             assert_eq!(next.token.is_some(), is_kept, "{more}");
         }
+    }
+
+    #[test]
+    fn a_secret_is_one_word_in_utf_8_or_utf_16() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("secret");
+        let of = |bytes: &[u8]| {
+            std::fs::write(&path, bytes).expect("written");
+            read(&path).map(|it| it.0).map_err(|failure| failure.why)
+        };
+        let marked = "\u{feff}word\r\n";
+        let wide: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(of(marked.as_bytes()), Ok("word".to_owned()));
+        assert_eq!(of(&wide), Ok("word".to_owned()));
+        assert!(of(b"two\r\nwords").is_err());
+        let binary = of(b"w\xfcrd");
+        assert_eq!(binary, Err("it is neither UTF-8 nor UTF-16".to_owned()));
     }
 }

@@ -1,7 +1,7 @@
 //! The master keys of a process, and their form as text.
 use super::error::KeyError;
 use crate::Secret;
-use dfs_env::hex;
+use dfs_env::{hex, text};
 
 /// The length of the id of a key. Ids only tell the few keys of one directory apart.
 pub(super) const ID_BYTES: usize = 8;
@@ -28,9 +28,18 @@ impl MasterKeys {
     /// # Errors
     /// Says what is wrong, and never contains any of the text.
     pub fn parse(text: &str) -> Result<MasterKeys, String> {
+        MasterKeys::decode(text.as_bytes())
+    }
+
+    /// Like [`MasterKeys::parse`], for the bytes of a file in UTF-8 or UTF-16.
+    ///
+    /// # Errors
+    /// Says what is wrong, and never contains any of the bytes.
+    pub fn decode(bytes: &[u8]) -> Result<MasterKeys, String> {
+        // The decoder's own reason shows a byte, which may belong to a binary key.
+        let text = text::decode(bytes)
+            .map_err(|error| format!("line {} is neither UTF-8 nor UTF-16", error.line))?;
         let mut keys = Vec::new();
-        // Some editors begin a file with a byte order mark.
-        let text = text.trim_start_matches('\u{feff}');
         for (number, line) in (1..).zip(text.lines()) {
             let line = line.split('#').next().unwrap_or_default();
             let words = line.split(|c: char| c == ',' || c.is_whitespace());

@@ -48,6 +48,17 @@ fn the_text_of_keys_is_checked_and_never_shown() {
 }
 
 #[test]
+fn a_file_of_keys_may_be_utf_16_but_not_binary() {
+    let key = MasterKeys::generate();
+    let text = format!("\u{feff}# keys\r\n{key}\r\n");
+    let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let ids = MasterKeys::parse(&key).expect("a key").ids();
+    assert_eq!(MasterKeys::decode(&wide).expect("a key").ids(), ids);
+    let why = MasterKeys::decode(b"# keys\n\xfc").expect_err("binary");
+    assert_eq!(why, "line 2 is neither UTF-8 nor UTF-16");
+}
+
+#[test]
 fn a_piece_opens_only_at_its_place() {
     let ring = KeyRing::new(crate::Secret::random());
     let sealed = seal(&ring);

@@ -78,43 +78,44 @@ impl EncryptionConfig {
         if MasterKeys::parse(&value).is_ok() {
             return Err(refuse("this must name the place of the key".into()));
         }
-        let text = match (self.key_file.clone(), name) {
+        let bytes = match (self.key_file.clone(), name) {
             (Some(path), _) => {
                 let read = env.blocking(move || read_file(&path)).await;
                 read.map_err(|e| format!("{value} cannot be read: {e}"))
             }
             (None, KEY_VARIABLE) => {
-                given::text_variable(&value).ok_or_else(|| format!("{value} is not set"))
+                let set = given::text_variable(&value).map(String::into_bytes);
+                set.ok_or_else(|| format!("{value} is not set"))
             }
             (None, _) => match env.timeout(COMMAND_WITHIN, run(&value)).await {
                 Ok(ran) => ran.map_err(|e| format!("the command has failed: {e}")),
                 Err(_) => Err(format!("the command takes more than {COMMAND_WITHIN:?}")),
             },
         };
-        let keys = text.and_then(|text| MasterKeys::parse(&text));
+        let keys = bytes.and_then(|bytes| MasterKeys::decode(&bytes));
         keys.map(Some).map_err(refuse)
     }
 }
 
-fn read_file(path: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    Read::take(File::open(path)?, TEXT_BYTES_MAX).read_to_string(&mut text)?;
-    Ok(text)
+fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    Read::take(File::open(path)?, TEXT_BYTES_MAX).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// Returns the standard output. The standard error is dropped, because it may have secrets.
-async fn run(line: &str) -> io::Result<String> {
+async fn run(line: &str) -> io::Result<Vec<u8>> {
     let mut command = Command::new("/bin/sh");
     command.args(["-c", line]).kill_on_drop(true);
     command.stdin(Stdio::null()).stderr(Stdio::null());
     let mut child = command.stdout(Stdio::piped()).spawn()?;
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     if let Some(output) = child.stdout.take() {
         let mut limited = output.take(TEXT_BYTES_MAX);
-        limited.read_to_string(&mut text).await?;
+        limited.read_to_end(&mut bytes).await?;
     }
     match child.wait().await? {
-        status if status.success() => Ok(text),
+        status if status.success() => Ok(bytes),
         status => Err(io::Error::other(status.to_string())),
     }
 }

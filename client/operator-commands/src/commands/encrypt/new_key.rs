@@ -2,6 +2,7 @@
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::options::local_path;
+use dfs_env::text;
 use dfs_keys::MasterKeys;
 use serde_json::json;
 use std::fs::{self, File};
@@ -74,16 +75,38 @@ fn put_first(path: &Path, line: &str) -> io::Result<()> {
 
 /// Writes the line and then the text of `old`. The owner and the mode stay, so that the process can still read it.
 fn fill(mut file: File, old: &Path, line: &str) -> io::Result<()> {
-    let older = match fs::read_to_string(old) {
-        Err(e) if e.kind() == ErrorKind::NotFound => String::new(),
+    let older = match fs::read(old) {
+        Err(e) if e.kind() == ErrorKind::NotFound => Vec::new(),
         read => read?,
     };
     if !older.is_empty() {
-        MasterKeys::parse(&older).map_err(io::Error::other)?;
+        MasterKeys::decode(&older).map_err(io::Error::other)?;
         let kept = fs::metadata(old)?;
         fchown(&file, Some(kept.uid()), Some(kept.gid()))?;
         file.set_permissions(kept.permissions())?;
     }
+    // The new file is UTF-8, and a byte order mark must not move into its second line.
+    let older = text::decode(&older).map_err(|error| io::Error::other(error.to_string()))?;
     file.write_all(format!("{line}{older}").as_bytes())?;
     file.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn older_keys_stay_readable_in_every_encoding() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("master.key");
+        let (old, new) = (MasterKeys::generate(), MasterKeys::generate());
+        let marked = format!("\u{feff}{old}\r\n");
+        let wide: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [marked.into_bytes(), wide] {
+            fs::write(&path, bytes).expect("written");
+            put_first(&path, &format!("{new}\n")).expect("it has a key");
+            let both = fs::read_to_string(&path).expect("UTF-8");
+            assert_eq!(both, format!("{new}\n{old}\n"));
+        }
+    }
 }
