@@ -40,10 +40,10 @@ CPU = "cpu_us_per_operation"
 def place_leader(cluster):
     """Puts the leading sequencer on another node than the primary. Elections leave that to chance, and it changes the
     number of messages by more than security costs."""
-    rows = [line.split() for line in cluster.run("status").splitlines() if line.startswith(("sequencer/", "materializer/"))]
-    primary = next(row for row in rows if row[1] == "primary")
-    on_its_node = next(row for row in rows if row[0].startswith("sequencer/") and row[-1] == primary[-1])
-    if on_its_node[1] == "leader":
+    status = cluster.json("status")
+    primary = next(one for one in status["materializers"] if one["status"] and one["status"]["role"] == "primary")
+    on_its_node = next(voter for voter in status["sequencer"]["voters"] if voter["address"] == primary["address"])
+    if on_its_node["leads"]:
         cluster.run("node", "transfer-leader")
         cluster.wait_until_healthy()
 
