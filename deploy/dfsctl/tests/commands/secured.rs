@@ -1,6 +1,7 @@
 //! Follows `deploy/docs/security.md` with real processes: turns security on under load, and founds a cluster with TLS.
 use crate::nodes::{Serving, free_address};
-use crate::system::System;
+use crate::system::{Ended, System, local_tree};
+use serde_json::Value;
 use std::process::Stdio;
 use std::sync::mpsc::{TrySendError, sync_channel};
 use std::time::{Duration, Instant};
@@ -127,14 +128,98 @@ fn a_cluster_is_founded_with_tls_and_one_process_for_each_role() {
     assert!(again.stderr.contains("has used it"), "{again:?}");
 }
 
+/// Runs a command with the most verbose log and with these variables. It must end with this code.
+fn verbosely(system: &System, code: i32, line: &str, variables: &[(&str, &str)]) -> Ended {
+    let mut command = system.command(line.split(' '));
+    command.env("DFSCTL_LOG", "trace");
+    command.envs(variables.iter().copied());
+    let ended = Ended::of(command.output().expect("it runs"));
+    let last: Vec<&str> = ended.stderr.lines().rev().take(30).collect();
+    assert_eq!(ended.code, code, "{line}, the last line first: {last:#?}");
+    ended
+}
+
+/// Returns a field of the JSON that a command has printed.
+fn field(ended: &Ended, name: &str) -> String {
+    let printed: Value = serde_json::from_slice(&ended.stdout).expect("JSON");
+    printed[name].as_str().expect(name).to_owned()
+}
+
+/// Uses the key of the administrator and a new key of alice. Then stops the system, and searches for both secrets.
+fn assert_secrets_appear_nowhere(system: &System, turned_on: Ended) {
+    let created = verbosely(system, 0, "key create alice -o json", &[]);
+    let (id, secret) = (field(&created, "access_key"), field(&created, "secret_key"));
+    let too_long = format!("{secret}0");
+    let [alice, wrong] = [secret.as_str(), too_long.as_str()].map(|it| {
+        [
+            ("DFSCTL_ACCESS_KEY", id.as_str()),
+            ("DFSCTL_SECRET_KEY", it),
+        ]
+    });
+    system.write("large", vec![7; 100_000]);
+    system.write("node.toml", "dir = \"d\"\n");
+
+    // Each place has a name and its bytes.
+    let mut places = vec![
+        ("security on".to_owned(), turned_on.stdout),
+        (
+            "log of security on".to_owned(),
+            turned_on.stderr.into_bytes(),
+        ),
+    ];
+    let mut run = |code: i32, line: &str, variables: &[(&str, &str)]| {
+        let ended = verbosely(system, code, line, variables);
+        places.push((line.to_owned(), ended.stdout.clone()));
+        places.push((format!("log of {line}"), ended.stderr.clone().into_bytes()));
+        ended
+    };
+    let whoami = run(0, "whoami", &alice);
+    assert!(whoami.stdout.starts_with(b"alice ") && whoami.stderr.contains("TRACE"));
+    run(5, "ls /", &wrong);
+    run(0, "config view node.toml", &alice);
+    let put = run(0, "put large /large -o json", &[]);
+    for traced in [&created, &put] {
+        let request = field(traced, "request_id");
+        run(0, &format!("why {request} -o json"), &[]);
+    }
+    run(0, "key list -o json", &[]);
+    run(0, "profile list -o json", &[]);
+    run(0, "log tail --from 1 -o json", &[]);
+    run(0, "audit --refused --json", &[]);
+    places.push(("log of key create".to_owned(), created.stderr.into_bytes()));
+
+    let profiles = std::fs::read_to_string(system.path("config.toml")).expect("a profile");
+    let (_, rest) = profiles.split_once("secret_key = \"").expect("a key");
+    let (of_administrator, _) = rest.split_once('"').expect("its end");
+    system.ok(["dev", "down"]);
+    for (path, _, _, _, bytes) in local_tree(&system.path("dev")) {
+        places.push((format!("dev/{}", path.display()), bytes));
+    }
+    let places_with = |text: &str| {
+        let found = places
+            .iter()
+            .filter(|(_, bytes)| String::from_utf8_lossy(bytes).contains(text));
+        found.map(|(name, _)| name.as_str()).collect::<Vec<_>>()
+    };
+    // The search works: it finds the verbose log of the server, and the id of the key on its disk.
+    assert!(places_with("TRACE").contains(&"dev/dev.log"));
+    assert!(places_with(&id).contains(&"dev/ACCESS"));
+    assert_eq!(places_with(&secret), Vec::<&str>::new());
+    assert_eq!(places_with(of_administrator), Vec::<&str>::new());
+}
+
+/// Both checks share one system, because starting and securing it takes most of the time.
 #[test]
-fn a_certificate_in_a_variable_has_priority_over_the_key_of_the_profile() {
-    let system = System::up();
-    system.ok(["security", "on"]);
+fn a_certificate_in_a_variable_has_priority_and_secrets_of_keys_appear_nowhere() {
+    let system = System::new();
+    // The server inherits the level of the log.
+    verbosely(&system, 0, "dev up --port 0", &[]);
+    let turned_on = verbosely(&system, 0, "security on", &[]);
     system.ok(["user", "add", "alice"]);
     until_it_says(&system, "cert issue alice", "alice.pem");
     let mut whoami = system.command(["whoami"]);
     whoami.env("DFSCTL_CERTIFICATE", system.path("alice.pem"));
     let ended = whoami.output().expect("it runs");
     assert!(ended.stdout.starts_with(b"alice "), "{ended:?}");
+    assert_secrets_appear_nowhere(&system, turned_on);
 }
