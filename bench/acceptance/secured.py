@@ -11,6 +11,7 @@ first, by the steps of deploy/docs/security.md, while clients are connected. No 
   files      An ordinary user copies and removes trees with read-only entries, and is refused the files of another user.
   planted    Strings in names and contents are neither in the traffic nor in the files of units and sequencers. The
              traffic passes relays of this script. A cluster without TLS and encryption proves that the search finds them.
+             The secret of an access key is not in the traffic, the logs or any file of a node.
   strangers  Wrong, used and expired join tokens, and the certificates of another cluster, are refused with their reasons.
 
 No command can replay a capability. The tests `a_capability_serves_one_user_for_its_extents_until_it_expires`
@@ -298,6 +299,22 @@ def search(cluster, strings):
     return {f"{recorded:,} bytes of traffic": set().union(*map(found_in, streams)), " and ".join(counts): on_disks}
 
 
+def search_secret(cluster, user):
+    """Searches a stopped cluster for the secret of the access key of this user."""
+    def files_with(text, paths):
+        return [str(path.relative_to(cluster.work)) for path in paths if text in path.read_bytes()]
+
+    key, secret = (user.environment[name].encode() for name in ("DFSCTL_ACCESS_KEY", "DFSCTL_SECRET_KEY"))
+    files = [path for node in cluster.nodes for path in node.directory.rglob("*") if path.is_file()]
+    # The file ACCESS has the ids of keys in clear, which proves that the search works.
+    assert any(key in path.read_bytes() for path in files), "no file of a node has the id of the key"
+    captured = any(secret in stream for relay in cluster.relays for stream in relay.streams)
+    promise(not captured, "the secret of an access key is not in the traffic")
+    for where, paths in (("logs", [node.log for node in cluster.nodes]), ("files", files)):
+        found = files_with(secret, paths)
+        promise(not found, f"it is in {len(found)} of {len(paths)} {where} of the nodes {', '.join(found)}".rstrip())
+
+
 def planted(dfsctl, work):
     print("planted strings are searched")
     kinds = ("name of a directory", "name of a file", "contents of a small file", "contents of a large file")
@@ -311,9 +328,11 @@ def planted(dfsctl, work):
         hidden.connect()
         hidden.secure()
         hidden.add_user("alice")
-        plant(hidden, hidden.with_new_key("alice"), strings)
+        alice = hidden.with_new_key("alice")
+        plant(hidden, alice, strings)
         for where, found in search(hidden, strings).items():
             promise(not found, f"with security, {len(found)} of {len(kinds)} are in {where} {', '.join(sorted(found))}".rstrip())
+        search_secret(hidden, alice)
 
 
 def new_unit(cluster, name):
