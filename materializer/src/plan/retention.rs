@@ -3,7 +3,7 @@
 use crate::read::{moment_of, resolve_time};
 use crate::state::keys::{self, letter};
 use crate::state::walk::store_failed;
-use crate::state::{copying, floor, log_bytes};
+use crate::state::{bytes_before, copying, floor, log_bytes};
 use crate::view::{Keyspace, Read, Snapshot, ViewError};
 use dfs_wire::Refusal;
 
@@ -76,10 +76,4 @@ fn by_bytes(folded: &Snapshot, bytes: u64, known: u64) -> Result<Option<u64>, Vi
         next = Some(keys::last_number(&key));
     }
     Ok(next)
-}
-
-/// Returns the bytes of the log before a log time. Rows of an older build contain 0.
-fn bytes_before(row: &[u8]) -> u64 {
-    let bytes = row.get(8..).and_then(|bytes| bytes.first_chunk().copied());
-    bytes.map_or(0, u64::from_le_bytes)
 }

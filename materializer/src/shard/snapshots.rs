@@ -3,6 +3,8 @@ use super::requests::OpId;
 use crate::state;
 use crate::view::{Snapshot, ViewError};
 use dfs_wire::{Code, v1};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 /// The wait after a snapshot that failed, because storing all its extents again is expensive.
 const RETRY_US: u64 = 5_000_000;
@@ -13,10 +15,13 @@ const REST_MAX_US: u64 = 300_000_000;
 const ROOM_EVERY_US: u64 = 1_000_000;
 /// If less of the log can be trimmed, it is not worth taking two snapshots.
 const FREED_BYTES_MIN: u64 = 4 << 20;
+/// The wait before a snapshot for the trim. The store first deletes its rows below the floor in the background, and an
+/// earlier snapshot would keep them.
+const TRIM_WAIT_US: u64 = 60_000_000;
 
 /// When the primary takes a snapshot: after this many records or bytes of the log since the last snapshot, whichever
 /// limit is reached first. But the log since the last snapshot must be at least as large as that snapshot. 0 means
-/// that the limit does not apply.
+/// that the limit does not apply. If `every_bytes` is 0, the size of the log below the floor does not matter either.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotPolicy {
     pub every_records: u64,
@@ -63,6 +68,10 @@ pub(crate) struct Snapshots {
     began_us: u64,
     /// When the free space of the units was last checked.
     room_seen_us: Option<u64>,
+    /// Since when the log below the floor has been worth a snapshot.
+    trim_due_us: Option<u64>,
+    /// The bytes of the log up to each snapshot, by its LSN. The store forgets them when the floor passes that LSN.
+    log_bytes_at: BTreeMap<u64, u64>,
 }
 
 impl Snapshots {
@@ -106,7 +115,9 @@ impl Snapshots {
         let looks = may && seen_us.is_none_or(|at_us| now_us - at_us >= ROOM_EVERY_US);
         // The list of an old snapshot names units that have left (FOLD-B9).
         let is_old = looks && state::old_snapshots(folded, known)? > 0;
-        let is_due = is_due || is_old;
+        let is_for_trim =
+            looks && policy.every_bytes > 0 && self.is_due_for_trim(known, folded, now_us)?;
+        let is_due = is_due || is_old || is_for_trim;
         let is_full = (is_due || is_asked || looks) && are_units_full();
         let frees = match is_full {
             true if is_asked => Some(u64::MAX),
@@ -120,6 +131,10 @@ impl Snapshots {
         if takes {
             (self.is_under_way, self.began_us) = (true, now_us);
             self.bytes_at_begin = self.bytes_since;
+            self.trim_due_us = None;
+            self.log_bytes_at
+                .retain(|at, _| known.iter().any(|it| it.lsn == *at));
+            self.log_bytes_at.insert(lsn, state::log_bytes(folded)?);
         }
         Ok(takes.then_some(Due::Take { frees }))
     }
@@ -137,6 +152,47 @@ impl Snapshots {
         let due = reached(lsn.saturating_sub(last_lsn), policy.every_records)
             || reached(self.bytes_since, policy.every_bytes);
         due && self.bytes_since >= last_bytes
+    }
+
+    /// Returns whether a snapshot is due because too much log is kept below the floor (FOLD-X2). After two snapshots
+    /// there is none, and their own records are far too small to cause the next one.
+    fn is_due_for_trim(
+        &mut self,
+        known: &[v1::SnapshotTaken],
+        folded: &Snapshot,
+        now_us: u64,
+    ) -> Result<bool, ViewError> {
+        let last_bytes = known.last().map_or(0, |newest| newest.bytes);
+        // Half is enough, because the last snapshot may still contain the files that were deleted.
+        if self.kept_below_floor(known, folded)? < FREED_BYTES_MIN.max(last_bytes / 2) {
+            self.trim_due_us = None;
+            return Ok(false);
+        }
+        let since_us = *self.trim_due_us.get_or_insert(now_us);
+        Ok(now_us - since_us >= TRIM_WAIT_US)
+    }
+
+    /// Returns the bytes of the log between the trim point and the floor.
+    fn kept_below_floor(
+        &mut self,
+        known: &[v1::SnapshotTaken],
+        folded: &Snapshot,
+    ) -> Result<u64, ViewError> {
+        let (from, floor) = (kept_from(known), state::floor(folded)?);
+        // A new primary did not take these snapshots itself.
+        for taken in known.iter().filter(|taken| taken.lsn >= floor) {
+            if let Entry::Vacant(entry) = self.log_bytes_at.entry(taken.lsn) {
+                entry.insert(state::log_bytes_before(folded, taken.lsn)?);
+            }
+        }
+        if floor <= from {
+            return Ok(0);
+        }
+        let below_floor = state::log_bytes_before(folded, floor)?;
+        Ok(match self.log_bytes_at.get(&from) {
+            Some(trimmed) => below_floor.saturating_sub(*trimmed),
+            None => share(below_floor, floor - from, floor),
+        })
     }
 
     /// Returns whether the sequencer knows this snapshot and the one before, and no longer names an older one.
@@ -171,23 +227,144 @@ impl Snapshots {
 
 /// Estimates how many bytes of the log can be trimmed after two more snapshots. Returns `None` if it is not worth it.
 fn frees(folded: &Snapshot, known: &[v1::SnapshotTaken]) -> Result<Option<u64>, ViewError> {
-    // The log is kept from the second-newest snapshot on. While there are fewer than two snapshots, the whole log is
-    // kept.
-    let kept_from = match known {
+    let (last, all_bytes) = (folded.stamp.lsn.max(1), state::log_bytes(folded)?);
+    let bytes = share(all_bytes, last.saturating_sub(kept_from(known)), last);
+    Ok((bytes >= FREED_BYTES_MIN).then_some(bytes))
+}
+
+/// Returns the trim point, which is the second-newest snapshot. While there are fewer than two snapshots, the whole
+/// log is kept.
+fn kept_from(known: &[v1::SnapshotTaken]) -> u64 {
+    match known {
         [older, _] => older.lsn,
         _ => 0,
-    };
-    let (last, all_bytes) = (folded.stamp.lsn.max(1), state::log_bytes(folded)?);
-    let kept = u128::from(last.saturating_sub(kept_from));
-    let bytes = u128::from(all_bytes) * kept / u128::from(last);
-    let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-    Ok((bytes >= FREED_BYTES_MIN).then_some(bytes))
+    }
+}
+
+/// Estimates the bytes of some records, as if all records had the same size.
+fn share(all_bytes: u64, records: u64, all_records: u64) -> u64 {
+    let bytes = u128::from(all_bytes) * u128::from(records) / u128::from(all_records);
+    u64::try_from(bytes).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::alone::{Alone, make};
+    use crate::alone::{Alone, inline, make, put};
+    use crate::plan::control;
+
+    /// This many writes make a little more log than [`FREED_BYTES_MIN`].
+    const MANY_WRITES: usize = 1100;
+
+    /// A primary whose snapshots succeed at once.
+    struct Primary {
+        alone: Alone,
+        snapshots: Snapshots,
+        known: Vec<v1::SnapshotTaken>,
+        snapshot_bytes: u64,
+        now_us: u64,
+    }
+
+    impl Primary {
+        fn new(snapshot_bytes: u64) -> Primary {
+            Primary {
+                alone: Alone::new(),
+                snapshots: Snapshots::default(),
+                known: Vec::new(),
+                snapshot_bytes,
+                now_us: 0,
+            }
+        }
+
+        fn write(&mut self, times: usize) {
+            // Frames are compressed, so the bytes must look random.
+            let mut bytes = [0; 4000];
+            blake3::Hasher::new().finalize_xof().fill(&mut bytes);
+            for _ in 0..times {
+                self.alone.act(put("f", inline(&bytes))).unwrap();
+            }
+        }
+
+        /// Moves the floor to the end of the log, and returns it.
+        fn forget_history(&mut self) -> u64 {
+            let floor = self.alone.snapshot().stamp.lsn;
+            let moved = control::floor_moved(&self.alone.context(), floor);
+            self.alone.fly(moved);
+            self.alone.land_all();
+            floor
+        }
+
+        /// Returns the number of snapshots that are taken in this time.
+        fn idle(&mut self, seconds: u64) -> usize {
+            let (policy, mut count) = (SnapshotPolicy::default(), 0);
+            for _ in 0..seconds {
+                self.now_us += 1_000_000;
+                let (known, folded) = (&self.known, self.alone.snapshot());
+                let due = self
+                    .snapshots
+                    .look(&policy, known, folded, self.now_us, || false);
+                match due.unwrap() {
+                    Some(Due::Take { .. }) => {
+                        self.take();
+                        count += 1;
+                    }
+                    Some(Due::Register(taken)) => self.snapshots.registered(taken.lsn),
+                    None => {}
+                }
+            }
+            count
+        }
+
+        fn take(&mut self) {
+            let lsn = self.alone.snapshot().stamp.lsn;
+            self.known.push(v1::SnapshotTaken {
+                lsn,
+                bytes: self.snapshot_bytes,
+                ..v1::SnapshotTaken::default()
+            });
+            if self.known.len() > 2 {
+                self.known.remove(0);
+            }
+            // The tick stands for the records of the snapshot.
+            let tick = control::tick(&self.alone.context());
+            self.alone.fly(tick);
+            self.alone.land_all();
+            self.snapshots.taken(lsn);
+        }
+    }
+
+    #[test]
+    fn an_idle_primary_takes_the_two_snapshots_that_trim_the_log_below_the_floor() {
+        let mut primary = Primary::new(1000);
+        primary.write(MANY_WRITES);
+        assert_eq!(primary.idle(300), 0, "the retention has not passed");
+        let floor = primary.forget_history();
+        assert_eq!(primary.idle(30), 0, "the store deletes its old rows first");
+        assert_eq!(primary.idle(300), 2);
+        assert!(kept_from(&primary.known) >= floor);
+
+        primary.write(10);
+        primary.forget_history();
+        assert_eq!(primary.idle(300), 0, "there is too little new log");
+        primary.snapshots = Snapshots::default();
+        assert_eq!(primary.idle(300), 0, "also for a new primary");
+        primary.write(MANY_WRITES);
+        primary.forget_history();
+        assert_eq!(primary.idle(300), 2);
+    }
+
+    #[test]
+    fn a_large_state_is_not_written_again_for_little_log() {
+        let mut primary = Primary::new(4 * FREED_BYTES_MIN);
+        primary.take();
+        primary.take();
+        primary.write(MANY_WRITES);
+        primary.forget_history();
+        assert_eq!(primary.idle(300), 0);
+        primary.write(MANY_WRITES);
+        primary.forget_history();
+        assert_eq!(primary.idle(300), 2);
+    }
 
     /// Otherwise the sequencer would continue to name the snapshot before it, whose extents are deleted.
     #[test]

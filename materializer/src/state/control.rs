@@ -98,6 +98,20 @@ pub(crate) fn log_bytes(read: &dyn Read) -> Result<u64, ViewError> {
     Ok(bytes.map_or(0, u64::from_le_bytes))
 }
 
+/// Returns the bytes of the log before the log time of an LSN, which must not be below the floor.
+pub(crate) fn log_bytes_before(read: &dyn Read, lsn: u64) -> Result<u64, ViewError> {
+    let (from, _) = keys::all(letter::TIME_OF);
+    let above = keys::control(letter::TIME_OF, &[lsn + 1]);
+    let found = read.last(Keyspace::Control, &from, &above)?;
+    Ok(found.map_or(0, |(_, row)| bytes_before(&row)))
+}
+
+/// Returns the bytes of the log before a log time, from its row in the index. Rows of an older build contain 0.
+pub(crate) fn bytes_before(row: &[u8]) -> u64 {
+    let bytes = row.get(8..).and_then(|bytes| bytes.first_chunk().copied());
+    bytes.map_or(0, u64::from_le_bytes)
+}
+
 /// The range of LSNs in which all void frames are recorded.
 pub(crate) struct VoidsNoted {
     pub(crate) from_lsn: u64,
