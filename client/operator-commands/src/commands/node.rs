@@ -3,6 +3,7 @@ mod add;
 pub(super) mod asked;
 mod drain;
 mod list;
+mod missing_units;
 pub(super) mod named;
 mod refusals;
 mod remove;
@@ -62,6 +63,9 @@ Examples:
         after_help = "The unit gets no new data, and other units copy its part of the log and its files. \
             Readers and writers are not affected. The drain continues if this command is interrupted; run it \
             again to see the progress. After the drain you can remove the unit and switch off its machine.
+
+The command is refused if fewer units would remain than a policy needs, such as nine for rs-6-3. With \
+            --no-wait it only prints a warning, and the drain ends after you have added the missing units.
 
 Examples:
   dfsctl node drain unit/3

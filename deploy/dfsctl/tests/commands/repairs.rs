@@ -81,6 +81,30 @@ fn files_get_whole_after_a_disk_is_lost_and_after_a_machine_is() {
 }
 
 #[test]
+fn a_drain_that_leaves_too_few_units_for_a_policy_names_the_missing_ones() {
+    let mut host = with_files(&UNITS[..3]);
+    let unit = host.unit("two");
+    let drain = ["node", "drain", &unit];
+    let with = |flag| drain.into_iter().chain([flag]);
+    let names_them = |output: &str| {
+        let advice = "Start 1 more log unit: dfsctl serve unit";
+        assert!(output.contains("rs-2-1 needs 3 units"), "{output}");
+        assert!(output.contains(advice), "{output}");
+    };
+    names_them(&host.system.refused(11, with("--dry-run")));
+    names_them(&host.system.refused(11, drain));
+    let shown = host.system.ok(["node", "get", &unit]);
+    assert!(!shown.contains("draining"), "{shown}");
+
+    let warned = host.system.run(with("--no-wait"));
+    assert_eq!(warned.code, 0, "{warned:?}");
+    names_them(&warned.stderr);
+    host.units(&["four"]);
+    let output = host.system.ok(drain);
+    assert!(output.contains("it can be removed"), "{output}");
+}
+
+#[test]
 fn a_drain_moves_files_and_then_the_machine_may_be_switched_off() {
     let mut host = with_files(&UNITS);
     let unit = host.unit("two");

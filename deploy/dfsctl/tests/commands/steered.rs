@@ -63,17 +63,24 @@ fn a_command_that_waits_does_not_begin_a_cancelled_drain_again() {
     let system = System::new();
     system.ok(["dev", "up", "--port", "0", "--units", "4"]);
     let file = system.write("file", noise(300_000)).display().to_string();
-    // No other unit can take these copies, so the drain cannot end.
-    system.ok(["put", "--ec", "replicated-4", &file, "/file"]);
-    let mut waiting = system.command(["node", "drain", "unit/2"]);
+    system.ok(["put", &file, "/file"]);
+    let located = system.ok(["block", "locate", "/file", "-o", "json"]);
+    let located: Value = serde_json::from_str(&located).expect("JSON");
+    let id = &located["items"][0]["unit"];
+    let (unit, job) = (&*format!("unit/{id}"), format!("job/drain-unit-{id}"));
+    // The pause outlasts the first drain, so the second one cannot end.
+    system.ok(["node", "drain", unit, "--no-wait"]);
+    system.ok(["job", "pause", &job]);
+    system.ok(["job", "cancel", &job]);
+    let mut waiting = system.command(["node", "drain", unit]);
     waiting.stdout(Stdio::piped()).stderr(Stdio::piped());
     let waiting = waiting.spawn().expect("it runs");
-    until(&system, &["node", "get", "unit/2"], "draining");
-    system.ok(["job", "cancel", "job/drain-unit-2"]);
+    until(&system, &["node", "get", unit], "draining");
+    system.ok(["job", "cancel", &job]);
     let ended = Ended::of(waiting.wait_with_output().expect("it ends"));
     assert_eq!(ended.code, 4, "{ended:?}");
-    let what = "the drain of unit/2 was cancelled";
-    assert!(ended.stderr.contains(what), "{ended:?}");
-    let unit = system.ok(["node", "get", "unit/2"]);
-    assert!(unit.contains("active"), "{unit}");
+    let what = format!("the drain of {unit} was cancelled");
+    assert!(ended.stderr.contains(&what), "{ended:?}");
+    let shown = system.ok(["node", "get", unit]);
+    assert!(shown.contains("active"), "{shown}");
 }

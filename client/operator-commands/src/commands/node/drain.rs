@@ -1,6 +1,6 @@
 //! `dfsctl node drain`: moves the log and the files of a unit to other units.
 use super::asked::Group;
-use super::{named, refusals};
+use super::{missing_units, named, refusals};
 use crate::following::{Late, Look, Pace, follow};
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
@@ -48,6 +48,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         call.output
             .result("NodeDrained", lsn, fields, name.as_bytes(), &line)
     };
+    check_policies(call, &group, &args).await?;
     if call.options.dry_run {
         let is = match args.undo {
             true => "would get new data again",
@@ -91,6 +92,23 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     });
     let progress = ended.await?;
     done(&format!("is drained{}", extents(&progress)), &progress)
+}
+
+/// Refuses to wait for a drain that cannot end. With `--no-wait` it only warns, because the caller may add units next.
+async fn check_policies(call: &Call, group: &Group<'_>, args: &Args) -> Outcome {
+    if args.undo {
+        return Ok(());
+    }
+    match missing_units::refusal(call, group, args.unit).await {
+        Some(refusal) if args.no_wait => {
+            let (what, why, advice) = (refusal.what, refusal.why, refusal.advice);
+            let warning = format!("warning: {what}: {why}\n  do: {advice}");
+            call.messages.note(&warning);
+            Ok(())
+        }
+        Some(refusal) => Err(refusal),
+        None => Ok(()),
+    }
 }
 
 /// Describes how far the drain has come. `files` has the smallest number of files so far.
