@@ -59,6 +59,10 @@ impl Client {
         });
         let key = text_variable("DFSCTL_ACCESS_KEY").zip(text_variable("DFSCTL_SECRET_KEY"));
         let config = FsConfig {
+            // As `dfsctl` sends them. An empty name and the id 0 would take no space in messages and rows.
+            actor: "alice".to_owned(),
+            uid: 1000,
+            gid: 1000,
             tls,
             credentials: key.map(|(id, secret)| Credentials::AccessKey { id, secret }),
             ..FsConfig::default()
