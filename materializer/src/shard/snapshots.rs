@@ -18,6 +18,9 @@ const FREED_BYTES_MIN: u64 = 4 << 20;
 /// The wait before a snapshot for the trim. The store first deletes its rows below the floor in the background, and an
 /// earlier snapshot would keep them.
 const TRIM_WAIT_US: u64 = 60_000_000;
+/// The wait begins again when the log has grown by this much, because ordinary snapshots trim a busy log. The records
+/// that an idle cluster writes in that time are much smaller.
+const QUIET_BYTES_MAX: u64 = 256 << 10;
 
 /// When the primary takes a snapshot: after this many records or bytes of the log since the last snapshot, whichever
 /// limit is reached first. But the log since the last snapshot must be at least as large as that snapshot. 0 means
@@ -53,6 +56,13 @@ pub(crate) enum Due {
     Register(v1::SnapshotTaken),
 }
 
+/// The beginning of the wait before a snapshot for the trim.
+#[derive(Clone, Copy)]
+struct TrimWait {
+    since_us: u64,
+    log_bytes: u64,
+}
+
 /// The snapshots of a primary.
 #[derive(Default)]
 pub(crate) struct Snapshots {
@@ -68,8 +78,8 @@ pub(crate) struct Snapshots {
     began_us: u64,
     /// When the free space of the units was last checked.
     room_seen_us: Option<u64>,
-    /// Since when the log below the floor has been worth a snapshot.
-    trim_due_us: Option<u64>,
+    /// Set while the log below the floor is worth a snapshot.
+    trim_wait: Option<TrimWait>,
     /// The bytes of the log up to each snapshot, by its LSN. The store forgets them when the floor passes that LSN.
     log_bytes_at: BTreeMap<u64, u64>,
 }
@@ -131,7 +141,7 @@ impl Snapshots {
         if takes {
             (self.is_under_way, self.began_us) = (true, now_us);
             self.bytes_at_begin = self.bytes_since;
-            self.trim_due_us = None;
+            self.trim_wait = None;
             self.log_bytes_at
                 .retain(|at, _| known.iter().any(|it| it.lsn == *at));
             self.log_bytes_at.insert(lsn, state::log_bytes(folded)?);
@@ -154,22 +164,31 @@ impl Snapshots {
         due && self.bytes_since >= last_bytes
     }
 
-    /// Returns whether a snapshot is due because too much log is kept below the floor (FOLD-X2). After two snapshots
-    /// there is none, and their own records are far too small to cause the next one.
+    /// Returns whether a snapshot is due because a quiet log keeps too much below the floor (FOLD-X2). After two
+    /// snapshots that log is trimmed, and their own records are far too small to cause the next one.
     fn is_due_for_trim(
         &mut self,
         known: &[v1::SnapshotTaken],
         folded: &Snapshot,
         now_us: u64,
     ) -> Result<bool, ViewError> {
-        let last_bytes = known.last().map_or(0, |newest| newest.bytes);
+        let (last_lsn, last_bytes) = known.last().map_or((0, 0), |it| (it.lsn, it.bytes));
         // Half is enough, because the last snapshot may still contain the files that were deleted.
-        if self.kept_below_floor(known, folded)? < FREED_BYTES_MIN.max(last_bytes / 2) {
-            self.trim_due_us = None;
+        let is_worth = self.kept_below_floor(known, folded)? >= FREED_BYTES_MIN.max(last_bytes / 2);
+        // The next snapshot makes the last one the trim point, and the trim does not stop at the floor. Readers such as
+        // `dfsctl audit` need the log above the floor.
+        if !is_worth || last_lsn > state::floor(folded)? {
+            self.trim_wait = None;
             return Ok(false);
         }
-        let since_us = *self.trim_due_us.get_or_insert(now_us);
-        Ok(now_us - since_us >= TRIM_WAIT_US)
+        let log_bytes = state::log_bytes(folded)?;
+        let is_quiet = |wait: &TrimWait| log_bytes < wait.log_bytes + QUIET_BYTES_MAX;
+        let wait = self.trim_wait.filter(is_quiet).unwrap_or(TrimWait {
+            since_us: now_us,
+            log_bytes,
+        });
+        self.trim_wait = Some(wait);
+        Ok(now_us - wait.since_us >= TRIM_WAIT_US)
     }
 
     /// Returns the bytes of the log between the trim point and the floor.
@@ -340,7 +359,10 @@ mod tests {
         assert_eq!(primary.idle(300), 0, "the retention has not passed");
         let floor = primary.forget_history();
         assert_eq!(primary.idle(30), 0, "the store deletes its old rows first");
-        assert_eq!(primary.idle(300), 2);
+        assert_eq!(primary.idle(300), 1);
+        // The floor passes the first snapshot.
+        primary.forget_history();
+        assert_eq!(primary.idle(300), 1);
         assert!(kept_from(&primary.known) >= floor);
 
         primary.write(10);
@@ -350,7 +372,37 @@ mod tests {
         assert_eq!(primary.idle(300), 0, "also for a new primary");
         primary.write(MANY_WRITES);
         primary.forget_history();
-        assert_eq!(primary.idle(300), 2);
+        assert_eq!(primary.idle(300), 1);
+    }
+
+    #[test]
+    fn snapshots_for_the_trim_keep_the_log_above_the_floor() {
+        let mut primary = Primary::new(1000);
+        primary.write(MANY_WRITES);
+        let floor = primary.forget_history();
+        primary.write(10);
+        assert_eq!(primary.idle(300), 1, "a second one would trim the writes");
+        assert!(kept_from(&primary.known) <= floor);
+        primary.snapshots = Snapshots::default();
+        assert_eq!(primary.idle(300), 0, "also for a new primary");
+
+        let later = primary.forget_history();
+        primary.write(10);
+        assert_eq!(primary.idle(300), 1);
+        assert!((floor..=later).contains(&kept_from(&primary.known)));
+    }
+
+    #[test]
+    fn a_busy_primary_takes_no_snapshot_for_the_trim() {
+        let mut primary = Primary::new(1000);
+        primary.write(MANY_WRITES);
+        for _ in 0..5 {
+            // These writes make more log than `QUIET_BYTES_MAX`.
+            primary.write(100);
+            primary.forget_history();
+            assert_eq!(primary.idle(30), 0);
+        }
+        assert_eq!(primary.idle(300), 1);
     }
 
     #[test]
@@ -363,7 +415,7 @@ mod tests {
         assert_eq!(primary.idle(300), 0);
         primary.write(MANY_WRITES);
         primary.forget_history();
-        assert_eq!(primary.idle(300), 2);
+        assert_eq!(primary.idle(300), 1);
     }
 
     /// Otherwise the sequencer would continue to name the snapshot before it, whose extents are deleted.

@@ -19,9 +19,9 @@ use std::ffi::OsString;
 #[derive(clap::Args, Debug)]
 #[command(
     args_conflicts_with_subcommands = true,
-    after_help = "Changes come from the log, so they are known for as long as the retention keeps them. Paths are \
-        shown as they were at that moment. The oldest row comes first. The proof `claimed` means that nobody has \
-        verified the name.
+    after_help = "Changes come from the log, so they are known at most for the retention; on a busy cluster, \
+        snapshots can trim the log earlier. Paths are shown as they were at that moment. The oldest row comes \
+        first. The proof `claimed` means that nobody has verified the name.
 
 Examples:
   dfsctl audit --since 1h

@@ -355,7 +355,7 @@ pub const KEYS: &[Key] = &[
         unit: "MiB of log",
         default: "",
         example: "1024",
-        what: "A materializer takes a snapshot after this much log, if that comes first; 0: the size does not matter.",
+        what: "A materializer takes a snapshot after this much log, if that comes first; 0: never by size, nor to trim an idle log.",
         why: "A new materializer applies the log since the last snapshot, so this limits the time of its start.",
         get: |c| Some(((c.snapshots.policy().every_bytes >> 20) as i64).into()),
     },
