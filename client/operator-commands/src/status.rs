@@ -1,8 +1,9 @@
 //! Shows the state of a cluster on one screen: health in one word, members, capacity, running repairs, and problems
 //! that need a person.
 //!
-//! - `gather.rs`, `losses.rs`: ask the members; `problems.rs`, `repairs.rs`, `health.rs`: judge the answers (pure)
+//! - `gather.rs`, `losses.rs`: ask the members; `problems.rs`, `repairs.rs`, `drains.rs`, `health.rs`: judge the answers (pure)
 //! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`: parts of the screen; `json.rs`: the same in raw numbers
+pub(crate) mod drains;
 mod formats;
 pub(crate) mod gather;
 mod health;

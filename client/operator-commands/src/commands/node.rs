@@ -64,8 +64,9 @@ Examples:
             Readers and writers are not affected. The drain continues if this command is interrupted; run it \
             again to see the progress. After the drain you can remove the unit and switch off its machine.
 
-The command is refused if fewer units would remain than a policy needs, such as nine for rs-6-3. With \
-            --no-wait it only prints a warning, and the drain ends after you have added the missing units.
+If the primary answers, the command is refused if fewer units would remain than a policy needs, such as nine \
+            for rs-6-3. The groups of such a policy count even when they hold no files any more. With --no-wait \
+            the command only prints a warning, and the drain ends after you have added the missing units.
 
 Examples:
   dfsctl node drain unit/3

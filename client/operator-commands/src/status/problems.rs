@@ -18,7 +18,7 @@ mod room;
 mod sequencers;
 mod starting;
 
-use super::Seen;
+use super::{Seen, drains};
 use dfs_cli::figures;
 use dfs_wire::roles::RoleName;
 use dfs_wire::{Code, Refusal, v1};
@@ -283,14 +283,14 @@ pub(super) enum Drain {
     Begun,
 }
 
-/// Returns whether enough Active units would remain for a stripe.
+/// Returns whether enough Active units would remain for a stripe, and for each group of this unit.
 fn can_do_without(seen: &Seen, unit: u64) -> bool {
     let others = seen.status.units.iter().map(|(other, _)| other);
     let others = others.filter(|other| other.unit_id != unit);
     let active = others.filter(|other| other.state() == v1::UnitState::Active);
     let stripes = seen.status.sequencer.stripes.iter().filter(|it| !it.closed);
     let needed = stripes.map(|stripe| stripe.units.len()).max().unwrap_or(1);
-    active.count() >= needed
+    active.count() >= needed && drains::shortage(seen, unit).is_none()
 }
 
 /// Reports damaged file data on this unit. Other units of the group have the data.

@@ -1,4 +1,5 @@
 //! Tests the advice of `status` in states with special causes: a new log, a refused unit, no unit, a replaced primary.
+use super::super::drains::shortage;
 use super::super::gather::Unheard;
 use super::super::problems::problems;
 use super::super::{Health, Seen, health, to_json, to_text};
@@ -579,6 +580,45 @@ fn units_that_are_away_are_named_with_what_may_still_fail() {
         let unit = units.find(|(unit, _)| unit.unit_id == away);
         unit.unwrap().0.live = false;
         assert!(whats(&seen).contains(&what.into()), "{:?}", whats(&seen));
+    }
+}
+
+/// Returns a cluster with the units 7 to 11 in a group of `rs-3-2`, and further units up to `count`.
+fn with_wide_group(count: u64) -> Seen {
+    let mut seen = seen();
+    with_units(&mut seen, count);
+    let answer = seen.status.materializers[0].1.as_mut().unwrap();
+    answer.formats = Some(v1::Formats {
+        in_force: 5,
+        ..Default::default()
+    });
+    answer.groups.push(v1::Group {
+        group: 4,
+        redundancy: v1::Redundancy::by_name("rs-3-2").ok(),
+        unit_ids: vec![7, 8, 9, 10, 11],
+        ..Default::default()
+    });
+    seen
+}
+
+#[test]
+fn the_widest_group_of_a_unit_decides_whether_it_can_be_drained() {
+    let mut seen = with_wide_group(6);
+    assert!(shortage(&seen, 7).is_none(), "five would remain");
+    seen.status.units[1].0.set_state(v1::UnitState::Draining);
+    let short = shortage(&seen, 7).unwrap();
+    assert_eq!((short.group.group, short.others), (4, 4));
+    assert!(shortage(&seen, 8).is_none(), "it is already draining");
+    assert!(shortage(&seen, 12).is_none(), "it is not in that group");
+}
+
+#[test]
+fn a_drain_that_would_be_refused_is_advised_only_after_another_unit() {
+    for (count, advice) in [(5, "so start a log unit"), (6, "so drain the unit")] {
+        let mut seen = with_wide_group(count);
+        seen.status.units[0].1.as_mut().unwrap().damaged_extents = 2;
+        let found = problems(&seen);
+        assert!(found.iter().any(|it| it.act.contains(advice)), "{found:?}");
     }
 }
 

@@ -92,7 +92,10 @@ fn a_drain_that_leaves_too_few_units_for_a_policy_names_the_missing_ones() {
         assert!(output.contains(advice), "{output}");
     };
     names_them(&host.system.refused(11, with("--dry-run")));
-    names_them(&host.system.refused(11, drain));
+    let refused = host.system.refused(11, drain);
+    names_them(&refused);
+    let urgent = format!("dfsctl node drain {unit} --no-wait");
+    assert!(refused.contains(&urgent), "{refused}");
     let shown = host.system.ok(["node", "get", &unit]);
     assert!(!shown.contains("draining"), "{shown}");
 

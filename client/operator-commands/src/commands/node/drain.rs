@@ -106,7 +106,14 @@ async fn check_policies(call: &Call, group: &Group<'_>, args: &Args) -> Outcome 
             call.messages.note(&warning);
             Ok(())
         }
-        Some(refusal) => Err(refusal),
+        Some(refusal) => {
+            let advice = format!(
+                "{}. If it is urgent, move the log and new writes away now: dfsctl node drain unit/{} --no-wait; \
+                 while units are missing, new files with this policy get less redundancy or are refused",
+                refusal.advice, args.unit
+            );
+            Err(Failure { advice, ..refusal })
+        }
         None => Ok(()),
     }
 }
