@@ -16,6 +16,7 @@ mod unit_loss;
 mod watch;
 
 use crate::admin::group_status::View;
+use crate::raft::changes::ChangeError;
 use crate::raft::{Group, LogId, Membership, Types};
 use crate::role::SequencerRole;
 use dfs_rpc::caller::Caller;
@@ -186,7 +187,12 @@ impl SequencerRole {
         let changed = self
             .inside(async move { Ok(standing.changes.make(&group, at, change).await) })
             .await?;
-        let index = changed.map_err(|e| self.unchanged(what, *e))?;
+        let index = changed.map_err(|e| match e {
+            ChangeError::Raft(e) => self.unchanged(what, *e),
+            ChangeError::Interrupted => {
+                Refusal::new(Code::TimedOut, what, e.to_string()).primary(self.leader_address())
+            }
+        })?;
         index.ok_or_else(|| busy(what))
     }
 

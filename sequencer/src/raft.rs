@@ -1,7 +1,7 @@
 //! The Raft group that keeps the order: openraft with its journal, its snapshots, its clock and its tasks.
 pub(crate) mod addresses;
 mod campaign;
-mod changes;
+pub(crate) mod changes;
 mod exclusion;
 pub(crate) mod formats;
 pub(crate) mod heartbeats;

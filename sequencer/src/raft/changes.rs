@@ -5,6 +5,7 @@ use crate::raft::{Group, LogId, Types};
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use openraft::{BasicNode, ChangeMembers};
+use std::fmt;
 use tokio::sync::{Mutex, Notify, oneshot};
 
 /// The only way in which a running voter changes the membership.
@@ -17,6 +18,25 @@ pub(crate) struct Changes {
     pub(crate) failed: Notify,
 }
 
+/// The failure of a change.
+pub(crate) enum ChangeError {
+    /// The error of openraft describes the outcome of the whole change.
+    Raft(Box<RaftError<Types, ClientWriteError<Types>>>),
+    /// The first step may have been made, and then the leader finishes the change.
+    Interrupted,
+}
+
+impl fmt::Display for ChangeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ChangeError::Raft(e) => write!(f, "{e}"),
+            ChangeError::Interrupted => {
+                f.write_str("the change was interrupted, and the leader may still finish it")
+            }
+        }
+    }
+}
+
 impl Changes {
     /// Makes a change that was decided for the membership in entry `at`, and returns the index of its last entry.
     /// Returns `None` and changes nothing if another change is under way, or was made since the decision.
@@ -25,11 +45,13 @@ impl Changes {
         group: &Group,
         at: Option<LogId>,
         change: ChangeMembers<u64, BasicNode>,
-    ) -> Result<Option<u64>, Box<RaftError<Types, ClientWriteError<Types>>>> {
+    ) -> Result<Option<u64>, ChangeError> {
         let Ok(_running) = self.running.try_lock() else {
             return Ok(None);
         };
-        if overlaps(group, at).await {
+        // If the group has stopped, the change reports the reason.
+        let before = memberships(group).await;
+        if before.is_some_and(|it| it.newest != at || it.committed != at) {
             return Ok(None);
         }
         let only = Precondition::LastMembershipLogId {
@@ -40,22 +62,33 @@ impl Changes {
             Ok(written) => Ok(Some(written.log_id.index)),
             Err(e) => {
                 self.failed.notify_one();
-                Err(Box::new(e))
+                let after = memberships(group).await;
+                let is_unchanged = after.is_some_and(|it| it.newest == at);
+                // A fatal error has an unknown outcome anyway, and names its cause.
+                match is_unchanged || matches!(e, RaftError::Fatal(_)) {
+                    true => Err(ChangeError::Raft(Box::new(e))),
+                    false => Err(ChangeError::Interrupted),
+                }
             }
         }
     }
 }
 
-/// Returns whether the newest membership is not the one in entry `at`, or is not committed yet. Asks openraft itself,
-/// because its metrics may lag. If the group has stopped, returns false, and the change reports the reason.
-async fn overlaps(group: &Group, at: Option<LogId>) -> bool {
+/// The entries of the newest membership and of the newest committed one.
+struct Memberships {
+    newest: Option<LogId>,
+    committed: Option<LogId>,
+}
+
+/// Asks openraft itself for its memberships, because its metrics may lag. Returns `None` if the group has stopped.
+async fn memberships(group: &Group) -> Option<Memberships> {
     let (sender, answer) = oneshot::channel();
     // `with_raft_state` would log an ERROR if the caller is cancelled.
     let asking = group.external_request(move |state| {
         let newest = *state.membership_state.effective().log_id();
         let committed = *state.membership_state.committed().log_id();
-        let _ = sender.send(newest != at || committed != at); // the caller may have gone
+        let _ = sender.send(Memberships { newest, committed }); // the caller may have gone
     });
-    let is_asked = asking.await.is_ok();
-    is_asked && answer.await.unwrap_or(false)
+    asking.await.ok()?;
+    answer.await.ok()
 }
