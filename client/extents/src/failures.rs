@@ -11,6 +11,8 @@ pub(crate) struct Unserved {
     pub(crate) away: bool,
     /// Every unit of the group answered, and no intact copy is left.
     pub(crate) is_damaged: bool,
+    /// Several copies or shards are damaged, so smaller ranges may be served (`halves.rs`).
+    pub(crate) may_halve: bool,
 }
 
 impl From<Refusal> for Unserved {
@@ -19,6 +21,7 @@ impl From<Refusal> for Unserved {
             refusal,
             away: false,
             is_damaged: false,
+            may_halve: false,
         }
     }
 }
@@ -33,6 +36,8 @@ pub(crate) struct Failures {
     last: Option<Refusal>,
     /// A holder has refused the capability. It may serve the piece with a new one.
     denied: Option<Refusal>,
+    /// The number of holders whose copy or shard is damaged.
+    damaged: usize,
     is_any_there: bool,
     is_any_dead: bool,
     is_any_reaped: bool,
@@ -54,6 +59,7 @@ impl Failures {
         let id = member.unit_id;
         if matches!(refusal.code(), Code::Corrupt) {
             tracing::warn!(unit = id, %refusal, "a copy is damaged");
+            self.damaged += 1;
         }
         if refusal.code() == Code::Denied {
             self.denied = Some(refusal);
@@ -78,6 +84,11 @@ impl Failures {
         self.gone.len()
     }
 
+    /// Returns whether smaller ranges may be served. If only one holder is damaged, the half with its damage fails too.
+    fn may_halve(&self) -> bool {
+        self.damaged > 1
+    }
+
     /// Explains that no holder may serve the piece later.
     pub(crate) fn lost(self, piece: &Piece) -> Unserved {
         if self.is_any_reaped {
@@ -91,6 +102,7 @@ impl Failures {
             refusal: Refusal::new(Code::Lost, piece.name(), self.gone.join("; ")),
             away: false,
             is_damaged: !self.is_any_dead,
+            may_halve: self.may_halve(),
         }
     }
 
@@ -107,7 +119,11 @@ impl Failures {
                     "the address of a unit that has it is not known; {}",
                     self.gone.join("; ")
                 );
-                return Refusal::new(Code::Unavailable, piece.name(), why).into();
+                let refusal = Refusal::new(Code::Unavailable, piece.name(), why);
+                return Unserved {
+                    may_halve: self.may_halve(),
+                    ..Unserved::from(refusal)
+                };
             }
             Some(last) => last,
         };
@@ -128,6 +144,7 @@ impl Failures {
             },
             away,
             is_damaged: false,
+            may_halve: self.may_halve(),
         }
     }
 }

@@ -9,14 +9,14 @@ use crate::coding::Scheme;
 use crate::extents::{Shared, stopped};
 use crate::failures::Unserved;
 use crate::load::Piece;
-use crate::{copies, shards};
+use crate::{copies, halves, shards};
 
 /// If all holders are away, the reader waits for this share of the time-out before it names them: 10 s by default. A
 /// unit that restarts is away for less.
 const AWAY_SHARE: u32 = 3;
 
 /// Loads the piece from any member that can serve it. Returns `Lost` if every member is Dead or says that it cannot
-/// serve the piece. Knows nothing of compression.
+/// serve one of its blocks. Knows nothing of compression.
 pub(crate) async fn load_stored(
     shared: Arc<Shared>,
     piece: Piece,
@@ -31,10 +31,19 @@ pub(crate) async fn load_stored(
             Ok(bytes) => return Ok(bytes),
             Err(unserved) => unserved,
         };
+        let halved = match unserved.may_halve {
+            true => Box::pin(halves::load(&shared, &piece, unserved, round > 0, begun)).await,
+            false => Err(unserved),
+        };
+        let unserved = match halved {
+            Ok(bytes) => return Ok(bytes),
+            Err(unserved) => unserved,
+        };
         let Unserved {
             refusal,
             away,
             is_damaged,
+            ..
         } = unserved;
         if refusal.code() == Code::Denied {
             return Err(refusal); // only the caller can get another capability

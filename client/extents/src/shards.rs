@@ -59,7 +59,7 @@ pub(crate) async fn load(
 
 /// Compares the bytes of a whole extent with its checksum. The cells were intact, but they were put together or restored
 /// since.
-fn check_whole(piece: &Piece, bytes: &[Bytes]) -> Result<(), Refusal> {
+pub(crate) fn check_whole(piece: &Piece, bytes: &[Bytes]) -> Result<(), Refusal> {
     let extent = &piece.extent;
     if piece.length != extent.stored_length {
         return Ok(());

@@ -204,7 +204,8 @@ impl Mending {
     }
 
     /// Computes a shard from the others of its extent. The label of each shard names the units that the group had, or
-    /// was going to get, when the shard was made.
+    /// was going to get, when the shard was made. The reader also uses the intact rows of damaged shards, including the
+    /// one on this unit.
     async fn rebuild_shard(&self, id: Id, lacking: &v1::LackingExtent) -> Result<Fetched, Refusal> {
         let label = self.label(id, lacking).await?;
         let corrupt = |why| Refusal::new(Code::Corrupt, name(id), why);

@@ -17,8 +17,8 @@ use dfs_wire::{Code, Refusal, v1};
 use futures::{StreamExt, stream};
 use prost::Message;
 
-use super::rig::{noise, run};
-use super::trio::{Trio, UNITS, small};
+use super::rig::{find, noise, run};
+use super::trio::{Trio, UNITS, name, small};
 
 const EXTENT: v1::ExtentId = v1::ExtentId {
     session: 3,
@@ -360,6 +360,47 @@ fn a_missing_shard_is_made_anew() {
         assert_eq!(mended.fetched_bytes as usize, shard.len());
         restart(&mut trio, 3).await;
         assert_eq!(load(&trio, 3, 3, 0).await.expect("loaded").1, shard);
+    });
+}
+
+/// No shard is whole, but each row has two intact cells.
+#[test]
+fn intact_rows_of_damaged_shards_are_enough() {
+    run(67, |world: SimWorld| async move {
+        let trio = Trio::new(&world, small).await;
+        let data = noise(6, 900_000);
+        let encoded = store_shards(&trio, &data, &[]).await;
+        let shard_on =
+            |unit: u64| -> Bytes { encoded.shards[unit as usize - 1].parts.concat().into() };
+        for (unit, at) in [(1u64, 10_000u64), (2, 80_000), (3, 150_000)] {
+            let (disk, shard) = (world.disk(name(unit), "extents"), shard_on(unit));
+            let (file, begin) = find(&disk, &shard[..100]).await;
+            disk.flip_bit(&file, begin + at, 1);
+            let loaded = load(&trio, unit, unit as u32, 0).await;
+            assert_eq!(loaded.expect_err("damaged").code(), Code::Corrupt);
+        }
+        // The units read their shards again in the background.
+        dfs_env::current().sleep(Duration::from_secs(1)).await;
+        for unit in UNITS {
+            let shard = shard_on(unit);
+            let lacking = v1::LackingExtent {
+                extent: Some(EXTENT),
+                group: 4,
+                length: shard.len() as u32,
+                crc32c: crc32c(&data),
+                from: UNITS.into_iter().filter(|other| *other != unit).collect(),
+                shard: unit as u32,
+                generation: 1,
+                group_units: UNITS.to_vec(),
+                is_urgent: true,
+                ..v1::LackingExtent::default()
+            };
+            let mended = mend(&trio, unit, &lacking).await;
+            assert_eq!(mended.refusal, None);
+            assert_eq!(mended.fetched_bytes as usize, shard.len());
+            let loaded = load(&trio, unit, unit as u32, 0).await;
+            assert_eq!(loaded.expect("whole").1, shard);
+        }
     });
 }
 

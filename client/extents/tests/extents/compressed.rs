@@ -103,6 +103,23 @@ async fn damage_is_found_and_another_copy_is_read() {
     assert_eq!(refusal.code(), Code::Lost, "{refusal}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn damage_in_different_blocks_is_read_around() {
+    let bytes = lines(3_000_000);
+    for redundancy in ["replicated-3", "rs-2-1"] {
+        let redundancy = Redundancy::by_name(redundancy).unwrap();
+        let cluster = Cluster::with(&[&[1, 2, 3]], Some(redundancy));
+        let (extents, stored) = store(&cluster, Codec::Lz4, &bytes).await;
+        for (unit, offset) in [(1, 1000), (2, 70_000), (3, 140_000)] {
+            cluster.set(unit, Fault::FlipsBit(8 * offset));
+        }
+        for range in [0..3_000_000, 10..1_000_000] {
+            let expected = bytes.slice(range.start as usize..range.end as usize);
+            assert!(read(&extents, &stored, range).await.unwrap() == expected);
+        }
+    }
+}
+
 /// A program that writes a record may make mistakes. These must not end the programs that read the file.
 #[tokio::test(start_paused = true)]
 async fn a_record_that_does_not_fit_the_extent_is_refused() {

@@ -7,5 +7,6 @@ mod compressed;
 mod fake;
 mod late;
 mod loading;
+mod scattered;
 mod shards;
 mod storing;
