@@ -48,7 +48,10 @@ async fn one(call: &Call, path: &Path, redundancy: &Redundancy, waits: bool) -> 
     print(call, &format!("Replication {copies} set: {shown}"))?;
     if waits {
         let waited = fs.wait_for_conversion(lsn, |_| {}).await;
-        waited.map_err(path.refused())?;
+        if let Some(kept) = waited.map_err(path.refused())? {
+            let text = kept.describe();
+            call.messages.note(&format!("setrep: {shown}: {text}"));
+        }
         print(call, &format!("Waiting for {shown} ... done"))?;
     }
     Ok(())

@@ -188,6 +188,7 @@ const COMMANDS: &[Usage] = &[
         words: "[-R] [-w] <rep> <path> ...",
         does: "Changes the number of copies of existing files; for a directory, of all files below it.\n\
          Erasure coded files stay as they are. New files are not affected: dfsctl ec set chooses how they are stored.\n\
+         Bytes that other files share, for example after -cp, do not get fewer copies.\n\
          -w  Waits until the files have their copies, 20 seconds or more\n-R  Has no effect",
     },
     Usage {

@@ -247,6 +247,19 @@ pub fn reported(status: &v1::MaterializerStatusAnswer) -> Option<Vec<Job>> {
     Some(jobs)
 }
 
+impl v1::KeptExtents {
+    /// Describes this result of a conversion, for people.
+    pub fn describe(&self) -> String {
+        let what = match self.extents {
+            1 => "1 extent kept its".to_owned(),
+            extents => format!("{extents} extents kept their"),
+        };
+        format!(
+            "{what} redundancy, because other files share these bytes; see dfsctl setrep --help"
+        )
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

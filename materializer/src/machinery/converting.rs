@@ -39,6 +39,8 @@ const REST: u32 = 20;
 const EXTENTS_PER_MOVE: usize = 64;
 /// The limit for each extent. A unit fetches one at a time, also for repairs, and pauses after each.
 const COPY_MAX: Duration = Duration::from_secs(120);
+/// The number of conversions whose kept extents the status names. A command that waits for one looks every second.
+const RESULTS_MAX: usize = 64;
 
 /// Runs until the role ends.
 pub(crate) async fn run(hub: Arc<RoleHub>) {
@@ -112,13 +114,7 @@ impl Converting {
         let Some(files) = file_jobs::files(&self.hub, lsn, begun.clone()).await? else {
             return self.end(lsn).await.map(|()| Duration::ZERO);
         };
-        let begun_lsn = lsn;
-        self.round(Search {
-            begun_lsn,
-            begun,
-            files,
-        })
-        .await
+        self.round(Search::new(lsn, begun, files)).await
     }
 
     fn begin(&mut self, lsn: u64) {
@@ -236,12 +232,26 @@ impl Converting {
                 missing.unwrap_or_else(|| another_attempt(refusal))
             });
             if is_over {
+                self.report_kept(lsn, found.kept_extents);
                 self.end(lsn).await?;
             }
             let least = if failed.is_some() { AGAIN } else { EVERY };
             return Ok(least.max(searched * REST));
         }
         Ok(Duration::ZERO)
+    }
+
+    /// Publishes how many extents keep their redundancy. A command that sees the end of the conversion must find this.
+    fn report_kept(&self, lsn: u64, extents: u64) {
+        let shared = &self.hub.converting.kept;
+        let mut all: Vec<v1::KeptExtents> = shared.load().to_vec();
+        all.retain(|kept| kept.lsn != lsn);
+        if extents > 0 {
+            tracing::warn!(lsn, extents, "shared extents keep their redundancy");
+            all.push(v1::KeptExtents { lsn, extents });
+        }
+        all.drain(..all.len().saturating_sub(RESULTS_MAX));
+        shared.store(Arc::new(all));
     }
 
     async fn end(&mut self, lsn: u64) -> Result<(), Refusal> {
@@ -275,6 +285,15 @@ impl Converting {
         let failed = failed.or(late);
         if copied.is_empty() {
             return Err(failed.unwrap_or_else(|| refuse("no unit has copied anything")));
+        }
+        // A client may have copied a file in these minutes.
+        let copied: Vec<Convertible> = copied.into_iter().copied().collect();
+        let copied = look(&self.hub, move |read| {
+            state::without_new_users(read, copied)
+        })
+        .await?;
+        if copied.is_empty() {
+            return failed.map_or(Ok(0), Err);
         }
         let moved = Move {
             from_group: from.group,
@@ -484,6 +503,7 @@ mod tests {
                 group: 9,
                 length: 5,
                 crc32c: 0,
+                users: None,
             };
             choose(groups, &[first]).map(|group| group.group)
         };

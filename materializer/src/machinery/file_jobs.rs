@@ -43,6 +43,7 @@ pub(crate) fn tell(
         });
     }
     answer.cancelled_lsns = state::cancelled(read)?;
+    answer.kept_extents = hub.converting.kept.load().to_vec();
     Ok(())
 }
 

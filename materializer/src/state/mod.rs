@@ -8,6 +8,7 @@ mod holds;
 mod job_files;
 mod left_behind;
 mod settings;
+mod sharing;
 mod short_extents;
 
 pub(crate) mod access;
@@ -32,7 +33,7 @@ pub use control::{
     session, session_of_nonce, sessions, slot, snapshots, term,
 };
 pub(crate) use conversions::{
-    Convertible, Search, cancelled, conversion, conversions, is_converting,
+    Convertible, Search, cancelled, conversion, conversions, is_converting, without_new_users,
 };
 pub(crate) use garbage::{Garbage, REAPED, garbage, garbage_in};
 pub(crate) use holds::{

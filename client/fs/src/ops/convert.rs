@@ -15,8 +15,9 @@ const PROGRESS: &str = "the progress of conversions";
 
 impl Fs {
     /// Asks for another redundancy of a file, or of all files below a directory. Versions that share extents with the current
-    /// one get it too. `only_copies`: erasure-coded files stay as they are. The answer comes before any file is converted, and
-    /// its LSN identifies the conversion. An earlier conversion of the same file or directory ends.
+    /// one get it too. Extents that other files use never lose redundancy. `only_copies`: erasure-coded files stay as they
+    /// are. The answer comes before any file is converted, and its LSN identifies the conversion. An earlier conversion of
+    /// the same file or directory ends.
     pub async fn convert(
         &self,
         at: &Address,
@@ -69,12 +70,12 @@ impl Fs {
     }
 
     /// Waits until the conversion or merge that began at this LSN is over. `tell` gets its progress every second. Refuses
-    /// with `State` if it was cancelled.
+    /// with `State` if it was cancelled. Returns the shared extents that kept their redundancy, if the primary knows of any.
     pub async fn wait_for_conversion(
         &self,
         lsn: u64,
         mut tell: impl FnMut(&v1::Conversion),
-    ) -> Result<(), Refusal> {
+    ) -> Result<Option<v1::KeptExtents>, Refusal> {
         loop {
             match self.status_of_primary_only(PROGRESS).await {
                 // A primary that was deposed may not know the request.
@@ -86,7 +87,10 @@ impl Fs {
                     let mut all = primary.conversions.iter().chain(&primary.merges);
                     match all.find(|it| it.lsn == lsn) {
                         Some(conversion) => tell(conversion),
-                        None => return Ok(()),
+                        None => {
+                            let mut kept = primary.kept_extents.iter();
+                            return Ok(kept.find(|it| it.lsn == lsn).copied());
+                        }
                     }
                 }
                 // Another materializer is about to take over, and continues the conversion.

@@ -164,3 +164,26 @@ fn existing_files_are_converted_and_back() {
     assert_eq!(set, "Replication 3 set: /d\nWaiting for /d ... done\n");
     assert_eq!(host.system.ok(["ec", "get", "/d/file"]), "replicated-3\n");
 }
+
+#[test]
+fn converting_a_copy_does_not_endanger_the_original() {
+    let mut host = Host::with_copies("\"sequencer\", \"materializer\"", 3);
+    host.units(&UNITS[..3]);
+    host.until("three units", |status| live_units(status) == 3);
+    host.system.write("file", noise(1_000_003));
+    host.system.ok(["put", "file", "/important"]);
+    host.system.ok(["cp", "/important", "/scratch"]);
+    let ended = host.system.run(["setrep", "--wait", "1", "/scratch"]);
+    let kept = "1 extent kept its redundancy";
+    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    assert!(ended.stderr.contains(kept), "{}", ended.stderr);
+    assert_eq!(
+        host.system.ok(["ec", "get", "/important"]),
+        "replicated-3\n"
+    );
+
+    let begun = json(&host.system.ok(["setrep", "1", "/scratch", "-o", "json"]));
+    let job = begun["job"].as_str().expect("a name");
+    let watched = host.system.ok(["job", "watch", job]);
+    assert!(watched.contains(kept), "{watched}");
+}

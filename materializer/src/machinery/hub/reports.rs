@@ -102,6 +102,8 @@ pub(crate) struct Conversions {
     pub(crate) unused: ArcSwap<BTreeMap<u64, u64>>,
     /// The conversion that goes on now, by its LSN.
     pub(crate) progress: ArcSwap<BTreeMap<u64, ConversionProgress>>,
+    /// The last conversions that this process has ended, if they left shared extents unchanged.
+    pub(crate) kept: ArcSwap<Vec<v1::KeptExtents>>,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -59,7 +59,7 @@ impl ClusterJobs {
         let found = self.list.iter().find(|job| job.name == name);
         let has_been = || match (name.kind, name.number) {
             (Kind::DrainUnit, Some(unit)) => self.unit(unit).is_some_and(|unit| unit.drained),
-            (_, number) => number.is_none(),
+            (_, number) => number.is_none() || self.kept(name).is_some(),
         };
         let idle = || Job {
             name,
@@ -84,13 +84,21 @@ impl ClusterJobs {
         primary.is_some_and(|(_, primary)| is_cancelled(primary, name))
     }
 
+    /// Describes the shared extents that a conversion has left unchanged, if it has ended lately.
+    fn kept(&self, name: Name) -> Option<String> {
+        let (_, primary) = self.cluster.primary()?;
+        let mut all = primary.kept_extents.iter();
+        let kept = all.find(|it| name == Name::numbered(Kind::Convert, it.lsn));
+        kept.map(v1::KeptExtents::describe)
+    }
+
     pub(super) fn item(&self, job: &Job) -> Item {
         let requested = self
             .cluster
             .primary()
             .and_then(|(_, it)| request_of(it, job.name));
         let works_on = requested.map_or_else(
-            || works_on(job.name),
+            || self.kept(job.name).unwrap_or_else(|| works_on(job.name)),
             |request| {
                 let path = quote::shown(&[b"/", &request.path[..]].concat());
                 match request.redundancy {
@@ -116,7 +124,10 @@ impl ClusterJobs {
                 _ => format!("job/{name} was ended before unit/{unit} was drained"),
             },
             _ if self.is_cancelled(name) => format!("job/{name} was cancelled"),
-            _ => format!("job/{name} has no work left"),
+            _ => match self.kept(name) {
+                Some(kept) => format!("job/{name} has no work left; {kept}"),
+                None => format!("job/{name} has no work left"),
+            },
         }
     }
 }

@@ -1,0 +1,236 @@
+//! Tests which extents a conversion finds (FOLD-B13).
+use super::*;
+use crate::alone::{Alone, make, path, put};
+use crate::plan::control;
+use crate::plan::moves::{self, Move};
+use crate::plan::{Planning, Unplanned};
+use crate::state::copying;
+use dfs_wire::Code;
+use dfs_wire::format::{CONVERTS, FORMAT};
+use dfs_wire::v1::mutate::Op;
+use std::collections::BTreeSet;
+
+fn file(alone: &mut Alone, at: &str, counters: std::ops::Range<u64>) {
+    let extents: Vec<_> = counters.map(|counter| alone.extent(counter, 10)).collect();
+    let content = v1::Content {
+        size: extents.len() as u64 * 10,
+        extents,
+        ..v1::Content::default()
+    };
+    alone.act(put(at, content)).unwrap();
+}
+
+fn redundancy(rule: Rule) -> Option<v1::Redundancy> {
+    Some(v1::Redundancy { rule: Some(rule) })
+}
+
+fn convert(at: &str, rule: Rule) -> Op {
+    Op::Convert(v1::Convert {
+        path: path(at),
+        redundancy: redundancy(rule),
+        only_copies: false,
+    })
+}
+
+/// Searches everything for the only conversion.
+fn search(alone: &Alone) -> Found {
+    let read = alone.snapshot();
+    let (begun_lsn, begun) = conversions(read).unwrap().remove(0);
+    let files = JobFiles::begin(read, &begun).unwrap().unwrap();
+    let mut search = Search::new(begun_lsn, begun, files);
+    let mut all = Found::default();
+    while !all.is_last {
+        let found = search.next(read).unwrap();
+        all.extents.extend(found.extents);
+        all.total_bytes += found.total_bytes;
+        all.done_bytes += found.done_bytes;
+        all.kept_extents = found.kept_extents;
+        all.is_last = found.is_last;
+    }
+    all
+}
+
+fn counters(found: &Found) -> Vec<u64> {
+    let mut counters: Vec<u64> = found.extents.iter().map(|extent| extent.id.1).collect();
+    counters.sort_unstable();
+    counters
+}
+
+fn planning(alone: &Alone) -> Planning<'_> {
+    Planning {
+        overlay: &alone.overlay,
+        folded: alone.snapshot(),
+    }
+}
+
+/// Moves the first extents of the session to a group with this redundancy.
+fn move_to(alone: &mut Alone, rule: Rule, extents: u32) {
+    let from_group = alone.group;
+    let wanted = v1::Group {
+        redundancy: redundancy(rule),
+        ..v1::Group::default()
+    };
+    let mut ids = alone.ids.clone();
+    let (to_group, opened) = control::open_group(&alone.context(), &mut ids, wanted);
+    alone.ids = ids;
+    alone.fly(opened);
+    let closed = control::close_group(&alone.context(), from_group);
+    alone.fly(closed);
+    alone.land_all();
+    let frozen = alone.freeze(from_group);
+    alone.fly(frozen);
+    alone.land_all();
+    let moved = Move {
+        from_group,
+        to_group,
+        extents: vec![v1::ExtentRun {
+            session: alone.session,
+            first_counter: 0,
+            extents,
+        }],
+    };
+    let moved = moves::move_extents(planning(alone), moved, &alone.context());
+    alone.fly(moved.unwrap());
+    alone.land_all();
+}
+
+#[test]
+fn a_conversion_finds_what_was_below_its_directory() {
+    let mut alone = Alone::in_format(FORMAT);
+    alone.act(make("d/e")).unwrap();
+    file(&mut alone, "d/a", 0..100);
+    file(&mut alone, "d/e/b", 100..102);
+    file(&mut alone, "c", 102..104);
+    let lsn = alone.act(convert("d", Rule::Replicated(2))).unwrap();
+    file(&mut alone, "d/late", 104..105);
+    let rename = v1::Rename {
+        from: path("d"),
+        to: path("x"),
+        no_replace: true,
+    };
+    alone.act(Op::Rename(rename)).unwrap();
+    let found = search(&alone);
+    assert_eq!(counters(&found), (0..102).collect::<Vec<_>>());
+    assert_eq!((found.done_bytes, found.total_bytes), (0, 1020));
+    move_to(&mut alone, Rule::Replicated(2), 100);
+    let found = search(&alone);
+    assert_eq!(counters(&found), [100, 101]);
+    assert_eq!((found.done_bytes, found.total_bytes), (1000, 1020));
+    let ended = control::conversion_ended(&alone.context(), lsn);
+    alone.fly(ended);
+    alone.land_all();
+    assert!(conversions(alone.snapshot()).unwrap().is_empty());
+}
+
+#[test]
+fn the_last_request_for_a_file_counts() {
+    let mut alone = Alone::in_format(FORMAT);
+    file(&mut alone, "f", 0..2);
+    alone.act(convert("f", Rule::Replicated(2))).unwrap();
+    let lsn = alone.act(convert("f", Rule::Replicated(4))).unwrap();
+    let left = conversions(alone.snapshot()).unwrap();
+    assert_eq!((left.len(), left[0].0), (1, lsn));
+    move_to(&mut alone, Rule::Replicated(4), 2);
+    assert!(search(&alone).extents.is_empty());
+}
+
+#[test]
+fn files_that_were_modified_lately_stay_if_only_cold_ones_are_wanted() {
+    let mut alone = Alone::in_format(FORMAT);
+    file(&mut alone, "cold", 0..2);
+    alone.now_ns += 1;
+    file(&mut alone, "hot", 2..4);
+    let cold = v1::ConvertCold {
+        convert: Some(v1::Convert {
+            redundancy: redundancy(Rule::Replicated(2)),
+            ..v1::Convert::default()
+        }),
+        modified_before_ns: alone.now_ns,
+    };
+    alone.act(Op::ConvertCold(cold.clone())).unwrap();
+    let found = search(&alone);
+    assert_eq!((counters(&found), found.total_bytes), (vec![0, 1], 20));
+    let all = alone.act(convert("", Rule::Replicated(2))).unwrap();
+    let again = alone.act(Op::ConvertCold(cold)).unwrap();
+    let left = conversions(alone.snapshot()).unwrap();
+    assert!(left.iter().map(|(lsn, _)| *lsn).eq([all, again]));
+}
+
+fn copy(alone: &mut Alone, from: &str, to: &str) {
+    let copy = v1::Copy {
+        from: path(from),
+        to: path(to),
+        mode: v1::CommitMode::Replace as i32,
+        ..v1::Copy::default()
+    };
+    alone.act(Op::Copy(copy)).unwrap();
+}
+
+#[test]
+fn extents_that_other_files_use_never_lose_redundancy() {
+    let mut alone = Alone::in_format(FORMAT);
+    alone.act(make("d")).unwrap();
+    file(&mut alone, "important", 0..2);
+    file(&mut alone, "d/twin", 2..3);
+    file(&mut alone, "d/own", 3..4);
+    move_to(&mut alone, Rule::Replicated(3), 4);
+    copy(&mut alone, "important", "d/a");
+    copy(&mut alone, "important", "d/b");
+    copy(&mut alone, "d/twin", "d/c");
+    let mut result = |rule| {
+        alone.act(convert("d", rule)).unwrap();
+        let found = search(&alone);
+        let moved: BTreeSet<u64> = counters(&found).into_iter().collect();
+        (Vec::from_iter(moved), found.kept_extents)
+    };
+    let rs = |data, parity| Rule::Rs(v1::ReedSolomon { data, parity });
+    assert_eq!(result(Rule::Replicated(1)), (vec![2, 3], 2));
+    assert_eq!(result(rs(2, 1)), (vec![2, 3], 2));
+    assert_eq!(result(rs(3, 2)), (vec![0, 1, 2, 3], 0));
+    assert_eq!(result(Rule::Replicated(4)), (vec![0, 1, 2, 3], 0));
+
+    let (path, recursive) = (path("important"), false);
+    alone
+        .act(Op::Remove(v1::Remove { path, recursive }))
+        .unwrap();
+    alone.act(convert("d", Rule::Replicated(1))).unwrap();
+    let found = search(&alone);
+    assert_eq!(
+        (counters(&found), found.kept_extents),
+        (vec![0, 1, 2, 3], 0)
+    );
+}
+
+/// The copy is made after the search, and is so large that it has no holds on most extents yet (FOLD-W5).
+#[test]
+fn a_new_large_copy_protects_its_extents_at_once() {
+    let mut alone = Alone::in_format(FORMAT);
+    file(&mut alone, "f", 0..1000);
+    move_to(&mut alone, Rule::Replicated(3), 1000);
+    alone.act(convert("f", Rule::Replicated(1))).unwrap();
+    let extents = search(&alone).extents;
+    let left = |alone: &Alone| without_new_users(alone.snapshot(), extents.clone()).unwrap();
+    assert_eq!(left(&alone).len(), 1000);
+    copy(&mut alone, "f", "g");
+    assert!(copying::oldest_lsn(alone.snapshot()).unwrap().is_some());
+    assert!(left(&alone).is_empty());
+    let found = search(&alone);
+    assert_eq!((found.extents.len(), found.kept_extents), (0, 1000));
+}
+
+#[test]
+fn older_builds_and_impossible_policies_are_respected() {
+    let mut alone = Alone::in_format(CONVERTS - 1);
+    file(&mut alone, "f", 0..2);
+    let mut refused = |rule| match alone.act(convert("f", rule)) {
+        Err(Unplanned::Refused(refusal)) => refusal.code(),
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(refused(Rule::Replicated(2)), Code::State);
+    alone.raise_format(FORMAT);
+    let mut refused = |rule| match alone.act(convert("f", rule)) {
+        Err(Unplanned::Refused(refusal)) => refusal.code(),
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(refused(Rule::Replicated(0)), Code::Invalid);
+}
