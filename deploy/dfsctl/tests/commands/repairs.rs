@@ -82,13 +82,18 @@ fn files_get_whole_after_a_disk_is_lost_and_after_a_machine_is() {
 
 #[test]
 fn a_drain_that_leaves_too_few_units_for_a_policy_names_the_missing_ones() {
-    let mut host = with_files(&UNITS[..3]);
+    let mut host = with_files(&UNITS[..4]);
+    host.system.ok(["mkdir", "/wide"]);
+    host.system.ok(["ec", "set", "/wide", "rs-3-1"]);
+    let local = host.system.write("local/wide", noise(1_000_003));
+    host.system
+        .ok(["put", local.to_str().expect("text"), "/wide/file"]);
     let unit = host.unit("two");
     let drain = ["node", "drain", &unit];
     let with = |flag| drain.into_iter().chain([flag]);
     let names_them = |output: &str| {
         let advice = "Start 1 more log unit: dfsctl serve unit";
-        assert!(output.contains("rs-2-1 needs 3 units"), "{output}");
+        assert!(output.contains("rs-3-1 needs 4 units"), "{output}");
         assert!(output.contains(advice), "{output}");
     };
     names_them(&host.system.refused(11, with("--dry-run")));
@@ -102,7 +107,7 @@ fn a_drain_that_leaves_too_few_units_for_a_policy_names_the_missing_ones() {
     let warned = host.system.run(with("--no-wait"));
     assert_eq!(warned.code, 0, "{warned:?}");
     names_them(&warned.stderr);
-    host.units(&["four"]);
+    host.units(&["five"]);
     let output = host.system.ok(drain);
     assert!(output.contains("it can be removed"), "{output}");
 }
