@@ -48,6 +48,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".dfs.v1.Request.op.mutate")
         .boxed(".dfs.v1.Request.op.plan")
         .boxed(".dfs.v1.Request.op.search")
+        .boxed(".dfs.v1.Request.op.feed")
         .boxed(".dfs.v1.Answer.body.found")
         .boxed(".dfs.v1.Answer.body.entry")
         .boxed(".dfs.v1.Answer.body.listing")

@@ -11,6 +11,7 @@ mod convert;
 pub(crate) mod copy;
 pub(crate) mod digest;
 mod exchange;
+pub(crate) mod feed;
 mod gather;
 mod hold;
 pub(crate) mod kept_storage;

@@ -40,6 +40,7 @@ impl Auditor {
             Op::List(list) if list.with_content => ("read entries", &list.path),
             Op::List(list) => ("list", &list.path),
             Op::Search(search) => ("search", &search.path),
+            Op::Feed(feed) => ("feed", &feed.path),
             Op::Can(can) => ("can", &can.path),
             // The record of a copy does not name its source.
             Op::Mutate(mutate) => match &mutate.op {

@@ -32,6 +32,7 @@ const KINDS: &[&str] = &[
     "space",
     "known",
     "search",
+    "feed",
     "forget_history",
     "plan",
     "make_directory",
@@ -161,6 +162,7 @@ fn kind_of(asked: &Asked) -> usize {
         Asked::Space(_) | Asked::References(_) => const { place_of(KINDS, "space") },
         Asked::Known(_) => const { place_of(KINDS, "known") },
         Asked::Search(_) => const { place_of(KINDS, "search") },
+        Asked::Feed(_) => const { place_of(KINDS, "feed") },
         Asked::ForgetHistory(_) => const { place_of(KINDS, "forget_history") },
         Asked::Plan(_) => const { place_of(KINDS, "plan") },
         Asked::Mutate(mutate) => match &mutate.op {

@@ -15,6 +15,7 @@
 //!
 //! **Tasks beside the loop**
 //! - `reads.rs`, `views.rs`, `refold.rs`: reads; `status.rs`: the status, and the values of all metrics
+//! - `feed.rs`: reads the log for the change feed
 //! - `access.rs`: the table of users for the gate and for clients, new keys and tokens
 //! - `search.rs`: finds files by their extents; `affected.rs`: judges which of them lack copies or shards
 //! - `persist.rs`: makes the store durable; `store_watchdog.rs`: notices calls into the store that do not return; `sweep.rs`:
@@ -56,6 +57,7 @@ mod converting;
 mod empty_groups;
 mod entered_times;
 mod expiry;
+mod feed;
 mod file_jobs;
 mod formats;
 mod gathered;

@@ -292,6 +292,12 @@ fn serve_one(hub: &Arc<RoleHub>, seen: &Seen, read: Read) {
         hub.env.spawn("refold", task);
         return;
     }
+    if let Asked::Feed(request) = &read.asked {
+        let request = v1::FeedRequest::clone(request);
+        let task = super::feed::answer(hub.clone(), seen.snapshot.clone(), request, read);
+        hub.env.spawn("feed", task);
+        return;
+    }
     let body = read.body(hub, seen);
     if read.is_elsewhere(&body) {
         hub.env.spawn("find", find(hub.clone(), seen.clone(), read));

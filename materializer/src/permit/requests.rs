@@ -29,6 +29,7 @@ pub(crate) fn check_role(caller: &Caller, asked: &Asked) -> Result<(), Refusal> 
         Asked::ForgetHistory(_) => (Operate, "delete history"),
         // Their answers have the names or the extents of all users.
         Asked::Search(_) => (Administer, "search all files by their extents"),
+        Asked::Feed(_) => (Administer, "read the change feed"),
         Asked::References(_) => (Administer, "list the references to extents"),
         Asked::Known(_) => (Administer, "ask which extents are needed"),
     };

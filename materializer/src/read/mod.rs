@@ -1,6 +1,7 @@
 //! Reads return everything that a request can see at one LSN of one snapshot (FOLD-R1).
 mod at;
 mod entry;
+mod feed;
 mod known;
 mod list;
 mod moment;
@@ -16,6 +17,7 @@ mod voids;
 mod tests;
 
 pub use at::At;
+pub(crate) use feed::{FeedQuery, FeedRange, Logged};
 pub(crate) use known::{EXTENTS_MAX, known};
 pub use list::list;
 pub(crate) use list::list_located;

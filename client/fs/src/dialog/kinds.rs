@@ -8,6 +8,7 @@ pub(crate) fn kind_of(op: &Op) -> &'static str {
         Op::Stat(_) => "stat",
         Op::List(_) => "list",
         Op::Search(_) => "search",
+        Op::Feed(_) => "feed",
         Op::Can(_) => "can",
         Op::Resolve(_) => "resolve",
         Op::Groups(_) => "groups",

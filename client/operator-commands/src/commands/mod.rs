@@ -7,6 +7,7 @@ pub(crate) mod config;
 mod connect;
 mod doctor;
 mod encrypt;
+mod feed;
 mod fsck;
 mod gc;
 mod group;
@@ -48,6 +49,9 @@ pub enum Command {
     Log(log::Args),
     /// Show who changed what, when and from where, and who was refused
     Audit(audit::Args),
+    /// Follow the changes of files, in order and without gaps
+    #[command(subcommand)]
+    Feed(feed::Args),
     /// Free the space of deleted files
     #[command(subcommand)]
     Gc(gc::Args),
@@ -152,6 +156,7 @@ impl Command {
         match self {
             Command::Log(_) | Command::Verify(_) | Command::Status(_) => "read",
             Command::Audit(_) => "audit",
+            Command::Feed(_) => "follow",
             Command::Top(_) | Command::Doctor(_) | Command::Why(_) => "look at",
             Command::Fsck(_) | Command::Group(_) => "check",
             Command::Whoami(_) => "sign in",
@@ -190,6 +195,7 @@ async fn begun(call: &Call, command: Command) -> Outcome {
     match command {
         Command::Log(args) => Box::pin(log::run(call, args)).await,
         Command::Audit(args) => Box::pin(audit::run(call, args)).await,
+        Command::Feed(args) => Box::pin(feed::run(call, args)).await,
         Command::Gc(args) => Box::pin(gc::run(call, args)).await,
         Command::Balance(args) => Box::pin(balance::run(call, args)).await,
         Command::Scrub(args) => Box::pin(scrub::run(call, args)).await,

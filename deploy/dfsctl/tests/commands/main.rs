@@ -14,6 +14,7 @@ mod embedded;
 mod encoded;
 mod encrypted;
 mod examples;
+mod feed;
 mod figures;
 mod first_hour;
 mod formats;

@@ -4,6 +4,7 @@ mod conversions;
 mod copies;
 mod digests;
 mod end_to_end;
+mod feed;
 mod floor;
 mod formats;
 mod gathered;

@@ -1,0 +1,251 @@
+//! Makes pages of the change feed from records and from the states at their LSNs (FOLD-R6).
+//!
+//! - `changes.rs`: says which events a record has
+mod changes;
+
+use super::{At, check_floor, moment_of, voids};
+use crate::state::ROOT_INODE;
+use crate::state::walk::{self, Names, Operation, show, store_failed};
+use crate::view::Snapshot;
+use bytes::Bytes;
+use changes::{Change, Spot};
+use dfs_wire::limits::PATH_BYTES_MAX;
+use dfs_wire::v1::FeedAction;
+use dfs_wire::{Code, Refusal, v1};
+use prost::Message;
+
+/// The most events in a page, so that a consumer can note its progress often.
+const EVENTS_MAX: usize = 1024;
+/// A page ends after this many bytes of events, so that it fits into a message.
+const PAGE_BYTES_MAX: usize = 512 << 10;
+/// The most records that a page covers, so that it is answered soon even if none of them matches.
+const RECORDS_MAX: u64 = 2048;
+const LIST_AGAIN: &str = "List the tree again at one LSN, and follow the changes after that LSN";
+
+/// A record that took effect.
+pub(crate) struct Logged {
+    pub(crate) lsn: u64,
+    pub(crate) record: v1::Record,
+}
+
+/// A request for a page, after it was checked.
+pub(crate) struct FeedQuery {
+    /// The path of the filter with a slash before each name; empty for the root.
+    top: Vec<u8>,
+    from: v1::FeedCursor,
+    /// The last LSN that the client wants.
+    until_lsn: u64,
+    limit: usize,
+}
+
+/// The part of the log that one page may cover.
+pub(crate) struct FeedRange {
+    /// The first LSN after the part.
+    pub(crate) end_lsn: u64,
+    pub(crate) voids: Vec<v1::VoidFrame>,
+}
+
+impl FeedQuery {
+    /// Refuses a request that cannot be answered without a gap. `snapshot` has all acknowledged records.
+    pub(crate) fn new(
+        snapshot: &Snapshot,
+        request: &v1::FeedRequest,
+    ) -> Result<FeedQuery, Refusal> {
+        let path = &request.path.clone().unwrap_or_default();
+        let verb = "follow the changes of";
+        let operation = Operation { verb, path };
+        if path.tree != 0 || !matches!(path.base_inode, 0 | ROOT_INODE) {
+            let why = "the path must begin at the root of the main tree";
+            return Err(operation.refuse(Code::Invalid, why));
+        }
+        let top = joined(walk::names(operation)?.iter());
+        let from = request.from.unwrap_or_default();
+        check_cursor(snapshot, from).map_err(|refusal| {
+            refusal.naming(format!("{verb} {} from LSN {}", show(path), from.lsn))
+        })?;
+        Ok(FeedQuery {
+            top,
+            from,
+            until_lsn: request.until_lsn.unwrap_or(u64::MAX),
+            limit: match request.limit {
+                0 => EVENTS_MAX,
+                limit => EVENTS_MAX.min(limit as usize),
+            },
+        })
+    }
+
+    /// Returns the records to read for the page. There are none at the end of the log.
+    pub(crate) fn range(&self, snapshot: &Snapshot) -> Result<FeedRange, Refusal> {
+        let from_lsn = self.from.lsn;
+        let last_lsn = snapshot.stamp.lsn.min(self.until_lsn);
+        let end_lsn = (last_lsn + 1).clamp(from_lsn, from_lsn + RECORDS_MAX);
+        let asked = v1::VoidsRequest {
+            from_lsn,
+            until_lsn: end_lsn,
+        };
+        let known = voids(snapshot, &asked).map_err(store_failed)?;
+        let is_known = known.known_from_lsn <= from_lsn && known.known_until_lsn >= end_lsn;
+        if from_lsn < end_lsn && !is_known {
+            let what = format!("follow the changes from LSN {from_lsn}");
+            let why = "an older build has folded these records, and did not note which are void";
+            return Err(Refusal::new(Code::Trimmed, what, why).advice(LIST_AGAIN));
+        }
+        Ok(FeedRange {
+            end_lsn,
+            voids: known.frames,
+        })
+    }
+
+    /// `records` are all records from the cursor to before `end_lsn` that took effect, in order.
+    pub(crate) fn page(
+        &self,
+        snapshot: &Snapshot,
+        records: &[Logged],
+        end_lsn: u64,
+    ) -> Result<v1::FeedPage, Refusal> {
+        let (mut events, mut bytes) = (Vec::new(), 0);
+        let mut next = match end_lsn > self.from.lsn {
+            true => (end_lsn, 0),
+            false => (self.from.lsn, self.from.index),
+        };
+        'records: for Logged { lsn, record } in records {
+            for (index, change) in (0u32..).zip(changes::of(record)) {
+                if (*lsn, index) < (self.from.lsn, self.from.index) {
+                    continue;
+                }
+                let Some(mut event) = self.event(At::lsn(snapshot, *lsn)?, &change)? else {
+                    continue;
+                };
+                if events.len() == self.limit || bytes >= PAGE_BYTES_MAX {
+                    next = (*lsn, index);
+                    break 'records;
+                }
+                event.index = index;
+                event.user.clone_from(&record.actor);
+                event.is_verified = record.verified.is_some();
+                bytes += event.encoded_len();
+                events.push(event);
+            }
+        }
+        let mut next = v1::FeedCursor {
+            lsn: next.0,
+            index: next.1,
+            log_time_us: 0,
+        };
+        next.log_time_us = moment_of(snapshot, last_seen(next))?.log_time_us;
+        Ok(v1::FeedPage {
+            events,
+            next: Some(next),
+        })
+    }
+
+    /// Returns `None` if the change is outside of the filter, or about a file without a name.
+    fn event(&self, at: At<'_>, change: &Change<'_>) -> Result<Option<v1::FeedEvent>, Refusal> {
+        let (before, after) = (path_of(at, change.before)?, path_of(at, change.after)?);
+        if !self.selects(change, [&before[..], &after[..]]) {
+            return Ok(None);
+        }
+        let entry = match change.after {
+            Some(spot) => at.entry(0, spot.parent, spot.name)?,
+            None => None,
+        };
+        let entry = entry.map(|row| row.value).unwrap_or_default();
+        if entry.is_unnamed {
+            return Ok(None);
+        }
+        let content = entry.content.as_ref();
+        Ok(Some(v1::FeedEvent {
+            lsn: at.lsn,
+            log_time_us: moment_of(at.snapshot, at.lsn)?.log_time_us,
+            action: change.action as i32,
+            path_before: before.into(),
+            path_after: after.into(),
+            inode: change.inode,
+            kind: change.kind.unwrap_or(entry.kind),
+            size: content.map_or(entry.link_target.len() as u64, |content| content.size),
+            crc32c: content.map_or(0, |content| content.crc32c),
+            ..v1::FeedEvent::default()
+        }))
+    }
+
+    fn selects(&self, change: &Change<'_>, paths: [&[u8]; 2]) -> bool {
+        // A change without any path may be about a file within the filter.
+        if paths.iter().all(|path| path.is_empty()) {
+            return true;
+        }
+        let is_directory = change.kind == Some(v1::Kind::Directory as i32);
+        let moves_tree = match change.action {
+            FeedAction::Exchange => true,
+            FeedAction::Rename | FeedAction::Remove => is_directory,
+            _ => false,
+        };
+        let mut known = paths.into_iter().filter(|path| !path.is_empty());
+        known.any(|path| is_within(path, &self.top) || (moves_tree && is_within(&self.top, path)))
+    }
+}
+
+/// Returns the last LSN of which the owner of a cursor has seen anything.
+fn last_seen(cursor: v1::FeedCursor) -> u64 {
+    cursor.lsn - u64::from(cursor.index == 0)
+}
+
+fn check_cursor(snapshot: &Snapshot, cursor: v1::FeedCursor) -> Result<(), Refusal> {
+    let refuse = |code: Code, why: String| Refusal::new(code, "the cursor", why);
+    if cursor.lsn == 0 {
+        return Err(refuse(Code::Invalid, "the first LSN is 1".to_owned()));
+    }
+    let (seen, last) = (last_seen(cursor), snapshot.stamp.lsn);
+    if seen > last {
+        let why = format!("it is in the future: the last record is {last}");
+        return Err(refuse(Code::Invalid, why).advice(LIST_AGAIN));
+    }
+    check_floor(snapshot, seen).map_err(|refusal| refusal.advice(LIST_AGAIN))?;
+    // A promotion gives a later time to every record whose place it may have changed (LOG.md §6).
+    let time_us = moment_of(snapshot, seen)?.log_time_us;
+    if cursor.log_time_us != 0 && time_us != 0 && cursor.log_time_us != time_us {
+        let why = format!(
+            "record {seen} has another time than the cursor says: the log was promoted or restored, \
+             or the cursor is from another cluster"
+        );
+        return Err(refuse(Code::Mismatch, why).advice(LIST_AGAIN));
+    }
+    Ok(())
+}
+
+/// Returns the whole path, or nothing if there is none. No record moves a directory that it also changes a name in, so
+/// the state after the record gives the old paths too.
+fn path_of(at: At<'_>, spot: Option<Spot<'_>>) -> Result<Vec<u8>, Refusal> {
+    let Some(Spot { mut parent, name }) = spot else {
+        return Ok(Vec::new());
+    };
+    if name.is_empty() {
+        // This is the root, or a file that the request has named by its inode.
+        return Ok(if parent == 0 { vec![b'/'] } else { Vec::new() });
+    }
+    let mut names = vec![name.clone()];
+    while parent != ROOT_INODE {
+        match at.place(0, parent)? {
+            Some(place) if !place.detached && names.len() <= PATH_BYTES_MAX => {
+                parent = place.parent;
+                names.push(place.name);
+            }
+            _ => return Ok(Vec::new()),
+        }
+    }
+    Ok(joined(names.iter().rev()))
+}
+
+fn joined<'a>(names: impl Iterator<Item = &'a Bytes>) -> Vec<u8> {
+    let mut path = Vec::new();
+    for name in names {
+        path.push(b'/');
+        path.extend_from_slice(name);
+    }
+    path
+}
+
+/// Returns true if `path` is `top`, or lies below it.
+fn is_within(path: &[u8], top: &[u8]) -> bool {
+    let rest = path.strip_prefix(top);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(b"/"))
+}

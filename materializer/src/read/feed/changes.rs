@@ -1,0 +1,102 @@
+//! Says which events a record has. Their order is a part of their ids, so it must never change (FOLD-R6).
+use bytes::Bytes;
+use dfs_wire::v1::mutation::Kind;
+use dfs_wire::v1::{self, FeedAction};
+
+/// A name in a directory. The root has the parent 0. A file that is named by its inode is its own parent.
+#[derive(Clone, Copy)]
+pub(super) struct Spot<'a> {
+    pub(super) parent: u64,
+    pub(super) name: &'a Bytes,
+}
+
+/// An event whose paths are not resolved yet.
+pub(super) struct Change<'a> {
+    pub(super) action: FeedAction,
+    pub(super) before: Option<Spot<'a>>,
+    pub(super) after: Option<Spot<'a>>,
+    pub(super) inode: u64,
+    /// The kind of the entry. Only mutations of names have it.
+    pub(super) kind: Option<i32>,
+}
+
+pub(super) fn of(record: &v1::Record) -> Vec<Change<'_>> {
+    let mut changes: Vec<Change<'_>> = Vec::new();
+    // The cluster's own work, such as merging extents and reaping, has neither a slot nor a name.
+    if record.slot.is_none() && record.actor.is_empty() {
+        return changes;
+    }
+    for kind in record.mutations.iter().filter_map(|it| it.kind.as_ref()) {
+        if let Some(change) = of_name(kind) {
+            changes.push(change);
+        } else if let Some(change) = of_entry(kind) {
+            // A request that makes or writes a file also sets its attributes, and is still one event.
+            match changes.iter().rposition(|it| it.inode == change.inode) {
+                None => changes.push(change),
+                Some(n) if changes[n].action == FeedAction::Attributes => changes[n] = change,
+                Some(_) => {}
+            }
+        }
+    }
+    changes
+}
+
+fn spot(parent: u64, name: &Bytes) -> Option<Spot<'_>> {
+    Some(Spot { parent, name })
+}
+
+/// Describes a mutation that makes, removes or moves names.
+fn of_name(kind: &Kind) -> Option<Change<'_>> {
+    let (action, before, after, inode, kind) = match kind {
+        Kind::Made(m) => {
+            let at = spot(m.parent, &m.name);
+            (FeedAction::Create, None, at, m.inode, m.kind)
+        }
+        Kind::Removed(m) => {
+            let at = spot(m.parent, &m.name);
+            (FeedAction::Remove, at, None, m.inode, m.kind)
+        }
+        Kind::Moved(m) => {
+            let from = spot(m.from_parent, &m.from_name);
+            let to = spot(m.to_parent, &m.to_name);
+            (FeedAction::Rename, from, to, m.inode, m.kind)
+        }
+        Kind::Linked(m) => {
+            let from = spot(m.from_parent, &m.from_name);
+            let to = spot(m.to_parent, &m.to_name);
+            (FeedAction::Link, from, to, m.inode, m.kind)
+        }
+        Kind::Exchanged(m) => {
+            let from = spot(m.first_parent, &m.first_name);
+            let to = spot(m.second_parent, &m.second_name);
+            (FeedAction::Exchange, from, to, m.first_inode, m.first_kind)
+        }
+        _ => return None,
+    };
+    Some(Change {
+        action,
+        before,
+        after,
+        inode,
+        kind: Some(kind),
+    })
+}
+
+/// Describes a mutation that changes an entry in its place.
+fn of_entry(kind: &Kind) -> Option<Change<'_>> {
+    let (action, at, inode) = match kind {
+        Kind::ContentSet(m) => (FeedAction::Write, spot(m.parent, &m.name), m.inode),
+        Kind::Spliced(m) => (FeedAction::Write, spot(m.parent, &m.name), m.inode),
+        Kind::AttrSet(m) => (FeedAction::Attributes, spot(m.parent, &m.name), m.inode),
+        Kind::XattrSet(m) => (FeedAction::Attributes, spot(m.parent, &m.name), m.inode),
+        Kind::AclSet(m) => (FeedAction::Attributes, spot(m.parent, &m.name), m.inode),
+        _ => return None,
+    };
+    Some(Change {
+        action,
+        before: at,
+        after: at,
+        inode,
+        kind: None,
+    })
+}
