@@ -62,6 +62,7 @@ pub use ops::checksum::Checksum;
 pub use ops::copy::CopyOptions;
 pub use ops::digest::Digest;
 pub use ops::feed::Feed;
+pub use ops::history::History;
 pub use ops::locate::Stretch;
 pub use ops::lost_groups::LostGroups;
 pub use ops::read::Reading;

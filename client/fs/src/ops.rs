@@ -13,6 +13,7 @@ pub(crate) mod digest;
 mod exchange;
 pub(crate) mod feed;
 mod gather;
+pub(crate) mod history;
 mod hold;
 pub(crate) mod kept_storage;
 mod link;

@@ -41,6 +41,7 @@ impl Auditor {
             Op::List(list) => ("list", &list.path),
             Op::Search(search) => ("search", &search.path),
             Op::Feed(feed) => ("feed", &feed.path),
+            Op::PathHistory(history) => ("history", &history.path),
             Op::Can(can) => ("can", &can.path),
             // The record of a copy does not name its source.
             Op::Mutate(mutate) => match &mutate.op {

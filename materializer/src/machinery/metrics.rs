@@ -33,6 +33,7 @@ const KINDS: &[&str] = &[
     "known",
     "search",
     "feed",
+    "path_history",
     "forget_history",
     "plan",
     "make_directory",
@@ -114,6 +115,7 @@ impl Counted {
         let view = match &request.op {
             Some(Asked::Stat(read)) => Some(read.view),
             Some(Asked::List(read)) => Some(read.view),
+            Some(Asked::PathHistory(read)) => Some(read.view),
             Some(Asked::Resolve(read)) => Some(read.view),
             Some(Asked::Settings(read)) => Some(read.view),
             Some(Asked::SettingHistory(read)) => Some(read.view),
@@ -163,6 +165,7 @@ fn kind_of(asked: &Asked) -> usize {
         Asked::Known(_) => const { place_of(KINDS, "known") },
         Asked::Search(_) => const { place_of(KINDS, "search") },
         Asked::Feed(_) => const { place_of(KINDS, "feed") },
+        Asked::PathHistory(_) => const { place_of(KINDS, "path_history") },
         Asked::ForgetHistory(_) => const { place_of(KINDS, "forget_history") },
         Asked::Plan(_) => const { place_of(KINDS, "plan") },
         Asked::Mutate(mutate) => match &mutate.op {

@@ -298,6 +298,10 @@ fn serve_one(hub: &Arc<RoleHub>, seen: &Seen, read: Read) {
         hub.env.spawn("feed", task);
         return;
     }
+    if matches!(read.asked, Asked::PathHistory(_)) {
+        hub.env.spawn("find", find(hub.clone(), seen.clone(), read));
+        return;
+    }
     let body = read.body(hub, seen);
     if read.is_elsewhere(&body) {
         hub.env.spawn("find", find(hub.clone(), seen.clone(), read));
@@ -306,7 +310,8 @@ fn serve_one(hub: &Arc<RoleHub>, seen: &Seen, read: Read) {
     read.answer(seen, body);
 }
 
-/// Answers a request for an entry that was renamed or removed since the client saw it.
+/// Answers a read that needs records of the log: the history of a path, or an entry that was renamed or removed since
+/// the client saw it.
 async fn find(hub: Arc<RoleHub>, seen: Seen, read: Read) {
     let wait = read.deadline.saturating_duration_since(hub.env.now());
     let found = async {
@@ -314,6 +319,10 @@ async fn find(hub: Arc<RoleHub>, seen: Seen, read: Read) {
             (Some(user), Asked::Stat(request)) if user.restricted().is_some() => {
                 let entry = permitted::stat(&hub, &seen, user, request).await?;
                 Ok(Body::Entry(Box::new(entry)))
+            }
+            (user, Asked::PathHistory(request)) => {
+                let page = super::history::page(&hub, &seen, user, request).await;
+                page.map(Body::PathHistory)
             }
             _ => followed(&hub, &seen, &read.asked).await,
         }
@@ -357,7 +366,7 @@ pub(crate) async fn followed(hub: &RoleHub, seen: &Seen, asked: &Asked) -> Resul
     ))
 }
 
-async fn record_at(hub: &RoleHub, lsn: u64) -> Result<v1::Record, Refusal> {
+pub(super) async fn record_at(hub: &RoleHub, lsn: u64) -> Result<v1::Record, Refusal> {
     let damaged =
         |why: String| Refusal::new(Code::Corrupt, format!("the record at LSN {lsn}"), why);
     let mut follower = hub.log.follow(lsn, Follow::default()).await?;
@@ -501,6 +510,7 @@ fn view_of(asked: &Asked) -> v1::View {
         Asked::Stat(request) => request.view,
         Asked::List(request) => request.view,
         Asked::Search(request) => request.view,
+        Asked::PathHistory(request) => request.view,
         Asked::Resolve(request) => request.view,
         Asked::Settings(request) => request.view,
         Asked::SettingHistory(request) => request.view,

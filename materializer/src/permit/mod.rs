@@ -6,11 +6,13 @@
 //! - `target`: an entry that a change names, and the rules for its name and its owner
 //! - `changes`, `subtree`: every mutation
 //! - `reads`: stats and listings, now and in the past
+//! - `history`: the versions and earlier names of a path that a user may see
 //! - `requests`: the role that each request needs
 //! - `explain`: answers `dfsctl policy can`
 mod bits;
 mod changes;
 mod explain;
+mod history;
 mod reads;
 mod requests;
 mod subtree;

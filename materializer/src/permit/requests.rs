@@ -9,6 +9,7 @@ pub(crate) fn check_role(caller: &Caller, asked: &Asked) -> Result<(), Refusal> 
     let (role, action) = match asked {
         // Permissions of files decide.
         Asked::Stat(_) | Asked::List(_) | Asked::Mutate(_) | Asked::Plan(_) => return Ok(()),
+        Asked::PathHistory(_) => return Ok(()),
         // The primary checks whose session it is.
         Asked::OpenSession(_) | Asked::KeepSession(_) | Asked::CloseSession(_) => return Ok(()),
         // Every client needs these to read and write.

@@ -2,6 +2,7 @@
 mod at;
 mod entry;
 mod feed;
+mod history;
 mod known;
 mod list;
 mod moment;
@@ -9,15 +10,19 @@ mod references;
 mod search;
 mod settings;
 mod space;
+mod standing;
 mod stat;
 mod trail;
 mod voids;
 
 #[cfg(test)]
+mod history_tests;
+#[cfg(test)]
 mod tests;
 
 pub use at::At;
 pub(crate) use feed::{FeedQuery, FeedRange, Logged};
+pub(crate) use history::History;
 pub(crate) use known::{EXTENTS_MAX, known};
 pub use list::list;
 pub(crate) use list::list_located;
@@ -27,6 +32,7 @@ pub(crate) use references::references;
 pub(crate) use search::{Sought, StoredIn, search};
 pub use settings::{setting_history, settings};
 pub use space::space;
+pub(crate) use standing::Sight;
 pub use stat::{answer_stat, stat, stat_with_xattrs};
 pub(crate) use stat::{stat_located, stat_to_copy};
 pub(crate) use trail::{MOVES_MAX, Step, Trail};

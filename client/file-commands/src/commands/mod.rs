@@ -15,6 +15,7 @@ mod find;
 mod get;
 mod getfacl;
 mod head;
+mod history;
 mod ln;
 mod ls;
 mod mkdir;
@@ -72,6 +73,8 @@ pub enum Command {
     Truncate(truncate::Args),
     /// Show all attributes of a file or directory
     Stat(stat::Args),
+    /// List the versions of a path, also of a removed file
+    History(history::Args),
     /// Show the differences between two trees
     Diff(diff::Args),
     /// Make one tree equal to another
@@ -137,6 +140,7 @@ impl Command {
     fn verb(&self) -> &'static str {
         match self {
             Command::Ls(_) | Command::Tree(_) | Command::Find(_) => "list",
+            Command::History(_) => "list the versions of",
             Command::Cp(_) => "copy",
             Command::Mv(_) => "move",
             Command::Rm(_) => "remove",
@@ -190,6 +194,7 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Append(args) => Box::pin(append::run(call, args)).await,
         Command::Truncate(args) => Box::pin(truncate::run(call, args)).await,
         Command::Stat(args) => Box::pin(stat::run(call, args)).await,
+        Command::History(args) => Box::pin(history::run(call, args)).await,
         Command::Diff(args) => Box::pin(diff::run(call, args)).await,
         Command::Sync(args) => Box::pin(sync::run(call, args)).await,
         Command::Find(args) => Box::pin(find::run(call, *args)).await,

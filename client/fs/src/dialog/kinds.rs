@@ -9,6 +9,7 @@ pub(crate) fn kind_of(op: &Op) -> &'static str {
         Op::List(_) => "list",
         Op::Search(_) => "search",
         Op::Feed(_) => "feed",
+        Op::PathHistory(_) => "path_history",
         Op::Can(_) => "can",
         Op::Resolve(_) => "resolve",
         Op::Groups(_) => "groups",

@@ -69,6 +69,7 @@ fn view_of(op: &Op) -> Option<Wanted> {
         Op::Stat(request) => request.view,
         Op::List(request) => request.view,
         Op::Search(request) => request.view,
+        Op::PathHistory(request) => request.view,
         Op::Resolve(request) => request.view,
         Op::Settings(request) => request.view,
         _ => return None,

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The examples that no transcript can run, and the test that covers each.
-const ELSEWHERE: [(&str, &str); 64] = [
+const ELSEWHERE: [(&str, &str); 66] = [
+    // These need a file with several versions.
+    ("dfsctl history /demo/a.txt", "history"),
+    ("dfsctl history /demo/a.txt --limit 3 -o jsonl", "history"),
     // These need the directories of stopped processes.
     (
         "dfsctl offline log inspect ~/.local/share/dfsctl/dev",

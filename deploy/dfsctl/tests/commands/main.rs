@@ -19,6 +19,7 @@ mod figures;
 mod first_hour;
 mod formats;
 mod hdfs;
+mod history;
 mod host;
 mod last_copy;
 mod library;

@@ -1,0 +1,51 @@
+//! Answers a page of the history of a path. The rules read the store, and this file fetches the records that they name.
+use dfs_rpc::caller::Caller;
+use dfs_wire::{Code, Refusal, v1};
+
+use super::hub::RoleHub;
+use super::reads::record_at;
+use super::views::Seen;
+use crate::permit::Who;
+use crate::read::History;
+
+pub(super) async fn page(
+    hub: &RoleHub,
+    seen: &Seen,
+    user: Option<&Caller>,
+    request: &v1::PathHistoryRequest,
+) -> Result<v1::PathHistory, Refusal> {
+    let (state, caller, request) = (seen.clone(), user.cloned(), request.clone());
+    let begun = hub.on_store(move || {
+        let who = caller.as_ref().and_then(Who::of);
+        let mut history = History::begin(state.at()?, &who, &request)?;
+        let changed = history.step(&state.snapshot, &who)?;
+        Ok::<_, Refusal>((history, changed))
+    });
+    let mut reached = begun.await??;
+    loop {
+        let (mut history, changed) = reached;
+        let Some(changed) = changed else {
+            return Ok(history.into_page());
+        };
+        let record = match changed.record_lsn() {
+            Some(lsn) => kept_record(hub, lsn).await?,
+            None => None,
+        };
+        let (snapshot, caller) = (seen.snapshot.clone(), user.cloned());
+        let stepped = hub.on_store(move || {
+            let who = caller.as_ref().and_then(Who::of);
+            history.describe(&snapshot, &who, &changed, record.as_ref())?;
+            let changed = history.step(&snapshot, &who)?;
+            Ok::<_, Refusal>((history, changed))
+        });
+        reached = stepped.await??;
+    }
+}
+
+/// Returns `None` if the record was trimmed.
+async fn kept_record(hub: &RoleHub, lsn: u64) -> Result<Option<v1::Record>, Refusal> {
+    match record_at(hub, lsn).await {
+        Err(refusal) if refusal.code() == Code::Trimmed => Ok(None),
+        record => record.map(Some),
+    }
+}
