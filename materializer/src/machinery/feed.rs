@@ -9,7 +9,7 @@ use prost::Message;
 use super::gathered::Read;
 use super::hub::RoleHub;
 use super::streams::Body;
-use crate::read::{FeedQuery, FeedRange, Logged};
+use crate::read::{FeedQuery, FeedRange, LIST_AGAIN, Logged};
 use crate::view::Snapshot;
 
 /// The longest wait for news. It is short, so that a client soon notices a replica that has failed.
@@ -65,7 +65,7 @@ async fn page(
         Ok::<_, Refusal>((query, range))
     });
     let (query, range) = checked.await??;
-    let (records, end_lsn) = records(hub, from_lsn, &range).await?;
+    let (records, end_lsn) = records(hub, from_lsn, &range).await.map_err(advised)?;
     let made = hub.on_store(move || query.page(&snapshot, &records, end_lsn));
     made.await?
 }
@@ -104,6 +104,14 @@ async fn records(
                 return Ok((found, next));
             }
         }
+    }
+}
+
+/// The log may be trimmed above the floor. The usual advice, to use a later moment, would lose events.
+fn advised(refusal: Refusal) -> Refusal {
+    match refusal.code() {
+        Code::Trimmed => refusal.advice(LIST_AGAIN),
+        _ => refusal,
     }
 }
 

@@ -1,18 +1,25 @@
 //! Makes pages of the change feed from records and from the states at their LSNs (FOLD-R6).
 //!
 //! - `changes.rs`: says which events a record has
+//! - `route.rs`: finds their paths
 mod changes;
+mod route;
+
+#[cfg(test)]
+mod tests;
 
 use super::{At, check_floor, moment_of, voids};
 use crate::state::ROOT_INODE;
+use crate::state::content::is_in_extents;
+use crate::state::values::EntryValue;
 use crate::state::walk::{self, Names, Operation, show, store_failed};
 use crate::view::Snapshot;
 use bytes::Bytes;
 use changes::{Change, Spot};
-use dfs_wire::limits::PATH_BYTES_MAX;
 use dfs_wire::v1::FeedAction;
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
+use route::{Route, Sides};
 
 /// The most events in a page, so that a consumer can note its progress often.
 const EVENTS_MAX: usize = 1024;
@@ -20,7 +27,10 @@ const EVENTS_MAX: usize = 1024;
 const PAGE_BYTES_MAX: usize = 512 << 10;
 /// The most records that a page covers, so that it is answered soon even if none of them matches.
 const RECORDS_MAX: u64 = 2048;
-const LIST_AGAIN: &str = "List the tree again at one LSN, and follow the changes after that LSN";
+/// A page ends after this many names were looked up. Otherwise deep paths could delay it until every attempt times out.
+const NAMES_MAX: usize = 16_384;
+pub(crate) const LIST_AGAIN: &str =
+    "List the tree again at one LSN, and follow the changes after that LSN";
 
 /// A record that took effect.
 pub(crate) struct Logged {
@@ -30,8 +40,8 @@ pub(crate) struct Logged {
 
 /// A request for a page, after it was checked.
 pub(crate) struct FeedQuery {
-    /// The path of the filter with a slash before each name; empty for the root.
-    top: Vec<u8>,
+    /// The names in the path of the filter.
+    top: Vec<Bytes>,
     from: v1::FeedCursor,
     /// The last LSN that the client wants.
     until_lsn: u64,
@@ -58,7 +68,7 @@ impl FeedQuery {
             let why = "the path must begin at the root of the main tree";
             return Err(operation.refuse(Code::Invalid, why));
         }
-        let top = joined(walk::names(operation)?.iter());
+        let top = walk::names(operation)?;
         let from = request.from.unwrap_or_default();
         check_cursor(snapshot, from).map_err(|refusal| {
             refusal.naming(format!("{verb} {} from LSN {}", show(path), from.lsn))
@@ -103,7 +113,7 @@ impl FeedQuery {
         records: &[Logged],
         end_lsn: u64,
     ) -> Result<v1::FeedPage, Refusal> {
-        let (mut events, mut bytes) = (Vec::new(), 0);
+        let (mut events, mut bytes, mut names) = (Vec::new(), 0, 0);
         let mut next = match end_lsn > self.from.lsn {
             true => (end_lsn, 0),
             false => (self.from.lsn, self.from.index),
@@ -113,13 +123,19 @@ impl FeedQuery {
                 if (*lsn, index) < (self.from.lsn, self.from.index) {
                     continue;
                 }
-                let Some(mut event) = self.event(At::lsn(snapshot, *lsn)?, &change)? else {
-                    continue;
-                };
-                if events.len() == self.limit || bytes >= PAGE_BYTES_MAX {
+                if events.len() == self.limit || bytes >= PAGE_BYTES_MAX || names >= NAMES_MAX {
                     next = (*lsn, index);
                     break 'records;
                 }
+                let at = At::lsn(snapshot, *lsn)?;
+                let sides = Sides {
+                    before: Route::to(at, change.before)?,
+                    after: Route::to(at, change.after)?,
+                };
+                names += sides.routes().map(|it| it.names.len()).sum::<usize>();
+                let Some(mut event) = self.event(at, &change, sides)? else {
+                    continue;
+                };
                 event.index = index;
                 event.user.clone_from(&record.actor);
                 event.is_verified = record.verified.is_some();
@@ -139,49 +155,72 @@ impl FeedQuery {
         })
     }
 
-    /// Returns `None` if the change is outside of the filter, or about a file without a name.
-    fn event(&self, at: At<'_>, change: &Change<'_>) -> Result<Option<v1::FeedEvent>, Refusal> {
-        let (before, after) = (path_of(at, change.before)?, path_of(at, change.after)?);
-        if !self.selects(change, [&before[..], &after[..]]) {
+    /// Returns `None` if the change is outside of the filter, or if no listing would show it.
+    fn event(
+        &self,
+        at: At<'_>,
+        change: &Change<'_>,
+        sides: Sides,
+    ) -> Result<Option<v1::FeedEvent>, Refusal> {
+        if !self.selects(change, &sides) {
             return Ok(None);
         }
-        let entry = match change.after {
-            Some(spot) => at.entry(0, spot.parent, spot.name)?,
-            None => None,
-        };
-        let entry = entry.map(|row| row.value).unwrap_or_default();
-        if entry.is_unnamed {
-            return Ok(None);
-        }
-        let content = entry.content.as_ref();
-        Ok(Some(v1::FeedEvent {
+        let mut event = v1::FeedEvent {
             lsn: at.lsn,
             log_time_us: moment_of(at.snapshot, at.lsn)?.log_time_us,
             action: change.action as i32,
-            path_before: before.into(),
-            path_after: after.into(),
+            path_before: sides.before.as_ref().map(Route::path).unwrap_or_default(),
+            path_after: sides.after.as_ref().map(Route::path).unwrap_or_default(),
             inode: change.inode,
-            kind: change.kind.unwrap_or(entry.kind),
-            size: content.map_or(entry.link_target.len() as u64, |content| content.size),
-            crc32c: content.map_or(0, |content| content.crc32c),
+            kind: change.kind.unwrap_or_default(),
             ..v1::FeedEvent::default()
-        }))
+        };
+        let Some(spot) = change.after else {
+            return Ok(Some(event));
+        };
+        let Some(entry) = at.entry(0, spot.parent, spot.name)?.map(|row| row.value) else {
+            return Ok(Some(event));
+        };
+        let is_write = change.action == FeedAction::Write;
+        if entry.is_unnamed || (is_write && only_moved_to_extents(at, spot, &entry)?) {
+            return Ok(None);
+        }
+        (event.inode, event.kind) = (entry.inode, entry.kind);
+        let content = entry.content.as_ref();
+        event.size = content.map_or(entry.link_target.len() as u64, |content| content.size);
+        event.crc32c = content.map_or(0, |content| content.crc32c);
+        Ok(Some(event))
     }
 
-    fn selects(&self, change: &Change<'_>, paths: [&[u8]; 2]) -> bool {
-        // A change without any path may be about a file within the filter.
-        if paths.iter().all(|path| path.is_empty()) {
-            return true;
-        }
+    fn selects(&self, change: &Change<'_>, sides: &Sides) -> bool {
         let is_directory = change.kind == Some(v1::Kind::Directory as i32);
         let moves_tree = match change.action {
             FeedAction::Exchange => true,
             FeedAction::Rename | FeedAction::Remove => is_directory,
             _ => false,
         };
-        let mut known = paths.into_iter().filter(|path| !path.is_empty());
-        known.any(|path| is_within(path, &self.top) || (moves_tree && is_within(&self.top, path)))
+        let matches = |route: &Route| {
+            route.names.starts_with(&self.top) || (moves_tree && self.top.starts_with(&route.names))
+        };
+        // A change without any path may be about a file within the filter.
+        sides.is_empty() || sides.routes().any(matches)
     }
+}
+
+/// Returns whether a write has only moved the bytes of a small file to extents, as clients do before it grows.
+///
+/// A write is the only event of its record. So the cursor is before this record, and the LSN before it can be read.
+fn only_moved_to_extents(at: At<'_>, spot: Spot<'_>, entry: &EntryValue) -> Result<bool, Refusal> {
+    let Some(new) = entry.content.as_ref().filter(|_| is_in_extents(entry)) else {
+        return Ok(false);
+    };
+    let before = At::lsn(at.snapshot, at.lsn - 1)?;
+    let Some(mut row) = before.entry(0, spot.parent, spot.name)? else {
+        return Ok(false);
+    };
+    let old = row.value.content.replace(new.clone()).unwrap_or_default();
+    let has_same_bytes = (old.size, old.crc32c) == (new.size, new.crc32c);
+    Ok(!old.inline.is_empty() && has_same_bytes && row.value == *entry)
 }
 
 /// Returns the last LSN of which the owner of a cursor has seen anything.
@@ -197,7 +236,12 @@ fn check_cursor(snapshot: &Snapshot, cursor: v1::FeedCursor) -> Result<(), Refus
     let (seen, last) = (last_seen(cursor), snapshot.stamp.lsn);
     if seen > last {
         let why = format!("it is in the future: the last record is {last}");
-        return Err(refuse(Code::Invalid, why).advice(LIST_AGAIN));
+        // A cursor with a time comes from a page, so its log had this record.
+        let code = match cursor.log_time_us {
+            0 => Code::Invalid,
+            _ => Code::Mismatch,
+        };
+        return Err(refuse(code, why).advice(LIST_AGAIN));
     }
     check_floor(snapshot, seen).map_err(|refusal| refusal.advice(LIST_AGAIN))?;
     // A promotion gives a later time to every record whose place it may have changed (LOG.md §6).
@@ -210,42 +254,4 @@ fn check_cursor(snapshot: &Snapshot, cursor: v1::FeedCursor) -> Result<(), Refus
         return Err(refuse(Code::Mismatch, why).advice(LIST_AGAIN));
     }
     Ok(())
-}
-
-/// Returns the whole path, or nothing if there is none. No record moves a directory that it also changes a name in, so
-/// the state after the record gives the old paths too.
-fn path_of(at: At<'_>, spot: Option<Spot<'_>>) -> Result<Vec<u8>, Refusal> {
-    let Some(Spot { mut parent, name }) = spot else {
-        return Ok(Vec::new());
-    };
-    if name.is_empty() {
-        // This is the root, or a file that the request has named by its inode.
-        return Ok(if parent == 0 { vec![b'/'] } else { Vec::new() });
-    }
-    let mut names = vec![name.clone()];
-    while parent != ROOT_INODE {
-        match at.place(0, parent)? {
-            Some(place) if !place.detached && names.len() <= PATH_BYTES_MAX => {
-                parent = place.parent;
-                names.push(place.name);
-            }
-            _ => return Ok(Vec::new()),
-        }
-    }
-    Ok(joined(names.iter().rev()))
-}
-
-fn joined<'a>(names: impl Iterator<Item = &'a Bytes>) -> Vec<u8> {
-    let mut path = Vec::new();
-    for name in names {
-        path.push(b'/');
-        path.extend_from_slice(name);
-    }
-    path
-}
-
-/// Returns true if `path` is `top`, or lies below it.
-fn is_within(path: &[u8], top: &[u8]) -> bool {
-    let rest = path.strip_prefix(top);
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(b"/"))
 }

@@ -2,6 +2,7 @@
 use super::*;
 use crate::plan::control::term_started;
 use dfs_log::SharedLog;
+use std::time::Duration;
 
 fn from(lsn: u64) -> v1::FeedCursor {
     v1::FeedCursor {
@@ -131,7 +132,13 @@ fn a_cursor_that_the_log_does_not_continue_is_refused() {
             log_time_us: end.log_time_us + 1,
             ..end
         };
+        // A promoted log may end before the cursor.
+        let beyond = v1::FeedCursor {
+            lsn: end.lsn + 1000,
+            ..end
+        };
         for (cursor, code) in [
+            (beyond, Code::Mismatch),
             (from(0), Code::Invalid),
             (from(u64::MAX), Code::Invalid),
             (foreign, Code::Mismatch),
@@ -140,5 +147,44 @@ fn a_cursor_that_the_log_does_not_continue_is_refused() {
             assert_eq!(refusal.code(), code, "{cursor:?}");
             assert_ne!(refusal.get().lsn, 0);
         }
+        cluster.log.trim(3);
+        let trimmed = page(&mut client, "", from(1), 0).await.unwrap_err();
+        assert_eq!(trimmed.code(), Code::Trimmed);
+        assert_eq!(trimmed.get().advice, crate::read::LIST_AGAIN);
+    });
+}
+
+#[test]
+fn a_request_at_the_end_of_the_log_waits_for_a_record_but_not_for_long() {
+    SimWorld::run(2404, |world| async move {
+        let mut cluster = Cluster::new(&world);
+        let node = cluster.start(1).await;
+        node.is("primary").await;
+        let mut client = node.client().await;
+        client.open_session(7).await;
+        node.env.sleep(Duration::from_secs(2)).await; // the new primary writes its own records
+        let end = page(&mut client, "", from(1), 0).await.unwrap().next;
+        let waiting = request(Op::Feed(Box::new(v1::FeedRequest {
+            from: end,
+            wait_us: u64::MAX,
+            ..v1::FeedRequest::default()
+        })));
+        let begun = node.env.now();
+        let idle = client.ask(waiting.clone()).await.unwrap();
+        let waited_ms = (node.env.now() - begun).as_millis();
+        assert!((1000..1500).contains(&waited_ms), "{waited_ms}");
+        let nothing = v1::FeedPage {
+            events: Vec::new(),
+            next: end,
+        };
+        assert_eq!(idle.body, Some(Body::Feed(nothing)));
+
+        let ids = client.send(vec![waiting]).await;
+        node.env.sleep(Duration::from_millis(100)).await;
+        client.mutate(0, 1, mkdir("a")).await.unwrap();
+        let Some(Body::Feed(news)) = client.answer(ids[0]).await.body else {
+            panic!("a page");
+        };
+        assert_eq!(lines(&news), ["Create >/a 0"]);
     });
 }

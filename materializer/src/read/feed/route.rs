@@ -1,0 +1,73 @@
+//! Finds the whole path of a name at the LSN of its event (FOLD-R6).
+use super::changes::Spot;
+use crate::read::At;
+use crate::state::ROOT_INODE;
+use crate::state::walk::Names;
+use bytes::Bytes;
+use dfs_wire::Refusal;
+use dfs_wire::limits::PATH_BYTES_MAX;
+
+/// The way from the root to an entry. It is empty for the root itself.
+#[derive(Default)]
+pub(super) struct Route {
+    pub(super) names: Vec<Bytes>,
+    /// The inode of the directory that has each name.
+    pub(super) directories: Vec<u64>,
+}
+
+impl Route {
+    /// Returns `None` if there is no path. No record moves a directory that it also changes a name in, so the state
+    /// after the record gives the old paths too.
+    pub(super) fn to(at: At<'_>, spot: Option<Spot<'_>>) -> Result<Option<Route>, Refusal> {
+        let Some(Spot { mut parent, name }) = spot else {
+            return Ok(None);
+        };
+        if name.is_empty() {
+            // This is the root, or a file that the request has named by its inode.
+            return Ok((parent == 0).then(Route::default));
+        }
+        let (mut names, mut directories) = (vec![name.clone()], vec![parent]);
+        while parent != ROOT_INODE {
+            match at.place(0, parent)? {
+                Some(place) if !place.detached && names.len() <= PATH_BYTES_MAX => {
+                    parent = place.parent;
+                    names.push(place.name);
+                    directories.push(parent);
+                }
+                _ => return Ok(None),
+            }
+        }
+        names.reverse();
+        directories.reverse();
+        Ok(Some(Route { names, directories }))
+    }
+
+    /// Returns the path with a leading slash.
+    pub(super) fn path(&self) -> Bytes {
+        let mut path = Vec::new();
+        for name in &self.names {
+            path.push(b'/');
+            path.extend_from_slice(name);
+        }
+        if path.is_empty() {
+            path.push(b'/');
+        }
+        path.into()
+    }
+}
+
+/// The paths of an entry before and after a change.
+pub(super) struct Sides {
+    pub(super) before: Option<Route>,
+    pub(super) after: Option<Route>,
+}
+
+impl Sides {
+    pub(super) fn routes(&self) -> impl Iterator<Item = &Route> {
+        self.before.iter().chain(&self.after)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.before.is_none() && self.after.is_none()
+    }
+}

@@ -1,0 +1,186 @@
+//! Tests the events and the pages of the change feed, without a log (FOLD-R6).
+use super::{FeedQuery, Logged};
+use crate::alone::{Alone, inline, op, path};
+use crate::permit::tests::commands::{change, gate, user};
+use crate::plan::control::floor_moved;
+use dfs_rpc::caller::Caller;
+use dfs_wire::v1::mutate::Op;
+use dfs_wire::{Code, Refusal, format, v1};
+
+/// A materializer with the records that it has folded.
+struct Rig {
+    alone: Alone,
+    records: Vec<Logged>,
+    /// The LSN at which reading begins.
+    from_lsn: u64,
+}
+
+impl Rig {
+    fn new() -> Rig {
+        let (mut alone, gate) = (Alone::in_format(format::USERS), gate(dfs_env::Env::real()));
+        alone.caller = user(&gate, "root");
+        Rig {
+            from_lsn: alone.next_lsn,
+            records: Vec::new(),
+            alone,
+        }
+    }
+
+    fn act(&mut self, request: Op) {
+        let planned = self.alone.plan(&op(request), None, None).unwrap();
+        let record = planned.record.clone();
+        let lsn = self.alone.fly(planned);
+        self.alone.land_all();
+        self.records.push(Logged { lsn, record });
+    }
+
+    /// Runs commands that are separated by commas.
+    fn run(&mut self, commands: &str) {
+        for command in commands.split(',') {
+            self.act(change(command));
+        }
+    }
+
+    /// Lets reading begin after all changes so far.
+    fn skip(&mut self) {
+        self.from_lsn = self.alone.next_lsn;
+    }
+
+    fn start(&self) -> v1::FeedCursor {
+        v1::FeedCursor {
+            lsn: self.from_lsn,
+            ..v1::FeedCursor::default()
+        }
+    }
+
+    fn page(&self, top: &str, from: v1::FeedCursor, limit: u32) -> Result<v1::FeedPage, Refusal> {
+        let request = v1::FeedRequest {
+            path: path(top),
+            from: Some(from),
+            limit,
+            ..v1::FeedRequest::default()
+        };
+        let snapshot = self.alone.snapshot();
+        let query = FeedQuery::new(snapshot, &request)?;
+        let end_lsn = query.range(snapshot)?.end_lsn;
+        let place = |lsn: u64| self.records.partition_point(|it| it.lsn < lsn);
+        let records = &self.records[place(from.lsn)..place(end_lsn)];
+        query.page(snapshot, records, end_lsn)
+    }
+
+    /// Reads all pages.
+    fn events(&self, top: &str, limit: u32) -> Vec<v1::FeedEvent> {
+        let (mut from, mut events) = (self.start(), Vec::new());
+        while from.lsn < self.alone.next_lsn {
+            let page = self.page(top, from, limit).unwrap();
+            let next = page.next.unwrap();
+            assert!((next.lsn, next.index) > (from.lsn, from.index));
+            events.extend(page.events);
+            from = next;
+        }
+        events
+    }
+
+    /// Describes all events, after checking that the size of the pages makes no difference.
+    fn lines(&self, top: &str) -> Vec<String> {
+        let events = self.events(top, 0);
+        assert_eq!(events, self.events(top, 1));
+        let line = |event: &v1::FeedEvent| {
+            let before = String::from_utf8_lossy(&event.path_before);
+            let after = String::from_utf8_lossy(&event.path_after);
+            format!("{:?} {before}>{after}", event.action())
+        };
+        events.iter().map(line).collect()
+    }
+
+    /// Does the same as `put` of the same four bytes, but stores them in an extent.
+    fn put_in_extent(&mut self, command: &str, counter: u64) {
+        let mut request = change(command);
+        if let Op::Commit(commit) = &mut request {
+            commit.content = Some(v1::Content {
+                inline: bytes::Bytes::new(),
+                extents: vec![self.alone.extent(counter, 4)],
+                ..inline(b"text")
+            });
+        }
+        self.act(request);
+    }
+}
+
+#[test]
+fn paths_are_those_of_the_moment_of_each_event() {
+    let mut rig = Rig::new();
+    rig.run("mkdir-p /a/b, put /a/b/f, mv /a /c, append /c/b/f, mkdir /d, swap /c/b /d");
+    rig.run("ln /d/f /g, append /g, symlink /g, chmod / 777, unnamed /d, rm-r /d");
+    let all = [
+        "Create >/a",
+        "Create >/a/b",
+        "Create >/a/b/f",
+        "Rename /a>/c",
+        "Write /c/b/f>/c/b/f",
+        "Create >/d",
+        "Exchange /c/b>/d",
+        "Link /d/f>/g",
+        "Write /g>/g",
+        "Remove /g>",
+        "Create >/g",
+        "Attributes />/",
+        "Remove /d>",
+    ];
+    assert_eq!(rig.lines("/"), all);
+    assert_eq!(rig.lines("/c/b/f"), [3, 4, 6].map(|n| all[n]));
+    assert_eq!(rig.lines("/d/f"), [6, 7, 12].map(|n| all[n]));
+}
+
+#[test]
+fn a_move_of_inline_bytes_to_extents_is_no_event() {
+    let mut rig = Rig::new();
+    rig.run("put /same, put /mode, put /bytes, append /bytes, put /again");
+    rig.skip();
+    rig.put_in_extent("put /same", 1);
+    rig.put_in_extent("put /mode 600", 2);
+    rig.put_in_extent("put /bytes", 3);
+    rig.run("put /again");
+    let expected = [
+        "Write /mode>/mode",
+        "Write /bytes>/bytes",
+        "Write /again>/again",
+    ];
+    assert_eq!(rig.lines("/"), expected);
+}
+
+#[test]
+fn a_splice_by_the_cluster_itself_is_no_event() {
+    let mut rig = Rig::new();
+    rig.run("put /f");
+    rig.alone.caller = Caller::own().clone();
+    rig.run("splice /f");
+    assert_eq!(rig.lines("/"), ["Create >/f"]);
+}
+
+#[test]
+fn deep_paths_end_a_page_even_if_nothing_matches() {
+    let mut rig = Rig::new();
+    rig.run(&format!("mkdir-p {}", "/d".repeat(200)));
+    let page = rig.page("/other", rig.start(), 0).unwrap();
+    assert!(page.events.is_empty());
+    assert_eq!(page.next.unwrap().lsn, rig.from_lsn);
+    assert!(rig.events("/other", 0).is_empty());
+    let events = rig.events("/", 0);
+    assert!(events.iter().map(|event| event.index).eq(0..200));
+}
+
+#[test]
+fn the_feed_begins_right_after_the_floor() {
+    let mut rig = Rig::new();
+    rig.run("put /f");
+    let floor_lsn = rig.from_lsn;
+    rig.put_in_extent("put /f 600", 1);
+    let moved = floor_moved(&rig.alone.context(), floor_lsn);
+    rig.alone.fly(moved);
+    rig.alone.land_all();
+    let refusal = rig.page("/", rig.start(), 0).unwrap_err();
+    assert_eq!(refusal.code(), Code::Trimmed);
+    rig.from_lsn = floor_lsn + 1;
+    assert_eq!(rig.lines("/"), ["Write /f>/f"]);
+}
