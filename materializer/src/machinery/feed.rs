@@ -3,12 +3,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_log::{Event, Follow};
+use dfs_rpc::caller::Caller;
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
 
 use super::gathered::Read;
 use super::hub::RoleHub;
 use super::streams::Body;
+use crate::permit::Who;
 use crate::read::{FeedQuery, FeedRange, LIST_AGAIN, Logged};
 use crate::view::Snapshot;
 
@@ -27,7 +29,9 @@ pub(super) async fn answer(
     let stamp = snapshot.stamp;
     let left = read.deadline.saturating_duration_since(hub.env.now());
     let wait = Duration::from_micros(request.wait_us);
-    let made = page(&hub, snapshot, request, wait.min(WAIT_MAX).min(left / 2));
+    let wait = wait.min(WAIT_MAX).min(left / 2);
+    let user = read.reply.user.as_deref().cloned();
+    let made = page(&hub, snapshot, request, user, wait);
     let made = hub.env.timeout(left, Box::pin(made)).await;
     let late = || {
         let why = "the log units did not send its records by the deadline";
@@ -48,6 +52,7 @@ async fn page(
     hub: &RoleHub,
     mut snapshot: Arc<Snapshot>,
     request: v1::FeedRequest,
+    user: Option<Caller>,
     wait: Duration,
 ) -> Result<v1::FeedPage, Refusal> {
     let from_lsn = request.from.unwrap_or_default().lsn;
@@ -58,15 +63,19 @@ async fn page(
             snapshot = newer?;
         }
     }
-    let own = snapshot.clone();
+    let (own, caller) = (snapshot.clone(), user.clone());
     let checked = hub.on_store(move || {
-        let query = FeedQuery::new(&own, &request)?;
+        let who = caller.as_ref().and_then(Who::of);
+        let query = FeedQuery::new(&own, &request, who.as_ref())?;
         let range = query.range(&own)?;
         Ok::<_, Refusal>((query, range))
     });
     let (query, range) = checked.await??;
     let (records, end_lsn) = records(hub, from_lsn, &range).await.map_err(advised)?;
-    let made = hub.on_store(move || query.page(&snapshot, &records, end_lsn));
+    let made = hub.on_store(move || {
+        let who = user.as_ref().and_then(Who::of);
+        query.page(&snapshot, &records, end_lsn, who.as_ref())
+    });
     made.await?
 }
 

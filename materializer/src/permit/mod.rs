@@ -5,6 +5,7 @@
 //! - `way`: follows a path, with the permission to search each directory
 //! - `target`: an entry that a change names, and the rules for its name and its owner
 //! - `changes`, `subtree`: every mutation
+//! - `feed`: the events that a user may see
 //! - `reads`: stats and listings, now and in the past
 //! - `history`: the versions and earlier names of a path that a user may see
 //! - `requests`: the role that each request needs
@@ -12,6 +13,7 @@
 mod bits;
 mod changes;
 mod explain;
+mod feed;
 mod history;
 mod reads;
 mod requests;

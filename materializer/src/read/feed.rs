@@ -38,6 +38,25 @@ pub(crate) struct Logged {
     pub(crate) record: v1::Record,
 }
 
+/// The permissions of a user who follows the feed.
+pub(crate) trait FeedSight {
+    /// Refuses unless the user may list the path today, or the nearest directory above it if it is no directory.
+    fn check_top(&self, head: At<'_>, operation: Operation<'_>) -> Result<(), Refusal>;
+
+    /// Returns whether the user may see a path. `directories` have its names, from the root on. The request itself
+    /// has the first `known` of these names.
+    fn sees_path(&self, at: At<'_>, directories: &[u64], known: usize) -> Result<bool, Refusal>;
+
+    /// Returns whether the user may see the checksum of a file whose path is visible.
+    fn sees_checksum(
+        &self,
+        at: At<'_>,
+        parent: u64,
+        name: &[u8],
+        file: &EntryValue,
+    ) -> Result<bool, Refusal>;
+}
+
 /// A request for a page, after it was checked.
 pub(crate) struct FeedQuery {
     /// The names in the path of the filter.
@@ -57,9 +76,11 @@ pub(crate) struct FeedRange {
 
 impl FeedQuery {
     /// Refuses a request that cannot be answered without a gap. `snapshot` has all acknowledged records.
+    /// `sight` is `None` if permissions do not limit the caller.
     pub(crate) fn new(
         snapshot: &Snapshot,
         request: &v1::FeedRequest,
+        sight: Option<&impl FeedSight>,
     ) -> Result<FeedQuery, Refusal> {
         let path = &request.path.clone().unwrap_or_default();
         let verb = "follow the changes of";
@@ -69,6 +90,10 @@ impl FeedQuery {
             return Err(operation.refuse(Code::Invalid, why));
         }
         let top = walk::names(operation)?;
+        // Otherwise the cursor would pass all events silently while the directory is closed.
+        if let Some(sight) = sight {
+            sight.check_top(At::head(snapshot), operation)?;
+        }
         let from = request.from.unwrap_or_default();
         check_cursor(snapshot, from).map_err(|refusal| {
             refusal.naming(format!("{verb} {} from LSN {}", show(path), from.lsn))
@@ -112,6 +137,7 @@ impl FeedQuery {
         snapshot: &Snapshot,
         records: &[Logged],
         end_lsn: u64,
+        sight: Option<&impl FeedSight>,
     ) -> Result<v1::FeedPage, Refusal> {
         let (mut events, mut bytes, mut names) = (Vec::new(), 0, 0);
         let mut next = match end_lsn > self.from.lsn {
@@ -133,7 +159,7 @@ impl FeedQuery {
                     after: Route::to(at, change.after)?,
                 };
                 names += sides.routes().map(|it| it.names.len()).sum::<usize>();
-                let Some(mut event) = self.event(at, &change, sides)? else {
+                let Some(mut event) = self.event(at, &change, sides, sight)? else {
                     continue;
                 };
                 event.index = index;
@@ -160,10 +186,26 @@ impl FeedQuery {
         &self,
         at: At<'_>,
         change: &Change<'_>,
-        sides: Sides,
+        mut sides: Sides,
+        sight: Option<&impl FeedSight>,
     ) -> Result<Option<v1::FeedEvent>, Refusal> {
         if !self.selects(change, &sides) {
             return Ok(None);
+        }
+        let mut spot = change.after;
+        if let Some(sight) = sight {
+            sides = Sides {
+                before: self.visible(at, sides.before, sight)?,
+                after: self.visible(at, sides.after, sight)?,
+            };
+            // The filter is applied again, because a match of a hidden path would reveal this path.
+            if sides.is_empty() || !self.selects(change, &sides) {
+                return Ok(None);
+            }
+            if change.action == FeedAction::Exchange && sides.after.is_none() {
+                // The event then describes the other entry, which has come to the visible path.
+                (sides.after, spot) = (sides.before.take(), change.before);
+            }
         }
         let mut event = v1::FeedEvent {
             lsn: at.lsn,
@@ -175,7 +217,7 @@ impl FeedQuery {
             kind: change.kind.unwrap_or_default(),
             ..v1::FeedEvent::default()
         };
-        let Some(spot) = change.after else {
+        let Some(spot) = spot else {
             return Ok(Some(event));
         };
         let Some(entry) = at.entry(0, spot.parent, spot.name)?.map(|row| row.value) else {
@@ -188,8 +230,31 @@ impl FeedQuery {
         (event.inode, event.kind) = (entry.inode, entry.kind);
         let content = entry.content.as_ref();
         event.size = content.map_or(entry.link_target.len() as u64, |content| content.size);
-        event.crc32c = content.map_or(0, |content| content.crc32c);
+        let has_checksum = match sight {
+            Some(_) if sides.after.is_none() => false,
+            Some(sight) => sight.sees_checksum(at, spot.parent, spot.name, &entry)?,
+            None => true,
+        };
+        if has_checksum {
+            event.crc32c = content.map_or(0, |content| content.crc32c);
+        }
         Ok(Some(event))
+    }
+
+    /// Returns the route only if the user may see it.
+    fn visible(
+        &self,
+        at: At<'_>,
+        route: Option<Route>,
+        sight: &impl FeedSight,
+    ) -> Result<Option<Route>, Refusal> {
+        let Some(route) = route else {
+            return Ok(None);
+        };
+        let pairs = route.names.iter().zip(&self.top);
+        let known = pairs.take_while(|(name, asked)| name == asked).count();
+        let is_visible = sight.sees_path(at, &route.directories, known)?;
+        Ok(is_visible.then_some(route))
     }
 
     fn selects(&self, change: &Change<'_>, sides: &Sides) -> bool {

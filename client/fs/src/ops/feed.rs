@@ -63,7 +63,7 @@ impl Feed {
     ///
     /// # Errors
     /// `Trimmed`: the changes are no longer kept. `Invalid`: the cursor is in the future. `Mismatch`: the log does not
-    /// continue the cursor, or the materializer has no feed.
+    /// continue the cursor, or the materializer has no feed. `Denied`: the user may not list the path.
     pub async fn next_page(&mut self) -> Result<Option<Vec<v1::FeedEvent>>, Refusal> {
         if self.is_ended {
             return Ok(None);

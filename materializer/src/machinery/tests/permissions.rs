@@ -140,7 +140,6 @@ fn sessions_and_roles_are_checked_and_a_revoked_stream_ends() {
             request(Op::OpenSession(v1::OpenSession { client_nonce })),
             request(Op::Digest(v1::DigestRequest::default())),
             request(Op::Search(Box::default())),
-            request(Op::Feed(Box::default())),
             request(Op::TakeSnapshot(v1::TakeSnapshot {})),
             request(Op::ForgetHistory(v1::ForgetHistory { until_lsn: 1 })),
         ] {
@@ -158,6 +157,36 @@ fn sessions_and_roles_are_checked_and_a_revoked_stream_ends() {
             .requests(&caller, futures::stream::empty().boxed());
         assert_eq!(again.await.err().map(|it| it.code()), DENIED);
         assert_eq!(code(&alice.run("put /a").await), None);
+    });
+}
+
+#[test]
+fn the_feed_has_only_the_names_that_its_user_may_list() {
+    SimWorld::run(234, |world| async move {
+        let mut cluster = Cluster::new(&world);
+        let (node, gate) = start(&mut cluster).await;
+        let mut alice = User::new(&node, &gate, "alice").await;
+        let mut bob = User::new(&node, &gate, "bob").await;
+        let lsn = alice.run("mkdir /own 700").await.unwrap().lsn;
+        alice.run("put /own/f").await.unwrap();
+        let feed = |path: &str| {
+            request(Op::Feed(Box::new(v1::FeedRequest {
+                path: Some(at(path)),
+                from: Some(v1::FeedCursor {
+                    lsn,
+                    ..v1::FeedCursor::default()
+                }),
+                ..v1::FeedRequest::default()
+            })))
+        };
+        assert_eq!(code(&bob.client.ask(feed("/own")).await), DENIED);
+        for (reader, count) in [(&mut alice, 2), (&mut bob, 1)] {
+            let answer = reader.client.ask(feed("/")).await.unwrap();
+            let Some(Body::Feed(page)) = answer.body else {
+                panic!("{answer:?}");
+            };
+            assert_eq!(page.events.len(), count);
+        }
     });
 }
 

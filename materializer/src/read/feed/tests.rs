@@ -2,7 +2,10 @@
 use super::{FeedQuery, Logged};
 use crate::alone::{Alone, inline, op, path};
 use crate::permit::tests::commands::{change, gate, user};
+use crate::permit::{self, Who};
 use crate::plan::control::floor_moved;
+use crate::read::At;
+use dfs_rpc::access::Gate;
 use dfs_rpc::caller::Caller;
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::{Code, Refusal, format, v1};
@@ -10,7 +13,10 @@ use dfs_wire::{Code, Refusal, format, v1};
 /// A materializer with the records that it has folded.
 struct Rig {
     alone: Alone,
+    gate: Gate,
     records: Vec<Logged>,
+    /// The user who reads the feed. The administrator makes all changes.
+    reader: &'static str,
     /// The LSN at which reading begins.
     from_lsn: u64,
 }
@@ -22,7 +28,9 @@ impl Rig {
         Rig {
             from_lsn: alone.next_lsn,
             records: Vec::new(),
+            reader: "root",
             alone,
+            gate,
         }
     }
 
@@ -61,11 +69,13 @@ impl Rig {
             ..v1::FeedRequest::default()
         };
         let snapshot = self.alone.snapshot();
-        let query = FeedQuery::new(snapshot, &request)?;
+        let caller = user(&self.gate, self.reader);
+        let who = Who::of(&caller);
+        let query = FeedQuery::new(snapshot, &request, who.as_ref())?;
         let end_lsn = query.range(snapshot)?.end_lsn;
         let place = |lsn: u64| self.records.partition_point(|it| it.lsn < lsn);
         let records = &self.records[place(from.lsn)..place(end_lsn)];
-        query.page(snapshot, records, end_lsn)
+        query.page(snapshot, records, end_lsn, who.as_ref())
     }
 
     /// Reads all pages.
@@ -85,12 +95,34 @@ impl Rig {
     fn lines(&self, top: &str) -> Vec<String> {
         let events = self.events(top, 0);
         assert_eq!(events, self.events(top, 1));
+        for event in &events {
+            self.assert_listed(event.lsn - 1, &event.path_before);
+            self.assert_listed(event.lsn, &event.path_after);
+        }
         let line = |event: &v1::FeedEvent| {
             let before = String::from_utf8_lossy(&event.path_before);
             let after = String::from_utf8_lossy(&event.path_after);
             format!("{:?} {before}>{after}", event.action())
         };
         events.iter().map(line).collect()
+    }
+
+    /// Asserts that a listing of this LSN shows the name to a restricted reader.
+    fn assert_listed(&self, lsn: u64, shown: &[u8]) {
+        let caller = user(&self.gate, self.reader);
+        let shown = std::str::from_utf8(shown).unwrap();
+        let (Some(who), Some((directory, name))) = (Who::of(&caller), shown.rsplit_once('/'))
+        else {
+            return;
+        };
+        let request = v1::ListRequest {
+            path: path(directory),
+            limit: 100,
+            ..v1::ListRequest::default()
+        };
+        let at = At::lsn(self.alone.snapshot(), lsn).unwrap();
+        let entries = permit::list(at, who, &request).expect(shown).entries;
+        assert!(entries.iter().any(|it| it.name == name), "{shown}");
     }
 
     /// Does the same as `put` of the same four bytes, but stores them in an extent.
@@ -183,4 +215,104 @@ fn the_feed_begins_right_after_the_floor() {
     assert_eq!(refusal.code(), Code::Trimmed);
     rig.from_lsn = floor_lsn + 1;
     assert_eq!(rig.lines("/"), ["Write /f>/f"]);
+}
+
+/// Returns a rig in which Bob reads, and has only the permissions of others.
+fn for_bob(commands: &str) -> Rig {
+    let mut rig = Rig::new();
+    rig.reader = "bob";
+    rig.run(commands);
+    rig.skip();
+    rig
+}
+
+#[test]
+fn a_user_sees_only_names_that_listings_show() {
+    let mut rig = for_bob("mkdir /closed 700, mkdir /closed/d, mkdir /x 711, mkdir /x/d");
+    rig.run("mkdir /r 744, put /r/f, put /closed/f, put /closed/d/f, put /x/f, put /x/d/f");
+    assert_eq!(rig.lines("/"), ["Create >/r"]);
+    // A user who names the directory needs only to search those above it.
+    assert_eq!(rig.lines("/x/d"), ["Create >/x/d/f"]);
+    for top in [
+        "/r",
+        "/closed",
+        "/closed/d",
+        "/closed/no",
+        "/x",
+        "/x/f",
+        "/x/no",
+    ] {
+        let refusal = rig.page(top, rig.start(), 0).unwrap_err();
+        assert_eq!(refusal.code(), Code::Denied, "{top}");
+    }
+    assert!(rig.lines("/no/such").is_empty());
+}
+
+#[test]
+fn an_event_needs_the_permissions_of_its_moment_and_of_today() {
+    let mut rig = for_bob("mkdir /closed 700, mkdir /opened 700, mkdir /shut, mkdir-p /moved/d");
+    rig.run("put /opened/early, chmod /opened 755, put /opened/late");
+    rig.run("put /shut/f, chmod /shut 711, put /moved/d/f, mv /moved /closed/moved");
+    let expected = [
+        "Attributes /opened>/opened",
+        "Create >/opened/late",
+        "Attributes /shut>/shut",
+        "Rename /moved>",
+    ];
+    assert_eq!(rig.lines("/"), expected);
+}
+
+#[test]
+fn the_nearest_remaining_directory_decides_about_a_removed_one() {
+    let mut rig = for_bob("mkdir-p /a/b/c, mkdir /a/closed 700");
+    rig.run("put /a/b/c/f, put /a/closed/f, rm-r /a/b, rm-r /a/closed");
+    let all = ["Create >/a/b/c/f", "Remove /a/b>", "Remove /a/closed>"];
+    assert_eq!(rig.lines("/"), all);
+    assert_eq!(rig.lines("/a/b/c"), all[..2]);
+    // New directories with the same names do not open the past of the removed ones.
+    rig.run("chmod /a 711, mkdir-p /a/b/c");
+    assert_eq!(rig.lines("/a/b/c"), ["Create >/a/b/c"]);
+}
+
+#[test]
+fn a_hidden_side_is_neither_shown_nor_matched() {
+    let mut rig = for_bob("mkdir /x 711, put /x/in, put /out, put /one, mkdir /x/two");
+    rig.run("mv /x/in /in, mv /out /x/out, ln /in /x/link, swap /one /x/two");
+    let expected = ["Rename >/in", "Rename /out>", "Link /in>", "Exchange >/one"];
+    assert_eq!(rig.lines("/"), expected);
+    let events = rig.events("/", 0);
+    assert_eq!(events[1].crc32c, 0);
+    assert_eq!(events[3].inode, rig.alone.stat("/one").unwrap().inode);
+    assert_eq!(events[3].kind(), v1::Kind::Directory);
+
+    let mut rig = for_bob("mkdir /d 700, put /d/secret");
+    rig.run("mv /d/secret /f, chmod /d 755");
+    assert!(rig.lines("/d/secret").is_empty());
+}
+
+#[test]
+fn a_checksum_needs_the_permission_to_read_then_and_today() {
+    let mut rig = for_bob("mkdir /d");
+    rig.run("put /d/open, put /d/opened 600, put /d/shut, put /d/moved");
+    rig.run("chmod /d/opened 644, chmod /d/shut 600, mv /d/moved /moved");
+    let events = rig.events("/d", 0);
+    let checksums: Vec<u32> = events[..4].iter().map(|it| it.crc32c).collect();
+    assert_eq!(checksums, [inline(b"text").crc32c, 0, 0, 0]);
+    assert!(events.iter().all(|it| it.size == 4));
+}
+
+#[test]
+fn a_change_by_inode_is_only_for_administrators() {
+    let mut rig = for_bob("put /f, ln /f /g");
+    rig.act(Op::Append(v1::Append {
+        path: Some(v1::Path {
+            base_inode: rig.alone.stat("/f").unwrap().inode,
+            ..v1::Path::default()
+        }),
+        content: Some(inline(b"more")),
+        if_size: None,
+    }));
+    assert!(rig.lines("/").is_empty());
+    rig.reader = "root";
+    assert_eq!(rig.lines("/other"), ["Write >"]);
 }
