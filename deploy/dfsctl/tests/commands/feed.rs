@@ -1,7 +1,9 @@
-//! Tests `dfsctl feed tail`, and runs the example consumer of the manual.
+//! Tests `dfsctl feed tail`, and runs the example consumers of the manual.
 use crate::nodes::first;
-use crate::system::{System, lsn};
+use crate::system::{Ended, System, lsn, skipped};
 use serde_json::Value;
+use std::path::Path;
+use std::process::Command;
 
 // The example:
 use dfs_env::Env;
@@ -91,4 +93,83 @@ fn the_feed_continues_a_listing_and_never_has_a_gap() {
     system.ok(["gc", "run", "--keep", "0s", "-y"]);
     let trimmed = system.run(["feed", "tail", "/a", "--from", "1"]);
     assert!(trimmed.code != 0 && trimmed.stdout.is_empty());
+}
+
+#[test]
+fn an_append_that_moves_a_file_to_extents_is_one_write() {
+    let system = System::up();
+    system.write("small", "small");
+    system.write("large", "x".repeat(40_000));
+    system.ok(["put", "small", "/f"]);
+    system.ok(["append", "large", "/f"]);
+    let events = tail(&system, &["/", "--from", "1"]);
+    assert_eq!(events, ["create /f", "write /f /f"]);
+}
+
+#[test]
+fn the_feed_resumes_after_any_event_of_the_same_log() {
+    let system = System::up();
+    system.ok(["mkdir", "-p", "/a/b/c"]);
+    system.ok(["mkdir", "/d"]);
+    let all = ["create /a", "create /a/b", "create /a/b/c", "create /d"];
+    let printed = system.ok(["feed", "tail", "/", "--from", "1", "-o", "jsonl"]);
+    let cursor_of = |line: &str| {
+        let row: Value = serde_json::from_str(line).expect("JSON");
+        row["cursor"].as_str().expect("a cursor").to_owned()
+    };
+    let cursors: Vec<String> = printed.lines().map(cursor_of).collect();
+    assert_eq!(cursors.len(), all.len());
+    for (n, cursor) in cursors.iter().enumerate() {
+        let rest = tail(&system, &["/", "--resume", cursor.as_str()]);
+        assert_eq!(rest, all[n + 1..]);
+    }
+    // After a promotion, the record has another time, or the log ends before it.
+    let (id, time_us) = cursors[0].rsplit_once('.').expect("a time");
+    for (cursor, why) in [
+        (format!("{id}.1"), "promoted"),
+        (format!("1000000.0.{time_us}"), "future"),
+    ] {
+        let said = system.refused(2, ["feed", "tail", "/", "--resume", cursor.as_str()]);
+        assert!(said.contains(why), "{said}");
+    }
+    assert_eq!(system.run(["feed", "tail", "/", "--resume", id]).code, 2);
+    let cursor = cursors[0].as_str();
+    system.refused(2, ["feed", "tail", "/", "--resume", cursor, "--from", "1"]);
+    system.refused(2, ["feed", "tail", "/", "-f", "--checkpoints"]);
+    let endless = system.run(["feed", "tail", "/", "-f", "-o", "json"]);
+    assert_eq!(endless.code, 2);
+}
+
+#[test]
+fn the_consumer_in_python_handles_each_event_once() {
+    if Command::new("python3").arg("--version").output().is_err() {
+        skipped("python3 is not installed");
+        return;
+    }
+    let system = System::up();
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/feed_consumer.py");
+    let consume = || {
+        let mut command = Command::new("python3");
+        command.arg(&script).args(["/demo", "cursor", "--once"]);
+        command.args(["--dfsctl", env!("CARGO_BIN_EXE_dfsctl")]);
+        system.settle(&mut command);
+        let ended = Ended::of(command.output().expect("it runs"));
+        (ended.code, String::from_utf8(ended.stdout).expect("text"))
+    };
+    let stored = || std::fs::read_to_string(system.path("cursor")).expect("a cursor");
+    // The first run has no events, and still stores its place.
+    assert_eq!(consume(), (0, String::new()));
+    let made = lsn(&system.ok(["mkdir", "-p", "/demo/a"]));
+    let expected = format!("{made}.0 create [\"/demo\"]\n{made}.1 create [\"/demo/a\"]\n");
+    assert_eq!(consume(), (0, expected));
+
+    let before = stored();
+    system.ok(["mkdir", "/other"]);
+    assert_eq!(consume(), (0, String::new()));
+    assert_ne!(stored(), before, "it advances without events");
+
+    let foreign = format!("{made}.1.1\n");
+    system.write("cursor", &foreign);
+    assert_eq!(consume(), (2, String::new()));
+    assert_eq!(stored(), foreign);
 }
