@@ -1,4 +1,4 @@
-//! Limits the history of a path to what stats and listings of the past would show (FOLD-M5, FOLD-R6).
+//! Limits the history of a path to what stats and listings of the past would show (FOLD-M5, FOLD-R7).
 use super::reads::{list, stat};
 use super::who::Who;
 use crate::read::{At, Sight};

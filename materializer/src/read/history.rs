@@ -1,4 +1,4 @@
-//! Lists the versions of a path, newest first, from the versions of its rows (FOLD-R6).
+//! Lists the versions of a path, newest first, from the versions of its rows (FOLD-R7).
 //!
 //! [`History::step`] finds the next change. The caller fetches its record from the log, and passes both to
 //! [`History::describe`].

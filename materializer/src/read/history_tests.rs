@@ -1,4 +1,4 @@
-//! Tests the history of a path: its versions, earlier names, pages and hidden directories (FOLD-R6).
+//! Tests the history of a path: its versions, earlier names, pages and hidden directories (FOLD-R7).
 use super::{At, History, Sight};
 use crate::alone::{Alone, inline, make, op, path, put};
 use crate::permit::Who;

@@ -1,4 +1,4 @@
-//! Finds what a path names at one LSN, and since when. The history of a path consists of such look-ups (FOLD-R6).
+//! Finds what a path names at one LSN, and since when. The history of a path consists of such look-ups (FOLD-R7).
 use super::At;
 use crate::state::rows::{self, Row};
 use crate::state::values::EntryValue;
