@@ -3,7 +3,7 @@ use dfs_rpc::caller::Caller;
 use dfs_wire::{Code, Refusal, v1};
 
 use super::hub::RoleHub;
-use super::reads::record_at;
+use super::records::record_at;
 use super::views::Seen;
 use crate::permit::Who;
 use crate::read::History;

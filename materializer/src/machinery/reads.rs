@@ -6,19 +6,18 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dfs_log::{Event, Follow};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::trace::{Span, Who};
 use dfs_wire::v1::request::Op as Asked;
 use dfs_wire::v1::view::View as Wanted;
 use dfs_wire::{Code, Refusal, v1};
-use prost::Message;
 use tokio::time::Instant;
 
 use super::gathered::{Batch, Group, Read};
 use super::hub::RoleHub;
 use super::open::view_failed;
 use super::permitted;
+use super::records::record_at;
 use super::requester::{Arrival, Requester, Waiter};
 use super::streams::{Body, Reply};
 use super::views::{CachedState, Seen};
@@ -364,22 +363,6 @@ pub(crate) async fn followed(hub: &RoleHub, seen: &Seen, asked: &Asked) -> Resul
         format!("inode {}", request.inode),
         why,
     ))
-}
-
-pub(super) async fn record_at(hub: &RoleHub, lsn: u64) -> Result<v1::Record, Refusal> {
-    let damaged =
-        |why: String| Refusal::new(Code::Corrupt, format!("the record at LSN {lsn}"), why);
-    let mut follower = hub.log.follow(lsn, Follow::default()).await?;
-    loop {
-        for event in follower.next().await?.events {
-            let Event::Frame(at) = event else { continue };
-            let records = at.frame.records().map_err(|e| damaged(e.to_string()))?;
-            let record = records.into_iter().nth((lsn - at.first_lsn) as usize);
-            let record =
-                record.ok_or_else(|| damaged("its frame does not contain it".to_owned()))?;
-            return v1::Record::decode(record).map_err(|e| damaged(e.to_string()));
-        }
-    }
 }
 
 impl Read {
