@@ -1,39 +1,24 @@
 //! Limits the history of a path to what stats and listings of the past would show (FOLD-M5, FOLD-R7).
-use super::reads::{list, stat};
+use super::bits::{READ, SEARCH};
+use super::reads::Reader;
 use super::who::Who;
-use crate::read::{At, Sight};
-use dfs_wire::{Code, Refusal, v1};
+use crate::read::{At, Passage, Sight};
+use dfs_wire::Refusal;
 
 /// `None` is a caller whom permissions do not limit.
 impl Sight for Option<Who<'_>> {
-    fn check_stat(&self, at: At<'_>, path: &v1::Path) -> Result<(), Refusal> {
+    fn check(&self, at: At<'_>, passage: Passage<'_>) -> Result<(), Refusal> {
         let Some(who) = *self else {
             return Ok(());
         };
-        let request = v1::StatRequest {
-            path: Some(path.clone()),
-            ..v1::StatRequest::default()
+        let wanted = match passage.knows_name {
+            true => SEARCH,
+            false => READ | SEARCH,
         };
-        allow_absent(stat(at, who, &request).map(drop))
-    }
-
-    fn check_list(&self, at: At<'_>, path: &v1::Path) -> Result<(), Refusal> {
-        let Some(who) = *self else {
-            return Ok(());
-        };
-        let request = v1::ListRequest {
-            path: Some(path.clone()),
-            limit: 1,
-            ..v1::ListRequest::default()
-        };
-        allow_absent(list(at, who, &request).map(drop))
-    }
-}
-
-/// A user who gets one of these refusals may know that the path names nothing.
-fn allow_absent(read: Result<(), Refusal>) -> Result<(), Refusal> {
-    match read {
-        Err(refusal) if matches!(refusal.code(), Code::NotFound | Code::WrongKind) => Ok(()),
-        read => read,
+        // A grant begins at an LSN at which no row changes, so the search for versions could not notice that.
+        let who = Who { grants: &[], ..who };
+        let reader = Reader::new(at, who, passage.operation.verb, passage.operation.path);
+        let way = reader.way();
+        way.need(passage.directory, wanted, passage.depth, passage.above)
     }
 }

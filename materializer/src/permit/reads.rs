@@ -19,7 +19,7 @@ pub(crate) struct Looked {
 
 /// A user who reads one state.
 #[derive(Clone, Copy)]
-struct Reader<'a> {
+pub(super) struct Reader<'a> {
     at: At<'a>,
     head: At<'a>,
     who: Who<'a>,
@@ -38,7 +38,7 @@ enum Readable {
 }
 
 impl<'a> Reader<'a> {
-    fn new(at: At<'a>, who: Who<'a>, verb: &'a str, path: &'a v1::Path) -> Reader<'a> {
+    pub(super) fn new(at: At<'a>, who: Who<'a>, verb: &'a str, path: &'a v1::Path) -> Reader<'a> {
         let head = At::head(at.snapshot);
         let past_lsn = (at.lsn < head.lsn).then_some(at.lsn);
         Reader {
@@ -49,7 +49,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn way(&self) -> Way<'_, At<'a>> {
+    pub(super) fn way(&self) -> Way<'_, At<'a>> {
         Way {
             state: &self.at,
             today: self.who.past_lsn.map(|_| &self.head),

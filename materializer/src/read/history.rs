@@ -2,7 +2,7 @@
 //!
 //! [`History::step`] finds the next change. The caller fetches its record from the log, and passes both to
 //! [`History::describe`].
-use super::standing::{self, Placed, Sight, Standing};
+use super::standing::{self, ALL_NAMES, Placed, Sight, Standing, VERB};
 use super::{At, moment_of};
 use crate::state::floor;
 use crate::state::values::EntryValue;
@@ -17,8 +17,9 @@ use dfs_wire::{Code, Refusal, v1};
 const NAMES_MAX: usize = 64;
 /// The maximum number of versions in a page, because each requires a read of the log.
 const VERSIONS_MAX: usize = 64;
-/// The maximum number of steps for a page, because a path may have many changes that are no versions.
-const STEPS_MAX: usize = 1024;
+/// A page ends after paths with this many names in total, because a path may be deep, and may have many changes that are
+/// no versions.
+const LOOKUPS_MAX: usize = 2048;
 
 /// A page of the history that is being collected.
 #[derive(Debug)]
@@ -26,7 +27,7 @@ pub(crate) struct History {
     /// The path of the request, without empty names.
     path: v1::Path,
     limit: usize,
-    steps: usize,
+    lookups: usize,
     /// Its `next` has the names that remain to be followed.
     page: v1::PathHistory,
 }
@@ -55,11 +56,8 @@ impl History {
         sight: &dyn Sight,
         request: &v1::PathHistoryRequest,
     ) -> Result<History, Refusal> {
-        let (verb, path) = (
-            "read the history of",
-            &request.path.clone().unwrap_or_default(),
-        );
-        let operation = Operation { verb, path };
+        let path = &request.path.clone().unwrap_or_default();
+        let operation = Operation { verb: VERB, path };
         if path.base_inode != 0 {
             return Err(operation.refuse(Code::Invalid, "the path must begin at the root"));
         }
@@ -69,7 +67,9 @@ impl History {
         }
         walk::base(&at, operation)?;
         let path = standing::path_of(path.tree, &standing::names_of(path)?);
-        sight.check_stat(at, &path)?;
+        if let Some(denial) = standing::standing(at, sight, &path, ALL_NAMES)?.denial {
+            return Err(denial);
+        }
         let mut next = request.from.clone();
         if next.is_empty() {
             next.push(v1::FollowedName {
@@ -88,7 +88,7 @@ impl History {
                 0 => VERSIONS_MAX,
                 limit => VERSIONS_MAX.min(limit as usize),
             },
-            steps: 0,
+            lookups: 0,
             page: v1::PathHistory {
                 versions: Vec::new(),
                 next,
@@ -108,12 +108,12 @@ impl History {
         snapshot: &Snapshot,
         sight: &dyn Sight,
     ) -> Result<Option<Changed>, Refusal> {
-        while self.page.versions.len() < self.limit && self.steps < STEPS_MAX {
-            self.steps += 1;
+        while self.page.versions.len() < self.limit && self.lookups < LOOKUPS_MAX {
             self.page.next.sort_by_key(|name| name.lsn);
             let Some(name) = self.page.next.pop() else {
                 break;
             };
+            self.lookups += name.path.split(|byte| *byte == b'/').count();
             if let Some(changed) = self.go_back(snapshot, sight, name)? {
                 return Ok(Some(changed));
             }
@@ -132,12 +132,9 @@ impl History {
         if name.lsn < floor_lsn.max(1) {
             return Ok(None);
         }
-        let path = v1::Path {
-            path: name.path.clone(),
-            ..self.path.clone()
-        };
+        let path = self.path_of(&name);
         let look = |lsn: u64| -> Result<Standing, Refusal> {
-            standing::standing(At::lsn(snapshot, lsn)?, sight, &path)
+            standing::standing(At::lsn(snapshot, lsn)?, sight, &path, ALL_NAMES)
         };
         let followed = name.inode;
         let is_followed = |it: &Standing| {
@@ -161,12 +158,12 @@ impl History {
                 ..name.clone()
             });
         }
-        let is_oldest = before.as_ref().is_none_or(|before| before.is_hidden);
+        let is_oldest = before.as_ref().is_none_or(|before| before.denial.is_some());
         let before = before.and_then(|before| before.entry);
         let is_version = match (&before, &after.entry) {
             (Some(before), Some(after)) => differs(&before.value, &after.value),
             (None, None) => false,
-            _ => !after.is_hidden,
+            _ => after.denial.is_none(),
         };
         Ok(is_version.then_some(Changed {
             name,
@@ -208,7 +205,9 @@ impl History {
                     (false, true) => PathChange::MovedAway,
                     (false, false) => PathChange::Removed,
                 };
-                let shown = names.map(|names| standing::shown(other, sight, tree, &names));
+                self.lookups += names.as_ref().map_or(0, Vec::len);
+                let known = self.path_of(&changed.name);
+                let shown = names.map(|names| standing::shown(other, sight, &known, &names));
                 (change, shown.transpose()?.flatten())
             }
         };
@@ -228,6 +227,13 @@ impl History {
             actor: record.map(|record| record.actor.clone()),
         });
         Ok(())
+    }
+
+    fn path_of(&self, name: &v1::FollowedName) -> v1::Path {
+        v1::Path {
+            path: name.path.clone(),
+            ..self.path.clone()
+        }
     }
 
     /// Follows an entry under its earlier name. The path of the request is always followed, with all its entries.

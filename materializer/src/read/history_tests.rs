@@ -1,11 +1,12 @@
 //! Tests the history of a path: its versions, earlier names, pages and hidden directories (FOLD-R7).
-use super::{At, History, Sight};
+use super::{History, Sight};
 use crate::alone::{Alone, inline, make, op, path, put};
 use crate::permit::Who;
+use crate::permit::tests::commands::{change, gate, user};
 use bytes::Bytes;
-use dfs_wire::v1::PathChange::{Created, MovedAway, MovedHere, Removed, Written};
+use dfs_wire::v1::PathChange::{Created, Existed, MovedAway, MovedHere, Removed, Written};
 use dfs_wire::v1::mutate::Op;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Code, format, v1};
 use std::collections::BTreeMap;
 
 /// A materializer with the records that it has folded.
@@ -17,7 +18,7 @@ struct Logged {
 impl Logged {
     fn new() -> Logged {
         Logged {
-            alone: Alone::new(),
+            alone: Alone::in_format(format::USERS),
             records: BTreeMap::new(),
         }
     }
@@ -31,6 +32,10 @@ impl Logged {
         lsn
     }
 
+    fn run(&mut self, command: &str) -> u64 {
+        self.act(change(command))
+    }
+
     fn rename(&mut self, from: &str, to: &str) -> u64 {
         self.act(Op::Rename(v1::Rename {
             from: path(from),
@@ -39,21 +44,22 @@ impl Logged {
         }))
     }
 
+    fn page(&self, sight: &dyn Sight, request: &v1::PathHistoryRequest) -> v1::PathHistory {
+        let snapshot = self.alone.snapshot();
+        let mut history = History::begin(self.alone.head(), sight, request).unwrap();
+        while let Some(changed) = history.step(snapshot, sight).unwrap() {
+            let record = changed.record_lsn().and_then(|lsn| self.records.get(&lsn));
+            history.describe(snapshot, sight, &changed, record).unwrap();
+        }
+        history.into_page()
+    }
+
     /// Reads all pages.
     fn pages(&self, sight: &dyn Sight, at: &str, limit: u32) -> Vec<v1::PathVersion> {
-        let mut request = v1::PathHistoryRequest {
-            path: path(at),
-            limit,
-            ..v1::PathHistoryRequest::default()
-        };
-        let (snapshot, mut versions) = (self.alone.snapshot(), Vec::new());
+        let (mut request, mut versions) = (request_for(at), Vec::new());
+        request.limit = limit;
         loop {
-            let mut history = History::begin(self.alone.head(), sight, &request).unwrap();
-            while let Some(changed) = history.step(snapshot, sight).unwrap() {
-                let record = changed.record_lsn().and_then(|lsn| self.records.get(&lsn));
-                history.describe(snapshot, sight, &changed, record).unwrap();
-            }
-            let page = history.into_page();
+            let page = self.page(sight, &request);
             versions.extend(page.versions);
             if page.next.is_empty() {
                 return versions;
@@ -66,8 +72,19 @@ impl Logged {
     fn changes(&self, at: &str) -> Vec<(u64, v1::PathChange)> {
         let versions = self.pages(&None::<Who<'_>>, at, 0);
         assert_eq!(versions, self.pages(&None::<Who<'_>>, at, 1));
-        versions.iter().map(|it| (it.lsn, it.change())).collect()
+        changes_of(&versions)
     }
+}
+
+fn request_for(at: &str) -> v1::PathHistoryRequest {
+    v1::PathHistoryRequest {
+        path: path(at),
+        ..v1::PathHistoryRequest::default()
+    }
+}
+
+fn changes_of(versions: &[v1::PathVersion]) -> Vec<(u64, v1::PathChange)> {
+    versions.iter().map(|it| (it.lsn, it.change())).collect()
 }
 
 #[test]
@@ -123,42 +140,96 @@ fn a_trimmed_record_leaves_the_actor_unknown() {
     assert_eq!(known, [true, false]);
 }
 
-/// A reader who may not look into `/closed`.
-struct Outsider;
-
-fn denied_if(is_denied: bool) -> Result<(), Refusal> {
-    match is_denied {
-        true => Err(Refusal::new(Code::Denied, "/closed", "a test")),
-        false => Ok(()),
-    }
-}
-
-impl Sight for Outsider {
-    fn check_stat(&self, _: At<'_>, path: &v1::Path) -> Result<(), Refusal> {
-        denied_if(path.path.starts_with(b"closed/"))
-    }
-
-    fn check_list(&self, _: At<'_>, path: &v1::Path) -> Result<(), Refusal> {
-        denied_if(path.path.starts_with(b"closed"))
-    }
-}
-
 #[test]
 fn names_in_a_closed_directory_are_not_shown() {
-    let mut log = Logged::new();
-    log.act(make("closed"));
-    log.act(put("closed/secret", inline(b"one")));
-    log.rename("closed/secret", "f");
+    let caller = user(&gate(dfs_env::Env::real()), "bob");
+    let (mut log, bob) = (Logged::new(), Who::of(&caller));
+    log.run("mkdir /closed 700");
+    log.run("put /closed/secret");
+    let moved = log.rename("closed/secret", "f");
     let all = log.pages(&None::<Who<'_>>, "f", 0);
     assert_eq!(all.len(), 2);
     assert_eq!(all[0].other_path, Some(Bytes::from("closed/secret")));
-    let seen = log.pages(&Outsider, "f", 0);
-    assert_eq!(seen.len(), 1);
-    assert_eq!((seen[0].change(), &seen[0].other_path), (MovedHere, &None));
-    let request = v1::PathHistoryRequest {
-        path: path("closed/secret"),
-        ..v1::PathHistoryRequest::default()
-    };
-    let refusal = History::begin(log.alone.head(), &Outsider, &request).unwrap_err();
-    assert_eq!(refusal.code(), Code::Denied);
+    let seen = log.pages(&bob, "f", 0);
+    assert_eq!(changes_of(&seen), [(moved, MovedHere)]);
+    assert_eq!(seen[0].other_path, None);
+    let refused = History::begin(log.alone.head(), &bob, &request_for("closed/secret"));
+    assert_eq!(refused.unwrap_err().code(), Code::Denied);
+
+    // The names that a request continues are checked, too.
+    let mut request = request_for("f");
+    request.from = vec![v1::FollowedName {
+        path: Bytes::from("closed/secret"),
+        inode: 0,
+        lsn: moved,
+    }];
+    assert_eq!(log.page(&None::<Who<'_>>, &request).versions.len(), 2);
+    assert!(log.page(&bob, &request).versions.is_empty());
+}
+
+#[test]
+fn versions_need_the_permissions_of_their_time_and_of_today() {
+    let caller = user(&gate(dfs_env::Env::real()), "bob");
+    let (mut log, bob) = (Logged::new(), Who::of(&caller));
+    log.run("mkdir /d 700");
+    log.run("put /d/f");
+    let opened = log.run("chmod /d 755");
+    let written = log.run("append /d/f");
+    let moved = log.rename("d", "e");
+    let expected = [(moved, MovedAway), (written, Written), (opened, Existed)];
+    assert_eq!(changes_of(&log.pages(&bob, "d/f", 0)), expected);
+    log.run("chmod /e 700");
+    assert!(log.pages(&bob, "d/f", 0).is_empty());
+}
+
+#[test]
+fn only_unknown_names_need_the_permission_to_list() {
+    let caller = user(&gate(dfs_env::Env::real()), "bob");
+    let (mut log, bob) = (Logged::new(), Who::of(&caller));
+    log.run("mkdir /home 711");
+    log.run("mkdir /home/secret");
+    log.run("mkdir /home/bob");
+    log.run("put /home/secret/a");
+    let first = log.rename("home/secret/a", "home/bob/a");
+    let second = log.rename("home/bob/a", "home/bob/b");
+    let seen = log.pages(&bob, "home/bob/b", 0);
+    assert_eq!(changes_of(&seen), [(second, MovedHere), (first, MovedHere)]);
+    assert_eq!(seen[0].other_path, Some(Bytes::from("home/bob/a")));
+    assert_eq!(seen[1].other_path, None);
+}
+
+#[test]
+fn a_page_of_a_deep_path_ends_early() {
+    let mut log = Logged::new();
+    for _ in 0..5 {
+        log.run("chmod / 777");
+        log.run("chmod / 755");
+    }
+    let deep = "d/".repeat(1000);
+    let page = log.page(&None::<Who<'_>>, &request_for(&deep));
+    assert!(page.versions.is_empty() && !page.next.is_empty());
+    assert!(log.changes(&deep).is_empty());
+}
+
+#[test]
+fn the_history_begins_at_the_floor() {
+    let mut log = Logged::new();
+    log.run("put /gone");
+    log.run("rm /gone");
+    log.run("put /old");
+    let floor = log.run("append /old");
+    let moved = log.rename("old", "f");
+    let written = log.run("append /f");
+    assert_eq!(log.changes("gone").len(), 2);
+    let planned = crate::plan::control::floor_moved(&log.alone.context(), floor);
+    log.alone.fly(planned);
+    log.alone.land_all();
+    let expected = [(written, Written), (moved, MovedHere), (floor, Existed)];
+    assert_eq!(log.changes("f"), expected);
+    assert!(log.changes("gone").is_empty());
+    let page = log.page(&None::<Who<'_>>, &request_for("f"));
+    assert_eq!(page.floor_lsn, floor);
+    assert_eq!(page.floor_log_time_us, crate::alone::log_time_us(floor));
+    // The record at the floor need not be the one that made this version.
+    assert_eq!(page.versions[2].actor, None);
 }

@@ -32,7 +32,7 @@ pub(crate) use references::references;
 pub(crate) use search::{Sought, StoredIn, search};
 pub use settings::{setting_history, settings};
 pub use space::space;
-pub(crate) use standing::Sight;
+pub(crate) use standing::{Passage, Sight};
 pub use stat::{answer_stat, stat, stat_with_xattrs};
 pub(crate) use stat::{stat_located, stat_to_copy};
 pub(crate) use trail::{MOVES_MAX, Step, Trail};

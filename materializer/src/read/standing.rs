@@ -9,10 +9,27 @@ use bytes::Bytes;
 use dfs_wire::limits::PATH_BYTES_MAX;
 use dfs_wire::{Code, Refusal, v1};
 
-/// The permissions of a reader. Both checks refuse only with DENIED, or if the store fails.
+pub(super) const VERB: &str = "read the history of";
+/// The number of known names for a path that the reader has named.
+pub(super) const ALL_NAMES: usize = usize::MAX;
+
+/// The permissions of a reader.
 pub(crate) trait Sight {
-    fn check_stat(&self, at: At<'_>, path: &v1::Path) -> Result<(), Refusal>;
-    fn check_list(&self, at: At<'_>, path: &v1::Path) -> Result<(), Refusal>;
+    /// Refuses with DENIED if the reader may not look up the next name. All directories above have passed this check.
+    fn check(&self, at: At<'_>, passage: Passage<'_>) -> Result<(), Refusal>;
+}
+
+/// A directory in which the next name of a path is to be looked up.
+#[derive(Clone, Copy)]
+pub(crate) struct Passage<'a> {
+    pub(crate) operation: Operation<'a>,
+    pub(crate) directory: &'a EntryValue,
+    /// The number of names that lead to the directory.
+    pub(crate) depth: usize,
+    /// The inode of its parent; `None` for the root.
+    pub(crate) above: Option<u64>,
+    /// A reader who does not know the next name also needs the permission to list.
+    pub(crate) knows_name: bool,
 }
 
 /// An entry with its place.
@@ -30,13 +47,13 @@ pub(super) struct Standing {
     pub(super) since_lsn: u64,
     /// `None` if there is no entry, or if the path is hidden.
     pub(super) entry: Option<Placed>,
-    pub(super) is_hidden: bool,
+    /// The reason why the path is hidden from the reader.
+    pub(super) denial: Option<Refusal>,
 }
 
 /// Returns the checked names of a path from the root.
 pub(super) fn names_of(path: &v1::Path) -> Result<Vec<Bytes>, Refusal> {
-    let verb = "read the history of";
-    walk::names(Operation { verb, path })
+    walk::names(Operation { verb: VERB, path })
 }
 
 pub(super) fn path_of(tree: u64, names: &[Bytes]) -> v1::Path {
@@ -48,40 +65,29 @@ pub(super) fn path_of(tree: u64, names: &[Bytes]) -> v1::Path {
     }
 }
 
-fn is_allowed(checked: Result<(), Refusal>) -> Result<bool, Refusal> {
-    match checked {
-        Err(refusal) if refusal.code() == Code::Denied => Ok(false),
-        checked => checked.map(|()| true),
-    }
-}
-
-/// Follows a path from the root, as far as it exists and the reader may see it.
+/// Follows a path from the root, as far as it exists and the reader may see it. The reader knows its first `known` names.
 pub(super) fn standing(
     at: At<'_>,
     sight: &dyn Sight,
     path: &v1::Path,
+    known: usize,
 ) -> Result<Standing, Refusal> {
-    let (tree, mut names) = (path.tree, names_of(path)?);
+    let (tree, names) = (path.tree, names_of(path)?);
     let mut standing = Standing {
         since_lsn: 0,
         entry: None,
-        is_hidden: false,
+        denial: None,
     };
-    while !names.is_empty() && !is_allowed(sight.check_stat(at, &path_of(tree, &names)))? {
-        names.pop();
-        standing.is_hidden = true;
-    }
-    // The root has the empty name in the directory 0.
-    names.insert(0, Bytes::new());
     let (mut parent, count) = (0, names.len());
-    for (depth, name) in names.into_iter().enumerate() {
+    // The root has the empty name in the directory 0.
+    for (depth, name) in std::iter::once(Bytes::new()).chain(names).enumerate() {
         let Some(Row { lsn, value, .. }) = at.entry(tree, parent, &name)? else {
             let ended = ended_lsn(at, &keys::entry(tree, parent, &name))?;
             standing.since_lsn = standing.since_lsn.max(ended);
             break;
         };
         standing.since_lsn = standing.since_lsn.max(lsn);
-        if depth + 1 == count && !standing.is_hidden {
+        if depth == count {
             standing.entry = Some(Placed {
                 parent,
                 name,
@@ -92,7 +98,21 @@ pub(super) fn standing(
         if value.kind() != v1::Kind::Directory {
             break;
         }
-        parent = value.inode;
+        let passage = Passage {
+            operation: Operation { verb: VERB, path },
+            directory: &value,
+            depth,
+            above: (depth > 0).then_some(parent),
+            knows_name: depth < known,
+        };
+        match sight.check(at, passage) {
+            Ok(()) => parent = value.inode,
+            Err(refusal) if refusal.code() == Code::Denied => {
+                standing.denial = Some(refusal);
+                break;
+            }
+            Err(refusal) => return Err(refusal),
+        }
     }
     Ok(standing)
 }
@@ -155,21 +175,21 @@ fn names_to(
     Ok(Some(names))
 }
 
-/// Returns a path that the reader has not named, if listings from the root would show it and a request can name it.
+/// Returns the path with these names, if a request can name it and the reader could find it by listings. The names that
+/// it shares with the beginning of `known` need no listing.
 pub(super) fn shown(
     at: At<'_>,
     sight: &dyn Sight,
-    tree: u64,
+    known: &v1::Path,
     names: &[Bytes],
 ) -> Result<Option<Bytes>, Refusal> {
-    let path = path_of(tree, names).path;
-    if path.len() > PATH_BYTES_MAX {
+    let path = path_of(known.tree, names);
+    if path.path.len() > PATH_BYTES_MAX {
         return Ok(None);
     }
-    for depth in 0..names.len() {
-        if !is_allowed(sight.check_list(at, &path_of(tree, &names[..depth])))? {
-            return Ok(None);
-        }
-    }
-    Ok(Some(path))
+    let known = names_of(known)?;
+    let pairs = known.iter().zip(names);
+    let shared = pairs.take_while(|(one, other)| one == other).count();
+    let found = standing(at, sight, &path, shared)?;
+    Ok(found.entry.map(|_| path.path))
 }

@@ -100,13 +100,43 @@ fn a_token_is_revoked_only_by_its_exact_id() {
     alice.system.ok(["token", "revoke", id]);
 }
 
+/// FOLD-R7: alice gets a file from a directory that she may not search.
+fn assert_history_hides_closed_names(alice: &Alice) {
+    for command in [
+        "mkdir -m 700 /closed",
+        "touch /closed/secret",
+        "mv /closed/secret /home/given",
+    ] {
+        alice.system.ok(command.split(' '));
+    }
+    alice.ok("mv /home/given /home/kept");
+    let command = "history /home/kept -o jsonl";
+    assert!(
+        alice
+            .system
+            .ok(command.split(' '))
+            .contains("/closed/secret")
+    );
+    let seen = alice.ok(command);
+    assert_eq!(seen.lines().count(), 2, "{seen}");
+    assert!(
+        seen.contains("/home/given") && !seen.contains("closed"),
+        "{seen}"
+    );
+    for hidden in ["secret", "never"] {
+        assert_eq!(alice.run(&format!("history /closed/{hidden}")).code, 5);
+    }
+}
+
+/// Both checks share one system, because starting and securing it takes most of the time.
 #[test]
-fn an_owner_without_a_name_is_not_to_be_asked() {
+fn an_owner_without_a_name_is_not_to_be_asked_and_history_hides_closed_names() {
     let alice = Alice::new();
     for command in ["mkdir /other", "chmod 777 /"] {
         let said = alice.run(command).stderr;
         assert!(said.contains("Ask an administrator to"), "{said}");
     }
+    assert_history_hides_closed_names(&alice);
 }
 
 #[test]
