@@ -2,7 +2,7 @@
 //!
 //! [`History::step`] finds the next change. The caller fetches its record from the log, and passes both to
 //! [`History::describe`].
-use super::standing::{self, ALL_NAMES, Placed, Sight, Standing, VERB};
+use super::standing::{self, ALL_NAMES, Elsewhere, Placed, Sight, Standing, VERB};
 use super::{At, moment_of};
 use crate::state::floor;
 use crate::state::values::EntryValue;
@@ -197,22 +197,31 @@ impl History {
             (before, after) => {
                 let (tree, has_come) = (self.path.tree, after.is_some());
                 let other = At::lsn(snapshot, if has_come { lsn - 1 } else { lsn })?;
-                let names = standing::find(other, tree, entry, record)?;
-                let change = match (has_come, names.is_some()) {
-                    (true, true) => PathChange::MovedHere,
-                    (true, false) if before.is_some() => PathChange::Replaced,
-                    (true, false) => PathChange::Created,
-                    (false, true) => PathChange::MovedAway,
-                    (false, false) => PathChange::Removed,
-                };
-                self.lookups += names.as_ref().map_or(0, Vec::len);
-                let known = self.path_of(&changed.name);
-                let shown = names.map(|names| standing::shown(other, sight, &known, &names));
-                (change, shown.transpose()?.flatten())
+                match (standing::find(other, tree, entry, record)?, has_come) {
+                    (Elsewhere::At(names), _) => {
+                        self.lookups += names.len();
+                        let known = self.path_of(&changed.name);
+                        let shown = standing::shown(other, sight, &known, &names)?;
+                        match has_come {
+                            true => (PathChange::MovedHere, shown),
+                            false => (PathChange::MovedAway, shown),
+                        }
+                    }
+                    (Elsewhere::Nowhere, true) if before.is_some() => (PathChange::Replaced, None),
+                    (Elsewhere::Nowhere, true) => (PathChange::Created, None),
+                    (Elsewhere::Nowhere, false) => (PathChange::Removed, None),
+                    (Elsewhere::Unknown, true) => (PathChange::Appeared, None),
+                    (Elsewhere::Unknown, false) => (PathChange::Disappeared, None),
+                }
             }
         };
+        let mut is_not_followed = false;
         if let (PathChange::MovedHere, Some(path)) = (change, &other_path) {
-            self.follow(path, value.inode, lsn - 1);
+            if *path == self.path.path {
+                // The path of the request is always followed, so it lists this record itself.
+                return Ok(());
+            }
+            is_not_followed = !self.follow(path, value.inode, lsn - 1);
         }
         let size = content_of(value).map_or(value.link_target.len() as u64, |(size, _)| size);
         self.page.versions.push(v1::PathVersion {
@@ -225,6 +234,7 @@ impl History {
             kind: value.kind,
             size: changed.after.is_some().then_some(size),
             actor: record.map(|record| record.actor.clone()),
+            is_not_followed,
         });
         Ok(())
     }
@@ -236,12 +246,14 @@ impl History {
         }
     }
 
-    /// Follows an entry under its earlier name. The path of the request is always followed, with all its entries.
-    fn follow(&mut self, path: &Bytes, inode: u64, lsn: u64) {
-        if *path != self.path.path && self.page.next.len() < NAMES_MAX {
+    /// Follows an entry under its earlier name. Returns false if too many names are being followed.
+    fn follow(&mut self, path: &Bytes, inode: u64, lsn: u64) -> bool {
+        let has_room = self.page.next.len() < NAMES_MAX;
+        if has_room {
             let path = path.clone();
             self.page.next.push(v1::FollowedName { path, inode, lsn });
         }
+        has_room
     }
 }
 

@@ -4,7 +4,9 @@ use crate::alone::{Alone, inline, make, op, path, put};
 use crate::permit::Who;
 use crate::permit::tests::commands::{change, gate, user};
 use bytes::Bytes;
-use dfs_wire::v1::PathChange::{Created, Existed, MovedAway, MovedHere, Removed, Written};
+use dfs_wire::v1::PathChange::{
+    Appeared, Created, Disappeared, Existed, MovedAway, MovedHere, Removed, Written,
+};
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::{Code, format, v1};
 use std::collections::BTreeMap;
@@ -232,4 +234,57 @@ fn the_history_begins_at_the_floor() {
     assert_eq!(page.floor_log_time_us, crate::alone::log_time_us(floor));
     // The record at the floor need not be the one that made this version.
     assert_eq!(page.versions[2].actor, None);
+}
+
+#[test]
+fn a_rename_without_its_record_is_no_removal() {
+    let mut log = Logged::new();
+    let made = log.run("mkdir /d");
+    let created = log.run("put /d/a");
+    let renamed = log.rename("d/a", "d/b");
+    let above = log.rename("d", "e");
+    let removed = log.run("rm-r /e");
+    log.records.clear();
+    assert_eq!(
+        log.changes("d/a"),
+        [(renamed, Disappeared), (created, Appeared)]
+    );
+    let of_file = [(removed, Removed), (above, MovedHere), (renamed, Appeared)];
+    assert_eq!(log.changes("e/b"), of_file);
+    let of_directory = [(removed, Removed), (above, MovedHere), (made, Created)];
+    assert_eq!(log.changes("e"), of_directory);
+}
+
+#[test]
+fn a_rename_there_and_back_has_one_version_for_each_record() {
+    let mut log = Logged::new();
+    let created = log.run("put /a");
+    let there = log.rename("a", "b");
+    let written = log.run("append /b");
+    let back = log.rename("b", "a");
+    let expected = [
+        (back, MovedHere),
+        (written, Written),
+        (there, MovedAway),
+        (created, Created),
+    ];
+    assert_eq!(log.changes("a"), expected);
+}
+
+#[test]
+fn renames_beyond_the_limit_of_names_are_marked() {
+    let mut log = Logged::new();
+    for number in 0..70 {
+        log.run(&format!("put /f{number}"));
+    }
+    for number in 0..70 {
+        log.rename(&format!("f{number}"), "last");
+    }
+    let versions = log.pages(&None::<Who<'_>>, "last", 0);
+    // The path of the request is one of the 64 names.
+    assert_eq!(
+        versions.iter().filter(|it| it.change() == Created).count(),
+        63
+    );
+    assert_eq!(versions.iter().filter(|it| it.is_not_followed).count(), 7);
 }

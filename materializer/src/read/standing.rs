@@ -127,15 +127,27 @@ fn ended_lsn(at: At<'_>, key: &[u8]) -> Result<u64, Refusal> {
     }
 }
 
-/// Returns the names from the root to an entry that is at its old place, or at one that `record` names. Returns `None`
-/// if it is at none of them, or below a removed directory.
+/// The place of an entry at another LSN.
+pub(super) enum Elsewhere {
+    /// The names from the root.
+    At(Vec<Bytes>),
+    Nowhere,
+    /// Only the trimmed record could name the place.
+    Unknown,
+}
+
+/// Looks for an entry at its old place, at the places that `record` names, and in the skeleton.
 pub(super) fn find(
     at: At<'_>,
     tree: u64,
     entry: &Placed,
     record: Option<&v1::Record>,
-) -> Result<Option<Vec<Bytes>>, Refusal> {
+) -> Result<Elsewhere, Refusal> {
+    let of_directory = at.place(tree, entry.value.inode)?;
     let mut places = vec![(entry.parent, &entry.name)];
+    if let Some(place) = &of_directory {
+        places.push((place.parent, &place.name));
+    }
     for mutation in record.iter().flat_map(|record| &record.mutations) {
         match &mutation.kind {
             Some(v1::mutation::Kind::Moved(moved)) if moved.inode == entry.value.inode => {
@@ -152,10 +164,14 @@ pub(super) fn find(
     for (parent, name) in places {
         let row = at.entry(tree, parent, name)?;
         if row.is_some_and(|row| row.value.inode == entry.value.inode) {
-            return names_to(at, tree, parent, name);
+            let names = names_to(at, tree, parent, name)?;
+            return Ok(names.map_or(Elsewhere::Nowhere, Elsewhere::At));
         }
     }
-    Ok(None)
+    if record.is_some() || entry.value.kind() == v1::Kind::Directory {
+        return Ok(Elsewhere::Nowhere);
+    }
+    Ok(Elsewhere::Unknown)
 }
 
 fn names_to(

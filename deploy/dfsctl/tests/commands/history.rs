@@ -47,4 +47,26 @@ fn every_listed_version_is_read_by_its_address() {
     let table = system.ok(["history", "/demo/a.txt"]);
     assert_eq!(table.lines().count(), 1 + expected.len(), "{table}");
     system.refused(3, ["history", "/never"]);
+
+    // A removal has no address, so it is not printed and does not count.
+    let names = system.ok(["history", "/demo/a.txt", "--limit", "2", "-o", "name"]);
+    let read: Vec<String> = names.lines().map(|it| system.ok(["cat", it])).collect();
+    assert_eq!(read, ["another file", "second"]);
+
+    assert_a_name_that_is_not_followed_is_reported(&system);
+}
+
+/// A materializer follows 64 names, and the path of the request is one of them.
+fn assert_a_name_that_is_not_followed_is_reported(system: &System) {
+    let names: Vec<String> = (0..64).map(|number| format!("/f{number}")).collect();
+    system.ok(["touch"]
+        .into_iter()
+        .chain(names.iter().map(String::as_str)));
+    for name in &names {
+        system.ok(["mv", name.as_str(), "/last"]);
+    }
+    let said = system.run(["history", "/last"]).stderr;
+    let (_, advised) = said.split_once("run dfsctl history ").expect(&said);
+    let earlier = versions(system, &[advised.trim()]);
+    assert_eq!(earlier[0]["path"], "/f0");
 }
