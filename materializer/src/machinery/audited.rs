@@ -5,6 +5,7 @@ use dfs_rpc::caller::Caller;
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
 use dfs_wire::{Code, Refusal, v1};
+use std::collections::BTreeSet;
 
 /// The caller of one stream of requests, and the gate that takes its events.
 pub(crate) struct Auditor {
@@ -67,10 +68,27 @@ impl Auditor {
             (Some(Body::Refusal(_)), _) | (_, None) => {}
             (_, Some(read)) => {
                 let (action, path, lsn) = (read.action, &read.path, answer.lsn);
-                audit::read(&self.gate, &read.caller, audit::Read { action, path, lsn });
+                let others = other_paths(path, answer);
+                for path in std::iter::once(path).chain(&others) {
+                    audit::read(&self.gate, &read.caller, audit::Read { action, path, lsn });
+                }
             }
         }
     }
+}
+
+/// Returns the other paths whose versions an answer lists. A client can choose them freely when it continues a history.
+fn other_paths(asked: &v1::Path, answer: &v1::Answer) -> Vec<v1::Path> {
+    let Some(Body::PathHistory(page)) = &answer.body else {
+        return Vec::new();
+    };
+    let mut paths: BTreeSet<_> = page.versions.iter().map(|it| it.path.clone()).collect();
+    paths.remove(&asked.path);
+    let in_tree = |path| v1::Path {
+        path,
+        ..asked.clone()
+    };
+    paths.into_iter().map(in_tree).collect()
 }
 
 #[cfg(test)]
@@ -88,6 +106,20 @@ mod tests {
 
     fn refusal(code: Code, what: &str) -> Body {
         Body::Refusal(Refusal::new(code, what, "a test").into_wire())
+    }
+
+    #[test]
+    fn every_other_path_of_a_history_is_an_event() {
+        let path = |text: &str| crate::alone::path(text).unwrap();
+        let versions = ["asked", "other", "other"].map(|text| v1::PathVersion {
+            path: path(text).path,
+            ..v1::PathVersion::default()
+        });
+        let page = answer(Body::PathHistory(v1::PathHistory {
+            versions: versions.into(),
+            ..v1::PathHistory::default()
+        }));
+        assert_eq!(other_paths(&path("asked"), &page), [path("other")]);
     }
 
     #[tokio::test]
