@@ -1,5 +1,6 @@
 //! Finds the problems of a cluster: whether they stop reads or writes, and what a person can do.
 //!
+//! - `awaited.rs`: repairs that wait for a removed unit
 //! - `clocks.rs`: processes with wrong clocks
 //! - `disks.rs`: full disks of sequencers
 //! - `extents.rs`: extents that units lack; `groups.rs`: extents with too few copies
@@ -8,6 +9,7 @@
 //! - `room.rs`: too few members, or full ones
 //! - `sequencers.rs`: a missing leader, and voters that are away
 //! - `starting.rs`: roles that will serve soon
+mod awaited;
 pub(crate) mod clocks;
 pub(crate) mod disks;
 mod extents;

@@ -1,5 +1,5 @@
 //! Tests the problems of `status` about missing extents and full disks.
-use super::super::problems::problems;
+use super::super::problems::{Problem, problems};
 use super::super::{Health, Seen, health, stop};
 use super::{only, seen, whats, with_units};
 use dfs_wire::v1;
@@ -110,5 +110,77 @@ fn what_else_fills_a_disk_is_named_where_it_is_the_most() {
     assert!(
         found[0].act.starts_with("make the disk larger"),
         "{found:?}"
+    );
+}
+
+/// Unit 9 of group 3 was removed, and unit 10 takes its place. Units 7 and 8 report these holdings.
+fn with_a_removed_unit(holdings: &v1::UnitHoldings) -> Seen {
+    let mut seen = seen();
+    with_units(&mut seen, 4);
+    seen.status.units[2].0.set_state(v1::UnitState::Dead);
+    let primary = seen.status.materializers[0].1.as_mut().unwrap();
+    primary.groups[0].unit_ids = vec![7, 8, 9];
+    primary.groups[0].next_unit_ids = vec![7, 8, 10];
+    primary.short_groups = vec![3];
+    let of_unit = |unit_id| v1::UnitHoldings {
+        unit_id,
+        ..holdings.clone()
+    };
+    let joining = v1::UnitHoldings {
+        unit_id: 10,
+        joining: Some(v1::Amount {
+            extents: 2,
+            bytes: 2 << 20,
+        }),
+        ..Default::default()
+    };
+    primary.holdings = vec![of_unit(7), of_unit(8), joining];
+    seen
+}
+
+fn of_group_3(seen: &Seen) -> Problem {
+    let mut found = problems(seen);
+    found.retain(|it| it.what.contains("group 3"));
+    let [problem] = found.try_into().unwrap();
+    problem
+}
+
+/// The group keeps its units, so the healthy files in it do not get their third copy either.
+#[test]
+fn a_repair_that_waits_for_a_removed_unit_needs_a_person() {
+    let mut holdings = lacking(0, 2, 2);
+    holdings.lost_groups = vec![3];
+    let problem = of_group_3(&with_a_removed_unit(&holdings));
+    let what = "the repair of all files in group 3 waits for up to 2 extents that only the removed units [9] may have";
+    assert!(problem.what.starts_with(what), "{problem:?}");
+    let steps = ["node restore unit/9", "fsck --unreadable", "gc run --keep"];
+    let places: Vec<_> = steps.iter().map(|step| problem.act.find(step)).collect();
+    assert!(places.iter().all(Option::is_some), "{problem:?}");
+    assert!(places.is_sorted(), "{problem:?}");
+
+    // The files were written again, so `fsck` lists nothing.
+    holdings.lost_groups.clear();
+    holdings.past_lost = holdings.lost.take();
+    holdings.past_lost_groups = vec![v1::PastGroup {
+        group: 3,
+        last_lsn: 40,
+    }];
+    let mut seen = with_a_removed_unit(&holdings);
+    let problem = of_group_3(&seen);
+    assert!(problem.what.starts_with(what), "{problem:?}");
+    assert!(problem.act.contains("gc run --keep"), "{problem:?}");
+    assert!(!problem.act.contains("fsck"), "{problem:?}");
+
+    // The unit is back, so no history has to be deleted.
+    seen.status.units[2].0.returned = true;
+    let restore = "unit 9 is back with its data: dfsctl node restore unit/9";
+    assert_eq!(of_group_3(&seen).act, restore);
+
+    // A loss in another group does not delay this one.
+    holdings.past_lost_groups[0].group = 4;
+    let problem = of_group_3(&with_a_removed_unit(&holdings));
+    assert!(
+        problem.what.ends_with("others copy the files"),
+        "{problem:?}"
     );
 }

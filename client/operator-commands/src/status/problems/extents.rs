@@ -7,6 +7,12 @@ use dfs_wire::v1::{self, UnitState};
 /// Names what has to be written again where nothing else brings it back.
 const WRITE_AGAIN: &str = "copy these files from their originals again; this command lists them: dfsctl fsck --unreadable";
 
+/// Lost extents of earlier versions count until these versions are deleted.
+pub(super) const WAIT_OR_FORGET: &str = "wait until the earlier versions are older than the retention, or end the problem \
+                                         now: dfsctl gc run --keep 0s. After that, no earlier version or deleted file \
+                                         of the whole cluster can be restored. --keep 1h is enough if the files were \
+                                         replaced or removed more than an hour ago";
+
 pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     let answers = seen.status.materializers.iter();
     let answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());

@@ -1,6 +1,6 @@
 //! Groups whose extents have too few copies. Those that lack the same are one problem, however many they are. Pure.
 use super::starting::has_just_started;
-use super::{Problem, disks, room};
+use super::{Problem, awaited, disks, room};
 use crate::status::Seen;
 use dfs_cli::figures;
 use dfs_wire::v1::{self, UnitState};
@@ -29,6 +29,8 @@ enum Lack {
     },
     /// Only these units have it, and other units are fetching it.
     Copied(Vec<u64>),
+    /// The repair cannot end, because only these removed units may have some of the extents.
+    Awaits(Vec<u64>),
     /// Units are to be replaced, and those that copy the files are full. If there are none, no unit has enough room.
     NoSpace {
         full: Vec<u64>,
@@ -69,7 +71,7 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
                     continue;
                 }
                 Some(Lack::Copies { units, .. }) if !group.next_unit_ids.is_empty() => {
-                    Lack::Copied(units)
+                    awaited::removed_units(seen, group).map_or(Lack::Copied(units), Lack::Awaits)
                 }
                 Some(lack) => lack,
                 None => continue,
@@ -110,7 +112,7 @@ fn past_lost(seen: &Seen, primary: &v1::MaterializerStatusAnswer) -> Vec<(Lack, 
 }
 
 /// Units of the group that still belong to the cluster, whether they are there or not.
-fn left(seen: &Seen, units: &[u64]) -> Vec<u64> {
+pub(super) fn left(seen: &Seen, units: &[u64]) -> Vec<u64> {
     let is_left = |id: &u64| {
         let mut units = seen.status.units.iter().map(|(unit, _)| unit);
         units.any(|unit| unit.unit_id == *id && unit.state() != UnitState::Dead)
@@ -150,7 +152,7 @@ fn earlier(seen: &Seen) -> Vec<Problem> {
 }
 
 /// Returns the command for the first of these units that was removed and has returned with its data.
-fn restore_returned(seen: &Seen, units: &[u64]) -> Option<String> {
+pub(super) fn restore_returned(seen: &Seen, units: &[u64]) -> Option<String> {
     let mut known = seen.status.units.iter().map(|(unit, _)| unit);
     let unit = known.find(|unit| unit.returned && units.contains(&unit.unit_id))?;
     let id = unit.unit_id;
@@ -279,6 +281,7 @@ fn problem(seen: &Seen, lack: &Lack, ids: &BTreeSet<u64>) -> Problem {
         Lack::Copied(units) => Problem::of(format!(
             "{named} {is} under-replicated: units {units:?} have {it}, and others copy the files"
         )),
+        Lack::Awaits(removed) => awaited::problem(seen, removed, &named, ids),
         Lack::NoSpace { full } => no_space(seen, full, &named, ids),
         Lack::Away {
             units,
