@@ -49,10 +49,10 @@ fn a_newer_copy_of_the_directory_is_asked_for_before_files_are_written_again() {
     let what = "unit 7 lacks 1 extent (1.0 MiB) of files, and no other unit has them";
     assert!(problem.what.starts_with(what) && problem.stops);
     let steps = [
-        "look for a newer copy of unit-1",
+        "only if unit-1 was restored from a backup or a copy: look for a newer copy",
         "first copy the files that were written since",
         "stop the process at h7:1, move unit-1 aside and keep it",
-        "If there is none: copy these files",
+        "In all other cases: copy these files",
     ];
     let places: Vec<_> = steps.iter().map(|step| problem.act.find(step)).collect();
     assert!(places.iter().all(Option::is_some), "{problem:?}");

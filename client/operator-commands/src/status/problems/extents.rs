@@ -57,7 +57,7 @@ fn lost(seen: &Seen, unit: &v1::UnitRef, holdings: &v1::UnitHoldings) -> Option<
         0 => WRITE_AGAIN.into(),
         _ => {
             let exchange = outdated::exchange(seen, unit);
-            format!("{exchange}. If there is none: {WRITE_AGAIN}")
+            format!("{exchange}. In all other cases: {WRITE_AGAIN}")
         }
     };
     Some(Problem::of(what).act(act).loses())

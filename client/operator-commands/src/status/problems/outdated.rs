@@ -29,7 +29,8 @@ fn directory(seen: &Seen, unit: &v1::UnitRef) -> String {
     }
 }
 
-/// Advises to start a unit with a newer copy of its directory, if there is one.
+/// Advises to start a unit with a newer copy of its directory, if there is one. Only a person knows whether the
+/// directory was restored: a unit also misses extents that were already lost when it joined their group.
 ///
 /// Files that have one copy, and were written since it was started with the older one, lie only there.
 pub(super) fn exchange(seen: &Seen, unit: &v1::UnitRef) -> String {
@@ -44,8 +45,9 @@ pub(super) fn exchange(seen: &Seen, unit: &v1::UnitRef) -> String {
         }
     };
     format!(
-        "look for a newer copy of {dir}. If there is one, {first}stop the process at {address}, move {dir} aside and keep \
-         it, put the newer copy in its place, and start the process again"
+        "only if {dir} was restored from a backup or a copy: look for a newer copy of it, never an older one. If there is \
+         one, {first}stop the process at {address}, move {dir} aside and keep it, put the newer copy in its place, and \
+         start the process again"
     )
 }
 
