@@ -69,6 +69,22 @@ fn a_newer_copy_of_the_directory_is_asked_for_before_files_are_written_again() {
     );
 }
 
+/// Copies that are damaged in different blocks are enough for the repair.
+#[test]
+fn a_paused_repair_is_resumed_before_files_are_written_again() {
+    let mut seen = with_holdings(lacking(0, 1, 1));
+    let primary = seen.status.materializers[0].1.as_mut().unwrap();
+    primary.settings = Some(v1::Settings {
+        paused_jobs: 1, // the flag of job/repair
+        ..Default::default()
+    });
+    let mut found = problems(&seen).into_iter();
+    let act = found.find(|it| it.loses).unwrap().act;
+    assert!(act.starts_with("first resume the repair"), "{act}");
+    let rest = "dfsctl job resume job/repair. If the problem remains: copy these files";
+    assert!(act.contains(rest), "{act}");
+}
+
 /// The old version still has the extent, and nobody can write that again.
 #[test]
 fn lost_versions_of_files_that_were_written_again_stop_nothing() {
@@ -88,7 +104,9 @@ fn lost_versions_of_files_that_were_written_again_stop_nothing() {
     }];
     let seen = with_holdings(holdings);
     let problem = only(&seen);
-    assert!(problem.act.is_empty(), "{problem:?}");
+    let act = "current files do not need these extents; wait until the earlier versions are older than the retention";
+    assert!(problem.act.starts_with(act), "{problem:?}");
+    assert!(problem.act.contains("gc run --keep"), "{problem:?}");
     let find = "up to LSN 40. This command lists files that may be affected: dfsctl find /@40 --stored-in 15";
     assert!(problem.what.ends_with(find), "{problem:?}");
     assert_eq!(health(&seen), Health::Degraded);

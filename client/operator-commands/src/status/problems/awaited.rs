@@ -70,7 +70,7 @@ pub(super) fn problem(
         figures::count(most, "extent", "extents")
     );
     let act = restore_returned(seen, removed).unwrap_or_else(|| restore_or_forget(removed, &lost));
-    Problem::of(what).act(act)
+    Problem::of(what).act(extents::resume_first(seen, act))
 }
 
 /// A file that is written again or removed keeps its lost extents in an earlier version, so that alone ends no wait.

@@ -1,5 +1,5 @@
 //! Finds extents that units should hold but lack, or whose copies are damaged. The primary has compared them. Pure.
-use super::{Problem, outdated};
+use super::{Problem, outdated, room};
 use crate::status::Seen;
 use dfs_cli::figures;
 use dfs_wire::v1::{self, UnitState};
@@ -37,7 +37,7 @@ fn of_unit(seen: &Seen, unit: &v1::UnitRef, holdings: &v1::UnitHoldings) -> Vec<
         false => vec![
             lost(seen, unit, holdings),
             snapshot_lost(holdings),
-            past_lost(holdings),
+            past_lost(seen, holdings),
         ],
     };
     let found = lost.into_iter().chain([fetched(holdings)]);
@@ -60,7 +60,19 @@ fn lost(seen: &Seen, unit: &v1::UnitRef, holdings: &v1::UnitHoldings) -> Option<
             format!("{exchange}. In all other cases: {WRITE_AGAIN}")
         }
     };
-    Some(Problem::of(what).act(act).loses())
+    Some(Problem::of(what).act(resume_first(seen, act)).loses())
+}
+
+/// Puts the end of a pause before other advice. An extent counts as lost if all its copies are damaged, but the repair
+/// can rebuild it if they are damaged in different blocks.
+pub(super) fn resume_first(seen: &Seen, act: String) -> String {
+    match room::is_repair_paused(seen) {
+        true => format!(
+            "first resume the repair, which may rebuild these extents from damaged copies: dfsctl job resume \
+             job/repair. If the problem remains: {act}"
+        ),
+        false => act,
+    }
 }
 
 fn listed(groups: &[u64]) -> String {
@@ -78,19 +90,21 @@ fn snapshot_lost(holdings: &v1::UnitHoldings) -> Option<Problem> {
 }
 
 /// Reports lost extents of earlier versions. They cannot be restored, and the retention ends them.
-fn past_lost(holdings: &v1::UnitHoldings) -> Option<Problem> {
+fn past_lost(seen: &Seen, holdings: &v1::UnitHoldings) -> Option<Problem> {
     let lost = holdings.past_lost.filter(|lost| lost.extents > 0)?;
     let (id, amount) = (holdings.unit_id, amount(lost));
     let groups = &holdings.past_lost_groups;
     let last_lsn = groups.iter().map(|past| past.last_lsn).max();
     let last_lsn = last_lsn.unwrap_or_default();
     let groups: Vec<u64> = groups.iter().map(|past| past.group).collect();
-    Some(Problem::of(format!(
+    let what = format!(
         "unit {id} lacks {amount} of earlier versions of files, and no other unit has them: some files cannot be read in the \
          states up to LSN {last_lsn}. This command lists files that may be affected: dfsctl find /@{last_lsn} \
          --stored-in {}",
         listed(&groups)
-    )))
+    );
+    let act = format!("current files do not need these extents; {WAIT_OR_FORGET}");
+    Some(Problem::of(what).act(resume_first(seen, act)))
 }
 
 /// The unit does it by itself.

@@ -77,12 +77,15 @@ pub(crate) fn reported(start_up: &v1::StartUp) -> String {
     format!("log units have reported {reported} of {extents}{missing}")
 }
 
+pub(super) fn is_repair_paused(seen: &Seen) -> bool {
+    in_force(seen).is_some_and(|settings| Kind::Repair.is_paused(settings))
+}
+
 /// While the repair of files is paused, each further failure may be the one that loses data.
 pub(super) fn paused_repair(seen: &Seen) -> Option<Problem> {
-    let is_paused = Kind::Repair.is_paused(in_force(seen)?);
     let what = "the repair of files is paused: lost and damaged copies are not replaced";
     let act = "dfsctl job resume job/repair";
-    is_paused.then(|| Problem::of(what).act(act))
+    is_repair_paused(seen).then(|| Problem::of(what).act(act))
 }
 
 fn copies(seen: &Seen) -> usize {
