@@ -199,9 +199,16 @@ pub(crate) fn way_out(seen: &Seen, unit: u64, losses: &Losses) -> String {
         }
         .into();
     }
+    let files = match losses.judged == Judged::Yes && losses.extents != Some(0) {
+        true => {
+            ". While the unit is away, `dfsctl fsck --unreadable` lists the affected files; the extents also include \
+             those of earlier versions, which it does not list"
+        }
+        false => "",
+    };
     format!(
         "Start its process again with its directory: {}. If the directory is lost, `dfsctl node remove --help` says how \
-         to give up the data",
+         to give up the data{files}",
         at(&unit)
     )
 }

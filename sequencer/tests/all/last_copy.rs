@@ -172,6 +172,8 @@ fn a_file_stays_on_the_last_unit_that_has_it() {
             let refused = lose(&role, unit, "").await.expect_err("the last copy");
             let expected = "no other unit has 1 extent of files, 9 bytes";
             assert!(refused.to_string().contains(expected), "{refused}");
+            let fsck = "dfsctl fsck --unreadable";
+            assert!(refused.get().advice.contains(fsck), "{refused:?}");
         }
         assert_eq!(states(&role).await, [UnitState::Active; 2]);
         let other = process.unit(1, vec![]).await;

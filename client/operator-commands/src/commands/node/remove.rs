@@ -65,7 +65,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         }
     } else {
         let removal = match args.give_up.is_none() && !loss.name.is_empty() && removal.is_final() {
-            true => removal.giving_up(typed(&name, &loss)?),
+            true => removal.giving_up(typed(call, &name, &loss)?),
             false => removal,
         };
         match carry_out(&group, removal).await {
@@ -89,6 +89,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let lsn = status.next_lsn.saturating_sub(1);
     let mut line = format!("{name} at {} {did}", row.address);
     if call.options.dry_run && !loss.name.is_empty() {
+        point_to_files(call, &loss);
         line = format!(
             "{name} would not be removed: {}; its name is {}",
             loss.told, loss.name
@@ -166,7 +167,18 @@ async fn left_alone(group: &Group<'_>, unit: u64) -> String {
     }
 }
 
-fn typed(name: &str, loss: &v1::Loss) -> Outcome<String> {
+/// Says how to find the files of the extents that would be lost. A refusal of the sequencer says this in its advice.
+fn point_to_files(call: &Call, loss: &v1::Loss) {
+    if loss.extents > 0 && !loss.unjudged {
+        call.messages.note(
+            "while the unit is away, `dfsctl fsck --unreadable` lists the affected files; the extents also include \
+             those of earlier versions, which it does not list",
+        );
+    }
+}
+
+fn typed(call: &Call, name: &str, loss: &v1::Loss) -> Outcome<String> {
+    point_to_files(call, loss);
     let question = format!(
         "removing {name} destroys the last copy of data: {}",
         loss.told
