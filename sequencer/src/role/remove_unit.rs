@@ -157,17 +157,15 @@ fn may_leave(seen: &Seen, asked: &v1::RemoveUnitRequest, what: &str) -> Result<M
         let why = "it has not reported its contents yet".to_string();
         return refused(why, "Start its process with its directory, and try again");
     }
-    let held = extents_of_files(left.extents, left.extent_bytes);
     if left.files_move {
-        return match left.parts {
-            0 => Ok(MayLeave::Now),
-            _ => refused(
-                format!("{held} have not been copied to other units yet"),
-                &drain,
-            ),
-        };
+        if left.parts == 0 {
+            return Ok(MayLeave::Now);
+        }
+        let (why, advice) = files_left(&left, drain);
+        return refused(why, &advice);
     }
     if left.extents > 0 {
+        let held = extents_of_files(left.extents, left.extent_bytes);
         let why = format!("it has {held}, and this cluster cannot move them to other units yet");
         return refused(
             why,
@@ -175,6 +173,22 @@ fn may_leave(seen: &Seen, asked: &v1::RemoveUnitRequest, what: &str) -> Result<M
         );
     }
     Ok(MayLeave::Now)
+}
+
+/// Returns why the files keep a draining unit in the cluster, and the advice. `drain` is the usual advice.
+fn files_left(left: &v1::DrainProgress, drain: String) -> (String, String) {
+    if left.extents > 0 {
+        let held = extents_of_files(left.extents, left.extent_bytes);
+        let why = format!("{held} have not been copied to other units yet");
+        return (why, drain);
+    }
+    if !left.waits_for.is_empty() {
+        return (format!("its drain waits for {}", left.waits_for), drain);
+    }
+    let why = "all files are copied, but the unit is still leaving its groups";
+    let id = left.unit_id;
+    let advice = format!("Try again shortly, or wait for the end: dfsctl node drain unit/{id}");
+    (why.into(), advice)
 }
 
 /// Advises the safest step: to bring a copy back.
@@ -211,4 +225,23 @@ pub(crate) fn way_out(seen: &Seen, unit: u64, losses: &Losses) -> String {
          to give up the data{files}",
         at(&unit)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_end_of_a_drain_does_not_count_zero_extents() {
+        let mut left = v1::DrainProgress::default();
+        let (why, advice) = files_left(&left, String::new());
+        assert!(why.starts_with("all files are copied"), "{why}");
+        assert!(advice.starts_with("Try again shortly"), "{advice}");
+        left.waits_for = "another log unit".into();
+        let (why, _) = files_left(&left, String::new());
+        assert_eq!(why, "its drain waits for another log unit");
+        left.extents = 2;
+        let (why, _) = files_left(&left, String::new());
+        assert!(why.starts_with("2 extents of files"), "{why}");
+    }
 }

@@ -183,7 +183,7 @@ impl Files {
             return format!("waits for {waits_for}");
         }
         if self.extents == 0 {
-            return "other units have all files; the unit is removed from their groups".into();
+            return "all files are copied, but the unit is still leaving its groups".into();
         }
         let extents = figures::count(self.extents, "extent", "extents");
         format!(
