@@ -17,7 +17,7 @@
 //! | 8 | the eighth release | compressed extents (`ExtentRef.codec`), `dfs.compression` of directories; other units take the place of one that is long away (LOG-D7), which an older primary would undo |
 //! | 9 | the ninth release | nothing |
 //! | 10 | the tenth release | `ConversionBegun.merges` and `.modified_before_ns`, `ConversionEnded.is_cancelled`; the setting `repair_mib_per_s` |
-//! | 11 | not released | `AccessChanged`; `SessionOpened.uid`, `Done.rights`; `Record.verified` |
+//! | 11 | the eleventh release | `AccessChanged`; `SessionOpened.uid`, `Done.rights`; `Record.verified` |
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
