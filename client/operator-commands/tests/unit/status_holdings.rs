@@ -171,7 +171,13 @@ fn a_repair_that_waits_for_a_removed_unit_needs_a_person() {
     let problem = of_group_3(&with_a_removed_unit(&holdings));
     let what = "the repair of all files in group 3 waits for up to 2 extents that only the removed units [9] may have";
     assert!(problem.what.starts_with(what), "{problem:?}");
-    let steps = ["node restore unit/9", "fsck --unreadable", "gc run --keep"];
+    let steps = [
+        "node restore unit/9",
+        "start all units that are away",
+        "fsck --unreadable",
+        "dfsctl get",
+        "gc run --keep",
+    ];
     let places: Vec<_> = steps.iter().map(|step| problem.act.find(step)).collect();
     assert!(places.iter().all(Option::is_some), "{problem:?}");
     assert!(places.is_sorted(), "{problem:?}");

@@ -79,7 +79,8 @@ fn restore_or_forget(removed: &[u64], lost: &Lost) -> String {
     let replace = match lost.of_files {
         0 => "",
         _ => {
-            "put the lost files again or remove them (dfsctl fsck --unreadable lists them), and then "
+            "start all units that are away. Then, for each file that dfsctl fsck --unreadable still lists, save it or \
+             an earlier version with dfsctl get if you can, and put it again or remove it. Then "
         }
     };
     format!(
