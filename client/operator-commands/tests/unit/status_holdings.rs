@@ -104,9 +104,8 @@ fn lost_versions_of_files_that_were_written_again_stop_nothing() {
     }];
     let seen = with_holdings(holdings);
     let problem = only(&seen);
-    let act = "current files do not need these extents; wait until the earlier versions are older than the retention";
-    assert!(problem.act.starts_with(act), "{problem:?}");
-    assert!(problem.act.contains("gc run --keep"), "{problem:?}");
+    let act = "current files do not need these extents; the problem ends when these versions are older than the retention";
+    assert_eq!(problem.act, act);
     let find = "up to LSN 40. This command lists files that may be affected: dfsctl find /@40 --stored-in 15";
     assert!(problem.what.ends_with(find), "{problem:?}");
     assert_eq!(health(&seen), Health::Degraded);

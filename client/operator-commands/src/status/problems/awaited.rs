@@ -6,6 +6,12 @@ use dfs_cli::figures;
 use dfs_wire::v1;
 use std::collections::BTreeSet;
 
+/// Lost extents of earlier versions count until these versions are deleted.
+const WAIT_OR_FORGET: &str = "wait until the earlier versions are older than the retention, or end the problem now: \
+                              dfsctl gc run --keep 0s. After that, no earlier version or deleted file of the whole \
+                              cluster can be restored. --keep 1h is enough if the files were replaced or removed more \
+                              than an hour ago";
+
 fn holdings(seen: &Seen) -> &[v1::UnitHoldings] {
     seen.primary()
         .map_or(&[][..], |(_, primary)| &primary.holdings)
@@ -85,7 +91,6 @@ fn restore_or_forget(removed: &[u64], lost: &Lost) -> String {
     };
     format!(
         "if the directory of a removed unit still exists, start its process with it, and then dfsctl node restore \
-         unit/{first}. If not, {replace}{}",
-        extents::WAIT_OR_FORGET
+         unit/{first}. If not, {replace}{WAIT_OR_FORGET}"
     )
 }

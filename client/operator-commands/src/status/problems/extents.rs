@@ -7,12 +7,6 @@ use dfs_wire::v1::{self, UnitState};
 /// Names what has to be written again where nothing else brings it back.
 const WRITE_AGAIN: &str = "copy these files from their originals again; this command lists them: dfsctl fsck --unreadable";
 
-/// Lost extents of earlier versions count until these versions are deleted.
-pub(super) const WAIT_OR_FORGET: &str = "wait until the earlier versions are older than the retention, or end the problem \
-                                         now: dfsctl gc run --keep 0s. After that, no earlier version or deleted file \
-                                         of the whole cluster can be restored. --keep 1h is enough if the files were \
-                                         replaced or removed more than an hour ago";
-
 pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     let answers = seen.status.materializers.iter();
     let answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
@@ -103,8 +97,8 @@ fn past_lost(seen: &Seen, holdings: &v1::UnitHoldings) -> Option<Problem> {
          --stored-in {}",
         listed(&groups)
     );
-    let act = format!("current files do not need these extents; {WAIT_OR_FORGET}");
-    Some(Problem::of(what).act(resume_first(seen, act)))
+    let act = "current files do not need these extents; the problem ends when these versions are older than the retention";
+    Some(Problem::of(what).act(resume_first(seen, act.to_owned())))
 }
 
 /// The unit does it by itself.
