@@ -177,6 +177,9 @@ impl Judge<'_> {
             found.total_bytes += bytes;
             return Ok(());
         }
+        if change == Change::LessSafe && self.sharing.awaits_more_users(id, file) {
+            return Ok(());
+        }
         if extent(self.read, id)?.is_none_or(|extent| extent.made > self.begun_lsn) {
             return Ok(());
         }

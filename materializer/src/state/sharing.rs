@@ -6,7 +6,7 @@ use super::values::{CopyingValue, HoldValue};
 use crate::view::{Keyspace, Read, ViewError};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A search remembers at most this many files, and as many extents. Each set then takes about 30 MB.
+/// A search remembers at most this many files, and as many extents. They then take about 30 and 45 MB.
 const REMEMBERED_MAX: usize = 1 << 20;
 
 /// The tree and the content key of a file, as in the keys of holds.
@@ -63,13 +63,28 @@ impl<'a> Users<'a> {
 pub(crate) struct Sharing {
     /// The files of the conversion that share extents.
     met: BTreeSet<ContentKey>,
-    /// The extents with a user that the search has not met.
-    kept: BTreeSet<ExtentKey>,
+    /// The extents with users that the search has not met, each with the number of visits until its holds are read again.
+    kept: BTreeMap<ExtentKey, usize>,
     /// The number of times that `kept` was full. An extent may count several times here.
     overflow: u64,
 }
 
 impl Sharing {
+    /// Notes a visit of the extent. Returns true if more users have to come, so that its holds need not be read.
+    ///
+    /// A file that names the extent twice counts twice. The holds are then read too early, which is safe: only
+    /// `may_lower` allows a move.
+    pub(super) fn awaits_more_users(&mut self, id: ExtentKey, file: ContentKey) -> bool {
+        let Some(visits) = self.kept.get_mut(&id) else {
+            return false;
+        };
+        if self.met.len() < REMEMBERED_MAX {
+            self.met.insert(file);
+        }
+        *visits = visits.saturating_sub(1);
+        *visits > 0
+    }
+
     /// Returns true if the search has now met all users of the extent. So the last of them moves it.
     pub(super) fn may_lower(
         &mut self,
@@ -80,13 +95,14 @@ impl Sharing {
         if users.len() > 1 && self.met.len() < REMEMBERED_MAX {
             self.met.insert(file);
         }
-        let is_met = |user: &ContentKey| *user == file || self.met.contains(user);
-        if users.iter().all(is_met) {
+        let others = users.iter().filter(|user| **user != file);
+        let unmet = others.filter(|user| !self.met.contains(*user)).count();
+        if unmet == 0 {
             self.kept.remove(&id);
             return true;
         }
-        if self.kept.len() < REMEMBERED_MAX {
-            self.kept.insert(id);
+        if self.kept.len() < REMEMBERED_MAX || self.kept.contains_key(&id) {
+            self.kept.insert(id, unmet);
         } else {
             self.overflow += 1;
         }
