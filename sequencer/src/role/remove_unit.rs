@@ -185,7 +185,7 @@ fn files_left(left: &v1::DrainProgress, drain: String) -> (String, String) {
     if !left.waits_for.is_empty() {
         return (format!("its drain waits for {}", left.waits_for), drain);
     }
-    let why = "all files are copied, but the unit is still leaving its groups";
+    let why = "the unit is still leaving its groups; keep it running";
     let id = left.unit_id;
     let advice = format!("Try again shortly, or wait for the end: dfsctl node drain unit/{id}");
     (why.into(), advice)
@@ -235,7 +235,7 @@ mod tests {
     fn the_end_of_a_drain_does_not_count_zero_extents() {
         let mut left = v1::DrainProgress::default();
         let (why, advice) = files_left(&left, String::new());
-        assert!(why.starts_with("all files are copied"), "{why}");
+        assert!(why.contains("still leaving its groups"), "{why}");
         assert!(advice.starts_with("Try again shortly"), "{advice}");
         left.waits_for = "another log unit".into();
         let (why, _) = files_left(&left, String::new());

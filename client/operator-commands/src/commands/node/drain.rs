@@ -183,7 +183,7 @@ impl Files {
             return format!("waits for {waits_for}");
         }
         if self.extents == 0 {
-            return "all files are copied, but the unit is still leaving its groups".into();
+            return "the unit is still leaving its groups; keep it running".into();
         }
         let extents = figures::count(self.extents, "extent", "extents");
         format!(
