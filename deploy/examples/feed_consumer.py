@@ -7,14 +7,21 @@ It ends with the exit code of dfsctl. After the code 6 (unavailable), just run i
 import argparse
 import json
 import os
+import signal
 import subprocess
 import sys
 
 
 def handle(event):
     """Replace this with your own work. Its effect must be durable when it returns."""
-    paths = [event[key] for key in ("path_before", "path_after") if key in event]
+    paths = [path_of(event, key) for key in ("path_before", "path_after") if key in event]
     print(event["id"], event["action"], json.dumps(paths), flush=True)
+
+
+def path_of(event, key):
+    """Returns a path as the module os expects it. If it is not valid UTF-8, only its field in hex is exact."""
+    exact = event.get(key + "_hex")
+    return os.fsdecode(bytes.fromhex(exact) if exact else event[key].encode())
 
 
 def load(file):
@@ -41,9 +48,11 @@ def store(file, cursor):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("path", help="the path to follow")
+    parser.add_argument("path", help="the path to follow, without @WHEN")
     parser.add_argument("cursor_file", help="the local file for the cursor")
-    parser.add_argument("--first", default="head", help="the LSN at which the first run begins; default: now")
+    parser.add_argument(
+        "--first", default="head", help="where the first run begins: an LSN, or a time as in --first=-5m; default: now"
+    )
     parser.add_argument("--once", action="store_true", help="stop at the end of the log")
     parser.add_argument("--dfsctl", default="dfsctl", help="the program to run")
     args = parser.parse_args()
@@ -53,6 +62,8 @@ def main():
     command.append(f"--from={args.first}" if cursor is None else f"--resume={cursor}")
     if not args.once:
         command.append("--follow")
+    # By default, SIGTERM ends Python without an exception, and dfsctl would keep running.
+    signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))
     with subprocess.Popen(command, stdout=subprocess.PIPE) as feed:
         try:
             for line in feed.stdout:
