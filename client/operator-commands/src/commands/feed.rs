@@ -1,13 +1,14 @@
 //! `dfsctl feed tail`: shows the changes at and below a path, in order and without gaps.
 use crate::record;
 use clap::Subcommand;
+use dfs_cli::address::Address;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::json::put_bytes;
 use dfs_cli::moment::Moment;
 use dfs_cli::options::Format;
 use dfs_cli::output::{Column, Item};
-use dfs_cli::{calendar, figures, quote};
+use dfs_cli::{calendar, quote};
 use dfs_fs::{Feed, Fs};
 use dfs_wire::v1::{self, FeedAction};
 use serde_json::json;
@@ -99,7 +100,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         until = until.min(lsn_at(&place.fs, Moment::Head).await?);
     }
     let feed = place.fs.resume_feed(&place.at, from).until(until);
-    Box::pin(show(call, feed, &args)).await
+    Box::pin(show(call, feed, &args, &place.typed)).await
 }
 
 fn check_format(format: Format, args: &TailArgs, what: &str) -> Outcome {
@@ -152,7 +153,7 @@ async fn lsn_at(fs: &Fs, moment: Moment) -> Outcome<u64> {
     }
 }
 
-async fn show(call: &Call, mut feed: Feed, args: &TailArgs) -> Outcome {
+async fn show(call: &Call, mut feed: Feed, args: &TailArgs, typed: &Address) -> Outcome {
     let mut list = call.output.list("EventList", COLUMNS.to_vec());
     let (mut has_begun, mut checkpoint_due_us) = (false, 0);
     let ended = loop {
@@ -164,7 +165,7 @@ async fn show(call: &Call, mut feed: Feed, args: &TailArgs) -> Outcome {
         };
         has_begun = true;
         for event in &events {
-            list.push(event.lsn, item(event))?;
+            list.push(event.lsn, item(event, typed))?;
         }
         list.flush()?;
         let cursor = feed.cursor();
@@ -202,7 +203,7 @@ fn action_word(action: FeedAction) -> &'static str {
     }
 }
 
-fn item(event: &v1::FeedEvent) -> Item {
+fn item(event: &v1::FeedEvent, typed: &Address) -> Item {
     let id = format!("{}.{}", event.lsn, event.index);
     let action = action_word(event.action());
     let has_bytes = event.kind() != v1::Kind::Directory && event.action() != FeedAction::Remove;
@@ -218,7 +219,7 @@ fn item(event: &v1::FeedEvent) -> Item {
         "cursor": cursor_text(after),
         "record_lsn": event.lsn,
         "index": event.index,
-        "time_us": event.log_time_us,
+        "log_time_us": event.log_time_us,
         "action": action,
         "inode": event.inode,
         "type": record::kind_word(event.kind),
@@ -240,22 +241,22 @@ fn item(event: &v1::FeedEvent) -> Item {
         calendar::format(event.log_time_us),
         quote::shown(event.user.as_bytes()),
         action.to_owned(),
-        size.map_or_else(|| "-".to_owned(), figures::bytes),
-        shown_paths(event),
+        size.map_or_else(|| "-".to_owned(), |it| it.to_string()),
+        shown_paths(event, typed),
     ];
     let name = id.into_bytes();
     Item { json, name, cells }
 }
 
 /// Returns the paths for a table. A question mark stands for a path that is hidden, or that does not exist.
-fn shown_paths(event: &v1::FeedEvent) -> String {
+fn shown_paths(event: &v1::FeedEvent, typed: &Address) -> String {
     let (before, after) = (&event.path_before, &event.path_after);
     if before.is_empty() && after.is_empty() {
         return format!("inode {}", event.inode);
     }
     let shown = |path: &[u8]| match path.is_empty() {
         true => "?".to_owned(),
-        false => quote::shown(path),
+        false => shown_address(path, typed),
     };
     match event.action() {
         FeedAction::Rename | FeedAction::Exchange | FeedAction::Link => {
@@ -264,4 +265,15 @@ fn shown_paths(event: &v1::FeedEvent) -> String {
         FeedAction::Remove => shown(&before[..]),
         _ => shown(&after[..]),
     }
+}
+
+/// Returns a path as an address that other commands accept: with the typed profile, and with each `@` doubled.
+fn shown_address(path: &[u8], typed: &Address) -> String {
+    let address = Address {
+        prefixes: typed.prefixes.clone(),
+        path: path.strip_prefix(b"/").unwrap_or(path).to_vec(),
+        directory: false,
+        moment: None,
+    };
+    address.to_string()
 }

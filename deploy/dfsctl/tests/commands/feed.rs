@@ -107,6 +107,22 @@ fn an_append_that_moves_a_file_to_extents_is_one_write() {
 }
 
 #[test]
+fn the_feed_shows_paths_sizes_and_times_as_history_does() {
+    let system = System::up();
+    system.write("f", "x".repeat(2_000));
+    system.ok(["put", "f", "/m@@5"]);
+    let table = system.ok(["feed", "tail", "/", "--from", "1"]);
+    let cells: Vec<&str> = table.split_whitespace().collect();
+    assert!(cells.ends_with(&["create", "2000", "/m@@5"]), "{table}");
+
+    let parse = |line: String| serde_json::from_str::<Value>(&line).expect("JSON");
+    let event = parse(system.ok(["feed", "tail", "/", "--from", "1", "-o", "jsonl"]));
+    let version = parse(system.ok(["history", "/m@@5", "-o", "jsonl"]));
+    assert_eq!(event["path_after"], "/m@5");
+    assert_eq!(event["log_time_us"], version["log_time_us"]);
+}
+
+#[test]
 fn the_feed_resumes_after_any_event_of_the_same_log() {
     let system = System::up();
     system.ok(["mkdir", "-p", "/a/b/c"]);
