@@ -32,8 +32,8 @@ pub enum Args {
     #[command(
         after_help = "The id of an event is its LSN and its index in that record. Paths are shown as they were at \
             that moment. PATH@LSN begins after that LSN, so it continues a listing of the same address. If changes \
-            are no longer kept, the command fails; it never leaves any out. In JSON, each event has a cursor for \
-            --resume.
+            are no longer kept, the command fails instead of skipping them. A change made through another hard link \
+            appears only under that name. Patterns are not expanded. In JSON, each event has a cursor for --resume.
 
 Examples:
   dfsctl feed tail /demo --from 1200
