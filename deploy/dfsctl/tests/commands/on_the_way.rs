@@ -4,14 +4,20 @@ use crate::host::{Host, live_units};
 use crate::nodes::free_address;
 use dfs_env::Env;
 use dfs_load::relay::{Harm, Relay};
+use dfs_wire::limits::BLOCK_BYTES;
 
-/// Stands in every piece of the file, and in nothing else.
+/// Stands all over the file, and in nothing else.
 const MARK: &[u8] = b"<these bytes are harmed on the way>";
 
 fn marked(length: usize) -> Vec<u8> {
     let noise = noise(length);
     let parts = noise.chunks(4000).flat_map(|chunk| [chunk, MARK]);
-    parts.collect::<Vec<_>>().concat()
+    let mut content = parts.collect::<Vec<_>>().concat();
+    // Beside a cell of zeros, the parity of rs-2-1 has the marks, too. The harmed unit may get only parity.
+    for part in content.chunks_exact_mut(1 << 20) {
+        part[BLOCK_BYTES..2 * BLOCK_BYTES].fill(0);
+    }
+    content
 }
 
 #[test]
