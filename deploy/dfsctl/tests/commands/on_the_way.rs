@@ -13,9 +13,11 @@ fn marked(length: usize) -> Vec<u8> {
     let noise = noise(length);
     let parts = noise.chunks(4000).flat_map(|chunk| [chunk, MARK]);
     let mut content = parts.collect::<Vec<_>>().concat();
-    // Beside a cell of zeros, the parity of rs-2-1 has the marks, too. The harmed unit may get only parity.
+    // The harmed unit may get only parity, so that must have marks, too. With rs-2-1 it has those of a cell beside
+    // zeros, and with rs-2-2 those of two equal cells.
     for part in content.chunks_exact_mut(1 << 20) {
         part[BLOCK_BYTES..2 * BLOCK_BYTES].fill(0);
+        part.copy_within(2 * BLOCK_BYTES..3 * BLOCK_BYTES, 3 * BLOCK_BYTES);
     }
     content
 }
@@ -39,9 +41,11 @@ fn a_file_arrives_whole_although_the_way_to_a_unit_does_harm() {
         ("replicated-2", Harm::Break, 1),
         ("replicated-4", Harm::Flip, 3),
         ("rs-2-2", Harm::Break, 1),
-        // Only other groups can take the file.
+        ("rs-2-1", Harm::Flip, 1),
+        // Only other groups can take the file. The primary learns which group has failed, but not which unit, so there
+        // must be enough units for a group that shares none with it.
         ("replicated-2", Harm::Flip, u32::MAX),
-        ("rs-2-1", Harm::Flip, u32::MAX),
+        ("rs-1-1", Harm::Flip, u32::MAX),
     ] {
         let case = format!("{scheme} {harm:?} {times}");
         let before = relay.harmed();
