@@ -85,6 +85,11 @@ class Cluster:
             time.sleep(0.05)
         return leader
 
+    def contacts(self):
+        """How often the process with the unit has found a leader again. `node list` cannot time an election: it also
+        waits until the new leader knows which members are away."""
+        return self.others[0].log.read_text().count("has contact with a leading sequencer again")
+
     def write(self, content):
         (self.work / "content").write_text(content)
         self.run("put", str(self.work / "content"), "/content")
@@ -108,10 +113,12 @@ def main():
             for voter in cluster.voters:
                 cluster.run("node", "wait", "--for", "caught-up", voter.address)
             leader = cluster.wait_for_leader()
+            contacts, killed = cluster.contacts(), time.monotonic()
             leader.stop()
-            killed = time.monotonic()
-            after = cluster.wait_for_leader()
+            while cluster.contacts() == contacts and time.monotonic() - killed <= LIMIT_S:
+                time.sleep(0.01)
             took = time.monotonic() - killed
+            after = cluster.wait_for_leader()
             print(f"kill {kill + 1}: {after.address} leads after {took:.2f} s")
             assert took <= LIMIT_S, f"more than {LIMIT_S} s"
             cluster.write(f"after kill {kill}\n")
