@@ -26,14 +26,19 @@ const COMMANDS: &[&str] = &[
     "client/file-commands",
     "client/hdfs-shell",
     "client/operator-commands",
+    "client/bridges",
+    "client/gateways/s3",
+    "client/mount",
 ];
 const NODE: &[&str] = &["deploy/node"];
+const BACKUP: &[&str] = &["deploy/backup"];
 const LOAD: &[&str] = &["bench/load"];
 const MODEL: &[&str] = &["bench/model"];
 
-/// Each crate with the crates that its code may import. Only deploy/node imports the servers, because it combines them,
-/// and nothing imports dfsctl. A crate that is not listed does not belong to the workspace.
-const ARROWS: [(&str, &[&[&str]]); 25] = [
+/// Each crate with the crates that its code may import. Only deploy/node imports all servers, because it combines them.
+/// deploy/backup folds archives with the materializer's rules. Nothing imports dfsctl. A crate that is not listed does
+/// not belong to the workspace.
+const ARROWS: [(&str, &[&[&str]]); 29] = [
     ("client/wire", &[]),
     ("client/env", &[]),
     ("client/keys", &[&["client/env"]]),
@@ -49,12 +54,22 @@ const ARROWS: [(&str, &[&[&str]]); 25] = [
         &[FILE_COMMANDS, CLI, TRANSFER, FS, BELOW_FS],
     ),
     ("client/operator-commands", &[CLI, FS, BELOW_FS]),
+    ("client/bridges", &[CLI, FS, BELOW_FS]),
+    ("client/gateways/s3", &[CLI, FS, BELOW_FS]),
+    ("client/mount", &[CLI, FS, BELOW_FS]),
     ("log-units/segment", &[&["client/keys", "client/env"]]),
     ("log-units", &[SEGMENT, EXTENTS, RPC, BELOW_RPC]),
     ("sequencer", &[SEGMENT, RPC, BELOW_RPC]),
     ("materializer", &[BELOW_FS]),
     ("deploy/node", &[SERVERS, FS, BELOW_FS]),
-    ("deploy/dfsctl", &[NODE, LOAD, COMMANDS, FS, BELOW_FS]),
+    (
+        "deploy/backup",
+        &[NODE, &["materializer"], CLI, FS, BELOW_FS],
+    ),
+    (
+        "deploy/dfsctl",
+        &[NODE, BACKUP, LOAD, COMMANDS, FS, BELOW_FS],
+    ),
     ("bench/tidy", &[]),
     ("bench/model", &[&["client/wire"]]),
     ("bench/protocol", &[]),

@@ -18,10 +18,13 @@
 //! | 9 | the ninth release | nothing |
 //! | 10 | the tenth release | `ConversionBegun.merges` and `.modified_before_ns`, `ConversionEnded.is_cancelled`; the setting `repair_mib_per_s` |
 //! | 11 | the eleventh release | `AccessChanged`; `SessionOpened.uid`, `Done.rights`; `Record.verified` |
+//! | 12 | the twelfth release | the forms in the list below |
+//!
+//! Format 12 has added:
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
-pub const FORMAT: u32 = 11;
+pub const FORMAT: u32 = 12;
 /// The first format with users and keys.
 pub const USERS: u32 = 11;
 /// The first format in which the cluster can refuse changes of files (FOLD-B6).
