@@ -25,6 +25,7 @@ use tokio::time::Instant;
 pub(crate) use grants::with_opened;
 pub(crate) use kinds::kind_of;
 pub(crate) use link::Failed;
+pub(crate) use newest::view_of;
 pub(crate) use pauses::Pauses;
 pub(crate) use pending_retries::Retried;
 pub(crate) use places::Places;

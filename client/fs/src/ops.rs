@@ -22,6 +22,7 @@ pub(crate) mod locate;
 pub(crate) mod lost_groups;
 mod make_directory;
 mod make_special;
+mod older_build;
 pub(crate) mod policy;
 pub(crate) mod read;
 mod references;
@@ -57,6 +58,7 @@ use dfs_wire::v1::request::Op;
 use dfs_wire::{Code, Refusal, v1};
 
 use crate::address::Address;
+use crate::dialog::view_of;
 use crate::entry::{Committed, Seen};
 use crate::fs::Fs;
 use crate::when::When;
@@ -66,14 +68,21 @@ impl Fs {
         Some(when.to_wire(self.consistency))
     }
 
-    /// Sends a read. `pick` takes the body of the answer, or returns `None` if it is of another kind.
+    /// Sends a read. `pick` takes the body of the answer, or returns `None` if it is of another kind. `Mismatch`: the
+    /// materializer is too old for the request.
     pub(crate) async fn ask<T>(
         &self,
         what: &str,
         op: Op,
         pick: impl FnOnce(Body) -> Option<T>,
     ) -> Result<Seen<T>, Refusal> {
-        let answer = self.shared.dialog.read(op).await?;
+        let (may_be_unknown, view) = (older_build::may_be_unknown(&op), view_of(&op));
+        let answer = match self.shared.dialog.read(op).await {
+            Err(refusal) if may_be_unknown => {
+                return Err(Box::pin(self.explain_unknown(what, view, refusal)).await);
+            }
+            answered => answered?,
+        };
         let value = answer
             .body
             .and_then(pick)

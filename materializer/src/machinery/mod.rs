@@ -16,7 +16,7 @@
 //! **Tasks beside the loop**
 //! - `reads.rs`, `views.rs`, `refold.rs`: reads; `status.rs`: the status, and the values of all metrics
 //! - `feed.rs`: reads the log for the change feed
-//! - `history.rs`: the versions of a path, with the records that made them; `records.rs`: fetches one record
+//! - `history.rs`: the versions of a path, with the records that made them; `records.rs`: fetches records
 //! - `access.rs`: the table of users for the gate and for clients, new keys and tokens
 //! - `search.rs`: finds files by their extents; `affected.rs`: judges which of them lack copies or shards
 //! - `persist.rs`: makes the store durable; `store_watchdog.rs`: notices calls into the store that do not return; `sweep.rs`:

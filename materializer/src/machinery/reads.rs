@@ -291,13 +291,7 @@ fn serve_one(hub: &Arc<RoleHub>, seen: &Seen, read: Read) {
         hub.env.spawn("refold", task);
         return;
     }
-    if let Asked::Feed(request) = &read.asked {
-        let request = v1::FeedRequest::clone(request);
-        let task = super::feed::answer(hub.clone(), seen.snapshot.clone(), request, read);
-        hub.env.spawn("feed", task);
-        return;
-    }
-    if matches!(read.asked, Asked::PathHistory(_)) {
+    if matches!(read.asked, Asked::Feed(_) | Asked::PathHistory(_)) {
         hub.env.spawn("find", find(hub.clone(), seen.clone(), read));
         return;
     }
@@ -309,8 +303,8 @@ fn serve_one(hub: &Arc<RoleHub>, seen: &Seen, read: Read) {
     read.answer(seen, body);
 }
 
-/// Answers a read that needs records of the log: the history of a path, or an entry that was renamed or removed since
-/// the client saw it.
+/// Answers a read that needs records of the log: the change feed, the history of a path, or an entry that was renamed or
+/// removed since the client saw it.
 async fn find(hub: Arc<RoleHub>, seen: Seen, read: Read) {
     let wait = read.deadline.saturating_duration_since(hub.env.now());
     let found = async {
@@ -323,12 +317,21 @@ async fn find(hub: Arc<RoleHub>, seen: Seen, read: Read) {
                 let page = super::history::page(&hub, &seen, user, request).await;
                 page.map(Body::PathHistory)
             }
+            (user, Asked::Feed(request)) => {
+                let page = super::feed::answer(&hub, seen.snapshot.clone(), user, request, wait);
+                page.await.map(Body::Feed)
+            }
             _ => followed(&hub, &seen, &read.asked).await,
         }
     };
     let found = hub.env.timeout(wait, Box::pin(found));
-    let found = found.await.unwrap_or_else(|_| Err(too_late()));
+    let found = found.await.unwrap_or_else(|_| Err(records_too_late()));
     read.answer(&seen, found);
+}
+
+pub(super) fn records_too_late() -> Refusal {
+    let why = "the log units did not send its records by the deadline";
+    Refusal::new(Code::Unavailable, "the read took too long", why)
 }
 
 pub(crate) async fn followed(hub: &RoleHub, seen: &Seen, asked: &Asked) -> Result<Body, Refusal> {

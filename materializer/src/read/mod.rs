@@ -21,7 +21,7 @@ mod history_tests;
 mod tests;
 
 pub use at::At;
-pub(crate) use feed::{FeedQuery, FeedRange, FeedSight, LIST_AGAIN, Logged};
+pub(crate) use feed::{FeedQuery, FeedSight, LIST_AGAIN, Logged};
 pub(crate) use history::History;
 pub(crate) use known::{EXTENTS_MAX, known};
 pub use list::list;

@@ -338,7 +338,7 @@ impl Finder<'_> {
         }
         let mut search = place.fs.search_stored_in(place.at.tree(), top, groups);
         let mut page = match search.next_page().await {
-            Err(refusal) if refusal.code() == Code::Invalid => return Ok(false),
+            Err(it) if matches!(it.code(), Code::Invalid | Code::Mismatch) => return Ok(false),
             page => page?,
         };
         while let Some(found) = page {

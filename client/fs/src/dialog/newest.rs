@@ -64,7 +64,7 @@ pub(crate) struct Floor {
 }
 
 /// `None`: the answer does not depend on a moment.
-fn view_of(op: &Op) -> Option<Wanted> {
+pub(crate) fn view_of(op: &Op) -> Option<Wanted> {
     let view = match op {
         Op::Stat(request) => request.view,
         Op::List(request) => request.view,

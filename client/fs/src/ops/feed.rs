@@ -2,7 +2,7 @@
 
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Refusal, v1};
 
 use super::unexpected_answer;
 use crate::address::Address;
@@ -73,19 +73,10 @@ impl Feed {
             Body::Feed(page) => Some(page),
             _ => None,
         });
-        let page = page.await.map_err(of_older_build)?.value;
+        let page = page.await?.value;
         let next = page.next.ok_or_else(|| unexpected_answer(WHAT))?;
         self.request.from = Some(next);
         self.is_ended = self.request.until_lsn.is_some_and(|last| next.lsn > last);
         Ok(Some(page.events))
     }
-}
-
-/// A build that does not know the request refuses it as invalid before it reads any state, and so names no LSN.
-fn of_older_build(refusal: Refusal) -> Refusal {
-    if refusal.code() != Code::Invalid || refusal.get().lsn != 0 {
-        return refusal;
-    }
-    let why = "the materializer is of an older build, which has no feed";
-    Refusal::new(Code::Mismatch, WHAT, why).advice("Upgrade all materializers")
 }

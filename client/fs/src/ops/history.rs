@@ -2,7 +2,7 @@
 
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Refusal, v1};
 
 use crate::address::Address;
 use crate::entry::Seen;
@@ -14,7 +14,6 @@ const WHAT: &str = "the history of a path";
 /// The versions of a path. All its pages are of the same LSN.
 pub struct History {
     fs: Fs,
-    when: When,
     /// The request for the next page; `None` after the last one.
     request: Option<v1::PathHistoryRequest>,
 }
@@ -30,7 +29,6 @@ impl Fs {
         };
         History {
             fs: self.clone(),
-            when,
             request: Some(request),
         }
     }
@@ -52,10 +50,7 @@ impl History {
             Body::PathHistory(page) => Some(page),
             _ => None,
         });
-        let mut page = match page.await {
-            Ok(page) => page,
-            Err(refusal) => return Err(explain(&self.fs, self.when, refusal).await),
-        };
+        let mut page = page.await?;
         request.view = self.fs.view(When::Lsn(page.lsn));
         request.from = std::mem::take(&mut page.value.next);
         if request.from.is_empty() {
@@ -63,17 +58,4 @@ impl History {
         }
         Ok(Some(page))
     }
-}
-
-/// Recognises a materializer that does not know the request. It refuses with `Invalid` before it looks at any state, so
-/// it names no LSN. The only other refusal of this form is that of a moment in the future.
-async fn explain(fs: &Fs, when: When, refusal: Refusal) -> Refusal {
-    if refusal.code() != Code::Invalid || refusal.get().lsn != 0 {
-        return refusal;
-    }
-    if let Err(refusal) = Box::pin(fs.resolve(when)).await {
-        return refusal;
-    }
-    let why = "the materializer runs an older build, which cannot list versions";
-    Refusal::new(Code::Mismatch, WHAT, why).advice("Upgrade the materializers of the cluster")
 }

@@ -128,10 +128,9 @@ impl Fs {
         });
         match asked.await {
             Ok(answer) => Ok(answer.value),
-            Err(refusal) if refusal.code() == Code::Invalid => {
-                let why = "a materializer runs an older build, which does not know the request";
-                let refusal = Refusal::new(Code::State, "cannot sum up the history", why);
-                Err(refusal.advice("Upgrade all materializers"))
+            Err(refusal) if refusal.code() == Code::Mismatch => {
+                let v1::Refusal { why, advice, .. } = refusal.into_wire();
+                Err(Refusal::new(Code::State, "cannot sum up the history", why).advice(advice))
             }
             Err(refusal) => Err(refusal),
         }

@@ -39,7 +39,7 @@ impl Fs {
 
 impl Search {
     /// Returns the next page, which may have no files, or `None` after the last one. A materializer that does not know the
-    /// request refuses it with `Invalid`.
+    /// request refuses it with `Mismatch`.
     pub async fn next_page(&mut self) -> Result<Option<v1::Found>, Refusal> {
         let Some(request) = &mut self.request else {
             return Ok(None);

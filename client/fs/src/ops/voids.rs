@@ -10,7 +10,7 @@ use crate::fs::Fs;
 
 impl Fs {
     /// Returns the void frames in [`from_lsn`, `until_lsn`), as far as they are known. A materializer that does not
-    /// know the request refuses it with `Invalid`.
+    /// know the request refuses it with `Mismatch`.
     pub async fn voids(&self, from_lsn: u64, until_lsn: u64) -> Result<Seen<v1::Voids>, Refusal> {
         let request = v1::VoidsRequest {
             from_lsn,

@@ -99,10 +99,10 @@ async fn begin(
     }
 }
 
-/// The path was already read, so only an older build calls the request invalid.
+/// The path was already read, so only an older build is a mismatch.
 fn failed(refusal: Refusal) -> Failure {
     match refusal.code() {
-        Code::Invalid => Failure::new(
+        Code::Mismatch => Failure::new(
             Exit::State,
             "cannot check files",
             "a materializer runs an older build, which cannot search for them",
