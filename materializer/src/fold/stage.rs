@@ -162,7 +162,8 @@ impl<'a> Stage<'a> {
         if row.lsn != self.lsn {
             let (space, prefix) = kind.superseded(key);
             let superseded = rows::superseded(&old, self.lsn);
-            self.write(space, &keys::history(&prefix, row.lsn), Some(superseded));
+            let key = keys::history(&prefix, row.lsn);
+            self.layer.set_owned(space, key, Some(superseded));
         }
         self.effect(kind.space(), key, Some(&row.value), new);
         Ok(())

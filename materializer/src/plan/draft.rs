@@ -9,6 +9,7 @@ use dfs_wire::v1::slot_result::Outcome;
 use dfs_wire::{Code, Refusal, Tag, v1};
 use prost::Message;
 use std::collections::BTreeSet;
+use std::fmt::Display;
 
 /// The content of a plan for the namespace.
 #[derive(Default)]
@@ -74,7 +75,11 @@ impl RecordDraft {
     }
 
     /// Completes the plan, in the planner's own term and with the result for the slot.
-    pub(crate) fn finish(self, what: &str, context: &Context<'_>) -> Result<Planned, Refusal> {
+    pub(crate) fn finish(
+        self,
+        what: &(impl Display + ?Sized),
+        context: &Context<'_>,
+    ) -> Result<Planned, Refusal> {
         let foreign = self.foreign();
         let tags = self.tags(context.shard);
         let slot = context
@@ -98,7 +103,7 @@ impl RecordDraft {
             "its record would have {} bytes, and at most {RECORD_BYTES_MAX} are allowed",
             planned.encoded.len()
         );
-        Err(Refusal::new(Code::Invalid, what, why))
+        Err(Refusal::new(Code::Invalid, what.to_string(), why))
     }
 }
 

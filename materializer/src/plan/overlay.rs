@@ -5,6 +5,7 @@ use crate::fold::{PROVISIONAL_LSN, Stage, kinds};
 use crate::state::keys::{self, letter};
 use crate::view::{Keyspace, Layer, Layered, Read, ViewError};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 type Key = (Keyspace, Vec<u8>);
 
@@ -62,12 +63,14 @@ impl Overlay {
     /// Removes a plan. Its frame is folded, even if it was void, and the state for new plans contains it.
     pub fn folded(&mut self, ticket: PlanId) {
         for at in self.in_flight.remove(&ticket).unwrap_or_default() {
-            if self.writers.get(&at) == Some(&ticket) {
-                self.writers.remove(&at);
-                self.rows.unset(at.0, &at.1);
-            }
             if self.locks.get(&at) == Some(&ticket) {
                 self.locks.remove(&at);
+            }
+            if let Entry::Occupied(writer) = self.writers.entry(at)
+                && *writer.get() == ticket
+            {
+                let ((space, key), _) = writer.remove_entry();
+                self.rows.unset(space, &key);
             }
         }
     }

@@ -133,7 +133,7 @@ pub(crate) fn is_own(key: &[u8]) -> bool {
 }
 
 pub(crate) fn history(head: &[u8], lsn: u64) -> Vec<u8> {
-    join(head, &[], &[&[0][..], &(!lsn).to_be_bytes()].concat())
+    [head, &[0], &(!lsn).to_be_bytes()].concat()
 }
 
 /// Returns the range of all versions of a key that are not newer than `lsn`: [from, to) in history.

@@ -5,6 +5,7 @@ use super::values::{EntryValue, PlaceValue};
 use bytes::Bytes;
 use dfs_wire::limits::{NAME_BYTES_MAX, PATH_BYTES_MAX};
 use dfs_wire::{Code, Refusal, v1};
+use std::fmt;
 
 /// The maximum depth of directories. A path cannot have more names than bytes.
 const DEPTH_MAX: usize = PATH_BYTES_MAX;
@@ -51,9 +52,15 @@ impl Located {
     }
 }
 
+impl fmt::Display for Operation<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{} {}", self.verb, show(self.path))
+    }
+}
+
 impl Operation<'_> {
     pub(crate) fn refuse(&self, code: Code, why: impl Into<String>) -> Refusal {
-        Refusal::new(code, format!("{} {}", self.verb, show(self.path)), why)
+        Refusal::new(code, self.to_string(), why)
     }
 
     pub(crate) fn not_found(&self) -> Refusal {

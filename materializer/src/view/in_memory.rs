@@ -126,6 +126,28 @@ mod tests {
         assert_eq!((all.0.len(), near(100)), (7, Some(all)));
     }
 
+    #[test]
+    fn a_row_of_control_stays_in_memory_and_follows_its_writes() {
+        let directory = tempfile::tempdir().unwrap();
+        let view = LsmView::open(directory.path()).unwrap();
+        let term = [crate::state::keys::letter::TERM];
+        let write = |space, value: Option<&'static str>| {
+            let mut layer = Layer::default();
+            layer.set(space, &term, value.map(Bytes::from));
+            view.commit(layer, Stamp::default()).unwrap();
+            view.snapshot()
+        };
+        let first = write(Keyspace::Control, Some("1"));
+        let stored = first.get(Keyspace::Control, &term).unwrap();
+        assert_eq!(first.get(HEAD, &term), Ok(None));
+        let remembered = |state: &Snapshot| state.get_remembered(Keyspace::Control, &term);
+        assert_eq!(remembered(&first), Some(stored.clone()));
+        let second = write(Keyspace::Control, Some("2"));
+        assert_eq!(remembered(&second), Some(Some(Bytes::from("2"))));
+        assert_eq!(remembered(&write(Keyspace::Control, None)), Some(None));
+        assert_eq!(first.get(Keyspace::Control, &term), Ok(stored));
+    }
+
     /// A batch, followed by reads. Each read has its first name, the number of rows, and how many states it goes
     /// back.
     type Step = (Vec<(u8, Option<u8>)>, Vec<(u8, usize, usize)>);

@@ -14,15 +14,16 @@ pub struct Layer {
 
 impl Layer {
     pub fn set(&mut self, space: Keyspace, key: &[u8], value: Option<Bytes>) {
-        let added = value.as_ref().map_or(0, Bytes::len);
-        let rows = &mut self.spaces[space as usize];
-        if let Some(row) = rows.get_mut(key) {
-            *row = value;
-        } else {
-            rows.insert(key.to_vec(), value);
-            self.bytes += key.len();
+        // Most keys are new, and a copy of a key costs less than a second search.
+        self.set_owned(space, key.to_vec(), value);
+    }
+
+    pub(crate) fn set_owned(&mut self, space: Keyspace, key: Vec<u8>, value: Option<Bytes>) {
+        let key_bytes = key.len();
+        self.bytes += value.as_ref().map_or(0, Bytes::len);
+        if self.spaces[space as usize].insert(key, value).is_none() {
+            self.bytes += key_bytes;
         }
-        self.bytes += added;
     }
 
     /// Removes a write, so that the row below it is visible again.

@@ -336,8 +336,9 @@ impl View for LsmView {
                 None => batch.remove(space, key),
             }
         }
+        let encoded = stamp.encode();
         for space in &self.store.spaces {
-            batch.insert(space, STAMP_KEY, stamp.encode());
+            batch.insert(space, Bytes::from_static(STAMP_KEY), encoded.clone());
         }
         let remembered = &self.store.remembered;
         let _one = self.make_room()?;

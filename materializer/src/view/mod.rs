@@ -57,7 +57,10 @@ impl Keyspace {
         match self {
             Keyspace::Head | Keyspace::Slots => true,
             Keyspace::Blocks => key.starts_with(&REMEMBERED),
-            Keyspace::History | Keyspace::Control => false,
+            Keyspace::Control => key
+                .first()
+                .is_some_and(|it| REMEMBERED_LETTERS.contains(it)),
+            Keyspace::History => false,
         }
     }
 
@@ -91,6 +94,11 @@ pub(crate) const STAMP_KEY: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xffstamp";
 /// Reads of files need the rows of blocks whose keys begin with these bytes. So these rows are kept in memory
 /// together with the rows of head, where no key begins with these bytes.
 pub(crate) const REMEMBERED: [u8; 8] = [0xff; 8];
+
+/// The first bytes of the rows of control that are read for each frame or request: term, order, counts, format, floor,
+/// session, user of a session, group, and place of a directory. [`View::forget`] must not delete such rows,
+/// because it leaves them in memory.
+const REMEMBERED_LETTERS: &[u8] = b"toiFfswgk";
 
 impl Stamp {
     pub(crate) fn encode(&self) -> Bytes {

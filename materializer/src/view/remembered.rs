@@ -13,6 +13,8 @@ use std::sync::Arc;
 const BYTES_MAX: u64 = 24 << 20;
 /// The same for the results of slots: those of 300 clients that use all their slots.
 const SLOT_BYTES_MAX: u64 = 4 << 20;
+/// The same for rows of control: mostly the places of some thousand directories.
+const CONTROL_BYTES_MAX: u64 = 2 << 20;
 /// The usual size of a name with the row of a file.
 const BYTES_USUAL: u64 = 256;
 /// The memory that the cache itself needs for a row.
@@ -28,6 +30,8 @@ pub(super) struct Remembered {
     rows: Rows,
     /// The rows of [`Keyspace::Slots`]. Their keys may be the same as those of other rows.
     slots: Rows,
+    /// The same for [`Keyspace::Control`].
+    control: Rows,
     pages: Pages,
     /// The last writes by key, and by directory for pages.
     written: Written,
@@ -64,6 +68,7 @@ impl Remembered {
         Remembered {
             rows: rows(BYTES_MAX),
             slots: rows(SLOT_BYTES_MAX),
+            control: rows(CONTROL_BYTES_MAX),
             pages: Pages::new(),
             written: Written::new(),
         }
@@ -72,6 +77,7 @@ impl Remembered {
     fn rows(&self, space: Keyspace) -> &Rows {
         match space {
             Keyspace::Slots => &self.slots,
+            Keyspace::Control => &self.control,
             _ => &self.rows,
         }
     }
@@ -133,9 +139,14 @@ impl Remembered {
 
     /// Notes writes. Must be called before anybody can see `version`.
     pub(super) fn note<'a>(&self, keys: impl Iterator<Item = &'a Bytes>, version: u64) {
+        let mut noted: &[u8] = &[];
         for key in keys {
             self.written.note(key, version);
-            self.written.note(directory_of(key), version);
+            // The keys of a batch are sorted, so those of one directory follow each other.
+            if directory_of(key) != noted {
+                noted = directory_of(key);
+                self.written.note(noted, version);
+            }
         }
     }
 

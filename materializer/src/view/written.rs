@@ -3,8 +3,8 @@
 //! Every write makes a new version of the store, and a snapshot contains one version. A row that was remembered for
 //! one version is also valid for another version, unless something was written between them. So if a reader of an old
 //! snapshot remembers a row too late, this is noticed without a lock between readers and the writer.
-use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The number of parts. A write invalidates all keys of its part. At 50,000 writes per second, each part is written
 /// about once per second.
@@ -12,19 +12,18 @@ const PARTS: usize = 1 << 16;
 
 pub(super) struct Written {
     last: Box<[AtomicU64]>,
-    hasher: RandomState,
 }
 
 impl Written {
     pub(super) fn new() -> Written {
         Written {
             last: (0..PARTS).map(|_| AtomicU64::new(0)).collect(),
-            hasher: RandomState::new(),
         }
     }
 
+    /// The hash needs no secret: keys of the same part only make each other be read from the store once more.
     fn last(&self, key: &[u8]) -> &AtomicU64 {
-        &self.last[self.hasher.hash_one(key) as usize % PARTS]
+        &self.last[xxh3_64(key) as usize % PARTS]
     }
 
     /// Notes a write. Must be called before anybody can see `version`.

@@ -38,6 +38,7 @@ use crate::state::walk::{self, Located, Operation};
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
+use std::fmt::Display;
 
 const FILE_MODE: u32 = 0o644;
 const DIRECTORY_MODE: u32 = 0o755;
@@ -114,12 +115,15 @@ impl Plan<'_> {
     }
 
     fn finish(&self, operation: Operation<'_>, draft: RecordDraft) -> Result<Planned, Unplanned> {
-        let what = operation.refuse(Code::Invalid, "");
-        self.finish_as(&what.get().what, draft)
+        self.finish_as(&operation, draft)
     }
 
     /// Completes the plan. Refusals call the operation `what`.
-    fn finish_as(&self, what: &str, mut draft: RecordDraft) -> Result<Planned, Unplanned> {
+    fn finish_as(
+        &self,
+        what: &(impl Display + ?Sized),
+        mut draft: RecordDraft,
+    ) -> Result<Planned, Unplanned> {
         if let Some(permitted) = self.permitted {
             draft
                 .mutations
