@@ -23,7 +23,9 @@ pub(crate) use traces::{keep_spans, spans};
 
 use crate::caller::{Caller, Speaker};
 use crate::roles::{Answers, Requests};
-use crate::serve::{CONNECTION_WINDOW_BYTES, KEEPALIVE, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES};
+use crate::serve::{
+    CONNECTION_WINDOW_BYTES, FRAME_BYTES, KEEPALIVE, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
+};
 use crate::status::{from_status, is_transport};
 use crate::tls::{Tls, dial};
 use crate::trace::add_trace;
@@ -67,6 +69,7 @@ impl Connection {
             .map_err(|error| Refusal::new(Code::Invalid, address, error.to_string()))?
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .max_frame_size(FRAME_BYTES)
             .http2_keep_alive_interval(KEEPALIVE)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(true);

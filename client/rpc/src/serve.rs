@@ -58,6 +58,9 @@ use tonic::{Request, Response, Status, Streaming};
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// The flow-control window of a connection; see [`STREAM_WINDOW_BYTES`].
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 32 << 20;
+/// The largest frame of HTTP/2 that this side accepts. Each frame costs a system call, so the default of 16 KiB is too
+/// small. tonic copies the first frame of a message twice, so a frame should not hold a whole part of an extent.
+pub(crate) const FRAME_BYTES: u32 = 256 << 10;
 /// How often an idle connection is checked, so that a vanished peer is noticed.
 pub(crate) const KEEPALIVE: Duration = Duration::from_secs(5);
 /// How long a peer may take to answer this check before its connection is closed, on both sides. tonic's default of
@@ -152,7 +155,7 @@ async fn serve_until(
         .http2_max_local_error_reset_streams(Some(BROKEN_STREAMS_MAX))
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .max_frame_size(Some(1 << 20))
+        .max_frame_size(FRAME_BYTES)
         .layer(Entrance(front.clone()))
         .add_service(
             HandshakeServer::new(front.clone()).max_decoding_message_size(UNKNOWN_BYTES_MAX),

@@ -4,7 +4,7 @@
 //! the checksums of the clear data are in the *envelope*, which is stored in the place of the label. So the rest of
 //! the layout stays the same, and its checksums, which cover the encrypted bytes, find a torn write without a key.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use dfs_keys::{DataKey, KEY_NAME_BYTES, KeyError, KeyRing, TAG_BYTES};
 use dfs_wire::frame::crc32c;
 use dfs_wire::limits::BLOCK_BYTES;
@@ -39,7 +39,7 @@ pub(crate) struct Encrypter {
     /// The bytes that have not arrived yet.
     left: usize,
     /// The beginning of a block that is not complete yet.
-    pending: BytesMut,
+    pending: Vec<u8>,
     tags: Vec<u8>,
     /// The checksums of the encrypted blocks.
     blocks: Vec<u32>,
@@ -51,7 +51,7 @@ impl Encrypter {
             key: keys.new_data_key(),
             bound_to: bound_to(placed),
             left: placed.length as usize,
-            pending: BytesMut::new(),
+            pending: Vec::new(),
             tags: Vec::new(),
             blocks: Vec::new(),
         }
@@ -60,19 +60,35 @@ impl Encrypter {
     /// Returns the blocks that are complete with this part, encrypted. The parts must not exceed the copy.
     pub(crate) fn encrypt(&mut self, part: &[u8]) -> Bytes {
         self.left -= part.len();
-        self.pending.extend_from_slice(part);
-        let len = self.pending.len();
+        let len = self.pending.len() + part.len();
         let complete = match self.left {
             0 => len,
             _ => len - len % BLOCK_BYTES,
         };
-        let mut ready = self.pending.split_to(complete);
-        for block in ready.chunks_mut(BLOCK_BYTES) {
-            let tag = self.key.encrypt(self.blocks.len() as u64, &[], block);
-            self.tags.extend_from_slice(&tag);
-            self.blocks.push(crc32c(block));
+        if complete == 0 {
+            self.pending.extend_from_slice(part);
+            return Bytes::new();
         }
-        ready.freeze()
+        let mut ready = Vec::with_capacity(complete + TAG_BYTES);
+        let (mut blocks, rest) = part.split_at(complete - self.pending.len());
+        let mut begun = std::mem::replace(&mut self.pending, rest.to_vec());
+        if !begun.is_empty() {
+            let (missing, others) = blocks.split_at(blocks.len().min(BLOCK_BYTES - begun.len()));
+            begun.extend_from_slice(missing);
+            self.encrypt_block(&begun, &mut ready);
+            blocks = others;
+        }
+        for block in blocks.chunks(BLOCK_BYTES) {
+            self.encrypt_block(block, &mut ready);
+        }
+        ready.into()
+    }
+
+    fn encrypt_block(&mut self, block: &[u8], ready: &mut Vec<u8>) {
+        let (number, start) = (self.blocks.len() as u64, ready.len());
+        let tag = self.key.encrypt_onto(number, block, ready);
+        self.tags.extend_from_slice(&tag);
+        self.blocks.push(crc32c(&ready[start..]));
     }
 
     /// Returns the tail to store. `clear`: the one that the copy would have without encryption.

@@ -33,6 +33,19 @@ impl DataKey {
         tag
     }
 
+    /// Does the same without `bound_to`, and appends the encrypted piece to `out`. This saves a copy if the piece
+    /// cannot be changed. `out` should have space for the piece and for a tag.
+    pub fn encrypt_onto(&self, number: u64, piece: &[u8], out: &mut Vec<u8>) -> [u8; TAG_BYTES] {
+        self.cipher
+            .seal_out_of_place_append(nonce(number), Aad::empty(), piece, &[], out)
+            .expect("only pieces of 64 GiB are too long");
+        let end = out.len() - TAG_BYTES;
+        let mut tag = [0; TAG_BYTES];
+        tag.copy_from_slice(&out[end..]);
+        out.truncate(end);
+        tag
+    }
+
     /// Decrypts a piece. Returns false if it was changed or belongs elsewhere. Its bytes have no meaning then.
     #[must_use]
     pub fn decrypt(&self, number: u64, bound_to: &[u8], piece: &mut [u8], tag: &[u8]) -> bool {

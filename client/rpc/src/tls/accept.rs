@@ -1,7 +1,7 @@
 //! Accepts connections with and without TLS on one port, and limits the handshakes in flight.
 use super::Tls;
 use super::identity::Serving;
-use super::link::{Link, buffered};
+use super::link::{Link, WRITE_BYTES, buffered};
 use super::presented::{Arrival, Presented};
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -113,7 +113,8 @@ async fn shake_hands(socket: TcpStream, tls: &Tls, serving: &Serving) -> io::Res
     }
     let address = socket.peer_addr().ok();
     let acceptor = TlsAcceptor::from(serving.config.clone());
-    let stream = acceptor.accept(buffered(socket)).await?;
+    let mut stream = acceptor.accept(buffered(socket)).await?;
+    stream.get_mut().1.set_buffer_limit(Some(WRITE_BYTES));
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let (presented, rejection) = match serving.judge(chain, dfs_env::current().wall_us()) {
         Ok(presented) => (presented, None),

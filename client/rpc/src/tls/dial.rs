@@ -1,6 +1,6 @@
 //! Opens the socket of a connection, with TLS if this process has a CA.
 use super::accept::HANDSHAKE_WITHIN;
-use super::link::{Link, buffered};
+use super::link::{Link, WRITE_BYTES, buffered};
 use super::presented::{Arrival, Presented};
 use super::verifiers::{member_name, refused};
 use super::{Identity, Tls};
@@ -102,11 +102,12 @@ impl Target {
         let connector = TlsConnector::from(identity.client.clone());
         let shaking = Box::pin(connector.connect(member_name(), socket));
         let env = dfs_env::current();
-        let stream = match env.timeout(HANDSHAKE_WITHIN, shaking).await {
+        let mut stream = match env.timeout(HANDSHAKE_WITHIN, shaking).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return self.failed(&error).map_or(Ok(None), Err),
             Err(_) => return Err(self.unavailable("the TLS handshake took too long")),
         };
+        stream.get_mut().1.set_buffer_limit(Some(WRITE_BYTES));
         let arrival = Arrival {
             address: None,
             presented: Presented::Member,

@@ -2,6 +2,7 @@
 use super::Presented;
 use super::described::Described;
 use super::directory::unusable;
+use super::link::FRAGMENT_BYTES;
 use super::verifiers::{
     JudgedLater, MembersOnly, Trusted, member_name, refused, tolerantly, unix_time,
 };
@@ -174,6 +175,7 @@ impl Identity {
             .map_err(|error| unpaired(WHAT, &error))?;
         config.alpn_protocols = vec![HTTP_2.to_vec()];
         config.send_tls13_tickets = 0;
+        config.max_fragment_size = Some(FRAGMENT_BYTES);
         let serving = Serving {
             config: Arc::new(config),
             clients: clients.map_err(|error| invalid("the CA", error))?,
@@ -195,6 +197,7 @@ impl Identity {
         config.alpn_protocols = vec![HTTP_2.to_vec()];
         // Connections last long, and each new one checks the certificates that are in force.
         config.resumption = Resumption::disabled();
+        config.max_fragment_size = Some(FRAGMENT_BYTES);
         Identity {
             client: Arc::new(config),
             serving: None,

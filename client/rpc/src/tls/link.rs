@@ -1,5 +1,6 @@
 //! The socket of a connection, with or without TLS. Those without can be closed all at once.
 use super::presented::{Arrival, Presented};
+use crate::serve::FRAME_BYTES;
 use parking_lot::Mutex;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -12,6 +13,13 @@ use tonic::transport::server::Connected;
 
 /// rustls reads a few KiB at a time. This buffer saves most of those system calls.
 const READ_BYTES: usize = 64 << 10;
+/// The clear bytes in a record of TLS. With the usual 16 KiB, rustls copies each record of a large message to a place
+/// that is 14 bytes further into its page. AMD's Zen 3 copies several times more slowly at such small distances.
+const RECORD_BYTES: usize = (16 << 10) - 64;
+/// The same for the configuration of rustls, which counts the header too.
+pub(super) const FRAGMENT_BYTES: usize = RECORD_BYTES + 5;
+/// The encrypted bytes that may wait for the socket. A whole frame of HTTP/2 fits, so it needs one system call.
+pub(super) const WRITE_BYTES: usize = (FRAME_BYTES as usize).next_multiple_of(RECORD_BYTES);
 
 pub(crate) struct Link {
     socket: Socket,
