@@ -73,7 +73,9 @@ fn check_file(rust: &RustFile<'_>) -> Vec<Fault> {
 /// Returns the forbidden name at the beginning of the tokens, if there is one.
 fn impure_at(tokens: &[Token]) -> Option<String> {
     let first = tokens.first()?.text.as_str();
-    if WORDS.contains(&first) {
+    // It only computes. Its random pauses need an `Env`, which pure code does not have.
+    let is_backoff = first == "dfs_env" && tokens.get(3).is_some_and(|it| it.text == "Backoff");
+    if WORDS.contains(&first) && !is_backoff {
         return Some(first.to_owned());
     }
     if first != "std" || !is_path_separator(tokens.get(1..3)?) {

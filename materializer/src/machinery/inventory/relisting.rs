@@ -2,6 +2,7 @@
 //!
 //! All times are durations since the primary began to compare.
 use core::time::Duration;
+use dfs_env::Backoff;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Units are compared again after this time, because an upload that was unfinished when a unit returned may have been
@@ -10,11 +11,13 @@ const FIRST_RECHECK: Duration = Duration::from_secs(60);
 const RECHECK_PAUSE_MAX: Duration = Duration::from_secs(6 * 3600);
 /// The minimum time between two comparisons that look for copies of extents which have left the block map.
 const REAPED_EVERY: Duration = Duration::from_secs(60);
-/// If lists are too old to judge last copies, the primary requests new ones immediately, then after this time, then
-/// after twice as long, and so on. The reason is that writers still commit extents to a group for some seconds after
+/// If lists are too old to judge last copies, the primary requests new ones immediately, and then after
+/// these pauses. The reason is that writers still commit extents to a group for some seconds after
 /// one of its units has left.
-const FIRST_PAUSE: Duration = Duration::from_secs(2);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff {
+    first: Duration::from_secs(2),
+    longest: Duration::from_secs(60),
+};
 /// The minimum time between two lists of a unit that only show further copies which may be deleted.
 const NEXT_COPIES_EVERY: Duration = Duration::from_secs(60);
 
@@ -164,7 +167,7 @@ impl Recheck {
     }
 }
 
-/// Decides when lists are requested again for one reason: immediately, and then after pauses that begin with [`FIRST_PAUSE`].
+/// Decides when lists are requested again for one reason: immediately, and then after the pauses of [`BACKOFF`].
 struct Patience {
     again: Duration,
     pause: Duration,
@@ -174,7 +177,7 @@ impl Patience {
     fn new(now: Duration) -> Patience {
         Patience {
             again: now,
-            pause: FIRST_PAUSE,
+            pause: BACKOFF.first,
         }
     }
 
@@ -183,15 +186,15 @@ impl Patience {
         let is_over = now >= self.again;
         if is_over {
             self.again = now + self.pause;
-            self.pause = (self.pause * 2).min(PAUSE_MAX);
+            self.pause = BACKOFF.after(self.pause);
         }
         is_over
     }
 
     /// Does the same for reasons that come and go. After a long time, the next one is another reason.
     fn is_over_for_another(&mut self, now: Duration) -> bool {
-        if now >= self.again + PAUSE_MAX {
-            self.pause = FIRST_PAUSE;
+        if now >= self.again + BACKOFF.longest {
+            self.pause = BACKOFF.first;
         }
         self.is_over(now)
     }
