@@ -17,10 +17,18 @@ pub(crate) struct Shortage<'a> {
 /// because a drain must also be possible then.
 pub(crate) fn shortage(seen: &Seen, id: u64) -> Option<Shortage<'_>> {
     let (_, primary) = seen.primary()?;
+    shortage_among(seen.status.units.iter().map(|(unit, _)| unit), primary, id)
+}
+
+/// Does the same without the answers of all other members.
+pub(crate) fn shortage_among<'a, 'b>(
+    units: impl Iterator<Item = &'b v1::UnitRef>,
+    primary: &'a v1::MaterializerStatusAnswer,
+    id: u64,
+) -> Option<Shortage<'a>> {
     if primary.formats.as_ref()?.in_force < MOVES_FILES {
         return None;
     }
-    let units = seen.status.units.iter().map(|(unit, _)| unit);
     let active = units.filter(|unit| unit.state() == v1::UnitState::Active);
     let active: Vec<u64> = active.map(|unit| unit.unit_id).collect();
     // `node drain` must still show the progress of a running drain.

@@ -131,6 +131,19 @@ pub(crate) async fn gather(env: &Env, connector: &Arc<NodeConnector>) -> Result<
     Ok(seen)
 }
 
+/// Asks only the sequencer and the materializers. Returns `None` if no primary answers.
+pub(crate) async fn leader_and_primary(
+    env: &Env,
+    connector: &Arc<NodeConnector>,
+) -> Option<(v1::SequencerStatusAnswer, v1::MaterializerStatusAnswer)> {
+    let (_, status) = leader(env, connector).await.ok()?;
+    let members = status.members.as_ref()?.members.iter();
+    let live = members.filter(|member| member.is_materializer() && !member.gone);
+    let answers = join_all(live.map(|member| materializer_status(env, connector, member))).await;
+    let primary = answers.into_iter().flatten().find(|it| it.is_primary())?;
+    Some((status, primary))
+}
+
 /// Returns the other process that answers at the address of a member that is gone. Its answers must not count for
 /// that member.
 fn successor<'a>(member: &v1::Member, all: &'a [v1::Member]) -> Option<&'a v1::Member> {

@@ -1,7 +1,7 @@
 //! Refuses a drain that cannot end because too few log units would remain for a policy.
 use super::asked::Group;
 use super::refusals;
-use crate::status::drains::{Shortage, shortage};
+use crate::status::drains::{Shortage, shortage_among};
 use crate::status::gather;
 use dfs_cli::call::Call;
 use dfs_cli::failure::Failure;
@@ -10,10 +10,11 @@ use dfs_wire::{Code, Refusal};
 
 /// Returns the refusal for the drain of this unit, if units are known to be missing.
 pub(super) async fn refusal(call: &Call, group: &Group<'_>, id: u64) -> Option<Failure> {
-    let seen = gather::gather(&call.env, &group.connector).await.ok()?;
+    let (sequencer, primary) = gather::leader_and_primary(&call.env, &group.connector).await?;
     // The refusals of the sequencer come first, as in a dry run.
-    refusals::of_drain(&seen.status.sequencer, id).ok()?;
-    let Shortage { group, others } = shortage(&seen, id)?;
+    refusals::of_drain(&sequencer, id).ok()?;
+    let units = sequencer.members.as_ref()?.units.iter();
+    let Shortage { group, others } = shortage_among(units, &primary, id)?;
     let (width, policy) = (group.unit_ids.len(), group.redundancy.unwrap_or_default());
     let missing = figures::count((width - others) as u64, "more log unit", "more log units");
     let why = format!(
