@@ -106,7 +106,10 @@ impl PlacementCache {
             state.learn(answer);
             state.capability = open.capability.clone();
             state.enter(self.placer.epoch());
-            state.turn = state.turn.wrapping_add(1);
+            // Otherwise all clients that store only one extent would choose the same group.
+            if open.groups.len() > 1 {
+                state.turn = self.env.random_u64() as usize;
+            }
             let holders = state.one_of(&open, health);
             // The settings changed after the question was sent. This answer is used once, and not cached.
             if epoch == state.epoch {

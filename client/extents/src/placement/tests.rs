@@ -117,3 +117,40 @@ async fn a_refused_capability_leaves_the_unit_well() {
         assert_eq!(health.unwell(&units), unwell, "{code:?}");
     }
 }
+
+/// A placer that offers the groups 1 to 4.
+struct Four;
+
+#[async_trait::async_trait]
+impl Placer for Four {
+    async fn place(
+        &self,
+        _: Option<v1::Redundancy>,
+        _: Vec<u64>,
+    ) -> Result<v1::Placement, Refusal> {
+        All.groups(vec![1, 2, 3, 4]).await
+    }
+
+    async fn groups(&self, groups: Vec<u64>) -> Result<v1::Placement, Refusal> {
+        All.groups(groups).await
+    }
+
+    async fn next_extent(&self) -> Result<v1::ExtentId, Refusal> {
+        All.next_extent().await
+    }
+}
+
+/// The chance that no client begins with a certain group is 10^-25.
+#[tokio::test(start_paused = true)]
+async fn clients_begin_with_any_group_and_then_take_each_in_turn() {
+    let health = Health::new(Env::real());
+    let mut firsts = std::collections::BTreeSet::new();
+    for _ in 0..200 {
+        let cache = PlacementCache::new(Env::real(), Arc::new(Four));
+        let first = cache.open(None, &[], &health).await.unwrap().group.group;
+        let second = cache.open(None, &[], &health).await.unwrap().group.group;
+        assert_eq!(second, first % 4 + 1);
+        firsts.insert(first);
+    }
+    assert_eq!(firsts.len(), 4);
+}

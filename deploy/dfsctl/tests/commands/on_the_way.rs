@@ -50,8 +50,8 @@ fn a_file_arrives_whole_although_the_way_to_a_unit_does_harm() {
         let case = format!("{scheme} {harm:?} {times}");
         let before = relay.harmed();
         relay.harm(harm, MARK, times);
-        // Each file is stored in the next group, and not every group has the unit.
-        for n in 0..8 {
+        // Each command chooses its groups by chance, and not every group has the unit.
+        for n in 0..64 {
             let name = format!("/{scheme}-{harm:?}-{times}-{n}");
             host.system.ok(["put", "--ec", scheme, "content", &name]);
             host.system.ok(["get", &name, "back"]);

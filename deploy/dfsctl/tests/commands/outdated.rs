@@ -216,9 +216,16 @@ fn the_newer_copy_of_one_of_three_units_brings_all_files_back() {
     host.until("it is back", is_well);
     let file = host.system.write("file", vec![b'x'; BYTES]);
     let file = file.to_str().expect("text");
-    let paths: Vec<String> = (0..12).map(|at| format!("/f{at}")).collect();
-    for path in &paths {
-        host.system.ok(["put", "-q", file, path]);
+    let (one, mut paths, mut has_a_file) = (host.unit("one"), Vec::new(), false);
+    // Each command chooses the unit by chance.
+    while paths.len() < 4 || !has_a_file {
+        assert!(paths.len() < 100, "{one} gets no file");
+        let path = format!("/f{}", paths.len());
+        host.system.ok(["put", "-q", file, &path]);
+        let located = host.system.ok(["block", "locate", &path, "-o", "json"]);
+        let located: Value = serde_json::from_str(&located).expect("JSON");
+        has_a_file |= format!("unit/{}", located["items"][0]["unit"]) == one;
+        paths.push(path);
     }
     host.stop(&["one"]);
     std::fs::rename(&unit, &newer).expect("moved aside");
