@@ -13,6 +13,10 @@ use dfs_log::Draft;
 
 impl<A> Shard<A> {
     fn claim(&self) -> Result<Claim, ViewError> {
+        // FOLD-T0: genesis begins only the term of the shard with CONTROL.
+        if self.term.is_none() && !self.has_control() {
+            return Ok(Claim::Wait);
+        }
         let replicas = state::replicas(&self.folded, self.own.shard)?;
         Ok(terms::claim(
             self.own.shard,

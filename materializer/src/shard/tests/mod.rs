@@ -49,6 +49,7 @@ scenarios! {
     sessions_end_together
     a_primary_that_is_stuck_steps_down
     a_log_that_cannot_be_read
+    a_shard_without_control
 }
 
 /// An event that can happen to a shard.

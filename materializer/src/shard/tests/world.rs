@@ -20,7 +20,8 @@ use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::v1::slot_result::Outcome;
-use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, Tag, v1};
+use prost::Message;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -67,6 +68,10 @@ struct Record {
 
 impl World {
     pub(super) fn new() -> World {
+        World::of_shard(CONTROL_SHARD)
+    }
+
+    fn of_shard(shard: u64) -> World {
         let folder = Folder::new(Arc::new(MemoryView::new())).unwrap();
         let settings = v1::Settings {
             replicas: 2,
@@ -75,7 +80,7 @@ impl World {
             ..v1::Settings::default()
         };
         let own = Own {
-            shard: CONTROL_SHARD,
+            shard,
             owner: owner(NODE),
             cluster_id: b"a cluster of 16B"[..].into(),
             settings,
@@ -186,8 +191,46 @@ impl World {
             ["the", "units", "are", "full"] => self.look(|external| external.lane_is_full = true),
             ["the", "window", "is", "full"] => self.window_is_full = true,
             ["the", "window", "is", "open"] => self.window_is_full = false,
-            _ => self.act_of_client(&words),
+            _ => self.act_of_shards(&words),
         }
+    }
+
+    /// Carries out the events of a cluster with several shards.
+    fn act_of_shards(&mut self, words: &[&str]) {
+        let draft = match *words {
+            ["this", "is", "shard", shard] => {
+                *self = World::of_shard(number(shard));
+                return;
+            }
+            ["node", node, "makes", "the", "cluster"] => {
+                let (own, node) = (&self.shard.own, number(node));
+                let genesis = control::genesis(&own.cluster_id, own.settings, &[node], owner(node));
+                draft_of(genesis)
+            }
+            ["node", node, "is", "given", "shard", shard] => {
+                let (shard, owner) = (number(shard), owner(number(node)));
+                draft_of(control::term_taken_over(shard, self.term_of(shard), owner))
+            }
+            ["shard", "0", "opens", "session", session, "for", who] => {
+                let (session, shard) = (number(session), self.shard.own.shard);
+                let granted = v1::SessionGranted {
+                    session,
+                    shard,
+                    term: self.term_of(shard),
+                    ..v1::SessionGranted::default()
+                };
+                self.sessions.insert(who.to_owned(), granted);
+                session_opened(session, who)
+            }
+            _ => return self.act_of_client(words),
+        };
+        self.in_flight.push_back(Record { own: None, draft });
+    }
+
+    /// Returns 0 if the shard has no term yet.
+    fn term_of(&self, shard: u64) -> u64 {
+        let term = crate::state::term(self.folder.snapshot(), shard);
+        term.unwrap().map_or(0, |term| term.lsn)
     }
 
     fn act_of_client(&mut self, words: &[&str]) {
@@ -346,8 +389,7 @@ impl World {
 
     /// Appends another node's `TermStarted` after everything in flight.
     fn take_shard(&mut self, node_id: u64) {
-        let prev_term = crate::state::term(self.folder.snapshot(), CONTROL_SHARD);
-        let prev_term = prev_term.unwrap().unwrap().lsn;
+        let prev_term = self.term_of(CONTROL_SHARD);
         let planned = control::term_started(CONTROL_SHARD, prev_term, owner(node_id));
         let draft = draft_of(planned);
         self.in_flight.push_back(Record { own: None, draft });
@@ -482,6 +524,26 @@ fn draft_of(planned: Planned) -> Draft {
         guards: planned.guards_encoded,
         order: None,
         record: planned.encoded,
+        privileged: true,
+        trace: None,
+    }
+}
+
+fn session_opened(session: u64, who: &str) -> Draft {
+    let kind = Some(Kind::SessionOpened(v1::SessionOpened {
+        session,
+        client_nonce: nonce(who),
+        ..v1::SessionOpened::default()
+    }));
+    let record = v1::Record {
+        mutations: vec![v1::Mutation { kind }],
+        ..v1::Record::default()
+    };
+    Draft {
+        tags: vec![Tag::CONTROL],
+        guards: Bytes::new(),
+        order: None,
+        record: record.encode_to_vec().into(),
         privileged: true,
         trace: None,
     }
