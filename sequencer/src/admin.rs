@@ -18,7 +18,7 @@ mod watch;
 use crate::admin::group_status::View;
 use crate::raft::changes::ChangeError;
 use crate::raft::{Group, LogId, Membership, Types};
-use crate::role::SequencerRole;
+use crate::role::{SequencerRole, audited};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::quorum::Seats;
 use dfs_wire::v1::admin_answer::Answer;
@@ -123,6 +123,7 @@ impl SequencerRole {
         };
         let op = request.op.ok_or_else(invalid)?;
         let change = (!is_question(&op)).then(|| format!("{op:?}"));
+        let event = audited::change_of(&op);
         let answer = match op {
             Op::GroupStatus(_) => Answer::GroupStatus(self.view().describe()),
             Op::Seat(asked) => Answer::Seated(self.seat(asked).await?),
@@ -146,6 +147,9 @@ impl SequencerRole {
         };
         if let Some(change) = change {
             info!(%caller, change, "an administrative change was carried out");
+        }
+        if let Some((action, object)) = event {
+            self.audit(caller, action, &object);
         }
         Ok(v1::AdminAnswer {
             answer: Some(answer),

@@ -1,4 +1,5 @@
 //! Implements `dfs_rpc::roles::Sequencer`. Each operation has its own file.
+pub(crate) mod audited;
 pub(crate) mod clocks;
 mod drain_unit;
 mod end;

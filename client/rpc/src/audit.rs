@@ -1,4 +1,5 @@
-//! The audit stream of a process: refused requests and, if the cluster asks for it, reads (deploy/docs/audit.md).
+//! The audit stream of a process: refused requests, changes of the cluster that have no record and, if the cluster
+//! asks for it, reads (deploy/docs/audit.md).
 //!
 //! - `actor.rs`: says in a record how its user was verified
 //! - `event.rs`: makes events, and converts them to lines of JSON and back
@@ -45,6 +46,15 @@ pub fn note_denial(caller: &Caller, action: &str, refusal: &Refusal) {
         && let Some(verified) = caller.verified()
     {
         refused(&verified.gate, caller, action, refusal);
+    }
+}
+
+/// Adds a change of members or an issued proof to the stream, unless security is off. `object` must have no secret.
+pub fn done(gate: &Gate, caller: &Caller, action: &str, object: &str) {
+    if gate.access().security() != v1::Security::Off {
+        let event = event::of_done(caller, action, object);
+        gate.audit()
+            .add(v1::AuditKind::Cluster, event, gate.now_us());
     }
 }
 

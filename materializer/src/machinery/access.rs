@@ -114,8 +114,11 @@ fn token(
         return Err(Refusal::new(Code::Invalid, what, why).advice(advice));
     }
     let lifetime = Duration::from_micros(issue.lifetime_us);
-    let token = issue_token(gate(hub, what)?, user, lifetime)?;
+    let gate = gate(hub, what)?;
+    let token = issue_token(gate, user, lifetime)?;
     // No record says who has issued a token.
+    let object = format!("{} for {}", token.id, user.name);
+    dfs_rpc::audit::done(gate, caller, "issue token", &object);
     tracing::info!(id = %token.id, user = %user.name, by = %caller, "issued a token");
     Ok(v1::AccessDone {
         key_id: token.id,

@@ -47,6 +47,8 @@ impl SequencerRole {
                 true => tracing::info!(%caller, unit = id, "the drain of a unit was cancelled"),
                 false => tracing::info!(%caller, unit = id, "the drain of a unit has begun"),
             }
+            let action = if asked.undo { "cancel drain" } else { "drain" };
+            self.audit(caller, action, &format!("unit/{id}"));
         }
         drop(mark);
         self.leading(&what, |seen| Ok(progress(seen, id)))

@@ -26,6 +26,8 @@ impl SequencerRole {
             true => Ok(()),
             false => admit(who, seen.order.format, understood),
         })?;
+        let is_new = request.node_id == 0 && !is_client;
+        let new = is_new.then(|| format!("at {} as {}", request.address, request.roles.join(", ")));
         let register = Register {
             node_nonce: request.node_nonce.to_vec(),
             node_id: request.node_id,
@@ -48,6 +50,9 @@ impl SequencerRole {
             .await?
         {
             Outcome::Registered { node_id, unit_ids } => {
+                if let Some(new) = new {
+                    self.audit(caller, "join", &format!("node/{node_id} {new}"));
+                }
                 let access = self.table_for(caller).filter(|_| !is_client);
                 self.board.with(|seen| {
                     // A newer format may have come into force since the first check.

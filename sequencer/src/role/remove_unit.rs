@@ -1,4 +1,5 @@
 //! RemoveUnit: removes a unit, unless it holds the last copy of anything (decisions/0008).
+use super::audited::with_loss;
 use super::drain_unit::progress;
 use super::{HEARD_WITHIN, LOOK_EVERY, SequencerRole};
 use crate::board::Seen;
@@ -53,6 +54,8 @@ impl SequencerRole {
                 "a unit was removed with the last copy of data"
             );
         }
+        let object = with_loss(format!("unit/{unit}"), &given_up);
+        self.audit(caller, "remove", &object);
         Ok(v1::UnitRemoved { given_up })
     }
 

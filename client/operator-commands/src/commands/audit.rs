@@ -27,7 +27,8 @@ Examples:
   dfsctl audit --since 1h
   dfsctl audit /demo --by alice --since 2days --until 1h
   dfsctl audit --refused --since 1h --json
-  dfsctl audit --reads --path /demo --limit 20"
+  dfsctl audit --reads --path /demo --limit 20
+  dfsctl audit --cluster --since 1h"
 )]
 pub struct Args {
     #[command(subcommand)]
@@ -59,6 +60,9 @@ pub struct Args {
     /// Show reads, and not changes; `dfsctl audit reads on` lets the cluster record them
     #[arg(long)]
     reads: bool,
+    /// Show changes of members, and the tokens and certificates that were issued
+    #[arg(long, conflicts_with_all = ["refused", "reads", "address", "path"])]
+    cluster: bool,
 }
 
 #[derive(clap::Subcommand, Debug)]
@@ -123,6 +127,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     match (args.refused, args.reads) {
         (true, _) => Box::pin(events::show(call, &query, AuditKind::Refused)).await,
         (_, true) => Box::pin(events::show(call, &query, AuditKind::Read)).await,
+        _ if args.cluster => Box::pin(events::show(call, &query, AuditKind::Cluster)).await,
         _ => Box::pin(history::show(call, &query)).await,
     }
 }

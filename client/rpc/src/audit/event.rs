@@ -36,6 +36,13 @@ pub(super) fn of_read(caller: &Caller, read: Read<'_>) -> AuditEvent {
     }
 }
 
+pub(super) fn of_done(caller: &Caller, action: &str, object: &str) -> AuditEvent {
+    AuditEvent {
+        object: cut(object, TEXT_BYTES_MAX),
+        ..of_caller(caller, action)
+    }
+}
+
 fn of_caller(caller: &Caller, action: &str) -> AuditEvent {
     let (proof, key_id) = match verified_actor(caller) {
         Some(actor) => (proof_name(actor.proof()), actor.key_id),
@@ -79,6 +86,7 @@ pub(super) fn to_line(kind: v1::AuditKind, event: &AuditEvent) -> String {
             line["directory"] = event.directory.into();
             line["lsn"] = event.lsn.into();
         }
+        v1::AuditKind::Cluster => {}
     }
     format!("{line}\n")
 }

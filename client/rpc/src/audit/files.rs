@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// A search by time reads up to one whole file before it finds its start.
 pub(super) const FILE_BYTES_MAX: u64 = 16 << 20;
-/// With this many files of each kind, the whole stream takes at most 256 MiB.
+/// With this many files of each kind, the whole stream takes at most 384 MiB.
 pub(super) const FILES_MAX: u64 = 8;
 
 /// The directory of the stream. It is made when the first event is written.
@@ -109,6 +109,7 @@ fn prefix(kind: AuditKind) -> &'static str {
     match kind {
         AuditKind::Refused => "refused-",
         AuditKind::Read => "reads-",
+        AuditKind::Cluster => "cluster-",
     }
 }
 

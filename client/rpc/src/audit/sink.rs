@@ -21,6 +21,7 @@ const GATHER: Duration = Duration::from_millis(200);
 pub(crate) struct Sink {
     refused: Mutex<Queue>,
     reads: Mutex<Queue>,
+    cluster: Mutex<Queue>,
     added: Notify,
     /// `None` until the stream is started. The lock keeps readers from seeing half a line.
     files: tokio::sync::Mutex<Option<Files>>,
@@ -33,6 +34,7 @@ impl Sink {
         match kind {
             AuditKind::Refused => &self.refused,
             AuditKind::Read => &self.reads,
+            AuditKind::Cluster => &self.cluster,
         }
     }
 
@@ -46,7 +48,7 @@ impl Sink {
         let mut files = self.files.lock().await;
         let Some(files) = files.as_mut() else { return };
         let mut loss = None;
-        for kind in [AuditKind::Refused, AuditKind::Read] {
+        for kind in [AuditKind::Cluster, AuditKind::Refused, AuditKind::Read] {
             let taken = self.queue(kind).lock().take();
             let count = taken.events.len() as u64 + taken.dropped;
             if count == 0 {
@@ -126,5 +128,6 @@ pub(crate) async fn read_page(gate: &Gate, request: &AuditRequest) -> Result<Aud
     if page.next.is_none() {
         page.lost += queue.lock().dropped();
     }
+    page.set_kind(request.kind());
     Ok(page)
 }

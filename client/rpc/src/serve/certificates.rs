@@ -1,7 +1,8 @@
 //! The gRPC service that shows the certificate of this process, and gives certificates to others.
 use super::admit::{ADMINISTER, Needs, OBSERVE, OPERATE};
 use super::{Front, absent, answer};
-use crate::caller::caller_of;
+use crate::audit;
+use crate::caller::{Caller, caller_of};
 use crate::tls::{Keyring, Presented, presented};
 use dfs_wire::v1::certificates_server::{Certificates, CertificatesServer};
 use dfs_wire::{Code, Refusal, v1};
@@ -22,6 +23,12 @@ impl Front {
     fn keyring(&self) -> Result<Arc<Keyring>, Status> {
         let keyring = self.roles.read().keyring.clone();
         keyring.ok_or_else(|| absent("certificates"))
+    }
+
+    fn audit_done(&self, caller: &Caller, action: &str, object: &str) {
+        if let Some(gate) = self.gate() {
+            audit::done(&gate, caller, action, object);
+        }
     }
 }
 
@@ -69,6 +76,7 @@ impl Certificates for Front {
         let issued = self.keyring()?.join_token(message.valid_us).await;
         if issued.is_ok() {
             tracing::info!(caller = %call.caller, "a join token was issued");
+            self.audit_done(&call.caller, "issue join token", "");
         }
         answer(issued)
     }
@@ -90,6 +98,7 @@ impl Certificates for Front {
         match enrolment {
             Ok(enrolment) => {
                 tracing::info!(from = ?caller.address(), "a process has redeemed a join token");
+                self.audit_done(&caller, "redeem join token", "");
                 Ok(Response::new(enrolment))
             }
             Err(refusal) => Err(self.refuse_proof(&caller, action, refusal).await),
@@ -118,6 +127,7 @@ impl Certificates for Front {
         let issued = self.keyring()?.user_certificate(&message);
         if issued.is_ok() {
             tracing::info!(caller = %call.caller, user = %message.user, "a certificate was issued");
+            self.audit_done(&call.caller, "issue certificate", &message.user);
         }
         answer(issued)
     }

@@ -1,4 +1,4 @@
-//! Tests `dfsctl audit` on a cluster without security.
+//! Tests `dfsctl audit`: the changes in the log, and those of the cluster that have no record.
 use crate::system::{System, lsn};
 use serde_json::Value;
 
@@ -59,4 +59,31 @@ fn changes_have_the_paths_of_their_moment() {
     assert!(later.stdout.is_empty());
     let said = later.stderr;
     assert!(said.contains("the history begins at LSN"), "{said}");
+}
+
+#[test]
+fn changes_of_members_and_issued_tokens_are_in_the_stream() {
+    let system = System::new();
+    system.ok(["dev", "up", "--port", "0", "--units", "4"]);
+    system.ok(["security", "on"]);
+    system.ok(["user", "add", "alice"]);
+    let token = system.ok(["token", "issue", "alice"]);
+    system.ok(["node", "drain", "unit/4", "--no-wait"]);
+    system.ok(["node", "drain", "unit/4", "--undo"]);
+    let printed = system.ok(["audit", "--cluster", "--json"]);
+    let signature = token.trim().rsplit('.').next().expect("a token");
+    assert!(!printed.contains(signature), "{printed}");
+    let row = |line: &str| serde_json::from_str::<Value>(line).expect("JSON");
+    let rows: Vec<Value> = printed.lines().map(row).collect();
+    let Some([issued, drained, cancelled]) = rows.last_chunk::<3>() else {
+        panic!("too few rows: {printed}");
+    };
+    assert_eq!(issued["action"], "issue token", "{printed}");
+    let object = issued["object"].as_str().expect("text");
+    assert!(object.ends_with(" for alice"), "{object}");
+    for (row, action) in [(drained, "drain"), (cancelled, "cancel drain")] {
+        assert_eq!(row["action"], action, "{printed}");
+        assert_eq!(row["object"], "unit/4", "{printed}");
+        assert_eq!(row["verified"], true, "{printed}");
+    }
 }

@@ -46,6 +46,10 @@ impl Source {
         {
             let asked = Box::pin(cluster.connector.audit_page(&self.address, request.clone()));
             match patiently(&call.env, &self.address, asked).await {
+                Ok(page) if request.kind() == AuditKind::Cluster && page.kind != request.kind => {
+                    let why = "it runs an older build, which does not record such events";
+                    self.failure = Some(Refusal::new(Code::Mismatch, &self.address, why));
+                }
                 Ok(page) => {
                     let from = page.next;
                     self.request = from.map(|_| AuditRequest { from, ..request });
@@ -74,7 +78,10 @@ impl Source {
         }
         if let Some(refusal) = &self.failure {
             let what = format!("the events of {address} are missing");
-            let advice = "Run dfsctl status to see whether this process runs, and try again";
+            let advice = match refusal.code() {
+                Code::Mismatch => "Search the log messages of this process instead",
+                _ => "Run dfsctl status to see whether this process runs, and try again",
+            };
             call.failed(&Failure::new(
                 Exit::Partial,
                 what,
@@ -91,6 +98,7 @@ pub(super) async fn show(call: &Call, query: &Query, kind: AuditKind) -> Outcome
     let mut rows = match kind {
         AuditKind::Refused => Rows::new(call, query, "DenialList", &COLUMNS),
         AuditKind::Read => Rows::new(call, query, "ReadList", &COLUMNS[..3]),
+        AuditKind::Cluster => Rows::new(call, query, "ClusterEventList", &COLUMNS[..3]),
     };
     let (mut paths, mut more) = (ReadPaths::default(), false);
     while let Some((source, mut event)) = take_oldest(&mut sources) {
@@ -99,6 +107,7 @@ pub(super) async fn show(call: &Call, query: &Query, kind: AuditKind) -> Outcome
         let is_selected = match kind {
             AuditKind::Refused => top.is_none_or(|top| names_path(&event.object, top)),
             AuditKind::Read => Box::pin(paths.complete(&cluster, &mut event, top)).await?,
+            AuditKind::Cluster => true,
         };
         if !is_selected {
             continue;
