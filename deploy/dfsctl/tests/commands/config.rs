@@ -1,5 +1,5 @@
 //! Tests `dfsctl config`, and the errors of `serve` for an invalid configuration.
-use crate::system::System;
+use crate::system::{System, pause};
 use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -172,6 +172,7 @@ fn a_shorter_past_is_asked_for_twice() {
     let begun = Instant::now();
     while system.run(["stat", "/d@-1s"]).code != 0 {
         assert!(begun.elapsed() < PATIENCE, "there is none");
+        pause(begun);
     }
     let set = ["config", "set", "retention_seconds"];
     let said = system.refused(2, set.into_iter().chain(["1"]));

@@ -2,7 +2,7 @@
 //! be lost. `dfs-chaos disk-errors` does the same with each role of a cluster, hundreds of times.
 use crate::host::{Host, live_units, problem};
 use crate::nodes::{Serving, free_address};
-use crate::system::{System, skipped};
+use crate::system::{System, pause, skipped};
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -128,6 +128,7 @@ fn a_start_goes_on_after_the_journal_could_not_be_written() {
             || std::fs::read_to_string(&seen).is_ok_and(|printed| printed.contains("(INJECTED)"));
         while !failed() {
             assert!(begun.elapsed() < MADE_WITHIN, "pwritev {nth} is not made");
+            pause(begun);
             let asked = ["status", "--sequencers", &address, "--timeout", "100ms"];
             drop(system.run(asked)); // the process need not answer yet
         }

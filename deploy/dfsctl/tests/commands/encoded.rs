@@ -1,7 +1,7 @@
 //! Tests erasure-coded files, with each unit in a separate process.
 use crate::host::{Host, live_units};
 use crate::space::used;
-use crate::system::System;
+use crate::system::{System, pause};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
@@ -12,13 +12,16 @@ const UNITS: [&str; 9] = [
 /// Returns random bytes, which do not repeat.
 pub(crate) fn noise(length: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15u64;
-    let words = (0..length.div_ceil(8)).flat_map(|_| {
+    // Without optimization, an iterator over single bytes takes several times as long.
+    let mut bytes = Vec::with_capacity(length + 8);
+    while bytes.len() < length {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
-        state.to_le_bytes()
-    });
-    words.take(length).collect()
+        bytes.extend_from_slice(&state.to_le_bytes());
+    }
+    bytes.truncate(length);
+    bytes
 }
 
 fn json(output: &str) -> Value {
@@ -151,6 +154,7 @@ fn existing_files_are_converted_and_back() {
     while used(&host.system.path("")) > most {
         let status = host.status();
         assert!(begun.elapsed() < DELETED_WITHIN, "they stay: {status}");
+        pause(begun);
     }
     is_there(&host, &before, &first, &second);
 

@@ -1,6 +1,6 @@
 //! A cluster on one host, whose processes can be stopped and started again.
 use crate::nodes::{Serving, free_address};
-use crate::system::System;
+use crate::system::{System, pause};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::process::Stdio;
@@ -111,6 +111,7 @@ impl Host {
             }
             let output = serde_json::to_string_pretty(&status["problems"]).unwrap_or_default();
             assert!(begun.elapsed() < WITHIN, "not in time: {what}: {output}");
+            pause(begun);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Tests sequencers with host names: each is found again when its name gets another address.
 use crate::nodes::{Serving, free_address};
-use crate::system::{Ended, System, skipped};
+use crate::system::{Ended, System, pause, skipped};
 use serde_json::Value;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -116,6 +116,7 @@ impl Town {
                 return;
             }
             assert!(begun.elapsed() < WITHIN, "not all are there: {listed}");
+            pause(begun);
         }
     }
 }

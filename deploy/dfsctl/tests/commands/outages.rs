@@ -1,7 +1,7 @@
 //! Tests the errors for missing, too small or removed parts of a system: they name the cause and a solution.
 use crate::nodes::{Serving, free_address};
 use crate::serving::{logged, said};
-use crate::system::System;
+use crate::system::{System, pause};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -137,6 +137,7 @@ fn a_unit_that_the_configuration_leaves_out_is_named() {
         }
         assert!(status.contains("has just started"), "{status}");
         assert!(begun.elapsed() < Duration::from_secs(60), "{status}");
+        pause(begun);
     }
 }
 

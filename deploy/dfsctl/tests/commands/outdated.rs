@@ -1,7 +1,7 @@
 //! Tests a unit that starts with an older copy of its directory: no file is written that only this copy has, because the
 //! copy will be replaced.
 use crate::host::{Host, live_units, problem};
-use crate::system::System;
+use crate::system::{System, pause};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -85,6 +85,7 @@ impl Story {
                 begun.elapsed() < Duration::from_secs(60),
                 "{what}: {printed}"
             );
+            pause(begun);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Tests that commands report the truth while units and sequencers are away, emptied or replaced.
 use crate::host::{Host, live_units, problem};
 use crate::nodes::{Serving, free_address};
-use crate::system::System;
+use crate::system::{System, pause};
 use serde_json::Value;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -156,6 +156,7 @@ impl Voters {
                 begun.elapsed() < Duration::from_secs(60),
                 "{what}: {problems}"
             );
+            pause(begun);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Follows `deploy/docs/security.md` with real processes: turns security on under load, and founds a cluster with TLS.
 use crate::nodes::{Serving, free_address};
-use crate::system::{Ended, System, local_tree};
+use crate::system::{Ended, System, local_tree, pause};
 use serde_json::Value;
 use std::process::Stdio;
 use std::sync::mpsc::{TrySendError, sync_channel};
@@ -32,6 +32,7 @@ fn until_it_says(system: &System, command: &str, text: &str) {
             return;
         }
         assert!(began.elapsed() < WITHIN, "{command}: {ended:?}");
+        pause(began);
     }
 }
 

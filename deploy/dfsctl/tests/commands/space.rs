@@ -1,6 +1,6 @@
 //! Tests that the space of deleted files is returned to the disk, and that existing files keep all bytes.
 use crate::host::{Host, live_units};
-use crate::system::System;
+use crate::system::{System, pause};
 use serde_json::Value;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -75,6 +75,7 @@ fn deleted_files_give_their_space_back() {
     let begun = Instant::now();
     while garbage("1s")["garbage"]["bytes"] != 40 * MIB {
         assert!(begun.elapsed() < WITHIN, "it is more than a second old");
+        pause(begun);
     }
     let sums = garbage("0s");
     assert_eq!(sums["garbage"]["bytes"], 40 * MIB, "{sums:#}");
@@ -88,6 +89,7 @@ fn deleted_files_give_their_space_back() {
     while used(&system.path("dev")) > most {
         let sums = system.ok(["gc", "run", "--dry-run"]);
         assert!(begun.elapsed() < WITHIN, "the disk is still full: {sums}");
+        pause(begun);
     }
     assert_eq!(system.run(["cat", "/kept"]).stdout, kept);
     system.ok(["dev", "down"]);

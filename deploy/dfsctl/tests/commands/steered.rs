@@ -1,6 +1,6 @@
 //! Pauses, follows and cancels the drain of a log unit with files.
 use crate::encoded::noise;
-use crate::system::{Ended, System};
+use crate::system::{Ended, System, pause};
 use serde_json::Value;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -17,6 +17,7 @@ fn until(system: &System, command: &[&str], text: &str) {
             return;
         }
         assert!(begun.elapsed() < WITHIN, "{command:?}: {ended:?}");
+        pause(begun);
     }
 }
 

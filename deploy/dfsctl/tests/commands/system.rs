@@ -172,6 +172,12 @@ pub(crate) fn meanwhile<T>(
     })
 }
 
+/// Pauses in a polling loop that began at `begun`, for an eighth of its time so far. Each attempt starts a process, so a
+/// loop without pauses would use a whole core.
+pub(crate) fn pause(begun: Instant) {
+    dfs_env::hold_thread((begun.elapsed() / 8).min(Duration::from_millis(250)));
+}
+
 /// Reports that the current test does not run on this machine. Unlike the output of a test that passes, this is always
 /// printed.
 pub(crate) fn skipped(why: &str) {
