@@ -172,7 +172,7 @@ pub(crate) fn meanwhile<T>(
     })
 }
 
-/// Pauses in a polling loop that began at `begun`, for an eighth of its time so far. Each attempt starts a process, so a
+/// Pauses a polling loop for an eighth of the time since its start. Each attempt starts a process, so a
 /// loop without pauses would use a whole core.
 pub(crate) fn pause(begun: Instant) {
     dfs_env::hold_thread((begun.elapsed() / 8).min(Duration::from_millis(250)));
