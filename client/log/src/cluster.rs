@@ -5,6 +5,7 @@ use async_trait::async_trait;
 use dfs_env::Env;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::{Connector, Sequencer};
+use dfs_wire::limits::FRAME_RECORDS_MAX;
 use dfs_wire::{Refusal, v1};
 
 use crate::appender::Appender;
@@ -56,6 +57,15 @@ impl ClusterLog {
             .known()
             .map(|known| (known.next_lsn, known.log_time_us))
     }
+
+    async fn follower(&self, from: Lsn, bound: Lsn, what: Follow) -> Result<Follower, Refusal> {
+        self.hub.ready().await;
+        self.hub.check_trim(from)?;
+        Ok(Follower::new(denied::UntilDenied {
+            source: Reader::new(self.hub.clone(), from, bound, what),
+            denied: self.hub.denied(),
+        }))
+    }
 }
 
 #[async_trait]
@@ -65,12 +75,13 @@ impl SharedLog for ClusterLog {
     }
 
     async fn follow(&self, from: Lsn, what: Follow) -> Result<Follower, Refusal> {
-        self.hub.ready().await;
-        self.hub.check_trim(from)?;
-        Ok(Follower::new(denied::UntilDenied {
-            source: Reader::new(self.hub.clone(), from, what),
-            denied: self.hub.denied(),
-        }))
+        self.follower(from, Lsn::MAX, what).await
+    }
+
+    async fn follow_until(&self, from: Lsn, last: Lsn) -> Result<Follower, Refusal> {
+        // The frame that has `last` must end within the bound.
+        let bound = last.saturating_add(FRAME_RECORDS_MAX as u64);
+        self.follower(from, bound, Follow::default()).await
     }
 
     async fn end(&self, linearizable: bool) -> Result<v1::EndAnswer, Refusal> {

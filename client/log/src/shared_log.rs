@@ -20,6 +20,12 @@ pub trait SharedLog: Send + Sync {
     /// Follows the log from `from` on, without an end. If `from` is inside a frame, the whole frame is returned.
     async fn follow(&self, from: Lsn, what: Follow) -> Result<Follower, Refusal>;
 
+    /// Does the same for a reader that needs all frames with records in `from..=last`, and nothing else. The follower reads
+    /// little ahead, and must not be used beyond `last`.
+    async fn follow_until(&self, from: Lsn, _last: Lsn) -> Result<Follower, Refusal> {
+        self.follow(from, Follow::default()).await
+    }
+
     /// Returns the first LSN that is not assigned yet. Callers share one call to the sequencer. For a linearizable
     /// answer, that call begins after the caller asked.
     async fn end(&self, linearizable: bool) -> Result<v1::EndAnswer, Refusal>;

@@ -1,7 +1,7 @@
 //! Fetches records from the log, for reads that the rows alone cannot answer.
 use std::ops::Range;
 
-use dfs_log::{Event, Follow};
+use dfs_log::Event;
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
 
@@ -37,7 +37,7 @@ pub(super) async fn records_in(
         let end_lsn = next;
         return Ok(Fetched { records, end_lsn });
     }
-    let mut follower = hub.log.follow(next, Follow::default()).await?;
+    let mut follower = hub.log.follow_until(next, lsns.end - 1).await?;
     loop {
         for event in follower.next().await?.events {
             let Event::Frame(at) = event else { continue };
@@ -52,7 +52,11 @@ pub(super) async fn records_in(
                     if lsn >= next {
                         bytes += body.len();
                         let record = v1::Record::decode(body).map_err(|e| damaged(lsn, e))?;
-                        records.push(Logged { lsn, record });
+                        records.push(Logged {
+                            lsn,
+                            log_time_us: at.log_time_us,
+                            record,
+                        });
                     }
                 }
             }

@@ -65,6 +65,16 @@ impl<'a> At<'a> {
         }))
     }
 
+    /// Returns the place of a directory with its version.
+    pub(crate) fn place_row(
+        &self,
+        tree: u64,
+        inode: u64,
+    ) -> Result<Option<Row<PlaceValue>>, Refusal> {
+        let key = keys::control(letter::PLACE, &[tree, inode]);
+        self.row(Versioned::Skeleton, &key).map_err(store_failed)
+    }
+
     /// Returns the rows of head in [`from`, `to`) as they were at this LSN.
     pub(crate) fn scan(&self, from: &[u8], to: &[u8]) -> ScanAt<'a> {
         if self.is_head() {
@@ -132,8 +142,6 @@ impl Names for At<'_> {
     }
 
     fn place(&self, tree: u64, inode: u64) -> Result<Option<PlaceValue>, Refusal> {
-        let key = keys::control(letter::PLACE, &[tree, inode]);
-        let row = self.row(Versioned::Skeleton, &key).map_err(store_failed)?;
-        Ok(row.map(|row| row.value))
+        Ok(self.place_row(tree, inode)?.map(|row| row.value))
     }
 }

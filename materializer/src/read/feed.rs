@@ -19,14 +19,15 @@ use changes::{Change, Spot};
 use dfs_wire::v1::FeedAction;
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
-use route::{Route, Sides};
+use route::{Places, Route, Sides};
 
 /// The most events in a page, so that a consumer can note its progress often.
 const EVENTS_MAX: usize = 1024;
 /// A page ends after this many bytes of events, so that it fits into a message.
 const PAGE_BYTES_MAX: usize = 512 << 10;
-/// The most records that a page covers, so that it is answered soon even if none of them matches.
-const RECORDS_MAX: u64 = 2048;
+/// The most records that a page covers, so that it is answered soon even if none of them matches. Most records have one
+/// event, so further ones would be read in vain.
+const RECORDS_MAX: u64 = EVENTS_MAX as u64;
 /// A page ends after this many names were looked up. Otherwise deep paths could delay it until every attempt times out.
 const NAMES_MAX: usize = 16_384;
 pub(crate) const LIST_AGAIN: &str =
@@ -35,6 +36,7 @@ pub(crate) const LIST_AGAIN: &str =
 /// A record that took effect.
 pub(crate) struct Logged {
     pub(crate) lsn: u64,
+    pub(crate) log_time_us: u64,
     pub(crate) record: v1::Record,
 }
 
@@ -144,25 +146,27 @@ impl FeedQuery {
             true => (end_lsn, 0),
             false => (self.from.lsn, self.from.index),
         };
-        'records: for Logged { lsn, record } in records {
+        let mut places = Places::default();
+        'records: for logged in records {
+            let (lsn, record) = (logged.lsn, &logged.record);
             for (index, change) in (0u32..).zip(changes::of(record)) {
-                if (*lsn, index) < (self.from.lsn, self.from.index) {
+                if (lsn, index) < (self.from.lsn, self.from.index) {
                     continue;
                 }
                 if events.len() == self.limit || bytes >= PAGE_BYTES_MAX || names >= NAMES_MAX {
-                    next = (*lsn, index);
+                    next = (lsn, index);
                     break 'records;
                 }
-                let at = At::lsn(snapshot, *lsn)?;
+                let at = At { snapshot, lsn }; // the cursor is not below the floor
                 let sides = Sides {
-                    before: Route::to(at, change.before)?,
-                    after: Route::to(at, change.after)?,
+                    before: Route::to(at, change.before, &mut places)?,
+                    after: Route::to(at, change.after, &mut places)?,
                 };
                 names += sides.routes().map(|it| it.names.len()).sum::<usize>();
                 let Some(mut event) = self.event(at, &change, sides, sight)? else {
                     continue;
                 };
-                event.index = index;
+                (event.index, event.log_time_us) = (index, logged.log_time_us);
                 event.user.clone_from(&record.actor);
                 event.is_verified = record.verified.is_some();
                 bytes += event.encoded_len();
@@ -209,7 +213,6 @@ impl FeedQuery {
         }
         let mut event = v1::FeedEvent {
             lsn: at.lsn,
-            log_time_us: moment_of(at.snapshot, at.lsn)?.log_time_us,
             action: change.action as i32,
             path_before: sides.before.as_ref().map(Route::path).unwrap_or_default(),
             path_after: sides.after.as_ref().map(Route::path).unwrap_or_default(),

@@ -133,7 +133,7 @@ fn follow(hub: &Arc<CutHub>, from: Lsn) -> Follower {
         tags: Vec::new(),
         own: false,
     };
-    Follower::new(Reader::new(hub.clone(), from, what))
+    Follower::new(Reader::new(hub.clone(), from, u64::MAX, what))
 }
 
 impl Finding {

@@ -25,6 +25,8 @@ pub(super) struct Reader {
     own: bool,
     /// The first LSN that was not returned yet.
     next: Lsn,
+    /// Frames that end after this LSN need not be returned.
+    bound: Lsn,
     /// The end from which `queue` has the cuts. Below it, the stamps of units give the order.
     joined: Known,
     queue: Arc<CutQueue>,
@@ -59,6 +61,9 @@ struct Tail {
 impl Source for Reader {
     fn poll_batch(&mut self, cx: &mut Context<'_>) -> Poll<Result<Batch, Refusal>> {
         loop {
+            if self.next > self.bound {
+                return Poll::Pending;
+            }
             let before = self.next;
             let polled = if self.past.is_some() {
                 self.poll_past(cx)
@@ -90,12 +95,13 @@ impl Source for Reader {
 
 impl Reader {
     /// The hub must have received its first Base.
-    pub(super) fn new(hub: Arc<CutHub>, from: Lsn, what: Follow) -> Reader {
+    pub(super) fn new(hub: Arc<CutHub>, from: Lsn, bound: Lsn, what: Follow) -> Reader {
         let mut reader = Reader {
             hub,
             tags: what.tags,
             own: what.own,
             next: from.max(1),
+            bound,
             joined: Known::default(),
             queue: Arc::default(),
             past: None,
@@ -116,7 +122,7 @@ impl Reader {
         self.cuts.clear();
         self.segments_done = 0;
         self.tails.clear();
-        let through = self.joined.next_lsn.saturating_sub(1);
+        let through = self.joined.next_lsn.saturating_sub(1).min(self.bound);
         if self.next > through {
             return;
         }
@@ -175,7 +181,7 @@ impl Reader {
         let Some(mut past) = self.past.take() else {
             return Ok(false);
         };
-        let last = self.joined.next_lsn - 1;
+        let last = (self.joined.next_lsn - 1).min(self.bound);
         for scan in &mut past.scans {
             scan.poll(cx, last)?;
         }
@@ -205,7 +211,7 @@ impl Reader {
         }
         if covered < last {
             self.past = Some(past);
-        } else {
+        } else if last < self.bound {
             self.log_time_us = self.joined.log_time_us;
         }
         Ok(false)

@@ -28,6 +28,7 @@ pub async fn run(rig: &Rig) {
     frames_of_a_term_are_counted(rig).await;
     a_follower_gets_its_tags_and_hears_how_far_it_is_complete(rig).await;
     a_follower_that_begins_inside_a_frame_gets_all_of_it(rig).await;
+    a_bounded_follower_gets_the_frame_of_its_last_record(rig).await;
     a_follower_hears_what_is_appended_later(rig).await;
     sizes_are_bounded(rig).await;
     the_window_pushes_back_and_everything_gets_through(rig).await;
@@ -229,6 +230,24 @@ async fn a_follower_gets_its_tags_and_hears_how_far_it_is_complete(rig: &Rig) {
         assert_eq!(records(&frames).len(), 80);
         let frames = read_between(log, true, &[77], from, last).await;
         assert_eq!(frames.len(), 0, "only how far it is complete");
+    }
+}
+
+async fn a_bounded_follower_gets_the_frame_of_its_last_record(rig: &Rig) {
+    let appender = rig.one.appender(rig.owner_one).await.unwrap();
+    let from = next_lsn(&rig.one).await;
+    let drafts = (0..2 * FRAME_RECORDS_MAX).map(|_| draft(5, "bounded"));
+    append_all(&appender, drafts.collect()).await;
+    for log in [&rig.one, &rig.other] {
+        for last in [from, from + 7, from + FRAME_RECORDS_MAX as u64] {
+            let mut follower = log.follow_until(from, last).await.unwrap();
+            let mut next = from;
+            for at in read(&mut follower, last).await {
+                assert_eq!(at.first_lsn, next);
+                next = at.last_lsn() + 1;
+            }
+            assert!(next > last);
+        }
     }
 }
 

@@ -2,10 +2,33 @@
 use super::changes::Spot;
 use crate::read::At;
 use crate::state::ROOT_INODE;
+use crate::state::rows::Row;
+use crate::state::values::PlaceValue;
 use crate::state::walk::Names;
 use bytes::Bytes;
 use dfs_wire::Refusal;
 use dfs_wire::limits::PATH_BYTES_MAX;
+use std::collections::BTreeMap;
+
+/// The places of directories that one page has read. Most events are in few directories, which seldom move.
+#[derive(Default)]
+pub(super) struct Places(BTreeMap<u64, Option<Row<PlaceValue>>>);
+
+impl Places {
+    fn of(&mut self, at: At<'_>, inode: u64) -> Result<Option<PlaceValue>, Refusal> {
+        let newest = match self.0.get(&inode) {
+            Some(newest) => newest.clone(),
+            None => {
+                let newest = At::head(at.snapshot).place_row(0, inode)?;
+                self.0.entry(inode).or_insert(newest).clone()
+            }
+        };
+        match newest {
+            Some(row) if row.lsn <= at.lsn => Ok(Some(row.value)),
+            _ => at.place(0, inode),
+        }
+    }
+}
 
 /// The way from the root to an entry. It is empty for the root itself.
 #[derive(Default)]
@@ -18,7 +41,11 @@ pub(super) struct Route {
 impl Route {
     /// Returns `None` if there is no path. No record moves a directory that it also changes a name in, so the state
     /// after the record gives the old paths too.
-    pub(super) fn to(at: At<'_>, spot: Option<Spot<'_>>) -> Result<Option<Route>, Refusal> {
+    pub(super) fn to(
+        at: At<'_>,
+        spot: Option<Spot<'_>>,
+        places: &mut Places,
+    ) -> Result<Option<Route>, Refusal> {
         let Some(Spot { mut parent, name }) = spot else {
             return Ok(None);
         };
@@ -28,7 +55,7 @@ impl Route {
         }
         let (mut names, mut directories) = (vec![name.clone()], vec![parent]);
         while parent != ROOT_INODE {
-            match at.place(0, parent)? {
+            match places.of(at, parent)? {
                 Some(place) if !place.detached && names.len() <= PATH_BYTES_MAX => {
                     parent = place.parent;
                     names.push(place.name);
@@ -44,7 +71,8 @@ impl Route {
 
     /// Returns the path with a leading slash.
     pub(super) fn path(&self) -> Bytes {
-        let mut path = Vec::new();
+        let bytes = self.names.iter().map(|name| name.len() + 1).sum();
+        let mut path = Vec::with_capacity(bytes);
         for name in &self.names {
             path.push(b'/');
             path.extend_from_slice(name);

@@ -39,7 +39,12 @@ impl Rig {
         let record = planned.record.clone();
         let lsn = self.alone.fly(planned);
         self.alone.land_all();
-        self.records.push(Logged { lsn, record });
+        let log_time_us = self.alone.snapshot().stamp.log_time_us;
+        self.records.push(Logged {
+            lsn,
+            log_time_us,
+            record,
+        });
     }
 
     /// Runs commands that are separated by commas.
