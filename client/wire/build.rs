@@ -15,6 +15,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "unit",
         "record",
         "materializer",
+        "streams",
         "figures",
         "encryption",
     ]

@@ -10,6 +10,7 @@
 //! - `links.rs`: follows symlinks. Only clients do this.
 //! - `known.rs`: changes files that are named by their inodes.
 //! - `walk.rs`, `du.rs`, `follow.rs`: combine several operations.
+//! - `watch.rs`: tells a cache which of its inodes and names have changed.
 //! - `extensions.rs`: values that crates above this one keep with a client.
 //! - `unfinished.rs`: names of the files that unfinished transfers leave.
 //!
@@ -46,6 +47,7 @@ mod placing;
 mod session;
 mod unfinished;
 mod walk;
+mod watch;
 mod when;
 
 pub use address::{Address, MAIN_TREE};
@@ -77,4 +79,5 @@ pub use ops::status::Status;
 pub use ops::write::{Source, WriteOptions, source_of};
 pub use unfinished::{UNFINISHED_PREFIX, is_unfinished};
 pub use walk::Walked;
+pub use watch::{News, Notice, Notices, Watcher};
 pub use when::{Consistency, When};

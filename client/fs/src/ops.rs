@@ -57,6 +57,8 @@ use dfs_wire::v1::mutate;
 use dfs_wire::v1::request::Op;
 use dfs_wire::{Code, Refusal, v1};
 
+pub(crate) use older_build::too_old;
+
 use crate::address::Address;
 use crate::dialog::view_of;
 use crate::entry::{Committed, Seen};

@@ -176,6 +176,22 @@ pub trait Materializer: Send + Sync {
         requests: Requests<v1::RequestBatch>,
     ) -> Result<Answers<v1::AnswerBatch>, Refusal>;
     async fn status(&self) -> Result<v1::MaterializerStatusAnswer, Refusal>;
+    /// Sends the pages of the change feed (FOLD-R8). MISMATCH: its build is older.
+    async fn follow_feed(
+        &self,
+        _: &Caller,
+        _: v1::FollowFeedRequest,
+    ) -> Result<Answers<v1::FeedPage>, Refusal> {
+        Err(not_here("follow the feed"))
+    }
+    /// Tells a cache which of its contents have changed (FOLD-R9). MISMATCH: its build is older.
+    async fn watch(
+        &self,
+        _: &Caller,
+        _: Requests<v1::WatchRequest>,
+    ) -> Result<Answers<v1::WatchNews>, Refusal> {
+        Err(not_here("watch for changes"))
+    }
 }
 
 /// A voter of the sequencer, as the other voters call it (LOG.md §6).

@@ -13,6 +13,7 @@ mod peer;
 mod refusals;
 mod sequencer;
 mod sign_in;
+mod streams;
 mod traces;
 
 pub use refusals::refused_calls;
@@ -37,6 +38,7 @@ use dfs_wire::v1::materializer_server::MaterializerServer;
 use dfs_wire::v1::peer_server::PeerServer;
 use dfs_wire::v1::sequencer_server::SequencerServer;
 use dfs_wire::v1::sign_in_server::SignInServer;
+use dfs_wire::v1::streams_server::StreamsServer;
 use dfs_wire::v1::traces_server::TracesServer;
 use dfs_wire::{Code, DESCRIPTORS, Refusal, v1};
 use entrance::{Entrance, UNKNOWN_BYTES_MAX};
@@ -141,13 +143,7 @@ async fn serve_until(
         let describing = tonic_reflection::server::Builder::configure();
         describing.register_encoded_file_descriptor_set(DESCRIPTORS)
     };
-    // Without `nodelay`, small answers wait 40 ms for a peer's delayed ACK.
-    let incoming = TcpIncoming::from(listener)
-        .with_nodelay(Some(true))
-        .with_keepalive(Some(TCP_KEEPALIVE))
-        .with_keepalive_interval(Some(KEEPALIVE_TIMEOUT))
-        .with_keepalive_retries(Some(TCP_KEEPALIVE_TRIES));
-    let incoming = accepted(incoming, front.roles.read().tls.clone());
+    let incoming = accepted(connections(listener), front.roles.read().tls.clone());
     Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -191,6 +187,7 @@ async fn serve_until(
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX),
         )
+        .add_service(StreamsServer::new(front.clone()))
         .add_service(certificates::server(front.clone()))
         .add_service(EncryptionServer::new(front.clone()))
         .add_service(AuditServer::new(front.clone()))
@@ -199,6 +196,15 @@ async fn serve_until(
         .add_service(described().build_v1alpha().expect("our own descriptors"))
         .serve_with_incoming_shutdown(incoming, stop)
         .await
+}
+
+fn connections(listener: TcpListener) -> TcpIncoming {
+    // Without `nodelay`, small answers wait 40 ms for a peer's delayed ACK.
+    TcpIncoming::from(listener)
+        .with_nodelay(Some(true))
+        .with_keepalive(Some(TCP_KEEPALIVE))
+        .with_keepalive_interval(Some(KEEPALIVE_TIMEOUT))
+        .with_keepalive_retries(Some(TCP_KEEPALIVE_TRIES))
 }
 
 /// Receives calls from tonic, finds the role, and passes the call on.

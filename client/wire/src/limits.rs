@@ -69,3 +69,5 @@ pub const LIST_ENTRIES_MAX: u32 = 4096;
 pub const FRAME_ENDS_KEPT: usize = 1024;
 /// The version of the protocol. The handshake refuses any other.
 pub const PROTOCOL_VERSION: u32 = 1;
+/// Steps of one `WatchRequest`. They are carried out without a pause.
+pub const WATCH_STEPS_MAX: usize = 4096;

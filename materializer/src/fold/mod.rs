@@ -1,5 +1,6 @@
 //! The fold turns frames into rows. It is deterministic and accepts every known frame. What it does not know halts it
 //! (FOLD-G1, FOLD-X5).
+mod changed;
 mod effect;
 mod guards;
 mod halt;
@@ -16,6 +17,7 @@ mod large_contents_tests;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use changed::Changed;
 #[cfg(test)]
 pub(crate) use extent_groups_tests::move_all;
 pub use halt::Halt;
@@ -76,6 +78,8 @@ pub struct Folder {
     /// The number of LSNs between two recorded digests. This is a setting of the cluster (FOLD-X4).
     digest_every: u64,
     records: usize,
+    /// The changes of the open batch, if somebody has asked for them.
+    changed: Option<Vec<Changed>>,
 }
 
 impl Folder {
@@ -94,6 +98,7 @@ impl Folder {
             voids_from,
             digest_every,
             records: 0,
+            changed: None,
         })
     }
 
@@ -197,6 +202,7 @@ impl Folder {
     ) -> Result<(), ViewError> {
         let digest = &mut self.stamp.digest;
         let mut stage = Stage::new(&mut self.layer, &self.base, lsn, log_time_us, digest);
+        stage.changed = self.changed.as_mut();
         if let Some(record) = record {
             report(&stage, record, folded)?;
             kinds::apply(&mut stage, record)?;
@@ -206,6 +212,18 @@ impl Folder {
         }
         time::keep_digest(&mut stage, self.digest_every);
         Ok(())
+    }
+
+    /// Begins to note the inodes and names that the next batch changes. Does nothing within a batch.
+    pub(crate) fn note_changes(&mut self) {
+        if !self.is_dirty() {
+            self.changed = Some(Vec::new());
+        }
+    }
+
+    /// Returns the changes of the batch that was committed last. `None` if they were not noted.
+    pub(crate) fn take_changes(&mut self) -> Option<Vec<Changed>> {
+        self.changed.take()
     }
 
     /// Returns whether the batch should be committed before another frame is folded.

@@ -1,5 +1,6 @@
 //! The place where the fold of one record writes rows, their superseded versions, and the digest of effects
 //! (FOLD-X4).
+use super::changed::{self, Changed};
 use super::effect;
 use crate::state::rows::{self, Row, Versioned};
 use crate::state::values::CountsValue;
@@ -19,6 +20,8 @@ pub(crate) struct Stage<'a> {
     pub(crate) lsn: u64,
     pub(crate) log_time_us: u64,
     pub(crate) digest: &'a mut u64,
+    /// Present while caches watch for changes.
+    pub(super) changed: Option<&'a mut Vec<Changed>>,
     /// The row that was read last. It is usually the row that is written next.
     fetched: Option<Fetched>,
 }
@@ -43,6 +46,7 @@ impl<'a> Stage<'a> {
             lsn,
             log_time_us,
             digest,
+            changed: None,
             fetched: None,
         }
     }
@@ -199,6 +203,9 @@ impl<'a> Stage<'a> {
     fn effect(&mut self, space: Keyspace, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
         if !self.is_overlay() {
             *self.digest = effect::after(*self.digest, self.lsn, space, key, old, new);
+        }
+        if let (Some(all), Keyspace::Head) = (&mut self.changed, space) {
+            changed::note(all, self.lsn, key, old, new);
         }
     }
 

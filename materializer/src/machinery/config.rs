@@ -34,6 +34,8 @@ pub(crate) const ANSWER_BYTES_MAX: usize = 4 << 20;
 /// If a client has not read this many bytes of answers from its stream, no more of its reads are answered. This is
 /// the size of four messages.
 pub(crate) const HELD_BYTES_MAX: usize = 4 * ANSWER_BYTES_MAX;
+/// The maximum number of streams of the feed and of caches. Each has a task, and a few messages in memory.
+pub(crate) const PUSHED_STREAMS_MAX: usize = 4096;
 /// The maximum number of answers in one message.
 pub(crate) const ANSWERS_MAX: usize = 512;
 

@@ -36,7 +36,7 @@ pub(super) async fn answer(
 }
 
 /// Makes the next page from the records that `snapshot` has folded.
-async fn page(
+pub(super) async fn page(
     hub: &RoleHub,
     snapshot: Arc<Snapshot>,
     user: Option<&Caller>,

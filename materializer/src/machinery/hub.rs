@@ -34,6 +34,7 @@ use super::open::view_failed;
 use super::published::Published;
 use super::requester::{Arrival, Requester, Waiter};
 use super::suspect;
+use super::watched::Watched;
 use crate::control::balancing::Step;
 use crate::control::repairs::Findings;
 use crate::failure::stopped;
@@ -64,6 +65,9 @@ pub(crate) struct RoleHub {
     pub(crate) gate: Option<Gate>,
     pub(crate) published: Published,
     pub(crate) gathered: Gathered,
+    pub(crate) watched: Arc<Watched>,
+    /// Limits the number of streams of the feed and of caches.
+    pub(crate) pushed_streams: Arc<Semaphore>,
     pub(crate) standing: ArcSwap<Standing>,
     pub(crate) arrivals: mpsc::Sender<Vec<Arrival>>,
     pub(crate) commands: mpsc::Sender<Command>,
@@ -171,6 +175,8 @@ impl RoleHub {
             gate: opening.gate,
             published: Published::default(),
             gathered: Gathered::default(),
+            watched: Arc::default(),
+            pushed_streams: Arc::new(Semaphore::new(super::config::PUSHED_STREAMS_MAX)),
             standing: ArcSwap::default(),
             arrivals: opening.arrivals,
             commands: opening.commands,

@@ -15,7 +15,8 @@
 //!
 //! **Tasks beside the loop**
 //! - `reads.rs`, `views.rs`, `refold.rs`: reads; `status.rs`: the status, and the values of all metrics
-//! - `feed.rs`: reads the log for the change feed
+//! - `feed.rs`: reads the log for the change feed; `feed_stream.rs`: sends its pages in a stream
+//! - `watching.rs`: tells a cache what has changed; `pushed.rs`: what both streams share
 //! - `history.rs`: the versions of a path, with the records that made them; `records.rs`: fetches records
 //! - `access.rs`: the table of users for the gate and for clients, new keys and tokens
 //! - `search.rs`: finds files by their extents; `affected.rs`: judges which of them lack copies or shards
@@ -39,6 +40,7 @@
 //!   has caught up; `suspect.rs`: replaces a wrong state
 //! - `streams.rs`: receives requests and sends answers; `requester.rs`: the streams and tasks that wait for an answer from
 //!   the shard; `gathered.rs`: the reads of several clients that are answered together
+//! - `watched.rs`: the recent changes of the fold, for caches
 //! - `capabilities.rs`: adds capabilities for extents to answers
 //! - `lanes.rs`: appends; `traced.rs`: spans of sampled requests; `notes.rs`: log messages; `metrics.rs`: counts
 //! - `audited.rs`: passes denied requests and reads to the audit stream
@@ -59,6 +61,7 @@ mod empty_groups;
 mod entered_times;
 mod expiry;
 mod feed;
+mod feed_stream;
 mod file_jobs;
 mod formats;
 mod gathered;
@@ -78,6 +81,7 @@ mod permitted;
 mod persist;
 mod promoted_log;
 mod published;
+mod pushed;
 mod reads;
 mod reaping;
 mod records;
@@ -95,6 +99,8 @@ mod sweep;
 mod traced;
 mod unreadable;
 mod views;
+mod watched;
+mod watching;
 
 #[cfg(test)]
 mod tests;

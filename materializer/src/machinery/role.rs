@@ -25,6 +25,7 @@ use super::config::{
     ARRIVALS_MAX, COMMANDS_MAX, DEADLINE_DEFAULT, DEADLINE_MAX, MaterializerConfig, REQUESTS_CHUNK,
 };
 use super::empty_groups;
+use super::feed_stream;
 use super::gathered::Read;
 use super::handover::{Handover, StoreAtStart};
 use super::hub::{Command, Opening, Progress, RoleHub};
@@ -44,6 +45,7 @@ use super::snapshots;
 use super::store_watchdog;
 use super::streams::{Incoming, Reply, Stream};
 use super::sweep;
+use super::watching;
 use super::{converting, merging};
 use crate::control::Duty;
 use crate::failure::stopped;
@@ -223,6 +225,22 @@ impl Materializer for MaterializerRole {
         let (mut answers, mut wakes) = (answers.boxed(), WakeTogether::default());
         let answers = poll_fn(move |cx| wakes.poll(cx, |cx| answers.poll_next_unpin(cx)));
         Ok(answers.boxed())
+    }
+
+    async fn follow_feed(
+        &self,
+        caller: &Caller,
+        request: v1::FollowFeedRequest,
+    ) -> Result<Answers<v1::FeedPage>, Refusal> {
+        feed_stream::open(&self.hub, caller, request)
+    }
+
+    async fn watch(
+        &self,
+        caller: &Caller,
+        requests: Requests<v1::WatchRequest>,
+    ) -> Result<Answers<v1::WatchNews>, Refusal> {
+        watching::open(&self.hub, caller, requests)
     }
 
     async fn status(&self) -> Result<v1::MaterializerStatusAnswer, Refusal> {

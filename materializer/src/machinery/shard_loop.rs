@@ -87,6 +87,7 @@ impl ShardLoop {
         let settings_lsn = state::settings_lsn(&folded).map_err(view_failed)?;
         hub.settings_lsn.store(settings_lsn, Ordering::Relaxed);
         access::tell_gate(&hub, &folded)?;
+        hub.watched.add(folded.stamp.lsn, None);
         hub.published.publish(folded.clone());
         hub.note_replica(&folded)?;
         let shard = Shard::open(own, folded, hub.suspect(), hub.clocks()).map_err(view_failed)?;
@@ -368,6 +369,9 @@ impl ShardLoop {
                 cut_seq: at.cut_seq,
                 frame: at.frame,
             };
+            if self.hub.watched.has_streams() {
+                self.folder.note_changes();
+            }
             let folded = self.folder.fold(&frame).map_err(|halt| halted(&halt))?;
             self.frames.push(Landed { own, bytes, folded });
             if self.folder.is_full() {
@@ -407,6 +411,8 @@ impl ShardLoop {
         for (taken, held) in digests.filter(|(taken, _)| taken.shard == self.hub.shard) {
             held.inspect(|held| metrics.compared(*held == taken.digest));
         }
+        let changes = self.folder.take_changes();
+        self.hub.watched.add(newest.stamp.lsn, changes);
         self.hub.published.publish(newest.clone());
         if is_setting {
             self.expiry.read(&self.hub.env, self.folder.snapshot())?;

@@ -6,6 +6,7 @@
 //! - `target`: an entry that a change names, and the rules for its name and its owner
 //! - `changes`, `subtree`: every mutation
 //! - `feed`: the events that a user may see
+//! - `watches`: the inodes and names whose changes a cache may hear of
 //! - `reads`: stats and listings, now and in the past
 //! - `history`: the versions and earlier names of a path that a user may see
 //! - `requests`: the role that each request needs
@@ -19,6 +20,7 @@ mod reads;
 mod requests;
 mod subtree;
 mod target;
+mod watches;
 mod way;
 mod who;
 
@@ -29,4 +31,5 @@ pub(crate) use changes::{Permitted, change};
 pub(crate) use explain::explain;
 pub(crate) use reads::{Looked, check_moved, followed, list, stat};
 pub(crate) use requests::{check_role, foreign_session, own_by_default};
+pub(crate) use watches::{hide_names, may_watch};
 pub(crate) use who::Who;

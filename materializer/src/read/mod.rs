@@ -14,6 +14,7 @@ mod standing;
 mod stat;
 mod trail;
 mod voids;
+mod watches;
 
 #[cfg(test)]
 mod history_tests;
@@ -38,3 +39,4 @@ pub(crate) use stat::{stat_located, stat_to_copy};
 pub(crate) use trail::{MOVES_MAX, Step, Trail};
 pub(crate) use voids::void_records;
 pub use voids::voids;
+pub(crate) use watches::{Recent, Watches, hide_name};

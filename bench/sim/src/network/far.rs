@@ -513,6 +513,32 @@ impl Materializer for FarMaterializer {
         self.0.answers("answer", handler, Some(held)).await
     }
 
+    async fn follow_feed(
+        &self,
+        caller: &Caller,
+        request: v1::FollowFeedRequest,
+    ) -> Result<Answers<v1::FeedPage>, Refusal> {
+        let caller = caller.seen_from_afar();
+        self.0.note("follow feed", &request);
+        self.0.there("follow feed").await?;
+        let role = self.0.role("follow feed", materializer)?;
+        let handler = async move { role.follow_feed(&caller, request).await };
+        self.0.answers("feed page", handler, None).await
+    }
+
+    async fn watch(
+        &self,
+        caller: &Caller,
+        requests: Requests<v1::WatchRequest>,
+    ) -> Result<Answers<v1::WatchNews>, Refusal> {
+        let caller = caller.seen_from_afar();
+        self.0.there("watch").await?;
+        let role = self.0.role("watch", materializer)?;
+        let (requests, held) = self.0.outgoing("watch", requests, None);
+        let handler = async move { role.watch(&caller, requests).await };
+        self.0.answers("news", handler, Some(held)).await
+    }
+
     async fn status(&self) -> Result<v1::MaterializerStatusAnswer, Refusal> {
         let request = v1::MaterializerStatusRequest {};
         let act = |role: Arc<dyn Materializer>| async move { role.status().await };

@@ -18,3 +18,4 @@ mod soak;
 mod space;
 mod space_sums;
 mod stored;
+mod watches;

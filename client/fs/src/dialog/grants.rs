@@ -96,7 +96,11 @@ impl Grants {
             }
             _ => return Vec::new(),
         };
-        let inodes = [first, second, OPENED.try_with(|inode| *inode).unwrap_or(0)];
+        self.of_inodes(&[first, second, OPENED.try_with(|inode| *inode).unwrap_or(0)])
+    }
+
+    /// Returns the grants for these inodes, of which some may be 0 or equal.
+    pub(crate) fn of_inodes(&self, inodes: &[u64]) -> Vec<v1::Grant> {
         let mut carried = Vec::new();
         for (at, inode) in inodes.iter().enumerate() {
             if *inode != 0 && !inodes[..at].contains(inode) {

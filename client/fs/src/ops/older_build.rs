@@ -40,7 +40,11 @@ impl Fs {
                 return refusal;
             }
         }
-        let why = "the materializer runs an older build, which does not know the request";
-        Refusal::new(Code::Mismatch, what, why).advice("Upgrade all materializers")
+        too_old(what)
     }
+}
+
+pub(crate) fn too_old(what: &str) -> Refusal {
+    let why = "the materializer runs an older build, which does not know the request";
+    Refusal::new(Code::Mismatch, what, why).advice("Upgrade all materializers")
 }

@@ -111,6 +111,22 @@ impl Materializer for Away {
         Err(self.refusal())
     }
 
+    async fn follow_feed(
+        &self,
+        _: &Caller,
+        _: v1::FollowFeedRequest,
+    ) -> Result<Answers<v1::FeedPage>, Refusal> {
+        Err(self.refusal())
+    }
+
+    async fn watch(
+        &self,
+        _: &Caller,
+        _: Requests<v1::WatchRequest>,
+    ) -> Result<Answers<v1::WatchNews>, Refusal> {
+        Err(self.refusal())
+    }
+
     async fn status(&self) -> Result<v1::MaterializerStatusAnswer, Refusal> {
         Err(self.why.clone())
     }

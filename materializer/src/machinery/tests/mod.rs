@@ -13,6 +13,7 @@ mod inventory;
 mod on_disk;
 mod past;
 mod permissions;
+mod pushed;
 mod remains;
 mod repairs;
 mod replicas;

@@ -85,6 +85,8 @@ const METHODS: &[(&str, Needs)] = &[
     ("Sequencer/Subscribe", ADMINISTER),
     ("Sequencer/Unit", Needs::Member),
     ("SignIn/IdentifyCaller", Needs::SignedIn),
+    ("Streams/FollowFeed", Needs::SignedIn),
+    ("Streams/Watch", Needs::SignedIn),
     ("Traces/Keep", Needs::SignedIn),
     ("Traces/Spans", OBSERVE),
 ];
