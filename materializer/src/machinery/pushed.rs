@@ -39,7 +39,7 @@ where
         let refusal = Refusal::new(Code::Unavailable, "a stream of changes", why);
         return Err(refusal.advice("Ask another materializer"));
     };
-    // One message waits while the next one is made.
+    // The task makes the next message while the last one waits for the client.
     let (sender, receiver) = mpsc::channel(1);
     let (work, caller) = (Box::pin(work(sender.clone())), caller.clone());
     let task = hub.env.spawn(kind, async move {

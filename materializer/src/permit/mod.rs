@@ -6,7 +6,7 @@
 //! - `target`: an entry that a change names, and the rules for its name and its owner
 //! - `changes`, `subtree`: every mutation
 //! - `feed`: the events that a user may see
-//! - `watches`: the inodes and names whose changes a cache may hear of
+//! - `watches`: the inodes and names that a user may watch
 //! - `reads`: stats and listings, now and in the past
 //! - `history`: the versions and earlier names of a path that a user may see
 //! - `requests`: the role that each request needs

@@ -7,6 +7,7 @@ use dfs_fs::{
 use dfs_sim::quiet_with;
 use futures::future::{Either, select};
 use std::pin::pin;
+use std::time::Duration;
 
 async fn put(fs: &Fs, path: &str) -> u64 {
     let at = Address::new(path).unwrap();
@@ -16,7 +17,8 @@ async fn put(fs: &Fs, path: &str) -> u64 {
 
 /// Returns all notices up to the end of the log; `None` if the cache has to be emptied.
 async fn catch_up(watcher: &Watcher, notices: &mut Notices) -> Option<Vec<Notice>> {
-    let (mut all, mut caught_up) = (Vec::new(), pin!(watcher.catch_up()));
+    let mut all = Vec::new();
+    let mut caught_up = pin!(watcher.catch_up());
     loop {
         match select(caught_up.as_mut(), pin!(notices.next())).await {
             Either::Left((lsn, _)) => return lsn.ok().map(|_| all),
@@ -56,7 +58,8 @@ async fn hears_of_changes(writer: &Fs, reader: &Fs, watcher: &Watcher, notices: 
 #[test]
 fn a_cache_hears_of_every_change_or_is_emptied() {
     quiet_with(1, |processes, [writer, reader, _]| async move {
-        put(&reader, "/own").await; // from now on, the reader asks the primary
+        put(&reader, "/own").await;
+        processes.sleep(Duration::from_secs(1)).await; // from now on, the reader asks the primary
         let (watcher, mut notices) = reader.watch(MAIN_TREE);
         assert!(watcher.catch_up().await.is_err(), "there is no stream yet");
         assert_eq!(notices.next().await, News::Reset);

@@ -1,6 +1,6 @@
 //! Runs the example programs in deploy/docs exactly as the pages show them.
 use crate::nodes::first;
-use crate::system::{System, skipped};
+use crate::system::{System, lsn, skipped};
 use std::path::Path;
 use std::process::Command;
 
@@ -49,9 +49,9 @@ async fn the_example_of_the_library_works() {
 
 /// Needs Python with grpcio-tools, as the page says.
 #[test]
-fn the_example_of_the_protocol_works() {
+fn the_examples_in_python_work() {
     let system = System::up();
-    system.ok(["mkdir", "/photos"]);
+    let made = lsn(&system.ok(["mkdir", "/photos"])).to_string();
     let python = |words: &[&str]| {
         let mut command = Command::new("python3");
         command.args(words).current_dir(system.path(""));
@@ -80,11 +80,17 @@ fn the_example_of_the_protocol_works() {
         .collect();
     assert!(python(&words).expect("it runs").status.success());
 
-    let page = include_str!("../../../docs/protocol.md");
-    let (_, below) = page.split_once("```python\n").expect("an example");
-    let (example, _) = below.split_once("```").expect("it ends");
-    system.write("example.py", example);
-    let ended = python(&["example.py", &first(&system)]).expect("it runs");
-    let printed = String::from_utf8_lossy(&ended.stdout);
-    assert!(printed.contains("name: \"photos\""), "{ended:?}");
+    let protocol = include_str!("../../../docs/protocol.md");
+    let feed = include_str!("../../../docs/feed.md");
+    for (page, expected) in [
+        (protocol, "name: \"photos\""),
+        (feed, "CREATE b'' b'/photos'"),
+    ] {
+        let (_, below) = page.split_once("```python\n").expect("an example");
+        let (example, _) = below.split_once("```").expect("it ends");
+        system.write("example.py", example);
+        let ended = python(&["example.py", &first(&system), &made]).expect("it runs");
+        let printed = String::from_utf8_lossy(&ended.stdout);
+        assert!(printed.contains(expected), "{ended:?}");
+    }
 }

@@ -52,6 +52,7 @@ mod space;
 mod steered;
 mod stopping;
 mod strangers;
+mod streams;
 mod syncing;
 mod system;
 mod traces;
