@@ -304,11 +304,7 @@ impl List<'_> {
         self.output.seen_at(lsn);
         match self.output.format {
             Format::Json | Format::Yaml => self.items.push(item.json),
-            Format::Jsonl => {
-                let kind = self.kind.strip_suffix("List").unwrap_or(self.kind);
-                let value = json::envelope(kind, lsn, &self.output.request_id, item.json);
-                return self.output.compact(&value);
-            }
+            Format::Jsonl => return self.output.compact(&self.line_of(lsn, item)),
             Format::Name => return self.output.name(&item.name),
             Format::Table | Format::Wide => {
                 self.rows.push(item.cells);
@@ -318,6 +314,26 @@ impl List<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Does the same for many items with their LSNs. Lines of JSON are written together, which is much faster.
+    pub fn push_all(&mut self, mut items: impl Iterator<Item = (u64, Item)>) -> Outcome {
+        if !matches!(self.output.format, Format::Jsonl) {
+            return items.try_for_each(|(lsn, item)| self.push(lsn, item));
+        }
+        let mut lines = Vec::new();
+        for (lsn, item) in items {
+            self.output.seen_at(lsn);
+            let value = self.line_of(lsn, item);
+            serde_json::to_writer(&mut lines, &value).expect("a value is JSON");
+            lines.push(b'\n');
+        }
+        self.output.ended(&lines, b"")
+    }
+
+    fn line_of(&self, lsn: u64, item: Item) -> Value {
+        let kind = self.kind.strip_suffix("List").unwrap_or(self.kind);
+        json::envelope(kind, lsn, &self.output.request_id, item.json)
     }
 
     /// Replaces the columns for the rows that are not printed yet. Their number must stay the same.

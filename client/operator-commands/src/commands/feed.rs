@@ -164,9 +164,8 @@ async fn show(call: &Call, mut feed: Feed, args: &TailArgs, typed: &Address) -> 
             Err(refusal) => break Err(refusal),
         };
         has_begun = true;
-        for event in &events {
-            list.push(event.lsn, item(event, typed))?;
-        }
+        let format = call.options.output;
+        list.push_all(events.iter().map(|it| (it.lsn, item(it, typed, format))))?;
         list.flush()?;
         let cursor = feed.cursor();
         if args.checkpoints && cursor.log_time_us >= checkpoint_due_us {
@@ -203,7 +202,7 @@ fn action_word(action: FeedAction) -> &'static str {
     }
 }
 
-fn item(event: &v1::FeedEvent, typed: &Address) -> Item {
+fn item(event: &v1::FeedEvent, typed: &Address, format: Format) -> Item {
     let id = format!("{}.{}", event.lsn, event.index);
     let action = action_word(event.action());
     let has_bytes = event.kind() != v1::Kind::Directory && event.action() != FeedAction::Remove;
@@ -236,14 +235,20 @@ fn item(event: &v1::FeedEvent, typed: &Address) -> Item {
             put_bytes(&mut json, key, path);
         }
     }
-    let cells = vec![
-        id.clone(),
-        calendar::format(event.log_time_us),
-        quote::shown(event.user.as_bytes()),
-        action.to_owned(),
-        size.map_or_else(|| "-".to_owned(), |it| it.to_string()),
-        shown_paths(event, typed),
-    ];
+    let cells = || {
+        vec![
+            id.clone(),
+            calendar::format(event.log_time_us),
+            quote::shown(event.user.as_bytes()),
+            action.to_owned(),
+            size.map_or_else(|| "-".to_owned(), |it| it.to_string()),
+            shown_paths(event, typed),
+        ]
+    };
+    let cells = match format {
+        Format::Table | Format::Wide => cells(),
+        _ => Vec::new(),
+    };
     let name = id.into_bytes();
     Item { json, name, cells }
 }
