@@ -47,6 +47,7 @@ fn create(n: u64) -> v1::mutate::Op {
             crc32c: crc32c(&bytes),
             inline: bytes.into(),
             extents: Vec::new(),
+            patches: None,
         }),
         mode: v1::CommitMode::Create as i32,
         if_lsn: None,
@@ -118,6 +119,7 @@ fn appends(mut bench: Bench, count: u64) -> Result<(), Box<dyn Error>> {
             crc32c: 7,
             inline: Default::default(),
             extents: vec![extent(session, group, n, EXTENT_BYTES)],
+            patches: None,
         };
         let append = v1::mutate::Op::Append(v1::Append {
             path: Some(path.clone()),

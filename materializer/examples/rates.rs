@@ -235,6 +235,7 @@ fn create(name: String) -> Op {
         crc32c: dfs_wire::frame::crc32c(b"data"),
         inline: b"data"[..].into(),
         extents: vec![],
+        patches: None,
     };
     let commit = v1::Commit {
         path: Some(path(name)),

@@ -3,6 +3,7 @@
 mod contents;
 mod moves;
 mod posix;
+mod ranges;
 mod reaping;
 mod state;
 

@@ -52,6 +52,7 @@ pub(crate) fn inline(bytes: &[u8]) -> v1::Content {
         crc32c: crc32c(bytes),
         inline: bytes.to_vec().into(),
         extents: Vec::new(),
+        patches: None,
     }
 }
 

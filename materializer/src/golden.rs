@@ -81,6 +81,7 @@ fn content() -> v1::Content {
         crc32c: 7,
         inline: Bytes::new(),
         extents: vec![extent()],
+        patches: None,
     }
 }
 

@@ -1,16 +1,16 @@
 //! Applies each kind of request to a state, or refuses it.
 mod posix;
+mod ranges;
 
+pub use self::ranges::{Byte, bytes_of};
+use self::ranges::{longer, part, without_patches};
 use crate::acl::Acl;
 use crate::model::{Model, Who};
 use crate::tree::{Names, Node, Tree, names};
-use dfs_wire::limits::{
-    FILE_BYTES_MAX, HOLE_BYTES_MAX, PATH_BYTES_MAX, XATTR_BYTES_MAX, XATTR_NAME_BYTES_MAX,
-};
+use dfs_wire::limits::{FILE_BYTES_MAX, PATH_BYTES_MAX, XATTR_BYTES_MAX, XATTR_NAME_BYTES_MAX};
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::{Code, settings, v1};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 /// A request that is being applied: the state that it changes, the LSN of its record, and its user.
 struct Doing<'a> {
@@ -46,6 +46,11 @@ pub(crate) fn apply(model: &Model, request: &v1::Mutate, lsn: u64, who: Who) -> 
         Op::MakeSpecial(op) => doing.make_special(op)?,
         Op::SetTimes(op) => doing.set_times(op)?,
         Op::Hold(op) => doing.hold(op)?,
+        Op::MakeHeld(op) => doing.make_held(op)?,
+        Op::WriteRanges(op) => doing.write_ranges(op)?,
+        Op::CopyRange(op) => doing.copy_range(op)?,
+        // Locks change no entry.
+        Op::SetLock(_) => {}
         // Entries without a name cannot be reached by any path, so the model does not contain them.
         Op::MakeUnnamed(_) | Op::Release(_) => {}
         Op::Link(op) => doing.link(op)?,
@@ -69,6 +74,10 @@ pub fn judged(op: &Op) -> v1::Path {
         Op::MakeSpecial(op) => &op.path,
         Op::SetTimes(op) => &op.path,
         Op::Hold(op) => &op.path,
+        Op::MakeHeld(op) => &op.path,
+        Op::WriteRanges(op) => &op.path,
+        Op::CopyRange(op) => &op.to,
+        Op::SetLock(op) => &op.path,
         Op::MakeUnnamed(op) => &op.path,
         Op::Release(_) => &None,
         Op::Remove(op) => &op.path,
@@ -513,6 +522,7 @@ impl Doing<'_> {
             crc32c: 0,
             inline: [&before.inline[..], &given.inline].concat().into(),
             extents: [before.extents, given.extents].concat(),
+            patches: before.patches,
         };
         self.changed(&path, joined)
     }
@@ -540,6 +550,7 @@ impl Doing<'_> {
                 .concat()
                 .into(),
             extents: [first.extents, given.extents, last.extents].concat(),
+            patches: without_patches(before.patches, op.offset..end),
         };
         self.changed(&path, spliced)
     }
@@ -560,6 +571,7 @@ impl Doing<'_> {
             left -= u64::from(extent.length);
         }
         content.extents.retain(|extent| extent.length > 0);
+        content.patches = without_patches(content.patches, op.size..u64::MAX);
         content.size = op.size;
         self.changed(&path, content)
     }
@@ -616,59 +628,4 @@ impl Doing<'_> {
         }
         Ok(())
     }
-}
-
-/// Returns a range of a content. It consists of parts of the same extents.
-fn part(whole: &v1::Content, range: Range<u64>) -> v1::Content {
-    let inline = match whole.extents.is_empty() {
-        true => whole.inline.slice(range.start as usize..range.end as usize),
-        false => whole.inline.clone(),
-    };
-    let (mut extents, mut begins) = (Vec::new(), 0);
-    for extent in &whole.extents {
-        let ends = begins + u64::from(extent.length);
-        let (from, to) = (range.start.max(begins), range.end.min(ends));
-        if from < to {
-            let skipped = match extent.extent {
-                Some(_) => (from - begins) as u32,
-                None => 0,
-            };
-            extents.push(v1::ExtentRef {
-                skip: extent.skip + skipped,
-                length: (to - from) as u32,
-                ..*extent
-            });
-        }
-        begins = ends;
-    }
-    v1::Content {
-        size: range.end - range.start,
-        crc32c: 0,
-        inline,
-        extents,
-    }
-}
-
-/// Appends zeros: inline bytes, or holes after extents. The model does not know how many bytes fit into a record.
-fn longer(mut content: v1::Content, size: u64) -> v1::Content {
-    let mut hole = size - content.size;
-    content.size = size;
-    if content.extents.is_empty() {
-        let mut inline = content.inline.to_vec();
-        inline.resize(size as usize, 0);
-        content.inline = inline.into();
-        return content;
-    }
-    if let Some(last) = content.extents.pop_if(|last| last.extent.is_none()) {
-        hole += u64::from(last.length);
-    }
-    while hole > 0 {
-        let length = hole.min(HOLE_BYTES_MAX);
-        content.extents.push(v1::ExtentRef {
-            length: length as u32,
-            ..v1::ExtentRef::default()
-        });
-        hole -= length;
-    }
-    content
 }

@@ -380,6 +380,7 @@ fn content(number: u64, length: usize) -> v1::Content {
             false => bytes_of(number, length),
         },
         extents: large.then_some(extent).into_iter().collect(),
+        patches: None,
     }
 }
 

@@ -66,5 +66,6 @@ pub use dfs_wire::crc32c::{combine, crc32c};
 pub use extents::{Extents, ExtentsConfig};
 pub use hole::{Part, Parts, filled, is_zeros};
 pub use placer::Placer;
+pub use reader::FilePart;
 pub use recent::Recent;
 pub use writer::{Stored, Writer};

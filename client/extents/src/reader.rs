@@ -8,7 +8,9 @@ use bytes::Bytes;
 use dfs_env::Task;
 use dfs_rpc::access::capability::Finder;
 use dfs_rpc::trace::carried;
-use dfs_wire::{Refusal, v1};
+use dfs_wire::contents::patched;
+use dfs_wire::crc32c::crc32c;
+use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{self, BoxStream, StreamExt};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -20,6 +22,17 @@ use crate::load_any::load_stored;
 
 /// The number of extents of one file that are loaded ahead: enough to keep one member busy.
 const AHEAD_MAX: usize = 3;
+
+/// Successive extents of a file, with everything that is needed to read them.
+#[derive(Clone, Copy)]
+pub struct FilePart<'a> {
+    /// The offset in the file at which the first extent begins.
+    pub offset: u64,
+    pub extents: &'a [v1::ExtentRef],
+    /// The patches of the file (FOLD-W6).
+    pub patches: &'a [v1::Patch],
+    pub capabilities: &'a [Bytes],
+}
 
 impl Extents {
     /// Reads the bytes `range` of the file that consists of `extents`, in file order. Ignores the part of the range
@@ -44,7 +57,7 @@ impl Extents {
     }
 
     /// Does the same with the capabilities that a materializer has sent with these extents. The stream ends with
-    /// `Denied` when they have expired (EXTENTS-C1).
+    /// `Denied` when they have expired (EXTENTS-C1), and with `Corrupt` at a patch.
     pub fn read_with(
         &self,
         extents: &[v1::ExtentRef],
@@ -52,10 +65,25 @@ impl Extents {
         range: Range<u64>,
         file: Option<&str>,
     ) -> Parts {
+        let part = FilePart {
+            offset: 0,
+            extents,
+            patches: &[],
+            capabilities,
+        };
+        self.read_part(part, range, file)
+    }
+
+    /// Does the same for a file that may have patches. `range` counts from the beginning of the file.
+    pub fn read_part(&self, part: FilePart<'_>, range: Range<u64>, file: Option<&str>) -> Parts {
+        let within = range.start.saturating_sub(part.offset)..range.end.saturating_sub(part.offset);
+        let is_intact = |patch: &&v1::Patch| crc32c(&patch.data) == patch.crc32c;
         let reading = Reading {
             shared: self.shared.clone(),
             file: file.map(Arc::from),
-            pieces: pieces(extents, capabilities, range),
+            pieces: pieces(part.extents, part.capabilities, within),
+            offset: range.start.max(part.offset),
+            patches: part.patches.iter().filter(is_intact).cloned().collect(),
             coming: VecDeque::new(),
             ready: VecDeque::new(),
         };
@@ -93,6 +121,9 @@ struct Reading {
     shared: Arc<Shared>,
     file: Option<Arc<str>>,
     pieces: VecDeque<Piece>,
+    /// The offset in the file of the first of `pieces`.
+    offset: u64,
+    patches: Vec<v1::Patch>,
     coming: VecDeque<Coming>,
     ready: VecDeque<Bytes>,
 }
@@ -101,6 +132,8 @@ enum Coming {
     Loading(Loading),
     /// This many zeros, which are not stored.
     Hole(u32),
+    /// These bytes of the file, which are in a patch.
+    Patch(Range<u64>),
 }
 
 struct Loading {
@@ -128,6 +161,12 @@ impl Reading {
                     self.coming.pop_front();
                     return Ok(Some(hole));
                 }
+                Some(Coming::Patch(range)) => {
+                    let bytes = patched(&self.patches, range.clone());
+                    let bytes = bytes.ok_or_else(|| lacks_patch(self.file.as_deref(), range))?;
+                    self.coming.pop_front();
+                    return Ok(Some(Part::Bytes(bytes)));
+                }
                 Some(Coming::Loading(first)) => {
                     let loaded = (&mut first.task).await;
                     self.coming.pop_front();
@@ -149,8 +188,13 @@ impl Reading {
             let Some(piece) = self.pieces.front() else {
                 return;
             };
+            let end = self.offset + u64::from(piece.length);
             if piece.extent.extent.is_none() {
-                self.coming.push_back(Coming::Hole(piece.length));
+                self.coming.push_back(match piece.extent.is_patch() {
+                    true => Coming::Patch(self.offset..end),
+                    false => Coming::Hole(piece.length),
+                });
+                self.offset = end;
                 self.pieces.pop_front();
                 continue;
             }
@@ -162,6 +206,7 @@ impl Reading {
                     None => return,
                 }
             };
+            self.offset = end;
             if let Some(piece) = self.pieces.pop_front() {
                 let load = carried(load(self.shared.clone(), piece, self.file.clone()));
                 let task = self.shared.env.spawn("load-extent", load);
@@ -182,6 +227,14 @@ impl Drop for Reading {
             }
         }
     }
+}
+
+fn lacks_patch(file: Option<&str>, range: &Range<u64>) -> Refusal {
+    let why = format!(
+        "its bytes from {} on are stored in its entry, and did not arrive intact",
+        range.start
+    );
+    Refusal::new(Code::Corrupt, file.unwrap_or("a file"), why).advice("Read it again")
 }
 
 /// Returns the most bytes that a load of this piece keeps in memory. The stored bytes of a compressed extent are there

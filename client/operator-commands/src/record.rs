@@ -46,21 +46,14 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
             format!("Removed {} {place}: inode {}", kind_word(m.kind), m.inode)
         }
         Kind::Moved(m) => moved(m),
-        Kind::Linked(m) => {
-            let from = place(m.tree, m.from_parent, &m.from_name);
-            let to = place(m.tree, m.to_parent, &m.to_name);
-            format!(
-                "Linked {} {from} as {to}: inode {}",
-                kind_word(m.kind),
-                m.inode
-            )
-        }
+        Kind::Linked(m) => linked(m),
         Kind::Exchanged(m) => exchanged(m),
         Kind::ContentSet(m) => content_set(m),
         Kind::Spliced(m) => spliced(m),
         Kind::DirectoriesCounted(_) => "DirectoriesCounted".into(),
         Kind::Held(m) => format!("Held inode {} by session {}", m.inode, m.session),
         Kind::LetGo(m) => format!("LetGo of inode {} by session {}", m.inode, m.session),
+        Kind::Locked(m) => locked(m),
         Kind::ContentReleased(m) => format!("ContentReleased {}", m.content_id),
         Kind::ContentCopied(m) => format!("ContentCopied to {}", m.content_id),
         Kind::ExtentsMoved(m) => extents_moved(m),
@@ -86,6 +79,13 @@ fn moved(moved: &v1::Moved) -> String {
     let to = place(moved.tree, moved.to_parent, &moved.to_name);
     let (kind, inode) = (kind_word(moved.kind), moved.inode);
     format!("Moved {kind} {from} to {to}: inode {inode}")
+}
+
+fn linked(m: &v1::Linked) -> String {
+    let from = place(m.tree, m.from_parent, &m.from_name);
+    let to = place(m.tree, m.to_parent, &m.to_name);
+    let (kind, inode) = (kind_word(m.kind), m.inode);
+    format!("Linked {kind} {from} as {to}: inode {inode}")
 }
 
 fn snapshot_taken(taken: &v1::SnapshotTaken) -> String {
@@ -172,6 +172,7 @@ fn kind_name(kind: &Kind) -> &'static str {
         Kind::Exchanged(_) => "Exchanged",
         Kind::Held(_) => "Held",
         Kind::LetGo(_) => "LetGo",
+        Kind::Locked(_) => "Locked",
         Kind::DirectoriesCounted(_) => "DirectoriesCounted",
         Kind::ContentSet(_) => "ContentSet",
         Kind::Spliced(_) => "Spliced",
@@ -353,7 +354,31 @@ fn spliced(m: &v1::Spliced) -> String {
     let place = place(m.tree, m.parent, &m.name);
     let (inode, offset, put) = (m.inode, m.offset, content(m.content.as_ref()));
     let length = figures::bytes(m.length);
-    format!("Spliced {place}: inode {inode}, {put} instead of {length} at {offset}")
+    let same = if m.keeps_bytes {
+        ", the same bytes"
+    } else {
+        ""
+    };
+    format!("Spliced {place}: inode {inode}, {put} instead of {length} at {offset}{same}")
+}
+
+fn locked(m: &v1::Locked) -> String {
+    let lock = m.lock.unwrap_or_default();
+    let by = format!("Locked inode {} by session {}", m.inode, lock.session);
+    if m.ends_all {
+        return format!("{by}: all its locks end");
+    }
+    let range = match (lock.is_flock, lock.end) {
+        (true, _) => "flock".to_owned(),
+        (false, u64::MAX) => format!("bytes from {} on", lock.start),
+        (false, end) => format!("bytes from {} to before {end}", lock.start),
+    };
+    let mode = match lock.mode() {
+        v1::LockMode::None => "unlocked",
+        v1::LockMode::Shared => "shared",
+        v1::LockMode::Exclusive => "exclusive",
+    };
+    format!("{by}, owner {:x}: {range} {mode}", lock.owner)
 }
 
 fn attr_set(m: &v1::AttrSet) -> String {
@@ -408,6 +433,7 @@ fn content(content: Option<&v1::Content>) -> String {
     let size = figures::bytes(content.size);
     match content.extents.len() {
         0 => format!("{size} inline"),
+        1 if content.patches.is_some() => format!("{size} in a patch"),
         n => format!(
             "{size} in {}",
             figures::count(n as u64, "extent", "extents")

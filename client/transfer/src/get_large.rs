@@ -95,7 +95,7 @@ fn equal(target: &Target, file: &File, content: &v1::Content) -> Result<u64, Ref
         let continues = length <= left
             && match extent.extent.is_some() {
                 true => holds(file, extent, &mut bytes).map_err(refusal)?,
-                false => is_hole(&contents, length)?,
+                false => extent.is_hole() && is_hole(&contents, length)?,
             };
         if !continues {
             break;

@@ -21,12 +21,15 @@
 //! | 12 | the twelfth release | the forms in the list below |
 //!
 //! Format 12 has added:
+//! - `Content.patches` and references to them, `Spliced.keeps_bytes`, `Locked`; `Refusal.state_cause` in slots
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
 pub const FORMAT: u32 = 12;
 /// The first format with users and keys.
 pub const USERS: u32 = 11;
+/// The first format with patches, writes of ranges, and locks of files (FOLD-W6, FOLD-N6).
+pub const PATCHES: u32 = 12;
 /// The first format in which the cluster can refuse changes of files (FOLD-B6).
 pub const SAFE_MODE: u32 = 6;
 /// The first format in which all jobs can be paused.

@@ -6,11 +6,13 @@
 //! - [`refusal`]: the error type of all roles
 //! - [`limits`]: fixed bounds; [`settings`]: settings of a cluster; [`tags`]: say which materializers need a frame
 //! - [`redundancy`]: names of redundancy rules, and the units that they need; [`compression`]: codecs of extents
+//! - [`contents`]: ranges of lists of extents, holes and patches
 //! - [`jobs`]: names of the long work that a cluster does, and the settings that pause it
 //! - [`lsns`]: ranges of the log; [`roles`]: roles of a process
 //! - [`access`]: bounds of the table of users
 pub mod access;
 pub mod compression;
+pub mod contents;
 pub mod crc32c;
 mod drain;
 pub mod format;

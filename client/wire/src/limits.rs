@@ -43,6 +43,14 @@ pub const INLINE_BYTES_MAX: usize = 64 << 10;
 pub const FILE_BYTES_MAX: u64 = 1 << 44;
 /// The length of a hole. It fits its field, and even the largest file has few such holes.
 pub const HOLE_BYTES_MAX: u64 = 1 << 31;
+/// Ranges of one write. The fold writes the entry of the file again for each of them.
+pub const WRITTEN_RANGES_MAX: usize = 64;
+/// Patches of a file, if a write adds bytes to them. All of them are written again with each version of the file.
+pub const PATCHES_MAX: usize = 32;
+/// Locks on one file. They are in one row, which each lock writes again.
+pub const FILE_LOCKS_MAX: usize = 1024;
+/// Locks of one session. The primary removes those of an ended session in a few seconds.
+pub const SESSION_LOCKS_MAX: u64 = 1 << 16;
 /// The name of an extended attribute, in bytes, with its `user.` (as in Linux).
 pub const XATTR_NAME_BYTES_MAX: usize = 255;
 /// Names and values of all extended attributes of an inode, which are stored in its row. Linux has this limit for one

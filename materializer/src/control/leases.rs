@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// FOLD-C1: the minimum time between two ticks of an idle log that has sessions to expire.
 const TICK_EVERY_US: u64 = 1_000_000;
-/// An expired session waits this long for others, so that one record ends them all. Nobody depends on its end.
+/// An expired session waits this long for others, so that one record ends them all, unless it may have locks.
 const TOGETHER_AFTER_US: u64 = 10_000_000;
 /// The maximum number of sessions that one record ends. This limits the fold step that forgets their results.
 const TOGETHER_MAX: usize = 256;
@@ -30,6 +30,8 @@ struct Lease {
     left_us: Option<u64>,
     /// The end of the session is planned. No new requests of the session are accepted.
     is_ending: bool,
+    /// Others may wait for its locks, which end with the session (FOLD-N8).
+    may_have_locks: bool,
 }
 
 /// How sessions end.
@@ -77,6 +79,13 @@ impl Leases {
         open.map(|lease| lease.kept = now).is_some()
     }
 
+    /// Notes that the session has taken a lock, or has tried to.
+    pub(crate) fn note_locks(&mut self, id: u64) {
+        if let Some(lease) = self.open.get_mut(&id) {
+            lease.may_have_locks = true;
+        }
+    }
+
     /// Notes that the client ended the session.
     pub(crate) fn left(&mut self, id: u64, now: Now) {
         if let Some(lease) = self.open.get_mut(&id) {
@@ -107,19 +116,21 @@ impl Leases {
     ) -> Vec<Due> {
         let mut due = Vec::new();
         let (mut over, mut oldest_us, mut wants_tick) = (Vec::new(), now.own_us, false);
+        let mut is_awaited = false;
         let mut idle = self.open.iter();
         while let Some((id, lease)) = idle.find(|(id, lease)| !lease.is_ending && !is_busy(**id)) {
             match lease.over(now, lease_us) {
                 Over::Since(us) => {
                     over.push(*id);
                     oldest_us = oldest_us.min(us);
+                    is_awaited |= lease.may_have_locks;
                 }
                 Over::ByOwnClock => wants_tick = true,
                 Over::No => {}
             }
         }
         let has_waited = now.own_us - oldest_us >= TOGETHER_AFTER_US;
-        if ends == Ends::Alone || has_waited || over.len() >= TOGETHER_MAX {
+        if ends == Ends::Alone || has_waited || is_awaited || over.len() >= TOGETHER_MAX {
             over.truncate(TOGETHER_MAX);
             over.iter().for_each(|id| self.set_ending(*id, true));
             due.extend((!over.is_empty()).then_some(Due::End(over)));
@@ -147,6 +158,7 @@ impl Lease {
             kept,
             left_us: None,
             is_ending: false,
+            may_have_locks: false,
         }
     }
 
@@ -210,6 +222,15 @@ mod tests {
         assert_eq!(look(30_001), [Due::Tick], "one for both");
         assert_eq!(look(31_000), []);
         assert_eq!(look(31_001), [Due::Tick]);
+    }
+
+    #[test]
+    fn a_session_with_locks_does_not_wait_for_others() {
+        let mut leases = Leases::restart([5], now(0, 0));
+        leases.note_locks(5);
+        leases.left(5, now(1, 1));
+        let due = leases.look(now(1, 1), LEASE_US, Ends::Together, |_| false);
+        assert_eq!(due, [Due::End(vec![5])]);
     }
 
     #[test]

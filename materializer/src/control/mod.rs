@@ -85,9 +85,15 @@ impl Control {
     /// FOLD-S1: a new term restarts all leases.
     pub(crate) fn begin(folded: &Snapshot, now: Now) -> Result<Control, ViewError> {
         let open = state::sessions(folded)?;
+        let mut leases = Leases::restart(open.iter().map(|session| session.session), now);
+        for session in &open {
+            if state::locks::count(folded, session.session)? > 0 {
+                leases.note_locks(session.session);
+            }
+        }
         Ok(Control {
             settings: state::settings(folded)?,
-            leases: Leases::restart(open.iter().map(|session| session.session), now),
+            leases,
             ..Control::default()
         })
     }

@@ -101,6 +101,7 @@ pub(super) fn records() -> Vec<(&'static str, Kind)> {
         size: 1200,
         crc32c: 8,
         mtime_ns: Some(-3),
+        keeps_bytes: false,
     };
     let replaced = v1::ContentSet {
         tree: 1,

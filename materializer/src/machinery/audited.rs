@@ -47,6 +47,7 @@ impl Auditor {
             // The record of a copy does not name its source.
             Op::Mutate(mutate) => match &mutate.op {
                 Some(v1::mutate::Op::Copy(copy)) => ("copy", &copy.from),
+                Some(v1::mutate::Op::CopyRange(copy)) => ("copy", &copy.from),
                 _ => return None,
             },
             _ => return None,

@@ -4,7 +4,7 @@
 //! another primary finds the extents that are left.
 use std::sync::Arc;
 
-use dfs_extents::Extents;
+use dfs_extents::{Extents, FilePart};
 use dfs_wire::jobs::{Kind, SAFE_MODE};
 use dfs_wire::{Code, Refusal, v1};
 use futures::TryStreamExt;
@@ -229,7 +229,13 @@ impl Merging {
     async fn merge(&self, extents: &Extents, run: ShortRun) -> Result<(), Refusal> {
         let writer = extents.writer(Some(run.bytes()), run.redundancy);
         let mut writer = writer.compressed(run.codec());
-        let mut parts = extents.read_parts(&run.extents, 0..run.bytes(), None);
+        let short = FilePart {
+            offset: run.offset,
+            extents: &run.extents,
+            patches: &run.patches,
+            capabilities: &[],
+        };
+        let mut parts = extents.read_part(short, run.offset..run.offset + run.bytes(), None);
         while let Some(part) = parts.try_next().await? {
             writer.push_part(part).await?;
         }

@@ -60,6 +60,11 @@ const KINDS: &[&str] = &[
     "hold",
     "make_unnamed",
     "release",
+    "make_held",
+    "write_ranges",
+    "copy_range",
+    "set_lock",
+    "test_lock",
 ];
 const CONSISTENCIES: [&str; 4] = ["linearizable", "at_least", "bounded", "past"];
 
@@ -164,6 +169,7 @@ fn kind_of(asked: &Asked) -> usize {
         Asked::Space(_) | Asked::References(_) => const { place_of(KINDS, "space") },
         Asked::Known(_) => const { place_of(KINDS, "known") },
         Asked::Search(_) => const { place_of(KINDS, "search") },
+        Asked::TestLock(_) => const { place_of(KINDS, "test_lock") },
         Asked::Feed(_) => const { place_of(KINDS, "feed") },
         Asked::PathHistory(_) => const { place_of(KINDS, "path_history") },
         Asked::ForgetHistory(_) => const { place_of(KINDS, "forget_history") },
@@ -185,6 +191,10 @@ fn kind_of(asked: &Asked) -> usize {
             Some(Op::Hold(_)) => const { place_of(KINDS, "hold") },
             Some(Op::MakeUnnamed(_)) => const { place_of(KINDS, "make_unnamed") },
             Some(Op::Release(_)) => const { place_of(KINDS, "release") },
+            Some(Op::MakeHeld(_)) => const { place_of(KINDS, "make_held") },
+            Some(Op::WriteRanges(_)) => const { place_of(KINDS, "write_ranges") },
+            Some(Op::CopyRange(_)) => const { place_of(KINDS, "copy_range") },
+            Some(Op::SetLock(_)) => const { place_of(KINDS, "set_lock") },
             Some(Op::Link(_)) => const { place_of(KINDS, "link") },
             Some(Op::SetSettings(_)) => const { place_of(KINDS, "set_settings") },
             Some(Op::ChangeAccess(_)) => const { place_of(KINDS, "change_access") },

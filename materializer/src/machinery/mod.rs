@@ -17,6 +17,7 @@
 //! - `reads.rs`, `views.rs`, `refold.rs`: reads; `status.rs`: the status, and the values of all metrics
 //! - `feed.rs`: reads the log for the change feed; `feed_stream.rs`: sends its pages in a stream
 //! - `watching.rs`: tells a cache what has changed; `pushed.rs`: what both streams share
+//! - `locks.rs`: tests locks of files, and waits for their end
 //! - `history.rs`: the versions of a path, with the records that made them; `records.rs`: fetches records
 //! - `access.rs`: the table of users for the gate and for clients, new keys and tokens
 //! - `search.rs`: finds files by their extents; `affected.rs`: judges which of them lack copies or shards
@@ -72,6 +73,7 @@ mod ignored_settings;
 mod inventory;
 mod kept_stores;
 mod lanes;
+mod locks;
 mod merging;
 mod metrics;
 mod notes;

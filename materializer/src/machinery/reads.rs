@@ -291,7 +291,10 @@ fn serve_one(hub: &Arc<RoleHub>, seen: &Seen, read: Read) {
         hub.env.spawn("refold", task);
         return;
     }
-    if matches!(read.asked, Asked::Feed(_) | Asked::PathHistory(_)) {
+    if matches!(
+        read.asked,
+        Asked::Feed(_) | Asked::PathHistory(_) | Asked::TestLock(_)
+    ) {
         hub.env.spawn("find", find(hub.clone(), seen.clone(), read));
         return;
     }
@@ -304,7 +307,7 @@ fn serve_one(hub: &Arc<RoleHub>, seen: &Seen, read: Read) {
 }
 
 /// Answers a read that needs records of the log: the change feed, the history of a path, or an entry that was renamed or
-/// removed since the client saw it.
+/// removed since the client saw it. Also answers a test of a lock, which may wait.
 async fn find(hub: Arc<RoleHub>, seen: Seen, read: Read) {
     let wait = read.deadline.saturating_duration_since(hub.env.now());
     let found = async {
@@ -316,6 +319,10 @@ async fn find(hub: Arc<RoleHub>, seen: Seen, read: Read) {
             (user, Asked::PathHistory(request)) => {
                 let page = super::history::page(&hub, &seen, user, request).await;
                 page.map(Body::PathHistory)
+            }
+            (user, Asked::TestLock(request)) => {
+                let tested = super::locks::test(&hub, seen.snapshot.clone(), user, request, wait);
+                tested.await.map(Body::TestedLock)
             }
             (user, Asked::Feed(request)) => {
                 let page = super::feed::answer(&hub, seen.snapshot.clone(), user, request, wait);

@@ -1,5 +1,7 @@
 //! Checks a mutation before it is planned, in the same state as the plan (FOLD-M2). A request that the plan refuses anyway,
 //! for example because its entry is missing, gets that refusal.
+mod by_inode;
+
 use super::bits::{FOUND, Node, READ, SEARCH, WRITE};
 use super::subtree;
 use super::target::{Imposed, Target, is_regular};
@@ -115,6 +117,13 @@ impl<'a> Check<'a> {
             }
             Op::SetAcl(op) => self.set_acl(op),
             Op::Hold(op) => self.hold(op),
+            Op::MakeHeld(op) => {
+                let mode = op.attr.map(|attr| attr.mode);
+                self.put(self.file("create", &op.path)?, v1::CommitMode::Create, mode)
+            }
+            Op::WriteRanges(op) => self.write_ranges(op),
+            Op::CopyRange(op) => self.copy_range(op),
+            Op::SetLock(op) => self.set_lock(op),
             // It releases only what the session of the request holds.
             Op::Release(_) => Ok(Permitted::default()),
             Op::Convert(op) => self.job("convert", &op.path),

@@ -166,6 +166,23 @@ pub(crate) fn stat(at: At<'_>, who: Who<'_>, request: &v1::StatRequest) -> Resul
     Ok(reader.finish(request, entry, readable))
 }
 
+/// A user sees the locks of a file if a grant or a stat shows the file.
+pub(crate) fn check_test_lock(
+    at: At<'_>,
+    who: Who<'_>,
+    request: &v1::TestLockRequest,
+) -> Result<(), Refusal> {
+    if who.granted(request.inode) != 0 {
+        return Ok(());
+    }
+    let request = v1::StatRequest {
+        path: request.path.clone(),
+        inode: request.inode,
+        ..v1::StatRequest::default()
+    };
+    stat(at, who, &request).map(drop)
+}
+
 /// Checks an entry that was found by its inode at another place than the request names. `None`: it was not found.
 pub(crate) fn followed(
     at: At<'_>,

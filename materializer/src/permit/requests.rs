@@ -11,6 +11,7 @@ pub(crate) fn check_role(caller: &Caller, asked: &Asked) -> Result<(), Refusal> 
         Asked::Feed(_) => return Ok(()),
         Asked::Stat(_) | Asked::List(_) | Asked::Mutate(_) | Asked::Plan(_) => return Ok(()),
         Asked::PathHistory(_) => return Ok(()),
+        Asked::TestLock(_) => return Ok(()),
         // The primary checks whose session it is.
         Asked::OpenSession(_) | Asked::KeepSession(_) | Asked::CloseSession(_) => return Ok(()),
         // Every client needs these to read and write.
@@ -56,6 +57,7 @@ pub(crate) fn own_by_default(user: &v1::User, request: &mut v1::Request) {
         Some(Op::MakeSymlink(op)) => &mut op.attr,
         Some(Op::MakeSpecial(op)) => &mut op.attr,
         Some(Op::MakeUnnamed(op)) => &mut op.attr,
+        Some(Op::MakeHeld(op)) => &mut op.attr,
         Some(Op::Copy(op)) => &mut op.attr,
         _ => return,
     };

@@ -152,9 +152,18 @@ fn done_in(slot: v1::SlotUse, outcome: Outcome) -> v1::SlotDone {
 /// Plans a record that changes only the slot (FOLD-S3).
 pub(crate) fn refused(slot: v1::SlotUse, term: u64, actor: &str, refusal: &Refusal) -> Planned {
     let shard = slot.shard;
+    // These causes exist only from format 12 on, so every replica stores them.
+    let is_recorded = matches!(
+        refusal.state_cause(),
+        v1::StateCause::PatchesFull | v1::StateCause::TooManyExtents | v1::StateCause::TooManyLocks
+    );
     let recorded = v1::Refusal {
         found_kind: 0,
-        state_cause: 0,
+        state_cause: if is_recorded {
+            refusal.get().state_cause
+        } else {
+            0
+        },
         ..refusal.get().clone()
     };
     let done = done_in(slot, Outcome::Refusal(recorded));

@@ -1,8 +1,9 @@
 //! Records that the primary appends in the background, one after the other. Each has a limited fold step. They copy
 //! extents of large contents, and release extents of contents that were removed or replaced (FOLD-W4, FOLD-W5). They
-//! count directories of older formats (FOLD-N4), and release files whose session has ended (FOLD-N5).
+//! count directories of older formats (FOLD-N4), and release files and locks whose session has ended (FOLD-N5, FOLD-N8).
 use super::draft::{buckets, planned, record, term_guard};
 use super::{Context, Planned};
+use crate::state::keys::letter;
 use crate::state::values::{ChunkValue, EntryValue, Pass};
 use crate::state::{content, copying, counting, held, keys, rows};
 use crate::view::{Keyspace, Read, ViewError};
@@ -30,6 +31,8 @@ pub enum Leftover {
     Directories,
     /// Releases the files that this session held.
     Holder { session: u64 },
+    /// Removes the locks that this session had.
+    Locker { session: u64 },
 }
 
 /// Finds the next background work. Returns `None` if there is none.
@@ -37,8 +40,11 @@ pub fn leftover(folded: &dyn Read) -> Result<Option<Leftover>, ViewError> {
     if let Some((tree, content_id)) = content::next_remains(folded)? {
         return Ok(Some(Leftover::Content { tree, content_id }));
     }
-    if let Some(session) = held::gone_holder(folded)? {
+    if let Some(session) = held::gone_holder(folded, letter::HELD)? {
         return Ok(Some(Leftover::Holder { session }));
+    }
+    if let Some(session) = held::gone_holder(folded, letter::LOCKER)? {
+        return Ok(Some(Leftover::Locker { session }));
     }
     let counting = counting(folded)?.filter(|it| it.pass() != Pass::Done);
     Ok(counting.map(|_| Leftover::Directories))
@@ -56,6 +62,7 @@ pub fn do_leftover(folded: &dyn Read, context: &Context<'_>) -> Result<Option<Pl
             })]
         }
         Some(Leftover::Holder { session }) => let_go(folded, session, &mut tags)?,
+        Some(Leftover::Locker { session }) => end_locks(folded, session)?,
         Some(Leftover::Content { tree, content_id }) => {
             let (kind, rows) = of_content(folded, tree, content_id)?;
             tags.extend(buckets(rows.iter().flat_map(|row| &row.extents)));
@@ -85,13 +92,30 @@ fn of_content(
     Ok((Kind::ContentCopied(copied), rows.collect()))
 }
 
+fn end_locks(folded: &dyn Read, session: u64) -> Result<Vec<Kind>, ViewError> {
+    let lock = Some(v1::FileLock {
+        session,
+        ..v1::FileLock::default()
+    });
+    let files = held::held_by(folded, letter::LOCKER, session, LET_GO_AT_ONCE)?;
+    let ended = files.into_iter().map(|(tree, inode)| {
+        Kind::Locked(v1::Locked {
+            tree,
+            inode,
+            lock,
+            ends_all: true,
+        })
+    });
+    Ok(ended.collect())
+}
+
 fn let_go(
     folded: &dyn Read,
     session: u64,
     tags: &mut BTreeSet<Tag>,
 ) -> Result<Vec<Kind>, ViewError> {
     let mut kinds = Vec::new();
-    for (tree, inode) in held::held_by(folded, session, LET_GO_AT_ONCE)? {
+    for (tree, inode) in held::held_by(folded, letter::HELD, session, LET_GO_AT_ONCE)? {
         let key = keys::own(tree, inode);
         if let Some(row) = rows::current::<EntryValue>(folded, Keyspace::Head, &key)? {
             let content = match content::is_released_later(folded, &row.value)? {

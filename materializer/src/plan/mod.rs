@@ -15,9 +15,13 @@ mod compressed_tests;
 #[cfg(test)]
 mod held_tests;
 #[cfg(test)]
+mod locks_tests;
+#[cfg(test)]
 mod merge_tests;
 #[cfg(test)]
 mod posix_tests;
+#[cfg(test)]
+mod ranges_tests;
 #[cfg(test)]
 mod settings_tests;
 #[cfg(test)]

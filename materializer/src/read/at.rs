@@ -115,7 +115,10 @@ impl<'a> At<'a> {
             false => {
                 let wanted = content::Wanted {
                     offset: asked.offset,
-                    extents: PART_EXTENTS as usize,
+                    extents: match asked.extents {
+                        0 => PART_EXTENTS as usize,
+                        extents => extents.min(PART_EXTENTS) as usize,
+                    },
                 };
                 content::part(self.snapshot, tree, entry, lsn, wanted)?
             }

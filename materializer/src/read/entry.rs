@@ -5,7 +5,7 @@ use crate::state::rows::{Row, Versioned};
 use crate::state::values::{DirectoryValue, EntryValue};
 use crate::view::ViewError;
 use bytes::Bytes;
-use dfs_wire::v1;
+use dfs_wire::{Code, Refusal, v1};
 
 /// How much of a file's content the answer contains.
 #[derive(Clone, Copy, PartialEq)]
@@ -99,6 +99,25 @@ pub(crate) fn entry(
 pub(crate) fn for_client(entry: &mut v1::Entry, codecs: u32) {
     let extents = entry.content.iter_mut().flat_map(|it| &mut it.extents);
     extents.for_each(|extent| *extent = extent.for_client(codecs));
+}
+
+/// Returns whether the client of a stat may get references to patches. No client reads the bytes of a last part.
+pub(crate) fn accepts_patches(request: &v1::StatRequest) -> bool {
+    request.reads_patches || request.part.is_some_and(|part| part.last)
+}
+
+/// Refuses an entry whose patches an older client would read as zeros (FOLD-W6).
+pub(crate) fn check_without_patches(at: At<'_>, entry: &v1::Entry) -> Result<(), Refusal> {
+    let patched = entry.content.as_ref().filter(|it| it.patches.is_some());
+    if !patched.is_some_and(|it| it.extents.iter().any(v1::ExtentRef::is_patch)) {
+        return Ok(());
+    }
+    let what = format!("read `{}`", String::from_utf8_lossy(&entry.name));
+    let why = "some of its bytes are stored in its entry beside its extents, and this client is too old to read them";
+    let advice = "Use a newer client. For the present version of the file, `dfsctl block merge` moves these bytes to extents";
+    Err(Refusal::new(Code::Invalid, what, why)
+        .advice(advice)
+        .at(at.lsn))
 }
 
 /// Adds a directory's mtime, number of entries and newest version, which are stored in its own row (FOLD-X8).

@@ -281,7 +281,7 @@ fn differs(before: &EntryValue, after: &EntryValue) -> bool {
 fn writes(record: Option<&v1::Record>, inode: u64) -> bool {
     let mut mutations = record.into_iter().flat_map(|record| &record.mutations);
     mutations.any(|mutation| match &mutation.kind {
-        Some(Kind::Spliced(spliced)) => spliced.inode == inode,
+        Some(Kind::Spliced(spliced)) => spliced.inode == inode && !spliced.keeps_bytes,
         Some(Kind::ContentSet(set)) => set.inode == inode,
         _ => false,
     })

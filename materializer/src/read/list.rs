@@ -1,6 +1,6 @@
 //! Lists a page of a directory.
 use super::At;
-use super::entry::{Wanted, entry, extents, for_client};
+use super::entry::{Wanted, check_without_patches, entry, extents, for_client};
 use super::stat::check_whole;
 use crate::state::keys;
 use crate::state::rows::{self, Row};
@@ -80,22 +80,15 @@ fn page(
     };
     let (from, to) = keys::names_from(tree, inode, &after);
     for item in at.scan(&from, &to) {
-        let (
-            key,
-            Row {
-                lsn,
-                log_time_us,
-                value,
-            },
-        ) = item.map_err(store_failed)?;
+        let (key, row) = item.map_err(store_failed)?;
         if listing.entries.len() >= limit as usize || content_bytes >= CONTENT_BYTES_MAX {
             listing.more = true;
             break;
         }
         let row = Row {
-            lsn,
-            log_time_us,
-            value: rows::value_of::<EntryValue>(value).map_err(store_failed)?,
+            lsn: row.lsn,
+            log_time_us: row.log_time_us,
+            value: rows::value_of::<EntryValue>(row.value).map_err(store_failed)?,
         };
         let row = at.whole(tree, row).map_err(store_failed)?;
         let name = Bytes::copy_from_slice(keys::name_of(&key));
@@ -114,6 +107,9 @@ fn page(
             check_whole(&row.value, Operation { verb: "read", path }, at)?;
         }
         let mut entry = entry(at, tree, inode, name, row, wanted).map_err(store_failed)?;
+        if !request.reads_patches && !request.without_inline {
+            check_without_patches(at, &entry)?;
+        }
         for_client(&mut entry, request.codecs);
         entry.crc32c = if is_shown { entry.crc32c } else { 0 };
         let content = entry.content.as_ref();

@@ -207,6 +207,7 @@ impl Search<'_> {
             let asked = v1::ContentPart {
                 offset,
                 last: false,
+                extents: 0,
             };
             let part = self.at.content_part(self.tree, &row.value, &asked)?;
             self.work += SEEK_WORK;

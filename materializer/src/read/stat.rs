@@ -1,6 +1,6 @@
 //! Reads one entry.
 use super::At;
-use super::entry::{Wanted, entry, extents, for_client};
+use super::entry::{Wanted, accepts_patches, check_without_patches, entry, extents, for_client};
 use crate::state;
 use crate::state::rows::Row;
 use crate::state::values::EntryValue;
@@ -37,6 +37,9 @@ pub(crate) fn stat_located(
         check_whole(&row.value, Operation { verb: "read", path }, at)?;
     }
     let mut entry = of_row(at, located, row, wanted, request.with_xattrs)?;
+    if !accepts_patches(request) {
+        check_without_patches(at, &entry)?;
+    }
     for_client(&mut entry, request.codecs);
     if request.with_policy && entry.kind() == v1::Kind::Directory {
         add_policies(at, path.tree, &mut entry)?;

@@ -5,7 +5,7 @@
 //! moved the entry, and this record contains the other place. So this causes no cost until it is needed, and requires
 //! no additional row.
 use super::At;
-use super::entry::{Wanted, entry, for_client};
+use super::entry::{Wanted, accepts_patches, check_without_patches, entry, for_client};
 use super::stat::check_whole;
 use crate::state::keys;
 use crate::state::rows::{Row, Versioned};
@@ -118,6 +118,9 @@ impl Trail {
         }
         let found = entry(at, tree, self.parent, self.name.clone(), row, wanted);
         let mut found = found.map_err(store_failed)?;
+        if !accepts_patches(&self.request) {
+            check_without_patches(at, &found)?;
+        }
         for_client(&mut found, self.request.codecs);
         if self.request.with_xattrs {
             found.xattrs = xattrs;

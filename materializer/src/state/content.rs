@@ -7,6 +7,7 @@ use super::values::{ChunkValue, EntryValue};
 use crate::state;
 use crate::view::{Keyspace, Read, ViewError};
 use bytes::Bytes;
+use dfs_wire::contents::divide;
 use dfs_wire::v1;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -291,6 +292,38 @@ pub(crate) fn stretch(
     Ok(stretch)
 }
 
+/// Counts the extents of the chunk rows that begin within a range, after its first byte. Stops when there are more than
+/// `most`.
+pub(crate) fn count_within(
+    read: &dyn Read,
+    tree: u64,
+    entry: &EntryValue,
+    range: &Range<u64>,
+    most: usize,
+) -> Result<usize, ViewError> {
+    let (from, to) = (range.start + 1, range.end.min(bytes_in_rows(entry)));
+    if from >= to {
+        return Ok(0);
+    }
+    let chunk = |offset| keys::chunk(tree, entry.content_key(), offset);
+    let mut extents = 0;
+    for row in scan_at::now(read, &chunk(from), &chunk(to)) {
+        extents += rows::value_of::<ChunkValue>(row?.1.value)?.extents.len();
+        if extents > most {
+            break;
+        }
+    }
+    Ok(extents)
+}
+
+/// Returns the patches of a file (FOLD-W6).
+pub(crate) fn patches(entry: &EntryValue) -> &[v1::Patch] {
+    match &entry.content {
+        Some(content) => content.patches(),
+        None => &[],
+    }
+}
+
 /// Returns the total length of the extents.
 pub(crate) fn length(extents: &[v1::ExtentRef]) -> u64 {
     extents.iter().map(|extent| u64::from(extent.length)).sum()
@@ -308,34 +341,6 @@ pub(crate) fn replace(
     whole.extend_from_slice(put);
     whole.extend(after);
     whole
-}
-
-/// Divides extents at a byte. If an extent has bytes on both sides, both results refer to it.
-pub(crate) fn divide(
-    extents: &[v1::ExtentRef],
-    at: u64,
-) -> (Vec<v1::ExtentRef>, Vec<v1::ExtentRef>) {
-    let (mut before, mut after) = (Vec::with_capacity(extents.len()), Vec::new());
-    let mut left = at;
-    for extent in extents {
-        let kept = u64::from(extent.length).min(left) as u32;
-        left -= u64::from(kept);
-        if kept > 0 {
-            before.push(v1::ExtentRef {
-                length: kept,
-                ..*extent
-            });
-        }
-        if kept < extent.length {
-            let is_hole = extent.extent.is_none();
-            after.push(v1::ExtentRef {
-                skip: if is_hole { 0 } else { extent.skip + kept },
-                length: extent.length - kept,
-                ..*extent
-            });
-        }
-    }
-    (before, after)
 }
 
 /// Replaces `length` bytes from `offset` on. Bytes that do not exist are ignored.

@@ -18,28 +18,30 @@ pub(crate) fn holders(read: &dyn Read, tree: u64, inode: u64) -> Result<u64, Vie
     Ok(holders.map_or(0, |holders| holders.sessions))
 }
 
-/// Returns a session that is no longer open but still holds inodes. This reads one row for each session.
-pub(crate) fn gone_holder(read: &dyn Read) -> Result<Option<u64>, ViewError> {
-    let (mut from, to) = keys::all(letter::HELD);
+/// Returns a session that is no longer open but still holds or locks inodes. `kind` is the letter of such rows. This reads
+/// one row for each session.
+pub(crate) fn gone_holder(read: &dyn Read, kind: u8) -> Result<Option<u64>, ViewError> {
+    let (mut from, to) = keys::all(kind);
     while let Some(row) = read.scan(Keyspace::Control, &from, &to).next() {
         let (key, _) = row?;
         let holder = keys::last_number(&key[..9]);
         if session(read, holder)?.is_none() {
             return Ok(Some(holder));
         }
-        from = keys::control(letter::HELD, &[holder + 1]);
+        from = keys::control(kind, &[holder + 1]);
     }
     Ok(None)
 }
 
-/// Returns the tree and the inode of the first one that a session holds.
+/// Returns the trees and the inodes of the first ones that a session holds or locks.
 pub(crate) fn held_by(
     read: &dyn Read,
+    kind: u8,
     session: u64,
     most: usize,
 ) -> Result<Vec<(u64, u64)>, ViewError> {
-    let from = keys::control(letter::HELD, &[session]);
-    let to = keys::control(letter::HELD, &[session + 1]);
+    let from = keys::control(kind, &[session]);
+    let to = keys::control(kind, &[session + 1]);
     let held = read.scan(Keyspace::Control, &from, &to).take(most);
     let held = held.map(|row| {
         let (key, _) = row?;

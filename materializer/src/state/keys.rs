@@ -39,6 +39,8 @@ pub(crate) mod letter {
     pub(crate) const PLACE: u8 = b'k';
     pub(crate) const PLACE_HISTORY: u8 = b'K';
     pub(crate) const TIME_OF: u8 = b'L';
+    pub(crate) const LOCKS: u8 = b'm';
+    pub(crate) const LOCKER: u8 = b'M';
     pub(crate) const NONCE: u8 = b'n';
     pub(crate) const ORDER: u8 = b'o';
     pub(crate) const REPLICA: u8 = b'r';

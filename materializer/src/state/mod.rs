@@ -18,6 +18,7 @@ pub(crate) mod extent_groups;
 pub(crate) mod held;
 pub(crate) mod keys;
 pub(crate) mod linked;
+pub(crate) mod locks;
 pub(crate) mod rows;
 pub(crate) mod scan_at;
 pub(crate) mod values;

@@ -14,7 +14,7 @@ const SHORT_BYTES: u32 = EXTENT_BYTES_MAX as u32 / 2;
 /// With the other extents of their first and last chunk row, these are fewer than one record releases (FOLD-W4).
 const EXTENTS_PER_RUN: usize = content::EXTENTS_PER_RECORD / 2;
 
-/// Two or more extents that follow each other in a file.
+/// Two or more extents that follow each other in a file, or a single patch.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ShortRun {
     /// The directory and the name of the file.
@@ -22,6 +22,8 @@ pub(crate) struct ShortRun {
     pub(crate) offset: u64,
     /// The extents, with their current groups.
     pub(crate) extents: Vec<v1::ExtentRef>,
+    /// The patches of the file. Some of the extents may stand for them.
+    pub(crate) patches: Vec<v1::Patch>,
     /// All of them have this redundancy.
     pub(crate) redundancy: Option<v1::Redundancy>,
 }
@@ -68,23 +70,27 @@ struct Finder<'a> {
 
 impl Finder<'_> {
     fn add(&mut self, file: &Below, mut part: Part) -> Result<(), ViewError> {
-        if !part
-            .extents
-            .windows(2)
-            .any(|pair| pair.iter().all(is_short))
-        {
+        let patches = content::patches(&file.value);
+        let mut pairs = part.extents.windows(2);
+        if patches.is_empty() && !pairs.any(|pair| pair.iter().all(is_short)) {
             return Ok(());
         }
         extent_groups::add(self.read, &mut part.extents)?;
         let (mut run, mut offset) = (None::<ShortRun>, part.offset);
+        // A patch gets the redundancy of the stored extent before it, or else of the first one.
+        let first = part.extents.iter().find(|extent| extent.extent.is_some());
+        let mut group = first.map_or(0, |first| first.group);
         for extent in part.extents {
             let (begins, length) = (offset, u64::from(extent.length));
             offset += length;
+            if extent.extent.is_some() {
+                group = extent.group;
+            }
             if !self.may_merge(&extent)? {
                 self.end(run.take());
                 continue;
             }
-            let redundancy = self.redundancy(extent.group)?;
+            let redundancy = self.redundancy(group)?;
             self.end(run.take_if(|run| {
                 run.redundancy != redundancy
                     || run.extents.len() == EXTENTS_PER_RUN
@@ -98,6 +104,7 @@ impl Finder<'_> {
                 },
                 offset: begins,
                 extents: Vec::new(),
+                patches: patches.to_vec(),
                 redundancy,
             });
             run.extents.push(extent);
@@ -107,14 +114,17 @@ impl Finder<'_> {
     }
 
     fn end(&mut self, run: Option<ShortRun>) {
-        self.runs.extend(run.filter(|run| run.extents.len() > 1));
+        let gains = |run: &ShortRun| {
+            run.extents.len() > 1 || run.extents.iter().any(v1::ExtentRef::is_patch)
+        };
+        self.runs.extend(run.filter(gains));
     }
 
     /// An extent that another file needs would stay, so its bytes would then be stored twice.
     fn may_merge(&self, extent: &v1::ExtentRef) -> Result<bool, ViewError> {
         match extent.extent {
             Some(id) if is_short(extent) => Ok(!is_shared(self.read, (id.session, id.counter))?),
-            _ => Ok(false),
+            _ => Ok(extent.is_patch()),
         }
     }
 

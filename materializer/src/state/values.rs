@@ -272,6 +272,20 @@ pub(crate) struct HoldersValue {
     pub(crate) sessions: u64,
 }
 
+/// The locks on a file, in the order of their first bytes (FOLD-N6).
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct LocksValue {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) locks: Vec<v1::FileLock>,
+}
+
+/// The number of locks that a session has.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct LockCountValue {
+    #[prost(uint64, tag = "1")]
+    pub(crate) locks: u64,
+}
+
 /// The digest that a replica reported.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct DigestValue {

@@ -71,6 +71,16 @@ impl Doing<'_> {
         Ok(())
     }
 
+    pub(super) fn make_held(&mut self, op: &v1::MakeHeld) -> Result<(), Code> {
+        let names = self.tree.resolve(&path(&op.path))?;
+        if self.tree.node(&names).is_some() {
+            return Err(Code::Exists);
+        }
+        self.put(names, op.attr, v1::Content::default())?;
+        let path = op.path.clone();
+        self.hold(&v1::Hold { path })
+    }
+
     pub(super) fn hold(&mut self, op: &v1::Hold) -> Result<(), Code> {
         let names = self.tree.resolve(&path(&op.path))?;
         let node = self.tree.node_mut(&names).ok_or(Code::NotFound)?;

@@ -23,6 +23,7 @@ mod held;
 mod holds;
 mod inode;
 mod linked;
+mod locked;
 mod made;
 mod moved;
 mod parent_touched;
@@ -95,6 +96,7 @@ fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError>
         Kind::DirectoriesCounted(m) => directories_counted::apply(stage, *m),
         Kind::Held(m) => held::held(stage, *m),
         Kind::LetGo(m) => held::let_go(stage, *m),
+        Kind::Locked(m) => locked::apply(stage, m),
         Kind::Linked(m) => linked::apply(stage, m),
         Kind::ContentSet(m) => content_set::apply(stage, m),
         Kind::Spliced(m) => spliced::apply(stage, m),
@@ -139,6 +141,7 @@ pub(crate) fn is_control(kind: &Kind) -> bool {
         | Kind::DirectoriesCounted(_)
         | Kind::Held(_)
         | Kind::LetGo(_)
+        | Kind::Locked(_)
         | Kind::Linked(_)
         | Kind::ContentSet(_)
         | Kind::Spliced(_)

@@ -8,6 +8,7 @@ use crate::state::content::{self, EXTENTS_PER_ROW, Stretch, is_in_extents};
 use crate::state::rows::Versioned;
 use crate::state::values::EntryValue;
 use crate::view::ViewError;
+use dfs_wire::contents::replace_patches;
 use dfs_wire::v1;
 
 pub(crate) fn apply(stage: &mut Stage<'_>, spliced: &v1::Spliced) -> Result<(), ViewError> {
@@ -28,6 +29,9 @@ pub(crate) fn apply(stage: &mut Stage<'_>, spliced: &v1::Spliced) -> Result<(), 
             let before = content::stretch(&read, spliced.tree, &entry, offset, offset + length)?;
             let begins = offset - before.offset;
             let mut after = content::replace(&before.extents, begins, length, &put.extents);
+            if put.patches.is_some() {
+                join_patches(&mut after);
+            }
             extent_groups::note(stage, &mut after)?;
             Some(Changed::of(&mut entry, before, after))
         }
@@ -39,6 +43,8 @@ pub(crate) fn apply(stage: &mut Stage<'_>, spliced: &v1::Spliced) -> Result<(), 
     let content = entry.content.get_or_insert_default();
     (content.size, content.crc32c) = (spliced.size, spliced.crc32c);
     content.inline = content::replace_bytes(&content.inline, offset, length, &put.inline);
+    let patches = replace_patches(content.patches(), offset..offset + length, put.patches());
+    content.set_patches(patches);
     stage.put_row(Versioned::Namespace, &key, Some(&entry))?;
     let Some(changed) = changed else {
         return Ok(());
@@ -54,8 +60,19 @@ pub(crate) fn apply(stage: &mut Stage<'_>, spliced: &v1::Spliced) -> Result<(), 
     file_content::replace_rows(stage, of, &before.rows, before.offset, in_rows)
 }
 
+/// Joins neighbouring references to patches, so that many small appends need only one (FOLD-W6).
+fn join_patches(extents: &mut Vec<v1::ExtentRef>) {
+    extents.dedup_by(|next, last| {
+        let is_joined = last.is_patch() && next.is_patch();
+        if is_joined {
+            last.length = last.length.saturating_add(next.length);
+        }
+        is_joined
+    });
+}
+
 /// Returns whether the change is possible. The planner has ensured two things: the number of bytes changes only at
-/// the end of a file, and a file never has some bytes in the entry and others in extents.
+/// the end of a file, and a file never has inline bytes beside extents.
 fn fits(entry: &EntryValue, spliced: &v1::Spliced, put: &v1::Content) -> bool {
     let size = entry.content.as_ref().map_or(0, |content| content.size);
     let Some(rest) = size

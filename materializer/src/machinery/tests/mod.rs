@@ -440,6 +440,7 @@ fn commit(path: &str, bytes: &'static [u8], mode: v1::CommitMode) -> v1::mutate:
         crc32c: dfs_wire::frame::crc32c(bytes),
         inline: bytes.into(),
         extents: vec![],
+        patches: None,
     };
     v1::mutate::Op::Commit(v1::Commit {
         path: Some(at(path)),

@@ -150,6 +150,7 @@ pub(super) fn append(path: &str, bytes: &'static [u8]) -> v1::mutate::Op {
         crc32c: dfs_wire::frame::crc32c(bytes),
         inline: bytes.into(),
         extents: vec![],
+        patches: None,
     };
     v1::mutate::Op::Append(v1::Append {
         path: Some(at(path)),

@@ -81,6 +81,10 @@ pub(super) fn judged(op: &Op) -> (&'static str, &Option<v1::Path>) {
         Op::Copy(op) => ("copy to", &op.to),
         Op::Exchange(op) => ("exchange", &op.first),
         Op::Hold(op) => ("hold", &op.path),
+        Op::MakeHeld(op) => ("create", &op.path),
+        Op::WriteRanges(op) => ("write into", &op.path),
+        Op::CopyRange(op) => ("copy into", &op.to),
+        Op::SetLock(op) => ("lock", &op.path),
         Op::MakeUnnamed(op) => ("make a file in", &op.path),
         // The operation names an inode, which has no version of its own.
         Op::Release(_) => ("release", &None),

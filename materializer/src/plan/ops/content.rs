@@ -45,6 +45,11 @@ pub(crate) fn take(
     content: &v1::Content,
     draft: &mut RecordDraft,
 ) -> Result<(), Unplanned> {
+    if content.patches.is_some() {
+        let why = "its content has patches, which only the primary makes";
+        let advice = "Copy the file that has this content instead";
+        return Err(operation.refuse(Code::Invalid, why).advice(advice).into());
+    }
     if content.extents.is_empty() {
         check_inline(operation, content)?;
         return Ok(check_guess(plan, operation, content)?);

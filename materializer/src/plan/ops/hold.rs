@@ -1,6 +1,6 @@
 //! A session holds files, as processes hold open files. A held file continues to exist after its last name is removed
 //! (FOLD-N5).
-use super::{FILE_MODE, Plan, kind_in_words, path_of};
+use super::{FILE_MODE, Plan, commit, kind_in_words, path_of};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::values::EntryValue;
@@ -39,8 +39,28 @@ fn held(plan: &Plan<'_>, tree: u64, inode: u64) -> Kind {
 }
 
 /// Returns the session, or 0 if the client only asks what the result would be.
-fn session(plan: &Plan<'_>) -> u64 {
+pub(super) fn session(plan: &Plan<'_>) -> u64 {
     plan.context.slot.map_or(0, |slot| slot.session)
+}
+
+/// Makes an empty file and holds it, as `open` does with O_CREAT and O_EXCL.
+pub(crate) fn make_held(plan: &mut Plan<'_>, op: &v1::MakeHeld) -> Result<Planned, Unplanned> {
+    let path = path_of(&op.path);
+    let operation = Operation {
+        verb: "create",
+        path: &path,
+    };
+    plan.check_posix(operation)?;
+    let located = plan.locate(operation)?;
+    if let Some(entry) = &located.entry {
+        let why = format!("it already exists, and is {}", kind_in_words(&entry.value));
+        return Err(operation.refuse(Code::Exists, why).into());
+    }
+    let (mut draft, empty) = (RecordDraft::default(), v1::Content::default());
+    commit::put(plan, operation, &located, &mut draft, op.attr, empty.into())?;
+    let inode = draft.done.inode;
+    draft.push(held(plan, path.tree, inode));
+    plan.finish(operation, draft)
 }
 
 /// Makes a file without a name, as `open` does with O_TMPFILE.

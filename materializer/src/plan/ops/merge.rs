@@ -6,6 +6,7 @@ use crate::plan::draft::RecordDraft;
 use crate::plan::{Context, Ids, Planned, Planning, Unplanned};
 use crate::state::walk::{self, Operation};
 use crate::state::{self, ShortRun, extent_groups};
+use dfs_wire::contents::patches_in;
 use dfs_wire::format::MERGES;
 use dfs_wire::{Code, v1};
 
@@ -64,7 +65,9 @@ pub(crate) fn replace_extents(
         false => Vec::new(),
     };
     extent_groups::add(&seen, &mut present)?;
-    if present != run.extents {
+    let has_same_patches = patches_in(state::content::patches(&entry), range.clone())
+        == patches_in(&run.patches, range.clone());
+    if present != run.extents || !has_same_patches {
         let why = "its extents have changed or moved";
         return Err(operation.refuse(Code::Conflict, why).into());
     }

@@ -7,6 +7,7 @@ mod condition;
 mod content;
 mod convert;
 mod copy;
+mod copy_range;
 mod exchange;
 mod hold;
 mod link;
@@ -15,16 +16,19 @@ mod make_special;
 mod make_symlink;
 pub(super) mod merge;
 mod place;
+mod ranges;
 mod remove;
 mod rename;
 pub(crate) mod safe_mode;
 mod set_acl;
 mod set_attr;
+mod set_lock;
 mod set_settings;
 mod set_times;
 mod set_xattr;
 mod splice;
 mod truncate;
+mod write_ranges;
 
 use self::content::Given;
 use super::acl::{self, Acls};
@@ -83,6 +87,10 @@ pub(crate) fn plan(
         Some(Op::Hold(op)) => hold::hold(plan, op),
         Some(Op::MakeUnnamed(op)) => hold::make_unnamed(plan, op),
         Some(Op::Release(op)) => hold::release(plan, op),
+        Some(Op::MakeHeld(op)) => hold::make_held(plan, op),
+        Some(Op::WriteRanges(op)) => write_ranges::plan(plan, op),
+        Some(Op::CopyRange(op)) => copy_range::plan(plan, op),
+        Some(Op::SetLock(op)) => set_lock::plan(plan, op),
         Some(Op::Link(op)) => link::plan(plan, op),
         Some(Op::SetSettings(op)) => set_settings::plan(plan, op),
         Some(Op::ChangeAccess(op)) => change_access::plan(plan, op),

@@ -10,12 +10,12 @@ const ADVICE: &str =
 
 /// Refuses the operation if safe mode is on.
 pub(crate) fn check(settings: &v1::Settings, op: &Op) -> Result<(), Refusal> {
-    // Readers hold files that they have open, settings end the mode, and jobs and users are no files.
+    // Readers hold and lock files that they have open, settings end the mode, and jobs and users are no files.
     let is_allowed = matches!(
         op,
         Op::SetSettings(_) | Op::Hold(_) | Op::Release(_) | Op::CancelJob(_) | Op::ChangeAccess(_)
     );
-    if !settings.safe_mode || is_allowed {
+    if !settings.safe_mode || is_allowed || matches!(op, Op::SetLock(_)) {
         return Ok(());
     }
     let (verb, path) = condition::judged(op);

@@ -1,18 +1,18 @@
 //! Replaces bytes of a file. An append, a truncate and a write in the middle of a file are all splices (FOLD-W1).
 use super::content::Given;
-use super::{Plan, content, file, path_of, place};
+use super::{Plan, content, file, path_of, place, ranges};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::content::{
-    EXTENTS_PER_RECORD, RELEASED_AT_ONCE, SPLICED, Stretch, divide, is_in_extents, replace,
+    EXTENTS_PER_RECORD, RELEASED_AT_ONCE, SPLICED, Stretch, is_in_extents, patches, replace,
     replace_bytes,
 };
 use crate::state::copying;
 use crate::state::extent_groups::without_group;
 use crate::state::values::EntryValue;
 use crate::state::walk::{Located, Operation};
-use bytes::Bytes;
-use dfs_wire::crc32c::{combine, crc32c, of_zeros};
+use dfs_wire::contents::{self, checksum_of, replace_patches};
+use dfs_wire::crc32c::{combine, crc32c};
 use dfs_wire::limits::EXTENT_BYTES_MAX;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
@@ -20,7 +20,7 @@ use std::ops::Range;
 
 /// The maximum number of extents in a file. The extents of the longest file then have 4 MiB each. Tests use a smaller
 /// number, which they can reach.
-const EXTENTS_PER_FILE: usize = if cfg!(test) { 1 << 17 } else { 1 << 22 };
+pub(super) const EXTENTS_PER_FILE: usize = if cfg!(test) { 1 << 17 } else { 1 << 22 };
 
 /// The change replaces the bytes [offset, offset + length) of a file.
 pub(crate) struct Change {
@@ -86,7 +86,10 @@ fn check_extents_are(
             .iter()
             .any(|it| without_group(it) == named)
     };
-    if touched.len() == op.if_extents.len() && touched.iter().zip(&op.if_extents).all(is_named) {
+    let is_same =
+        touched.len() == op.if_extents.len() && touched.iter().zip(&op.if_extents).all(is_named);
+    // A reference does not say which bytes its patch has, and older clients take it for a hole.
+    if is_same && !touched.iter().any(v1::ExtentRef::is_patch) {
         return Ok(());
     }
     let why = "the extents of the replaced range have changed";
@@ -101,8 +104,8 @@ pub(super) fn extents_in(
     range: &Range<u64>,
 ) -> Result<Vec<v1::ExtentRef>, Unplanned> {
     let touched = plan.planning.stretch(tree, entry, range.start, range.end)?;
-    let (_, rest) = divide(&touched.extents, range.start - touched.offset);
-    Ok(divide(&rest, range.end - range.start).0)
+    let within = range.start - touched.offset..range.end - touched.offset;
+    Ok(contents::extents_in(&touched.extents, within))
 }
 
 /// Replaces a range of a file by the content that a client sent.
@@ -184,6 +187,7 @@ pub(crate) fn push(
         content: Some(content),
         crc32c,
         mtime_ns: Some(plan.context.now_ns),
+        keeps_bytes: false,
     }));
     Ok(())
 }
@@ -217,12 +221,13 @@ fn set_rest(
     let begins = change.offset - replaced.offset;
     let rest = replace(&replaced.extents, begins, change.length, &put.extents);
     extents.extend(rest);
-    let content = v1::Content {
+    let mut content = v1::Content {
         size: size_of(entry) - change.length + put.size,
         crc32c: change.crc32c,
-        inline: Bytes::new(),
         extents,
+        ..v1::Content::default()
     };
+    content.set_patches(contents::patches_in(patches(entry), 0..change.offset));
     let given = Given {
         content,
         source: (!is_listed).then_some(before),
@@ -257,6 +262,7 @@ fn set_whole(
         crc32c,
         inline: replace_bytes(&before.inline, offset, length, &put.inline),
         extents: replace(&before.extents, offset, length, &put.extents),
+        patches: None,
     };
     plan.set_content(draft, at, entry, whole.into())?;
     plan.set_attr(draft, at, entry.inode, None, plan.context.now_ns);
@@ -314,15 +320,9 @@ pub(super) fn crc32c_exchanged(
     given: &v1::Content,
 ) -> u32 {
     let whole = entry.content.as_ref().map_or(0, |content| content.crc32c);
-    let mut before = 0;
-    for extent in replaced {
-        let crc32c = match extent.extent {
-            None => of_zeros(extent.length.into()),
-            Some(_) if extent.length == extent.content_length() => extent.content_crc32c(),
-            Some(_) => return 0,
-        };
-        before = combine(before, crc32c, extent.length.into());
-    }
+    let Some(before) = checksum_of(replaced, range.start, patches(entry)) else {
+        return 0;
+    };
     if whole == 0 || given.crc32c == 0 {
         return 0;
     }
@@ -345,6 +345,8 @@ fn check_middle(
     if end == size_of(entry) {
         return Ok(());
     }
+    let left = replace_patches(patches(entry), change.offset..end, &[]);
+    ranges::check_patches(plan, operation, patches(entry), &left)?;
     let touched = plan.planning.stretch(at.tree, entry, change.offset, end)?;
     let extents = touched.extents_in_rows();
     if extents > EXTENTS_PER_RECORD {

@@ -6,9 +6,7 @@ use crate::plan::{Planned, Unplanned};
 use crate::state::content::is_in_extents;
 use crate::state::values::EntryValue;
 use crate::state::walk::Operation;
-use bytes::Bytes;
-use dfs_wire::crc32c::{combine, crc32c, of_zeros};
-use dfs_wire::limits::HOLE_BYTES_MAX;
+use dfs_wire::crc32c::{combine, of_zeros};
 use dfs_wire::{Code, Refusal, v1};
 
 pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Truncate) -> Result<Planned, Unplanned> {
@@ -65,13 +63,7 @@ fn longer(
     let before = entry.content.clone().unwrap_or_default();
     let added = size - before.size;
     if !is_in_extents(entry) && size <= content::inline_bytes_max(plan.context.settings) {
-        let zeros = vec![0; added as usize];
-        let content = v1::Content {
-            size: added,
-            crc32c: crc32c(&zeros),
-            inline: zeros.into(),
-            extents: Vec::new(),
-        };
+        let content = v1::Content::of_bytes(vec![0; added as usize].into());
         let end = before.size..before.size;
         return Ok(Change {
             offset: before.size,
@@ -92,33 +84,12 @@ fn longer(
     };
     // If the file ends with a hole, this hole becomes longer. No new hole is added.
     let last = plan.planning.last_extent(operation.path.tree, entry)?;
-    let hole = last.filter(|last| last.extent.is_none());
+    let hole = last.filter(v1::ExtentRef::is_hole);
     let length = hole.map_or(0, |hole| u64::from(hole.length));
-    let zeros = length + added;
-    let content = v1::Content {
-        size: zeros,
-        crc32c: of_zeros(zeros),
-        inline: Bytes::new(),
-        extents: holes(zeros),
-    };
     Ok(Change {
         offset: before.size - length,
         length,
         crc32c,
-        content,
+        content: v1::Content::of_holes(length + added),
     })
-}
-
-/// Divides zeros into holes of the maximum length.
-fn holes(bytes: u64) -> Vec<v1::ExtentRef> {
-    let (mut holes, mut left) = (Vec::new(), bytes);
-    while left > 0 {
-        let length = left.min(HOLE_BYTES_MAX);
-        holes.push(v1::ExtentRef {
-            length: length as u32,
-            ..v1::ExtentRef::default()
-        });
-        left -= length;
-    }
-    holes
 }

@@ -86,7 +86,7 @@ fn of_name(kind: &Kind) -> Option<Change<'_>> {
 fn of_entry(kind: &Kind) -> Option<Change<'_>> {
     let (action, at, inode) = match kind {
         Kind::ContentSet(m) => (FeedAction::Write, spot(m.parent, &m.name), m.inode),
-        Kind::Spliced(m) => (FeedAction::Write, spot(m.parent, &m.name), m.inode),
+        Kind::Spliced(m) if !m.keeps_bytes => (FeedAction::Write, spot(m.parent, &m.name), m.inode),
         Kind::AttrSet(m) => (FeedAction::Attributes, spot(m.parent, &m.name), m.inode),
         Kind::XattrSet(m) => (FeedAction::Attributes, spot(m.parent, &m.name), m.inode),
         Kind::AclSet(m) => (FeedAction::Attributes, spot(m.parent, &m.name), m.inode),

@@ -62,6 +62,9 @@ impl<A> Shard<A> {
         else {
             return Ok(());
         };
+        if let (Some(v1::mutate::Op::SetLock(_)), Some(slot)) = (&request.op, slot) {
+            self.control.leases.note_locks(slot.session);
+        }
         let source = match source {
             Some(Err(refusal)) => {
                 let refusal = refusal.clone();
@@ -165,6 +168,10 @@ fn time_us(clocks: Clocks, request: &v1::Mutate) -> u64 {
 /// there is no space. So is a change of users: full disks must not keep a stolen key valid.
 fn makes_room(request: &v1::Mutate) -> bool {
     use v1::mutate::Op;
+    if let Some(Op::SetLock(op)) = &request.op {
+        // Others may need the lock before they can delete anything.
+        return op.lock.unwrap_or_default().mode() == v1::LockMode::None;
+    }
     matches!(
         request.op,
         Some(Op::Remove(_) | Op::SetSettings(_) | Op::ChangeAccess(_))
