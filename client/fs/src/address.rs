@@ -8,7 +8,7 @@ use bytes::Bytes;
 use dfs_wire::limits::{NAME_BYTES_MAX, PATH_BYTES_MAX};
 use dfs_wire::{Code, Refusal, v1};
 
-use crate::entry::Entry;
+use crate::entry::{Committed, Entry};
 
 /// The id of the main tree; other trees are branches.
 pub const MAIN_TREE: u64 = 0;
@@ -81,6 +81,23 @@ impl Address {
             origin: origin(entry.parent, Some(known)),
             ..Address::place_of(tree, entry)
         }
+    }
+
+    /// Like [`Address::of_entry`], for a file that a change has made under this name in this directory, or moved there.
+    pub fn of_made(
+        tree: u64,
+        directory: u64,
+        name: impl AsRef<[u8]>,
+        made: &Committed,
+    ) -> Result<Address, Refusal> {
+        let known = Known {
+            inode: made.inode,
+            lsn: made.lsn,
+        };
+        Ok(Address {
+            origin: origin(directory, Some(known)),
+            ..Address::in_tree(tree, name)?
+        })
     }
 
     /// Returns the name under which an entry was seen, as a place that any entry may have.

@@ -27,6 +27,8 @@ pub struct Fs {
     pub(crate) consistency: Consistency,
     pub(crate) if_lsn: Option<u64>,
     pub(crate) dry_run: bool,
+    /// Changes are made in this session, or not at all.
+    pub(crate) only_session: Option<u64>,
     /// New entries get default attributes, even if the caller asks for others.
     pub(crate) makes_new: bool,
     /// The modes in its requests are defaults, which nobody chose.
@@ -85,6 +87,7 @@ impl Fs {
             consistency,
             if_lsn: None,
             dry_run: false,
+            only_session: None,
             makes_new: false,
             mode_not_chosen: false,
             redundancy: None,

@@ -12,6 +12,8 @@ use crate::when::{Consistency, When};
 
 /// Each failed attempt shows that another client has changed the entry. After this many, the client gives up.
 const TRIES_MAX: u32 = 1_000;
+/// A request is sent to this many places of a file. A file that is renamed each time before it arrives is not found.
+const MOVES_MAX: u32 = 32;
 
 impl Fs {
     /// Finds the current place of the entry, and sends the version seen there with the change. So a change never
@@ -50,6 +52,66 @@ impl Fs {
                 "other clients keep changing it",
             )
         }))
+    }
+}
+
+impl Fs {
+    /// Returns the address by inode of the file to which `at` leads. This costs a request only for a path.
+    pub(crate) async fn file_at(&self, at: &Address) -> Result<Address, Refusal> {
+        if at.known().is_some() {
+            return Ok(at.clone());
+        }
+        let newest = self.with_consistency(Consistency::Linearizable);
+        let (_, entry) = Box::pin(newest.follow_links(at, When::Head)).await?;
+        match entry.is_file() {
+            true => Ok(Address::of_entry(at.tree(), &entry)),
+            false => Err(no_file(at, &entry)),
+        }
+    }
+
+    /// Sends a request that names a place and an inode, and is refused if the file is not there. It then looks for the
+    /// file, and sends the request again. So changes of other clients cause no conflicts, and a file that was not renamed
+    /// needs one round trip. `file` comes from [`Fs::file_at`].
+    pub(crate) async fn at_its_place<T, F>(
+        &self,
+        file: &Address,
+        send: impl Fn(v1::Path, u64) -> F,
+    ) -> Result<T, Refusal>
+    where
+        F: Future<Output = Result<T, Refusal>>,
+    {
+        let (inode, mut version) = file.known().map_or((0, 0), |it| (it.inode, it.lsn));
+        let mut place = file.to_wire();
+        for _ in 1..MOVES_MAX {
+            let refusal = match with_opened(inode, Box::pin(send(place, inode))).await {
+                Err(refusal) if is_of_place(refusal.code()) => refusal,
+                answered => return answered,
+            };
+            let newest = self.with_consistency(Consistency::Linearizable);
+            let entry = Box::pin(newest.stat(file, When::Head)).await?.value;
+            if !is_found_by_place(&entry) {
+                return Err(nameless(file, &entry));
+            }
+            if entry.lsn == version {
+                return Err(refusal); // the file was there all the time
+            }
+            (place, version) = (file.now_at(&entry).to_wire(), entry.lsn);
+        }
+        with_opened(inode, Box::pin(send(place, inode))).await
+    }
+}
+
+/// Returns whether a request may have been refused because its file has moved.
+fn is_of_place(code: Code) -> bool {
+    matches!(code, Code::NotFound | Code::WrongKind | Code::Denied)
+}
+
+pub(crate) fn no_file(at: &Address, entry: &Entry) -> Refusal {
+    let why = format!("it is a {}, not a file", entry.kind_name());
+    let refusal = Refusal::new(Code::WrongKind, at.to_string(), why);
+    match entry.is_directory() {
+        true => refusal.found(v1::Kind::Directory),
+        false => refusal,
     }
 }
 

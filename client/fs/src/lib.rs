@@ -8,7 +8,7 @@
 //! - `session/`: the session, its slots, and the rules that apply a mutation exactly once.
 //! - `placing.rs`: the questions of `dfs-extents` to the primary of shard 0.
 //! - `links.rs`: follows symlinks. Only clients do this.
-//! - `known.rs`: changes files that are named by their inodes.
+//! - `known.rs`: changes and locks files that are named by their inodes.
 //! - `walk.rs`, `du.rs`, `follow.rs`: combine several operations.
 //! - `watch.rs`: tells a cache which of its inodes and names have changed.
 //! - `extensions.rs`: values that crates above this one keep with a client.
@@ -62,8 +62,10 @@ pub use fs::Fs;
 pub use ops::append::AppendOptions;
 pub use ops::checksum::Checksum;
 pub use ops::copy::CopyOptions;
+pub use ops::copy_range::{Copied, CopiedRange};
 pub use ops::digest::Digest;
 pub use ops::feed::Feed;
+pub use ops::file_version::FileVersion;
 pub use ops::history::History;
 pub use ops::locate::Stretch;
 pub use ops::lost_groups::LostGroups;
@@ -77,6 +79,7 @@ pub use ops::space_below::SpaceBelow;
 pub use ops::stat::Policies;
 pub use ops::status::Status;
 pub use ops::write::{Source, WriteOptions, source_of};
+pub use ops::write_ranges::{Writes, Written};
 pub use unfinished::{UNFINISHED_PREFIX, is_unfinished};
 pub use walk::Walked;
 pub use watch::{News, Notice, Notices, Watcher};

@@ -9,16 +9,20 @@ pub(crate) mod checksum;
 mod confirm_time;
 mod convert;
 pub(crate) mod copy;
+pub(crate) mod copy_range;
 pub(crate) mod digest;
 mod exchange;
 pub(crate) mod feed;
+pub(crate) mod file_version;
 mod gather;
 pub(crate) mod history;
 mod hold;
+mod in_session;
 pub(crate) mod kept_storage;
 mod link;
 pub(crate) mod list;
 pub(crate) mod locate;
+mod lock;
 pub(crate) mod lost_groups;
 mod make_directory;
 mod make_special;
@@ -49,6 +53,7 @@ mod test;
 mod truncate;
 mod voids;
 pub(crate) mod write;
+pub(crate) mod write_ranges;
 
 use std::fmt::Display;
 

@@ -50,6 +50,8 @@ struct State {
     generation: u64,
     unopened: Unopened,
     granted: Option<Result<Grant, Refusal>>,
+    /// The session that is open, as far as this client knows; 0: none.
+    open: u64,
     /// The reason why there is no newer grant yet.
     trouble: Option<Refusal>,
 }
@@ -88,6 +90,7 @@ impl Session {
             generation: 0,
             unopened: unopened.clone(),
             granted: None,
+            open: 0,
             trouble: None,
         });
         let (wanted, demand) = watch::channel(Wanted::default());
@@ -239,6 +242,18 @@ impl Session {
         let wanted = self.wanted.borrow();
         let opened = wanted.opened.as_ref()?;
         Some((opened.granted.session, opened.primary.clone()))
+    }
+
+    /// Returns whether a session that this client was granted is known to have ended, or was closed.
+    pub(crate) fn has_ended(&self, session: u64) -> bool {
+        self.wanted.is_closed() || self.state.borrow().open != session
+    }
+
+    /// Waits until [`Session::has_ended`] returns true.
+    pub(crate) async fn ended(&self, session: u64) {
+        let mut state = self.state.clone();
+        // An error means that the client was closed.
+        let _ = state.wait_for(|state| state.open != session).await;
     }
 
     /// Asks the primary to end the session. The primary does so later, and then deletes extents that no record names.

@@ -10,6 +10,7 @@ mod encoded;
 mod failed_stores;
 mod full_disks;
 mod merged;
+mod ranges;
 mod seeds;
 mod semantics;
 mod settings;

@@ -3,6 +3,8 @@
 
 mod appends;
 mod inodes;
+mod locks;
+mod ranges;
 
 use bytes::Bytes;
 use dfs_fs::{
@@ -647,6 +649,8 @@ fn told() -> Vec<&'static str> {
     let lines: Vec<&str> = tests
         .chain(include_str!("semantics/appends.rs").lines())
         .chain(include_str!("semantics/inodes.rs").lines())
+        .chain(include_str!("semantics/ranges.rs").lines())
+        .chain(include_str!("semantics/locks.rs").lines())
         .collect();
     let before_tests = lines.windows(2).filter(|two| two[1] == "#[test]");
     before_tests

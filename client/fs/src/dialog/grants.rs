@@ -61,7 +61,9 @@ impl Holding {
             return Holding::Unchanged;
         };
         match &mutate.op {
-            Some(mutate::Op::Hold(_) | mutate::Op::MakeUnnamed(_)) => Holding::Begins,
+            Some(mutate::Op::Hold(_) | mutate::Op::MakeUnnamed(_) | mutate::Op::MakeHeld(_)) => {
+                Holding::Begins
+            }
             Some(mutate::Op::Release(release)) => Holding::Ends(release.inode),
             _ => Holding::Unchanged,
         }
@@ -87,16 +89,22 @@ impl Grants {
             return Vec::new();
         }
         let base = |path: &Option<v1::Path>| path.as_ref().map_or(0, |path| path.base_inode);
+        let mut source = 0;
         let [first, second] = match op {
             Op::Stat(stat) => [base(&stat.path), stat.inode],
             Op::List(list) => [base(&list.path), 0],
+            Op::TestLock(test) => [base(&test.path), test.inode],
             Op::Mutate(mutate) | Op::Plan(mutate) => {
+                if let Some(mutate::Op::CopyRange(copy)) = &mutate.op {
+                    source = copy.from_inode;
+                }
                 let paths = mutate.op.as_mut().map(places).unwrap_or_default();
                 [0, 1].map(|at: usize| paths.get(at).map_or(0, |(path, _)| path.base_inode))
             }
             _ => return Vec::new(),
         };
-        self.of_inodes(&[first, second, OPENED.try_with(|inode| *inode).unwrap_or(0)])
+        let opened = OPENED.try_with(|inode| *inode).unwrap_or(0);
+        self.of_inodes(&[first, second, source, opened])
     }
 
     /// Returns the grants for these inodes, of which some may be 0 or equal.

@@ -75,7 +75,6 @@ impl Fs {
     pub(super) async fn needs_extents(&self, refusal: &Refusal) -> bool {
         match refusal.state_cause() {
             StateCause::NeedsExtents => true,
-            StateCause::SafeMode => false,
             // Older servers name no cause, and neither does a refusal that is repeated from a slot (FOLD-S3).
             StateCause::Unspecified => {
                 refusal.code() == Code::State
@@ -83,6 +82,7 @@ impl Fs {
                         .await
                         .is_ok_and(|seen| seen.value.is_some())
             }
+            _ => false,
         }
     }
 
@@ -141,6 +141,7 @@ impl Fs {
             crc32c: stored.crc32c,
             inline: Bytes::new(),
             extents: stored.extents,
+            patches: None,
         })
     }
 

@@ -31,6 +31,7 @@ impl Fs {
             Op::MakeDirectory(make) => (&mut make.attr, 0o755),
             Op::MakeSpecial(make) => (&mut make.attr, 0o644),
             Op::MakeUnnamed(make) => (&mut make.attr, 0o644),
+            Op::MakeHeld(make) => (&mut make.attr, 0o644),
             Op::MakeSymlink(make) => (&mut make.attr, 0o777),
             _ => return false,
         };

@@ -27,7 +27,9 @@ impl Fs {
 
     async fn gather_last(&self, at: &Address) -> Result<(), Refusal> {
         let last = self.stat_with_part(at, When::Head, ExtentsAt::End).await?;
-        let short = short(last.extents());
+        // Another client may write a patch again without changing its reference.
+        let mut runs = last.extents().rsplit(v1::ExtentRef::is_patch);
+        let short = short(runs.next().unwrap_or_default());
         if short.len() < 2 {
             return Ok(());
         }

@@ -16,6 +16,16 @@ impl Fs {
         self.mutate(at, mutate::Op::Hold(v1::Hold { path })).await
     }
 
+    /// Makes an empty file and holds it, in one record, as `open(2)` with `O_CREAT` and `O_EXCL`. `Exists` if there is an
+    /// entry. [`Address::of_made`] turns the answer into the address of the file.
+    pub async fn make_held(&self, at: &Address, attr: v1::Attr) -> Result<Committed, Refusal> {
+        let make = v1::MakeHeld {
+            path: Some(at.to_wire()),
+            attr: Some(attr),
+        };
+        self.mutate(at, mutate::Op::MakeHeld(make)).await
+    }
+
     /// Makes an empty file without a name in this directory and holds it, as `open(2)` with `O_TMPFILE`. The answer
     /// has its inode. [`Address::below`] with this inode and an empty path is the address of the file.
     pub async fn make_unnamed(

@@ -67,6 +67,7 @@ impl Fs {
             without_large: with_content,
             without_inline: contents == Contents::Extents,
             codecs: if with_content { KNOWN } else { 0 },
+            reads_patches: with_content,
             ..self.list_request(at, when, after_name, limit)
         };
         match self.list_there(request(at, when)).await {
@@ -108,6 +109,7 @@ impl Fs {
             without_large: false,
             without_inline: false,
             codecs: 0,
+            reads_patches: false,
         }
     }
 

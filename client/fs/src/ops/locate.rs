@@ -19,9 +19,9 @@ const GROUPS_MAX: usize = 1024;
 pub struct Stretch {
     /// The offset in the file.
     pub offset: u64,
-    /// An extent without an id is a hole.
+    /// An extent without an id is a hole, or stands for a patch.
     pub extent: v1::ExtentRef,
-    /// `None`: a hole, or a group that the block map does not know.
+    /// `None`: a hole, a patch, or a group that the block map does not know.
     pub group: Option<v1::Group>,
 }
 

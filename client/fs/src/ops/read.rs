@@ -3,14 +3,15 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use dfs_extents::{Crc32c, Parts, combine, crc32c, filled};
-use dfs_wire::crc32c::of_zeros;
+use dfs_extents::{Crc32c, FilePart, Parts, crc32c, filled};
+use dfs_wire::contents::checksum_of;
 use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 
 use crate::address::Address;
 use crate::entry::{Entry, Seen};
 use crate::fs::Fs;
+use crate::known::no_file;
 use crate::links::Last;
 use crate::ops::resumed::{Version, resumed};
 use crate::ops::write::source_of;
@@ -111,12 +112,7 @@ impl Fs {
             if let Some(end) = Box::pin(self.led(&at.now_at(&entry), then, Last::Followed)).await? {
                 return Box::pin(self.read_there(&end, then, range)).await;
             }
-            let why = format!("it is a {}, not a file", entry.kind_name());
-            let refusal = Refusal::new(Code::WrongKind, at.to_string(), why).at(entry.lsn);
-            return Err(match entry.is_directory() {
-                true => refusal.found(v1::Kind::Directory),
-                false => refusal,
-            });
+            return Err(no_file(at, &entry).at(entry.lsn));
         }
         let origin = Origin {
             begins,
@@ -184,7 +180,8 @@ impl Fs {
         };
         let range = range.unwrap_or(0..content.size);
         let range = range.start.min(content.size)..range.end.min(content.size);
-        if content.extents.is_empty() {
+        // A part that begins at the end of a file may have no extents.
+        if content.extents.is_empty() && origin.begins == 0 {
             let bytes = content.inline.clone();
             if bytes.len() as u64 != content.size || crc32c(&bytes) != content.crc32c {
                 return Err(corrupt(name));
@@ -193,10 +190,16 @@ impl Fs {
             return Ok(source_of(bytes));
         }
         let whole = range == (0..content.size);
-        let begins = origin.begins;
-        let within = range.start.saturating_sub(begins)..range.end.saturating_sub(begins);
-        let extents = &self.shared.extents;
-        let parts = extents.read_with(&content.extents, origin.capabilities, within, Some(name));
+        let part = FilePart {
+            offset: origin.begins,
+            extents: &content.extents,
+            patches: content.patches(),
+            capabilities: origin.capabilities,
+        };
+        let parts = self
+            .shared
+            .extents
+            .read_part(part, range.clone(), Some(name));
         let parts = match origin.version {
             Some(version) => resumed(version, parts, range),
             None => parts,
@@ -214,7 +217,9 @@ impl Fs {
 /// their bytes were put together. If these give the checksum of the whole content, it need not be computed again.
 fn checked(parts: Parts, name: String, content: &v1::Content) -> Parts {
     let (size, crc) = (content.size, content.crc32c);
-    let is_known = crc == 0 || checksum_of(&content.extents) == Some(crc);
+    let are_few = content.extents.len() <= COMBINED_MAX;
+    let is_known =
+        crc == 0 || are_few && checksum_of(&content.extents, 0, content.patches()) == Some(crc);
     let state = (parts, Crc32c::default(), 0u64, name);
     let checked = stream::try_unfold(
         state,
@@ -233,23 +238,6 @@ fn checked(parts: Parts, name: String, content: &v1::Content) -> Parts {
         },
     );
     checked.boxed()
-}
-
-/// Combines the checksums of extents. `None`: some extents belong to the file only in part, or there are too many.
-fn checksum_of(extents: &[v1::ExtentRef]) -> Option<u32> {
-    let mut extents = extents.iter();
-    if extents.len() > COMBINED_MAX {
-        return None;
-    }
-    extents.try_fold(0, |sum, extent| {
-        let length = extent.length.into();
-        let own = match extent.extent {
-            None => of_zeros(length),
-            Some(_) if extent.length == extent.content_length() => extent.content_crc32c(),
-            Some(_) => return None,
-        };
-        Some(combine(sum, own, length))
-    })
 }
 
 fn corrupt(name: &str) -> Refusal {

@@ -104,8 +104,9 @@ impl Version {
             let why = "it was changed while it was read";
             return Err(Refusal::new(Code::Conflict, name, why).advice("Read it again"));
         }
-        let within = range.start - found.begins..range.end - found.begins;
-        let extents = &fs.shared.extents;
-        Ok(extents.read_with(found.extents(), &entry.capabilities, within, Some(&name)))
+        Ok(fs
+            .shared
+            .extents
+            .read_part(found.part(), range, Some(&name)))
     }
 }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use dfs_extents::FilePart;
 use dfs_wire::compression::KNOWN;
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
@@ -15,11 +16,16 @@ use crate::fs::Fs;
 use crate::links::Last;
 use crate::when::When;
 
+/// The extents that are enough for reads near an offset. They take some kilobytes.
+const NEAR_EXTENTS: u32 = 256;
+
 /// Selects some extents of a file.
 #[derive(Clone, Copy)]
 pub(crate) enum ExtentsAt {
     /// The extents from this offset on.
     Offset(u64),
+    /// The same, but only a few hundred.
+    Near(u64),
     /// The last extents.
     End,
 }
@@ -154,11 +160,16 @@ impl Fs {
         let part = Some(match extents {
             ExtentsAt::Offset(offset) => v1::ContentPart {
                 offset,
+                ..v1::ContentPart::default()
+            },
+            ExtentsAt::Near(offset) => v1::ContentPart {
+                offset,
                 last: false,
+                extents: NEAR_EXTENTS,
             },
             ExtentsAt::End => v1::ContentPart {
-                offset: 0,
                 last: true,
+                ..v1::ContentPart::default()
             },
         });
         let wanted = Wanted {
@@ -235,6 +246,7 @@ impl Fs {
             with_policy: policy,
             part,
             codecs: if part.is_some() { KNOWN } else { 0 },
+            reads_patches: part.is_some(),
             inode: known.map_or(0, |known| known.inode),
             seen_lsn: known.map_or(0, |known| known.lsn),
         };
@@ -323,6 +335,17 @@ impl InPart {
     pub(crate) fn extents(&self) -> &[v1::ExtentRef] {
         let content = self.entry.content.as_ref();
         content.map_or(&[], |content| &content.extents)
+    }
+
+    /// Returns everything that is needed to read these extents.
+    pub(crate) fn part(&self) -> FilePart<'_> {
+        let content = self.entry.content.as_ref();
+        FilePart {
+            offset: self.begins,
+            extents: self.extents(),
+            patches: content.map(v1::Content::patches).unwrap_or_default(),
+            capabilities: &self.entry.capabilities,
+        }
     }
 }
 

@@ -16,12 +16,12 @@ impl Fs {
         what: &(dyn Display + Sync),
         mut mutate: v1::Mutate,
     ) -> Result<Committed, Refusal> {
-        let session = &self.shared.session;
+        let (session, only) = (&self.shared.session, self.only_session);
         for _ in 1..TRIES_MAX {
             if extents_of(&mut mutate).is_none() {
                 break;
             }
-            let refusal = match session.mutate(what, mutate.clone()).await {
+            let refusal = match session.mutate(what, mutate.clone(), only).await {
                 Err(refusal) if !refusal.get().frozen_groups.is_empty() => refusal,
                 answered => return answered,
             };
@@ -30,7 +30,7 @@ impl Fs {
                 *extents = Box::pin(self.shared.extents.store_again(extents, frozen)).await?;
             }
         }
-        session.mutate(what, mutate).await
+        session.mutate(what, mutate, only).await
     }
 }
 
@@ -40,6 +40,7 @@ fn extents_of(mutate: &mut v1::Mutate) -> Option<&mut Vec<v1::ExtentRef>> {
         Op::Commit(commit) => &mut commit.content,
         Op::Append(append) => &mut append.content,
         Op::Splice(splice) => &mut splice.content,
+        Op::WriteRanges(write) => &mut write.content,
         _ => return None,
     };
     let extents = &mut content.as_mut()?.extents;

@@ -1,7 +1,7 @@
 //! Writes a whole file. Small contents are stored in the record. Larger ones are first stored in extents.
 
 use bytes::{Bytes, BytesMut};
-use dfs_extents::{Part, Parts, Writer, crc32c};
+use dfs_extents::{Part, Parts, Writer};
 use dfs_wire::limits::INLINE_BYTES_DEFAULT;
 use dfs_wire::v1::mutate;
 use dfs_wire::{Code, Refusal, limits, settings, v1};
@@ -193,11 +193,12 @@ impl Fs {
             crc32c: stored.crc32c,
             inline: Bytes::new(),
             extents: stored.extents,
+            patches: None,
         })
     }
 
     /// Returns settings that are at most a second old.
-    async fn settings_in_force(&self) -> Result<v1::Settings, Refusal> {
+    pub(super) async fn settings_in_force(&self) -> Result<v1::Settings, Refusal> {
         let deadline = self.shared.dialog.deadline();
         let grant = self.shared.session.settings(deadline).await?;
         Ok(grant.settings)
@@ -230,7 +231,7 @@ impl First {
     }
 }
 
-fn inline_bytes_max(settings: &v1::Settings) -> usize {
+pub(super) fn inline_bytes_max(settings: &v1::Settings) -> usize {
     (settings.inline_bytes_max as usize).min(limits::INLINE_BYTES_MAX)
 }
 
@@ -270,18 +271,13 @@ fn fits_record(references_bytes: usize, length: u64, codec: v1::Codec) -> Result
     }))
 }
 
-fn inline(parts: Vec<Part>) -> v1::Content {
+pub(super) fn inline(parts: Vec<Part>) -> v1::Content {
     let bytes = match <[Part; 1]>::try_from(parts) {
         Ok([Part::Bytes(whole)]) => whole,
         Ok(parts) => joined(&parts),
         Err(parts) => joined(&parts),
     };
-    v1::Content {
-        size: bytes.len() as u64,
-        crc32c: crc32c(&bytes),
-        inline: bytes,
-        extents: Vec::new(),
-    }
+    v1::Content::of_bytes(bytes)
 }
 
 fn joined(parts: &[Part]) -> Bytes {

@@ -102,6 +102,7 @@ impl Keeper {
 
     fn forget(&mut self) {
         self.granted = None;
+        self.publish.send_modify(|state| state.open = 0);
         self.unopened = Unopened::new(&self.dialog.env);
     }
 
@@ -120,6 +121,7 @@ impl Keeper {
             generation,
             unopened: self.unopened.clone(),
             granted: Some(granted),
+            open: self.granted.as_ref().map_or(0, |grant| grant.session),
             trouble: None,
         };
         self.publish.send_replace(state);

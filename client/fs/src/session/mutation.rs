@@ -19,11 +19,12 @@ use crate::entry::Committed;
 const ATTEMPTS_HEARD_MAX: usize = 16;
 
 impl Session {
-    /// `what` names the object in refusals made here.
+    /// `what` names the object in refusals made here. With `only`, the mutation is never sent in another session.
     pub(crate) async fn mutate(
         &self,
         what: &(dyn std::fmt::Display + Sync),
         mutate: v1::Mutate,
+        only: Option<u64>,
     ) -> Result<Committed, Refusal> {
         let op = Op::Mutate(Box::new(mutate));
         let span = self.dialog.step("fs.mutate");
@@ -31,20 +32,25 @@ impl Session {
             span.set("kind", kind_of(&op));
             span.set("path", what);
         }
-        span.covers(Box::pin(self.mutate_once(what, op))).await
+        span.covers(Box::pin(self.mutate_once(what, op, only)))
+            .await
     }
 
     async fn mutate_once(
         &self,
         what: &(dyn std::fmt::Display + Sync),
         mut op: Op,
+        only: Option<u64>,
     ) -> Result<Committed, Refusal> {
         let deadline = self.dialog.deadline();
-        let mut grant = match self.unopened_grant() {
+        let mut grant = match self.unopened_grant().filter(|_| only.is_none()) {
             Some(grant) => grant,
             None => self.grant(deadline).await?,
         };
         loop {
+            if let Some(session) = only.filter(|only| *only != grant.session) {
+                return Err(ended(what, session));
+            }
             let mut mutation = self.begin(&grant, op, deadline).await?;
             let outcome = mutation.run(self, grant).await;
             if mutation.unopened.is_some() && matches!(outcome, Outcome::Committed(_)) {
@@ -300,6 +306,12 @@ fn again_later(refusal: Refusal) -> Refusal {
         return refusal;
     }
     Refusal::new(Code::Unavailable, "the primary", refusal.to_string())
+}
+
+fn ended(what: &(dyn std::fmt::Display + Sync), session: u64) -> Refusal {
+    let why = format!("session {session} has ended with its locks, so the change was not made");
+    let advice = "Take the locks again, and read the file before you change it";
+    Refusal::new(Code::SessionGone, what.to_string(), why).advice(advice)
 }
 
 fn unknown(what: &(dyn std::fmt::Display + Sync), why: &Refusal) -> Refusal {

@@ -367,6 +367,27 @@ async fn a_session_that_is_gone_is_replaced() {
     assert_eq!(cluster.state.lock().slots.last_session, 2);
 }
 
+/// FOLD-N8: the change is not repeated in the next session.
+#[tokio::test(start_paused = true)]
+async fn a_change_that_is_bound_to_an_ended_session_is_refused() {
+    let cluster = Cluster::new();
+    let fs = cluster.fs().await;
+    make_log(&fs).await;
+    let session = fs.session().await.unwrap();
+    let bound = fs.in_session(session);
+    append(&bound, 1).await.unwrap();
+    assert!(!fs.has_session_ended(session));
+    cluster.fates(&[Fate::ForgetSession]);
+    for number in [2, 3] {
+        let refusal = append(&bound, number).await.unwrap_err();
+        assert_eq!(refusal.code(), Code::SessionGone);
+        assert_eq!(times(&fs, number).await, 0);
+    }
+    fs.session_ended(session).await;
+    append(&fs, 4).await.unwrap();
+    assert_ne!(fs.session().await.unwrap(), session);
+}
+
 /// FOLD-S1: on a later one the outcome is unknown.
 #[tokio::test(start_paused = true)]
 async fn a_session_that_is_gone_on_a_later_attempt_leaves_the_outcome_unknown() {

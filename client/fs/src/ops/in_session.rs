@@ -1,0 +1,38 @@
+//! Binds changes to one session, and reports its end. Locks and held files last as long as their session (FOLD-N8).
+
+use dfs_wire::Refusal;
+
+use crate::fs::Fs;
+
+impl Fs {
+    /// Returns the id of the session of this client, and opens one if there is none. A client whose session has ended
+    /// gets a new one, unless it comes from [`Fs::in_session`].
+    pub async fn session(&self) -> Result<u64, Refusal> {
+        if let Some(session) = self.only_session {
+            return Ok(session);
+        }
+        let deadline = self.shared.dialog.deadline();
+        Ok(self.shared.session.grant(deadline).await?.session)
+    }
+
+    /// Returns the same client, whose changes take effect only while this session is open. Afterwards they are refused
+    /// with `SessionGone`. So a client that has lost its locks without knowing it cannot overwrite what the next owner of
+    /// these locks has written.
+    pub fn in_session(&self, session: u64) -> Fs {
+        Fs {
+            only_session: Some(session),
+            ..self.clone()
+        }
+    }
+
+    /// Returns whether this client has learned that a session from [`Fs::session`] has ended. It learns this when a change
+    /// is refused, or else at the next renewal of the lease that reaches the primary.
+    pub fn has_session_ended(&self, session: u64) -> bool {
+        self.shared.session.has_ended(session)
+    }
+
+    /// Waits until [`Fs::has_session_ended`] returns true.
+    pub async fn session_ended(&self, session: u64) {
+        self.shared.session.ended(session).await;
+    }
+}
