@@ -232,6 +232,15 @@ impl Seen {
         told
     }
 
+    /// LOG-Y2: the end and the time of the log have jumped. Listeners connect again, and learn both from Base.
+    fn continue_restored(&mut self, elapsed_us: u64) {
+        self.subscribers.clear();
+        self.memory.units.clear();
+        if self.leads {
+            self.clock.lead(self.order.log_time_us, elapsed_us);
+        }
+    }
+
     /// Informs the subscribers first, because callers wait for them.
     fn publish(&mut self, event: &Event) {
         let told = |subscriber: &mpsc::Sender<v1::LogEvent>| {
@@ -338,6 +347,7 @@ impl Board {
     pub(crate) fn apply(&self, index: u64, command: &Command) -> Outcome {
         let now_us = self.now_us();
         let mut seen = self.seen.lock();
+        let was_restoring = seen.order.restoring.is_some();
         let Effects {
             outcome,
             events,
@@ -367,6 +377,9 @@ impl Board {
                 memory.holdings.trimmed(order);
             }
             seen.publish(event);
+        }
+        if was_restoring && seen.order.restoring.is_none() {
+            seen.continue_restored(self.env.elapsed_us());
         }
         if !matches!(command.kind, Some(Kind::Cut(_)) | None) {
             self.decided.notify_one();

@@ -18,6 +18,7 @@ mod raise_format;
 mod register;
 mod remove_node;
 pub(crate) mod restore_unit;
+mod restoring;
 mod seat;
 mod set_racks;
 mod set_unit;
@@ -73,8 +74,10 @@ pub struct Order {
     pub format: u32,
     /// The starts of this system; `None` before the first recorded one.
     pub lineage: Option<Lineage>,
-    /// The places at which the log was promoted, the oldest first (`crate::promotion`).
+    /// The places at which the log was promoted (`crate::promotion`) or restored, the oldest first.
     pub renewals: Vec<v1::Renewal>,
+    /// The state that is being restored into this cluster (LOG-Y1).
+    pub restoring: Option<v1::RestoreOrigin>,
 }
 
 /// The answer for the proposer of a command.
@@ -159,6 +162,7 @@ impl Default for Order {
             format: FIRST_FORMAT,
             lineage: None,
             renewals: Vec::new(),
+            restoring: None,
         }
     }
 }
@@ -205,6 +209,8 @@ impl Order {
             Some(Kind::RestoreUnit(restore)) => self.restore_unit(index, restore.unit),
             Some(Kind::BeginRun(begin)) => self.begin_run(index, *begin),
             Some(Kind::SetRacks(set)) => self.set_racks(set),
+            Some(Kind::RestoreBegun(origin)) => self.restore_begun(origin),
+            Some(Kind::RestoreFinished(finished)) => self.restore_finished(finished),
         }
     }
 }

@@ -14,6 +14,7 @@ mod register;
 mod relay;
 pub(crate) mod removal;
 pub(crate) mod remove_unit;
+mod restoring;
 mod retire;
 mod status;
 mod subscribe;
@@ -504,11 +505,11 @@ impl Sequencer for SequencerRole {
 
     async fn change_history(
         &self,
-        _: &Caller,
+        caller: &Caller,
         change: v1::HistoryChange,
     ) -> Result<v1::HistoryAnswer, Refusal> {
-        self.counted(metrics::CHANGE_HISTORY, self.change_the_history(change))
-            .await
+        let changed = self.change_the_history(caller, change);
+        self.counted(metrics::CHANGE_HISTORY, changed).await
     }
 
     async fn drain_unit(

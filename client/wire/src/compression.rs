@@ -102,6 +102,26 @@ impl ExtentRef {
         }
     }
 
+    /// Checks that these are all stored bytes of the extent.
+    ///
+    /// # Errors
+    /// [`Code::Corrupt`] if their length or their checksum differs from the reference.
+    pub fn check_stored(&self, bytes: &[u8]) -> Result<(), Refusal> {
+        let crc32c = crate::crc32c::crc32c(bytes);
+        if (bytes.len(), crc32c) == (self.stored_length as usize, self.crc32c) {
+            return Ok(());
+        }
+        let id = self.extent.unwrap_or_default();
+        let what = format!("extent {}/{}", id.session, id.counter);
+        let why = format!(
+            "it has {} bytes with the checksum {crc32c:08x}, and its record says {} bytes with {:08x}",
+            bytes.len(),
+            self.stored_length,
+            self.crc32c
+        );
+        Err(Refusal::new(Code::Corrupt, what, why))
+    }
+
     /// Returns the reference as a client sees it that decodes codecs up to `codecs`.
     pub fn for_client(&self, codecs: u32) -> ExtentRef {
         if u32::try_from(self.codec).is_ok_and(|codec| codec <= codecs) {

@@ -22,6 +22,7 @@
 //!
 //! Format 12 has added:
 //! - `Content.patches` and references to them, `Spliced.keeps_bytes`, `Locked`; `Refusal.state_cause` in slots
+//! - restored clusters: the Raft commands `RestoreBegun` and `RestoreFinished`, `Renewal.former_cluster_id`, `LineageStarted`
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
@@ -30,6 +31,8 @@ pub const FORMAT: u32 = 12;
 pub const USERS: u32 = 11;
 /// The first format with patches, writes of ranges, and locks of files (FOLD-W6, FOLD-N6).
 pub const PATCHES: u32 = 12;
+/// The first format in which a cluster can continue the log of another one (LOG-Y1).
+pub const LINEAGE: u32 = 12;
 /// The first format in which the cluster can refuse changes of files (FOLD-B6).
 pub const SAFE_MODE: u32 = 6;
 /// The first format in which all jobs can be paused.

@@ -19,6 +19,7 @@ pub mod format;
 pub mod frame;
 pub mod jobs;
 pub mod limits;
+mod lineage;
 pub mod lsns;
 mod newcomer;
 pub mod redundancy;

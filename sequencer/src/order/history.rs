@@ -33,6 +33,7 @@ impl Order {
             snapshots: snapshots.flat_map(|of| of.rows.iter().cloned()).collect(),
             next_lsn: self.next_lsn,
             renewals: self.renewals.clone(),
+            restoring: self.restoring.clone(),
         }
     }
 }

@@ -140,6 +140,8 @@ pub(crate) struct Image {
     lineage: Option<Lineage>,
     #[prost(message, repeated, tag = "27")]
     renewals: Vec<v1::Renewal>,
+    #[prost(message, optional, tag = "130")]
+    restoring: Option<v1::RestoreOrigin>,
 }
 
 impl From<&Order> for Image {
@@ -166,6 +168,7 @@ impl From<&Order> for Image {
             },
             lineage: order.lineage.clone(),
             renewals: order.renewals.clone(),
+            restoring: order.restoring.clone(),
         }
     }
 }
@@ -190,6 +193,7 @@ impl From<Image> for Order {
             format: image.format.max(FIRST_FORMAT),
             lineage: image.lineage,
             renewals: image.renewals,
+            restoring: image.restoring,
         }
     }
 }

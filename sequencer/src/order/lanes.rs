@@ -24,6 +24,11 @@ impl Order {
 
     /// Adds a lane for a registered owner. Opens its stripe if there is none.
     pub(super) fn add_lane(&mut self, index: u64, open: &OpenLane) -> Effects {
+        if self.restoring.is_some() {
+            let what = format!("lane for node {}", open.owner_node);
+            let why = "a restore into this cluster has not finished"; // LOG-Y1
+            return Effects::refused(Code::Unavailable, what, why);
+        }
         let owner = self.members.get(&open.owner_node);
         if owner.is_none_or(|member| member.incarnation != open.owner_incarnation) {
             return Effects::refused(

@@ -50,6 +50,7 @@ impl Findings {
         new.renewals.push(v1::Renewal {
             from_lsn: self.stamped_end,
             log_time_us: new.log_time_us,
+            ..v1::Renewal::default()
         });
         self.append_tail(&mut new);
         self.shorten_history(&mut new);

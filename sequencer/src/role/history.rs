@@ -2,6 +2,7 @@
 use super::SequencerRole;
 use crate::order::Outcome;
 use crate::order::command::Kind;
+use dfs_rpc::caller::Caller;
 use dfs_wire::v1::history_change::Change;
 use dfs_wire::{Code, Refusal, v1};
 
@@ -17,10 +18,18 @@ impl SequencerRole {
 
     pub(super) async fn change_the_history(
         &self,
+        caller: &Caller,
         change: v1::HistoryChange,
     ) -> Result<v1::HistoryAnswer, Refusal> {
-        let kind = kind_of(change)?;
-        self.leading("history", |_| Ok(()))?;
+        let mut kind = kind_of(change)?;
+        self.leading("history", |seen| match &mut kind {
+            Kind::RestoreBegun(origin) => super::restoring::admit(seen, caller, origin),
+            Kind::RestoreFinished(finished) => {
+                finished.log_time_us = self.board.clock_us(seen);
+                super::restoring::admit_end(seen, caller, finished)
+            }
+            _ => Ok(()),
+        })?;
         match self.propose("history", kind).await? {
             Outcome::Stands => {}
             other => unreachable!("a change of history was answered by {other:?}"),
@@ -40,6 +49,11 @@ fn kind_of(change: v1::HistoryChange) -> Result<Kind, Refusal> {
             return Err(invalid("the location of a snapshot is too long"));
         }
         Some(Change::SnapshotDone(done)) => return Ok(Kind::SnapshotDone(done)),
+        Some(Change::RestoreBegun(origin)) => return Ok(Kind::RestoreBegun(origin)),
+        Some(Change::RestoreFinished(end)) if end.snapshot_location.len() > LOCATION_BYTES_MAX => {
+            return Err(invalid("the location of a snapshot is too long"));
+        }
+        Some(Change::RestoreFinished(end)) => return Ok(Kind::RestoreFinished(end)),
         None => return Err(invalid("the request has no change")),
     };
     if name.is_empty() || name.len() > NAME_BYTES_MAX {

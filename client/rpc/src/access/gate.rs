@@ -247,6 +247,7 @@ mod tests {
         gate.hear_renewals(&[v1::Renewal {
             from_lsn: 20,
             log_time_us: 700,
+            ..v1::Renewal::default()
         }]);
         assert_eq!(gate.lsn(), 19);
         assert_eq!(gate.access().security(), v1::Security::Required);
