@@ -10,6 +10,7 @@
 //! - `shard`: the rules for a replica of one shard and for its primary, which turn an input into actions
 //! - `control`: the decisions for the whole cluster, which the shard that contains CONTROL makes
 //! - `access`: the rules for changes of users, groups and keys
+//! - [`replay`]: folds frames without a cluster, and reads the result; [`restore`]: founds a cluster from such a state
 //! - `machinery`: waits for events, calls the rules, and carries out their actions
 //!
 //! The code cites these invariants where it keeps them:
@@ -28,6 +29,8 @@ mod machinery;
 mod permit;
 pub mod plan;
 pub mod read;
+pub mod replay;
+pub mod restore;
 mod shard;
 mod snapshot;
 pub mod state;

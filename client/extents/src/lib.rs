@@ -16,6 +16,7 @@
 //! - `compressed.rs`: stores extents compressed, and reads ranges of such extents; [`compression`] (`compression.rs`):
 //!   their layout and codecs, pure.
 //! - `again.rs`: stores extents again if their group was frozen before they were committed.
+//! - `verbatim.rs`: loads and stores the stored bytes of an extent under its id, for archives and restores.
 //! - `health.rs`: chooses which member to ask first; `lateness.rs`: says when an answer is late, and how many further
 //!   requests that may cause; `alarm.rs`: ends waits for late answers.
 //! - `checksum.rs`: CRC-32/ISCSI, running and combined; `hole.rs`: runs of zeros that are not stored, and [`Part`], the
@@ -59,6 +60,7 @@ mod shards;
 mod store;
 mod store_on;
 mod store_shards;
+mod verbatim;
 mod writer;
 
 pub use checksum::Crc32c;

@@ -90,7 +90,7 @@ async fn place(
     Ok((holders, extent))
 }
 
-async fn store_in(
+pub(crate) async fn store_in(
     shared: &Arc<Shared>,
     holders: &Holders,
     extent: v1::ExtentId,

@@ -3,6 +3,7 @@
 
 mod access;
 pub(crate) mod append;
+mod archiving;
 mod as_new;
 mod can;
 pub(crate) mod checksum;

@@ -16,6 +16,7 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
     };
     match kind {
         Kind::ClusterCreated(m) => cluster_created(m),
+        Kind::LineageStarted(m) => lineage_started(m),
         Kind::TermStarted(m) => term_started(m),
         Kind::ReplicaAdded(m) => format!("ReplicaAdded to shard {}: node {}", m.shard, m.node_id),
         Kind::ReplicaRemoved(m) => {
@@ -146,6 +147,7 @@ pub(crate) fn json(mutation: &v1::Mutation) -> Value {
 fn kind_name(kind: &Kind) -> &'static str {
     match kind {
         Kind::ClusterCreated(_) => "ClusterCreated",
+        Kind::LineageStarted(_) => "LineageStarted",
         Kind::TermStarted(_) => "TermStarted",
         Kind::ReplicaAdded(_) => "ReplicaAdded",
         Kind::ReplicaRemoved(_) => "ReplicaRemoved",
@@ -255,6 +257,17 @@ fn put_fields(fields: &mut Value, kind: &Kind) {
         };
         fields["extents"] = (source.extents as usize + content.extents.len()).into();
     }
+}
+
+fn lineage_started(m: &v1::LineageStarted) -> String {
+    let (id, former) = (
+        hex::encode(&m.cluster_id),
+        hex::encode(&m.former_cluster_id),
+    );
+    format!(
+        "LineageStarted {id}: continues cluster {former} after {}",
+        m.common_lsn
+    )
 }
 
 fn cluster_created(m: &v1::ClusterCreated) -> String {

@@ -246,6 +246,11 @@ impl Folder {
         }
         Ok(self.base.clone())
     }
+
+    /// Returns the state after the last folded frame, and does not change the store.
+    pub(crate) fn into_uncommitted(self) -> Snapshot {
+        self.base.with(self.layer, self.stamp)
+    }
 }
 
 /// Decodes the records of a frame that takes effect. All records are checked before one is applied, so a frame is

@@ -6,9 +6,10 @@ use dfs_rpc::caller::Caller;
 use dfs_wire::{Code, Refusal, v1};
 
 use super::hub::RoleHub;
+use super::lineage;
 use super::records::records_in;
 use crate::permit::Who;
-use crate::read::{FeedQuery, LIST_AGAIN};
+use crate::read::{FeedQuery, LIST_AGAIN, add_lineage, check_lineage};
 use crate::view::Snapshot;
 
 /// The longest wait for news. It is short, so that a client soon notices a replica that has failed.
@@ -43,6 +44,8 @@ pub(super) async fn page(
     request: &v1::FeedRequest,
 ) -> Result<v1::FeedPage, Refusal> {
     let from_lsn = request.from.as_ref().map_or(0, |from| from.lsn);
+    let lineage = lineage::of(hub, &snapshot).await?;
+    check_lineage(&lineage, request.from.unwrap_or_default())?;
     let (own, caller, request) = (snapshot.clone(), user.cloned(), request.clone());
     let checked = hub.on_store(move || {
         let who = caller.as_ref().and_then(Who::of);
@@ -57,7 +60,7 @@ pub(super) async fn page(
         let who = caller.as_ref().and_then(Who::of);
         query.page(&snapshot, &fetched.records, fetched.end_lsn, who.as_ref())
     });
-    made.await?
+    Ok(add_lineage(&lineage, made.await??))
 }
 
 /// The log may be trimmed above the floor. The usual advice, to use a later moment, would lose events.

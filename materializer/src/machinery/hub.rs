@@ -68,6 +68,8 @@ pub(crate) struct RoleHub {
     pub(crate) watched: Arc<Watched>,
     /// Limits the number of streams of the feed and of caches.
     pub(crate) pushed_streams: Arc<Semaphore>,
+    /// The lineage of the log, once a request has needed it.
+    pub(crate) lineage: Mutex<Option<Arc<v1::LogLineage>>>,
     pub(crate) standing: ArcSwap<Standing>,
     pub(crate) arrivals: mpsc::Sender<Vec<Arrival>>,
     pub(crate) commands: mpsc::Sender<Command>,
@@ -177,6 +179,7 @@ impl RoleHub {
             gathered: Gathered::default(),
             watched: Arc::default(),
             pushed_streams: Arc::new(Semaphore::new(super::config::PUSHED_STREAMS_MAX)),
+            lineage: Mutex::new(None),
             standing: ArcSwap::default(),
             arrivals: opening.arrivals,
             commands: opening.commands,

@@ -31,6 +31,7 @@
 //!   extents for merges and snapshots
 //! - `reaping.rs`: removes garbage from the state; `agreement.rs`: up to which LSN the replicas have the same state
 //! - `promoted_log.rs`: replaces a state that was folded before the log was promoted
+//! - `lineage.rs`: writes the first record of a restored cluster, and knows the lineage of the log
 //! - `formats.rs`: describes the formats of records for people
 //!
 //! **The hub**
@@ -74,6 +75,7 @@ mod inventory;
 mod kept_stores;
 mod lanes;
 mod locks;
+mod lineage;
 mod merging;
 mod metrics;
 mod notes;

@@ -12,7 +12,6 @@ use super::kept_stores::{self, BROKEN_DIR};
 use super::suspect;
 use crate::failure::Failure;
 use crate::shard::Suspect;
-use crate::state;
 use crate::view::{LsmView, Stamp, View, ViewError};
 
 /// The store is inside the role's directory, so that the lock of the directory remains when the store is deleted.
@@ -38,9 +37,8 @@ pub(crate) async fn open(
     env: &Env,
     store: Store,
     suspect: Option<Suspect>,
-    cluster_id: &[u8],
 ) -> Result<Opened, Refusal> {
-    let opened = match store {
+    Ok(match store {
         Store::Given(view) => {
             if suspect.is_some() {
                 tracing::warn!("emptying a store in memory, because its state was wrong");
@@ -61,11 +59,7 @@ pub(crate) async fn open(
             let opening = env.blocking(move || open_directory(&own, &place, suspect));
             patiently(env, &dir, opening).await?
         }
-    };
-    let (view, cluster_id) = (opened.view.clone(), cluster_id.to_vec());
-    env.blocking(move || check_cluster(&*view, &cluster_id))
-        .await?;
-    Ok(opened)
+    })
 }
 
 /// Reports once that the open takes long. It is not cancelled, because another attempt would wait for the same disk.
@@ -133,18 +127,6 @@ fn open_again(path: &Path) -> Result<LsmView, ViewError> {
         }
     }
     LsmView::open(path)
-}
-
-fn check_cluster(view: &dyn View, cluster_id: &[u8]) -> Result<(), Refusal> {
-    let cluster = state::cluster(&view.snapshot()).map_err(view_failed)?;
-    match cluster {
-        Some(cluster) if cluster.cluster_id != cluster_id => Err(Refusal::new(
-            Code::Mismatch,
-            "the materializer's store",
-            "it belongs to another cluster",
-        )),
-        _ => Ok(()),
-    }
 }
 
 impl From<Failure> for Refusal {

@@ -38,6 +38,7 @@ pub(super) async fn run(hub: Arc<RoleHub>) {
         if renewals == 0 || looked_at.replace(renewals) == Some(renewals) {
             continue;
         }
+        *hub.lineage.lock() = None;
         let checked = hub.on_store(move || check_against(&history, &newest)).await;
         if let Ok(Err(old)) = checked {
             let _ = hub.commands.send(Command::StartOver(old)).await; // the loop ended

@@ -2,8 +2,7 @@
 //! if the log does not go back so far or cannot be read.
 use std::sync::Arc;
 
-use dfs_log::{Batch, Event, Follow, Follower, FrameAt};
-use dfs_wire::frame::FrameDraft;
+use dfs_log::{Batch, Event, Follow, Follower};
 use dfs_wire::{Code, Refusal, v1};
 
 use super::config::TURN;
@@ -11,7 +10,8 @@ use super::hub::RoleHub;
 use super::open::view_failed;
 use super::snapshots::load;
 use super::streams::{Body, Reply};
-use crate::fold::{FoldFrame, Folder, Halt};
+use crate::fold::{Folder, Halt};
+use crate::replay::up_to;
 use crate::state;
 use crate::state::values::AgreedValue;
 use crate::view::{MemoryView, View};
@@ -161,38 +161,6 @@ async fn next_batch(hub: &RoleHub, follower: &mut Follower) -> Result<Batch, Ref
             },
         }
     }
-}
-
-/// Returns the frame, or the part of it up to `lsn`. The effect of a record does not depend on later records.
-fn up_to(at: FrameAt, lsn: u64) -> Result<FoldFrame, Refusal> {
-    let frame = if at.last_lsn() <= lsn {
-        at.frame
-    } else {
-        let unreadable = |e: dfs_wire::frame::FrameError| {
-            Refusal::new(
-                Code::Corrupt,
-                format!("frame at LSN {}", at.first_lsn),
-                e.to_string(),
-            )
-        };
-        let mut records = at.frame.records().map_err(unreadable)?;
-        records.truncate((lsn + 1 - at.first_lsn) as usize);
-        let header = at.frame.header;
-        let draft = FrameDraft {
-            tags: header.tags,
-            guards: header.guards,
-            order: header.order,
-            privileged: header.privileged,
-            records,
-        };
-        draft.freeze(header.lane, header.first_idx, header.chain)
-    };
-    Ok(FoldFrame {
-        first_lsn: at.first_lsn,
-        log_time_us: at.log_time_us,
-        cut_seq: at.cut_seq,
-        frame,
-    })
 }
 
 pub(crate) fn halted(halt: &Halt) -> Refusal {

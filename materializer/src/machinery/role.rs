@@ -32,6 +32,7 @@ use super::hub::{Command, Opening, Progress, RoleHub};
 use super::ignored_settings::ConfiguredSettings;
 use super::inventory;
 use super::kept_stores;
+use super::lineage;
 use super::metrics::Counted;
 use super::open::{self, Opened};
 use super::permitted;
@@ -78,7 +79,7 @@ impl MaterializerRole {
     ) -> Result<Arc<MaterializerRole>, Refusal> {
         let env = env.group(format!("materializer {}", config.owner.node_id));
         let dir = config.store.dir();
-        let opened = open::open(&env, config.store, config.suspect, &config.cluster_id).await?;
+        let opened = open::open(&env, config.store, config.suspect).await?;
         let Opened {
             view,
             disk,
@@ -105,8 +106,10 @@ impl MaterializerRole {
             commands,
         };
         let hub = Arc::new(RoleHub::new(env.clone(), opening));
+        lineage::check_store(&hub, &view, &config.cluster_id).await?;
         let begun = snapshots::load::bootstrap(&hub, &view).await;
         begun.map_err(|refusal| name_kept(&hub, refusal))?;
+        Box::pin(lineage::start(&hub, &view, &config.cluster_id)).await?;
         let own = Own {
             shard: config.shard,
             owner: config.owner,

@@ -29,6 +29,7 @@ mod tests;
 
 pub mod control;
 mod leftover;
+pub(crate) mod lineage;
 pub mod moves;
 mod newcomer;
 pub(crate) mod reap;

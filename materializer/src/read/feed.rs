@@ -176,7 +176,7 @@ impl FeedQuery {
         let mut next = v1::FeedCursor {
             lsn: next.0,
             index: next.1,
-            log_time_us: 0,
+            ..v1::FeedCursor::default()
         };
         next.log_time_us = moment_of(snapshot, last_seen(next))?.log_time_us;
         Ok(v1::FeedPage {
@@ -293,7 +293,31 @@ fn only_moved_to_extents(at: At<'_>, spot: Spot<'_>, entry: &EntryValue) -> Resu
 
 /// Returns the last LSN of which the owner of a cursor has seen anything.
 fn last_seen(cursor: v1::FeedCursor) -> u64 {
-    cursor.lsn - u64::from(cursor.index == 0)
+    cursor.lsn.saturating_sub(u64::from(cursor.index == 0))
+}
+
+/// FOLD-Y5: refuses a cursor that has passed records which this log does not have.
+pub(crate) fn check_lineage(
+    lineage: &v1::LogLineage,
+    cursor: v1::FeedCursor,
+) -> Result<(), Refusal> {
+    let checked = lineage.check(
+        "cannot continue at this cursor",
+        cursor.lineage,
+        last_seen(cursor),
+    );
+    checked.map_err(|refusal| refusal.advice(LIST_AGAIN))
+}
+
+/// FOLD-Y5: names the part of the lineage in each event and in the cursor.
+pub(crate) fn add_lineage(lineage: &v1::LogLineage, mut page: v1::FeedPage) -> v1::FeedPage {
+    for event in &mut page.events {
+        event.lineage = lineage.id_at(event.lsn);
+    }
+    if let Some(next) = &mut page.next {
+        next.lineage = lineage.id_at(last_seen(*next));
+    }
+    page
 }
 
 fn check_cursor(snapshot: &Snapshot, cursor: v1::FeedCursor) -> Result<(), Refusal> {

@@ -18,6 +18,9 @@ pub(crate) fn known(read: &dyn Read, request: &v1::KnownRequest) -> Result<v1::K
     for id in &request.extents {
         let extent = state::extent(read, (id.session, id.counter)).map_err(store_failed)?;
         let session = state::session(read, id.session).map_err(store_failed)?;
+        if request.with_groups {
+            known.groups.push(extent.map_or(0, |extent| extent.group));
+        }
         if extent.is_some() || session.is_some() {
             known.extents.push(*id);
         }

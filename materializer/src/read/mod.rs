@@ -13,6 +13,7 @@ mod space;
 mod standing;
 mod stat;
 mod trail;
+mod tree;
 mod voids;
 mod watches;
 
@@ -22,7 +23,7 @@ mod history_tests;
 mod tests;
 
 pub use at::At;
-pub(crate) use feed::{FeedQuery, FeedSight, LIST_AGAIN, Logged};
+pub(crate) use feed::{FeedQuery, FeedSight, LIST_AGAIN, Logged, add_lineage, check_lineage};
 pub(crate) use history::History;
 pub(crate) use known::{EXTENTS_MAX, known};
 pub use list::list;
@@ -37,6 +38,7 @@ pub(crate) use standing::{Passage, Sight};
 pub use stat::{answer_stat, stat, stat_with_xattrs};
 pub(crate) use stat::{stat_located, stat_to_copy};
 pub(crate) use trail::{MOVES_MAX, Step, Trail};
+pub(crate) use tree::{entries_after, entry_at};
 pub(crate) use voids::void_records;
 pub use voids::voids;
 pub(crate) use watches::{Recent, Watches, hide_name};

@@ -3,12 +3,14 @@
 #![doc = include_str!("../../SNAPSHOT.md")]
 mod decode;
 mod encode;
+mod list;
 
 #[cfg(test)]
 mod tests;
 
 pub(crate) use decode::{Decoder, Piece};
 pub(crate) use encode::Encoder;
+pub(crate) use list::{damaged, list_of, location_of};
 
 use crate::view::{Keyspace, Stamp};
 use bytes::Bytes;

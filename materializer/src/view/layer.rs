@@ -1,5 +1,5 @@
 //! Writes that are not in a store yet. Reads see them as if they were.
-use super::{Keyspace, Read, Scan, ViewError};
+use super::{Keyspace, Read, Scan, Snapshot, ViewError};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -68,6 +68,54 @@ fn range<'a>(from: &'a [u8], to: &'a [u8]) -> (Bound<&'a [u8]>, Bound<&'a [u8]>)
     (Bound::Included(from), Bound::Excluded(to.max(from)))
 }
 
+impl<'a> Layered<'a> {
+    /// Does the same as [`Read::scan`], but the rows outlive this value.
+    fn rows(self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a> {
+        if from >= to {
+            return Box::new(std::iter::empty());
+        }
+        let over = self.over.spaces[space as usize].range::<[u8], _>(range(from, to));
+        Box::new(Merged {
+            over: over.peekable(),
+            under: self.under.scan(space, from, to).peekable(),
+        })
+    }
+}
+
+/// A state with writes that never reach its store.
+pub(super) struct Uncommitted {
+    pub(super) layer: Layer,
+    pub(super) base: Snapshot,
+}
+
+impl Uncommitted {
+    fn layered(&self) -> Layered<'_> {
+        Layered {
+            over: &self.layer,
+            under: &self.base,
+        }
+    }
+}
+
+impl Read for Uncommitted {
+    fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
+        self.layered().get(space, key)
+    }
+
+    fn scan<'a>(&'a self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a> {
+        self.layered().rows(space, from, to)
+    }
+
+    fn last(
+        &self,
+        space: Keyspace,
+        from: &[u8],
+        to: &[u8],
+    ) -> Result<Option<(Bytes, Bytes)>, ViewError> {
+        self.layered().last(space, from, to)
+    }
+}
+
 impl Read for Layered<'_> {
     fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
         match self.over.written(space, key) {
@@ -77,14 +125,7 @@ impl Read for Layered<'_> {
     }
 
     fn scan<'a>(&'a self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a> {
-        if from >= to {
-            return Box::new(std::iter::empty());
-        }
-        let over = self.over.spaces[space as usize].range::<[u8], _>(range(from, to));
-        Box::new(Merged {
-            over: over.peekable(),
-            under: self.under.scan(space, from, to).peekable(),
-        })
+        self.rows(space, from, to)
     }
 
     fn last(

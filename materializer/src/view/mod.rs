@@ -202,6 +202,11 @@ impl Snapshot {
     pub(crate) fn new(stamp: Stamp, rows: Arc<dyn Read + Send + Sync>) -> Snapshot {
         Snapshot { stamp, rows }
     }
+
+    /// Returns this state after the writes of a layer, which lead to `stamp`.
+    pub(crate) fn with(self, layer: Layer, stamp: Stamp) -> Snapshot {
+        Snapshot::new(stamp, Arc::new(layer::Uncommitted { layer, base: self }))
+    }
 }
 
 impl Read for Snapshot {

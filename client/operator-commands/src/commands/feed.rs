@@ -69,11 +69,14 @@ pub struct TailArgs {
 fn parse_cursor(text: &str) -> Result<v1::FeedCursor, String> {
     let parse = || {
         let (lsn, rest) = text.split_once('.')?;
-        let (index, log_time_us) = rest.split_once('.')?;
+        let (index, rest) = rest.split_once('.')?;
+        // Cursors of earlier releases end after the time.
+        let (log_time_us, lineage) = rest.split_once('.').unwrap_or((rest, "0"));
         Some(v1::FeedCursor {
             lsn: lsn.parse().ok()?,
             index: index.parse().ok()?,
             log_time_us: log_time_us.parse().ok()?,
+            lineage: u64::from_str_radix(lineage, 16).ok()?,
         })
     };
     let cursor = parse().filter(|cursor| cursor.lsn > 0 && cursor.log_time_us > 0);
@@ -81,7 +84,11 @@ fn parse_cursor(text: &str) -> Result<v1::FeedCursor, String> {
 }
 
 fn cursor_text(cursor: v1::FeedCursor) -> String {
-    format!("{}.{}.{}", cursor.lsn, cursor.index, cursor.log_time_us)
+    let place = format!("{}.{}.{}", cursor.lsn, cursor.index, cursor.log_time_us);
+    match cursor.lineage {
+        0 => place,
+        lineage => format!("{place}.{lineage:016x}"),
+    }
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
@@ -212,6 +219,7 @@ fn item(event: &v1::FeedEvent, typed: &Address, format: Format) -> Item {
         lsn: event.lsn,
         index: event.index + 1,
         log_time_us: event.log_time_us,
+        lineage: event.lineage,
     };
     let mut json = json!({
         "id": id,
@@ -219,6 +227,7 @@ fn item(event: &v1::FeedEvent, typed: &Address, format: Format) -> Item {
         "record_lsn": event.lsn,
         "index": event.index,
         "log_time_us": event.log_time_us,
+        "lineage": (event.lineage != 0).then(|| format!("{:016x}", event.lineage)),
         "action": action,
         "inode": event.inode,
         "type": record::kind_word(event.kind),

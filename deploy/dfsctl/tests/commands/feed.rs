@@ -140,8 +140,11 @@ fn the_feed_resumes_after_any_event_of_the_same_log() {
         assert_eq!(rest, all[n + 1..]);
     }
     // After a promotion, the record has another time, or the log ends before it.
-    let (id, time_us) = cursors[0].rsplit_once('.').expect("a time");
+    let (released, _) = cursors[0].rsplit_once('.').expect("a lineage");
+    assert_eq!(tail(&system, &["/", "--resume", released]), all[1..]);
+    let (id, time_us) = released.rsplit_once('.').expect("a time");
     for (cursor, why) in [
+        (format!("{released}.1"), "another cluster"),
         (format!("{id}.1"), "promoted"),
         (format!("1000000.0.{time_us}"), "future"),
     ] {

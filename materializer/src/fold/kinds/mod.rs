@@ -22,6 +22,7 @@ mod groups;
 mod held;
 mod holds;
 mod inode;
+mod lineage_started;
 mod linked;
 mod locked;
 mod made;
@@ -64,6 +65,7 @@ pub(crate) fn apply(stage: &mut Stage<'_>, record: &v1::Record) -> Result<(), Vi
 fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError> {
     match kind {
         Kind::ClusterCreated(m) => cluster_created::apply(stage, m),
+        Kind::LineageStarted(m) => lineage_started::apply(stage, m),
         Kind::TermStarted(m) => term_started::apply(stage, m),
         Kind::ReplicaAdded(m) => replicas::added(stage, m),
         Kind::ReplicaRemoved(m) => replicas::removed(stage, m),
@@ -113,6 +115,7 @@ fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError>
 pub(crate) fn is_control(kind: &Kind) -> bool {
     match kind {
         Kind::ClusterCreated(_)
+        | Kind::LineageStarted(_)
         | Kind::TermStarted(_)
         | Kind::ReplicaAdded(_)
         | Kind::ReplicaRemoved(_)

@@ -36,7 +36,7 @@ pub(crate) fn apply(stage: &mut Stage<'_>, taken: &v1::SnapshotTaken) -> Result<
     Ok(())
 }
 
-fn release(stage: &mut Stage<'_>, old: &v1::SnapshotTaken) -> Result<(), ViewError> {
+pub(super) fn release(stage: &mut Stage<'_>, old: &v1::SnapshotTaken) -> Result<(), ViewError> {
     let key = keys::control(letter::SNAPSHOT, &[old.shard, old.lsn]);
     stage.put::<()>(Keyspace::Control, &key, None)?;
     for extent in &old.extents {

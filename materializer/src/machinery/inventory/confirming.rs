@@ -37,6 +37,7 @@ pub(super) async fn confirm(
         at_least_lsn: batch.judged_lsn,
         copies: left,
         unit_id: unit.unit_id,
+        with_groups: false,
     };
     let mut kept = Vec::new();
     if batch.left.is_some() {

@@ -4,17 +4,13 @@ use std::sync::atomic::Ordering;
 
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
-use prost::Message;
 
 use crate::machinery::config::TURN;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
 use crate::machinery::own_extents::{self, Listed};
-use crate::snapshot::{Decoder, Piece};
+use crate::snapshot::{Decoder, Piece, damaged, list_of, location_of};
 use crate::view::{Stamp, View, ViewError};
-
-/// A list names at most as many extents as fit into a record, because a larger snapshot would not have been taken.
-const LIST_BYTES_MAX: u64 = 8 << 20;
 
 /// Work that blocks on the disk.
 type OnView = Box<dyn FnOnce(&dyn View) -> Result<(), ViewError> + Send>;
@@ -29,7 +25,12 @@ pub(crate) async fn bootstrap(hub: &Arc<RoleHub>, view: &Arc<dyn View>) -> Resul
     if stamp.lsn > 0 || hub.units.is_none() {
         return Ok(());
     }
-    let history = history(hub).await?;
+    let history = loop {
+        match history(hub).await? {
+            restoring if restoring.restoring.is_some() => hub.env.sleep(TURN).await, // LOG-Y1
+            history => break history,
+        }
+    };
     if !history.snapshots.is_empty() {
         hub.begin_from(u64::MAX).await?; // if the role ends now, this is not its own state
     }
@@ -81,14 +82,19 @@ pub(crate) async fn newest(
         }));
     }
     if failed.is_some() {
-        let view = view.clone();
-        let emptied = move || {
-            view.begin_load()?;
-            view.end_load(Stamp::default())
-        };
-        hub.on_store(emptied).await?.map_err(view_failed)?;
+        empty(hub, view).await?;
     }
     Ok(None)
+}
+
+/// Removes everything from a store.
+pub(crate) async fn empty(hub: &RoleHub, view: &Arc<dyn View>) -> Result<(), Refusal> {
+    let view = view.clone();
+    let emptied = move || {
+        view.begin_load()?;
+        view.end_load(Stamp::default())
+    };
+    hub.on_store(emptied).await?.map_err(view_failed)
 }
 
 /// Waits until the sequencer answers. Without it, nothing is folded either.
@@ -158,12 +164,11 @@ async fn read(
     on_view(Box::new(move |view| view.end_load(stamp))).await
 }
 
-async fn list(hub: &Arc<RoleHub>, row: &v1::SnapshotRow) -> Result<v1::SnapshotList, Refusal> {
-    let location = v1::SnapshotLocation::decode(row.location.clone());
-    let location = location.map_err(|e| damaged(row, format!("its location: {e}")))?;
-    if location.list_bytes > LIST_BYTES_MAX {
-        return Err(damaged(row, "its list of extents is too long"));
-    }
+pub(crate) async fn list(
+    hub: &Arc<RoleHub>,
+    row: &v1::SnapshotRow,
+) -> Result<v1::SnapshotList, Refusal> {
+    let location = location_of(row)?;
     let placer = Listed {
         hub: hub.clone(),
         groups: location.groups,
@@ -174,18 +179,5 @@ async fn list(hub: &Arc<RoleHub>, row: &v1::SnapshotRow) -> Result<v1::SnapshotL
     while let Some(part) = stream.next().await {
         bytes.extend_from_slice(&part?);
     }
-    let list = v1::SnapshotList::decode(bytes.as_slice());
-    let list = list.map_err(|e| damaged(row, format!("its list: {e}")))?;
-    if (list.shard, list.lsn) != (row.shard, row.lsn) {
-        return Err(damaged(
-            row,
-            "its list of extents belongs to another snapshot",
-        ));
-    }
-    Ok(list)
-}
-
-fn damaged(row: &v1::SnapshotRow, why: impl Into<String>) -> Refusal {
-    let what = format!("snapshot of shard {} at LSN {}", row.shard, row.lsn);
-    Refusal::new(Code::Corrupt, what, why)
+    list_of(row, &bytes)
 }

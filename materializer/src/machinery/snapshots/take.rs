@@ -45,6 +45,7 @@ async fn make(
         bytes: stored.size,
         groups: groups_of(hub, &stored.extents).await?,
         extents: stored.extents.clone(),
+        first_mutations: Vec::new(),
     };
     let encoded = list.encode_to_vec();
     let mut writer = extents.writer(Some(encoded.len() as u64), None);

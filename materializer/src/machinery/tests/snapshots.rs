@@ -259,6 +259,7 @@ fn a_state_from_before_the_log_was_promoted_begins_anew() {
         after.log.renew(v1::Renewal {
             from_lsn: from_lsn + 1,
             log_time_us,
+            ..v1::Renewal::default()
         });
         first.env.sleep(Duration::from_secs(60)).await;
         assert!(
@@ -268,6 +269,7 @@ fn a_state_from_before_the_log_was_promoted_begins_anew() {
         after.log.renew(v1::Renewal {
             from_lsn,
             log_time_us: 1 + view.snapshot().stamp.log_time_us,
+            ..v1::Renewal::default()
         });
         let old = after.start_with(3, view.clone()).await;
         assert_eq!(old.role.failed().await.code(), Code::Trimmed);

@@ -24,6 +24,7 @@ pub(super) fn of(mutation: &v1::Mutation, record: &v1::Record) -> Option<Change>
         Kind::AccessChanged(_) => "access",
         Kind::SettingChanged(_) => "config",
         Kind::FloorMoved(_) => "delete history",
+        Kind::LineageStarted(_) => "restore cluster",
         Kind::ConversionEnded(ended) if ended.is_cancelled => "cancel",
         // Every write of a whole file sets its time.
         Kind::AttrSet(set) if is_only_mtime(set) && record.mutations.iter().any(is_write) => {

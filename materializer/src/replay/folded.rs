@@ -1,0 +1,72 @@
+//! A state that a replay has reached, and the ways to read it.
+use bytes::Bytes;
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
+
+use super::{Census, NeededExtents, Walk};
+use crate::snapshot::Encoder;
+use crate::state::walk::store_failed;
+use crate::state::{self};
+use crate::view::{Snapshot, Stamp};
+
+/// The complete state after one LSN, with its history above the floor. It is cheap to clone, and never changes.
+#[derive(Clone)]
+pub struct State {
+    snapshot: Snapshot,
+}
+
+impl State {
+    pub(crate) fn new(snapshot: Snapshot) -> State {
+        State { snapshot }
+    }
+
+    /// Returns its LSN, with the log time and the digest.
+    pub fn stamp(&self) -> Stamp {
+        self.snapshot.stamp
+    }
+
+    /// Returns its rows, for the functions of [`crate::read`] and [`crate::state`].
+    pub fn snapshot(&self) -> &Snapshot {
+        &self.snapshot
+    }
+
+    /// Returns the id of the cluster that has ordered its last record.
+    pub fn cluster_id(&self) -> Result<Bytes, Refusal> {
+        let cluster = state::cluster(&self.snapshot).map_err(store_failed)?;
+        let empty = || Refusal::new(Code::Invalid, "the state", "no record is folded");
+        Ok(cluster.ok_or_else(empty)?.cluster_id)
+    }
+
+    /// Returns its mode of security.
+    pub fn security(&self) -> Result<v1::Security, Refusal> {
+        let table = state::access::table(&self.snapshot).map_err(store_failed)?;
+        Ok(table.security())
+    }
+
+    /// Returns the entry at `top` and everything below it, as it was at `lsn`. This is any LSN from the floor to that
+    /// of the state. No permissions are checked.
+    pub fn walk(&self, top: &v1::Path, lsn: u64) -> Result<Walk, Refusal> {
+        Walk::new(self.snapshot.clone(), top, lsn)
+    }
+
+    /// Returns each extent once that a current or earlier version of a file needs. Reads the block map first.
+    pub fn extents(&self) -> Result<NeededExtents, Refusal> {
+        let census = Census::of(&self.snapshot).map_err(store_failed)?;
+        Ok(census.into_extents(self.snapshot.clone()))
+    }
+
+    /// Returns the stream of a snapshot of the state (SNAPSHOT.md), in parts of about 1 MiB or less.
+    pub fn snapshot_parts(&self) -> SnapshotParts {
+        SnapshotParts(Encoder::new(self.snapshot.clone(), CONTROL_SHARD))
+    }
+}
+
+/// The parts of a snapshot, in order.
+pub struct SnapshotParts(Encoder);
+
+impl Iterator for SnapshotParts {
+    type Item = Result<Bytes, Refusal>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.next().map_err(store_failed).transpose()
+    }
+}

@@ -1,0 +1,119 @@
+//! Names the paths that frames change, if they cannot be folded because records before them are lost.
+use std::collections::BTreeMap;
+
+use dfs_log::FrameAt;
+use dfs_wire::v1::mutation::Kind;
+use dfs_wire::{Refusal, v1};
+
+use super::{State, frames};
+use crate::read::At;
+use crate::state::ROOT_INODE;
+use crate::state::walk::Names;
+
+/// No path has more names. The lost records may have left a cycle among the directories that are known.
+const NAMES_MAX: usize = 4096;
+
+/// A change of one name by a record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NamedChange {
+    pub lsn: u64,
+    pub log_time_us: u64,
+    pub user: String,
+    /// As in the change feed: `create`, `write`, `attributes`, `rename`, `exchange`, `link` or `remove`.
+    pub action: &'static str,
+    /// It begins with `inode N` instead of the root if a lost record has made this directory.
+    pub path: Vec<u8>,
+}
+
+/// Finds directories in the last state, and in the frames that it was given since. It cannot know which frames were
+/// void, or which directories the lost records have moved.
+pub struct Namer {
+    state: State,
+    /// The parent and the name of each directory that these frames have made or moved.
+    places: BTreeMap<u64, (u64, Vec<u8>)>,
+}
+
+impl Namer {
+    pub fn new(state: State) -> Namer {
+        Namer {
+            state,
+            places: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the changes of the next frame. A record has one for each name that it changes in the main tree.
+    pub fn changes(&mut self, at: &FrameAt) -> Result<Vec<NamedChange>, Refusal> {
+        let mut changes: Vec<NamedChange> = Vec::new();
+        for (lsn, record) in (at.first_lsn..).zip(frames::records(at)?) {
+            for kind in record.mutations.iter().filter_map(|it| it.kind.as_ref()) {
+                let Some((action, 0, parent, name)) = changed(kind) else {
+                    continue;
+                };
+                let path = self.path(parent, name)?;
+                self.note(kind);
+                if changes
+                    .last()
+                    .is_none_or(|last| last.lsn != lsn || last.path != path)
+                {
+                    changes.push(NamedChange {
+                        lsn,
+                        log_time_us: at.log_time_us,
+                        user: record.actor.clone(),
+                        action,
+                        path,
+                    });
+                }
+            }
+        }
+        Ok(changes)
+    }
+
+    fn note(&mut self, kind: &Kind) {
+        let (inode, parent, name) = match kind {
+            Kind::Made(m) if m.kind() == v1::Kind::Directory => (m.inode, m.parent, &m.name),
+            Kind::Moved(m) if m.kind() == v1::Kind::Directory => (m.inode, m.to_parent, &m.to_name),
+            _ => return,
+        };
+        self.places.insert(inode, (parent, name.to_vec()));
+    }
+
+    fn path(&self, mut directory: u64, name: &[u8]) -> Result<Vec<u8>, Refusal> {
+        let mut names = vec![name.to_vec()];
+        // The root's own entry has the parent 0.
+        while directory > ROOT_INODE && names.len() < NAMES_MAX {
+            let place = match self.places.get(&directory) {
+                Some(place) => Some(place.clone()),
+                None => {
+                    let place = At::head(self.state.snapshot()).place(0, directory)?;
+                    place.map(|place| (place.parent, place.name.to_vec()))
+                }
+            };
+            let Some((parent, name)) = place else { break };
+            names.push(name);
+            directory = parent;
+        }
+        names.push(match directory > ROOT_INODE {
+            true => format!("inode {directory}").into_bytes(),
+            false => Vec::new(),
+        });
+        names.reverse();
+        Ok(names.join(&b'/'))
+    }
+}
+
+/// Returns the action, and the tree, the parent and the name that it changes.
+fn changed(kind: &Kind) -> Option<(&'static str, u64, u64, &[u8])> {
+    Some(match kind {
+        Kind::Made(m) => ("create", m.tree, m.parent, &m.name[..]),
+        Kind::Removed(m) => ("remove", m.tree, m.parent, &m.name[..]),
+        Kind::Moved(m) => ("rename", m.tree, m.to_parent, &m.to_name[..]),
+        Kind::Exchanged(m) => ("exchange", m.tree, m.first_parent, &m.first_name[..]),
+        Kind::Linked(m) => ("link", m.tree, m.to_parent, &m.to_name[..]),
+        Kind::ContentSet(m) => ("write", m.tree, m.parent, &m.name[..]),
+        Kind::Spliced(m) => ("write", m.tree, m.parent, &m.name[..]),
+        Kind::AttrSet(m) => ("attributes", m.tree, m.parent, &m.name[..]),
+        Kind::XattrSet(m) => ("attributes", m.tree, m.parent, &m.name[..]),
+        Kind::AclSet(m) => ("attributes", m.tree, m.parent, &m.name[..]),
+        _ => return None,
+    })
+}

@@ -1,0 +1,158 @@
+//! Lists the extents that a state needs. The block map says which these are, and only the rows of files have their
+//! checksums.
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use dfs_wire::{Refusal, v1};
+
+use crate::state::keys::{self, HOLDS_END};
+use crate::state::rows::{self, value_of};
+use crate::state::values::{ChunkValue, EntryValue};
+use crate::state::walk::store_failed;
+use crate::state::{self, ExtentKey, extent_groups};
+use crate::view::{Keyspace, Read, STAMP_KEY, Snapshot, ViewError};
+
+/// The number of rows that are read at a time. Each row of a file has at most 64 extents.
+const ROWS: usize = 1024;
+
+/// A set of extents. A session numbers its extents in sequence, so 64 of them share an element.
+#[derive(Default)]
+struct ExtentSet(BTreeMap<ExtentKey, u64>);
+
+impl ExtentSet {
+    fn insert(&mut self, id: ExtentKey) {
+        *self.0.entry((id.0, id.1 / 64)).or_default() |= 1u64 << (id.1 % 64);
+    }
+
+    /// Returns whether the extent was in the set.
+    fn remove(&mut self, id: v1::ExtentId) -> bool {
+        let (key, bit) = ((id.session, id.counter / 64), 1u64 << (id.counter % 64));
+        let bits = self.0.get(&key).copied().unwrap_or(0);
+        match bits & !bit {
+            0 => self.0.remove(&key),
+            left => self.0.insert(key, left),
+        };
+        bits & bit != 0
+    }
+}
+
+/// The contents of the block map.
+#[derive(Default)]
+pub(crate) struct Census {
+    needed: ExtentSet,
+    /// The number of extents that files need.
+    pub(crate) extents: u64,
+    /// Their stored bytes in each group. Also has the groups in which only garbage is left.
+    pub(crate) bytes_in: BTreeMap<u64, u64>,
+    /// The extents of the materializers' snapshots.
+    pub(crate) of_snapshots: BTreeSet<ExtentKey>,
+}
+
+impl Census {
+    pub(crate) fn of(read: &dyn Read) -> Result<Census, ViewError> {
+        let mut census = Census::default();
+        for row in read.scan(Keyspace::Blocks, &[], HOLDS_END) {
+            let (key, _) = row?;
+            if let Some(id) = keys::held_extent(&key).filter(|_| keys::is_of_snapshot(&key)) {
+                census.of_snapshots.insert((id.session, id.counter));
+            }
+        }
+        let mut from = Some((0, 0));
+        while let Some(first) = from {
+            let (extents, next) = state::extents(read, first, ROWS)?;
+            for extent in extents {
+                if census.of_snapshots.contains(&extent.id) {
+                    continue;
+                }
+                let bytes = census.bytes_in.entry(extent.group).or_default();
+                if extent.is_needed {
+                    *bytes += u64::from(extent.length);
+                    census.extents += 1;
+                    census.needed.insert(extent.id);
+                }
+            }
+            from = next;
+        }
+        Ok(census)
+    }
+
+    /// `snapshot` is the state of the census.
+    pub(crate) fn into_extents(self, snapshot: Snapshot) -> NeededExtents {
+        NeededExtents {
+            count: self.extents,
+            bytes: self.bytes_in.values().sum(),
+            snapshot,
+            left: self.needed,
+            next: Some((Keyspace::Head, Vec::new())),
+            found: Vec::new().into_iter(),
+        }
+    }
+}
+
+/// Returns references to all stored bytes of extents, with the groups that had them. Those of current files come first.
+/// Nothing follows after an error.
+pub struct NeededExtents {
+    /// The number of extents in the block map that files need. No more than these are returned.
+    pub count: u64,
+    /// Their stored bytes, without copies and parity.
+    pub bytes: u64,
+    snapshot: Snapshot,
+    left: ExtentSet,
+    /// The next row to read.
+    next: Option<(Keyspace, Vec<u8>)>,
+    found: std::vec::IntoIter<v1::ExtentRef>,
+}
+
+impl NeededExtents {
+    fn read(&mut self, space: Keyspace, from: &[u8]) -> Result<(), ViewError> {
+        let mut found = Vec::new();
+        let mut next = (space == Keyspace::Head).then(|| (Keyspace::History, Vec::new()));
+        for (count, row) in self.snapshot.scan(space, from, STAMP_KEY).enumerate() {
+            let (key, row) = row?;
+            if count == ROWS {
+                next = Some((space, key.to_vec()));
+                break;
+            }
+            for extent in extents_in(space, &key, row)? {
+                if extent.extent.is_some_and(|id| self.left.remove(id)) {
+                    found.push(extent.as_stored());
+                }
+            }
+        }
+        extent_groups::add(&self.snapshot, &mut found)?;
+        self.found = found.into_iter();
+        self.next = next.filter(|_| !self.left.0.is_empty());
+        Ok(())
+    }
+}
+
+impl Iterator for NeededExtents {
+    type Item = Result<v1::ExtentRef, Refusal>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            if let Some(extent) = self.found.next() {
+                return Some(Ok(extent));
+            }
+            let (space, from) = self.next.take()?;
+            if let Err(error) = self.read(space, &from) {
+                return Some(Err(store_failed(error)));
+            }
+        }
+    }
+}
+
+/// Returns the extents in a current or superseded row of the namespace.
+fn extents_in(space: Keyspace, key: &[u8], row: Bytes) -> Result<Vec<v1::ExtentRef>, ViewError> {
+    let (key, row) = match keys::split_history(key).filter(|_| space == Keyspace::History) {
+        Some((head, _)) => (head, rows::split_superseded(&row)?.1),
+        None => (key, row),
+    };
+    let value = rows::split(&row)?.value;
+    if keys::is_entry(key) || keys::is_own(key) {
+        // A directory's own row has no content.
+        let content = value_of::<EntryValue>(value)?.content;
+        return Ok(content.unwrap_or_default().extents);
+    }
+    Ok(value_of::<ChunkValue>(value)?.extents)
+}

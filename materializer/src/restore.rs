@@ -1,0 +1,190 @@
+//! Founds a new cluster from a state: stores its extents and its snapshot on the log units of a cluster whose log is
+//! empty, and lets this log continue after the state (FOLD-Y2, LOG-Y1, LOG-Y2).
+//!
+//! - `target.rs`: the calls to the sequencer of the new cluster
+//! - `layout.rs`: chooses the units of each group, and plans the first record
+//! - `copy.rs`: stores the extents and the snapshot
+mod copy;
+mod layout;
+mod target;
+
+pub use layout::{Outline, Weaker};
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use bytes::Bytes;
+use dfs_env::Env;
+use dfs_rpc::roles::Connector;
+use dfs_wire::v1::history_change::Change;
+use dfs_wire::{Code, Refusal, v1};
+use futures::future::BoxFuture;
+use prost::Message;
+
+use crate::read::moment_of;
+use crate::replay::{Census, ExtentSource, State};
+use crate::state::walk::store_failed;
+use layout::Layout;
+use target::Target;
+
+/// Everything from which a cluster is restored.
+#[derive(Clone)]
+pub struct Restore {
+    pub state: State,
+    /// The lineage of the log that the state was folded from. It may go on beyond the state.
+    pub lineage: v1::LogLineage,
+    pub source: Arc<dyn ExtentSource>,
+    /// Continues without extents that the source lacks or returns damaged. Their files cannot be read afterwards.
+    pub gives_up_extents: bool,
+    /// The restore adds the bytes of each extent that it has dealt with, up to [`Outline::bytes`].
+    pub progress: Arc<AtomicU64>,
+}
+
+/// The result of a restore.
+#[derive(Clone, Debug)]
+pub struct Restored {
+    /// The id of the new cluster.
+    pub cluster_id: Bytes,
+    pub outline: Outline,
+    /// The number of extents that this call has stored. An earlier call has stored the others.
+    pub copied: u64,
+    /// The extents that this call has given up.
+    pub lost: Vec<v1::ExtentId>,
+}
+
+/// Ends the tasks of a restore, also if its future is dropped.
+struct Tasks(Env);
+
+impl Drop for Tasks {
+    fn drop(&mut self) {
+        self.0.crash();
+    }
+}
+
+/// The plan of a restore for the units that the cluster has now.
+struct Prepared {
+    origin: v1::RestoreOrigin,
+    lineage: v1::LogLineage,
+    layout: Layout,
+    census: Census,
+}
+
+impl Restore {
+    /// Returns what [`Restore::run`] would do with the log units that the cluster has now. Changes nothing.
+    pub fn outline(
+        &self,
+        env: &Env,
+        connector: Arc<dyn Connector>,
+    ) -> BoxFuture<'static, Result<Outline, Refusal>> {
+        let (restore, env) = (self.clone(), env.clone());
+        Box::pin(async move {
+            let target = Target::find(env, connector).await?;
+            Ok(restore.prepare(&target).await?.layout.outline)
+        })
+    }
+
+    /// Restores the state into the cluster of `connector`, which must be allowed to do what members do. All its log
+    /// units must run, and its log must be empty. Returns when the log has its first record.
+    ///
+    /// Until then the cluster serves nothing. After any error or crash, the same call continues.
+    ///
+    /// # Errors
+    /// EXISTS: the log is in use, or reserved for another state. NO_SPACE: a unit is too small. Errors of the source.
+    pub fn run(
+        self,
+        env: &Env,
+        connector: Arc<dyn Connector>,
+    ) -> BoxFuture<'static, Result<Restored, Refusal>> {
+        let tasks = Tasks(env.group("restore"));
+        Box::pin(async move {
+            let restored = self.restore(tasks.0.clone(), connector).await;
+            drop(tasks);
+            restored
+        })
+    }
+
+    async fn restore(self, env: Env, connector: Arc<dyn Connector>) -> Result<Restored, Refusal> {
+        let target = Target::find(env, connector).await?;
+        let prepared = self.prepare(&target).await?;
+        let (origin, layout) = (prepared.origin, prepared.layout);
+        let mut restored = Restored {
+            cluster_id: target.cluster_id.clone(),
+            outline: layout.outline.clone(),
+            copied: 0,
+            lost: Vec::new(),
+        };
+        let history = target.history().await?;
+        if !origin.is_continued_by(&history.renewals) {
+            let is_resumed = history.restoring.is_some();
+            if !is_resumed {
+                layout.check_space(&target.units)?;
+            }
+            target.change(Change::RestoreBegun(origin.clone())).await?;
+            let copier = copy::Copier::new(&target, &layout, self.clone(), is_resumed);
+            let needed = prepared.census.into_extents(self.state.snapshot().clone());
+            Box::pin(copier.store_extents(needed, &mut restored)).await?;
+            let location = Box::pin(copier.store_snapshot(&layout)).await?;
+            let finished = v1::RestoreFinished {
+                origin: Some(origin.clone()),
+                snapshot_location: location.encode_to_vec().into(),
+                lineage: Some(prepared.lineage),
+                log_time_us: 0,
+            };
+            target.change(Change::RestoreFinished(finished)).await?;
+        }
+        target.first_record(origin.lsn + 1).await?;
+        Ok(restored)
+    }
+
+    async fn prepare(&self, target: &Target) -> Result<Prepared, Refusal> {
+        let (state, lineage) = (self.state.clone(), self.lineage.clone());
+        let (cluster_id, units) = (target.cluster_id.clone(), target.units.clone());
+        let prepared = target.env.blocking(move || {
+            let origin = origin_of(&state)?;
+            let lineage = lineage_of(&state, &origin, &lineage)?;
+            let census = Census::of(state.snapshot()).map_err(store_failed)?;
+            let layout = Layout::new(state.snapshot(), &origin, &census, cluster_id, &units)?;
+            Ok(Prepared {
+                origin,
+                lineage,
+                layout,
+                census,
+            })
+        });
+        prepared.await
+    }
+}
+
+fn origin_of(state: &State) -> Result<v1::RestoreOrigin, Refusal> {
+    let format = crate::state::format(state.snapshot()).map_err(store_failed)?;
+    dfs_wire::format::understand("the state", format)?;
+    let stamp = state.stamp();
+    Ok(v1::RestoreOrigin {
+        cluster_id: state.cluster_id()?,
+        lsn: stamp.lsn,
+        digest: stamp.digest,
+        log_time_us: stamp.log_time_us,
+        cut_seq: stamp.cut_seq,
+        requires_certificates: state.security()? == v1::Security::Required,
+    })
+}
+
+/// Returns the lineage up to the state. No materializer would keep a state that contradicts it (LOG.md §6).
+fn lineage_of(
+    state: &State,
+    origin: &v1::RestoreOrigin,
+    whole: &v1::LogLineage,
+) -> Result<v1::LogLineage, Refusal> {
+    let lineage = whole.until(origin.lsn);
+    let mut fits = lineage.cluster_id() == &origin.cluster_id[..];
+    for part in lineage.parts.iter().filter(|it| it.from_lsn <= origin.lsn) {
+        let time_us = moment_of(state.snapshot(), part.from_lsn)?.log_time_us;
+        fits &= !(1..part.log_time_us).contains(&time_us);
+    }
+    if fits {
+        return Ok(lineage);
+    }
+    let what = format!("cannot restore the state at LSN {}", origin.lsn);
+    let why = "it was folded from the records of another cluster, or from some that a promotion has replaced";
+    Err(Refusal::new(Code::Mismatch, what, why))
+}
