@@ -8,6 +8,7 @@
 //! - `service.rs`: [`UnitRole`], the role; `config.rs`: [`UnitConfig`]; `identity.rs`: [`format_or_open`], [`bind`]
 //! - `order_copy.rs`: the copy of the sequencer's decisions; `survey.rs`: [`survey`] reads the directory of a stopped
 //!   unit
+//! - `stopped.rs`: [`StoppedLog`] and [`StoppedExtents`] return the frames and the extents in such directories
 //! - `encryption.rs`: [`unlock`] opens the keys of encryption at rest
 //! - `failure.rs`: reports that the role has to end
 //!
@@ -35,6 +36,7 @@ mod log;
 mod metrics;
 mod order_copy;
 mod service;
+mod stopped;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -46,4 +48,5 @@ pub use identity::{Identity, bind, format_or_open};
 pub use log::stream::RecoverError;
 pub use metrics::METRICS;
 pub use service::UnitRole;
+pub use stopped::{StoppedExtents, StoppedLog};
 pub use survey::{LaneSurvey, Survey, survey};

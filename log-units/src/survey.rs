@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use dfs_env::Disk;
 use dfs_keys::{KeyError, KeyRing};
-use dfs_segment::{Scanned, look};
+use dfs_segment::{Reader, Scanned, look};
 use dfs_wire::v1;
 
 use crate::identity;
@@ -57,6 +57,14 @@ pub struct LaneSurvey {
 /// # Errors
 /// If the disk does not belong to a unit, cannot be read, or was written by a newer build.
 pub async fn survey(log: &dyn Disk, keys: Option<KeyRing>) -> Result<Survey, RecoverError> {
+    Ok(examine(log, keys).await?.0)
+}
+
+/// Also returns the stream, and the state that a unit would recover from it.
+pub(crate) async fn examine(
+    log: &dyn Disk,
+    keys: Option<KeyRing>,
+) -> Result<(Survey, Reader, Unit), RecoverError> {
     let identity = identity::read(log).await?.ok_or(RecoverError::NoUnit)?;
     if identity.is_encrypted && keys.is_none() {
         return Err(RecoverError::Read(KeyError::RingIsLost.into()));
@@ -109,7 +117,7 @@ pub async fn survey(log: &dyn Disk, keys: Option<KeyRing>) -> Result<Survey, Rec
         lane.terms = terms.remove(&lane.lane).unwrap_or_default();
     }
     found.damage = state.bad_ranges();
-    Ok(found)
+    Ok((found, reader, state))
 }
 
 impl Survey {

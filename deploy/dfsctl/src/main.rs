@@ -92,9 +92,8 @@ fn runtime(command: &Command) -> std::io::Result<Runtime> {
     let many = match command {
         Command::Client(command) => command.is_bulk(),
         Command::Dev(_) | Command::Serve(_) | Command::Bench(_) | Command::Run(_) => true,
-        Command::Completions(_) | Command::Config(_) | Command::Man(_) | Command::Offline(_) => {
-            false
-        }
+        Command::Offline(_) => true,
+        Command::Completions(_) | Command::Config(_) | Command::Man(_) => false,
     };
     let mut builder = match many {
         true => Builder::new_multi_thread(),

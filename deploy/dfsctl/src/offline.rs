@@ -1,6 +1,7 @@
 //! `dfsctl offline`: works on the directories of stopped processes.
 mod inspect;
 mod promote;
+mod salvage;
 
 use clap::Subcommand;
 use dfs_cli::options::local_path;
@@ -22,6 +23,8 @@ pub(crate) enum LogArgs {
     Inspect(inspect::Args),
     /// Create the directory of a new sequencer from the directories of log units
     Promote(promote::Args),
+    /// Create a new cluster from what the directories of log units still prove
+    Salvage(salvage::Args),
 }
 
 /// Directories of the lost cluster.
@@ -55,5 +58,6 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     match args {
         LogArgs::Inspect(args) => inspect::run(call, args).await,
         LogArgs::Promote(args) => promote::run(call, args).await,
+        LogArgs::Salvage(args) => Box::pin(salvage::run(call, args)).await,
     }
 }

@@ -160,6 +160,9 @@ pub struct ClusterConfig {
     pub digest_every: Option<u64>,
     /// Every time-out of the sequencer that waits for a disk depends on it.
     pub slowest_fsync_ms: Option<u64>,
+    /// The materializer leaves the log empty, so that a state can be restored into the cluster (LOG-Y1).
+    #[serde(default)]
+    pub awaits_restore: bool,
     /// The number of held cuts from which on the runs of closed stripes are set aside. It is not in the file. A
     /// simulation sets it to a low value, so that this happens at all.
     #[serde(skip)]

@@ -1,6 +1,7 @@
 //! The directory of a process, with its lock, its identity, and the directories of its roles.
 use crate::config::{NodeConfig, RoleName};
 use crate::encryption::{locked, open_vault};
+use crate::restore::check_finished;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use dfs_env::{Disk, Env, hex};
@@ -74,6 +75,9 @@ impl Directory {
         } else {
             Some(take_lock(&root)?)
         };
+        if !env.is_simulated() && !config.cluster.awaits_restore {
+            check_finished(&root).context("cannot use the data directory")?;
+        }
         let kept = disk
             .read_small(IDENTITY)
             .await

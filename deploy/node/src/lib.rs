@@ -8,7 +8,8 @@
 //! - [`roles`]: starts the roles of a process and registers them, over TCP or simulated
 //! - [`metrics`], `http`: report the state of a process on a separate port
 //! - [`traces`]: sends spans of sampled requests to a collector
-//! - [`offline`]: prepares the log to continue when all sequencers are lost
+//! - [`offline`]: prepares the log to continue when all sequencers are lost, or salvages what is left of it
+//! - [`restore`]: restores a cluster of one process into a directory
 //! - [`port`]: opens the ports of the process
 //! - [`process`]: runs a whole process with its port, from the start to an orderly stop
 //!
@@ -25,5 +26,6 @@ pub mod metrics;
 pub mod offline;
 pub mod port;
 pub mod process;
+pub mod restore;
 pub mod roles;
 pub mod traces;

@@ -1,5 +1,10 @@
 //! Reads the directories of stopped processes: finds out how much of the log their units prove, and creates new
-//! sequencers that continue it.
+//! sequencers that continue it. `salvage.rs` computes the last state that they prove, for a new cluster.
+mod salvage;
+mod stopped_log;
+
+pub use salvage::{Loss, LostFile, Salvage};
+
 use dfs_env::{Disk, Env, hex};
 use dfs_keys::{KeyError, MasterKeys, read_ring};
 use dfs_log_units::{RecoverError, Survey, survey};
@@ -25,6 +30,7 @@ pub struct Inspection {
     pub units: Vec<SurveyedUnit>,
     order: Order,
     pub findings: Findings,
+    masters: Option<MasterKeys>,
 }
 
 /// The directory of a log unit.
@@ -63,6 +69,7 @@ impl Inspection {
                 units,
                 order,
                 findings,
+                masters,
             }),
             Err(refusal) => {
                 env.stop().await;
@@ -334,7 +341,7 @@ fn in_use(what: &str) -> Refusal {
     Refusal::new(Code::State, what, why).advice("Stop all processes of the cluster first")
 }
 
-fn unreadable(what: &str, error: &io::Error) -> Refusal {
+pub(crate) fn unreadable(what: &str, error: &io::Error) -> Refusal {
     if let Some(key) = KeyError::behind(error) {
         return locked(what, key);
     }

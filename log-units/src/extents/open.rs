@@ -139,29 +139,7 @@ async fn open_file(
     keys: Option<KeyRing>,
     index: &Index,
 ) -> io::Result<Found> {
-    let len = file.len().await?;
-    let careful = Careful {
-        file: &*file,
-        file_no,
-        index,
-    };
-    let mark = careful.read(MARK_AT, 64).await?;
-    let mark = decode_mark(&mark, file_nonce).unwrap_or(ALIGN_BYTES);
-    let (stretches, offset) = (Vec::new(), ALIGN_BYTES);
-    let mut walk = Walk {
-        file: file.clone(),
-        file_no,
-        index,
-        file_nonce,
-        keys: keys.clone(),
-        len,
-        offset,
-        mark,
-        stretches,
-    };
-    while walk.offset < walk.len {
-        walk.step().await?;
-    }
+    let walk = walk_file(file.clone(), file_no, file_nonce, keys.clone(), index).await?;
     let next_offset = walk.offset;
     let is_given_up = match settle_durably(&walk, file_no, index).await {
         Err(e) if is_full(&e) => {
@@ -186,6 +164,88 @@ async fn open_file(
         next_offset,
         is_given_up,
     })
+}
+
+/// Finds the sections of a file. Changes nothing.
+async fn walk_file(
+    file: Arc<dyn DiskFile>,
+    file_no: u32,
+    file_nonce: u64,
+    keys: Option<KeyRing>,
+    index: &Index,
+) -> io::Result<Walk<'_>> {
+    let len = file.len().await?;
+    let careful = Careful {
+        file: &*file,
+        file_no,
+        index,
+    };
+    let mark = careful.read(MARK_AT, 64).await?;
+    let mark = decode_mark(&mark, file_nonce).unwrap_or(ALIGN_BYTES);
+    let (stretches, offset) = (Vec::new(), ALIGN_BYTES);
+    let mut walk = Walk {
+        file,
+        file_no,
+        index,
+        file_nonce,
+        keys,
+        len,
+        offset,
+        mark,
+        stretches,
+    };
+    while walk.offset < walk.len {
+        walk.step().await?;
+    }
+    Ok(walk)
+}
+
+/// A file of a stopped unit, and the copies in it whose checksums can be read.
+pub(crate) struct Looked {
+    pub(crate) file: Arc<dyn DiskFile>,
+    /// Set if its copies are encrypted.
+    pub(crate) keys: Option<KeyRing>,
+    pub(crate) copies: Vec<Placed>,
+}
+
+/// Finds the copies as [`open_files`] does, also those that were never acknowledged. Changes nothing.
+pub(crate) async fn look_at_files(
+    disk: &dyn Disk,
+    keys: Option<&KeyRing>,
+) -> io::Result<Vec<Looked>> {
+    let (mut found, index) = (Vec::new(), Index::new(0));
+    for info in disk.list().await? {
+        let Some(file_no) = file_no_of(&info.name) else {
+            continue;
+        };
+        let file = disk.open(&info.name, OpenMode::Existing).await?;
+        let careful = Careful {
+            file: &*file,
+            file_no,
+            index: &index,
+        };
+        let head = careful.read(0, ALIGN_BYTES as usize).await?;
+        let Some((nonce, version)) = decode_file_header(&head, file_no) else {
+            continue;
+        };
+        let keys = match version {
+            ENCRYPTED_VERSION => Some(keys.ok_or(KeyError::NoMasterKey)?.clone()),
+            _ => None,
+        };
+        let walk = walk_file(file.clone(), file_no, nonce, keys.clone(), &index).await?;
+        let mut copies = Vec::new();
+        for (_, _, stretch) in walk.stretches {
+            if let Stretch::Extent {
+                placed,
+                tail: Some(_),
+            } = stretch
+            {
+                copies.push(placed);
+            }
+        }
+        found.push(Looked { file, keys, copies });
+    }
+    Ok(found)
 }
 
 async fn settle_durably(walk: &Walk<'_>, file_no: u32, index: &Index) -> io::Result<()> {

@@ -34,6 +34,14 @@ impl Unit {
         lsns
     }
 
+    /// Returns the first stamped run that ends above `lsn`, whether its records are here or not.
+    pub(crate) fn run_from(&self, lsn: u64) -> Option<Run> {
+        let copies = self.copies.ids().filter_map(|id| self.copies.runs(id));
+        let all = copies.chain([self.stamps.runs()]);
+        let firsts = all.filter_map(|runs: &Runs| runs.from(lsn).first().copied());
+        firsts.min_by_key(|run| run.first_lsn)
+    }
+
     /// `owners`: the owners of lanes, from their notes.
     pub(crate) fn surveyed_lanes(&self, owners: &BTreeMap<u64, v1::Owner>) -> Vec<LaneSurvey> {
         let lanes = self.lanes.iter();

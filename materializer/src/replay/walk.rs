@@ -12,7 +12,7 @@ pub struct Walked {
     /// The names below the top of the walk, with slashes between them. Empty for the top itself.
     pub path: Vec<u8>,
     /// It has all extended attributes, also the policies of a directory. A file has its whole content: the bytes, or
-    /// the references to all its extents. Names of one file have the same `inode`.
+    /// the references to all its extents, holes and patches. Names of one file have the same `inode`.
     pub entry: v1::Entry,
 }
 

@@ -209,7 +209,11 @@ impl Place {
     /// that was found again, as `unit-N`.
     fn units(&self, directory: &DevDirectory, made: Option<&Running>) -> Outcome<u32> {
         let (Some(asked), Some(made)) = (self.units, made) else {
-            return Ok(self.units.or(made.map(|made| made.units)).unwrap_or(1));
+            // A restore leaves the directories of its units, and no state.
+            let is_there = |slot: &u32| directory.path().join(format!("unit-{slot}")).is_dir();
+            let found = (1..=64).take_while(is_there).last();
+            let known = self.units.or(made.map(|made| made.units));
+            return Ok(known.or(found).unwrap_or(1));
         };
         let (has, flag) = (made.units, dir_flag(directory));
         let (why, advice) = match asked.cmp(&has) {

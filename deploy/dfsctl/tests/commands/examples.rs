@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The examples that no transcript can run, and the test that covers each.
-const ELSEWHERE: [(&str, &str); 66] = [
+const ELSEWHERE: [(&str, &str); 68] = [
     // These need a file with several versions.
     ("dfsctl history /demo/a.txt", "history"),
     ("dfsctl history /demo/a.txt --limit 3 -o jsonl", "history"),
@@ -25,6 +25,11 @@ const ELSEWHERE: [(&str, &str); 66] = [
     (
         "dfsctl offline log promote /data/a /data/b /data/c --to /data/d/sequencer-1",
         "promoted",
+    ),
+    ("dfsctl offline log salvage data --to salvaged", "salvaged"),
+    (
+        "dfsctl offline log salvage /data/a /data/b /data/c --into-cluster --sequencers 10.0.1.1:9010",
+        "salvaged",
     ),
     // These never end.
     ("dfsctl tail -f /demo/log.txt", "first_hour"),

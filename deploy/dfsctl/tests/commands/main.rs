@@ -44,6 +44,7 @@ mod removed;
 mod repairs;
 mod replaced;
 mod rights;
+mod salvaged;
 mod scrubbed;
 mod secured;
 mod seeing;

@@ -334,6 +334,16 @@ pub const KEYS: &[Key] = &[
         get: |c| Some((c.cluster.slowest_fsync_ms.unwrap_or(2_000) as i64).into()),
     },
     Key {
+        name: "cluster.awaits_restore",
+        kind: Kind::Flag,
+        unit: "",
+        default: "",
+        example: "true",
+        what: "True if the new cluster does not begin with an empty tree, and waits until another cluster is restored into it.",
+        why: "Set it in every process with a materializer. It has no effect once the log has records.",
+        get: |c| Some(c.cluster.awaits_restore.into()),
+    },
+    Key {
         name: "snapshots.every_records",
         kind: Kind::Whole {
             least: 0,

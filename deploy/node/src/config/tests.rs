@@ -89,6 +89,7 @@ fn fields(config: &NodeConfig) -> BTreeSet<&'static str> {
         shard_replicas,
         digest_every,
         slowest_fsync_ms,
+        awaits_restore,
         set_aside_from: _, // only for simulations
     } = cluster;
     let SnapshotConfig {
@@ -112,7 +113,8 @@ fn fields(config: &NodeConfig) -> BTreeSet<&'static str> {
         file_copies,
         shard_replicas,
         digest_every,
-        slowest_fsync_ms
+        slowest_fsync_ms,
+        awaits_restore
     ));
     all.extend(tls_fields(tls));
     all.extend(names!("snapshots.", every_records, every_mib));

@@ -5,7 +5,7 @@ use super::retries::Retries;
 use super::{Place, Views, opened};
 use crate::config::NodeConfig;
 use dfs_env::{Env, Task};
-use dfs_log::ClusterLog;
+use dfs_log::{ClusterLog, SharedLog as _};
 use dfs_materializer::{
     MaterializerConfig, MaterializerRole, Progress, SnapshotPolicy, Store, Suspect,
 };
@@ -26,6 +26,8 @@ use tokio::time::Instant;
 const SERVED: u64 = CONTROL_SHARD;
 /// The interval at which a starting materializer is asked whether it serves.
 const SERVING_EVERY: Duration = Duration::from_millis(5);
+/// The interval at which a materializer that waits for a restore asks the sequencer.
+const RESTORED_EVERY: Duration = Duration::from_millis(50);
 
 /// The only materializer of this process, in one incarnation after the other.
 pub(super) struct Materializers {
@@ -85,8 +87,11 @@ impl Materializers {
             log: ClusterLog::open(place.env.clone(), place.connector.clone(), owner),
             shared: place.shared.clone(),
         };
-        let own = self.clone();
+        let (own, awaits_restore) = (self.clone(), place.config.cluster.awaits_restore);
         place.env.spawn("materializer-supervisor", async move {
+            if awaits_restore {
+                opening.await_restore().await;
+            }
             own.keep_open(opening).await
         })
     }
@@ -189,6 +194,25 @@ impl Materializers {
 }
 
 impl Opening {
+    /// LOG-Y1: waits while the log is empty, because the role would begin it with an empty tree.
+    async fn await_restore(&self) {
+        let why = "it waits for a restore into this cluster, because cluster.awaits_restore is set";
+        let role = Awaited::Materializer;
+        self.shared.write().awaited.insert(role, why.into());
+        let mut is_logged = false;
+        loop {
+            match self.log.history().await {
+                Ok(history) if history.next_lsn > 1 => return,
+                Ok(_) if !is_logged => {
+                    is_logged = true;
+                    tracing::info!("the materializer does not start yet: {why}");
+                }
+                _ => {}
+            }
+            self.env.sleep(RESTORED_EVERY).await;
+        }
+    }
+
     async fn open(
         &self,
         suspect: Option<Suspect>,

@@ -9,6 +9,7 @@ mod ports;
 mod processes;
 mod records;
 mod replicas;
+mod restore;
 mod shared_log;
 mod start_errors;
 mod traces;

@@ -177,6 +177,7 @@ mod tests {
             let renewal = v1::Renewal {
                 from_lsn,
                 log_time_us,
+                ..v1::Renewal::default()
             };
             let base = v1::Base {
                 cut_seq: 9,
