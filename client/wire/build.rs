@@ -13,6 +13,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "lineage",
         "sequencer",
         "admin",
+        "proofs",
         "unit",
         "record",
         "materializer",
@@ -59,6 +60,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".dfs.v1.Answer.body.listing")
         .boxed(".dfs.v1.Answer.body.access")
         .boxed(".dfs.v1.Answer.body.access_done")
+        .boxed(".dfs.v1.Mutation.kind.checkpoint")
         .boxed(".dfs.v1.Beat.access")
         .boxed(".dfs.v1.Members.access_news")
         .boxed(".dfs.v1.Registered.access")

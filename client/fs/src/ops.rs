@@ -6,6 +6,7 @@ pub(crate) mod append;
 mod archiving;
 mod as_new;
 mod can;
+mod checkpoints;
 pub(crate) mod checksum;
 mod confirm_time;
 mod convert;

@@ -2,11 +2,14 @@
 //!
 //! - [`Secret`]: a key of 256 bits
 //! - `rest.rs`: the keys of encryption at rest: [`MasterKeys`], [`Vault`], [`KeyRing`], [`DataKey`]
+//! - `signing.rs`: signatures that anybody can check: [`Signer`], [`PublicKey`]
 mod rest;
 mod secret;
+mod signing;
 
 pub use rest::{
     DataKey, KEY_FILES, KEY_NAME_BYTES, KeyError, KeyName, KeyRing, MasterKeys, TAG_BYTES,
     Unlocked, Vault, Wrapping, read_ring,
 };
 pub use secret::{SECRET_BYTES, SIGNATURE_BYTES, Secret};
+pub use signing::{Hash, PublicKey, Signature, Signer, sha256};

@@ -12,6 +12,7 @@
 //! - [`MemoryLog`] (`memory.rs`): the same contract without a cluster, for tests of code that uses the log.
 //! - `machine.rs` (pure): the append machine, which manages frames and windows; `tail.rs`: the growing end of a lane.
 //! - `testing` (feature): the conformance suite of [`SharedLog`]; a cluster in memory that fails on request.
+//! - [`proof`]: signed checkpoints, and proofs that a record is in the log.
 //! - `outcome.rs`: one result that many callers wait for.
 //!
 //! # Invariants (LOG.md §4, §5)
@@ -28,6 +29,7 @@ mod follower;
 mod machine;
 mod memory;
 mod outcome;
+pub mod proof;
 mod shared_log;
 mod tail;
 #[cfg(feature = "testing")]

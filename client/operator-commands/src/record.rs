@@ -36,6 +36,7 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         }
         Kind::UnitsChanged(m) => format!("UnitsChanged {:?} in group {}", m.unit_ids, m.group),
         Kind::DigestTaken(m) => digest_taken(m),
+        Kind::Checkpoint(m) => checkpoint(m),
         Kind::SnapshotTaken(m) => snapshot_taken(m),
         Kind::FloorMoved(m) => format!("FloorMoved to {}", m.floor_lsn),
         Kind::SettingChanged(m) => setting_changed(m),
@@ -87,6 +88,12 @@ fn linked(m: &v1::Linked) -> String {
     let to = place(m.tree, m.to_parent, &m.to_name);
     let (kind, inode) = (kind_word(m.kind), m.inode);
     format!("Linked {kind} {from} as {to}: inode {inode}")
+}
+
+fn checkpoint(signed: &v1::Checkpoint) -> String {
+    let (number, first, last) = (signed.number, signed.first_lsn, signed.last_lsn);
+    let root = hex::encode(&signed.root);
+    format!("Checkpoint {number} of lsn {first} to {last}: root {root}")
 }
 
 fn snapshot_taken(taken: &v1::SnapshotTaken) -> String {
@@ -162,6 +169,7 @@ fn kind_name(kind: &Kind) -> &'static str {
         Kind::UnitsChosen(_) => "UnitsChosen",
         Kind::UnitsChanged(_) => "UnitsChanged",
         Kind::DigestTaken(_) => "DigestTaken",
+        Kind::Checkpoint(_) => "Checkpoint",
         Kind::SnapshotTaken(_) => "SnapshotTaken",
         Kind::FloorMoved(_) => "FloorMoved",
         Kind::SettingChanged(_) => "SettingChanged",

@@ -315,6 +315,13 @@ impl Frame {
         }
         Ok(records)
     }
+
+    /// Returns the records as checkpoints sign them. The body of a void frame need not be valid, and then counts as
+    /// `header.count` empty records (FOLD-Z1).
+    pub fn records_or_empty(&self) -> Vec<Bytes> {
+        let empty = |_| vec![Bytes::new(); self.header.count as usize];
+        self.records().unwrap_or_else(empty)
+    }
 }
 
 impl FixedHeader {

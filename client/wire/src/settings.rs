@@ -15,6 +15,7 @@ const BALANCE_PERCENT: u64 = 10;
 const BALANCE_MIB_PER_S: u64 = 16;
 const REPAIR_AFTER_S: u64 = 600;
 const REPAIR_MIB_PER_S: u64 = 32;
+const CHECKPOINT_S: u64 = 600;
 
 /// A setting. Its value is a whole number.
 pub struct Setting {
@@ -297,6 +298,19 @@ pub const SETTINGS: &[Setting] = &[
         why: "The default is a quarter of a gigabit link, so most of the disk and the network is left for clients.",
         get: |s| or(s.repair_mib_per_s.into(), REPAIR_MIB_PER_S),
         set: |s, value| s.repair_mib_per_s = value as u32,
+    },
+    Setting {
+        number: Number::CheckpointSeconds,
+        name: "checkpoint_seconds",
+        unit: "seconds",
+        least: 0,
+        most: 24 * 3600,
+        default: CHECKPOINT_S,
+        made_by: "",
+        what: "How often new changes are signed, so that `dfsctl log prove` can prove them; 0: only when that command asks for it.",
+        why: "A record that is altered before it is signed is signed in its altered form.",
+        get: |s| s.checkpoint_s.map_or(CHECKPOINT_S, u64::from),
+        set: |s, value| s.checkpoint_s = Some(value as u32),
     },
 ];
 

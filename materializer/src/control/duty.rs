@@ -19,6 +19,7 @@ pub(crate) enum Duty {
     /// Records how far the time that decides about deletions has advanced, in µs.
     NoteExpiry(u64),
     RaiseFormat(u32),
+    RecordCheckpoint(Box<v1::Checkpoint>),
     ChooseUnits(v1::UnitsChosen),
     FreezeGroup(v1::GroupFrozen),
     ChangeUnits(v1::UnitsChanged),
@@ -40,6 +41,7 @@ impl Duty {
             Duty::MoveFloor(lsn) => control::floor_moved(context, *lsn),
             Duty::NoteExpiry(us) => control::expiry_noted(context, *us),
             Duty::RaiseFormat(format) => control::format_raised(context, *format),
+            Duty::RecordCheckpoint(signed) => control::checkpoint(context, signed.clone()),
             Duty::ChooseUnits(chosen) => control::units_chosen(context, chosen.clone()),
             Duty::FreezeGroup(frozen) => control::group_frozen(context, *frozen),
             Duty::ChangeUnits(changed) => control::units_changed(context, changed.clone()),

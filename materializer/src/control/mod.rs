@@ -156,6 +156,7 @@ impl Control {
             Duty::MoveFloor(_) => self.floor.moved(),
             Duty::NoteExpiry(_) => self.floor.noted(),
             Duty::RaiseFormat(_) => self.format.finished(),
+            Duty::RecordCheckpoint(_) => {}
             Duty::ChooseUnits(v1::UnitsChosen { group, .. })
             | Duty::FreezeGroup(v1::GroupFrozen { group, .. })
             | Duty::ChangeUnits(v1::UnitsChanged { group, .. }) => self.repairs.finished(*group),

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use dfs_env::Env;
+use dfs_keys::Signer;
 use dfs_log::SharedLog;
 use dfs_rpc::access::Gate;
 use dfs_rpc::caller::Caller;
@@ -77,6 +78,10 @@ pub(crate) struct RoleHub {
     pub(crate) room: Arc<Semaphore>,
     /// Allows one refold at a time, because each needs a complete namespace in memory.
     pub(crate) refolds: Semaphore,
+    /// Allows one checkpoint at a time, because each follows the one before.
+    pub(crate) signing: tokio::sync::Mutex<()>,
+    /// The key for checkpoints, once it was needed.
+    pub(crate) signer: tokio::sync::OnceCell<Arc<Signer>>,
     pub(crate) durable_lsn: AtomicU64,
     /// The LSN of the last folded change of a setting. Every answer contains it.
     pub(crate) settings_lsn: Arc<AtomicU64>,
@@ -185,6 +190,8 @@ impl RoleHub {
             commands: opening.commands,
             room: Arc::new(Semaphore::new(super::config::REQUESTS_MAX)),
             refolds: Semaphore::new(1),
+            signing: tokio::sync::Mutex::new(()),
+            signer: tokio::sync::OnceCell::new(),
             durable_lsn: AtomicU64::new(0),
             settings_lsn: Arc::default(),
             store_full: AtomicBool::new(false),

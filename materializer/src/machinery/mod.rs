@@ -30,6 +30,7 @@
 //! - `merging.rs`: merges short extents; `file_jobs.rs`: what conversions and merges share; `own_extents.rs`: stores and loads
 //!   extents for merges and snapshots
 //! - `reaping.rs`: removes garbage from the state; `agreement.rs`: up to which LSN the replicas have the same state
+//! - `checkpoints.rs`: signs the log; `checkpoint_key.rs`: finds the private key for that
 //! - `promoted_log.rs`: replaces a state that was folded before the log was promoted
 //! - `lineage.rs`: writes the first record of a restored cluster, and knows the lineage of the log
 //! - `formats.rs`: describes the formats of records for people
@@ -57,6 +58,8 @@ mod boundary;
 mod campaigns;
 mod capabilities;
 mod carry_out;
+mod checkpoint_key;
+mod checkpoints;
 mod config;
 mod converting;
 mod empty_groups;

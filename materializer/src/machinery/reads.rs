@@ -291,6 +291,11 @@ fn serve_one(hub: &Arc<RoleHub>, seen: &Seen, read: Read) {
         hub.env.spawn("refold", task);
         return;
     }
+    if let Asked::SignLog(request) = &read.asked {
+        let task = super::checkpoints::answer(hub.clone(), request.through_lsn, read);
+        hub.env.spawn("sign", task);
+        return;
+    }
     if matches!(
         read.asked,
         Asked::Feed(_) | Asked::PathHistory(_) | Asked::TestLock(_)
@@ -452,6 +457,9 @@ fn body_of(hub: &RoleHub, seen: &Seen, asked: &Asked) -> Result<Body, Refusal> {
             .map_err(view_failed),
         Asked::Voids(request) => read::voids(&seen.snapshot, request)
             .map(Body::Voids)
+            .map_err(view_failed),
+        Asked::Checkpoints(request) => state::checkpoints::page(&*seen.snapshot, request)
+            .map(Body::Checkpoints)
             .map_err(view_failed),
         Asked::Space(request) => read::space(&*seen.snapshot, request)
             .map(Body::Space)

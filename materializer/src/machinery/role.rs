@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use super::access::{self, Question};
 use super::audited::Auditor;
 use super::capabilities::Recipient;
+use super::checkpoints;
 use super::config::{
     ARRIVALS_MAX, COMMANDS_MAX, DEADLINE_DEFAULT, DEADLINE_MAX, MaterializerConfig, REQUESTS_CHUNK,
 };
@@ -262,6 +263,7 @@ fn spawn_tasks(hub: &Arc<RoleHub>, view: &Arc<dyn View>, disk: Option<Arc<dyn Di
     env.spawn("renewed", promoted_log::run(hub.clone()));
     env.spawn("inventory", inventory::run(hub.clone()));
     env.spawn("reaping", reaping::run(hub.clone()));
+    env.spawn("checkpoints", checkpoints::run(hub.clone()));
     env.spawn("converting", converting::run(hub.clone()));
     env.spawn("merging", merging::run(hub.clone()));
 }

@@ -210,6 +210,11 @@ pub fn format_raised(context: &Context<'_>, format: u32) -> Planned {
     fact(context, Kind::FormatRaised(v1::FormatRaised { format }))
 }
 
+/// FOLD-Z2: records a signed checkpoint.
+pub fn checkpoint(context: &Context<'_>, signed: Box<v1::Checkpoint>) -> Planned {
+    fact(context, Kind::Checkpoint(signed))
+}
+
 /// FOLD-B0: opens a group. The plan assigns `group.group`.
 pub fn open_group(context: &Context<'_>, ids: &mut Ids, group: v1::Group) -> (u64, Planned) {
     let id = ids.allocate();

@@ -58,6 +58,8 @@ pub(crate) mod letter {
     pub(crate) const FORGOTTEN: u8 = b'X';
     pub(crate) const CONVERSION: u8 = b'y';
     pub(crate) const CANCELLED: u8 = b'Y';
+    pub(crate) const CHECKPOINT: u8 = b'z';
+    pub(crate) const CHECKPOINT_KEYS: u8 = b'Z';
 }
 
 /// Holds are below this key of blocks, and the groups of extents are above it.

@@ -12,6 +12,7 @@ mod sharing;
 mod short_extents;
 
 pub(crate) mod access;
+pub(crate) mod checkpoints;
 pub(crate) mod content;
 pub(crate) mod copying;
 pub(crate) mod extent_groups;

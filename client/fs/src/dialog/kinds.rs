@@ -15,6 +15,7 @@ pub(crate) fn kind_of(op: &Op) -> &'static str {
         Op::Resolve(_) => "resolve",
         Op::Groups(_) => "groups",
         Op::Digest(_) => "digest",
+        Op::Checkpoints(_) | Op::SignLog(_) => "checkpoints",
         Op::Access(_) => "access",
         Op::Place(_) => "place",
         Op::TakeSnapshot(_) => "take_snapshot",

@@ -3,6 +3,7 @@
 mod access_changed;
 mod acl_set;
 mod attr_set;
+mod checkpoint;
 mod cluster_created;
 mod content_copied;
 mod content_released;
@@ -86,6 +87,7 @@ fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError>
         Kind::ConversionBegun(m) => conversions::begun(stage, m),
         Kind::ConversionEnded(m) => conversions::ended(stage, *m),
         Kind::DigestTaken(m) => digest_taken::apply(stage, m),
+        Kind::Checkpoint(m) => checkpoint::apply(stage, m),
         Kind::SnapshotTaken(m) => snapshot_taken::apply(stage, m),
         Kind::FloorMoved(m) => floor_moved::apply(stage, m),
         Kind::SettingChanged(m) => setting_changed::apply(stage, m, actor),
@@ -130,6 +132,7 @@ pub(crate) fn is_control(kind: &Kind) -> bool {
         | Kind::UnitsChosen(_)
         | Kind::UnitsChanged(_)
         | Kind::DigestTaken(_)
+        | Kind::Checkpoint(_)
         | Kind::SnapshotTaken(_)
         | Kind::FloorMoved(_)
         | Kind::SettingChanged(_)

@@ -9,6 +9,7 @@ use prost::Message;
 
 use super::parts::next_part;
 use super::reserve;
+use crate::machinery::checkpoints;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::own_extents::{self, OwnSession, ask};
 use crate::shard::Work;
@@ -24,6 +25,7 @@ pub(super) async fn take(
     if let Some(frees) = frees {
         reserve::check(hub, snapshot.clone(), frees).await?;
     }
+    Box::pin(checkpoints::before_trim(hub)).await;
     let session = OwnSession::open(hub).await?;
     let made = make(hub, snapshot, &session, frees.is_some()).await;
     session.close().await;

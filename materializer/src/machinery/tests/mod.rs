@@ -1,5 +1,6 @@
 //! Tests the role on a log in memory, in a simulated world. The tests make the clients, nodes and members themselves.
 mod capabilities;
+mod checkpoints;
 mod conversions;
 mod copies;
 mod digests;

@@ -3,7 +3,7 @@ use super::Plan;
 use crate::control::placing;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
-use dfs_wire::format::{MERGES, PAUSED_JOBS, REPAIR_SPEED, SAFE_MODE};
+use dfs_wire::format::{CHECKPOINTS, MERGES, PAUSED_JOBS, REPAIR_SPEED, SAFE_MODE};
 use dfs_wire::jobs;
 use dfs_wire::settings::{Setting, by_number, names};
 use dfs_wire::v1::mutation::Kind;
@@ -31,6 +31,7 @@ pub(crate) fn plan(plan: &Plan<'_>, op: &v1::SetSettings) -> Result<Planned, Unp
             }
             v1::Setting::PausedJobs => Some(("a pause of this job", PAUSED_JOBS)),
             v1::Setting::RepairMibPerS => Some(("setting repair_mib_per_s", REPAIR_SPEED)),
+            v1::Setting::CheckpointSeconds => Some(("setting checkpoint_seconds", CHECKPOINTS)),
             _ => None,
         };
         if let Some((what, format)) = needed {
