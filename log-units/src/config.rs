@@ -43,6 +43,8 @@ pub struct UnitConfig {
     pub extent_keys: Option<KeyRing>,
     /// The path of the directory behind `extents`, for people; empty: there is none on this machine.
     pub extents_directory: String,
+    /// The same for `log`.
+    pub log_directory: String,
     /// The number of bytes of frames that are kept in memory.
     pub cache_bytes: usize,
     /// The log's first segment, and the size up to which each next one doubles (LOG.md §7).
@@ -87,6 +89,7 @@ impl UnitConfig {
             log_keys: None,
             extent_keys: None,
             extents_directory: String::new(),
+            log_directory: String::new(),
             cache_bytes: CACHE_BYTES,
             segment_bytes_min: 8 << 20,
             segment_bytes_max: 256 << 20,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use dfs_env::{Disk, Env, hex};
 use dfs_keys::KEY_FILES;
 
-const FILE: &str = "IDENTITY";
+pub(crate) const FILE: &str = "IDENTITY";
 const FORMAT: &str = "1";
 /// Builds that cannot decrypt refuse this format.
 const ENCRYPTED_FORMAT: &str = "2";
@@ -85,6 +85,15 @@ pub(crate) async fn write(
     log: &dyn Disk,
     extents: &dyn Disk,
 ) -> io::Result<()> {
+    let text = text(identity);
+    extents
+        .replace_small(FILE, Bytes::from(text.clone()))
+        .await?;
+    log.replace_small(FILE, Bytes::from(text)).await
+}
+
+/// Returns the content of the file.
+pub(crate) fn text(identity: &Identity) -> String {
     let (nonce, cluster) = (
         hex::encode(&identity.nonce),
         hex::encode(&identity.cluster_id),
@@ -93,11 +102,7 @@ pub(crate) async fn write(
         true => ENCRYPTED_FORMAT,
         false => FORMAT,
     };
-    let text = format!("format = {format}\nnonce = {nonce}\ncluster = {cluster}\n");
-    extents
-        .replace_small(FILE, Bytes::from(text.clone()))
-        .await?;
-    log.replace_small(FILE, Bytes::from(text)).await
+    format!("format = {format}\nnonce = {nonce}\ncluster = {cluster}\n")
 }
 
 async fn is_empty(disk: &dyn Disk) -> io::Result<bool> {

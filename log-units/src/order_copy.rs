@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::config::UnitConfig;
 
-const NAME: &str = "ORDER";
+pub(crate) const NAME: &str = "ORDER";
 const NAME_ASIDE: &str = "ORDER.new";
 const MAGIC: &[u8; 8] = b"dfsOrdr\x01";
 const ENCRYPTED_MAGIC: &[u8; 8] = b"dfsOrdr\x02";
@@ -85,6 +85,11 @@ pub(crate) async fn read(disk: &dyn Disk, keys: Option<&KeyRing>) -> io::Result<
     };
     let key = keys.ok_or(KeyError::NoMasterKey)?.data_key(&sealed)?;
     Ok(key.open(0, ENCRYPTED_MAGIC, &sealed).map(Bytes::from))
+}
+
+/// Returns true if these bytes of the file match their checksum.
+pub(crate) fn is_intact(bytes: &Bytes) -> bool {
+    body_of(bytes, MAGIC).is_some() || body_of(bytes, ENCRYPTED_MAGIC).is_some()
 }
 
 fn body_of(bytes: &Bytes, expected: &[u8; 8]) -> Option<Bytes> {

@@ -34,6 +34,7 @@ use crate::log::repair::Repair;
 use crate::log::scan::scan;
 use crate::log::scrub::Scrub;
 use crate::log::stream::{RecoverError, open_log};
+use crate::log::verify::verify;
 use crate::log::writer::{LogWriter, Order, QUEUE_MAX};
 use crate::metrics;
 use crate::order_copy::OrderCopyWriter;
@@ -312,6 +313,16 @@ impl LogUnit for UnitRole {
         self.check_running()?;
         check_unit(&self.ledger.config, request.unit_id)?;
         Ok(self.extents.order_scrub(request.order()))
+    }
+
+    async fn verify_log(
+        &self,
+        _: &Caller,
+        request: v1::VerifyLogRequest,
+    ) -> Result<v1::VerifyLogAnswer, Refusal> {
+        self.check_running()?;
+        check_unit(&self.ledger.config, request.unit_id)?;
+        verify(&self.ledger, request.wanted).await
     }
 }
 

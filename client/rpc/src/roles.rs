@@ -165,6 +165,14 @@ pub trait LogUnit: Send + Sync {
     ) -> Result<v1::ScrubStarted, Refusal> {
         Err(not_here("scrub extents"))
     }
+    /// Reads a part of the log from the device. The caller limits the time. MISMATCH: its build is older.
+    async fn verify_log(
+        &self,
+        _: &Caller,
+        _: v1::VerifyLogRequest,
+    ) -> Result<v1::VerifyLogAnswer, Refusal> {
+        Err(not_here("verify its log"))
+    }
 }
 
 /// Folds the log into the namespace. Its data can be deleted at any time (FOLD.md).

@@ -16,6 +16,7 @@
 //! - `look.rs`: finds the stream in the directory of a stopped process, and changes nothing.
 //! - `file.rs`: finds and activates segment files; `spare.rs`: makes new ones while the stream is in use.
 //! - `writer.rs`, `reader.rs`, `scan.rs`: append, read single entries, and read everything in order.
+//! - `verify.rs`: checks all written bytes of a segment on the device, and names the places of damage.
 //!
 //! # Invariants
 //! - S1 A position is written once. Only data that was never acknowledged is discarded above a mark.
@@ -45,6 +46,7 @@ mod scan;
 mod spare;
 mod stage;
 mod usage;
+mod verify;
 mod walk;
 mod writer;
 
@@ -65,6 +67,7 @@ pub use reader::{ReadError, Reader};
 pub use recover::{OpenError, Opened, Report, open};
 pub use scan::{Scan, Scanned};
 pub use usage::{Usage, usage};
+pub use verify::{DeviceReader, Flaw, Verified};
 pub use writer::Writer;
 
 /// A byte offset in the stream. The position of an entry is that of its header.

@@ -100,7 +100,7 @@ impl Reader {
         }
     }
 
-    fn locate(&self, at: Position) -> Result<(Arc<Live>, u64), ReadError> {
+    pub(crate) fn locate(&self, at: Position) -> Result<(Arc<Live>, u64), ReadError> {
         let stream = self.stream.read();
         if at.0 < stream.kept_from {
             return Err(ReadError::Trimmed {
@@ -149,7 +149,7 @@ async fn read_entry(
     Ok(entry_if_intact(&header, at.0, bytes))
 }
 
-fn entry_if_intact(header: &EntryHeader, at: u64, bytes: Bytes) -> Option<Entry> {
+pub(crate) fn entry_if_intact(header: &EntryHeader, at: u64, bytes: Bytes) -> Option<Entry> {
     header.is_of(at, &bytes).then_some(Entry {
         kind: header.kind,
         bytes,

@@ -11,6 +11,7 @@ mod mark;
 mod power;
 mod spares;
 mod use_cases;
+mod verify;
 
 use std::sync::Arc;
 

@@ -48,17 +48,39 @@ pub(crate) async fn read_salvaging(
 }
 
 /// A part of a file that was read ahead.
-struct Window {
+pub(crate) struct Window {
     file: Arc<dyn DiskFile>,
+    /// The page cache is not believed.
+    is_on_device: bool,
     start: u64,
     bytes: Bytes,
 }
 
 impl Window {
-    async fn get(&mut self, offset: u64, len: usize) -> io::Result<Bytes> {
+    pub(crate) fn on_device(file: Arc<dyn DiskFile>) -> Window {
+        Window {
+            file,
+            is_on_device: true,
+            start: 0,
+            bytes: Bytes::new(),
+        }
+    }
+
+    async fn read(&self, offset: u64, len: usize) -> io::Result<Bytes> {
+        if self.is_on_device {
+            match self.file.read_device(offset, len).await {
+                Err(e) if e.raw_os_error() == Some(EIO) => {}
+                read => return read,
+            }
+        }
+        read_salvaging(&*self.file, offset, len).await
+    }
+
+    /// Returns fewer bytes at the end of the file.
+    pub(crate) async fn get(&mut self, offset: u64, len: usize) -> io::Result<Bytes> {
         let end = self.start + self.bytes.len() as u64;
         if offset < self.start || offset + len as u64 > end {
-            self.bytes = read_salvaging(&*self.file, offset, len.max(AHEAD_BYTES)).await?;
+            self.bytes = self.read(offset, len.max(AHEAD_BYTES)).await?;
             self.start = offset;
         }
         let from = (offset - self.start) as usize;
@@ -107,9 +129,8 @@ impl Walk {
 
     fn new(segment: SegmentHeader, file: Arc<dyn DiskFile>, limit: u64, closed: bool) -> Walk {
         let window = Window {
-            file,
-            start: 0,
-            bytes: Bytes::new(),
+            is_on_device: false,
+            ..Window::on_device(file)
         };
         Walk {
             segment,
@@ -125,6 +146,16 @@ impl Walk {
     pub(crate) fn from(mut self, position: u64) -> Walk {
         self.at = position;
         self
+    }
+
+    /// Reads what the device holds from now on.
+    pub(crate) fn on_device(mut self) -> Walk {
+        self.window.is_on_device = true;
+        self
+    }
+
+    pub(crate) fn window(&mut self) -> &mut Window {
+        &mut self.window
     }
 
     pub(crate) async fn next(&mut self) -> io::Result<Step> {

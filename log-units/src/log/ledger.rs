@@ -1,5 +1,6 @@
 //! The data that the tasks of a unit's log share: the state, the newest frames, and the signals for waiting tasks.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -35,6 +36,8 @@ pub(crate) struct Ledger {
     traces: Mutex<Vec<v1::FrameTrace>>,
     /// True if a materializer has received a complete list of the extents since the start.
     pub(crate) has_listed: AtomicBool,
+    /// The damage that `verify.rs` has reported: the position of the segment, and the range of offsets in its file.
+    pub(crate) reported_flaws: Mutex<BTreeSet<[u64; 3]>>,
     /// Notified when something has changed that a scan may wait for.
     readable: watch::Sender<u64>,
     /// Notified when there is something new to report to the sequencer.
@@ -55,6 +58,7 @@ impl Ledger {
             refused: Mutex::default(),
             traces: Mutex::default(),
             has_listed: AtomicBool::new(false),
+            reported_flaws: Mutex::default(),
             readable: watch::Sender::new(0),
             tellable: watch::Sender::new(0),
             stopping: watch::Sender::new(false),

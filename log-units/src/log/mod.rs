@@ -6,6 +6,7 @@
 //! - `append.rs`, `board.rs`: receive frames and return credits; `scan.rs`, `cache.rs`: send frames to readers
 //! - `read.rs`: reads and verifies one frame; `fetch.rs`: sends frames to another unit
 //! - `repair.rs`: fetches missing or damaged data from other units; `scrub.rs`: searches for damage
+//! - `verify.rs`: searches for damage on request, and lists the hashes of frames
 //! - `conversation.rs`: communicates with the sequencer
 //! - `outdated.rs`: decides how a unit continues if its directory is older than the cluster remembers
 //! - `ledger.rs`: the data that these tasks share; `traced.rs`: spans of sampled requests
@@ -24,4 +25,5 @@ pub(crate) mod scan;
 pub(crate) mod scrub;
 pub(crate) mod stream;
 pub(crate) mod traced;
+pub(crate) mod verify;
 pub(crate) mod writer;

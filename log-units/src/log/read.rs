@@ -35,12 +35,17 @@ pub(crate) async fn read_back(ledger: &Ledger, lane: u64, held: &Held) -> Result
         Err(_) if is_trimmed(ledger, lane, held) => return Err(Lack::Trimmed),
         Err(why) => why,
     };
+    mark_damaged(ledger, lane, held, position, &why);
+    Err(Lack::Damaged)
+}
+
+/// Marks a frame whose bytes at this position are not those that were written.
+pub(crate) fn mark_damaged(ledger: &Ledger, lane: u64, held: &Held, position: u64, why: &str) {
     let (first_idx, end_idx) = (held.first_idx(), held.end_idx());
     tracing::error!(lane, first_idx, end_idx, why, "read a frame back");
     ledger.state.lock().forget_held(lane, held, position);
     ledger.now_readable(); // the repair task waits for this, too
     ledger.now_tellable();
-    Err(Lack::Damaged)
 }
 
 fn is_trimmed(ledger: &Ledger, lane: u64, held: &Held) -> bool {
@@ -66,7 +71,7 @@ async fn read(ledger: &Ledger, position: u64, len: u32) -> Result<Frame, String>
     Frame::parse(entry.bytes).map_err(|e| e.to_string())
 }
 
-fn is_held(frame: &Frame, lane: u64, held: &Held) -> bool {
+pub(crate) fn is_held(frame: &Frame, lane: u64, held: &Held) -> bool {
     frame.header.lane == lane
         && frame.end_idx() == held.end_idx()
         && frame.chain_after() == held.chain_after()

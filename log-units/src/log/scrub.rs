@@ -55,7 +55,7 @@ impl Scrub {
             let (at, bytes) = match scanned {
                 Scanned::Entry(at, entry) => (at, entry.bytes.len() as u64),
                 Scanned::Corrupt(damage) => {
-                    self.found(damage.start.0..damage.end.0);
+                    found(&self.ledger, damage.start.0..damage.end.0);
                     (damage.start, damage.end.0 - damage.start.0)
                 }
             };
@@ -72,27 +72,6 @@ impl Scrub {
         Ok(())
     }
 
-    /// Marks the damage. Ignores damage that is already known, and frames that were replaced elsewhere.
-    fn found(&self, positions: std::ops::Range<u64>) {
-        let frames = self.ledger.state.lock().forget_positions(&positions);
-        if frames == 0 {
-            return;
-        }
-        let unit_id = self.ledger.config.unit_id;
-        let (from, to) = (positions.start, positions.end);
-        tracing::error!(
-            unit_id,
-            from,
-            to,
-            frames,
-            "the scrub of the log has found damage"
-        );
-        let metrics = &self.ledger.metrics;
-        metrics.scrub_found.add(frames);
-        self.ledger.now_readable(); // the repair task waits for this, too
-        self.ledger.now_tellable();
-    }
-
     async fn pause(&self, bytes: u64) {
         let us = bytes.saturating_mul(1_000_000) / self.ledger.config.scrub_bytes_per_s;
         self.env.sleep(Duration::from_micros(us)).await;
@@ -103,4 +82,25 @@ impl Scrub {
             self.env.sleep(BUSY_WAIT).await;
         }
     }
+}
+
+/// Marks the damage. Ignores damage that is already known, and frames that were replaced elsewhere.
+pub(crate) fn found(ledger: &Ledger, positions: std::ops::Range<u64>) {
+    let frames = ledger.state.lock().forget_positions(&positions);
+    if frames == 0 {
+        return;
+    }
+    let unit_id = ledger.config.unit_id;
+    let (from, to) = (positions.start, positions.end);
+    tracing::error!(
+        unit_id,
+        from,
+        to,
+        frames,
+        "the scrub of the log has found damage"
+    );
+    let metrics = &ledger.metrics;
+    metrics.scrub_found.add(frames);
+    ledger.now_readable(); // the repair task waits for this, too
+    ledger.now_tellable();
 }

@@ -10,6 +10,7 @@
 //! - `reports.rs`: reports of extents, and fetching missing ones from other units
 //! - `deletes.rs`: deletion of copies
 //! - `scrub.rs`: reading all extents to find damage
+//! - `verify.rs`: reading the log on request to find damage
 //! - `doubt.rs`: copies that may be damaged
 //! - `shards.rs`: extents of which a unit holds a shard
 //! - `encrypted.rs`: encryption at rest
@@ -38,4 +39,5 @@ mod shards;
 mod survey;
 mod trim;
 mod trio;
+mod verify;
 mod waiting;

@@ -23,7 +23,7 @@
 //! - `recover.rs`: the stream is read at the start
 //!
 //! `survey.rs` describes what a stopped unit holds. `report.rs` writes the reports to the sequencer, and `plan.rs`
-//! plans the answers to a scan.
+//! plans the answers to a scan. `places.rs` says where in the stream the frames of LSNs are.
 pub(crate) mod complete_stripes;
 pub(crate) mod copies;
 pub(crate) mod cuts;
@@ -34,6 +34,7 @@ pub(crate) mod lane;
 pub(crate) mod lanes;
 pub(crate) mod note;
 pub(crate) mod outdated;
+pub(crate) mod places;
 pub(crate) mod plan;
 pub(crate) mod release;
 pub(crate) mod report;

@@ -118,4 +118,14 @@ impl LogUnit for RemoteLogUnit {
         self.connection
             .answer(self.client().scrub_extents(request).await)
     }
+
+    async fn verify_log(
+        &self,
+        caller: &Caller,
+        request: v1::VerifyLogRequest,
+    ) -> Result<v1::VerifyLogAnswer, Refusal> {
+        let request = self.connection.opening(caller, request);
+        self.connection
+            .answer(self.client().verify_log(request).await)
+    }
 }

@@ -138,6 +138,19 @@ impl LogUnit for Front {
         within(call.trace, asked).await
     }
 
+    async fn verify_log(
+        &self,
+        request: Request<v1::VerifyLogRequest>,
+    ) -> Result<Response<v1::VerifyLogAnswer>, Status> {
+        // The hash of a record allows guesses at its content, so this needs the same role as a scan.
+        let (call, message) = self.admit(request, ADMINISTER, "verify the log")?;
+        let asked = async {
+            let unit = self.unit(message.unit_id)?;
+            answer(unit.verify_log(&call.caller, message).await)
+        };
+        within(call.trace, asked).await
+    }
+
     async fn report_extents(
         &self,
         request: Request<v1::ReportRequest>,

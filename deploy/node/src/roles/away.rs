@@ -99,6 +99,14 @@ impl LogUnit for Away {
     ) -> Result<v1::ScrubStarted, Refusal> {
         Err(self.refusal())
     }
+
+    async fn verify_log(
+        &self,
+        _: &Caller,
+        _: v1::VerifyLogRequest,
+    ) -> Result<v1::VerifyLogAnswer, Refusal> {
+        Err(self.refusal())
+    }
 }
 
 #[async_trait]

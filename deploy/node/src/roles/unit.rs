@@ -206,6 +206,7 @@ impl Units {
             (config.segment_bytes_min, config.segment_bytes_max) = (1 << 20, 1 << 20);
         } else {
             config.extents_directory = resolved(env, slot.dir.join("extents")).await;
+            config.log_directory = resolved(env, slot.dir.join("log")).await;
         }
         let role = UnitRole::start(env, config, self.connector.clone()).await?;
         Ok((role, disks))

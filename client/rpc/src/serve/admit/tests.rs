@@ -66,6 +66,7 @@ const METHODS: &[(&str, Needs)] = &[
     ("LogUnit/ScrubExtents", OPERATE),
     ("LogUnit/Store", Needs::SignedIn),
     ("LogUnit/UnitStatus", Needs::SignedIn),
+    ("LogUnit/VerifyLog", ADMINISTER),
     ("Materializer/MaterializerStatus", Needs::SignedIn),
     ("Materializer/Requests", Needs::SignedIn),
     ("Peer/InstallSnapshot", Needs::Member),
