@@ -6,10 +6,12 @@
 //! - `following.rs`: follows long work until it ends
 //! - `tellers.rs`, `rates.rs`, `doctor/`: read the figures of all processes, and judge them
 //! - `record.rs`: formats records of the log for people
+//! - `proof_check.rs`: checks the proof of a record without a cluster
 //! - `screen.rs`: draws a screen repeatedly, for `status --watch` and `top`
 mod commands;
 mod doctor;
 mod following;
+mod proof_check;
 mod rates;
 mod record;
 mod screen;
@@ -18,4 +20,5 @@ mod tellers;
 
 pub use commands::config::{Config, Elsewhere, run as run_config};
 pub use commands::{Command, run};
+pub use proof_check::{ProofCheckArgs, check_proof};
 pub use status::diagnose;

@@ -66,7 +66,7 @@ pub(crate) enum Command {
     /// Show and change settings of the cluster, and check configuration files
     #[command(subcommand)]
     Config(config::Args),
-    /// Recover the log from the directories of stopped processes
+    /// Recover the log from the directories of stopped processes, and check proofs
     #[command(subcommand)]
     Offline(offline::Args),
     /// Run many commands from a file or from standard input

@@ -1,4 +1,4 @@
-//! `dfsctl offline`: works on the directories of stopped processes.
+//! `dfsctl offline`: works without a running cluster, on the directories of stopped processes and on proofs.
 mod inspect;
 mod promote;
 mod salvage;
@@ -8,6 +8,7 @@ use dfs_cli::options::local_path;
 use dfs_cli::{Call, Outcome};
 use dfs_node::config::EncryptionConfig;
 use dfs_node::offline::Inspection;
+use dfs_operator_commands::{ProofCheckArgs, check_proof};
 use std::path::PathBuf;
 
 #[derive(Subcommand, Debug)]
@@ -15,6 +16,15 @@ pub(crate) enum Args {
     /// Recover the log when all sequencers are lost
     #[command(subcommand)]
     Log(LogArgs),
+    /// Check proofs of records without the cluster
+    #[command(subcommand)]
+    Proof(ProofArgs),
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum ProofArgs {
+    /// Check the output of `dfsctl log prove` with the public key of the cluster, and show its record
+    Check(ProofCheckArgs),
 }
 
 #[derive(Subcommand, Debug)]
@@ -54,7 +64,10 @@ impl Directories {
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
-    let Args::Log(args) = args;
+    let args = match args {
+        Args::Log(args) => args,
+        Args::Proof(ProofArgs::Check(args)) => return check_proof(call, &args),
+    };
     match args {
         LogArgs::Inspect(args) => inspect::run(call, args).await,
         LogArgs::Promote(args) => promote::run(call, args).await,

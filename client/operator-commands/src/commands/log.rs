@@ -1,6 +1,6 @@
-//! `dfsctl log tail|show|snapshot|usage|confirm-clocks`: shows the records of the log, and controls its length.
+//! `dfsctl log`: shows, verifies and proves the records of the log, and controls its length.
 use super::log_voids::Marking;
-use super::{log_confirm, log_snapshot};
+use super::{log_confirm, log_prove, log_snapshot, log_verify};
 use crate::record;
 use clap::Subcommand;
 use dfs_cli::calendar;
@@ -45,6 +45,21 @@ Examples:
     /// Show the first and last LSN of the log, and what prevents its beginning from being deleted
     #[command(after_help = "Examples:\n  dfsctl log usage\n  dfsctl log usage -o json")]
     Usage,
+    /// Read all copies of the log from the disks, and compare them with each other and with the signed checkpoints
+    Verify(log_verify::Args),
+    /// Print a proof that a record is in the log, for a machine without access to the cluster
+    ///
+    /// If no checkpoint has signed the record yet, the cluster makes one. `dfsctl offline proof check` checks the proof with
+    /// the key from `dfsctl log key`.
+    #[command(after_help = "Examples:\n  dfsctl log prove 1219\n  dfsctl log prove 1219 -o json")]
+    Prove {
+        /// Number of the record
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        lsn: u64,
+    },
+    /// Show the public key that signs the log now, and then those that signed it earlier
+    #[command(after_help = "Examples:\n  dfsctl log key\n  dfsctl log key -o json")]
+    Key,
     /// Confirm that the clocks of all processes are right
     ///
     /// If all clocks jump ahead, for example after a pause of the machines, the cluster does not believe them at once. Its
@@ -88,6 +103,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         Args::Show { lsn } => show(call, lsn).await,
         Args::Snapshot => log_snapshot::take(call).await,
         Args::Usage => log_snapshot::usage(call).await,
+        Args::Verify(args) => Box::pin(log_verify::run(call, args)).await,
+        Args::Prove { lsn } => Box::pin(log_prove::prove(call, lsn)).await,
+        Args::Key => Box::pin(log_prove::key(call)).await,
         Args::ConfirmClocks => log_confirm::run(call).await,
     }
 }

@@ -15,7 +15,9 @@ mod job;
 mod key;
 mod log;
 mod log_confirm;
+mod log_prove;
 mod log_snapshot;
+mod log_verify;
 mod log_voids;
 mod node;
 mod profile;
@@ -44,7 +46,7 @@ use futures::future::LocalBoxFuture;
 #[derive(Subcommand, Debug)]
 #[non_exhaustive]
 pub enum Command {
-    /// Show the records of the log, and take snapshots
+    /// Show, verify and prove the records of the log, and take snapshots
     #[command(subcommand)]
     Log(log::Args),
     /// Show who changed what, when and from where, and who was refused

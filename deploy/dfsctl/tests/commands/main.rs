@@ -36,6 +36,7 @@ mod past;
 mod people;
 mod profiles;
 mod promoted;
+mod proofs;
 mod records;
 mod reference;
 mod refusals;
