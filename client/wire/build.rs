@@ -9,6 +9,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "trace",
         "audit",
         "access",
+        "pins",
         "certificates",
         "lineage",
         "sequencer",
@@ -55,6 +56,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".dfs.v1.Request.op.test_lock")
         .boxed(".dfs.v1.Mutate.op.write_ranges")
         .boxed(".dfs.v1.Content.patches")
+        .boxed(".dfs.v1.Mutate.op.change_pin")
+        .boxed(".dfs.v1.Mutation.kind.pin_set")
+        .boxed(".dfs.v1.Answer.body.space")
         .boxed(".dfs.v1.Answer.body.found")
         .boxed(".dfs.v1.Answer.body.entry")
         .boxed(".dfs.v1.Answer.body.listing")

@@ -15,6 +15,7 @@ pub(crate) const NODE: u64 = 11;
 /// A shard with its only planner.
 pub(crate) struct Alone {
     pub(crate) folder: Folder,
+    pub(crate) view: Arc<dyn View>,
     pub(crate) overlay: Overlay,
     pub(crate) ids: Ids,
     pub(crate) settings: v1::Settings,
@@ -97,7 +98,8 @@ impl Alone {
     pub(crate) fn in_format(format: u32) -> Alone {
         let view: Arc<dyn View> = Arc::new(MemoryView::new());
         let mut alone = Alone {
-            folder: Folder::new(view).unwrap(),
+            folder: Folder::new(view.clone()).unwrap(),
+            view,
             overlay: Overlay::default(),
             ids: Ids::resume(&MemoryView::new().snapshot()).unwrap(),
             settings: v1::Settings {

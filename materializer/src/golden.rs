@@ -513,6 +513,7 @@ fn values_of_the_namespace() -> Vec<Sample> {
         parent: 2,
         name: name(),
         detached: true,
+        is_forgotten: false,
     };
     let hold = values::HoldValue {
         group: 5,

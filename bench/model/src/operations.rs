@@ -57,8 +57,8 @@ pub(crate) fn apply(model: &Model, request: &v1::Mutate, lsn: u64, who: Who) -> 
         Op::SetSettings(op) => doing.set_settings(op)?,
         Op::SetXattr(op) => doing.set_xattr(op)?,
         Op::SetAcl(op) => doing.set_acl(op)?,
-        // The model has no users.
-        Op::ChangeAccess(_) => {}
+        // The model has no users, and keeps all states without pins.
+        Op::ChangeAccess(_) | Op::ChangePin(_) => {}
         // The model does not know where bytes are stored.
         Op::Convert(_) | Op::ConvertCold(_) | Op::Merge(_) | Op::CancelJob(_) => {}
     }
@@ -89,7 +89,7 @@ pub fn judged(op: &Op) -> v1::Path {
         Op::Copy(op) => &op.to,
         Op::Exchange(op) => &op.first,
         Op::Link(op) => &op.from,
-        Op::SetSettings(_) | Op::ChangeAccess(_) => &None,
+        Op::SetSettings(_) | Op::ChangeAccess(_) | Op::ChangePin(_) => &None,
         Op::SetXattr(op) => &op.path,
         Op::SetAcl(op) => &op.path,
         Op::Convert(op) => &op.path,

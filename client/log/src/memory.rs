@@ -210,13 +210,23 @@ impl SharedLog for MemoryLog {
         })
     }
 
-    /// Only registers snapshots: there is no trim for pins to hold back.
+    /// Only notes snapshots and pins: the log is trimmed by [`MemoryLog::trim`] alone.
     async fn change_history(
         &self,
         change: v1::HistoryChange,
     ) -> Result<v1::HistoryAnswer, Refusal> {
-        if let Some(v1::history_change::Change::SnapshotDone(done)) = change.change {
-            let known = &mut self.state.lock().history.snapshots;
+        if let Some(change) = change.change {
+            note(&mut self.state.lock().history, change);
+        }
+        self.history().await
+    }
+}
+
+fn note(history: &mut v1::HistoryAnswer, change: v1::history_change::Change) {
+    use v1::history_change::Change;
+    let (known, pins) = (&mut history.snapshots, &mut history.pins);
+    match change {
+        Change::SnapshotDone(done) => {
             if known.last().is_none_or(|newest| newest.lsn < done.lsn) {
                 known.push(done);
             }
@@ -224,7 +234,14 @@ impl SharedLog for MemoryLog {
                 known.remove(0);
             }
         }
-        self.history().await
+        Change::Pin(pin) if pins.iter().all(|it| it.name != pin.name) => pins.push(pin),
+        Change::Pin(_) => {}
+        Change::Unpin(unpin) => pins.retain(|it| it.name != unpin.name || it.lsn > unpin.lsn),
+        Change::AdvancePin(to) => {
+            for pin in pins.iter_mut().filter(|it| it.name == to.name) {
+                pin.lsn = pin.lsn.max(to.lsn);
+            }
+        }
     }
 }
 

@@ -24,12 +24,15 @@
 //! - `Content.patches` and references to them, `Spliced.keeps_bytes`, `Locked`; `Refusal.state_cause` in slots
 //! - restored clusters: the Raft commands `RestoreBegun` and `RestoreFinished`, `Renewal.former_cluster_id`, `LineageStarted`
 //! - `Checkpoint`, and the setting `checkpoint_seconds` (FOLD-Z1)
+//! - `NamedPin`, `PinAdvanced`, `PinId` as mutations; the guard `KeptFrom`; `dfs.history` of directories
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
 pub const FORMAT: u32 = 12;
 /// The first format with signed checkpoints.
 pub const CHECKPOINTS: u32 = 12;
+/// The first format with named pins, and with directories without history (FOLD-K1, K8).
+pub const PINS: u32 = 12;
 /// The first format with users and keys.
 pub const USERS: u32 = 11;
 /// The first format with patches, writes of ranges, and locks of files (FOLD-W6, FOLD-N6).

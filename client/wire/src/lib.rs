@@ -9,7 +9,7 @@
 //! - [`contents`]: ranges of lists of extents, holes and patches
 //! - [`jobs`]: names of the long work that a cluster does, and the settings that pause it
 //! - [`lsns`]: ranges of the log; [`roles`]: roles of a process
-//! - [`access`]: bounds of the table of users
+//! - [`access`]: bounds of the table of users; [`pins`]: names and bounds of named pins
 pub mod access;
 pub mod compression;
 pub mod contents;
@@ -22,6 +22,7 @@ pub mod limits;
 mod lineage;
 pub mod lsns;
 mod newcomer;
+pub mod pins;
 pub mod redundancy;
 pub mod refusal;
 pub mod roles;

@@ -16,6 +16,8 @@ const BALANCE_MIB_PER_S: u64 = 16;
 const REPAIR_AFTER_S: u64 = 600;
 const REPAIR_MIB_PER_S: u64 = 32;
 const CHECKPOINT_S: u64 = 600;
+const PIN_BUDGET_MIB: u64 = 10 << 10;
+const PINS_PER_USER: u64 = 8;
 
 /// A setting. Its value is a whole number.
 pub struct Setting {
@@ -311,6 +313,32 @@ pub const SETTINGS: &[Setting] = &[
         why: "A record that is altered before it is signed is signed in its altered form.",
         get: |s| s.checkpoint_s.map_or(CHECKPOINT_S, u64::from),
         set: |s, value| s.checkpoint_s = Some(value as u32),
+    },
+    Setting {
+        number: Number::PinBudgetMib,
+        name: "pin_budget_mib",
+        unit: "MiB",
+        least: 1,
+        most: MIB_MAX,
+        default: PIN_BUDGET_MIB,
+        made_by: "",
+        what: "The space that a consumer or an archive may keep beyond the retention, unless its pin has a budget of its own.",
+        why: "A program that stands still must not fill the disks.",
+        get: |s| or(s.pin_budget_mib.into(), PIN_BUDGET_MIB),
+        set: |s, value| s.pin_budget_mib = value as u32,
+    },
+    Setting {
+        number: Number::PinsPerUser,
+        name: "pins_per_user",
+        unit: "pins",
+        least: 0,
+        most: 1024,
+        default: PINS_PER_USER,
+        made_by: "",
+        what: "Number of snapshots and other pins that a user without the role operate may have.",
+        why: "Each snapshot keeps the whole tree of its moment, also the files of other users.",
+        get: |s| s.pins_per_user.map_or(PINS_PER_USER, u64::from),
+        set: |s, value| s.pins_per_user = Some(value as u32),
     },
 ];
 

@@ -56,6 +56,8 @@ use std::sync::Arc;
 pub(crate) struct Control {
     /// The settings that this node plans with.
     pub(crate) settings: v1::Settings,
+    /// A pin because of which changes of files are refused (FOLD-K5).
+    pub(crate) blocking_pin: Option<v1::PinId>,
     pub(crate) leases: Leases,
     results: Results,
     pub(crate) groups: Groups,
@@ -94,6 +96,7 @@ impl Control {
         Ok(Control {
             settings: state::settings(folded)?,
             leases,
+            blocking_pin: state::pins::blocking(folded)?,
             ..Control::default()
         })
     }

@@ -36,8 +36,13 @@ pub(crate) fn broken(
             Guard::Replica(guard) => is_replica(control, guard.shard, guard.node_id)?,
             Guard::Session(session) => state::session(control, *session)?.is_some(),
             Guard::Group(guard) => group_holds(control, guard)?,
-            // FOLD-B3: no LSN below the floor is pinned yet.
-            Guard::ReadableLsn(readable) => *readable < lsn && *readable >= state::floor(control)?,
+            Guard::ReadableLsn(readable) => {
+                *readable < lsn && state::is_readable(control, *readable)?
+            }
+            Guard::KeptFromLsn(first) => {
+                let log_lsn = state::log_kept_from(control)?.by_all;
+                (state::floor(control)?.max(log_lsn)..lsn).contains(first)
+            }
         };
         if !held {
             return Ok(Some(words(guard)));
@@ -74,5 +79,6 @@ fn words(guard: &Guard) -> String {
             )
         }
         Guard::ReadableLsn(readable) => format!("LSN {readable} can no longer be read"),
+        Guard::KeptFromLsn(first) => format!("the changes since LSN {first} are no longer kept"),
     }
 }

@@ -2,6 +2,7 @@
 //! (FOLD-X4).
 use super::changed::{self, Changed};
 use super::effect;
+use super::kinds::Releasing;
 use crate::state::rows::{self, Row, Versioned};
 use crate::state::values::CountsValue;
 use crate::state::{counts, keys};
@@ -22,6 +23,8 @@ pub(crate) struct Stage<'a> {
     pub(crate) digest: &'a mut u64,
     /// Present while caches watch for changes.
     pub(super) changed: Option<&'a mut Vec<Changed>>,
+    /// Says whether the contents that the present mutation releases stay in the history.
+    pub(crate) releasing: Releasing,
     /// The row that was read last. It is usually the row that is written next.
     fetched: Option<Fetched>,
 }
@@ -47,6 +50,7 @@ impl<'a> Stage<'a> {
             log_time_us,
             digest,
             changed: None,
+            releasing: Releasing::Kept,
             fetched: None,
         }
     }

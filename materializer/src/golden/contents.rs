@@ -170,7 +170,10 @@ pub(super) fn values() -> Vec<(&'static str, Vec<u8>)> {
         further: 1,
         ..HoldValue::default()
     };
-    let remains = RemainsValue { since: 8 };
+    let remains = RemainsValue {
+        since: 8,
+        is_forgotten: false,
+    };
     let copying = CopyingValue {
         source: Some(v1::ContentSource {
             content_id: 8,

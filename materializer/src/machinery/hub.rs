@@ -112,6 +112,8 @@ pub(crate) struct RoleHub {
     pub(crate) unneeded_copies: ArcSwap<Option<v1::UnneededCopies>>,
     /// Garbage is being removed from the state.
     pub(crate) is_reaping: AtomicBool,
+    /// The bytes of files that range pins keep, by `KIND/NAME`. Only the primary measures them.
+    pub(crate) pinned_bytes: ArcSwap<BTreeMap<String, u64>>,
     pub(crate) converting: Conversions,
     /// The merge that goes on now, by its LSN.
     pub(crate) merging: ArcSwap<BTreeMap<u64, ConversionProgress>>,
@@ -207,6 +209,7 @@ impl RoleHub {
             jobs: ArcSwap::default(),
             unneeded_copies: ArcSwap::default(),
             is_reaping: AtomicBool::new(false),
+            pinned_bytes: ArcSwap::default(),
             converting: Conversions::default(),
             merging: ArcSwap::default(),
             // The role leaves the shard to another replica until its state is proved correct.

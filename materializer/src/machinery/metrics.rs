@@ -55,6 +55,8 @@ const KINDS: &[&str] = &[
     "convert",
     "merge",
     "cancel_job",
+    "pins",
+    "change_pin",
     "exchange",
     "make_special",
     "set_times",
@@ -170,6 +172,7 @@ fn kind_of(asked: &Asked) -> usize {
         Asked::ConfirmTime(_) => const { place_of(KINDS, "confirm_time") },
         Asked::Space(_) | Asked::References(_) => const { place_of(KINDS, "space") },
         Asked::Known(_) => const { place_of(KINDS, "known") },
+        Asked::Pins(_) => const { place_of(KINDS, "pins") },
         Asked::Search(_) => const { place_of(KINDS, "search") },
         Asked::TestLock(_) => const { place_of(KINDS, "test_lock") },
         Asked::Feed(_) => const { place_of(KINDS, "feed") },
@@ -205,6 +208,7 @@ fn kind_of(asked: &Asked) -> usize {
             Some(Op::Convert(_) | Op::ConvertCold(_)) => const { place_of(KINDS, "convert") },
             Some(Op::Merge(_)) => const { place_of(KINDS, "merge") },
             Some(Op::CancelJob(_)) => const { place_of(KINDS, "cancel_job") },
+            Some(Op::ChangePin(_)) => const { place_of(KINDS, "change_pin") },
             _ => const { place_of(KINDS, "other") },
         },
         #[allow(
@@ -326,6 +330,9 @@ pub const METRICS: &[Metric] = &[
     Metric::of("dfs_materializer_job_done_bytes", Gauge, &["node", "job", "work"], "Bytes that the job has processed since the primary found the work; 0 unless this is the primary."),
     Metric::of("dfs_materializer_job_total_bytes", Gauge, &["node", "job", "work"], "Processed bytes of the job and those that are left; the value rises if more work is found."),
     Metric::of("dfs_materializer_snapshot_bytes", Gauge, NODE, "Size of the newest snapshot of the state."),
+    Metric::of("dfs_materializer_pins", Gauge, &["node", "state"], "Pins of consumers and archives by state: active, blocking, dropped, restarted."),
+    Metric::of("dfs_materializer_pin_lag_seconds", Gauge, NODE, "Log time by which the slowest consumer or archive is behind."),
+    Metric::of("dfs_materializer_pin_budget_used_ratio", Gauge, NODE, "The largest share of its budget that a consumer or an archive uses. Only the primary counts files."),
 ];
 
 pub(crate) const QUEUE: QueueMetrics = QueueMetrics {
@@ -361,9 +368,29 @@ fn describe_jobs(status: &v1::MaterializerStatusAnswer, samples: &mut Samples) {
     }
 }
 
+/// Adds the figures of range pins. Names are no labels, because users choose them.
+fn describe_pins(reports: &[v1::PinReport], samples: &mut Samples) {
+    for state in ["active", "blocking", "dropped", "restarted"] {
+        let pins = reports.iter().filter_map(|report| report.pin.as_ref());
+        let count = Figure::Level(pins.filter(|pin| pin.state_word() == state).count() as f64);
+        samples.add("dfs_materializer_pins", &[("state", state)], count);
+    }
+    let lag_us = reports.iter().map(|report| report.lag_us).max();
+    samples.level(
+        "dfs_materializer_pin_lag_seconds",
+        lag_us.unwrap_or(0) / 1_000_000,
+    );
+    let shares = reports
+        .iter()
+        .map(|it| it.used_bytes() as f64 / it.budget_bytes.max(1) as f64);
+    let share = Figure::Level(shares.fold(0.0, f64::max));
+    samples.add("dfs_materializer_pin_budget_used_ratio", &[], share);
+}
+
 /// Adds the figures of a status.
 pub(crate) fn describe(status: &v1::MaterializerStatusAnswer, samples: &mut Samples) {
     describe_jobs(status, samples);
+    describe_pins(&status.pins, samples);
     for role in ShardRole::ALL {
         let is = f64::from(u8::from(status.shard_role() == Some(role)));
         samples.add(

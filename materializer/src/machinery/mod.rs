@@ -31,6 +31,7 @@
 //!   extents for merges and snapshots
 //! - `reaping.rs`: removes garbage from the state; `agreement.rs`: up to which LSN the replicas have the same state
 //! - `checkpoints.rs`: signs the log; `checkpoint_key.rs`: finds the private key for that
+//! - `pins.rs`: carries out schedules, and compares pins with their budgets; `trim_pin.rs`: keeps the log for range pins
 //! - `promoted_log.rs`: replaces a state that was folded before the log was promoted
 //! - `lineage.rs`: writes the first record of a restored cluster, and knows the lineage of the log
 //! - `formats.rs`: describes the formats of records for people
@@ -86,6 +87,7 @@ mod open;
 mod own_extents;
 mod permitted;
 mod persist;
+mod pins;
 mod promoted_log;
 mod published;
 mod pushed;
@@ -104,6 +106,7 @@ mod streams;
 mod suspect;
 mod sweep;
 mod traced;
+mod trim_pin;
 mod unreadable;
 mod views;
 mod watched;

@@ -9,11 +9,13 @@ use dfs_wire::{Code, Refusal, v1};
 
 use super::hub::RoleHub;
 use super::metrics::Counted;
+use super::open::view_failed;
 use super::reads;
 use super::streams::{Body, Reply, Stream};
 use super::views::Seen;
 use crate::permit::{self, Looked, Who};
-use crate::read::At;
+use crate::read::{self, At};
+use crate::state;
 
 /// Notes the user of a request in its reply. Returns `None` after refusing a user who lacks the role.
 pub(super) fn admit(caller: &Caller, request: &mut v1::Request, mut reply: Reply) -> Option<Reply> {
@@ -110,6 +112,7 @@ pub(super) fn body_of(
             let listing = seen.at().and_then(|at| permit::list(at, who, request));
             listing.map(|listing| Body::Listing(Box::new(listing)))
         }
+        (Asked::Pins(request), _) => read::pins(&seen.snapshot, user, request).map(Body::Pins),
         (Asked::Can(request), _) => {
             let gate = user.and_then(Caller::verified).map(|it| &it.gate);
             let gate = gate.or(hub.gate.as_ref());
@@ -153,13 +156,33 @@ pub(super) async fn stat(
             ..v1::StatRequest::default()
         };
         let today = seen.today();
-        let file = follow(hub, &today, then).await?;
+        let file = follow(hub, &today, then).await;
+        let is_untraced = match &file {
+            Ok(file) => file.is_none(),
+            Err(refusal) => refusal.code() == Code::Trimmed,
+        };
+        // FOLD-K7: a snapshot outlives the records through which the file could be followed.
+        if is_untraced && is_pinned(hub, seen).await? {
+            return Ok(entry);
+        }
+        let file = file?;
         let checked = decide(hub, &today, user, move |head, who| {
             permit::check_moved(head, who, &path, file.as_ref())
         });
         checked.await?;
     }
     Ok(entry)
+}
+
+/// Returns whether the LSN of a read has a point pin.
+async fn is_pinned(hub: &RoleHub, seen: &Seen) -> Result<bool, Refusal> {
+    let (snapshot, lsn) = (seen.snapshot.clone(), seen.moment().lsn);
+    let points = hub
+        .on_store(move || state::pins::points(&*snapshot))
+        .await?;
+    Ok(points
+        .map_err(view_failed)?
+        .is_some_and(|it| it.contains(&lsn)))
 }
 
 /// FOLD-M5: checks that a restricted user may read the source of a copy from the past.

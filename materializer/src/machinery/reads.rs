@@ -462,7 +462,7 @@ fn body_of(hub: &RoleHub, seen: &Seen, asked: &Asked) -> Result<Body, Refusal> {
             .map(Body::Checkpoints)
             .map_err(view_failed),
         Asked::Space(request) => read::space(&*seen.snapshot, request)
-            .map(Body::Space)
+            .map(|space| Body::Space(Box::new(space)))
             .map_err(view_failed),
         Asked::References(request) => {
             read::references(&*seen.snapshot, request).map(Body::References)

@@ -1,6 +1,6 @@
 //! Removes garbage from the state: extents, and entries below removed directories (FOLD-B3, FOLD-B5).
 //!
-//! The primary searches for garbage when the floor has moved. This runs outside its loop and plans records of a
+//! The primary searches for garbage when the floor or a pin has moved, or contents without history were released. This runs outside its loop and plans records of a
 //! limited size. `inventory/deleting.rs` asks units to delete their copies after the block map has removed the
 //! extents.
 use std::sync::Arc;
@@ -32,9 +32,14 @@ const PAUSE: Duration = Duration::from_millis(2);
 const ASK_MAX: Duration = Duration::from_secs(10);
 
 /// While these values do not change, the only new garbage is that of sessions that end.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Basis {
     floor: u64,
+    retention_lsn: u64,
+    /// The pinned LSNs that may be the only reason to keep an extent.
+    pinned: Vec<u64>,
+    /// Contents without history that were released up to here are not kept for range pins (FOLD-K8).
+    forgotten_lsn: u64,
     newest_snapshot: u64,
 }
 
@@ -188,8 +193,14 @@ fn basis(read: &dyn Read, shard: u64) -> Result<Option<Basis>, ViewError> {
         return Ok(None);
     }
     let snapshots = state::snapshots(read, shard)?;
+    let kept = state::Kept::of(read)?;
     Ok(Some(Basis {
-        floor: state::floor(read)?,
+        floor: kept.floor,
+        retention_lsn: state::retention_lsn(read)?,
+        pinned: kept
+            .points_in(0..kept.floor.max(kept.forgotten_lsn))
+            .to_vec(),
+        forgotten_lsn: kept.forgotten_lsn.min(kept.cursor),
         newest_snapshot: snapshots.last().map_or(0, |newest| newest.lsn),
     }))
 }

@@ -79,6 +79,8 @@ impl RoleHub {
             answer.settings = Some(state::settings(&*newest).map_err(view_failed)?);
             answer.settings_lsn = self.settings_lsn.load(Ordering::Relaxed);
             answer.formats = Some(formats::describe(self, &newest)?);
+            answer.pins = read::range_pins(&newest)?;
+            super::pins::add_file_bytes(&self.pinned_bytes.load(), &mut answer.pins);
             answer.begun_lsn = self.begun_lsn();
             answer.digests_told = state::digests_told(&*newest, self.shard).map_err(view_failed)?;
         }

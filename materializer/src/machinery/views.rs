@@ -36,7 +36,7 @@ impl Seen {
     }
 
     fn past(snapshot: Arc<Snapshot>, lsn: u64, now_us: u64) -> Result<Seen, Refusal> {
-        read::check_floor(&snapshot, lsn)?;
+        read::check_readable(&snapshot, lsn)?;
         let past = Some(read::moment_of(&snapshot, lsn)?);
         Ok(Seen {
             snapshot,
@@ -216,7 +216,7 @@ impl RoleHub {
         now_us: u64,
     ) -> Result<Seen, Refusal> {
         let looked = self.on_store(move || {
-            let lsn = read::resolve_time(&newest, time_us)?.lsn;
+            let lsn = read::readable_at(&newest, time_us)?;
             Seen::past(newest, lsn, now_us)
         });
         looked.await?

@@ -133,6 +133,7 @@ impl<'a> Check<'a> {
             Op::Merge(op) => self.job("merge the extents of", &op.path),
             // Its plan checks the role, because users may change their own keys.
             Op::ChangeAccess(_) => Ok(Permitted::default()),
+            Op::ChangePin(op) => self.pin(op),
             Op::CancelJob(_) => Ok(operate("cancel a job").map(|()| Permitted::default())?),
             Op::SetSettings(_) => Ok(operate("change settings").map(|()| Permitted::default())?),
         }
@@ -430,6 +431,28 @@ impl<'a> Check<'a> {
             rights,
             ..Permitted::at(target)
         })
+    }
+
+    /// FOLD-K7: checks the entry for which a pin is made. The plan checks everything else.
+    fn pin(&self, op: &v1::ChangePin) -> Checked {
+        let Some(v1::change_pin::Change::Create(create)) = &op.change else {
+            return Ok(Permitted::default());
+        };
+        let path = v1::Path {
+            tree: create.tree,
+            base_inode: 0,
+            path: create.path.clone(),
+        };
+        let target = self.file("pin", &Some(path))?;
+        match target.entry() {
+            _ if self.who.user.role() >= UserRole::Operate => {}
+            None => return Err(target.operation().not_found().into()),
+            Some(_) if op.id.as_ref().is_some_and(|id| id.kind().is_range()) => {
+                target.need(READ)?
+            }
+            Some(_) => target.need_owner("keep the past of")?,
+        }
+        Ok(Permitted::at(target))
     }
 
     /// A job for a directory changes the files of all users below it, so it needs a role.

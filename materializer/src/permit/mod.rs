@@ -9,6 +9,7 @@
 //! - `watches`: the inodes and names that a user may watch
 //! - `reads`: stats and listings, now and in the past
 //! - `history`: the versions and earlier names of a path that a user may see
+//! - `pins`: the pins that a user may see
 //! - `requests`: the role that each request needs
 //! - `explain`: answers `dfsctl policy can`
 mod bits;
@@ -16,6 +17,7 @@ mod changes;
 mod explain;
 mod feed;
 mod history;
+mod pins;
 mod reads;
 mod requests;
 mod subtree;
@@ -29,6 +31,7 @@ pub(crate) mod tests;
 
 pub(crate) use changes::{Permitted, change};
 pub(crate) use explain::explain;
+pub(crate) use pins::visible_pin;
 pub(crate) use reads::{Looked, check_moved, check_test_lock, followed, list, stat};
 pub(crate) use requests::{check_role, foreign_session, own_by_default};
 pub(crate) use watches::{hide_names, may_watch};

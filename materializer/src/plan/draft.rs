@@ -21,6 +21,7 @@ pub(crate) struct RecordDraft {
     pub(crate) sessions: BTreeSet<u64>,
     pub(crate) groups: BTreeSet<(u64, u32)>,
     pub(crate) readable_lsn: Option<u64>,
+    pub(crate) kept_from_lsn: Option<u64>,
     /// The buckets of the block map that contain extents which the plan refers to or releases.
     pub(crate) buckets: BTreeSet<Tag>,
 }
@@ -59,7 +60,8 @@ impl RecordDraft {
             })
         });
         let readable = self.readable_lsn.map(Guard::ReadableLsn);
-        sessions.chain(groups).chain(readable).collect()
+        let kept = self.kept_from_lsn.map(Guard::KeptFromLsn);
+        sessions.chain(groups).chain(readable).chain(kept).collect()
     }
 
     fn tags(&self, shard: u64) -> Vec<Tag> {

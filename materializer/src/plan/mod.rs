@@ -19,6 +19,8 @@ mod locks_tests;
 #[cfg(test)]
 mod merge_tests;
 #[cfg(test)]
+mod pins_tests;
+#[cfg(test)]
 mod posix_tests;
 #[cfg(test)]
 mod ranges_tests;
@@ -32,6 +34,7 @@ mod leftover;
 pub(crate) mod lineage;
 pub mod moves;
 mod newcomer;
+pub(crate) mod pins;
 pub(crate) mod reap;
 mod retention;
 
@@ -122,6 +125,8 @@ pub struct CopySource {
     pub(crate) entry: v1::Entry,
     /// Refers to the extents before these (FOLD-W5).
     pub(crate) source: Option<v1::ContentSource>,
+    /// The LSN of the folded state in which its extents were found (FOLD-K9).
+    pub(crate) folded_lsn: u64,
 }
 
 impl CopySource {
@@ -133,6 +138,7 @@ impl CopySource {
             lsn: at.lsn,
             entry,
             source,
+            folded_lsn: at.snapshot.stamp.lsn,
         })
     }
 }

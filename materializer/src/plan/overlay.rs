@@ -113,7 +113,7 @@ impl Overlay {
     }
 }
 
-/// Returns whether a row can be locked. This applies to entries, directories, and what several names share. Locking a
+/// Returns whether a row can be locked. This applies to entries, directories, pins, and what several names share. Locking a
 /// directory's own row has no effect: its changes are differences, which do not conflict (FOLD-P1), and nothing
 /// checks its lock.
 fn lockable(space: Keyspace, key: &[u8]) -> bool {
@@ -123,7 +123,10 @@ fn lockable(space: Keyspace, key: &[u8]) -> bool {
     }
     match space {
         Keyspace::Head => keys::is_entry(key) || keys::is_own(key),
-        Keyspace::Control => key.first() == Some(&letter::PLACE),
+        Keyspace::Control => matches!(
+            key.first().copied(),
+            Some(letter::PLACE | letter::PIN | letter::POINTS)
+        ),
         Keyspace::History | Keyspace::Slots | Keyspace::Blocks => false,
     }
 }

@@ -3,7 +3,7 @@
 use crate::read::{moment_of, resolve_time};
 use crate::state::keys::{self, letter};
 use crate::state::walk::store_failed;
-use crate::state::{bytes_before, copying, floor, log_bytes};
+use crate::state::{bytes_before, copying, floor, log_bytes, pins, retention_lsn};
 use crate::view::{Keyspace, Read, Snapshot, ViewError};
 use dfs_wire::Refusal;
 
@@ -32,13 +32,31 @@ pub fn next_floor(
     retention: Retention,
     now_us: u64,
 ) -> Result<Option<u64>, Refusal> {
-    let known = floor(folded).map_err(store_failed)?;
+    let known = retention_lsn(folded).map_err(store_failed)?;
     let by_time = by_time(folded, retention.time_us, known, now_us)?;
     let by_bytes = by_bytes(folded, retention.bytes, known).map_err(store_failed)?;
     let copied = copying::oldest_lsn(folded).map_err(store_failed)?;
     let next = by_time.max(by_bytes);
     let next = next.map(|next| next.min(copied.unwrap_or(next)));
-    Ok(next.filter(|next| *next > known))
+    match next.filter(|next| *next > known) {
+        None => after_pins(folded, known, copied).map_err(store_failed),
+        next => Ok(next),
+    }
+}
+
+/// Returns `wanted` if range pins have held the floor back, and have moved since (FOLD-K3). A step covers at least a quarter
+/// of the distance, so that a pin that advances every second does not cause a sweep every second.
+fn after_pins(
+    folded: &Snapshot,
+    wanted: u64,
+    copied: Option<u64>,
+) -> Result<Option<u64>, ViewError> {
+    let floor = floor(folded)?;
+    if wanted <= floor {
+        return Ok(None);
+    }
+    let reached = pins::oldest_cursor(folded)?.min(copied.unwrap_or(wanted));
+    Ok((reached >= floor + (wanted - floor).div_ceil(4)).then_some(wanted))
 }
 
 fn by_time(

@@ -1,5 +1,5 @@
 //! A state to read: a snapshot, and an LSN that it contains.
-use super::check_floor;
+use super::check_readable;
 use crate::state::keys::{self, letter};
 use crate::state::rows::{self, Row, Versioned};
 use crate::state::scan_at::{self, ScanAt};
@@ -27,11 +27,12 @@ impl<'a> At<'a> {
         }
     }
 
-    /// Returns a past state. Refuses with NOT_YET above the folded LSN, and with TRIMMED below the floor (FOLD-X3).
+    /// Returns a past state. Refuses with NOT_YET above the folded LSN, and with TRIMMED below the floor (FOLD-X3),
+    /// unless the LSN has a point pin.
     pub fn lsn(snapshot: &'a Snapshot, lsn: u64) -> Result<At<'a>, Refusal> {
         let folded = snapshot.stamp.lsn;
         if lsn <= folded {
-            check_floor(snapshot, lsn)?;
+            check_readable(snapshot, lsn)?;
             return Ok(At { snapshot, lsn });
         }
         let why = format!("this materializer has folded the log up to LSN {folded}");

@@ -78,6 +78,7 @@ pub(crate) fn entry(
         subdirectories: None,
         policy: None,
         compression: None,
+        history: None,
     };
     match (value.kind(), wanted) {
         (v1::Kind::Directory, _) => add_own(at, tree, &mut entry)?,

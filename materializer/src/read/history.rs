@@ -81,7 +81,8 @@ impl History {
         for name in &mut next {
             name.lsn = name.lsn.min(at.lsn);
         }
-        let floor_lsn = floor(at.snapshot).map_err(store_failed)?;
+        // The history ends at a pinned LSN below the floor.
+        let floor_lsn = floor(at.snapshot).map_err(store_failed)?.min(at.lsn);
         Ok(History {
             path,
             limit: match request.limit {

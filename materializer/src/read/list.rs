@@ -1,6 +1,7 @@
 //! Lists a page of a directory.
 use super::At;
 use super::entry::{Wanted, check_without_patches, entry, extents, for_client};
+use super::forgotten::is_forgotten;
 use super::stat::check_whole;
 use crate::state::keys;
 use crate::state::rows::{self, Row};
@@ -109,6 +110,10 @@ fn page(
         let mut entry = entry(at, tree, inode, name, row, wanted).map_err(store_failed)?;
         if !request.reads_patches && !request.without_inline {
             check_without_patches(at, &entry)?;
+}
+        // A client that needs the content asks for it, and learns the reason.
+        if is_forgotten(at, &entry).map_err(store_failed)? {
+            entry.content = None;
         }
         for_client(&mut entry, request.codecs);
         entry.crc32c = if is_shown { entry.crc32c } else { 0 };

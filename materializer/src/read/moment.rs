@@ -1,9 +1,10 @@
 //! Converts an LSN to its log time, and a log time to an LSN (FOLD-R4).
-use crate::state::floor;
 use crate::state::keys::{self, letter};
 use crate::state::walk::store_failed;
+use crate::state::{floor, is_readable, pins};
 use crate::view::{Keyspace, Read, Snapshot, ViewError};
 use bytes::Bytes;
+use dfs_wire::v1::NamedPinKind;
 use dfs_wire::{Code, Refusal};
 
 /// An LSN with its log time.
@@ -38,6 +39,28 @@ pub fn resolve_time(snapshot: &Snapshot, time_us: u64) -> Result<Moment, Refusal
     )
 }
 
+/// Returns the LSN that a read at a time sees. Below the floor, the exact log time of a pinned LSN means this LSN, even if
+/// later records had the same time.
+pub(crate) fn readable_at(snapshot: &Snapshot, time_us: u64) -> Result<u64, Refusal> {
+    let lsn = resolve_time(snapshot, time_us)?.lsn;
+    if is_readable(snapshot, lsn).map_err(store_failed)? {
+        return Ok(lsn);
+    }
+    let points = pins::points(snapshot).map_err(store_failed)?;
+    Ok(match points.into_iter().flatten().rfind(|it| *it <= lsn) {
+        Some(pinned) if moment_of(snapshot, pinned)?.log_time_us == time_us => pinned,
+        _ => lsn,
+    })
+}
+
+/// Refuses an LSN below the floor that has no point pin (FOLD-K2).
+pub(crate) fn check_readable(snapshot: &Snapshot, lsn: u64) -> Result<(), Refusal> {
+    match is_readable(snapshot, lsn).map_err(store_failed)? {
+        true => Ok(()),
+        false => check_floor(snapshot, lsn),
+    }
+}
+
 /// FOLD-X3: refuses every LSN below the floor, even if some of its rows still exist.
 pub(crate) fn check_floor(snapshot: &Snapshot, lsn: u64) -> Result<(), Refusal> {
     let floor = floor(snapshot).map_err(store_failed)?;
@@ -47,7 +70,22 @@ pub(crate) fn check_floor(snapshot: &Snapshot, lsn: u64) -> Result<(), Refusal> 
     let oldest = moment_of(snapshot, floor)?;
     let why = format!("the retained history begins at LSN {floor}");
     let refusal = Refusal::new(Code::Trimmed, format!("cannot read at LSN {lsn}"), why);
-    Err(refusal.at_moment(floor, oldest.log_time_us))
+    let refusal = refusal.at_moment(floor, oldest.log_time_us);
+    let archives = pins::of_kinds(snapshot, |kind| kind == NamedPinKind::Archive);
+    let archives = archives.map_err(store_failed)?.into_iter();
+    let mut earlier = archives.filter(|it| (1..=lsn).contains(&it.first_lsn));
+    let Some(archive) = earlier.find(|it| it.lsn >= lsn) else {
+        return Err(refusal);
+    };
+    let gap = archive.lost_range().map(|lost| format!(", without {lost}"));
+    Err(refusal.advice(format!(
+        "Use a later moment, or restore this one from the archive {} at {}, which has LSN {} to {}{}",
+        archive.name,
+        archive.target,
+        archive.first_lsn,
+        archive.lsn,
+        gap.unwrap_or_default()
+    )))
 }
 
 /// Returns the log time of an LSN, which must not be larger than that of the snapshot.

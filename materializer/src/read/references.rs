@@ -5,7 +5,7 @@ use crate::state::keys::{self, letter};
 use crate::state::rows::{self, Row};
 use crate::state::values::{ChunkValue, EntryValue, HoldValue, PlaceValue};
 use crate::state::walk::store_failed;
-use crate::state::{content, floor, held};
+use crate::state::{Kept, content, held};
 use crate::view::{Keyspace, Read, ViewError};
 use bytes::Bytes;
 use dfs_wire::limits::NAME_BYTES_MAX;
@@ -87,14 +87,15 @@ fn page(
     lookups: &[Vec<Range>],
     work_max: usize,
 ) -> Result<v1::References, ViewError> {
+    let kept = Kept::of(read)?;
     let mut answer = v1::References {
-        floor_lsn: floor(read)?,
+        floor_lsn: kept.floor,
         ..v1::References::default()
     };
     let mut reader = Reader {
         read,
         tree: request.tree,
-        floor: answer.floor_lsn,
+        kept,
         sizes: Sizes::new(read)?,
     };
     let (mut cursor, mut work) = (request.cursor.split_first(), 0);
@@ -132,12 +133,12 @@ fn page(
 struct Reader<'a> {
     read: &'a dyn Read,
     tree: u64,
-    floor: u64,
+    kept: Kept,
     sizes: Sizes<'a>,
 }
 
 impl Reader<'_> {
-    /// Returns `None` for a row that leads to no extent, or that was superseded at or below the floor.
+    /// Returns `None` for a row that leads to no extent, or that is no longer kept.
     fn referrer(
         &mut self,
         range: &Range,
@@ -146,12 +147,7 @@ impl Reader<'_> {
     ) -> Result<Option<v1::Referrer>, ViewError> {
         if range.space == Keyspace::Blocks {
             let hold: HoldValue = rows::value_of(row)?;
-            return Ok(Some(v1::Referrer {
-                made_lsn: hold.made,
-                until_lsn: hold.released,
-                content_id: keys::last_number(key),
-                ..v1::Referrer::default()
-            }));
+            return Ok(self.hold(key, &hold));
         }
         let (key, (until_lsn, row)) = match range.is_superseded {
             true => {
@@ -161,11 +157,11 @@ impl Reader<'_> {
             }
             false => (key, (0, row)),
         };
-        if range.is_superseded && until_lsn <= self.floor {
+        let Row { lsn, value, .. } = rows::split(&row)?;
+        if range.is_superseded && !self.kept.needs_version(lsn..until_lsn) {
             return Ok(None);
         }
-        let Row { lsn, value, .. } = rows::split(&row)?;
-        let found = if range.space == Keyspace::Control {
+        let mut found = if range.space == Keyspace::Control {
             let place: PlaceValue = rows::value_of(value)?;
             place.detached.then(|| v1::Referrer {
                 inode: keys::last_number(key),
@@ -181,11 +177,39 @@ impl Reader<'_> {
                 ..v1::Referrer::default()
             })
         };
+        if let Some(found) = &mut found
+            && range.is_superseded
+            && self.kept.forgotten_lsn > lsn
+        {
+            for extent in std::mem::take(&mut found.extents) {
+                if self
+                    .kept
+                    .has_extent(self.read, extent.id.unwrap_or_default())?
+                {
+                    found.extents.push(extent);
+                }
+            }
+        }
         Ok(found.map(|found| v1::Referrer {
             made_lsn: lsn,
             until_lsn,
             ..found
         }))
+    }
+
+    fn hold(&self, key: &[u8], hold: &HoldValue) -> Option<v1::Referrer> {
+        let end = match hold.released {
+            0 => u64::MAX,
+            released => released,
+        };
+        let kept = &self.kept;
+        (!hold.is_forgotten || kept.needs(hold)).then(|| v1::Referrer {
+            made_lsn: hold.made,
+            until_lsn: hold.released,
+            content_id: keys::last_number(key),
+            is_pinned: kept.cursor < end || !kept.points_in(hold.made..end).is_empty(),
+            ..v1::Referrer::default()
+        })
     }
 
     fn entry(&mut self, key: &[u8], entry: &EntryValue) -> Result<Option<v1::Referrer>, ViewError> {

@@ -1,6 +1,7 @@
 //! Reads one entry.
 use super::At;
 use super::entry::{Wanted, accepts_patches, check_without_patches, entry, extents, for_client};
+use super::forgotten;
 use crate::state;
 use crate::state::rows::Row;
 use crate::state::values::EntryValue;
@@ -8,6 +9,7 @@ use crate::state::walk::{self, Located, Operation, store_failed};
 use crate::state::{content, copying};
 use dfs_wire::format::COMPRESSED;
 use dfs_wire::limits::WHOLE_EXTENTS_MAX;
+use dfs_wire::pins::{HISTORY_ATTRIBUTE, HISTORY_OFF};
 use dfs_wire::v1::Redundancy;
 use dfs_wire::{Code, Refusal, compression, redundancy, v1};
 
@@ -37,6 +39,7 @@ pub(crate) fn stat_located(
         check_whole(&row.value, Operation { verb: "read", path }, at)?;
     }
     let mut entry = of_row(at, located, row, wanted, request.with_xattrs)?;
+    forgotten::check(at, path, &entry)?;
     if !accepts_patches(request) {
         check_without_patches(at, &entry)?;
     }
@@ -47,11 +50,11 @@ pub(crate) fn stat_located(
     Ok(entry)
 }
 
-/// Adds how files below a directory are stored and compressed. Each policy comes from the directory, or from the next one
+/// Adds how files below a directory are stored, compressed and kept. Each policy comes from the directory, or from the next one
 /// above it that has it.
 fn add_policies(at: At<'_>, tree: u64, entry: &mut v1::Entry) -> Result<(), Refusal> {
     let directories = walk::above(&at, tree, entry.inode)?.unwrap_or_default();
-    let (mut stored, mut compressed) = (None, None);
+    let (mut stored, mut compressed, mut history) = (None, None, None);
     for (above, inode) in (0..).zip(directories) {
         let Some(row) = walk::entry_of(&at, tree, inode)? else {
             continue;
@@ -60,14 +63,19 @@ fn add_policies(at: At<'_>, tree: u64, entry: &mut v1::Entry) -> Result<(), Refu
             let said = match &xattr.name[..] {
                 redundancy::ATTRIBUTE => &mut stored,
                 compression::ATTRIBUTE => &mut compressed,
+                HISTORY_ATTRIBUTE => &mut history,
                 _ => continue,
             };
             said.get_or_insert_with(|| (above, String::from_utf8_lossy(&xattr.value).into_owned()));
         }
-        if stored.is_some() && compressed.is_some() {
+        if stored.is_some() && compressed.is_some() && history.is_some() {
             break;
         }
     }
+    entry.history = history.map(|(above, value)| v1::HistoryPolicy {
+        is_off: value.as_bytes() == HISTORY_OFF,
+        above,
+    });
     entry.policy = stored.and_then(|(above, name)| {
         let redundancy = Some(Redundancy::by_name(&name).ok()?);
         Some(v1::Policy { redundancy, above })
@@ -127,6 +135,7 @@ pub(crate) fn stat_to_copy(
     if !content::is_released_later(at.snapshot, &row.value).map_err(store_failed)? {
         return Ok((stat_with_xattrs(at, path, true)?, None));
     }
+    forgotten::check_whole_file(at, path, &row.value)?;
     let entry = v1::Entry {
         content: row.value.content.clone(),
         ..stat_with_xattrs(at, path, false)?
@@ -151,7 +160,9 @@ fn whole(
     with_xattrs: bool,
 ) -> Result<v1::Entry, Refusal> {
     let (located, row) = located(at, path)?;
-    of_row(at, located, row, wanted, with_xattrs)
+    let entry = of_row(at, located, row, wanted, with_xattrs)?;
+    forgotten::check(at, path, &entry)?;
+    Ok(entry)
 }
 
 fn of_row(
@@ -163,7 +174,14 @@ fn of_row(
 ) -> Result<v1::Entry, Refusal> {
     let xattrs = row.value.xattrs.iter().filter(|_| with_xattrs);
     // The answer contains the policies of a directory as separate fields, not as attributes.
-    let is_policy = |name: &[u8]| [redundancy::ATTRIBUTE, compression::ATTRIBUTE].contains(&name);
+    let is_policy = |name: &[u8]| {
+        [
+            redundancy::ATTRIBUTE,
+            compression::ATTRIBUTE,
+            HISTORY_ATTRIBUTE,
+        ]
+        .contains(&name)
+    };
     let xattrs = xattrs.filter(|xattr| !is_policy(&xattr.name)).cloned();
     let xattrs = xattrs.collect();
     let (tree, parent) = (located.tree, located.parent);

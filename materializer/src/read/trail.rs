@@ -6,6 +6,7 @@
 //! no additional row.
 use super::At;
 use super::entry::{Wanted, accepts_patches, check_without_patches, entry, for_client};
+use super::forgotten;
 use super::stat::check_whole;
 use crate::state::keys;
 use crate::state::rows::{Row, Versioned};
@@ -118,6 +119,7 @@ impl Trail {
         }
         let found = entry(at, tree, self.parent, self.name.clone(), row, wanted);
         let mut found = found.map_err(store_failed)?;
+        forgotten::check(at, &self.path, &found)?;
         if !accepts_patches(&self.request) {
             check_without_patches(at, &found)?;
         }

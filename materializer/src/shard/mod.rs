@@ -21,6 +21,7 @@
 //! - `refuse.rs`: lets a refusal wait until it is certainly true
 //! - `campaign.rs`: this node takes the shard; `leave.rs`: this node leaves the shard
 //! - `compare.rs`: compares digests; `doubt.rs`: handles a difference
+//! - `pins.rs`: records what policies and schedules of pins do, and blocks writers for a pin
 //! - `snapshot.rs`: lets snapshots be taken and registered; `turn.rs`: the regular checks
 mod action;
 mod digests;

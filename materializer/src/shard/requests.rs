@@ -2,6 +2,7 @@
 //! record.
 use crate::control::Duty;
 use crate::plan::moves::Move;
+use crate::plan::pins::PinDuty;
 use crate::plan::reap::Reaping;
 use crate::plan::{CopySource, Merged, PlanId};
 use crate::view::Snapshot;
@@ -37,6 +38,8 @@ pub(crate) enum Work {
     ReleaseContent,
     /// Removes garbage from the state.
     Reap(Reaping),
+    /// Applies the policy of a pin, or carries out a schedule.
+    Pin(PinDuty),
     /// Records that extents are in another group now.
     Move(Move),
     /// Replaces short extents of a file by the one that has their bytes now.

@@ -49,12 +49,15 @@ pub(crate) fn next_rows(
 
 /// Returns the oldest LSN that is still needed for copying. The floor does not move above it.
 pub(crate) fn oldest_lsn(read: &dyn Read) -> Result<Option<u64>, ViewError> {
+    Ok(source_lsns(read)?.into_iter().min())
+}
+
+/// Returns the LSNs at which the sources of all incomplete copies are read.
+pub(super) fn source_lsns(read: &dyn Read) -> Result<Vec<u64>, ViewError> {
     let (from, to) = keys::all(letter::COPYING);
-    let mut oldest = None;
-    for row in read.scan(Keyspace::Control, &from, &to) {
+    let lsns = read.scan(Keyspace::Control, &from, &to).map(|row| {
         let copying: CopyingValue = rows::value_of(row?.1)?;
-        let lsn = copying.source.unwrap_or_default().lsn;
-        oldest = Some(oldest.map_or(lsn, |oldest: u64| oldest.min(lsn)));
-    }
-    Ok(oldest)
+        Ok(copying.source.unwrap_or_default().lsn)
+    });
+    lsns.collect()
 }

@@ -13,21 +13,22 @@ pub(crate) struct Directory {
     pub(crate) inode: u64,
 }
 
-/// Reads this many rows of the skeleton. Returns the directories that were removed at or below the floor, and the key
+/// Reads this many rows of the skeleton. Returns the removed directories whose entries are due (FOLD-B5), and the key
 /// to continue from (`None` at the end).
 pub(crate) fn detached(
     read: &dyn Read,
     from: &[u8],
     rows: usize,
 ) -> Result<(Vec<Directory>, Option<Vec<u8>>), ViewError> {
-    let floor = super::floor(read)?;
+    // Pins keep the versions of the entries, so they need not delay this. Their budgets then count the extents.
+    let due_lsn = super::retention_lsn(read)?;
     let (first, end) = keys::all(letter::PLACE);
     let from: &[u8] = if from.is_empty() { &first } else { from };
     let (mut found, mut last, mut count) = (Vec::new(), None, 0);
     for row in read.scan(Keyspace::Control, from, &end).take(rows) {
         let (key, row) = row?;
         let place = rows::decode::<PlaceValue>(&row)?;
-        if place.value.detached && place.lsn <= floor {
+        if place.value.detached && (place.lsn <= due_lsn || place.value.is_forgotten) {
             let numbers = key.get(1..).unwrap_or_default().as_chunks::<8>().0;
             if let [tree, inode] = numbers {
                 let (tree, inode) = (u64::from_be_bytes(*tree), u64::from_be_bytes(*inode));

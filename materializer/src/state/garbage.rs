@@ -1,5 +1,6 @@
 //! Finds extents that nothing refers to any more (FOLD-B3). The planner and the fold use the same check.
-use super::control::{floor, session};
+use super::Kept;
+use super::control::session;
 use super::holds::{ExtentKey, id_of};
 use super::keys::{self, HOLDS_END};
 use super::rows::value_of;
@@ -32,7 +33,7 @@ pub(crate) struct Found {
 
 struct Judge<'a> {
     read: &'a dyn Read,
-    floor: u64,
+    kept: Kept,
     /// True if snapshots that were replaced are not needed either.
     with_snapshots: bool,
     /// The last session that was read, and whether it is open.
@@ -40,8 +41,7 @@ struct Judge<'a> {
 }
 
 impl Judge<'_> {
-    /// Returns true if this row no longer makes the extent necessary for any state that can be read. No LSN below the
-    /// floor is pinned.
+    /// Returns true if this row no longer makes the extent necessary for any state that can be read.
     fn is_over(&self, key: &[u8], hold: &HoldValue) -> bool {
         #[cfg(test)]
         if crate::mutants::on(crate::mutants::Mutant::FloorIgnored) {
@@ -49,7 +49,7 @@ impl Judge<'_> {
         }
         match keys::is_of_snapshot(key) {
             true => hold.released != 0 && self.with_snapshots,
-            false => hold.released != 0 && hold.released <= self.floor,
+            false => !self.kept.needs(hold),
         }
     }
 
@@ -110,7 +110,7 @@ fn find(
 ) -> Result<Found, ViewError> {
     let mut judge = Judge {
         read,
-        floor: floor(read)?,
+        kept: Kept::of(read)?,
         with_snapshots,
         session: None,
     };

@@ -1,5 +1,6 @@
 //! Reads the block map, and returns for each extent its group and who needs it.
-use super::control::{floor, format};
+use super::Kept;
+use super::control::format;
 use super::extent_groups::ExtentGroups;
 use super::garbage::REAPED;
 use super::keys::{self, HOLDS_END};
@@ -19,7 +20,7 @@ pub(crate) struct Extent {
     pub(crate) length: u32,
     /// The first record that referred to the extent.
     pub(crate) made: u64,
-    /// True if a state that can be read refers to the extent: the current state, or a state at or above the floor.
+    /// True if a state that can be read refers to the extent: the current state, or a past one that is kept.
     pub(crate) is_needed: bool,
 }
 
@@ -30,7 +31,7 @@ pub(crate) fn extents(
     from: ExtentKey,
     rows: usize,
 ) -> Result<(Vec<Extent>, Option<ExtentKey>), ViewError> {
-    let floor = floor(read)?;
+    let kept = Kept::of(read)?;
     // The sequencer names a snapshot for a while after another has replaced it, and it may be the only whole one.
     let are_reaped = format(read)? >= REAPED;
     let from = [from.0.to_be_bytes(), from.1.to_be_bytes()].concat();
@@ -42,7 +43,7 @@ pub(crate) fn extents(
         let id = id_of(&key)?;
         let hold: HoldValue = value_of(row)?;
         let is_snapshot = are_reaped && keys::is_of_snapshot(&key);
-        let is_needed = hold.released == 0 || hold.released > floor || is_snapshot;
+        let is_needed = kept.needs(&hold) || is_snapshot;
         match found.last_mut().filter(|last| last.id == id) {
             // Other inodes refer to the extent too.
             Some(last) => {
@@ -96,19 +97,21 @@ pub(crate) enum Reference {
 }
 
 impl Reference {
-    fn of(key: &[u8], hold: &HoldValue, floor: u64) -> Reference {
+    fn of(key: &[u8], hold: &HoldValue, kept: &Kept) -> Reference {
         match (hold.released, keys::is_of_snapshot(key)) {
             (0, true) => Reference::Snapshot,
             (0, false) => Reference::File,
-            (released, false) if released > floor => Reference::Past(released - 1),
-            _ => Reference::None,
+            (_, false) => kept
+                .last_need(hold)
+                .map_or(Reference::None, Reference::Past),
+            (_, true) => Reference::None,
         }
     }
 }
 
 /// Finds the strongest reference to an extent.
 pub(crate) fn reference(read: &dyn Read, id: ExtentKey) -> Result<Reference, ViewError> {
-    let floor = floor(read)?;
+    let kept = Kept::of(read)?;
     let from = [id.0.to_be_bytes(), id.1.to_be_bytes()].concat();
     let mut found = Reference::None;
     for row in read.scan(Keyspace::Blocks, &from, HOLDS_END) {
@@ -116,7 +119,7 @@ pub(crate) fn reference(read: &dyn Read, id: ExtentKey) -> Result<Reference, Vie
         if id_of(&key)? != id {
             break;
         }
-        found = found.max(Reference::of(&key, &value_of(row)?, floor));
+        found = found.max(Reference::of(&key, &value_of(row)?, &kept));
     }
     Ok(found)
 }
@@ -164,13 +167,13 @@ pub(crate) fn groups_in_use(
     from: &[u8],
     rows: usize,
 ) -> Result<(GroupsInUse, Option<Vec<u8>>), ViewError> {
-    let floor = floor(read)?;
+    let kept = Kept::of(read)?;
     let (mut found, mut last, mut count) = (GroupsInUse::default(), None, 0);
     let mut of_extents = ExtentGroups::new(read);
     for row in read.scan(Keyspace::Blocks, from, HOLDS_END).take(rows) {
         let (key, row) = row?;
         let hold: HoldValue = value_of(row)?;
-        let reference = Reference::of(&key, &hold, floor);
+        let reference = Reference::of(&key, &hold, &kept);
         if reference != Reference::None {
             let group = group_of(&mut of_extents, id_of(&key)?, &hold)?;
             match reference {

@@ -43,6 +43,10 @@ pub(crate) mod letter {
     pub(crate) const LOCKER: u8 = b'M';
     pub(crate) const NONCE: u8 = b'n';
     pub(crate) const ORDER: u8 = b'o';
+    pub(crate) const PIN: u8 = b'p';
+    pub(crate) const POINTS: u8 = b'P';
+    pub(crate) const CURSORS: u8 = b'q';
+    pub(crate) const HISTORY_OFF: u8 = b'Q';
     pub(crate) const REPLICA: u8 = b'r';
     pub(crate) const REMAINS: u8 = b'R';
     pub(crate) const SESSION: u8 = b's';

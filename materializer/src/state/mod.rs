@@ -6,6 +6,7 @@ pub(crate) mod detached;
 mod garbage;
 mod holds;
 mod job_files;
+mod kept;
 mod left_behind;
 mod settings;
 mod sharing;
@@ -20,8 +21,10 @@ pub(crate) mod held;
 pub(crate) mod keys;
 pub(crate) mod linked;
 pub(crate) mod locks;
+pub(crate) mod pins;
 pub(crate) mod rows;
 pub(crate) mod scan_at;
+pub(crate) mod swept;
 pub(crate) mod values;
 pub(crate) mod walk;
 
@@ -42,6 +45,7 @@ pub(crate) use holds::{
     Extent, ExtentKey, GroupsInUse, Reference, extent, extents, groups_in_use, reference,
 };
 pub(crate) use job_files::JobFiles;
+pub(crate) use kept::{Kept, LogKept, history_off, is_readable, log_kept_from, retention_lsn};
 pub(crate) use left_behind::{LEFT_BEHIND, awaits_freezing, has_place, left_behind};
 pub use settings::settings;
 pub(crate) use settings::{

@@ -67,6 +67,9 @@ pub(crate) struct RemainsValue {
     /// The LSN of the record that removed or replaced it.
     #[prost(uint64, tag = "1")]
     pub(crate) since: u64,
+    /// History was off where that happened (FOLD-K8).
+    #[prost(bool, tag = "100")]
+    pub(crate) is_forgotten: bool,
 }
 
 /// A content whose first extents are still being copied from another content (FOLD-W5).
@@ -142,6 +145,9 @@ pub(crate) struct PlaceValue {
     /// True if the directory was removed with everything below it.
     #[prost(bool, tag = "3")]
     pub(crate) detached: bool,
+    /// Only if it is detached: history was off in it (FOLD-K8).
+    #[prost(bool, tag = "100")]
+    pub(crate) is_forgotten: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -263,6 +269,9 @@ pub(crate) struct HoldValue {
     /// The number of places of the file that refer to the extent, without the first one (FOLD-W3).
     #[prost(uint32, tag = "6")]
     pub(crate) further: u32,
+    /// The hold was released where history is off, so only pins keep the extent for it (FOLD-K8).
+    #[prost(bool, tag = "100")]
+    pub(crate) is_forgotten: bool,
 }
 
 /// The number of sessions that hold an inode (FOLD-N5).
@@ -317,6 +326,27 @@ pub(crate) struct CancelledValue {
 pub(crate) struct FloorValue {
     #[prost(uint64, tag = "1")]
     pub(crate) lsn: u64,
+    /// Where the floor would be without range pins; 0: they do not hold it back (FOLD-K3).
+    #[prost(uint64, tag = "100")]
+    pub(crate) wanted_lsn: u64,
+}
+
+/// The LSNs of all point pins, or of all range pins, in ascending order. Each pin has one, so they may repeat.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct PinnedValue {
+    #[prost(uint64, repeated, tag = "1")]
+    pub(crate) lsns: Vec<u64>,
+}
+
+/// Exists from the first record on that turns history off for a directory (FOLD-K8).
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct HistoryOffValue {
+    /// The last record that released contents, or removed a directory, where history is off.
+    #[prost(uint64, tag = "1")]
+    pub(crate) forgotten_lsn: u64,
+    /// The last record that removed extents from the block map.
+    #[prost(uint64, tag = "2")]
+    pub(crate) reaped_lsn: u64,
 }
 
 /// The format that records may use (`dfs_wire::format`).

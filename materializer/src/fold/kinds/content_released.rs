@@ -1,5 +1,6 @@
 //! `ContentReleased`: the next extents of a content that was removed or replaced are released (FOLD-W4).
 use super::file_content;
+use super::history_off;
 use super::holds::{self, Holder};
 use crate::fold::Stage;
 use crate::state::values::RemainsValue;
@@ -18,9 +19,10 @@ pub(crate) fn apply(
     let (tree, inode) = (released.tree, released.content_id);
     let key = keys::control(keys::letter::REMAINS, &[tree, inode]);
     let noted = stage.value::<RemainsValue>(Keyspace::Control, &key)?;
-    if noted.is_none() {
+    let Some(noted) = noted else {
         return Ok(());
-    }
+    };
+    history_off::decide(stage, noted.is_forgotten)?;
     let remains = content::remains(&stage.read(), tree, inode)?;
     let rows = remains.rows.values();
     let extents: Vec<v1::ExtentRef> = rows.flat_map(|row| row.extents.clone()).collect();

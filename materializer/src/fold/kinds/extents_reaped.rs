@@ -2,13 +2,14 @@
 //!
 //! The record names runs of extents. The fold decides which of them are garbage, by the state immediately before the
 //! record. So a planner with an old or wrong state removes nothing that is needed.
-use super::extent_groups;
+use super::{extent_groups, history_off};
 use crate::fold::Stage;
 use crate::state::garbage_in;
 use crate::view::{Keyspace, ViewError};
 use dfs_wire::v1;
 
 pub(crate) fn apply(stage: &mut Stage<'_>, reaped: &v1::ExtentsReaped) -> Result<(), ViewError> {
+    history_off::reaping(stage)?;
     // Plans do not read these rows.
     if stage.is_overlay() {
         return Ok(());

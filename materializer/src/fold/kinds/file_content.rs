@@ -1,5 +1,6 @@
 //! The content of a file as rows: its extents are in the entry or in chunks.
 use super::extent_groups;
+use super::history_off;
 use super::holds::{self, Holder};
 use crate::fold::Stage;
 use crate::state::content::{self, EXTENTS_PER_ROW};
@@ -123,8 +124,11 @@ fn leave(stage: &mut Stage<'_>, tree: u64, entry: &EntryValue) -> Result<(), Vie
         holds::change(stage, Holder { tree, inode }, &content.extents, &[])?;
     }
     let key = keys::control(keys::letter::REMAINS, &[tree, inode]);
-    let since = stage.lsn;
-    stage.put(Keyspace::Control, &key, Some(&RemainsValue { since }))
+    let remains = RemainsValue {
+        since: stage.lsn,
+        is_forgotten: history_off::forgets(stage)?,
+    };
+    stage.put(Keyspace::Control, &key, Some(&remains))
 }
 
 fn extents_before(

@@ -1,5 +1,6 @@
 //! The holds of a file on its extents. An inode has one hold on each extent. The hold is valid in
 //! [made, released) (FOLD-B3).
+use super::history_off;
 use crate::fold::Stage;
 use crate::state::content::SPLICED;
 use crate::state::values::HoldValue;
@@ -161,6 +162,7 @@ fn take(
         made,
         released: 0,
         further,
+        is_forgotten: false,
     };
     stage.put(Keyspace::Blocks, key, Some(&hold))
 }
@@ -172,6 +174,7 @@ fn release(stage: &mut Stage<'_>, key: &[u8]) -> Result<(), ViewError> {
     let released = HoldValue {
         released: stage.lsn,
         further: 0,
+        is_forgotten: history_off::forgets(stage)?,
         ..hold
     };
     stage.put(Keyspace::Blocks, key, Some(&released))

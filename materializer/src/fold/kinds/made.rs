@@ -57,6 +57,7 @@ fn make_directory(stage: &mut Stage<'_>, made: &v1::Made) -> Result<(), ViewErro
         parent: made.parent,
         name: made.name.clone(),
         detached: false,
+        is_forgotten: false,
     };
     let key = keys::control(letter::PLACE, &[made.tree, made.inode]);
     stage.put_row(Versioned::Skeleton, &key, Some(&place))?;

@@ -21,6 +21,7 @@ mod format_raised;
 mod group_units;
 mod groups;
 mod held;
+mod history_off;
 mod holds;
 mod inode;
 mod lineage_started;
@@ -29,6 +30,7 @@ mod locked;
 mod made;
 mod moved;
 mod parent_touched;
+mod pins;
 mod removed;
 mod replicas;
 mod sessions;
@@ -39,6 +41,7 @@ mod spliced;
 mod term_started;
 mod xattr_set;
 
+pub(crate) use history_off::Releasing;
 pub(crate) use setting_changed::KEPT as KEPT_SETTINGS;
 
 pub(crate) use xattr_set::after as xattrs_after;
@@ -55,6 +58,7 @@ pub(crate) fn apply(stage: &mut Stage<'_>, record: &v1::Record) -> Result<(), Vi
         .iter()
         .filter_map(|mutation| mutation.kind.as_ref())
     {
+        stage.releasing = Releasing::of(kind);
         one(stage, kind, &record.actor)?;
     }
     match &record.slot {
@@ -92,6 +96,9 @@ fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError>
         Kind::FloorMoved(m) => floor_moved::apply(stage, m),
         Kind::SettingChanged(m) => setting_changed::apply(stage, m, actor),
         Kind::AccessChanged(m) => access_changed::apply(stage, m),
+        Kind::PinSet(m) => pins::set(stage, m),
+        Kind::PinAdvanced(m) => pins::advanced(stage, m),
+        Kind::PinRemoved(m) => pins::removed(stage, m),
         Kind::FormatRaised(m) => format_raised::apply(stage, *m),
         Kind::Made(m) => made::apply(stage, m),
         Kind::Removed(m) => removed::apply(stage, m),
@@ -137,6 +144,9 @@ pub(crate) fn is_control(kind: &Kind) -> bool {
         | Kind::FloorMoved(_)
         | Kind::SettingChanged(_)
         | Kind::AccessChanged(_)
+        | Kind::PinSet(_)
+        | Kind::PinAdvanced(_)
+        | Kind::PinRemoved(_)
         | Kind::ConversionBegun(_)
         | Kind::ConversionEnded(_)
         | Kind::FormatRaised(_) => true,

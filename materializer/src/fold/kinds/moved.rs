@@ -53,6 +53,7 @@ pub(super) fn place(
         parent: way.to_parent,
         name: way.to_name.clone(),
         detached: false,
+        is_forgotten: false,
     };
     let key = keys::control(letter::PLACE, &[tree, entry.inode]);
     stage.put_row(Versioned::Skeleton, &key, Some(&place))?;

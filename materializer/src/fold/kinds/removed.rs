@@ -1,6 +1,6 @@
 //! `Removed`: removes an entry. A directory that is not empty is detached, with everything below it.
 use super::directories_counted::{self, Subdirectory};
-use super::inode;
+use super::{history_off, inode};
 use crate::fold::Stage;
 use crate::state::keys::{self, letter};
 use crate::state::rows::Versioned;
@@ -17,7 +17,7 @@ pub(crate) fn apply(stage: &mut Stage<'_>, removed: &v1::Removed) -> Result<(), 
     stage.put_row::<EntryValue>(Versioned::Namespace, &key, None)?;
     if old.value.kind() == v1::Kind::Directory {
         let inode = old.value.inode;
-        end_directory(stage, removed.tree, inode)?;
+        end_directory(stage, removed.tree, &old.value)?;
         let directory = Subdirectory {
             tree: removed.tree,
             inode,
@@ -29,7 +29,8 @@ pub(crate) fn apply(stage: &mut Stage<'_>, removed: &v1::Removed) -> Result<(), 
 }
 
 /// FOLD-B5: everything below a detached directory remains until the reaper unlinks it.
-fn end_directory(stage: &mut Stage<'_>, tree: u64, inode: u64) -> Result<(), ViewError> {
+fn end_directory(stage: &mut Stage<'_>, tree: u64, entry: &EntryValue) -> Result<(), ViewError> {
+    let inode = entry.inode;
     let own_key = keys::own(tree, inode);
     let place_key = keys::control(letter::PLACE, &[tree, inode]);
     if stage.is_overlay() {
@@ -46,6 +47,7 @@ fn end_directory(stage: &mut Stage<'_>, tree: u64, inode: u64) -> Result<(), Vie
     };
     let detached = PlaceValue {
         detached: true,
+        is_forgotten: history_off::forgets_below(stage, entry)?,
         ..place.value
     };
     stage.put_row(Versioned::Skeleton, &place_key, Some(&detached))

@@ -1,6 +1,6 @@
 //! `SettingChanged`: a setting has another value from this record on. Its history is kept, even below the floor.
 use crate::fold::Stage;
-use crate::state::floor;
+use crate::state::Kept;
 use crate::state::keys::{self, letter};
 use crate::state::rows::{self, Versioned};
 use crate::state::setting_key;
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use dfs_wire::v1;
 
 /// The number of superseded values that are kept of each setting: one a day for three years. If there are more, those
-/// that were superseded at or below the floor are deleted. Above the floor, every state must remain readable
+/// that were superseded at or below the floor are deleted. Every state above the floor or with a pin must remain readable
 /// (FOLD-X3).
 pub(crate) const KEPT: usize = 1024;
 
@@ -42,14 +42,15 @@ fn forget_oldest(stage: &mut Stage<'_>, number: u32) -> Result<(), ViewError> {
         let Some(first) = newest.nth(KEPT).transpose()? else {
             return Ok(());
         };
-        let floor = floor(&read)?;
+        let kept = Kept::of(&read)?;
         let (_, prefix) = Versioned::Settings.superseded(&setting_key(number));
         // Values that were made above the floor are not read, however many there are.
-        let (made_below, _) = keys::history_until(&prefix, floor);
+        let (made_below, _) = keys::history_until(&prefix, kept.floor);
         let rows = read.scan(Keyspace::Control, &first.0.max(made_below.into()), &to);
         let dead = |row: Result<(Bytes, Bytes), ViewError>| {
             let (key, row) = row?;
-            Ok((rows::until(&row)? <= floor).then_some(key))
+            let (until, row) = rows::split_superseded(&row)?;
+            Ok((!kept.needs_version(rows::split(&row)?.lsn..until)).then_some(key))
         };
         rows.filter_map(|row| dead(row).transpose())
             .collect::<Result<_, ViewError>>()?

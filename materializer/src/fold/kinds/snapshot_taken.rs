@@ -27,6 +27,7 @@ pub(crate) fn apply(stage: &mut Stage<'_>, taken: &v1::SnapshotTaken) -> Result<
             made: stage.lsn,
             released: 0,
             further: 0,
+            is_forgotten: false,
         };
         put(stage, taken.shard, extent, &hold)?;
     }

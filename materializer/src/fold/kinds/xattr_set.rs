@@ -1,5 +1,5 @@
 //! `XattrSet`: changes the extended attributes of an inode, which its row contains in the order of their names.
-use super::inode;
+use super::{history_off, inode};
 use crate::fold::Stage;
 use crate::state::rows::Versioned;
 use crate::view::ViewError;
@@ -10,6 +10,7 @@ pub(crate) fn apply(stage: &mut Stage<'_>, set: &v1::XattrSet) -> Result<(), Vie
     let Some((key, mut entry)) = holder else {
         return Ok(());
     };
+    history_off::attributes_set(stage, &set.set)?;
     entry.xattrs = after(entry.xattrs, set);
     stage.put_row(Versioned::Namespace, &key, Some(&entry))
 }

@@ -12,6 +12,7 @@ use super::reserve;
 use crate::machinery::checkpoints;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::own_extents::{self, OwnSession, ask};
+use crate::machinery::trim_pin;
 use crate::shard::Work;
 use crate::snapshot::Encoder;
 use crate::view::Snapshot;
@@ -103,6 +104,8 @@ async fn groups_of(hub: &RoleHub, extents: &[v1::ExtentRef]) -> Result<Vec<v1::G
 
 /// Registers the snapshot with the sequencer. If the sequencer already knows it, this is not an error (LOG-I16).
 pub(super) async fn register(hub: &RoleHub, taken: &v1::SnapshotTaken) -> Result<(), Refusal> {
+    // The registration lets the log be trimmed, so range pins come first (FOLD-K4).
+    trim_pin::update(hub).await?;
     let location = taken.location.clone().unwrap_or_default();
     let row = v1::SnapshotRow {
         shard: taken.shard,

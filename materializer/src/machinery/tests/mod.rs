@@ -14,6 +14,7 @@ mod inventory;
 mod on_disk;
 mod past;
 mod permissions;
+mod pins;
 mod pushed;
 mod remains;
 mod repairs;

@@ -1,5 +1,5 @@
 //! Compare-and-set: an operation is planned only if the entry still has the version that the client has seen.
-use super::{Plan, change_access, path_of, set_settings};
+use super::{Plan, change_access, change_pin, path_of, set_settings};
 use crate::plan::Unplanned;
 use crate::state::walk::{Located, Operation};
 use dfs_wire::v1::mutate::Op;
@@ -14,6 +14,9 @@ pub(crate) fn check(plan: &Plan<'_>, op: &Op, if_lsn: u64) -> Result<(), Unplann
     }
     if let Op::ChangeAccess(_) = op {
         return change_access::check_version(plan, if_lsn);
+    }
+    if let Op::ChangePin(op) = op {
+        return change_pin::check_version(plan, op, if_lsn);
     }
     let (verb, path) = judged(op);
     let path = path_of(path);
@@ -97,6 +100,6 @@ pub(super) fn judged(op: &Op) -> (&'static str, &Option<v1::Path>) {
         Op::Merge(op) => ("merge the extents of", &op.path),
         Op::CancelJob(_) => ("cancel", &None),
         // The operation has no path, and was checked before.
-        Op::SetSettings(_) | Op::ChangeAccess(_) => ("set", &None),
+        Op::SetSettings(_) | Op::ChangeAccess(_) | Op::ChangePin(_) => ("set", &None),
     }
 }

@@ -2,6 +2,7 @@
 mod append;
 mod cancel_job;
 mod change_access;
+mod change_pin;
 mod commit;
 mod condition;
 mod content;
@@ -94,6 +95,7 @@ pub(crate) fn plan(
         Some(Op::Link(op)) => link::plan(plan, op),
         Some(Op::SetSettings(op)) => set_settings::plan(plan, op),
         Some(Op::ChangeAccess(op)) => change_access::plan(plan, op),
+        Some(Op::ChangePin(op)) => change_pin::plan(plan, op),
         Some(Op::SetTimes(op)) => set_times::plan(plan, op),
         Some(Op::SetXattr(op)) => set_xattr::plan(plan, op),
         Some(Op::SetAcl(op)) => set_acl::plan(plan, op),

@@ -10,18 +10,28 @@ const ADVICE: &str =
 
 /// Refuses the operation if safe mode is on.
 pub(crate) fn check(settings: &v1::Settings, op: &Op) -> Result<(), Refusal> {
-    // Readers hold and lock files that they have open, settings end the mode, and jobs and users are no files.
-    let is_allowed = matches!(
-        op,
-        Op::SetSettings(_) | Op::Hold(_) | Op::Release(_) | Op::CancelJob(_) | Op::ChangeAccess(_)
-    );
-    if !settings.safe_mode || is_allowed || matches!(op, Op::SetLock(_)) {
+    if !settings.safe_mode || !changes_files(op) {
         return Ok(());
     }
     let (verb, path) = condition::judged(op);
     let path = path_of(path);
     let operation = Operation { verb, path: &path };
     Err(explained(operation.refuse(Code::State, WHY)))
+}
+
+/// Returns whether an operation changes files. Readers hold and lock files that they have open, and settings, jobs, users
+/// and pins are no files.
+pub(crate) fn changes_files(op: &Op) -> bool {
+    !matches!(
+        op,
+        Op::SetSettings(_)
+            | Op::Hold(_)
+            | Op::Release(_)
+            | Op::SetLock(_)
+            | Op::CancelJob(_)
+            | Op::ChangeAccess(_)
+            | Op::ChangePin(_)
+    )
 }
 
 /// Refuses space for new extents, so that a client does not send bytes that it cannot commit.
@@ -32,6 +42,6 @@ pub(crate) fn check_place(settings: &v1::Settings) -> Result<(), Refusal> {
     }
 }
 
-fn explained(refusal: Refusal) -> Refusal {
+pub(super) fn explained(refusal: Refusal) -> Refusal {
     refusal.because(v1::StateCause::SafeMode).advice(ADVICE)
 }

@@ -1,13 +1,15 @@
 //! Changes the extended attributes of an inode. These are `user.*`, as far as they fit into its row, and the policies of
-//! directories: `dfs.redundancy` and `dfs.compression` specify how files below them are stored.
+//! directories: `dfs.redundancy` and `dfs.compression` specify how files below them are stored, and
+//! `dfs.history` whether their old contents are kept.
 use super::{Plan, path_of};
 use crate::control::placing;
 use crate::fold::kinds::xattrs_after;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::walk::Operation;
-use dfs_wire::format::COMPRESSED;
+use dfs_wire::format::{COMPRESSED, PINS};
 use dfs_wire::limits::{XATTR_BYTES_MAX, XATTR_NAME_BYTES_MAX};
+use dfs_wire::pins::{HISTORY_ATTRIBUTE, HISTORY_OFF, HISTORY_ON};
 use dfs_wire::redundancy::ENCODED;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::v1::{Codec, Redundancy};
@@ -28,7 +30,7 @@ struct Policy {
     advice: &'static str,
 }
 
-const POLICIES: [Policy; 2] = [
+const POLICIES: [Policy; 3] = [
     Policy {
         name: redundancy::ATTRIBUTE,
         format: (ENCODED, "a policy for files"),
@@ -41,7 +43,25 @@ const POLICIES: [Policy; 2] = [
         check: |value| Codec::by_name(value).map(drop),
         advice: "Nothing has to be removed. See from which directory it inherits one: dfsctl compress get",
     },
+    Policy {
+        name: HISTORY_ATTRIBUTE,
+        format: (PINS, "a directory without history"),
+        check: check_history,
+        advice: "Nothing has to be removed. See what it inherits: dfsctl retention get DIRECTORY",
+    },
 ];
+
+fn check_history(value: &str) -> Result<(), Refusal> {
+    if [HISTORY_ON, HISTORY_OFF].contains(&value.as_bytes()) {
+        return Ok(());
+    }
+    let what = format!("history `{value}`");
+    Err(Refusal::new(
+        Code::Invalid,
+        what,
+        "it is either `on` or `off`",
+    ))
+}
 
 fn policy(name: &[u8]) -> Option<Policy> {
     POLICIES.into_iter().find(|policy| policy.name == name)
@@ -55,6 +75,11 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::SetXattr) -> Result<Planned, Un
     };
     let named = op.set.iter().map(|xattr| &xattr.name).chain(&op.remove);
     let says_policy = named.clone().any(|name| policy(name).is_some());
+    if named.clone().any(|name| name == HISTORY_ATTRIBUTE) {
+        // Like `ForgetHistory`, it lets history be deleted before the retention has passed.
+        let caller = plan.context.caller;
+        caller.require(v1::UserRole::Operate, "turn history off or on")?;
+    }
     for (n, name) in named.clone().enumerate() {
         if policy(name).is_none() {
             check_name(operation, name)?;

@@ -185,6 +185,7 @@ impl<A> Shard<A> {
                 Ok(())
             }
             Some(Kind::SettingChanged(_)) => self.observe_settings(),
+            Some(Kind::PinSet(_) | Kind::PinRemoved(_)) => self.observe_pins(),
             _ => Ok(()),
         }
     }

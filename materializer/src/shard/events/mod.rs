@@ -8,6 +8,7 @@ mod convert;
 mod doubt;
 mod fold;
 mod leave;
+mod pins;
 mod plan;
 mod reap;
 mod refuse;

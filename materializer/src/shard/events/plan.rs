@@ -26,6 +26,9 @@ impl<A> Shard<A> {
             self.refuse_later(id, refusal);
             return Ok(());
         }
+        if let Some(refusal) = self.blocked_by_pin(&op.work) {
+            return self.refuse(id, refusal);
+        }
         match &op.work {
             Work::Mutate { .. } => self.plan_mutation(id),
             Work::OpenSession(_) => self.open_session(id),
@@ -43,6 +46,10 @@ impl<A> Shard<A> {
             Work::Control(_) => self.do_duty(id),
             Work::ReleaseContent => self.release_content(id),
             Work::Reap(_) => self.reap(id),
+            Work::Pin(_) => {
+                self.do_pin_duty(id);
+                Ok(())
+            }
             Work::Move(_) | Work::Merge(_) => self.record_stored(id),
             Work::TakeSnapshot => self.wants_snapshot(id),
             Work::SnapshotTaken(..) => self.plan_snapshot_taken(id),
@@ -171,6 +178,9 @@ fn makes_room(request: &v1::Mutate) -> bool {
     if let Some(Op::SetLock(op)) = &request.op {
         // Others may need the lock before they can delete anything.
         return op.lock.unwrap_or_default().mode() == v1::LockMode::None;
+}
+    if let Some(Op::ChangePin(op)) = &request.op {
+        return !matches!(op.change, Some(v1::change_pin::Change::Create(_)));
     }
     matches!(
         request.op,

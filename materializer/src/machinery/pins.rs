@@ -1,0 +1,198 @@
+//! The primary's work for pins: it carries out schedules (FOLD-K6), compares range pins with their budgets (FOLD-K5), and lets
+//! the trim of the log follow them (FOLD-K4).
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dfs_wire::v1::NamedPinKind;
+use dfs_wire::{Refusal, v1};
+use tokio::time::Instant;
+
+use super::hub::RoleHub;
+use super::inventory::is_primary;
+use super::open::view_failed;
+use super::trim_pin;
+use crate::plan::pins::{Due, PinDuty, is_due};
+use crate::read;
+use crate::shard::Work;
+use crate::state::{self, Kept};
+use crate::view::{Snapshot, ViewError};
+
+const EVERY: Duration = Duration::from_secs(1);
+/// The sequencer's pin is also checked after this time, because a late message of an earlier primary may have set it.
+const TRIM_AGAIN: Duration = Duration::from_secs(60);
+/// After a search through the block map, the next one waits for this many times as long as it took.
+const REST: u32 = 20;
+const PAUSE: Duration = Duration::from_millis(2);
+/// A record that is not folded within this time is tried again in the next turn.
+const ASK_MAX: Duration = Duration::from_secs(10);
+
+/// Runs until the role ends. The three kinds of work do not wait for each other, because a search may take minutes.
+pub(crate) async fn run(hub: Arc<RoleHub>) {
+    loop {
+        next_turn(&hub).await;
+        if let Ok(Some(_)) = trim_pin::needed(&hub).await {
+            break;
+        }
+    }
+    futures::join!(schedules(&hub), budgets(&hub), trim(&hub));
+}
+
+/// Waits for the next turn as the primary. Returns false if this node was not the primary in between.
+async fn next_turn(hub: &RoleHub) -> bool {
+    let mut has_stayed = true;
+    loop {
+        hub.env.sleep(EVERY).await;
+        if is_primary(hub) {
+            return has_stayed;
+        }
+        hub.pinned_bytes.store(Arc::default());
+        has_stayed = false;
+    }
+}
+
+fn note_delay(outcome: Result<(), Refusal>) {
+    if let Err(refusal) = outcome {
+        tracing::debug!(%refusal, "work for pins was put off");
+    }
+}
+
+/// Reads the newest state.
+async fn look<T: Send + 'static>(
+    hub: &RoleHub,
+    read: impl FnOnce(&Snapshot) -> Result<T, ViewError> + Send + 'static,
+) -> Result<T, Refusal> {
+    let newest = hub.published.newest()?;
+    hub.on_store(move || read(&newest))
+        .await?
+        .map_err(view_failed)
+}
+
+async fn ask(hub: &RoleHub, id: v1::PinId, due: Due) -> Result<(), Refusal> {
+    let work = Work::Pin(PinDuty { id, due });
+    hub.ask_loop(work, hub.env.now() + ASK_MAX).await.map(drop)
+}
+
+async fn schedules(hub: &RoleHub) {
+    loop {
+        next_turn(hub).await;
+        note_delay(make_snapshots(hub).await);
+    }
+}
+
+async fn make_snapshots(hub: &RoleHub) -> Result<(), Refusal> {
+    let is_schedule = |kind: NamedPinKind| kind == NamedPinKind::Schedule;
+    let all = look(hub, move |read| state::pins::of_kinds(read, is_schedule));
+    for schedule in all.await? {
+        let now_us = hub.env.wall_us();
+        if is_due(&schedule, now_us) {
+            ask(hub, schedule.id(), Due::Snapshot { now_us }).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn trim(hub: &RoleHub) {
+    let (mut done, mut again) = (None, hub.env.now());
+    loop {
+        next_turn(hub).await;
+        let Ok(needed) = trim_pin::needed(hub).await else {
+            continue;
+        };
+        if needed != done || hub.env.now() >= again {
+            let updated = trim_pin::update(hub).await;
+            if updated.is_ok() {
+                (done, again) = (needed, hub.env.now() + TRIM_AGAIN);
+            }
+            note_delay(updated);
+        }
+    }
+}
+
+async fn budgets(hub: &RoleHub) {
+    let mut next_search = hub.env.now();
+    loop {
+        if !next_turn(hub).await {
+            next_search = hub.env.now();
+        }
+        note_delay(compare_budgets(hub, &mut next_search).await);
+    }
+}
+
+/// Range pins at or above these LSNs keep no files, and nothing at all, that would not be kept without them.
+#[derive(Clone, Copy)]
+struct Bounds {
+    files_lsn: u64,
+    all_lsn: u64,
+}
+
+fn bounds(read: &Snapshot) -> Result<Bounds, ViewError> {
+    let files_lsn = state::retention_lsn(read)?.max(Kept::of(read)?.forgotten_lsn);
+    let all_lsn = files_lsn.max(state::log_kept_from(read)?.by_snapshots);
+    Ok(Bounds { files_lsn, all_lsn })
+}
+
+async fn compare_budgets(hub: &RoleHub, next_search: &mut Instant) -> Result<(), Refusal> {
+    let read = look(hub, |read| Ok((read::range_pins(read), bounds(read)?)));
+    let (reports, bounds) = read.await?;
+    let mut reports = reports?;
+    let pins = reports.iter().filter_map(|report| report.pin.as_ref());
+    let behind = pins.filter(|pin| pin.cursor().is_some_and(|it| it < bounds.files_lsn));
+    let behind: Vec<String> = behind.map(|pin| pin.id().to_string()).collect();
+    let begun = hub.env.now();
+    let searches = !behind.is_empty() && begun >= *next_search;
+    let mut bytes = match searches {
+        true => search(hub).await?,
+        false => BTreeMap::clone(&hub.pinned_bytes.load()),
+    };
+    if searches {
+        let now = hub.env.now();
+        *next_search = now + now.saturating_duration_since(begun) * REST;
+    }
+    bytes.retain(|pin, _| behind.contains(pin));
+    add_file_bytes(&bytes, &mut reports);
+    hub.pinned_bytes.store(Arc::new(bytes));
+    for report in &reports {
+        let Some(pin) = &report.pin else { continue };
+        // An earlier search is no reason to act: the pin may have moved since.
+        let used_bytes = match searches || pin.blocks_writers {
+            true => report.used_bytes(),
+            false => report.log_bytes,
+        };
+        let (budget_bytes, until_lsn) = (report.budget_bytes, bounds.all_lsn);
+        let is_over = used_bytes > budget_bytes;
+        if is_over == pin.blocks_writers {
+            continue;
+        }
+        let due = Due::Measured {
+            used_bytes,
+            until_lsn,
+        };
+        ask(hub, pin.id(), due).await?;
+    }
+    Ok(())
+}
+
+/// Returns the bytes of files that each pin keeps.
+async fn search(hub: &RoleHub) -> Result<BTreeMap<String, u64>, Refusal> {
+    let (mut bytes, mut request) = (BTreeMap::<String, u64>::new(), v1::SpaceRequest::default());
+    loop {
+        let part = look(hub, move |read| read::space(read, &request)).await?;
+        for cost in part.pin_costs {
+            let pin = cost.id.unwrap_or_default().to_string();
+            *bytes.entry(pin).or_default() += cost.stored_bytes;
+        }
+        if part.next.is_none() {
+            return Ok(bytes);
+        }
+        request.from = part.next;
+        hub.env.sleep(PAUSE).await;
+    }
+}
+
+pub(super) fn add_file_bytes(bytes: &BTreeMap<String, u64>, reports: &mut [v1::PinReport]) {
+    for report in reports {
+        let pin = report.pin.as_ref().map(|pin| pin.id().to_string());
+        report.file_bytes = pin.and_then(|pin| bytes.get(&pin)).map_or(0, |it| *it);
+    }
+}
