@@ -13,7 +13,8 @@
 //! - `resolve.rs`: finds the [`place`] of an address; `expand.rs`, `glob.rs`: expand patterns in addresses; `walk.rs`:
 //!   reads directories page by page
 //! - `waiting.rs`: says what a command is waiting for; `trace.rs`: hands its trace to the cluster
-//! - `owner.rs`: names of users and groups; `disks.rs`: space on the disks of log units
+//! - `owner.rs`: names of users and groups; `disks.rs`: space on the disks of log units; [`pins`]: shows and
+//!   deletes named pins
 //!
 //! # Invariants
 //! - C1 Standard output has only data and results. Everything else goes to standard error.
@@ -42,6 +43,7 @@ pub mod moment;
 pub mod options;
 pub mod output;
 pub mod owner;
+pub mod pins;
 pub mod place;
 pub mod quote;
 mod resolve;

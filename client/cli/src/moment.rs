@@ -1,10 +1,12 @@
 //! The moment at which the namespace is read. In an address it follows `@`.
 use crate::calendar;
+use dfs_fs::pins::{NAME_BYTES_MAX, check_name};
+use dfs_fs::{Fs, Refusal, When};
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// `head`, an LSN, a time, or a duration before now.
+/// `head`, an LSN, a time, a duration before now, or a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
     Head,
@@ -13,6 +15,31 @@ pub enum Moment {
     TimeUs(i64),
     /// µs before the cluster's present time.
     AgoUs(u64),
+    Snapshot(SnapshotName),
+}
+
+/// The name of a snapshot. It has a fixed size, so that a moment can be copied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SnapshotName {
+    bytes: [u8; NAME_BYTES_MAX],
+    length: u8,
+}
+
+impl SnapshotName {
+    pub fn as_str(&self) -> &str {
+        std::str::from_utf8(&self.bytes[..usize::from(self.length)]).unwrap_or_default()
+    }
+}
+
+impl FromStr for SnapshotName {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<SnapshotName, String> {
+        check_name(name).map_err(|why| format!("`{name}` cannot be a snapshot: {why}"))?;
+        let (mut bytes, length) = ([0; NAME_BYTES_MAX], name.len() as u8);
+        bytes[..name.len()].copy_from_slice(name.as_bytes());
+        Ok(SnapshotName { bytes, length })
+    }
 }
 
 impl FromStr for Moment {
@@ -28,6 +55,9 @@ impl FromStr for Moment {
                 Ok(lsn) => Ok(Moment::Lsn(lsn)),
                 Err(_) => Err(format!("`{text}` is larger than any LSN")),
             };
+        }
+        if let Some(name) = text.strip_prefix("snap/") {
+            return name.parse().map(Moment::Snapshot);
         }
         if let Some(ago) = text.strip_prefix('-') {
             return parse_ago(ago);
@@ -60,6 +90,7 @@ impl fmt::Display for Moment {
         match self {
             Moment::Head => f.write_str("head"),
             Moment::Lsn(lsn) => write!(f, "{lsn}"),
+            Moment::Snapshot(name) => write!(f, "snap/{}", name.as_str()),
             Moment::TimeUs(us) => f.write_str(&calendar::format_signed(*us)),
             Moment::AgoUs(us) => {
                 let ago = humantime::format_duration(Duration::from_micros(*us)).to_string();
@@ -74,21 +105,22 @@ impl Moment {
     /// time.
     pub fn time_ns(self, now_us: u64) -> Option<i128> {
         let us = match self {
-            Moment::Head | Moment::Lsn(_) => return None,
+            Moment::Head | Moment::Lsn(_) | Moment::Snapshot(_) => return None,
             Moment::TimeUs(us) => us.into(),
             Moment::AgoUs(us) => i128::from(now_us) - i128::from(us),
         };
         Some(us * 1000)
     }
 
-    /// Returns the moment in the form of the file system library.
-    pub fn when(self) -> dfs_fs::When {
-        match self {
-            Moment::Head => dfs_fs::When::Head,
-            Moment::Lsn(lsn) => dfs_fs::When::Lsn(lsn),
+    /// Returns the moment in the form of the file system library. Only a snapshot needs a request.
+    pub async fn when(self, fs: &Fs) -> Result<When, Refusal> {
+        Ok(match self {
+            Moment::Head => When::Head,
+            Moment::Lsn(lsn) => When::Lsn(lsn),
             // No log is as old as the epoch.
-            Moment::TimeUs(us) => dfs_fs::When::TimeUs(us.max(0) as u64),
-            Moment::AgoUs(us) => dfs_fs::When::AgoUs(us),
-        }
+            Moment::TimeUs(us) => When::TimeUs(us.max(0) as u64),
+            Moment::AgoUs(us) => When::AgoUs(us),
+            Moment::Snapshot(name) => Box::pin(fs.at_snapshot(name.as_str())).await?,
+        })
     }
 }

@@ -55,11 +55,12 @@ impl ResolvedAddress {
 
 /// Converts a time to the last LSN at that time, so that a command reads everything at the same moment.
 pub async fn lsn_at(fs: &Fs, moment: Moment, of: impl Display) -> Outcome<When> {
-    if let Moment::Head | Moment::Lsn(_) = moment {
-        return Ok(moment.when());
+    let when = moment.when(fs).await?;
+    if let When::Head | When::Lsn(_) = when {
+        return Ok(when);
     }
     let what = format!("cannot read {of}");
-    let found = match fs.resolve(moment.when()).await {
+    let found = match fs.resolve(when).await {
         Err(refusal) if refusal.code() == Code::Invalid && refusal.get().log_time_us > 0 => {
             let now = calendar::format(refusal.get().log_time_us);
             let why = format!("{moment} is in the future: the time of the cluster is {now}");

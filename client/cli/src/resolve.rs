@@ -29,11 +29,12 @@ impl Call {
         let at = dfs_fs::Address::in_tree(dfs_fs::MAIN_TREE, &typed.path)?;
         let moment = typed.moment.or(self.options.at).unwrap_or(Moment::Head);
         let fs = self.connections.cluster_of(profile.as_deref()).await?.fs;
+        let when = moment.when(&fs).await?;
         let fs = fs.with_if_lsn(self.options.if_lsn);
         Ok(ResolvedAddress {
             fs: fs.with_dry_run(self.options.dry_run),
             at,
-            when: moment.when(),
+            when,
             typed,
             profile,
         })

@@ -55,7 +55,7 @@ pub use config::FsConfig;
 pub use dfs_extents::Part;
 pub use dfs_rpc::credentials::Credentials;
 pub use dfs_rpc::tls::CertificateFiles;
-pub use dfs_wire::{Code, Refusal, Subject, redundancy, settings, v1};
+pub use dfs_wire::{Code, Refusal, Subject, pins, redundancy, settings, v1};
 pub use du::Usage;
 pub use entry::{Committed, Entry, Kind, Page, Seen};
 pub use fs::Fs;

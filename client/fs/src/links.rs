@@ -313,7 +313,11 @@ pub(crate) fn places(op: &mut Op) -> Vec<(&mut v1::Path, Option<When>)> {
             };
             (&mut op.from, Some(&mut op.to), when)
         }
-        Op::SetSettings(_) | Op::ChangeAccess(_) | Op::Release(_) | Op::CancelJob(_) => {
+        Op::SetSettings(_)
+        | Op::ChangeAccess(_)
+        | Op::Release(_)
+        | Op::CancelJob(_)
+        | Op::ChangePin(_) => {
             return Vec::new();
         }
     };

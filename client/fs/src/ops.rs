@@ -29,6 +29,7 @@ pub(crate) mod lost_groups;
 mod make_directory;
 mod make_special;
 mod older_build;
+mod pins;
 pub(crate) mod policy;
 pub(crate) mod read;
 mod references;

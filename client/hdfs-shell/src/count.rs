@@ -1,6 +1,6 @@
 //! `-count`: directories, files, bytes and quotas, in the columns of HDFS.
 //!
-//! There are neither quotas nor snapshots, so these columns have the values that HDFS prints if none is set.
+//! There are no quotas, and snapshots are not counted, so these columns have the values that HDFS prints if none is set.
 use super::copies::{Copies, REPLICATED};
 use super::list::number;
 use super::location::Location;

@@ -5,8 +5,8 @@ const INSTEAD: &[(&str, &str)] = &[
         "balancer",
         "Use dfsctl balance: it shows how full the disks are, and which files move",
     ),
-    ("createSnapshot", MOMENTS),
-    ("deleteSnapshot", MOMENTS),
+    ("createSnapshot", "Use dfsctl snapshot create /a NAME"),
+    ("deleteSnapshot", "Use dfsctl snapshot delete NAME"),
     (
         "ec",
         "Use dfsctl ec: dfsctl ec list, dfsctl ec get /a, dfsctl ec set /a rs-6-3, dfsctl ec unset /a",
@@ -20,13 +20,16 @@ const INSTEAD: &[(&str, &str)] = &[
         "Use dfsctl fsck /a: it lists the files that cannot be read, or that lack copies or shards",
     ),
     ("getconf", "Use dfsctl config get"),
-    ("renameSnapshot", MOMENTS),
-    ("snapshotDiff", "Use dfsctl diff /a@-1h /a"),
+    (
+        "renameSnapshot",
+        "Use dfsctl snapshot create /a@snap/OLD NEW, and then dfsctl snapshot delete OLD",
+    ),
+    (
+        "snapshotDiff",
+        "Use dfsctl snapshot diff NAME, or dfsctl diff /a@-1h /a",
+    ),
     ("version", "Use dfsctl version"),
 ];
-
-const MOMENTS: &str =
-    "Every moment can be read without a snapshot: dfsctl --at -1h hdfs dfs -ls /a";
 
 pub(super) fn instead_of(name: &str) -> Option<&'static str> {
     let found = INSTEAD.iter().find(|(known, _)| *known == name);

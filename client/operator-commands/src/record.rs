@@ -41,6 +41,9 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::FloorMoved(m) => format!("FloorMoved to {}", m.floor_lsn),
         Kind::SettingChanged(m) => setting_changed(m),
         Kind::AccessChanged(m) => access::line(m),
+        Kind::PinSet(m) => pin_set(m),
+        Kind::PinAdvanced(m) => pin_advanced(m),
+        Kind::PinRemoved(m) => format!("PinRemoved {m}"),
         Kind::FormatRaised(m) => format!("FormatRaised to {}", m.format),
         Kind::Made(m) => made(m),
         Kind::Removed(m) => {
@@ -94,6 +97,24 @@ fn checkpoint(signed: &v1::Checkpoint) -> String {
     let (number, first, last) = (signed.number, signed.first_lsn, signed.last_lsn);
     let root = hex::encode(&signed.root);
     format!("Checkpoint {number} of lsn {first} to {last}: root {root}")
+}
+
+fn pin_set(pin: &v1::NamedPin) -> String {
+    let path = quote::shown(&[b"/", &pin.path[..]].concat());
+    let at = match pin.lsn {
+        0 => "this record".to_owned(),
+        lsn => lsn.to_string(),
+    };
+    format!(
+        "PinSet {} of {path} at {at}: {}",
+        pin.id(),
+        pin.state_word()
+    )
+}
+
+fn pin_advanced(advanced: &v1::PinAdvanced) -> String {
+    let id = advanced.id.clone().unwrap_or_default();
+    format!("PinAdvanced {id} to {}", advanced.lsn)
 }
 
 fn snapshot_taken(taken: &v1::SnapshotTaken) -> String {
@@ -193,6 +214,9 @@ fn kind_name(kind: &Kind) -> &'static str {
         Kind::DirectoryEnded(_) => "DirectoryEnded",
         Kind::ConversionBegun(_) => "ConversionBegun",
         Kind::ConversionEnded(_) => "ConversionEnded",
+        Kind::PinSet(_) => "PinSet",
+        Kind::PinAdvanced(_) => "PinAdvanced",
+        Kind::PinRemoved(_) => "PinRemoved",
         Kind::AttrSet(_) => "AttrSet",
         Kind::XattrSet(_) => "XattrSet",
         Kind::AclSet(_) => "AclSet",

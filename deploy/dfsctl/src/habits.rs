@@ -18,9 +18,9 @@ const HABITS: &[Habit] = &[
         advice: "Copy the file or directory from the past, for example as it was an hour ago: dfsctl cp /demo@-1h /demo",
     },
     Habit {
-        typed: &["snapshot", "snapshots"],
-        why: "every moment can be read without a snapshot, until the retention has passed",
-        advice: "Add a moment to the address: dfsctl ls /demo@-1h",
+        typed: &["snapshots", "snap"],
+        why: "snapshots are managed with another command",
+        advice: "Run dfsctl snapshot list; make one with dfsctl snapshot create /demo monday",
     },
     Habit {
         typed: &["users", "useradd", "adduser", "login"],

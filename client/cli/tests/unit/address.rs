@@ -44,6 +44,9 @@ fn moments() {
     assert_eq!(good("/t@-5m").moment, Some(Moment::AgoUs(300_000_000)));
     assert_eq!(good("/t@-1h30m").moment, Some(Moment::AgoUs(5_400_000_000)));
     assert_eq!(good("/t@head").moment, Some(Moment::Head));
+    let snapshot = good("/t/u@snap/v1.2");
+    assert_eq!(snapshot.path, b"t/u");
+    assert_eq!(snapshot.to_bytes(), b"/t/u@snap/v1.2");
     let time = good("/t@2026-11-19T10:00Z");
     assert_eq!(time.moment, Some(Moment::TimeUs(1_795_082_400_000_000)));
     assert_eq!(good("/t/@7").path, b"t");

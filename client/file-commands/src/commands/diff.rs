@@ -51,6 +51,24 @@ pub struct Args {
     filter: Filter,
 }
 
+impl Args {
+    /// Returns the arguments that compare two addresses.
+    pub(crate) fn between(
+        left: OsString,
+        right: OsString,
+        attributes: bool,
+        filter: Filter,
+    ) -> Args {
+        Args {
+            left,
+            right,
+            checksum: false,
+            attributes,
+            filter,
+        }
+    }
+}
+
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let left = sides::side(call, &args.left, false).await?;
     let right = sides::side(call, &args.right, false).await?;

@@ -213,7 +213,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 
 async fn predicate(call: &Call, asked: &Asked) -> Outcome<Predicate> {
     let now_us = call.env.wall_us();
-    let mut newer = marks(&asked.newer_than, now_us)?;
+    let mut newer = marks(call, &asked.newer_than, now_us).await?;
     if let Some(reference) = &asked.newer {
         let place = call.place(&call.meant_one(reference).await?).await?;
         let seen = place.fs.stat(&place.at, place.when).await?;
@@ -227,7 +227,7 @@ async fn predicate(call: &Call, asked: &Asked) -> Outcome<Predicate> {
         days: asked.mtime,
         minutes: asked.mmin,
         newer,
-        older: marks(&asked.older_than, now_us)?,
+        older: marks(call, &asked.older_than, now_us).await?,
         uid: None,
         gid: None,
         bits: asked.perm,
@@ -239,7 +239,14 @@ async fn predicate(call: &Call, asked: &Asked) -> Outcome<Predicate> {
     })
 }
 
-fn marks(moments: &[Moment], now_us: u64) -> Outcome<Vec<Mark>> {
+async fn marks(call: &Call, moments: &[Moment], now_us: u64) -> Outcome<Vec<Mark>> {
+    let mut moments = moments.to_vec();
+    for moment in &mut moments {
+        if let Moment::Snapshot(_) = moment {
+            let fs = call.connections.cluster().await?.fs;
+            *moment = Moment::Lsn(fs.resolve(moment.when(&fs).await?).await?.lsn);
+        }
+    }
     let mark = |moment: &Moment| {
         Mark::of(*moment, now_us).ok_or_else(|| {
             let advice = "Write a time (-1d, 2026-11-19T10:00Z) or an LSN";

@@ -22,9 +22,11 @@ mod mkdir;
 mod mv;
 mod policy;
 mod put;
+mod retention;
 mod rm;
 mod setfacl;
 mod setrep;
+mod snapshot;
 mod stat;
 mod sync;
 mod tail;
@@ -75,6 +77,12 @@ pub enum Command {
     Stat(stat::Args),
     /// List the versions of a path, also of a removed file
     History(history::Args),
+    /// Keep moments under a name, beyond the retention
+    #[command(subcommand)]
+    Snapshot(snapshot::Args),
+    /// Show what the history costs, and turn it off for a directory
+    #[command(subcommand)]
+    Retention(retention::Args),
     /// Show the differences between two trees
     Diff(diff::Args),
     /// Make one tree equal to another
@@ -160,6 +168,8 @@ impl Command {
             Command::Xattr(args) => args.verb(),
             Command::Ec(args) => args.verb(),
             Command::Compress(args) => args.verb(),
+            Command::Snapshot(_) => "read",
+            Command::Retention(args) => args.verb(),
             Command::Cat(_) | Command::Head(_) | Command::Tail(_) => "read",
             Command::Stat(_) | Command::Getfacl(_) => "look at",
             Command::Test(_) | Command::Policy(_) => "look at",
@@ -195,6 +205,8 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Truncate(args) => Box::pin(truncate::run(call, args)).await,
         Command::Stat(args) => Box::pin(stat::run(call, args)).await,
         Command::History(args) => Box::pin(history::run(call, args)).await,
+        Command::Snapshot(args) => Box::pin(snapshot::run(call, args)).await,
+        Command::Retention(args) => Box::pin(retention::run(call, args)).await,
         Command::Diff(args) => Box::pin(diff::run(call, args)).await,
         Command::Sync(args) => Box::pin(sync::run(call, args)).await,
         Command::Find(args) => Box::pin(find::run(call, *args)).await,

@@ -1,4 +1,4 @@
-//! Sets how files below a directory are stored and compressed. Both policies are attributes of the directory, and
+//! Sets how files below a directory are stored, compressed and kept. These policies are attributes of the directory, and
 //! directories below inherit them.
 
 use std::collections::BTreeMap;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dfs_extents::Writer;
 use dfs_wire::format::COMPRESSED;
+use dfs_wire::pins::{HISTORY_ATTRIBUTE, HISTORY_OFF, HISTORY_ON};
 use dfs_wire::redundancy::ATTRIBUTE;
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
@@ -97,6 +98,22 @@ impl Fs {
             self.check_compression().await?;
         }
         set
+    }
+
+    /// Sets whether contents that are overwritten or removed below a directory are kept for the retention (FOLD-K8); `None`:
+    /// as the directory above it says. `NotFound` if there is no policy to remove.
+    pub async fn set_history(
+        &self,
+        at: &Address,
+        is_on: Option<bool>,
+    ) -> Result<Committed, Refusal> {
+        let name = Bytes::from_static(HISTORY_ATTRIBUTE);
+        let Some(is_on) = is_on else {
+            return self.set_xattrs(at, Vec::new(), vec![name]).await;
+        };
+        let value = Bytes::from_static(if is_on { HISTORY_ON } else { HISTORY_OFF });
+        self.set_xattrs(at, vec![v1::Xattr { name, value }], Vec::new())
+            .await
     }
 
     /// Refuses if the cluster cannot store compressed files yet.

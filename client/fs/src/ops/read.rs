@@ -13,7 +13,7 @@ use crate::entry::{Entry, Seen};
 use crate::fs::Fs;
 use crate::known::no_file;
 use crate::links::Last;
-use crate::ops::resumed::{Version, resumed};
+use crate::ops::resumed::{Version, explained, resumed};
 use crate::ops::write::source_of;
 use crate::when::When;
 
@@ -144,7 +144,11 @@ impl Fs {
             capabilities: &entry.capabilities,
             version: expires.then(|| Version::of(self, at, when, entry)),
         };
-        self.read_from(&at.to_string(), entry.content.as_ref(), origin, range)
+        let parts = self.read_from(&at.to_string(), entry.content.as_ref(), origin, range)?;
+        Ok(match expires || entry.extents == 0 {
+            true => parts,
+            false => explained(Version::of(self, at, when, entry), parts),
+        })
     }
 
     /// Reads content that is already known. `name` is for refusals. A user whom permissions limit can read extents only

@@ -23,6 +23,8 @@ pub(super) struct Needed {
     pub(super) held_until: u64,
     /// According to what can be read.
     pub(super) readable_until: u64,
+    /// A pin keeps it in any case.
+    pub(super) is_pinned: bool,
 }
 
 /// The names of a linked file that lie below removed directories.
@@ -106,6 +108,7 @@ impl Fs {
             let readable_until = end_of(hold).min(since.unwrap_or(NEVER));
             let needed = all.entry(*key).or_default();
             needed.held_until = needed.held_until.max(end_of(hold));
+            needed.is_pinned |= hold.is_pinned;
             needed.readable_until = needed.readable_until.max(readable_until);
         });
         followed.await?;

@@ -2,9 +2,10 @@
 //! redundancy (FOLD-B13), or whose capabilities have expired (FOLD-B20).
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use dfs_extents::Parts;
-use dfs_wire::{Code, Refusal};
+use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{StreamExt, TryStreamExt, try_unfold};
 
 use crate::address::Address;
@@ -62,15 +63,42 @@ pub(super) fn resumed(version: Version, parts: Parts, range: Range<u64>) -> Part
             let (version, left) = (&resumed.version, resumed.left.clone());
             resumed.parts = match is_denied {
                 true => Box::pin(version.renewed(left)).await?,
-                false => version
-                    .parts(version.when, left)
-                    .await
-                    .map_err(|_| refusal)?,
+                false => version.parts(version.when, left).await.map_err(|again| {
+                    if is_history_off(&again) {
+                        again
+                    } else {
+                        refusal
+                    }
+                })?,
             };
             resumed.is_fresh = true;
         }
     });
     parts.boxed()
+}
+
+/// Says so if units lack an extent because history is off in the file's directory (FOLD-K8). Otherwise its bytes would look
+/// lost.
+pub(super) fn explained(version: Version, parts: Parts) -> Parts {
+    let version = Arc::new(version);
+    let explained = parts.or_else(move |refusal| {
+        let version = version.clone();
+        async move {
+            if !matches!(refusal.code(), Code::Trimmed | Code::Lost) {
+                return Err(refusal);
+            }
+            let Version { fs, at, when, .. } = &*version;
+            match Box::pin(fs.stat_with_extents(at, *when, 0..u64::MAX)).await {
+                Err(again) if is_history_off(&again) => Err(again),
+                _ => Err(refusal),
+            }
+        }
+    });
+    explained.boxed()
+}
+
+fn is_history_off(refusal: &Refusal) -> bool {
+    refusal.state_cause() == v1::StateCause::HistoryOff
 }
 
 impl Version {

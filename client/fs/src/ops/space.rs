@@ -1,6 +1,8 @@
 //! Shows which extents the current state needs, which ones only the past needs, and which are unused. Also deletes
 //! history.
 
+use std::collections::BTreeMap;
+
 use dfs_wire::jobs::GarbageKept;
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
@@ -18,6 +20,10 @@ pub struct Space {
     /// Existing files, and snapshots of materializers.
     pub live: v1::ExtentSum,
     pub history: v1::ExtentSum,
+    /// The part of `history` that the retention alone would not keep.
+    pub pinned: v1::ExtentSum,
+    /// The stored bytes that each pin costs, by `KIND/NAME` (FOLD-K5). Pins that cost nothing are left out.
+    pub pin_costs: BTreeMap<String, u64>,
     /// Unused extents that are freed next.
     pub garbage: Unused,
     /// Unused extents whose sessions are still open (FOLD-B10).
@@ -54,6 +60,11 @@ impl Space {
     fn add(&mut self, part: &v1::SpaceUse) {
         add(&mut self.live, part.live.unwrap_or_default());
         add(&mut self.history, part.history.unwrap_or_default());
+        add(&mut self.pinned, part.pinned.unwrap_or_default());
+        for cost in &part.pin_costs {
+            let pin = cost.id.clone().unwrap_or_default().to_string();
+            *self.pin_costs.entry(pin).or_default() += cost.stored_bytes;
+        }
         for extent in &part.garbage_sizes {
             match extent.in_open_session {
                 true => self.awaits_sessions.add(*extent),
@@ -77,7 +88,7 @@ impl Fs {
     /// with `Invalid`.
     pub async fn space(&self, request: v1::SpaceRequest) -> Result<Seen<v1::SpaceUse>, Refusal> {
         let space = self.ask("the use of space", Op::Space(request), |body| match body {
-            Body::Space(space) => Some(space),
+            Body::Space(space) => Some(*space),
             _ => None,
         });
         space.await
@@ -118,7 +129,7 @@ impl Fs {
                 _ => &mut all.history,
             };
             subtract(counted, sum_of(extent));
-            match needed.readable_until > floor {
+            match needed.readable_until > floor || needed.is_pinned {
                 true => add(&mut all.history, sum_of(extent)),
                 false => all.awaits_floor.add(*extent),
             }
@@ -140,7 +151,8 @@ impl Fs {
         Ok(GarbageKept::find(&settings, answer.start_up.is_some()))
     }
 
-    /// Deletes the history before an LSN. It can no longer be read, and its space is freed. In safe mode and while
+    /// Deletes the history before an LSN. It can no longer be read, and its space is freed, as far as no pin keeps it
+    /// ([`Fs::pins_before`]). In safe mode and while
     /// `job/collect` is paused, this is refused with `State`.
     pub async fn forget_history(&self, until_lsn: u64) -> Result<(), Refusal> {
         let op = Op::ForgetHistory(v1::ForgetHistory { until_lsn });

@@ -47,6 +47,8 @@ pub struct Policies {
     pub redundancy: Option<v1::Policy>,
     /// `None`: the cluster uses a data format without compression.
     pub compression: Option<v1::Compression>,
+    /// `None`: no directory sets it, so old contents are kept for the retention.
+    pub history: Option<v1::HistoryPolicy>,
 }
 
 impl Policies {
@@ -54,6 +56,7 @@ impl Policies {
         Policies {
             redundancy: entry.policy,
             compression: entry.compression,
+            history: entry.history,
         }
     }
 }

@@ -104,7 +104,7 @@ pub(super) async fn change(call: &Call, changes: Vec<(&'static Setting, Option<u
     let mut fields = serde_json::json!({ "settings": json.collect::<Vec<_>>() });
     let (did, dry_run) = (did.join(", "), call.options.dry_run);
     let cluster = call.connections.cluster().await?;
-    let cut_off = shorten::cut_off(&call.env, &cluster, &changes).await?;
+    let cut_off = shorten::cut_off(call, &cluster, &changes).await?;
     if dry_run {
         fields["dry_run"] = true.into();
         fields["cut_off"] = cut_off.clone().into();

@@ -156,7 +156,7 @@ async fn beginning(
 async fn lsn_at(fs: &Fs, moment: Moment) -> Outcome<u64> {
     match moment {
         Moment::Lsn(lsn) => Ok(lsn),
-        _ => Ok(fs.resolve(moment.when()).await?.lsn),
+        _ => Ok(fs.resolve(moment.when(fs).await?).await?.lsn),
     }
 }
 

@@ -58,6 +58,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
              have stored and deleted counts as garbage",
         );
     }
+    if let Some(until) = until {
+        super::pin::note_in_the_way(call, &fs, until.lsn).await?;
+    }
     let copies = fs.unneeded_copies().await?;
     let would = call.options.dry_run;
     if let Some(until) = until.filter(|_| !would) {

@@ -20,6 +20,7 @@ mod log_snapshot;
 mod log_verify;
 mod log_voids;
 mod node;
+mod pin;
 mod profile;
 mod rack;
 mod role;
@@ -57,6 +58,9 @@ pub enum Command {
     /// Free the space of deleted files
     #[command(subcommand)]
     Gc(gc::Args),
+    /// Show and change what snapshots, consumers and archives keep of the past
+    #[command(subcommand)]
+    Pin(pin::Args),
     /// Show how full the disks are, and move files to emptier ones
     Balance(balance::Args),
     /// Read all contents of files on the disks now, to find and repair damage
@@ -142,6 +146,7 @@ impl Command {
                     | Command::Group(_)
                     | Command::Job(_)
                     | Command::User(_)
+                    | Command::Pin(_)
                     | Command::Role(_)
                     | Command::Key(_)
                     | Command::Token(_)
@@ -171,6 +176,7 @@ impl Command {
             | Command::Cert(_)
             | Command::Encrypt(_)
             | Command::Job(_)
+            | Command::Pin(_)
             | Command::Node(_)
             | Command::Rack(_)
             | Command::Profile(_)
@@ -199,6 +205,7 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Audit(args) => Box::pin(audit::run(call, args)).await,
         Command::Feed(args) => Box::pin(feed::run(call, args)).await,
         Command::Gc(args) => Box::pin(gc::run(call, args)).await,
+        Command::Pin(args) => Box::pin(pin::run(call, args)).await,
         Command::Balance(args) => Box::pin(balance::run(call, args)).await,
         Command::Scrub(args) => Box::pin(scrub::run(call, args)).await,
         Command::Encrypt(args) => Box::pin(encrypt::run(call, args)).await,

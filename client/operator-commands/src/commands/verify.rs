@@ -55,7 +55,7 @@ async fn lsn(call: &Call, fs: &Fs) -> Outcome<Option<u64>> {
     Ok(match call.options.at {
         None | Some(Moment::Head) => None,
         Some(Moment::Lsn(lsn)) => Some(lsn),
-        Some(moment) => Some(fs.resolve(moment.when()).await?.lsn),
+        Some(moment) => Some(fs.resolve(moment.when(fs).await?).await?.lsn),
     })
 }
 

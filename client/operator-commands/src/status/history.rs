@@ -1,6 +1,6 @@
 //! Shows how far back reads and the log go, and which pins and snapshots keep the log from being trimmed.
 use dfs_cli::calendar;
-use dfs_cli::figures;
+use dfs_cli::{figures, pins};
 use dfs_fs::Status;
 use dfs_wire::v1;
 use serde_json::{Value, json};
@@ -21,6 +21,14 @@ fn log_bytes(status: &Status) -> u64 {
     let answers = status.units.iter();
     let bytes = answers.filter_map(|(_, answer)| Some(answer.as_ref().ok()?.log_bytes));
     bytes.sum()
+}
+
+/// Returns the pins of consumers and archives. Only the primary counts their files.
+pub(super) fn range_pins(status: &Status) -> &[v1::PinReport] {
+    let answers = status.materializers.iter();
+    let answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
+    let newest = answers.max_by_key(|answer| (answer.is_primary(), answer.applied_lsn));
+    newest.map(|answer| &answer.pins[..]).unwrap_or_default()
 }
 
 fn history(status: &Status) -> v1::HistoryAnswer {
@@ -45,6 +53,20 @@ pub(super) fn to_text(text: &mut String, status: &Status, unreadable: &str) {
         figures::bytes(log_bytes(status))
     );
     lines(text, &history);
+    for report in range_pins(status) {
+        let pin = report.pin.clone().unwrap_or_default();
+        let (id, lsn, state) = (pin.id(), pin.lsn, pin.state_word());
+        let kept = pin.cursor().map(|_| {
+            let (used, budget) = (report.used_bytes(), report.budget_bytes);
+            format!(
+                ", keeps {} of {}",
+                figures::bytes(used),
+                figures::bytes(budget)
+            )
+        });
+        let kept = kept.unwrap_or_default();
+        let _ = writeln!(text, "pin           {id} at lsn {lsn}, {state}{kept}");
+    }
 }
 
 /// Adds a line for each pin and each snapshot.
@@ -67,6 +89,12 @@ pub(super) fn to_json(status: &Status) -> Value {
     fields["floor_lsn"] = floor_lsn.into();
     fields["floor_log_time_us"] = floor_log_time_us.into();
     fields["log_bytes"] = log_bytes(status).into();
+    let named = range_pins(status).iter().map(|report| {
+        let mut fields = pins::figures_json(report);
+        fields["kept_bytes"] = report.used_bytes().into();
+        fields
+    });
+    fields["named_pins"] = Value::Array(named.collect());
     fields
 }
 

@@ -6,6 +6,7 @@
 //! - `extents.rs`: extents that units lack; `groups.rs`: extents with too few copies
 //! - `log.rs`: ranges of the log with too few copies
 //! - `outdated.rs`: units that wait for a person to choose their directory
+//! - `pins.rs`: consumers and archives that lag, or exceed their budgets
 //! - `room.rs`: too few members, or full ones
 //! - `sequencers.rs`: a missing leader, and voters that are away
 //! - `starting.rs`: roles that will serve soon
@@ -16,6 +17,7 @@ mod extents;
 pub(crate) mod groups;
 pub(crate) mod log;
 mod outdated;
+mod pins;
 mod room;
 mod sequencers;
 mod starting;
@@ -86,6 +88,7 @@ pub(crate) fn problems(seen: &Seen) -> Vec<Problem> {
         found.extend(unmet_settings(seen));
         found.extend(room::safe_mode(seen));
         found.extend(room::paused_repair(seen));
+        found.extend(pins::problems(seen));
     }
     found.extend(disks::problems(seen));
     found.sort_by_key(|problem| (!problem.stops, problem.act.is_empty()));

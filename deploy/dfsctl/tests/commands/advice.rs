@@ -68,8 +68,13 @@ const ADVICE: &[(&str, Tried)] = &[
         "offline",
         By("a_lost_sequencer_is_made_anew_from_the_log_units"),
     ),
+    (
+        "pin",
+        By("a_pin_beyond_its_budget_blocks_writers_until_the_advice_is_followed"),
+    ),
     ("put", By("files_that_are_lost_are_named_by_the_advice")),
     ("rack set", By("racks")),
+    ("retention", Looks),
     ("role", By("users")),
     ("safemode", By("safemode")),
     (
@@ -78,6 +83,7 @@ const ADVICE: &[(&str, Tried)] = &[
     ),
     ("scrub", By("bits_that_nobody_reads_are_found_and_repaired")),
     ("setrep", By("policies")),
+    ("snapshot", Looks),
     ("stat", Looks),
     ("status", Looks),
     ("sync", By("files_that_are_lost_are_named_by_the_advice")),

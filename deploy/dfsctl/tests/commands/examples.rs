@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The examples that no transcript can run, and the test that covers each.
-const ELSEWHERE: [(&str, &str); 68] = [
+const ELSEWHERE: [(&str, &str); 69] = [
     // These need a file with several versions.
     ("dfsctl history /demo/a.txt", "history"),
     ("dfsctl history /demo/a.txt --limit 3 -o jsonl", "history"),
@@ -30,6 +30,11 @@ const ELSEWHERE: [(&str, &str); 68] = [
     (
         "dfsctl offline log salvage /data/a /data/b /data/c --into-cluster --sequencers 10.0.1.1:9010",
         "salvaged",
+    ),
+    // This needs a consumer.
+    (
+        "dfsctl pin set consumer/indexer --budget 50GiB --policy restart",
+        "pins",
     ),
     // These never end.
     ("dfsctl tail -f /demo/log.txt", "first_hour"),

@@ -34,6 +34,7 @@ mod outages;
 mod outdated;
 mod past;
 mod people;
+mod pins;
 mod profiles;
 mod promoted;
 mod proofs;

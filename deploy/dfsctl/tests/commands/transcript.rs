@@ -56,6 +56,11 @@ fn compress() {
 }
 
 #[test]
+fn snapshots() {
+    replay("snapshots");
+}
+
+#[test]
 fn safemode() {
     replay("safemode");
 }

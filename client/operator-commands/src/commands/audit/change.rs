@@ -25,6 +25,8 @@ pub(super) fn of(mutation: &v1::Mutation, record: &v1::Record) -> Option<Change>
         Kind::SettingChanged(_) => "config",
         Kind::FloorMoved(_) => "delete history",
         Kind::LineageStarted(_) => "restore cluster",
+        Kind::PinSet(_) => "pin",
+        Kind::PinRemoved(_) => "unpin",
         Kind::ConversionEnded(ended) if ended.is_cancelled => "cancel",
         // Every write of a whole file sets its time.
         Kind::AttrSet(set) if is_only_mtime(set) && record.mutations.iter().any(is_write) => {

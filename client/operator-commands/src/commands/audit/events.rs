@@ -175,7 +175,10 @@ async fn time_of(cluster: &Cluster, moment: Option<Moment>) -> Outcome<Option<u6
     };
     Ok(Some(match moment {
         Moment::TimeUs(us) => us.max(0) as u64,
-        Moment::Lsn(lsn) => cluster.fs.resolve(When::Lsn(lsn)).await?.log_time_us,
+        Moment::Lsn(_) | Moment::Snapshot(_) => {
+            let when = moment.when(&cluster.fs).await?;
+            cluster.fs.resolve(when).await?.log_time_us
+        }
         Moment::Head => cluster.log().end(true).await?.now_us,
         Moment::AgoUs(us) => cluster.log().end(true).await?.now_us.saturating_sub(us),
     }))

@@ -71,8 +71,9 @@ async fn period(call: &Call, cluster: &Cluster, query: &Query) -> Outcome<Range<
         Some(since) => last_at(fs, since, last).await?,
     };
     let until = last_at(fs, query.until.unwrap_or(Moment::Head), last).await?;
-    // Paths and void frames are known only above the floor, even if the log has older records.
-    let floor = match fs.resolve(When::Lsn(1)).await {
+    // Paths and void frames are known only above the floor, even if the log has older records. LSN 0 never has
+    // a snapshot.
+    let floor = match fs.resolve(When::Lsn(0)).await {
         Ok(_) => 0,
         Err(refusal) if refusal.code() == Code::Trimmed => refusal.get().lsn,
         Err(refusal) => return Err(refusal.into()),
@@ -94,7 +95,7 @@ async fn last_at(fs: &Fs, moment: Moment, last: u64) -> Outcome<u64> {
     let lsn = match moment {
         Moment::Head => last,
         Moment::Lsn(lsn) => lsn,
-        Moment::TimeUs(_) | Moment::AgoUs(_) => match fs.resolve(moment.when()).await {
+        _ => match fs.resolve(moment.when(fs).await?).await {
             Ok(found) => found.lsn,
             Err(why) if why.code() == Code::Trimmed => 0,
             // The moment is in the future.

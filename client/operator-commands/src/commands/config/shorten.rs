@@ -1,7 +1,9 @@
 //! Finds the history that a shorter retention would delete. It cannot be read again, even if the retention is made
 //! longer later.
+use crate::commands::pin::note_in_the_way;
 use crate::status::gather::gather;
 use dfs_cli::calendar;
+use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;
 use dfs_cli::figures;
 use dfs_cli::remote::Cluster;
@@ -13,13 +15,14 @@ const SECOND_US: u64 = 1_000_000;
 const MIB: u64 = 1 << 20;
 
 /// Describes the history that these changes would delete now. Returns `None` if it is not longer than the new limits.
+/// Also names the pins that keep a part of it.
 pub(super) async fn cut_off(
-    env: &Env,
+    call: &Call,
     cluster: &Cluster,
     changes: &[(&'static Setting, Option<u64>)],
 ) -> Outcome<Option<String>> {
     let states = cluster.fs.settings(When::Head).await?.value;
-    let mut parts = Vec::new();
+    let (mut parts, mut until_lsn) = (Vec::new(), 0_u64);
     for (setting, value) in changes {
         let state = states
             .iter()
@@ -29,11 +32,21 @@ pub(super) async fn cut_off(
         if !is_shorter(next, now) {
             continue;
         }
-        parts.extend(match setting.number {
+        let cut = match setting.number {
             v1::Setting::RetentionSeconds => before(&cluster.fs, next).await?,
-            v1::Setting::RetentionMib => beyond(env, cluster, next).await?,
+            // The LSN is not known, so every pin may be in the way.
+            v1::Setting::RetentionMib => beyond(&call.env, cluster, next)
+                .await?
+                .map(|it| (it, u64::MAX)),
             _ => None,
-        });
+        };
+        if let Some((part, lsn)) = cut {
+            parts.push(part);
+            until_lsn = until_lsn.max(lsn);
+        }
+    }
+    if until_lsn > 0 {
+        note_in_the_way(call, &cluster.fs, until_lsn).await?;
     }
     Ok((!parts.is_empty()).then(|| parts.join(", and ")))
 }
@@ -43,14 +56,15 @@ fn is_shorter(next: u64, now: u64) -> bool {
     next != 0 && (now == 0 || next < now)
 }
 
-async fn before(fs: &Fs, seconds: u64) -> Outcome<Option<String>> {
+/// Also returns the LSN at which the history would begin.
+async fn before(fs: &Fs, seconds: u64) -> Outcome<Option<(String, u64)>> {
     match fs
         .resolve(When::AgoUs(seconds.saturating_mul(SECOND_US)))
         .await
     {
         Ok(moment) if moment.lsn > 1 => {
             let since = calendar::format(moment.log_time_us);
-            Ok(Some(format!("everything before {since}")))
+            Ok(Some((format!("everything before {since}"), moment.lsn)))
         }
         Ok(_) => Ok(None),
         // This history cannot be read now either, or the cluster did not exist yet.

@@ -1,0 +1,173 @@
+//! `dfsctl retention get|set`: shows how much history is kept and what it costs, and turns it off for a directory.
+use crate::inherited::{Description, set_on, show};
+use clap::{Subcommand, ValueEnum};
+use dfs_cli::failure::Outcome;
+use dfs_cli::wrote::Wrote;
+use dfs_cli::{Call, ResolvedAddress, calendar, figures, json};
+use dfs_fs::When;
+use dfs_fs::v1::Setting;
+use serde_json::json;
+use std::ffi::{OsStr, OsString};
+use std::time::Duration;
+
+#[derive(Subcommand, Debug)]
+pub enum Args {
+    /// Show the retention of the cluster and what it costs, or whether a directory has history
+    ///
+    /// The settings retention_seconds and retention_mib change the retention; see dfsctl config set.
+    #[command(after_help = "Examples:\n  dfsctl retention get\n  dfsctl retention get /db")]
+    Get {
+        /// Files or directories, such as /db; default: the cluster
+        #[arg(value_name = "ADDRESS")]
+        paths: Vec<OsString>,
+    },
+    /// Turn the history of a directory off or on
+    ///
+    /// Without history, contents that are overwritten or removed below the directory are deleted at once, unless a snapshot,
+    /// a consumer or an archive needs them. They cannot be restored. Directories below inherit the setting.
+    #[command(
+        after_help = "Examples:\n  dfsctl retention set /db --history off\n  dfsctl retention set /db --history inherit"
+    )]
+    Set {
+        /// A directory, such as /db
+        #[arg(value_name = "ADDRESS")]
+        path: OsString,
+        /// Keep old contents, or delete them at once
+        #[arg(long, value_enum)]
+        history: History,
+    },
+}
+
+#[derive(ValueEnum, Clone, Copy, Debug)]
+pub enum History {
+    /// They are kept for the retention
+    On,
+    /// They are deleted at once
+    Off,
+    /// The directory above decides
+    Inherit,
+}
+
+impl Args {
+    /// The verb for errors: `cannot change …`.
+    pub(crate) fn verb(&self) -> &'static str {
+        match self {
+            Args::Get { .. } => "look at",
+            Args::Set { .. } => "change",
+        }
+    }
+}
+
+pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    match args {
+        Args::Get { paths } if paths.is_empty() => of_cluster(call).await,
+        Args::Get { paths } => show(call, "History", &paths, of_file, of_directory).await,
+        Args::Set { path, history } => set(call, &path, history).await,
+    }
+}
+
+async fn set(call: &Call, path: &OsStr, history: History) -> Outcome {
+    let place = call.target(path).await?;
+    let (is_on, word) = match history {
+        History::On => (Some(true), "on"),
+        History::Off => (Some(false), "off"),
+        History::Inherit => (None, "inherit"),
+    };
+    let lsn = place.fs.set_history(&place.at, is_on).await?.lsn;
+    call.wrote(Wrote {
+        kind: "HistorySet",
+        did: "set the history of",
+        place: &place,
+        more: format!("  {word}"),
+        fields: json!({ "history": word }),
+        lsn,
+    })
+}
+
+/// A file follows its directory.
+async fn of_file(place: &ResolvedAddress) -> Outcome<Description> {
+    let directory = place.elsewhere(place.at.parent().unwrap_or_default().path())?;
+    let mut described = of_directory(&directory).await?;
+    json::put_bytes(
+        &mut described.fields,
+        "path",
+        &[b"/", place.at.path()].concat(),
+    );
+    Ok(described)
+}
+
+async fn of_directory(place: &ResolvedAddress) -> Outcome<Description> {
+    let seen = place.fs.policies(&place.at, place.when).await?;
+    let (lsn, policy) = (seen.lsn, seen.value.history);
+    let word = if policy.is_some_and(|it| it.is_off) {
+        "off"
+    } else {
+        "on"
+    };
+    let mut fields = json::at_path(place.at.path());
+    fields["history"] = word.into();
+    let line = match policy {
+        Some(policy) => set_on(place, policy.above, word, &mut fields),
+        None => word.to_owned(),
+    };
+    Ok(Description { lsn, fields, line })
+}
+
+async fn of_cluster(call: &Call) -> Outcome {
+    call.note_present_only();
+    let fs = call.connections.cluster().await?.fs;
+    let states = fs.settings(When::Head).await?.value;
+    let value = |setting: Setting| {
+        let state = states.iter().find(|it| it.setting == setting as u32);
+        state.map_or(0, |state| state.value)
+    };
+    let (seconds, mib) = (
+        value(Setting::RetentionSeconds),
+        value(Setting::RetentionMib),
+    );
+    let space = Box::pin(fs.space_of_all(0)).await?;
+    let status = Box::pin(fs.status()).await?;
+    let answers = status
+        .materializers
+        .iter()
+        .filter_map(|(_, it)| it.as_ref().ok());
+    let floor = answers.map(|it| (it.floor_lsn, it.floor_log_time_us)).max();
+    let (floor_lsn, floor_us) = floor.unwrap_or_default();
+    let units = status.units.iter().filter_map(|(_, it)| it.as_ref().ok());
+    let log_bytes: u64 = units.map(|it| it.log_bytes).sum();
+    let pinned = space.pinned.stored_bytes;
+    let retained = space.history.stored_bytes.saturating_sub(pinned);
+    let by_time = match seconds {
+        0 => "no limit".to_owned(),
+        _ if seconds.is_multiple_of(86_400) => figures::count(seconds / 86_400, "day", "days"),
+        _ => figures::span(Duration::from_secs(seconds)),
+    };
+    let by_size = match mib {
+        0 => "no limit".to_owned(),
+        _ => format!("{} of log", figures::bytes(mib << 20)),
+    };
+    let readable = match floor_lsn {
+        0 => "from the beginning".to_owned(),
+        _ => format!("from lsn {floor_lsn} ({})", calendar::format(floor_us)),
+    };
+    let lines = [
+        format!("by time   {by_time}"),
+        format!("by size   {by_size}"),
+        format!("readable  {readable}"),
+        format!(
+            "files     {} of deleted and overwritten files",
+            figures::bytes(retained)
+        ),
+        format!(
+            "pins      {} more, which only pins keep",
+            figures::bytes(pinned)
+        ),
+        format!("log       {} on all units", figures::bytes(log_bytes)),
+    ];
+    let fields = json!({
+        "retention_seconds": seconds, "retention_mib": mib, "floor_lsn": floor_lsn, "floor_log_time_us": floor_us,
+        "history_bytes": retained, "pinned_bytes": pinned, "log_bytes": log_bytes,
+    });
+    call.output
+        .data("Retention", space.lsn, fields, b"", &lines.join("\n"))
+}

@@ -1,0 +1,101 @@
+//! Finds consumers and archives that lag, are near their budgets, or have exceeded them (FOLD-K5).
+use super::Problem;
+use crate::status::{Seen, history};
+use dfs_cli::{figures, pins};
+use dfs_wire::v1::{self, PinPolicy, PinState};
+use std::time::Duration;
+
+pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
+    let reports = history::range_pins(&seen.status);
+    reports.iter().filter_map(problem).collect()
+}
+
+fn problem(report: &v1::PinReport) -> Option<Problem> {
+    let pin = report.pin.as_ref()?;
+    let id = pin.id();
+    let (used, budget) = (
+        figures::bytes(report.used_bytes()),
+        figures::bytes(report.budget_bytes),
+    );
+    let more_mib = report
+        .used_bytes()
+        .max(report.budget_bytes)
+        .div_ceil(1 << 20)
+        * 2;
+    let raise = format!(
+        "start its program; if that needs more time and the disks have space: dfsctl pin set {id} --budget {more_mib}MiB"
+    );
+    if pin.blocks_writers {
+        let what =
+            format!("{id} keeps {used} with a budget of {budget}, so changes of files are refused");
+        return Some(Problem::of(what).act(raise).stops(true));
+    }
+    if pin.state() != PinState::Active {
+        let what = format!(
+            "{id} is {}, and has lost {}",
+            pin.state_word(),
+            pins::loss(pin)?
+        );
+        let act = format!(
+            "let its program begin again from the present tree; if it is no longer needed: dfsctl pin delete {id}"
+        );
+        return Some(Problem::of(what).act(act));
+    }
+    if report.is_near_budget() {
+        let then = match pin.policy() {
+            PinPolicy::Block => "changes of files are refused",
+            PinPolicy::Drop | PinPolicy::Restart => "it loses changes",
+        };
+        let what = format!("{id} keeps {used} with a budget of {budget}; beyond that, {then}");
+        return Some(Problem::of(what).act(raise));
+    }
+    report.lags().then(|| {
+        let lag = figures::span(Duration::from_micros(report.lag_us));
+        let act = format!("start its program; if it is no longer needed: dfsctl pin delete {id}");
+        Problem::of(format!("{id} is {lag} behind")).act(act)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_pin_in_trouble_is_a_problem() {
+        let judged = |change: fn(&mut v1::NamedPin, &mut v1::PinReport)| {
+            let mut pin = v1::NamedPin {
+                kind: v1::NamedPinKind::Consumer as i32,
+                name: "a".into(),
+                ..v1::NamedPin::default()
+            };
+            let mut report = v1::PinReport {
+                budget_bytes: 10 << 20,
+                ..v1::PinReport::default()
+            };
+            change(&mut pin, &mut report);
+            report.pin = Some(pin);
+            problem(&report)
+        };
+        assert_eq!(judged(|_, report| report.file_bytes = 7 << 20), None);
+        let near = judged(|_, report| report.file_bytes = 9 << 20).unwrap();
+        assert!(
+            !near.stops
+                && near
+                    .act
+                    .ends_with("dfsctl pin set consumer/a --budget 20MiB")
+        );
+        let lags = judged(|_, report| report.lag_us = 7 * 3_600_000_000).unwrap();
+        assert_eq!(lags.what, "consumer/a is 7 h 0 m behind");
+        assert!(judged(|pin, _| pin.blocks_writers = true).unwrap().stops);
+        let dropped = judged(|pin, _| {
+            pin.set_state(PinState::Dropped);
+            pin.loss.get_or_insert_default().from_lsn = 8;
+        });
+        assert!(
+            dropped
+                .unwrap()
+                .what
+                .contains("is dropped, and has lost the changes from LSN 8 on")
+        );
+    }
+}
