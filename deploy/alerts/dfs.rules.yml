@@ -169,6 +169,38 @@ groups:
         annotations:
           summary: 'job/{{ $labels.work }} has been paused for a day'
           runbook: deploy/runbook/DfsJobPaused.md
+      - alert: DfsPinBlocksWrites
+        expr: max(dfs_materializer_pins{state="blocking"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'a consumer or an archive has exceeded its budget, and changes of files are refused'
+          runbook: deploy/runbook/DfsPinBlocksWrites.md
+      - alert: DfsPinLostChanges
+        expr: max(dfs_materializer_pins{state=~"dropped|restarted"}) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'a consumer or an archive has exceeded its budget, and has lost changes'
+          runbook: deploy/runbook/DfsPinLostChanges.md
+      - alert: DfsPinNearBudget
+        expr: max(dfs_materializer_pin_budget_used_ratio) >= 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'a consumer or an archive has used four fifths of its budget'
+          runbook: deploy/runbook/DfsPinNearBudget.md
+      - alert: DfsPinLag
+        expr: max(dfs_materializer_pin_lag_seconds) >= 6 * 3600
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'a consumer or an archive is six hours behind'
+          runbook: deploy/runbook/DfsPinLag.md
       - alert: DfsScrubOverdue
         expr: max by (unit) (time() - (dfs_unit_extents_scrub_due_timestamp_seconds != 0)) > 7 * 86400
         for: 1h

@@ -110,7 +110,7 @@ fn page(
         let mut entry = entry(at, tree, inode, name, row, wanted).map_err(store_failed)?;
         if !request.reads_patches && !request.without_inline {
             check_without_patches(at, &entry)?;
-}
+        }
         // A client that needs the content asks for it, and learns the reason.
         if is_forgotten(at, &entry).map_err(store_failed)? {
             entry.content = None;

@@ -178,7 +178,7 @@ fn makes_room(request: &v1::Mutate) -> bool {
     if let Some(Op::SetLock(op)) = &request.op {
         // Others may need the lock before they can delete anything.
         return op.lock.unwrap_or_default().mode() == v1::LockMode::None;
-}
+    }
     if let Some(Op::ChangePin(op)) = &request.op {
         return !matches!(op.change, Some(v1::change_pin::Change::Create(_)));
     }
