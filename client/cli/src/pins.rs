@@ -48,9 +48,12 @@ pub fn path(pin: &v1::NamedPin) -> String {
     quote::shown(&address::escape(&pin.path))
 }
 
-/// Says what the policy of a pin has given up, and why.
+/// Says which changes a pin has lost, and why.
 pub fn loss(pin: &v1::NamedPin) -> Option<String> {
     let (lost, loss) = (pin.lost_range()?, pin.loss?);
+    if loss.budget_bytes == 0 {
+        return Some(format!("{lost}, because the cluster was restored"));
+    }
     let (used, budget) = (
         figures::bytes(loss.used_bytes),
         figures::bytes(loss.budget_bytes),

@@ -1,5 +1,5 @@
 //! The kinds, names and bounds of named pins (FOLD-K1), and the attribute that turns history off (FOLD-K8).
-use crate::v1::{NamedPin, NamedPinKind, PinId, PinPolicy, PinReport, PinState};
+use crate::v1::{NamedPin, NamedPinKind, PinId, PinLoss, PinPolicy, PinReport, PinState};
 use std::fmt;
 use std::str::FromStr;
 
@@ -118,6 +118,29 @@ impl NamedPin {
     /// Returns the LSN from which on a range pin keeps everything. A dropped pin keeps nothing.
     pub fn cursor(&self) -> Option<u64> {
         (self.kind().is_range() && self.state() != PinState::Dropped).then_some(self.lsn)
+    }
+
+    /// Returns a range pin after it was dropped or restarted, as a mutation.
+    pub fn after_loss(&self, state: PinState) -> NamedPin {
+        // If the user has not noticed the last loss yet, the new one includes it.
+        let unnoticed = self.loss.filter(|_| self.state() != PinState::Active);
+        let loss = PinLoss {
+            from_lsn: unnoticed.map_or(self.lsn + 1, |loss| loss.from_lsn),
+            ..PinLoss::default()
+        };
+        NamedPin {
+            lsn: if state == PinState::Dropped {
+                self.lsn
+            } else {
+                0
+            },
+            version: 0,
+            position: Default::default(),
+            state: state as i32,
+            blocks_writers: false,
+            loss: Some(loss),
+            ..self.clone()
+        }
     }
 
     pub fn state_word(&self) -> &'static str {

@@ -125,9 +125,9 @@ pub(crate) fn plan_duty(
 /// Applies the policy of a range pin.
 fn after_measuring(pin: &v1::NamedPin, used_bytes: u64, budget_bytes: u64) -> v1::NamedPin {
     let is_over = pin.cursor().is_some() && used_bytes > budget_bytes;
-    let (state, lsn) = match pin.policy() {
-        PinPolicy::Drop if is_over => (PinState::Dropped, pin.lsn),
-        PinPolicy::Restart if is_over => (PinState::Restarted, 0),
+    let mut changed = match pin.policy() {
+        PinPolicy::Drop if is_over => pin.after_loss(PinState::Dropped),
+        PinPolicy::Restart if is_over => pin.after_loss(PinState::Restarted),
         _ => {
             return v1::NamedPin {
                 blocks_writers: is_over,
@@ -135,23 +135,9 @@ fn after_measuring(pin: &v1::NamedPin, used_bytes: u64, budget_bytes: u64) -> v1
             };
         }
     };
-    // If the user has not noticed the last loss yet, the new one includes it.
-    let unnoticed = pin.loss.filter(|_| pin.state() != PinState::Active);
-    let loss = v1::PinLoss {
-        from_lsn: unnoticed.map_or(pin.lsn + 1, |loss| loss.from_lsn),
-        until_lsn: 0,
-        used_bytes,
-        budget_bytes,
-    };
-    v1::NamedPin {
-        lsn,
-        version: 0,
-        position: Default::default(),
-        state: state as i32,
-        blocks_writers: false,
-        loss: Some(loss),
-        ..pin.clone()
-    }
+    let loss = changed.loss.get_or_insert_default();
+    (loss.used_bytes, loss.budget_bytes) = (used_bytes, budget_bytes);
+    changed
 }
 
 /// Makes the next snapshot of a schedule, and removes its oldest ones in the same record.

@@ -4,7 +4,7 @@ mod random;
 use super::pins::{Due, PinDuty, plan_duty};
 use super::reap::{self, Reaping, of_extents};
 use super::{CopySource, Planned, Planning, Retention, Unplanned, control, next_floor};
-use crate::alone::{Alone, log_time_us, make, op, path, put};
+use crate::alone::{Alone, log_time_us, make, op, owner, path, put};
 use crate::permit::tests::commands::{change, gate, user};
 use crate::read::{self, At};
 use crate::state::detached::{Descent, detached};
@@ -405,6 +405,25 @@ fn each_policy_acts_beyond_the_budget_and_leaves_a_trace() {
         assert_eq!(rig.pin(pin).state(), PinState::Active);
         assert!(rig.pin(pin).loss.is_some_and(|loss| loss.until_lsn > begun));
     }
+}
+
+#[test]
+fn a_restored_cluster_drops_range_pins_and_keeps_snapshots() {
+    let mut rig = Rig::new();
+    let begun = rig.act(create("archive/a", 0));
+    let pinned = rig.act(create("snapshot/s", 0));
+    let started = v1::mutation::Kind::LineageStarted(v1::LineageStarted::default());
+    let mutations = vec![v1::Mutation {
+        kind: Some(started),
+    }];
+    let taken = v1::SnapshotTaken::default();
+    assert!(rig.apply(super::lineage::first_record(mutations, 1, owner(1), taken)));
+    let archive = rig.pin("archive/a");
+    assert_eq!(archive.state(), PinState::Dropped);
+    assert_eq!(archive.loss.unwrap().from_lsn, begun + 1);
+    let kept = Kept::of(rig.alone.snapshot()).unwrap();
+    assert_eq!(kept.cursor, u64::MAX);
+    assert_eq!(kept.points_in(0..u64::MAX), [pinned]);
 }
 
 #[test]

@@ -56,6 +56,15 @@ pub(crate) fn removed(stage: &mut Stage<'_>, id: &v1::PinId) -> Result<(), ViewE
     }
 }
 
+/// FOLD-Y3: a restored cluster has no earlier log, and the users of range pins may have seen records that it lacks.
+pub(super) fn drop_ranges(stage: &mut Stage<'_>) -> Result<(), ViewError> {
+    let ranges = pins::of_kinds(&stage.read(), v1::NamedPinKind::is_range)?;
+    for pin in ranges.iter().filter(|pin| pin.cursor().is_some()) {
+        set(stage, &pin.after_loss(v1::PinState::Dropped))?;
+    }
+    Ok(())
+}
+
 /// Makes the row by which readers of the state know that there may be pins or directories without history.
 pub(super) fn note_use(stage: &mut Stage<'_>) -> Result<(), ViewError> {
     if pins::points(&stage.read())?.is_some() {

@@ -315,7 +315,7 @@ impl<'a> Changing<'a> {
             return Ok(());
         };
         let state = pin.state_word();
-        let why = format!("it exceeded its budget and is {state}, so it has not kept {lost}");
+        let why = format!("it is {state}, so it has not kept {lost}");
         let advice = "Seek the pin to an LSN that is kept, list the tree at that LSN, and follow the changes after it";
         Err(self.refuse(Code::Trimmed, why).advice(advice))
     }
