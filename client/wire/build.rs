@@ -39,6 +39,11 @@ fn main() -> Result<(), Box<dyn Error>> {
         compiler.encode_file_descriptor_set(),
     )?;
     let descriptors = compiler.include_source_info(true).file_descriptor_set();
+    builder().compile_fds(descriptors)?;
+    Ok(())
+}
+
+fn builder() -> tonic_prost_build::Builder {
     tonic_prost_build::configure()
         .bytes(".")
         // These have tokens or keys.
@@ -70,6 +75,4 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".dfs.v1.Registered.access")
         // It has a secret: `src/access.rs` prints the rest.
         .skip_debug([".dfs.v1.AccessDone"])
-        .compile_fds(descriptors)?;
-    Ok(())
 }
