@@ -134,6 +134,7 @@ fn config(name: &str, cluster: &Cluster) -> NodeConfig {
         insecure: false,
         tls: dfs_node::config::TlsConfig::default(),
         cluster: ClusterConfig {
+            awaits_restore: false,
             log_replicas: Some(3),
             log_write_quorum: Some(2),
             file_copies: Some(3),

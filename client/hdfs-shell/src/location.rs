@@ -14,6 +14,7 @@ use std::sync::Arc;
 pub(super) type Parts = BoxStream<'static, ShellResult<Bytes>>;
 
 #[derive(Clone)]
+#[allow(clippy::large_enum_variant, reason = "a command has only a few")]
 pub(super) enum Location {
     Cluster(Path),
     Local(LocalPath),

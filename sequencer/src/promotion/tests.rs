@@ -346,7 +346,7 @@ fn the_new_order_goes_on_above_all_that_was_seen() {
     assert_eq!(new.format, FORMAT, "older builds are refused");
     // A member may have followed runs that no directory knows.
     assert!((1..100).all(|run| new.has_run(run, 5)));
-    let renewal = new.renewals[0];
+    let renewal = &new.renewals[0];
     assert_eq!((renewal.from_lsn, renewal.log_time_us), (11, DAY_US));
     // The state at LSN 11 was folded in the old order.
     assert_eq!(new.history.snapshots[&0].rows, [row(5)]);
