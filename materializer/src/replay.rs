@@ -110,7 +110,7 @@ impl Replay {
     /// Folds the next frame. Ignores a frame that is folded already.
     ///
     /// # Errors
-    /// Nothing of the frame is folded, unless the store has failed. `?` turns the error into a refusal.
+    /// The frame stays unfolded, unless the store has failed. `?` turns the error into a refusal.
     pub fn fold(&mut self, at: &FrameAt) -> Result<(), Halt> {
         if at.last_lsn() <= self.stamp().lsn {
             return Ok(());

@@ -90,7 +90,7 @@ impl Census {
 }
 
 /// Returns references to all stored bytes of extents, with the groups that had them. Those of current files come first.
-/// Nothing follows after an error.
+/// An error is the last item.
 pub struct NeededExtents {
     /// The number of extents in the block map that files need. No more than these are returned.
     pub count: u64,

@@ -12,7 +12,7 @@ use crate::snapshot::{list_of, location_of};
 /// The number of extents of a snapshot that are loaded at the same time.
 const AHEAD: usize = 3;
 
-/// Bytes in pieces of any size. Nothing follows after an error.
+/// Bytes in pieces of any size. An error is the last item.
 pub type ByteStream = BoxStream<'static, Result<Bytes, Refusal>>;
 
 /// An archive, a running cluster, or the directories of stopped units.

@@ -16,7 +16,7 @@ pub struct Walked {
     pub entry: v1::Entry,
 }
 
-/// Returns each directory before its entries. Nothing follows after an error.
+/// Returns each directory before its entries. An error is the last item.
 pub struct Walk {
     snapshot: Snapshot,
     lsn: u64,

@@ -40,7 +40,7 @@ pub(super) struct Copier {
     is_resumed: bool,
 }
 
-/// What has happened to an extent.
+/// The result for one extent.
 enum Fate {
     Stored,
     WasStored,

@@ -23,7 +23,7 @@ use crate::view::Read;
 /// The planned mutations leave a quarter of the first record for the extents of the snapshot.
 const MUTATIONS_BYTES_MAX: usize = RECORD_BYTES_MAX / 4 * 3;
 
-/// What a restore stores, and where it falls short of the former cluster.
+/// The amounts that a restore stores, and where it falls short of the former cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Outline {
     /// The number of log units of the new cluster.

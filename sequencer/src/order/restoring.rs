@@ -12,7 +12,7 @@ impl Order {
         }
         if let Some(other) = &self.restoring {
             let why = format!(
-                "the restore of another state has begun there: LSN {} with the digest {:016x}",
+                "it is reserved for the restore of another state: LSN {} with the digest {:016x}",
                 other.lsn, other.digest
             );
             return Effects::refused(Code::Exists, WHAT, why);
@@ -31,7 +31,7 @@ impl Order {
             return Effects::quiet(Outcome::Stands);
         }
         if self.restoring.take_if(|begun| *begun == origin).is_none() {
-            return Effects::refused(Code::State, WHAT, "the restore of this state has not begun");
+            return Effects::refused(Code::State, WHAT, "it is not reserved for this state");
         }
         let from_lsn = origin.lsn + 1;
         self.next_lsn = from_lsn;

@@ -18,7 +18,7 @@ impl Fs {
     /// Returns the newest snapshot of the materializers. Takes one first if there is none at or above `lsn`, which
     /// must not be in the future. Its extents can be loaded until two newer snapshots are taken.
     pub async fn snapshot_at_least(&self, lsn: u64) -> Result<v1::SnapshotRow, Refusal> {
-        // The first call may only wait for a snapshot that was begun before `lsn`.
+        // The first call may only wait for a snapshot that started before `lsn`.
         for taken in 0..=2 {
             if taken > 0 {
                 self.take_snapshot().await?;
@@ -51,7 +51,7 @@ impl Fs {
                 Ok(bytes) => return Ok(bytes),
                 Err(refusal) => refusal,
             };
-            // FOLD-B13: the extent may have moved meanwhile. It never returns to a group.
+            // FOLD-B13: the extent may have moved during the load. It never returns to a group.
             let group = self.group_of_extent(extent, named_lsn).await?;
             if std::mem::replace(&mut placed.group, group) == group {
                 return Err(refusal);

@@ -12,7 +12,7 @@ pub(super) struct JoinedLog {
     units: Vec<StoppedLog>,
     /// The runs that no unit has stamped, in the order of their LSNs.
     unstamped: Vec<v1::StampedRun>,
-    /// Those of the order, and one for the records above the stamps.
+    /// The renewals of the order, and one for the records above the stamps.
     pub(super) renewals: Vec<v1::Renewal>,
 }
 

@@ -178,7 +178,7 @@ async fn interrupt(source: &Source, config: NodeConfig, restore: Restore) {
         ..restore
     };
     let stored = async {
-        // One of the two may be compressed.
+        // The first extent may be a compressed one.
         while progress.load(Ordering::Relaxed) < BYTES as u64 / 2 {
             source.env.sleep(Duration::from_millis(10)).await;
         }
