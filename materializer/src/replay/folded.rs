@@ -43,7 +43,8 @@ impl State {
     }
 
     /// Returns the entry at `top` and everything below it, as it was at `lsn`. This is any LSN from the floor to that
-    /// of the state. No permissions are checked.
+    /// of the state, or that of a point pin. No permissions are checked. An earlier version of a file in a directory
+    /// without history may name extents that are gone (FOLD-K8).
     pub fn walk(&self, top: &v1::Path, lsn: u64) -> Result<Walk, Refusal> {
         Walk::new(self.snapshot.clone(), top, lsn)
     }

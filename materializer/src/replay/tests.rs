@@ -183,6 +183,7 @@ fn the_first_record_of_a_restore_ends_what_belonged_to_the_former_cluster() {
     assert_eq!(state::cluster(read).unwrap().unwrap().cluster_id, "new");
     assert_eq!(state::term(read, 0).unwrap().unwrap().lsn, common.lsn + 1);
     assert_eq!(state::replicas(read, 0).unwrap(), [1]);
+    assert_eq!(state::log_kept_from(read).unwrap().by_all, common.lsn);
     assert!(state::sessions(read).unwrap().is_empty() && state::groups(read).unwrap().is_empty());
     let table = state::access::table(read).unwrap();
     assert_eq!((table.keys.len(), table.users.len()), (0, 1));

@@ -101,7 +101,7 @@ pub(crate) fn retention_lsn(read: &dyn Read) -> Result<u64, ViewError> {
 /// The LSNs up to which the log may be trimmed (FOLD-K4). Neither ever falls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogKept {
-    /// The second-newest snapshot of the state, or 0.
+    /// The second-newest snapshot of the state. Without one: the state from which the cluster was restored, or 0.
     pub(crate) by_snapshots: u64,
     /// The same, or the oldest range pin if that is older.
     pub(crate) by_all: u64,
@@ -110,7 +110,8 @@ pub(crate) struct LogKept {
 pub(crate) fn log_kept_from(read: &dyn Read) -> Result<LogKept, ViewError> {
     let by_snapshots = match &snapshots(read, CONTROL_SHARD)?[..] {
         [older, _] => older.lsn,
-        _ => 0,
+        // FOLD-Y3: a restored cluster has never had the log up to its first snapshot.
+        _ => value::<v1::LineageStarted>(read, &[letter::LINEAGE])?.map_or(0, |it| it.common_lsn),
     };
     let by_all = by_snapshots.min(pins::oldest_cursor(read)?);
     Ok(LogKept {

@@ -38,6 +38,7 @@ pub(crate) mod letter {
     pub(crate) const COUNTS: u8 = b'i';
     pub(crate) const PLACE: u8 = b'k';
     pub(crate) const PLACE_HISTORY: u8 = b'K';
+    pub(crate) const LINEAGE: u8 = b'l';
     pub(crate) const TIME_OF: u8 = b'L';
     pub(crate) const LOCKS: u8 = b'm';
     pub(crate) const LOCKER: u8 = b'M';

@@ -16,6 +16,7 @@ pub(crate) fn apply(stage: &mut Stage<'_>, started: &v1::LineageStarted) -> Resu
         ..state::cluster(&stage.read())?.unwrap_or_default()
     };
     stage.put(Keyspace::Control, &[letter::CLUSTER], Some(&cluster))?;
+    stage.put(Keyspace::Control, &[letter::LINEAGE], Some(started))?;
     // The new cluster gives the numbers of nodes and units again.
     for ended in [
         letter::TERM,
