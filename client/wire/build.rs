@@ -16,6 +16,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "admin",
         "proofs",
         "unit",
+        "undo",
         "record",
         "materializer",
         "streams",
@@ -64,6 +65,7 @@ fn builder() -> tonic_prost_build::Builder {
         .boxed(".dfs.v1.Mutate.op.change_pin")
         .boxed(".dfs.v1.Mutation.kind.pin_set")
         .boxed(".dfs.v1.Answer.body.space")
+        .boxed(".dfs.v1.Request.op.undo_list")
         .boxed(".dfs.v1.Answer.body.found")
         .boxed(".dfs.v1.Answer.body.entry")
         .boxed(".dfs.v1.Answer.body.listing")

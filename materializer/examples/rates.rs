@@ -145,6 +145,7 @@ impl Client {
             op: Some(make),
             if_lsn: None,
             mode_not_chosen: false,
+            operation: None,
         })));
         client
             .ask(vec![v1::Request {
@@ -251,6 +252,7 @@ fn create(name: String) -> Op {
         op: Some(v1::mutate::Op::Commit(commit)),
         if_lsn: None,
         mode_not_chosen: false,
+        operation: None,
     }))
 }
 

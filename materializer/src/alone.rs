@@ -62,6 +62,7 @@ pub(crate) fn op(op: v1::mutate::Op) -> v1::Mutate {
         op: Some(op),
         if_lsn: None,
         mode_not_chosen: false,
+        operation: None,
     }
 }
 

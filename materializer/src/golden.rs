@@ -200,7 +200,7 @@ fn namespace() -> Vec<(&'static str, Kind)> {
                 attr: Some(attr()),
                 content: Some(content()),
                 link_target: Bytes::from_static(b"to"),
-                special: None,
+                ..v1::Made::default()
             }),
         ),
         (
@@ -270,7 +270,7 @@ fn namespace_rest() -> Vec<(&'static str, Kind)> {
                 uid: Some(1),
                 gid: Some(2),
                 mtime_ns: Some(-3),
-                atime_ns: None,
+                ..v1::AttrSet::default()
             }),
         ),
         (
@@ -280,6 +280,7 @@ fn namespace_rest() -> Vec<(&'static str, Kind)> {
                 inode,
                 mtime_ns: 9,
                 children: -1,
+                rewind: None,
             }),
         ),
     ]
@@ -413,7 +414,7 @@ fn every_kind_of_record_is_what_it_always_was() {
             v1::slot_result::Outcome::Done(v1::Done {
                 inode: 3,
                 entries: 4,
-                rights: 0,
+                ..v1::Done::default()
             }),
         ),
         ("refused", v1::slot_result::Outcome::Refusal(refusal)),
@@ -437,6 +438,7 @@ fn every_kind_of_record_is_what_it_always_was() {
                     actor: "who".to_owned(),
                     slot: None,
                     verified: None,
+                    operation: None,
                 },
             )
         });
@@ -545,7 +547,7 @@ fn values_of_control() -> Vec<Sample> {
     let outcome = v1::slot_result::Outcome::Done(v1::Done {
         inode: 3,
         entries: 4,
-        rights: 0,
+        ..v1::Done::default()
     });
     let slot = values::SlotValue {
         seq: 8,

@@ -59,6 +59,8 @@ pub(crate) fn apply(model: &Model, request: &v1::Mutate, lsn: u64, who: Who) -> 
         Op::SetAcl(op) => doing.set_acl(op)?,
         // The model has no users, and keeps all states without pins.
         Op::ChangeAccess(_) | Op::ChangePin(_) => {}
+        // Their tests compare the tree with its own past.
+        Op::Undo(_) | Op::RestoreEntry(_) => {}
         // The model does not know where bytes are stored.
         Op::Convert(_) | Op::ConvertCold(_) | Op::Merge(_) | Op::CancelJob(_) => {}
     }
@@ -96,6 +98,7 @@ pub fn judged(op: &Op) -> v1::Path {
         Op::ConvertCold(op) => op.convert.as_ref().map_or(&None, |op| &op.path),
         Op::Merge(op) => &op.path,
         Op::CancelJob(_) => &None,
+        Op::Undo(_) | Op::RestoreEntry(_) => &None,
     })
 }
 

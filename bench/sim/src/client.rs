@@ -126,6 +126,7 @@ impl Client {
                 op: Some(op),
                 if_lsn: None,
                 mode_not_chosen: false,
+                operation: None,
             }),
             outcome,
         );

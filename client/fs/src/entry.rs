@@ -41,6 +41,10 @@ pub struct Committed {
     pub inode: u64,
     /// The number of entries that were changed with it.
     pub entries: u64,
+    /// The record has the id of the client's [`crate::Operation`]. Records below data format 12 have none.
+    pub has_operation: bool,
+    /// Only for steps of an undo.
+    pub undo_outcome: v1::UndoOutcome,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -13,6 +13,7 @@ use dfs_wire::{Refusal, v1};
 use crate::config::FsConfig;
 use crate::dialog::Dialog;
 use crate::extensions::Extensions;
+use crate::operation::Operation;
 use crate::ops::kept_storage::KnownGroups;
 use crate::ops::policy::KnownPolicies;
 use crate::placing::Placing;
@@ -29,6 +30,7 @@ pub struct Fs {
     pub(crate) dry_run: bool,
     /// Changes are made in this session, or not at all.
     pub(crate) only_session: Option<u64>,
+    pub(crate) operation: Option<Operation>,
     /// New entries get default attributes, even if the caller asks for others.
     pub(crate) makes_new: bool,
     /// The modes in its requests are defaults, which nobody chose.
@@ -88,6 +90,7 @@ impl Fs {
             if_lsn: None,
             dry_run: false,
             only_session: None,
+            operation: None,
             makes_new: false,
             mode_not_chosen: false,
             redundancy: None,

@@ -11,6 +11,7 @@
 //! - `known.rs`: changes and locks files that are named by their inodes.
 //! - `walk.rs`, `du.rs`, `follow.rs`: combine several operations.
 //! - `watch.rs`: tells a cache which of its inodes and names have changed.
+//! - [`Operation`]: one id for all records of a command, by which [`Fs::undo`] finds them.
 //! - `extensions.rs`: values that crates above this one keep with a client.
 //! - `unfinished.rs`: names of the files that unfinished transfers leave.
 //!
@@ -42,6 +43,7 @@ mod follow;
 mod fs;
 mod known;
 mod links;
+mod operation;
 mod ops;
 mod placing;
 mod session;
@@ -59,6 +61,7 @@ pub use dfs_wire::{Code, Refusal, Subject, pins, redundancy, settings, v1};
 pub use du::Usage;
 pub use entry::{Committed, Entry, Kind, Page, Seen};
 pub use fs::Fs;
+pub use operation::Operation;
 pub use ops::append::AppendOptions;
 pub use ops::checksum::Checksum;
 pub use ops::copy::CopyOptions;
@@ -72,12 +75,14 @@ pub use ops::lost_groups::LostGroups;
 pub use ops::read::Reading;
 pub use ops::remove::Removal;
 pub use ops::resolve::Moment;
+pub use ops::restore::{Restore, RestoreChange, RestoreStep};
 pub use ops::search::Search;
 pub use ops::set_attr::AttrChange;
 pub use ops::space::{Space, Unused};
 pub use ops::space_below::SpaceBelow;
 pub use ops::stat::Policies;
 pub use ops::status::Status;
+pub use ops::undo::{Undo, UndoFilter, UndoTarget, UndoneSteps};
 pub use ops::write::{Source, WriteOptions, source_of};
 pub use ops::write_ranges::{Writes, Written};
 pub use unfinished::{UNFINISHED_PREFIX, is_unfinished};

@@ -37,6 +37,7 @@ pub(crate) mod remove;
 mod removed_files;
 mod rename;
 pub(crate) mod resolve;
+pub(crate) mod restore;
 mod resumed;
 pub(crate) mod search;
 mod set_acl;
@@ -54,6 +55,7 @@ mod stored_bytes;
 mod symlink;
 mod test;
 mod truncate;
+pub(crate) mod undo;
 mod voids;
 pub(crate) mod write;
 pub(crate) mod write_ranges;
@@ -71,6 +73,7 @@ use crate::address::Address;
 use crate::dialog::view_of;
 use crate::entry::{Committed, Seen};
 use crate::fs::Fs;
+use crate::operation::Operation;
 use crate::when::When;
 
 impl Fs {
@@ -139,16 +142,23 @@ impl Fs {
             op: Some(op),
             if_lsn: self.if_lsn,
             mode_not_chosen: has_defaults || self.mode_not_chosen,
+            operation: self.operation.as_ref().map(Operation::id),
         };
         if !self.dry_run {
-            return self.mutate_stored(what, mutate).await;
+            let committed = self.mutate_stored(what, mutate).await?;
+            if let Some(operation) = &self.operation {
+                operation.note(&committed);
+            }
+            return Ok(committed);
         }
         let planned = self.ask("a plan", Op::Plan(Box::new(mutate)), |body| match body {
             Body::Done(done) => Some(done),
             _ => None,
         });
+        let done = Box::pin(planned).await?.value;
         Ok(Committed {
-            entries: Box::pin(planned).await?.entries,
+            entries: done.entries,
+            undo_outcome: done.undo_outcome(),
             ..Committed::default()
         })
     }

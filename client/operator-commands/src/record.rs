@@ -69,14 +69,23 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::AttrSet(m) => attr_set(m),
         Kind::XattrSet(m) => xattr_set(m),
         Kind::AclSet(m) => acl_set(m),
-        Kind::ParentTouched(m) => {
-            let (inode, mtime) = (m.inode, m.mtime_ns);
-            format!(
-                "ParentTouched inode {inode}: children {:+}, mtime {mtime}",
-                m.children
-            )
-        }
+        Kind::ParentTouched(m) => parent_touched(m),
+        Kind::Undone(m) => undone(m),
     }
+}
+
+fn parent_touched(touched: &v1::ParentTouched) -> String {
+    let (inode, children, mtime) = (touched.inode, touched.children, touched.mtime_ns);
+    let rewind = touched.rewind.map(|it| format!(" or back to {}", it.to_ns));
+    let rewind = rewind.unwrap_or_default();
+    format!("ParentTouched inode {inode}: children {children:+}, mtime {mtime}{rewind}")
+}
+
+fn undone(undone: &v1::Undone) -> String {
+    let lsns = undone.changes.iter().map(|change| change.lsn);
+    let (first, last) = (lsns.clone().min().unwrap_or(0), lsns.max().unwrap_or(0));
+    let changes = figures::count(undone.changes.len() as u64, "change", "changes");
+    format!("Undone: {changes} of lsn {first} to lsn {last}")
 }
 
 fn moved(moved: &v1::Moved) -> String {
@@ -221,6 +230,7 @@ fn kind_name(kind: &Kind) -> &'static str {
         Kind::XattrSet(_) => "XattrSet",
         Kind::AclSet(_) => "AclSet",
         Kind::ParentTouched(_) => "ParentTouched",
+        Kind::Undone(_) => "Undone",
     }
 }
 
@@ -365,6 +375,9 @@ fn made(m: &v1::Made) -> String {
     if m.content.is_some() {
         text.push_str(&format!(", {}", content(m.content.as_ref())));
     }
+    if m.with_entries {
+        text.push_str(", back with its entries");
+    }
     if let Some(special) = &m.special {
         let (kind, major, minor) = (special.kind().as_str_name(), special.major, special.minor);
         text.push_str(&format!(", {kind} {major}:{minor}"));
@@ -432,6 +445,9 @@ fn attr_set(m: &v1::AttrSet) -> String {
         place(m.tree, m.parent, &m.name),
         m.inode
     );
+    if m.clears_atime {
+        text.push_str(", no atime");
+    }
     if let Some(mode) = m.mode {
         text.push_str(&format!(", mode {mode:o}"));
     }

@@ -25,6 +25,8 @@
 //! - restored clusters: the Raft commands `RestoreBegun` and `RestoreFinished`, `Renewal.former_cluster_id`, `LineageStarted`
 //! - `Checkpoint`, and the setting `checkpoint_seconds` (FOLD-Z1)
 //! - `NamedPin`, `PinAdvanced`, `PinId` as mutations; the guard `KeptFrom`; `dfs.history` of directories
+//! - `Record.operation`; `Undone`, `Made.has_own_row` and `.with_entries`, `AttrSet.clears_atime`,
+//!   `ParentTouched.rewind`, `Done.undo_outcome` and `.has_operation`
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
@@ -33,6 +35,8 @@ pub const FORMAT: u32 = 12;
 pub const CHECKPOINTS: u32 = 12;
 /// The first format with named pins, and with directories without history (FOLD-K1, K8).
 pub const PINS: u32 = 12;
+/// The first format with operation ids, undo and restore (FOLD-U1).
+pub const UNDO: u32 = 12;
 /// The first format with users and keys.
 pub const USERS: u32 = 11;
 /// The first format with patches, writes of ranges, and locks of files (FOLD-W6, FOLD-N6).

@@ -71,6 +71,8 @@ pub const WHOLE_EXTENTS_MAX: u32 = 1 << 17;
 /// The approximate number of extents in a part of a file. Such a part is a small message, and reading a large file
 /// needs few of them.
 pub const PART_EXTENTS: u32 = 4096;
+/// Steps of one `Undo`, so that it does not keep the thread that plans from other requests for long.
+pub const UNDO_STEPS_MAX: usize = 256;
 /// Entries of one Listing.
 pub const LIST_ENTRIES_MAX: u32 = 4096;
 /// Frame ends above a lane's cut that the sequencer keeps for each unit; it keeps the first ones (LOG-D2).

@@ -109,6 +109,7 @@ impl Bench {
             op: Some(op),
             if_lsn: None,
             mode_not_chosen: false,
+            operation: None,
         };
         let planned = plan::mutate(planning, &request, None, &context, &mut self.ids)
             .map_err(|unplanned| format!("{unplanned:?}"))?;

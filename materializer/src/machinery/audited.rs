@@ -35,6 +35,7 @@ impl Auditor {
 
     /// Returns `None` if the request reads no file or directory.
     pub(crate) fn read_of(&self, request: &v1::Request) -> Option<Box<AuditedRead>> {
+        let own;
         let (action, path) = match request.op.as_ref()? {
             Op::Stat(stat) if stat.with_content => ("read", &stat.path),
             Op::Stat(stat) => ("stat", &stat.path),
@@ -44,10 +45,21 @@ impl Auditor {
             Op::Feed(feed) => ("feed", &feed.path),
             Op::PathHistory(history) => ("history", &history.path),
             Op::Can(can) => ("can", &can.path),
+            Op::UndoList(list) => {
+                own = Some(v1::Path {
+                    path: list.path.clone(),
+                    ..v1::Path::default()
+                });
+                ("list changes", &own)
+            }
             // The record of a copy does not name its source.
             Op::Mutate(mutate) => match &mutate.op {
                 Some(v1::mutate::Op::Copy(copy)) => ("copy", &copy.from),
                 Some(v1::mutate::Op::CopyRange(copy)) => ("copy", &copy.from),
+                Some(v1::mutate::Op::RestoreEntry(restore)) => {
+                    own = Some(restore.source());
+                    ("restore", &own)
+                }
                 _ => return None,
             },
             _ => return None,

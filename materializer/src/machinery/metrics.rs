@@ -35,6 +35,9 @@ const KINDS: &[&str] = &[
     "search",
     "feed",
     "path_history",
+    "undo_list",
+    "undo",
+    "restore_entry",
     "forget_history",
     "plan",
     "make_directory",
@@ -151,7 +154,6 @@ fn consistency(view: v1::View) -> usize {
 }
 
 fn kind_of(asked: &Asked) -> usize {
-    use v1::mutate::Op;
     match asked {
         Asked::Stat(_) => const { place_of(KINDS, "stat") },
         Asked::List(_) => const { place_of(KINDS, "list") },
@@ -177,44 +179,52 @@ fn kind_of(asked: &Asked) -> usize {
         Asked::TestLock(_) => const { place_of(KINDS, "test_lock") },
         Asked::Feed(_) => const { place_of(KINDS, "feed") },
         Asked::PathHistory(_) => const { place_of(KINDS, "path_history") },
+        Asked::UndoList(_) => const { place_of(KINDS, "undo_list") },
         Asked::ForgetHistory(_) => const { place_of(KINDS, "forget_history") },
         Asked::Plan(_) => const { place_of(KINDS, "plan") },
-        Asked::Mutate(mutate) => match &mutate.op {
-            Some(Op::MakeDirectory(_)) => const { place_of(KINDS, "make_directory") },
-            Some(Op::Commit(_)) => const { place_of(KINDS, "commit") },
-            Some(Op::MakeSymlink(_)) => const { place_of(KINDS, "make_symlink") },
-            Some(Op::Remove(_)) => const { place_of(KINDS, "remove") },
-            Some(Op::Rename(_)) => const { place_of(KINDS, "rename") },
-            Some(Op::SetAttr(_)) => const { place_of(KINDS, "set_attr") },
-            Some(Op::Append(_)) => const { place_of(KINDS, "append") },
-            Some(Op::Truncate(_)) => const { place_of(KINDS, "truncate") },
-            Some(Op::Splice(_)) => const { place_of(KINDS, "splice") },
-            Some(Op::Copy(_)) => const { place_of(KINDS, "copy") },
-            Some(Op::Exchange(_)) => const { place_of(KINDS, "exchange") },
-            Some(Op::MakeSpecial(_)) => const { place_of(KINDS, "make_special") },
-            Some(Op::SetTimes(_)) => const { place_of(KINDS, "set_times") },
-            Some(Op::Hold(_)) => const { place_of(KINDS, "hold") },
-            Some(Op::MakeUnnamed(_)) => const { place_of(KINDS, "make_unnamed") },
-            Some(Op::Release(_)) => const { place_of(KINDS, "release") },
-            Some(Op::MakeHeld(_)) => const { place_of(KINDS, "make_held") },
-            Some(Op::WriteRanges(_)) => const { place_of(KINDS, "write_ranges") },
-            Some(Op::CopyRange(_)) => const { place_of(KINDS, "copy_range") },
-            Some(Op::SetLock(_)) => const { place_of(KINDS, "set_lock") },
-            Some(Op::Link(_)) => const { place_of(KINDS, "link") },
-            Some(Op::SetSettings(_)) => const { place_of(KINDS, "set_settings") },
-            Some(Op::ChangeAccess(_)) => const { place_of(KINDS, "change_access") },
-            Some(Op::SetXattr(_)) => const { place_of(KINDS, "set_xattr") },
-            Some(Op::SetAcl(_)) => const { place_of(KINDS, "set_acl") },
-            Some(Op::Convert(_) | Op::ConvertCold(_)) => const { place_of(KINDS, "convert") },
-            Some(Op::Merge(_)) => const { place_of(KINDS, "merge") },
-            Some(Op::CancelJob(_)) => const { place_of(KINDS, "cancel_job") },
-            Some(Op::ChangePin(_)) => const { place_of(KINDS, "change_pin") },
-            _ => const { place_of(KINDS, "other") },
-        },
+        Asked::Mutate(mutate) => kind_of_change(mutate),
         #[allow(
             unreachable_patterns,
             reason = "a kind that is new is counted as other"
         )]
+        _ => const { place_of(KINDS, "other") },
+    }
+}
+
+fn kind_of_change(mutate: &v1::Mutate) -> usize {
+    use v1::mutate::Op;
+    match &mutate.op {
+        Some(Op::MakeDirectory(_)) => const { place_of(KINDS, "make_directory") },
+        Some(Op::Commit(_)) => const { place_of(KINDS, "commit") },
+        Some(Op::MakeSymlink(_)) => const { place_of(KINDS, "make_symlink") },
+        Some(Op::Remove(_)) => const { place_of(KINDS, "remove") },
+        Some(Op::Rename(_)) => const { place_of(KINDS, "rename") },
+        Some(Op::SetAttr(_)) => const { place_of(KINDS, "set_attr") },
+        Some(Op::Append(_)) => const { place_of(KINDS, "append") },
+        Some(Op::Truncate(_)) => const { place_of(KINDS, "truncate") },
+        Some(Op::Splice(_)) => const { place_of(KINDS, "splice") },
+        Some(Op::Copy(_)) => const { place_of(KINDS, "copy") },
+        Some(Op::Exchange(_)) => const { place_of(KINDS, "exchange") },
+        Some(Op::MakeSpecial(_)) => const { place_of(KINDS, "make_special") },
+        Some(Op::SetTimes(_)) => const { place_of(KINDS, "set_times") },
+        Some(Op::Hold(_)) => const { place_of(KINDS, "hold") },
+        Some(Op::MakeUnnamed(_)) => const { place_of(KINDS, "make_unnamed") },
+        Some(Op::Release(_)) => const { place_of(KINDS, "release") },
+        Some(Op::MakeHeld(_)) => const { place_of(KINDS, "make_held") },
+        Some(Op::WriteRanges(_)) => const { place_of(KINDS, "write_ranges") },
+        Some(Op::CopyRange(_)) => const { place_of(KINDS, "copy_range") },
+        Some(Op::SetLock(_)) => const { place_of(KINDS, "set_lock") },
+        Some(Op::Link(_)) => const { place_of(KINDS, "link") },
+        Some(Op::SetSettings(_)) => const { place_of(KINDS, "set_settings") },
+        Some(Op::ChangeAccess(_)) => const { place_of(KINDS, "change_access") },
+        Some(Op::SetXattr(_)) => const { place_of(KINDS, "set_xattr") },
+        Some(Op::SetAcl(_)) => const { place_of(KINDS, "set_acl") },
+        Some(Op::Convert(_) | Op::ConvertCold(_)) => const { place_of(KINDS, "convert") },
+        Some(Op::Merge(_)) => const { place_of(KINDS, "merge") },
+        Some(Op::Undo(_)) => const { place_of(KINDS, "undo") },
+        Some(Op::RestoreEntry(_)) => const { place_of(KINDS, "restore_entry") },
+        Some(Op::CancelJob(_)) => const { place_of(KINDS, "cancel_job") },
+        Some(Op::ChangePin(_)) => const { place_of(KINDS, "change_pin") },
         _ => const { place_of(KINDS, "other") },
     }
 }

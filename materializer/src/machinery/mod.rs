@@ -19,6 +19,7 @@
 //! - `watching.rs`: tells a cache what has changed; `pushed.rs`: what both streams share
 //! - `locks.rs`: tests locks of files, and waits for their end
 //! - `history.rs`: the versions of a path, with the records that made them; `records.rs`: fetches records
+//! - `undo.rs`: reads the log and the past for undo and restore
 //! - `access.rs`: the table of users for the gate and for clients, new keys and tokens
 //! - `search.rs`: finds files by their extents; `affected.rs`: judges which of them lack copies or shards
 //! - `persist.rs`: makes the store durable; `store_watchdog.rs`: notices calls into the store that do not return; `sweep.rs`:
@@ -107,6 +108,7 @@ mod suspect;
 mod sweep;
 mod traced;
 mod trim_pin;
+mod undo;
 mod unreadable;
 mod views;
 mod watched;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use dfs_rpc::caller::Caller;
 use dfs_rpc::trace::{Span, Who};
+use dfs_wire::v1::mutate::Op as Change;
 use dfs_wire::v1::request::Op as Asked;
 use dfs_wire::v1::view::View as Wanted;
 use dfs_wire::{Code, Refusal, v1};
@@ -22,7 +23,7 @@ use super::requester::{Arrival, Requester, Waiter};
 use super::streams::{Body, Reply};
 use super::views::{CachedState, Seen};
 use crate::control::placing::Units;
-use crate::plan::CopySource;
+use crate::plan::{CopySource, Earlier};
 use crate::read::{self, Step};
 use crate::shard::Work;
 use crate::state;
@@ -298,7 +299,7 @@ fn serve_one(hub: &Arc<RoleHub>, seen: &Seen, read: Read) {
     }
     if matches!(
         read.asked,
-        Asked::Feed(_) | Asked::PathHistory(_) | Asked::TestLock(_)
+        Asked::Feed(_) | Asked::PathHistory(_) | Asked::TestLock(_) | Asked::UndoList(_)
     ) {
         hub.env.spawn("find", find(hub.clone(), seen.clone(), read));
         return;
@@ -332,6 +333,10 @@ async fn find(hub: Arc<RoleHub>, seen: Seen, read: Read) {
             (user, Asked::Feed(request)) => {
                 let page = super::feed::answer(&hub, seen.snapshot.clone(), user, request, wait);
                 page.await.map(Body::Feed)
+            }
+            (user, Asked::UndoList(request)) => {
+                let page = super::undo::page(&hub, seen.snapshot.clone(), user, request);
+                page.await.map(Body::UndoPage)
             }
             _ => followed(&hub, &seen, &read.asked).await,
         }
@@ -530,8 +535,8 @@ fn view_of(asked: &Asked) -> v1::View {
     view.unwrap_or_default()
 }
 
-/// Serves a copy from the past. The source is read here, and the loop only plans (FOLD-P5).
-pub(crate) async fn read_source(hub: Arc<RoleHub>, copy: v1::Copy, arrival: Arrival) {
+/// Serves a change that needs the past. That is read here, and the loop only plans (FOLD-P5).
+pub(crate) async fn read_source(hub: Arc<RoleHub>, arrival: Arrival) {
     let Arrival {
         work: Work::Mutate { request, slot, .. },
         caller,
@@ -541,7 +546,7 @@ pub(crate) async fn read_source(hub: Arc<RoleHub>, copy: v1::Copy, arrival: Arri
         return;
     };
     // FOLD-S3: an earlier attempt may have taken effect, so a refusal must also be recorded in the slot.
-    let source = source_of(&hub, copy, &caller, hub.time_at(waiter.deadline_us)).await;
+    let source = earlier_of(&hub, &request, &caller, hub.time_at(waiter.deadline_us)).await;
     let work = Work::Mutate {
         request,
         source: Some(source.map(Box::new)),
@@ -555,6 +560,34 @@ pub(crate) async fn read_source(hub: Arc<RoleHub>, copy: v1::Copy, arrival: Arri
     let _ = hub.arrivals.send(vec![arrival]).await; // the loop ended, and the reply reports it
 }
 
+async fn earlier_of(
+    hub: &Arc<RoleHub>,
+    request: &v1::Mutate,
+    caller: &Caller,
+    deadline: Instant,
+) -> Result<Earlier, Refusal> {
+    let read = async {
+        match request.op.clone() {
+            Some(Change::Undo(op)) => super::undo::steps(hub, op, caller).await,
+            Some(Change::RestoreEntry(op)) => {
+                super::undo::restored(hub, op, caller, deadline).await
+            }
+            Some(Change::Copy(copy)) => {
+                let source = source_of(hub, copy, caller, deadline).await?;
+                Ok(Earlier::Copy(Box::new(source)))
+            }
+            _ => Err(Refusal::new(
+                Code::Invalid,
+                "a mutation",
+                "it needs no past",
+            )),
+        }
+    };
+    let wait = deadline.saturating_duration_since(hub.env.now());
+    let read = hub.env.timeout(wait, Box::pin(read)).await;
+    read.unwrap_or_else(|_| Err(too_late()))
+}
+
 async fn source_of(
     hub: &Arc<RoleHub>,
     copy: v1::Copy,
@@ -562,27 +595,25 @@ async fn source_of(
     deadline: Instant,
 ) -> Result<CopySource, Refusal> {
     let view = copy.from_view.unwrap_or_default();
-    let wait = deadline.saturating_duration_since(hub.env.now());
-    let seen = hub.env.timeout(wait, hub.seen(&view, deadline)).await;
-    let seen = seen.unwrap_or_else(|_| Err(too_late()))?;
+    let seen = hub.seen(&view, deadline).await?;
     let from = copy.from.unwrap_or_default();
     if caller.restricted().is_some() {
-        let check = Box::pin(permitted::check_source(hub, &seen, caller, &from));
-        let wait = deadline.saturating_duration_since(hub.env.now());
-        let checked = hub.env.timeout(wait, check).await;
-        checked.unwrap_or_else(|_| Err(too_late()))?;
+        Box::pin(permitted::check_source(hub, &seen, caller, &from)).await?;
     }
     let read = hub.on_store(move || CopySource::read(seen.at()?, &from));
     read.await?
 }
 
-/// Returns the copy if its source is not the current state.
-pub(crate) fn copies_past(request: &v1::Mutate) -> Option<v1::Copy> {
-    let Some(v1::mutate::Op::Copy(copy)) = &request.op else {
-        return None;
-    };
-    let view = copy.from_view.as_ref()?.view.as_ref()?;
-    (!matches!(view, Wanted::Linearizable(_))).then(|| copy.clone())
+/// Returns whether a change reads another state than the current one.
+pub(crate) fn needs_past(request: &v1::Mutate) -> bool {
+    match &request.op {
+        Some(Change::Undo(_) | Change::RestoreEntry(_)) => true,
+        Some(Change::Copy(copy)) => {
+            let view = copy.from_view.and_then(|view| view.view);
+            !matches!(view, None | Some(Wanted::Linearizable(_)))
+        }
+        _ => false,
+    }
 }
 
 pub(super) fn too_late() -> Refusal {

@@ -382,12 +382,13 @@ async fn take_in(
             }
             Some(Asked::Mutate(mutate) | Asked::Plan(mutate)) => {
                 let caller = caller.of_request(&request);
-                match arrival_of(hub, caller, &request, mutate, reply, deadline) {
-                    (arrival, None) => arrivals.push(arrival),
-                    (arrival, Some(copy)) => {
-                        hub.env
-                            .spawn("copy", reads::read_source(hub.clone(), copy, arrival));
-                    }
+                let needs_past = reads::needs_past(&mutate);
+                let arrival = arrival_of(hub, caller, &request, mutate, reply, deadline);
+                if needs_past {
+                    let task = reads::read_source(hub.clone(), arrival);
+                    hub.env.spawn("past", task);
+                } else {
+                    arrivals.push(arrival);
                 }
             }
             Some(Asked::Access(asked)) => {
@@ -431,19 +432,17 @@ fn arrival_of(
     mutate: Box<v1::Mutate>,
     reply: Reply,
     deadline: Instant,
-) -> (Arrival, Option<v1::Copy>) {
-    let copy = reads::copies_past(&mutate);
+) -> Arrival {
     let work = Work::Mutate {
         request: mutate,
         source: None,
         slot: request.slot,
     };
-    let arrival = Arrival {
+    Arrival {
         work,
         caller,
         waiter: reads::waiter(hub, reply, deadline),
-    };
-    (arrival, copy)
+    }
 }
 
 fn work_of(asked: Asked) -> Result<Work, Asked> {

@@ -206,6 +206,7 @@ fn bytes_of(answer: &v1::Answer) -> usize {
         }
         Some(Body::Found(found)) => found.encoded_len(),
         Some(Body::Feed(page)) => page.encoded_len(),
+        Some(Body::UndoPage(page)) => page.encoded_len(),
         Some(Body::PathHistory(page)) => page.encoded_len(),
         Some(Body::Pins(page)) => page.encoded_len(),
         Some(Body::Access(table)) => table.encoded_len(),

@@ -134,6 +134,9 @@ impl<'a> Check<'a> {
             // Its plan checks the role, because users may change their own keys.
             Op::ChangeAccess(_) => Ok(Permitted::default()),
             Op::ChangePin(op) => self.pin(op),
+            // Their plans check each entry (FOLD-U7).
+            Op::Undo(_) => Ok(Permitted::default()),
+            Op::RestoreEntry(op) => self.name("restore", &Some(op.target())).map(Permitted::at),
             Op::CancelJob(_) => Ok(operate("cancel a job").map(|()| Permitted::default())?),
             Op::SetSettings(_) => Ok(operate("change settings").map(|()| Permitted::default())?),
         }
@@ -406,6 +409,7 @@ impl<'a> Check<'a> {
                 op,
                 if_lsn,
                 mode_not_chosen: false,
+                operation: None,
             }),
             ..Permitted::at(target)
         }

@@ -10,6 +10,7 @@
 //! - `reads`: stats and listings, now and in the past
 //! - `history`: the versions and earlier names of a path that a user may see
 //! - `pins`: the pins that a user may see
+//! - `undo`: the changes that a user may undo, and the entries that a user may restore
 //! - `requests`: the role that each request needs
 //! - `explain`: answers `dfsctl policy can`
 mod bits;
@@ -22,6 +23,7 @@ mod reads;
 mod requests;
 mod subtree;
 mod target;
+mod undo;
 mod watches;
 mod way;
 mod who;

@@ -10,7 +10,7 @@ pub(crate) fn check_role(caller: &Caller, asked: &Asked) -> Result<(), Refusal> 
         // Permissions of files decide.
         Asked::Feed(_) => return Ok(()),
         Asked::Stat(_) | Asked::List(_) | Asked::Mutate(_) | Asked::Plan(_) => return Ok(()),
-        Asked::PathHistory(_) => return Ok(()),
+        Asked::PathHistory(_) | Asked::UndoList(_) => return Ok(()),
         Asked::TestLock(_) => return Ok(()),
         // The answer has only what the user may see (FOLD-K7).
         Asked::Pins(_) => return Ok(()),

@@ -16,12 +16,15 @@ use std::fmt::Display;
 pub(crate) struct RecordDraft {
     pub(crate) mutations: Vec<Kind>,
     pub(crate) done: v1::Done,
+    pub(crate) operation: Option<v1::OperationId>,
     /// The guards in addition to the planner's own term (FOLD-G1): sessions, groups with their generation, and LSNs
     /// that were read.
     pub(crate) sessions: BTreeSet<u64>,
     pub(crate) groups: BTreeSet<(u64, u32)>,
     pub(crate) readable_lsn: Option<u64>,
     pub(crate) kept_from_lsn: Option<u64>,
+    /// The same for a plan that brings back several versions.
+    pub(crate) readable_lsns: BTreeSet<u64>,
     /// The buckets of the block map that contain extents which the plan refers to or releases.
     pub(crate) buckets: BTreeSet<Tag>,
 }
@@ -38,6 +41,7 @@ impl RecordDraft {
             inode,
             mtime_ns,
             children,
+            rewind: None,
         };
         self.push(Kind::ParentTouched(touched));
     }
@@ -59,7 +63,8 @@ impl RecordDraft {
                 generation: *generation,
             })
         });
-        let readable = self.readable_lsn.map(Guard::ReadableLsn);
+        let readable = self.readable_lsn.iter().chain(&self.readable_lsns);
+        let readable = readable.copied().map(Guard::ReadableLsn);
         let kept = self.kept_from_lsn.map(Guard::KeptFromLsn);
         sessions.chain(groups).chain(readable).chain(kept).collect()
     }
@@ -87,7 +92,8 @@ impl RecordDraft {
         let slot = context
             .slot
             .map(|slot| done_in(slot, Outcome::Done(self.done)));
-        let record = record_of(context, self.mutations, slot);
+        let mut record = record_of(context, self.mutations, slot);
+        record.operation = self.operation;
         let planned = Planned {
             done: self.done,
             foreign: !foreign.is_empty(),
@@ -184,6 +190,7 @@ pub(crate) fn record(kinds: Vec<Kind>, actor: &str, slot: Option<v1::SlotDone>) 
         actor: actor.to_owned(),
         slot,
         verified: None,
+        operation: None,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Plans turn a request into mutations or a refusal, based on the folded state and the plans in flight (FOLD P, S).
 mod acl;
 mod draft;
+mod earlier;
 mod ids;
 mod ops;
 mod overlay;
@@ -28,6 +29,8 @@ mod ranges_tests;
 mod settings_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod undo_tests;
 
 pub mod control;
 mod leftover;
@@ -39,6 +42,7 @@ pub(crate) mod reap;
 mod retention;
 
 pub(crate) use draft::refused;
+pub(crate) use earlier::Earlier;
 pub use ids::Ids;
 pub use leftover::{do_leftover, leftover};
 pub(crate) use newcomer::opening;
@@ -160,6 +164,7 @@ pub fn mutate(
         ids,
         permitted,
         mode_not_chosen: request.mode_not_chosen,
+        operation_id: request.operation,
     };
     let instead = permitted.and_then(|permitted| permitted.instead.as_ref());
     ops::plan(&mut plan, instead.unwrap_or(request), source)

@@ -46,7 +46,7 @@ fn create_with(pin: &str, at: &str, lsn: u64, options: v1::PinOptions) -> Op {
     pin_op(pin, Change::Create(create))
 }
 
-fn create(pin: &str, lsn: u64) -> Op {
+pub(super) fn create(pin: &str, lsn: u64) -> Op {
     create_with(pin, "", lsn, v1::PinOptions::default())
 }
 

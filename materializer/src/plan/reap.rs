@@ -1,12 +1,14 @@
 //! Plans the records that remove garbage from the state (FOLD-B3, FOLD-B5).
 use super::draft::{RecordDraft, buckets, planned, record, term_guard};
-use super::{Context, Overlay, PlanId, Planned, Unplanned};
-use crate::state::Garbage;
-use crate::state::detached::{Below, Directory};
-use crate::state::keys;
+use super::{Context, Overlay, PlanId, Planned, Planning, Unplanned};
+use crate::state::detached::{Below, Directory, is_due};
+use crate::state::keys::{self, letter};
+use crate::state::values::PlaceValue;
+use crate::state::walk::Names;
+use crate::state::{self, Garbage, ROOT_INODE, rows};
 use crate::view::Keyspace;
 use dfs_wire::v1::mutation::Kind;
-use dfs_wire::{Refusal, Tag, v1};
+use dfs_wire::{Code, Refusal, Tag, v1};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of extents in one record. This limits its fold step, which reads and removes some rows for each
@@ -38,6 +40,33 @@ pub(crate) fn of_extents(garbage: &[Garbage]) -> Vec<Reaping> {
         Reaping::Extents(runs.collect())
     });
     records.collect()
+}
+
+/// FOLD-U6: refuses if an undo has connected the directory again since its entries were found.
+pub(crate) fn check_due(planning: Planning<'_>, reaping: &Reaping) -> Result<(), Unplanned> {
+    let (tree, directories): (u64, Vec<u64>) = match reaping {
+        Reaping::Extents(_) => return Ok(()),
+        Reaping::Entries(tree, entries) => (*tree, entries.iter().map(|it| it.parent).collect()),
+        Reaping::Directory(directory) => (directory.tree, vec![directory.inode]),
+    };
+    let is_back = || Refusal::new(Code::Conflict, "garbage", "its directory has come back");
+    let (retention_lsn, mut checked) = (state::retention_lsn(planning.folded)?, BTreeSet::new());
+    for mut inode in directories {
+        while checked.insert(inode) {
+            let place = planning.place(tree, inode)?.filter(|_| inode != ROOT_INODE);
+            let place = place.ok_or_else(is_back)?;
+            if !place.detached {
+                inode = place.parent;
+                continue;
+            }
+            let key = keys::control(letter::PLACE, &[tree, inode]);
+            let folded = rows::current::<PlaceValue>(planning.folded, Keyspace::Control, &key)?;
+            if !folded.is_some_and(|folded| is_due(&folded, retention_lsn)) {
+                return Err(is_back().into());
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Plans the record. `with_snapshots` means that the sequencer knows the newest snapshot of the shard, so the

@@ -61,10 +61,11 @@ impl Planning<'_> {
         let (from, to) = keys::names_from(tree, inode, &[]);
         let seen = self.overlay.over(self.folded);
         let first = seen.scan(Keyspace::Head, &from, &to).next().transpose()?;
-        if first.is_none() {
-            // Entries that a locked frame adds here may still become void.
-            self.unlocked(self.overlay.lock_within(from, to))?;
-        }
+        // A locked frame that adds or removes entries here may still become void.
+        self.unlocked(match &first {
+            Some((key, _)) => self.overlay.lock(Keyspace::Head, key),
+            None => self.overlay.lock_within(from, to),
+        })?;
         Ok(first.is_none())
     }
 

@@ -2,8 +2,8 @@
 //!
 //! - `changes.rs`: says which events a record has
 //! - `route.rs`: finds their paths
-mod changes;
-mod route;
+pub(super) mod changes;
+pub(super) mod route;
 
 #[cfg(test)]
 mod tests;
@@ -169,6 +169,7 @@ impl FeedQuery {
                 (event.index, event.log_time_us) = (index, logged.log_time_us);
                 event.user.clone_from(&record.actor);
                 event.is_verified = record.verified.is_some();
+                event.operation = record.operation;
                 bytes += event.encoded_len();
                 events.push(event);
             }
@@ -226,7 +227,7 @@ impl FeedQuery {
         let Some(entry) = at.entry(0, spot.parent, spot.name)?.map(|row| row.value) else {
             return Ok(Some(event));
         };
-        let is_write = change.action == FeedAction::Write;
+        let is_write = change.action == FeedAction::Write && !change.is_undo;
         if entry.is_unnamed || (is_write && only_moved_to_extents(at, spot, &entry)?) {
             return Ok(None);
         }
@@ -263,7 +264,7 @@ impl FeedQuery {
     fn selects(&self, change: &Change<'_>, sides: &Sides) -> bool {
         let is_directory = change.kind == Some(v1::Kind::Directory as i32);
         let moves_tree = match change.action {
-            FeedAction::Exchange => true,
+            FeedAction::Exchange | FeedAction::Restore => true,
             FeedAction::Rename | FeedAction::Remove => is_directory,
             _ => false,
         };
@@ -277,7 +278,8 @@ impl FeedQuery {
 
 /// Returns whether a write has only moved the bytes of a small file to extents, as clients do before it grows.
 ///
-/// A write is the only event of its record. So the cursor is before this record, and the LSN before it can be read.
+/// A write that is no undo is the only event of its record. So the cursor is before this record, and the LSN before it
+/// can be read.
 fn only_moved_to_extents(at: At<'_>, spot: Spot<'_>, entry: &EntryValue) -> Result<bool, Refusal> {
     let Some(new) = entry.content.as_ref().filter(|_| is_in_extents(entry)) else {
         return Ok(false);

@@ -236,6 +236,7 @@ impl History {
             size: changed.after.is_some().then_some(size),
             actor: record.map(|record| record.actor.clone()),
             is_not_followed,
+            operation: record.and_then(|record| record.operation),
         });
         Ok(())
     }

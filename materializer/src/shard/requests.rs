@@ -4,7 +4,7 @@ use crate::control::Duty;
 use crate::plan::moves::Move;
 use crate::plan::pins::PinDuty;
 use crate::plan::reap::Reaping;
-use crate::plan::{CopySource, Merged, PlanId};
+use crate::plan::{Earlier, Merged, PlanId};
 use crate::view::Snapshot;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::trace::TraceContext;
@@ -24,8 +24,8 @@ pub(crate) struct OpId(pub(crate) u64);
 pub(crate) enum Work {
     Mutate {
         request: Box<v1::Mutate>,
-        /// For a copy from the past: the source that was read, or why it could not be read.
-        source: Option<Result<Box<CopySource>, Refusal>>,
+        /// For a change that needs the past: what was read there, or why it could not be read.
+        source: Option<Result<Box<Earlier>, Refusal>>,
         /// If there is no slot, the change is only planned.
         slot: Option<v1::SlotUse>,
     },

@@ -1,6 +1,6 @@
 //! Finds the entries below directories that were removed with everything in them (FOLD-B5).
 use super::keys::{self, letter};
-use super::rows;
+use super::rows::{self, Row};
 use super::values::{EntryValue, PlaceValue};
 use crate::view::{Keyspace, Read, ViewError};
 use bytes::Bytes;
@@ -13,6 +13,12 @@ pub(crate) struct Directory {
     pub(crate) inode: u64,
 }
 
+/// Returns whether the entries of a removed directory may be collected. That stays true, so none is collected before.
+/// Pins keep the versions of the entries, so they need not delay this. Their budgets then count the extents.
+pub(crate) fn is_due(place: &Row<PlaceValue>, retention_lsn: u64) -> bool {
+    place.value.detached && (place.lsn <= retention_lsn || place.value.is_forgotten)
+}
+
 /// Reads this many rows of the skeleton. Returns the removed directories whose entries are due (FOLD-B5), and the key
 /// to continue from (`None` at the end).
 pub(crate) fn detached(
@@ -20,7 +26,6 @@ pub(crate) fn detached(
     from: &[u8],
     rows: usize,
 ) -> Result<(Vec<Directory>, Option<Vec<u8>>), ViewError> {
-    // Pins keep the versions of the entries, so they need not delay this. Their budgets then count the extents.
     let due_lsn = super::retention_lsn(read)?;
     let (first, end) = keys::all(letter::PLACE);
     let from: &[u8] = if from.is_empty() { &first } else { from };
@@ -28,7 +33,7 @@ pub(crate) fn detached(
     for row in read.scan(Keyspace::Control, from, &end).take(rows) {
         let (key, row) = row?;
         let place = rows::decode::<PlaceValue>(&row)?;
-        if place.value.detached && (place.lsn <= due_lsn || place.value.is_forgotten) {
+        if is_due(&place, due_lsn) {
             let numbers = key.get(1..).unwrap_or_default().as_chunks::<8>().0;
             if let [tree, inode] = numbers {
                 let (tree, inode) = (u64::from_be_bytes(*tree), u64::from_be_bytes(*inode));

@@ -15,6 +15,7 @@ enum Rows {
     Versions,
     Times,
     Voids,
+    Undone,
 }
 
 /// The keys in [`from`, `end`) are still to be searched.
@@ -47,6 +48,7 @@ impl Sweep {
         };
         let (places, places_end) = keys::all(letter::PLACE_HISTORY);
         let left = vec![
+            below(Rows::Undone, letter::UNDONE, kept.floor),
             below(Rows::Voids, letter::VOID, kept.floor),
             below(Rows::Times, letter::TIME_OF, kept.floor + 1),
             stretch(Rows::Versions, Keyspace::Control, places, places_end),
@@ -78,6 +80,7 @@ impl Sweep {
                     self.kept.needs_version(rows::split(&row)?.lsn..until)
                 }
                 Rows::Times => self.needs_time(key, found.get(n + 1).map(|next| &next.0)),
+                Rows::Undone => false,
                 Rows::Voids => keys::last_number(key) + read::void_records(row) > self.kept.floor,
             };
             if is_needed {

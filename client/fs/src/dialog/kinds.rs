@@ -11,6 +11,7 @@ pub(crate) fn kind_of(op: &Op) -> &'static str {
         Op::TestLock(_) => "test_lock",
         Op::Feed(_) => "feed",
         Op::PathHistory(_) => "path_history",
+        Op::UndoList(_) => "undo_list",
         Op::Can(_) => "can",
         Op::Pins(_) => "pins",
         Op::Resolve(_) => "resolve",
@@ -59,6 +60,8 @@ fn mutation_of(op: &mutate::Op) -> &'static str {
         Op::SetAcl(_) => "set_acl",
         Op::Convert(_) | Op::ConvertCold(_) => "convert",
         Op::Merge(_) => "merge",
+        Op::Undo(_) => "undo",
+        Op::RestoreEntry(_) => "restore_entry",
         Op::CancelJob(_) => "cancel_job",
         Op::Splice(_) => "splice",
     }

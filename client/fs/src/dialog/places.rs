@@ -135,6 +135,11 @@ impl Places {
 }
 
 impl Dialog {
+    /// Returns the newest LSN that this client has heard of.
+    pub(crate) fn last_lsn(&self) -> u64 {
+        self.places.state.lock().last_lsn.max(self.newest.lsn())
+    }
+
     /// Like [`Places::for_unopened_session`], with the newest LSN that this client has seen.
     pub(crate) fn for_unopened_session(&self) -> Option<(String, u64)> {
         self.places.for_unopened_session(self.newest.lsn())

@@ -290,6 +290,8 @@ impl Mutation {
             log_time_us: answer.log_time_us,
             inode: done.inode,
             entries: done.entries,
+            has_operation: done.has_operation,
+            undo_outcome: done.undo_outcome(),
         })
     }
 }

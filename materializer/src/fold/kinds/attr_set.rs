@@ -17,7 +17,9 @@ pub(crate) fn apply(stage: &mut Stage<'_>, set: &v1::AttrSet) -> Result<(), View
     attr.uid = set.uid.unwrap_or(attr.uid);
     attr.gid = set.gid.unwrap_or(attr.gid);
     attr.mtime_ns = set.mtime_ns.unwrap_or(attr.mtime_ns);
-    entry.atime_ns = set.atime_ns.or(entry.atime_ns);
+    entry.atime_ns = set
+        .atime_ns
+        .or(entry.atime_ns.filter(|_| !set.clears_atime));
     stage.put_row(Versioned::Namespace, &key, Some(&entry))?;
     match set.mtime_ns {
         Some(mtime_ns) if entry.kind() == v1::Kind::Directory => {

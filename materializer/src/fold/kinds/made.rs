@@ -3,6 +3,7 @@ use super::directories_counted::{self, Subdirectory};
 use super::{file_content, inode};
 use crate::fold::Stage;
 use crate::state::keys::{self, letter};
+use crate::state::linked;
 use crate::state::rows::Versioned;
 use crate::state::values::{DirectoryValue, EntryValue, PlaceValue};
 use crate::view::ViewError;
@@ -33,6 +34,12 @@ pub(crate) fn apply(stage: &mut Stage<'_>, made: &v1::Made) -> Result<(), ViewEr
     if let Some(content) = &made.content {
         file_content::set(stage, made.tree, &mut entry, content)?;
     }
+    if made.has_own_row {
+        entry.links = 1;
+        let own = keys::own(made.tree, made.inode);
+        stage.put_row(Versioned::Namespace, &own, Some(&entry))?;
+        entry = linked::name(&entry);
+    }
     stage.put_row(Versioned::Namespace, &key, Some(&entry))?;
     if made.kind() == v1::Kind::Directory {
         make_directory(stage, made)?;
@@ -48,11 +55,11 @@ fn make_directory(stage: &mut Stage<'_>, made: &v1::Made) -> Result<(), ViewErro
         is_counted: !stage.is_overlay() && directories_counted::is_right_at_once(stage)?,
         ..DirectoryValue::default()
     };
-    stage.put_row(
-        Versioned::Namespace,
-        &keys::own(made.tree, made.inode),
-        Some(&own),
-    )?;
+    // FOLD-U6: a detached directory still has its own row, with the numbers of its entries.
+    if !made.with_entries {
+        let key = keys::own(made.tree, made.inode);
+        stage.put_row(Versioned::Namespace, &key, Some(&own))?;
+    }
     let place = PlaceValue {
         parent: made.parent,
         name: made.name.clone(),

@@ -39,6 +39,7 @@ mod slot_done;
 mod snapshot_taken;
 mod spliced;
 mod term_started;
+mod undone;
 mod xattr_set;
 
 pub(crate) use history_off::Releasing;
@@ -117,6 +118,7 @@ fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError>
         Kind::XattrSet(m) => xattr_set::apply(stage, m),
         Kind::AclSet(m) => acl_set::apply(stage, m),
         Kind::ParentTouched(m) => parent_touched::apply(stage, m),
+        Kind::Undone(m) => undone::apply(stage, m),
     }
 }
 
@@ -169,6 +171,7 @@ pub(crate) fn is_control(kind: &Kind) -> bool {
         | Kind::AttrSet(_)
         | Kind::XattrSet(_)
         | Kind::AclSet(_)
+        | Kind::Undone(_)
         | Kind::ParentTouched(_) => false,
     }
 }

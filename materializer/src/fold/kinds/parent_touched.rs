@@ -15,8 +15,12 @@ pub(crate) fn apply(stage: &mut Stage<'_>, touched: &v1::ParentTouched) -> Resul
     let Some(row) = stage.row::<DirectoryValue>(Versioned::Namespace, &key)? else {
         return Ok(());
     };
+    let mtime_ns = match (touched.rewind, row.value.mtime_ns) {
+        (Some(rewind), now_ns) if [rewind.from_ns, rewind.to_ns].contains(&now_ns) => rewind.to_ns,
+        (_, now_ns) => now_ns.max(touched.mtime_ns),
+    };
     let own = DirectoryValue {
-        mtime_ns: row.value.mtime_ns.max(touched.mtime_ns),
+        mtime_ns,
         children: row
             .value
             .children

@@ -48,6 +48,7 @@ fn refusals_are_reads_and_come_back_on_an_idle_log() {
             op: Some(mkdir("d")),
             if_lsn: None,
             mode_not_chosen: false,
+            operation: None,
         })));
         assert_eq!(code(&client.ask(unslotted).await), Some(Code::Invalid));
     });
@@ -69,6 +70,7 @@ fn what_is_only_planned_is_answered_and_never_appended() {
                 op: Some(op),
                 if_lsn: None,
                 mode_not_chosen: false,
+                operation: None,
             };
             v1::Request {
                 slot, // the slot does not count
@@ -112,6 +114,7 @@ fn a_plan_without_room_is_refused_whatever_is_in_flight() {
             op: Some(mkdir("b")),
             if_lsn: None,
             mode_not_chosen: false,
+            operation: None,
         }));
         assert_eq!(code(&client.ask(request(plan)).await), Some(Code::NoSpace));
     });

@@ -26,6 +26,7 @@ mod shelf;
 mod snapshots;
 mod stocks;
 mod storm;
+mod undo;
 mod unreadable;
 mod voids;
 
@@ -360,6 +361,7 @@ impl Client {
                 op: Some(op),
                 if_lsn: None,
                 mode_not_chosen: false,
+                operation: None,
             })))
         }
     }

@@ -58,6 +58,7 @@ pub(crate) fn replace_extents(
         ids,
         permitted: None,
         mode_not_chosen: false,
+        operation_id: None,
     };
     let range = run.offset..run.offset + run.bytes();
     let mut present = match range.end <= splice::size_of(&entry) {

@@ -29,6 +29,7 @@ mod set_times;
 mod set_xattr;
 mod splice;
 mod truncate;
+pub(super) mod undo;
 mod write_ranges;
 
 use self::content::Given;
@@ -40,6 +41,7 @@ use crate::state::POSIX;
 use crate::state::rows::Row;
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Located, Operation};
+use dfs_wire::format::UNDO;
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
@@ -59,6 +61,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) permitted: Option<&'a Permitted>,
     /// The mode of new entries is only a default, so it does not limit what they inherit.
     pub(crate) mode_not_chosen: bool,
+    /// The command that the request belongs to (FOLD-U1).
+    pub(crate) operation_id: Option<v1::OperationId>,
 }
 
 pub(crate) fn plan(
@@ -103,6 +107,10 @@ pub(crate) fn plan(
         Some(Op::ConvertCold(op)) => convert::plan_cold(plan, op),
         Some(Op::Merge(op)) => merge::plan(plan, op),
         Some(Op::CancelJob(op)) => cancel_job::plan(plan, *op),
+        Some(Op::Undo(_) | Op::RestoreEntry(_)) => {
+            let why = "the earlier state that it needs was not read";
+            Err(Refusal::new(Code::Invalid, "a mutation", why).into())
+        }
         None => {
             let why = "this build does not know the operation";
             Err(Refusal::new(Code::Invalid, "a mutation", why).into())
@@ -144,6 +152,9 @@ impl Plan<'_> {
         draft
             .mutations
             .extend(opening(self.planning, self.context)?);
+        if self.operation_id.is_some() && self.planning.format()? >= UNDO {
+            (draft.operation, draft.done.has_operation) = (self.operation_id, true);
+        }
         Ok(draft.finish(what, self.context)?)
     }
 
@@ -220,6 +231,8 @@ impl Plan<'_> {
             content: entry.content,
             link_target: entry.link_target,
             special: entry.special,
+            has_own_row: false,
+            with_entries: false,
         }));
         if let Some(acls) = inherited {
             acls.push(draft, at, inode);
@@ -287,6 +300,7 @@ impl Plan<'_> {
             gid: mode_uid_gid.map(|(_, _, gid)| gid),
             mtime_ns: Some(mtime_ns),
             atime_ns: None,
+            clears_atime: false,
         }));
     }
 

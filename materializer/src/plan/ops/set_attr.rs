@@ -29,6 +29,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::SetAttr) -> Result<Planned, Unp
         gid: op.gid,
         mtime_ns: op.mtime_ns,
         atime_ns: None,
+        clears_atime: false,
     }));
     plan.finish(operation, draft)
 }

@@ -5,22 +5,24 @@ use dfs_wire::v1::{self, FeedAction};
 
 /// A name in a directory. The root has the parent 0. A file that is named by its inode is its own parent.
 #[derive(Clone, Copy)]
-pub(super) struct Spot<'a> {
-    pub(super) parent: u64,
-    pub(super) name: &'a Bytes,
+pub(crate) struct Spot<'a> {
+    pub(crate) parent: u64,
+    pub(crate) name: &'a Bytes,
 }
 
 /// An event whose paths are not resolved yet.
-pub(super) struct Change<'a> {
-    pub(super) action: FeedAction,
-    pub(super) before: Option<Spot<'a>>,
-    pub(super) after: Option<Spot<'a>>,
-    pub(super) inode: u64,
+pub(crate) struct Change<'a> {
+    pub(crate) action: FeedAction,
+    pub(crate) before: Option<Spot<'a>>,
+    pub(crate) after: Option<Spot<'a>>,
+    pub(crate) inode: u64,
     /// The kind of the entry. Only mutations of names have it.
-    pub(super) kind: Option<i32>,
+    pub(crate) kind: Option<i32>,
+    /// Its record undoes other changes.
+    pub(crate) is_undo: bool,
 }
 
-pub(super) fn of(record: &v1::Record) -> Vec<Change<'_>> {
+pub(crate) fn of(record: &v1::Record) -> Vec<Change<'_>> {
     let mut changes: Vec<Change<'_>> = Vec::new();
     // The cluster's own work, such as merging extents and reaping, has neither a slot nor a name.
     if record.slot.is_none() && record.actor.is_empty() {
@@ -36,6 +38,9 @@ pub(super) fn of(record: &v1::Record) -> Vec<Change<'_>> {
                 Some(n) if changes[n].action == FeedAction::Attributes => changes[n] = change,
                 Some(_) => {}
             }
+        } else if let Kind::Undone(_) = kind {
+            // It follows the mutations that it describes.
+            changes.iter_mut().for_each(|it| it.is_undo = true);
         }
     }
     changes
@@ -50,7 +55,10 @@ fn of_name(kind: &Kind) -> Option<Change<'_>> {
     let (action, before, after, inode, kind) = match kind {
         Kind::Made(m) => {
             let at = spot(m.parent, &m.name);
-            (FeedAction::Create, None, at, m.inode, m.kind)
+            match m.with_entries {
+                true => (FeedAction::Restore, None, at, m.inode, m.kind),
+                false => (FeedAction::Create, None, at, m.inode, m.kind),
+            }
         }
         Kind::Removed(m) => {
             let at = spot(m.parent, &m.name);
@@ -79,6 +87,7 @@ fn of_name(kind: &Kind) -> Option<Change<'_>> {
         after,
         inode,
         kind: Some(kind),
+        is_undo: false,
     })
 }
 
@@ -98,5 +107,6 @@ fn of_entry(kind: &Kind) -> Option<Change<'_>> {
         after: at,
         inode,
         kind: None,
+        is_undo: false,
     })
 }

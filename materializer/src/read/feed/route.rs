@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 /// The places of directories that one page has read. Most events are in few directories, which seldom move.
 #[derive(Default)]
-pub(super) struct Places(BTreeMap<u64, Option<Row<PlaceValue>>>);
+pub(crate) struct Places(BTreeMap<u64, Option<Row<PlaceValue>>>);
 
 impl Places {
     fn of(&mut self, at: At<'_>, inode: u64) -> Result<Option<PlaceValue>, Refusal> {
@@ -32,16 +32,16 @@ impl Places {
 
 /// The way from the root to an entry. It is empty for the root itself.
 #[derive(Default)]
-pub(super) struct Route {
-    pub(super) names: Vec<Bytes>,
+pub(crate) struct Route {
+    pub(crate) names: Vec<Bytes>,
     /// The inode of the directory that has each name.
-    pub(super) directories: Vec<u64>,
+    pub(crate) directories: Vec<u64>,
 }
 
 impl Route {
     /// Returns `None` if there is no path. No record moves a directory that it also changes a name in, so the state
     /// after the record gives the old paths too.
-    pub(super) fn to(
+    pub(crate) fn to(
         at: At<'_>,
         spot: Option<Spot<'_>>,
         places: &mut Places,
@@ -70,7 +70,7 @@ impl Route {
     }
 
     /// Returns the path with a leading slash.
-    pub(super) fn path(&self) -> Bytes {
+    pub(crate) fn path(&self) -> Bytes {
         let bytes = self.names.iter().map(|name| name.len() + 1).sum();
         let mut path = Vec::with_capacity(bytes);
         for name in &self.names {
@@ -85,17 +85,17 @@ impl Route {
 }
 
 /// The paths of an entry before and after a change.
-pub(super) struct Sides {
-    pub(super) before: Option<Route>,
-    pub(super) after: Option<Route>,
+pub(crate) struct Sides {
+    pub(crate) before: Option<Route>,
+    pub(crate) after: Option<Route>,
 }
 
 impl Sides {
-    pub(super) fn routes(&self) -> impl Iterator<Item = &Route> {
+    pub(crate) fn routes(&self) -> impl Iterator<Item = &Route> {
         self.before.iter().chain(&self.after)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.before.is_none() && self.after.is_none()
     }
 }

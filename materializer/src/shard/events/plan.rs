@@ -91,7 +91,10 @@ impl<A> Shard<A> {
         let is_asked_only = slot.is_none();
         let is_privileged = makes_room(request);
         let mut ids = primary.ids.clone();
-        let planned = plan::mutate(planning, request, source, &context, &mut ids);
+        let planned = match source {
+            Some(earlier) => earlier.plan(planning, request, &context, &mut ids),
+            None => plan::mutate(planning, request, None, &context, &mut ids),
+        };
         if !is_asked_only {
             primary.ids = ids;
         }
@@ -208,6 +211,7 @@ mod tests {
                     op,
                     if_lsn,
                     mode_not_chosen: false,
+                    operation: None,
                 },
             )
         };

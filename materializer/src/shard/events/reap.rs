@@ -1,6 +1,6 @@
 //! Removes garbage from the state (FOLD-B3, FOLD-B5). `machinery/reaping.rs` finds it in a task outside the loop.
 use crate::failure::Failure;
-use crate::plan::{Unplanned, reap};
+use crate::plan::{Planning, Unplanned, reap};
 use crate::shard::Shard;
 use crate::shard::requests::{OpId, Work};
 use crate::state::{self, REAPED};
@@ -19,10 +19,16 @@ impl<A> Shard<A> {
         let snapshots = state::snapshots(&self.folded, self.own.shard)?;
         let newest = snapshots.last();
         let with_snapshots = newest.is_some_and(|newest| self.snapshots.is_registered(newest.lsn));
+        let folded = self.folded.clone();
         let planned = self.planned(id, |op, primary, context| match &op.work {
             Work::Reap(reaping) => {
                 let overlay = &primary.overlay;
-                Some(reap::reap(reaping, with_snapshots, overlay, context))
+                let planning = Planning {
+                    overlay,
+                    folded: &folded,
+                };
+                let checked = reap::check_due(planning, reaping);
+                Some(checked.and_then(|()| reap::reap(reaping, with_snapshots, overlay, context)))
             }
             _ => None,
         });

@@ -370,6 +370,7 @@ impl World {
             op: Some(op),
             if_lsn: None,
             mode_not_chosen: false,
+            operation: None,
         };
         self.ask(
             who,

@@ -256,6 +256,8 @@ impl Namespace {
             inode: lsn,
             entries: 1,
             rights: 0,
+            undo_outcome: 0,
+            has_operation: false,
         })
     }
 
@@ -307,6 +309,8 @@ impl Namespace {
             inode: entry.inode,
             entries: entry.children,
             rights: 0,
+            undo_outcome: 0,
+            has_operation: false,
         })
     }
 
@@ -346,6 +350,8 @@ impl Namespace {
             inode,
             entries: 0,
             rights: 0,
+            undo_outcome: 0,
+            has_operation: false,
         })
     }
 
@@ -373,6 +379,8 @@ impl Namespace {
             inode,
             entries: 0,
             rights: 0,
+            undo_outcome: 0,
+            has_operation: false,
         })
     }
 }

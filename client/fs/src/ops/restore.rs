@@ -1,0 +1,308 @@
+//! Makes a path as it was at an earlier LSN, by reference (FOLD-U8).
+//!
+//! It compares both trees directory by directory, and has one page of each level in memory. It changes only what
+//! differs, so a new `Restore` continues an interrupted one.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use dfs_wire::v1::mutate;
+use dfs_wire::{Code, Refusal, v1};
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use crate::address::Address;
+use crate::entry::{Committed, Entry, Page};
+use crate::fs::Fs;
+use crate::when::When;
+
+/// The entries that are changed at the same time: half of the slots of a session.
+const AT_ONCE: usize = 32;
+/// The entries that are listed at a time.
+const PAGE_ENTRIES: u32 = 1024;
+
+/// The change of one entry. A dry run only names it.
+#[derive(Clone, Debug)]
+pub struct RestoreStep {
+    pub at: Address,
+    pub change: RestoreChange,
+    /// The record; 0 if there is none.
+    pub lsn: u64,
+}
+
+#[derive(Clone, Debug)]
+pub enum RestoreChange {
+    /// It is as it was. A directory that comes back as a whole is one step.
+    Restored,
+    /// It did not exist then. A directory is removed with everything below it.
+    Removed,
+    /// The user may not restore it, its contents were not kept, or somebody has changed it meanwhile.
+    Skipped(Refusal),
+}
+
+/// A restore that is under way.
+pub struct Restore {
+    work: Restoring,
+    /// The next task is the last one.
+    tasks: Vec<Task>,
+}
+
+struct Restoring {
+    fs: Fs,
+    lsn: u64,
+    /// Entries that exist stay as they are.
+    only_missing: bool,
+}
+
+/// A path of the earlier tree, and the path that becomes equal to it.
+#[derive(Clone)]
+struct Paths {
+    from: Address,
+    to: Address,
+}
+
+/// The entries at both paths.
+struct Pair {
+    paths: Paths,
+    past: Option<Entry>,
+    present: Option<Entry>,
+}
+
+enum Task {
+    Entries(Vec<Pair>),
+    /// Compares the entries of two directories after this name.
+    List(Paths, Bytes),
+    /// Sets the attributes of a directory. Its time must be set after its entries.
+    Finish {
+        paths: Paths,
+        is_reported: bool,
+    },
+}
+
+/// The result of one task, or of one pair.
+#[derive(Default)]
+struct Progress {
+    steps: Vec<RestoreStep>,
+    tasks: Vec<Task>,
+}
+
+impl Fs {
+    /// Begins to make `to` as `from` was at `when`, with everything below it. Entries that `from` did not have are
+    /// removed. Both addresses must begin at the root, and symlinks in them are not followed.
+    ///
+    /// # Errors
+    /// `NotFound`: `from` did not exist then, or the directory of `to` does not exist. `State`: the cluster is in safe
+    /// mode, or below data format 12.
+    pub async fn restore(
+        &self,
+        from: &Address,
+        when: When,
+        to: &Address,
+    ) -> Result<Restore, Refusal> {
+        let past = self.stat(from, when).await?;
+        let work = Restoring {
+            fs: self.with_if_lsn(None),
+            lsn: past.lsn,
+            only_missing: false,
+        };
+        let (from, to) = (from.clone(), to.clone());
+        let paths = Paths { from, to };
+        // Check first that the cluster accepts a restore, before any entry is removed.
+        match work.send(&work.fs.with_dry_run(true), &paths).await {
+            Err(refusal) if refusal.code() != Code::Exists => return Err(refusal),
+            _ => {}
+        }
+        let present = self.find(&paths.to, When::Head).await?;
+        let pair = Pair {
+            paths,
+            past: Some(past.value),
+            present: present.map(|seen| seen.value),
+        };
+        let tasks = vec![Task::Entries(vec![pair])];
+        Ok(Restore { work, tasks })
+    }
+}
+
+impl Restore {
+    /// Only adds the entries that are missing, and neither changes nor removes any other.
+    pub fn only_missing(mut self) -> Restore {
+        self.work.only_missing = true;
+        self
+    }
+
+    /// Makes the next changes, and returns them; there may be none. Returns `None` at the end. After a refusal, begin
+    /// another restore.
+    pub async fn next_steps(&mut self) -> Result<Option<Vec<RestoreStep>>, Refusal> {
+        let work = &self.work;
+        let progress = match self.tasks.pop() {
+            None => return Ok(None),
+            Some(Task::Entries(pairs)) => work.entries(pairs).await?,
+            Some(Task::List(paths, after)) => or_skipped(work.list(&paths, &after).await, &paths)?,
+            Some(Task::Finish { paths, is_reported }) => {
+                or_skipped(work.finish(&paths, is_reported).await, &paths)?
+            }
+        };
+        self.tasks.extend(progress.tasks);
+        Ok(Some(progress.steps))
+    }
+}
+
+/// Turns a refusal that concerns only one entry into a step.
+fn or_skipped(progress: Result<Progress, Refusal>, paths: &Paths) -> Result<Progress, Refusal> {
+    let Err(refusal) = progress else {
+        return progress;
+    };
+    let is_of_entry = matches!(
+        refusal.code(),
+        Code::Denied | Code::NotFound | Code::Exists | Code::WrongKind
+    );
+    if !is_of_entry && refusal.state_cause() != v1::StateCause::HistoryOff {
+        return Err(refusal);
+    }
+    let mut progress = Progress::default();
+    progress.note(paths, RestoreChange::Skipped(refusal), 0);
+    Ok(progress)
+}
+
+impl Progress {
+    fn note(&mut self, paths: &Paths, change: RestoreChange, lsn: u64) {
+        let at = paths.to.clone();
+        self.steps.push(RestoreStep { at, change, lsn });
+    }
+}
+
+impl Restoring {
+    async fn send(&self, fs: &Fs, paths: &Paths) -> Result<Committed, Refusal> {
+        let op = mutate::Op::RestoreEntry(v1::RestoreEntry {
+            tree: paths.to.tree(),
+            from: paths.from.to_wire().path,
+            lsn: self.lsn,
+            to: paths.to.to_wire().path,
+        });
+        fs.mutate_there(&paths.to, op).await
+    }
+
+    /// Asks first, so that an entry without a difference costs no record. Listings do not show all attributes.
+    async fn send_if_different(&self, paths: &Paths) -> Result<Option<Committed>, Refusal> {
+        let planned = self.send(&self.fs.with_dry_run(true), paths).await?;
+        match planned.entries {
+            0 => Ok(None),
+            _ if self.fs.dry_run => Ok(Some(planned)),
+            _ => self.send(&self.fs, paths).await.map(Some),
+        }
+    }
+
+    async fn entries(&self, pairs: Vec<Pair>) -> Result<Progress, Refusal> {
+        let mut each = Vec::with_capacity(pairs.len());
+        for pair in pairs {
+            each.push(async move { or_skipped(self.entry(&pair).await, &pair.paths) });
+        }
+        let (mut each, mut all) = (stream::iter(each).buffered(AT_ONCE), Progress::default());
+        while let Some(one) = each.try_next().await? {
+            all.steps.extend(one.steps);
+            all.tasks.extend(one.tasks);
+        }
+        all.tasks.reverse();
+        Ok(all)
+    }
+
+    /// Returns the tasks for a directory in the order in which they are done.
+    async fn entry(&self, pair: &Pair) -> Result<Progress, Refusal> {
+        let (paths, mut progress) = (&pair.paths, Progress::default());
+        let mut present = pair.present.as_ref();
+        if present.is_some_and(|it| !pair.past.as_ref().is_some_and(|past| can_become(it, past))) {
+            if self.only_missing {
+                return Ok(progress);
+            }
+            let removed = self.fs.remove(&paths.to, true).await?;
+            progress.note(paths, RestoreChange::Removed, removed.lsn);
+            present = None;
+        }
+        let Some(past) = &pair.past else {
+            return Ok(progress);
+        };
+        let done = match present {
+            None if self.fs.dry_run => {
+                progress.note(paths, RestoreChange::Restored, 0);
+                return Ok(progress);
+            }
+            None => Some(self.send(&self.fs, paths).await?),
+            Some(_) if self.only_missing => None,
+            Some(it) if it.inode == past.inode && it.lsn <= self.lsn => None,
+            // Its present permissions may keep the user from changing its entries.
+            Some(it) if it.is_directory() && (it.mode, &it.acl) == (past.mode, &past.acl) => None,
+            Some(it) if (it.size, it.crc32c) != (past.size, past.crc32c) => {
+                Some(self.send(&self.fs, paths).await?)
+            }
+            Some(_) => self.send_if_different(paths).await?,
+        };
+        let done = done.filter(|done| done.entries > 0);
+        if let Some(done) = done {
+            progress.note(paths, RestoreChange::Restored, done.lsn);
+        }
+        if past.is_directory() {
+            progress.tasks.push(Task::List(paths.clone(), Bytes::new()));
+            let (paths, is_reported) = (paths.clone(), done.is_some());
+            progress.tasks.push(Task::Finish { paths, is_reported });
+        }
+        Ok(progress)
+    }
+
+    async fn finish(&self, paths: &Paths, is_reported: bool) -> Result<Progress, Refusal> {
+        let mut progress = Progress::default();
+        if (is_reported || !self.only_missing)
+            && let Some(done) = self.send_if_different(paths).await?
+            && !is_reported
+        {
+            progress.note(paths, RestoreChange::Restored, done.lsn);
+        }
+        Ok(progress)
+    }
+
+    async fn list(&self, paths: &Paths, after: &[u8]) -> Result<Progress, Refusal> {
+        let past = self
+            .fs
+            .list(&paths.from, When::Lsn(self.lsn), after, PAGE_ENTRIES);
+        let present = self.fs.list(&paths.to, When::Head, after, PAGE_ENTRIES);
+        let (past, present) = futures::future::try_join(past, present).await?;
+        let (past, present) = (past.value, present.value);
+        // Both pages are complete up to this name.
+        let end_of = |page: &Page| {
+            page.entries
+                .last()
+                .filter(|_| page.more)
+                .map(|it| it.name.clone())
+        };
+        let end = end_of(&past).into_iter().chain(end_of(&present)).min();
+        let mut by_name: BTreeMap<Bytes, [Option<Entry>; 2]> = BTreeMap::new();
+        for (side, page) in [past, present].into_iter().enumerate() {
+            for entry in page.entries {
+                if end.as_ref().is_none_or(|end| entry.name <= *end) {
+                    let sides = by_name.entry(entry.name.clone()).or_default();
+                    sides[side] = Some(entry);
+                }
+            }
+        }
+        let mut pairs = Vec::with_capacity(by_name.len());
+        for (name, [past, present]) in by_name {
+            let (from, to) = (paths.from.join(&name)?, paths.to.join(&name)?);
+            pairs.push(Pair {
+                paths: Paths { from, to },
+                past,
+                present,
+            });
+        }
+        let rest = end.map(|end| Task::List(paths.clone(), end));
+        Ok(Progress {
+            steps: Vec::new(),
+            tasks: rest.into_iter().chain([Task::Entries(pairs)]).collect(),
+        })
+    }
+}
+
+/// Returns whether an entry can be changed in its place. Another file with several names is not, because the change would
+/// also show under those.
+fn can_become(present: &Entry, past: &Entry) -> bool {
+    (present.kind, present.special) == (past.kind, past.special)
+        && present.link_target == past.link_target
+        && (present.links <= 1 || present.inode == past.inode)
+}

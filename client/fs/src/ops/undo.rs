@@ -1,0 +1,275 @@
+//! Undoes the changes of an operation or of a range of the log, the newest first (FOLD-U2, FOLD-U3).
+//!
+//! It has one page of steps in memory. The cluster remembers what is undone, so a new `Undo` continues an interrupted one.
+
+mod forecast;
+
+use std::collections::VecDeque;
+use std::ops::RangeInclusive;
+
+use dfs_wire::limits::UNDO_STEPS_MAX;
+use dfs_wire::v1::answer::Body;
+use dfs_wire::v1::request::Op;
+use dfs_wire::v1::{UndoOutcome, mutate};
+use dfs_wire::{Code, Refusal, v1};
+
+use super::restore::RestoreChange;
+use super::unexpected_answer;
+use crate::address::Address;
+use crate::entry::Entry;
+use crate::fs::Fs;
+use crate::when::When;
+use forecast::Forecast;
+
+const WHAT: &str = "the undo";
+/// The fewest steps that a request offers. The primary reads all of them, also those that it then leaves for later.
+const OFFERED_MIN: usize = 8;
+
+/// The records to undo.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum UndoTarget {
+    Operation(v1::OperationId),
+    Lsns(RangeInclusive<u64>),
+}
+
+/// Selects some changes of these records. The default selects all.
+#[derive(Clone, Debug, Default)]
+pub struct UndoFilter {
+    /// The entry was at or below this path, before or after the change. The address must begin at the root.
+    pub path: Option<Address>,
+    pub kinds: Vec<v1::UndoKind>,
+    pub user: Option<String>,
+}
+
+/// Successive steps with their outcomes.
+#[derive(Clone, Debug)]
+pub struct UndoneSteps {
+    pub steps: Vec<(v1::UndoStep, UndoOutcome)>,
+    /// The record that has undone them; 0 if there is none.
+    pub lsn: u64,
+}
+
+/// An undo that is under way.
+pub struct Undo {
+    fs: Fs,
+    /// The request for the next page; `None` after the last one.
+    request: Option<v1::UndoListRequest>,
+    steps: VecDeque<v1::UndoStep>,
+    /// No step was undone since the page was read, so its `is_undone` fields are still right.
+    is_fresh: bool,
+    offered: usize,
+    /// Only in a dry run.
+    forecast: Option<Forecast>,
+    hidden: u64,
+    too_old: u64,
+}
+
+impl Fs {
+    /// Begins to undo. Conflicts with later changes are skipped. With [`Fs::with_operation`], the undo can be undone by
+    /// its id. In a dry run, the outcome of a step that depends on a newer one is `Depends`.
+    pub fn undo(&self, target: &UndoTarget, filter: &UndoFilter) -> Undo {
+        let mut request = v1::UndoListRequest {
+            path: filter
+                .path
+                .as_ref()
+                .map(|it| it.to_wire().path)
+                .unwrap_or_default(),
+            kinds: filter.kinds.iter().map(|kind| *kind as i32).collect(),
+            user: filter.user.clone(),
+            ..v1::UndoListRequest::default()
+        };
+        match target {
+            UndoTarget::Operation(id) => {
+                (request.from_lsn, request.operation) = (id.after_lsn.saturating_add(1), Some(*id));
+            }
+            UndoTarget::Lsns(lsns) => {
+                let lsn = lsns.end().saturating_add(1);
+                request.from_lsn = *lsns.start();
+                request.before = Some(v1::UndoStepId { lsn, index: 0 });
+            }
+        }
+        Undo {
+            fs: self.with_if_lsn(None),
+            request: Some(request),
+            steps: VecDeque::new(),
+            is_fresh: true,
+            offered: UNDO_STEPS_MAX,
+            forecast: self.dry_run.then(Forecast::new),
+            hidden: 0,
+            too_old: 0,
+        }
+    }
+
+    /// Returns the page, and the request for the next one if there is any.
+    async fn undo_page(
+        &self,
+        request: v1::UndoListRequest,
+    ) -> Result<(v1::UndoPage, Option<v1::UndoListRequest>), Refusal> {
+        let op = Op::UndoList(Box::new(request.clone()));
+        let page = self.ask(WHAT, op, |body| match body {
+            Body::UndoPage(page) => Some(page),
+            _ => None,
+        });
+        let page = page.await?.value;
+        let next = page.next.map(|next| v1::UndoListRequest {
+            before: Some(next),
+            records: page.records,
+            ..request
+        });
+        Ok((page, next))
+    }
+
+    /// Returns whether anything below a directory that has come back was changed since, and is not undone (FOLD-U6).
+    async fn is_changed_below(&self, step: &v1::UndoStep) -> Result<bool, Refusal> {
+        let mut next = Some(v1::UndoListRequest {
+            from_lsn: step.id.unwrap_or_default().lsn + 1,
+            in_force_below: step.inode,
+            ..v1::UndoListRequest::default()
+        });
+        while let Some(request) = next {
+            let (page, following) = self.undo_page(request).await?;
+            if !page.steps.is_empty() || page.hidden > 0 || page.too_old > 0 {
+                return Ok(true);
+            }
+            next = following;
+        }
+        Ok(false)
+    }
+
+    /// Makes a removed entry again from an LSN that is still kept (FOLD-U9). An earlier attempt may have made a part of a directory, so
+    /// an existing one gets the entries that it lacks.
+    async fn undo_from_snapshot(&self, step: &v1::UndoStep) -> Result<Run, Refusal> {
+        let (at, when) = (Address::new(&step.path_before)?, When::Lsn(step.kept_lsn));
+        let mut restore = match self.restore(&at, when, &at).await {
+            Ok(restore) => restore.only_missing(),
+            Err(refusal) => {
+                return match refusal.code() {
+                    Code::NotFound | Code::WrongKind => {
+                        Ok(Run::skipped(1, UndoOutcome::NoDirectory))
+                    }
+                    Code::Trimmed => Ok(Run::skipped(1, UndoOutcome::Collected)),
+                    Code::Denied => Ok(Run::skipped(1, UndoOutcome::Denied)),
+                    _ => Err(refusal),
+                };
+            }
+        };
+        if let Some(present) = self.find(&at, When::Head).await? {
+            let (present, past) = (present.value, self.stat(&at, when).await?.value);
+            let sum = |it: &Entry| (it.kind, it.size, it.crc32c);
+            if sum(&present) != sum(&past) {
+                return Ok(Run::skipped(1, UndoOutcome::NameTaken));
+            }
+        }
+        let mut run = Run::skipped(1, UndoOutcome::Already);
+        while let Some(steps) = restore.next_steps().await? {
+            for step in steps {
+                run.lsn = run.lsn.max(step.lsn);
+                run.outcome = match (step.change, run.outcome) {
+                    (RestoreChange::Skipped(it), _) if it.code() == Code::Denied => {
+                        UndoOutcome::Denied
+                    }
+                    (RestoreChange::Skipped(it), _) if it.code() == Code::Trimmed => {
+                        UndoOutcome::Collected
+                    }
+                    (RestoreChange::Skipped(_), _) => UndoOutcome::Changed,
+                    (_, UndoOutcome::Already) => UndoOutcome::Undone,
+                    (_, outcome) => outcome,
+                };
+            }
+        }
+        Ok(run)
+    }
+}
+
+impl Undo {
+    /// Returns how many changes of the operation were left out so far, because the user may not see their paths.
+    pub fn hidden(&self) -> u64 {
+        self.hidden
+    }
+
+    /// Returns how many changes were left out so far, because the state before them can no longer be read.
+    pub fn too_old(&self) -> u64 {
+        self.too_old
+    }
+
+    /// Undoes or skips the next steps. Returns `None` after the last one.
+    ///
+    /// # Errors
+    /// `Trimmed`: the log no longer has the records. `Invalid`: an LSN is in the future. `State`: the cluster is in safe
+    /// mode, or below data format 12.
+    pub async fn next_steps(&mut self) -> Result<Option<UndoneSteps>, Refusal> {
+        while self.steps.is_empty() {
+            let Some(request) = self.request.clone() else {
+                return Ok(None);
+            };
+            let (page, next) = self.fs.undo_page(request).await?;
+            self.hidden += page.hidden;
+            self.too_old += page.too_old;
+            (self.steps, self.request, self.is_fresh) = (page.steps.into(), next, true);
+        }
+        let run = self.next_run().await?;
+        self.is_fresh &= run.lsn == 0;
+        let mut steps = Vec::with_capacity(run.steps);
+        for step in self.steps.drain(..run.steps) {
+            let outcome = match &mut self.forecast {
+                Some(forecast) => forecast.judge(&step, run.outcome),
+                None => run.outcome,
+            };
+            steps.push((step, outcome));
+        }
+        let lsn = run.lsn;
+        Ok(Some(UndoneSteps { steps, lsn }))
+    }
+
+    async fn next_run(&mut self) -> Result<Run, Refusal> {
+        let undone = self.steps.iter().take_while(|it| it.is_undone).count();
+        if undone > 0 && self.is_fresh {
+            return Ok(Run::skipped(undone, UndoOutcome::Already));
+        }
+        let first = &self.steps[0];
+        if first.kept_lsn > 0 {
+            return Box::pin(self.fs.undo_from_snapshot(first)).await;
+        }
+        if first.with_entries && self.fs.is_changed_below(first).await? {
+            return Ok(Run::skipped(1, UndoOutcome::NotEmpty));
+        }
+        let is_plain = |step: &&v1::UndoStep| !step.with_entries && step.kept_lsn == 0;
+        let others = self.steps.iter().skip(1).take_while(is_plain);
+        let offered = std::iter::once(first).chain(others).take(self.offered);
+        let steps: Vec<v1::UndoStepId> = offered.filter_map(|step| step.id).collect();
+        let (most, op) = (steps.len(), mutate::Op::Undo(v1::Undo { steps }));
+        let done = self.fs.mutate_there(&WHAT, op).await?;
+        let (steps, outcome) = (done.entries as usize, done.undo_outcome);
+        if !(1..=most).contains(&steps) {
+            return Err(unexpected_answer(WHAT));
+        }
+        self.offered = (2 * steps)
+            .max(self.offered / 2)
+            .clamp(OFFERED_MIN, UNDO_STEPS_MAX);
+        Ok(match outcome {
+            UndoOutcome::Undone => Run {
+                steps,
+                outcome,
+                lsn: done.lsn,
+            },
+            _ => Run::skipped(steps, outcome),
+        })
+    }
+}
+
+/// The first steps of the page, which have the same outcome.
+struct Run {
+    steps: usize,
+    outcome: UndoOutcome,
+    lsn: u64,
+}
+
+impl Run {
+    fn skipped(steps: usize, outcome: UndoOutcome) -> Run {
+        Run {
+            steps,
+            outcome,
+            lsn: 0,
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Corrects the outcomes of a dry run. The primary checks each request against the present state, in which the newer
+//! steps are not undone. So a conflict with one of them is none.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use dfs_wire::v1::{UndoKind, UndoOutcome, UndoStep};
+
+/// The size of the set: 16 MiB. After a million steps, about one conflict in a hundred is shown as `Depends`.
+const WORDS: usize = 1 << 21;
+
+/// A fact about the steps that would be undone.
+#[derive(Hash)]
+enum Fact<'a> {
+    Changes(u64),
+    /// An entry leaves this path.
+    Frees(&'a [u8]),
+    /// An entry comes to this path.
+    Fills(&'a [u8]),
+    ChangesBelow(&'a [u8]),
+}
+
+/// A set of facts with one bit for each, so that it does not grow.
+pub(super) struct Forecast(Vec<u64>);
+
+impl Forecast {
+    pub(super) fn new() -> Forecast {
+        Forecast(vec![0; WORDS])
+    }
+
+    /// Returns the outcome to show for the next step, and notes the step if it would be undone.
+    pub(super) fn judge(&mut self, step: &UndoStep, outcome: UndoOutcome) -> UndoOutcome {
+        let (before, after) = (&step.path_before[..], &step.path_after[..]);
+        let directories = || above(before).chain(above(after));
+        let depends = match outcome {
+            UndoOutcome::Undone | UndoOutcome::Denied | UndoOutcome::Collected => false,
+            _ if self.has(Fact::Changes(step.inode)) => true,
+            UndoOutcome::Moved => self.has(Fact::Fills(before)) || self.has(Fact::Fills(after)),
+            UndoOutcome::NameTaken => self.has(Fact::Frees(before)),
+            UndoOutcome::NotEmpty => self.has(Fact::ChangesBelow(after)),
+            UndoOutcome::NoDirectory => directories().any(|it| self.has(Fact::Fills(it))),
+            _ => false,
+        };
+        if outcome != UndoOutcome::Undone && !depends {
+            return outcome;
+        }
+        self.add(Fact::Changes(step.inode));
+        if !matches!(step.kind(), UndoKind::Write | UndoKind::Attributes) {
+            self.add(Fact::Frees(after));
+            self.add(Fact::Fills(before));
+        }
+        directories().for_each(|it| self.add(Fact::ChangesBelow(it)));
+        match depends {
+            true => UndoOutcome::Depends,
+            false => outcome,
+        }
+    }
+
+    fn add(&mut self, fact: Fact<'_>) {
+        if let Some((word, bit)) = place_of(&fact) {
+            self.0[word] |= bit;
+        }
+    }
+
+    fn has(&self, fact: Fact<'_>) -> bool {
+        place_of(&fact).is_some_and(|(word, bit)| self.0[word] & bit != 0)
+    }
+}
+
+/// Returns `None` for the path that a creation or a removal does not have.
+fn place_of(fact: &Fact<'_>) -> Option<(usize, u64)> {
+    if let Fact::Frees([]) | Fact::Fills([]) = fact {
+        return None;
+    }
+    let mut hasher = DefaultHasher::new();
+    fact.hash(&mut hasher);
+    let hash = hasher.finish();
+    Some(((hash / 64) as usize % WORDS, 1 << (hash % 64)))
+}
+
+/// Returns the paths of the directories above a path, without the root.
+fn above(path: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let ends = (1..path.len()).filter(move |end| path[*end] == b'/');
+    ends.map(move |end| &path[..end])
+}

@@ -1,0 +1,170 @@
+//! Decides who may undo a change or restore an entry (FOLD-U7).
+//!
+//! The owner of a directory or a file needs no permission to write it, because the owner could change its mode.
+use super::bits::{Node, READ, SEARCH, SET_GID, SET_UID, STICKY, WRITE};
+use super::subtree;
+use super::target::{Imposed, is_regular};
+use super::way::{Above, climb};
+use super::who::Who;
+use crate::plan::{Planning, Unplanned};
+use crate::read::{At, Name, TREE, Version};
+use crate::state::values::EntryValue;
+use crate::state::walk::{self, Names, Operation};
+use crate::view::Snapshot;
+use dfs_wire::pins::HISTORY_ATTRIBUTE;
+use dfs_wire::v1::SpecialKind;
+use dfs_wire::{Code, Refusal, v1};
+
+const SET_IDS: u32 = SET_UID | SET_GID;
+
+impl Who<'_> {
+    /// Returns the directory of a name if the user may search it, and all directories above it.
+    fn reached<N: Names>(self, state: &N, at: &Name) -> Result<Option<EntryValue>, N::Stop> {
+        let directory = walk::entry_of(state, TREE, at.parent)?.map(|row| row.value);
+        let Some(directory) = directory.filter(|it| it.inode == at.parent) else {
+            return Ok(None);
+        };
+        let is_open = self.may(Node::from(&directory), SEARCH)
+            && climb(state, self, TREE, at.parent, SEARCH)? == Above::Open;
+        Ok(is_open.then_some(directory))
+    }
+
+    pub(crate) fn may_reach<N: Names>(self, state: &N, at: &Name) -> Result<bool, N::Stop> {
+        let is_root = at.parent == 0;
+        Ok(is_root || self.reached(state, at)?.is_some())
+    }
+
+    /// Returns whether the user could reach a version at its time. `shows_data`: its bytes or its extended attributes
+    /// come back without its permissions, so the user must also have been able to read it.
+    pub(crate) fn may_use_past(
+        self,
+        snapshot: &Snapshot,
+        old: &Version,
+        shows_data: bool,
+    ) -> Result<bool, Refusal> {
+        let who = Who {
+            grants: &[],
+            ..self
+        };
+        let node = Node::from(&old.entry);
+        let may_read = !shows_data || who.owns(node) || who.may(node, READ);
+        Ok(may_read && who.may_reach(&At::lsn(snapshot, old.lsn)?, &old.at)?)
+    }
+
+    /// Returns whether the user may add or remove this name of the entry.
+    pub(crate) fn may_name(
+        self,
+        planning: &Planning<'_>,
+        at: &Name,
+        entry: &EntryValue,
+    ) -> Result<bool, Unplanned> {
+        let Some(directory) = self.reached(planning, at)? else {
+            return Ok(false);
+        };
+        let directory = Node::from(&directory);
+        let is_protected = directory.attr.mode & STICKY != 0 && !self.owns(Node::from(entry));
+        Ok(self.owns(directory) || (self.may(directory, WRITE | SEARCH) && !is_protected))
+    }
+
+    /// Returns whether the user may give an entry another parent, as far as the entry itself decides.
+    pub(crate) fn may_move(self, entry: &EntryValue) -> bool {
+        let node = Node::from(entry);
+        node.kind != v1::Kind::Directory || self.owns(node) || self.may(node, WRITE)
+    }
+
+    /// Returns whether the user may bring back a removed entry with its owner. Devices and programs that run with the
+    /// rights of others may have been removed for good reasons.
+    pub(crate) fn may_revive(self, entry: &EntryValue) -> bool {
+        let node = Node::from(entry);
+        let kind = entry.special.unwrap_or_default().kind();
+        let is_device = matches!(
+            kind,
+            SpecialKind::CharacterDevice | SpecialKind::BlockDevice
+        );
+        !is_device && !self.lends_rights(node)
+    }
+
+    /// Returns whether a file has a set-uid or set-gid bit that the user could not set.
+    fn lends_rights(self, node: Node<'_>) -> bool {
+        let bits = match (self.owns(node), self.is_in(node.attr.gid)) {
+            (true, true) => 0,
+            (true, false) => SET_GID,
+            (false, _) => SET_IDS,
+        };
+        node.kind != v1::Kind::Directory && node.attr.mode & bits != 0
+    }
+
+    /// Returns whether the user may give an existing file a further name, as for a hard link.
+    pub(crate) fn may_link(self, entry: &EntryValue) -> bool {
+        let node = Node::from(entry);
+        let is_shared = is_regular(entry) && self.may(node, READ | WRITE);
+        self.owns(node) || (is_shared && !self.lends_rights(node))
+    }
+
+    /// Returns whether the user may give an entry other bytes or times, and the attributes of `wanted`.
+    pub(crate) fn may_change(self, present: &EntryValue, wanted: &EntryValue) -> bool {
+        let (node, new) = (Node::from(present), Node::from(wanted));
+        let keeps_group = node.attr.gid == new.attr.gid;
+        let may_set = self.may_set_history(&present.xattrs, &wanted.xattrs);
+        if node.attr.uid != new.attr.uid || self.lends_rights(new) || !may_set {
+            return false;
+        }
+        if self.owns(node) {
+            return keeps_group || self.is_in(new.attr.gid);
+        }
+        let of_owner = |entry: &EntryValue| {
+            let is_sticky = Node::from(entry).attr.mode & STICKY != 0;
+            let mut xattrs = entry.xattrs.clone();
+            xattrs.retain(|xattr| is_sticky || !xattr.name.starts_with(b"user."));
+            (entry.acl.clone(), entry.default_acl.clone(), xattrs)
+        };
+        (is_regular(present) || node.kind == v1::Kind::Directory)
+            && self.may(node, WRITE)
+            && keeps_group
+            && node.attr.mode == new.attr.mode
+            && of_owner(present) == of_owner(wanted)
+    }
+
+    /// FOLD-K8: only operators turn history off or on.
+    pub(crate) fn may_set_history(self, present: &[v1::Xattr], wanted: &[v1::Xattr]) -> bool {
+        let is_it = |xattr: &&v1::Xattr| xattr.name == HISTORY_ATTRIBUTE;
+        self.user.role() >= v1::UserRole::Operate
+            || present.iter().find(is_it) == wanted.iter().find(is_it)
+    }
+
+    /// Returns whether the user may remove everything below a directory (FOLD-M3).
+    pub(crate) fn may_empty(
+        self,
+        planning: Planning<'_>,
+        directory: &EntryValue,
+    ) -> Result<bool, Unplanned> {
+        let (verb, path) = ("remove", &v1::Path::default());
+        match subtree::check(planning, self, Operation { verb, path }, directory) {
+            Err(Unplanned::Refused(it)) if matches!(it.code(), Code::Denied | Code::NotEmpty) => {
+                Ok(false)
+            }
+            checked => checked.map(|()| true),
+        }
+    }
+
+    /// Returns the attributes of a new entry that is made from an earlier one. It belongs to the user, like a copy.
+    pub(crate) fn attr_of_copy(self, directory: &EntryValue, source: &EntryValue) -> v1::Attr {
+        let source = Node::from(source);
+        if self.owns(source) && self.is_in(source.attr.gid) {
+            return source.attr;
+        }
+        let imposed = Imposed::new_in(self, Node::from(directory), source.kind);
+        imposed.copied_from(source.attr).on(source.attr)
+    }
+
+    /// Returns the attributes that an existing entry gets from another inode. It keeps its owner, as after a copy.
+    pub(crate) fn attr_kept(present: &EntryValue, source: &EntryValue) -> v1::Attr {
+        let (kept, source) = (Node::from(present).attr, Node::from(source).attr);
+        let is_same = (kept.uid, kept.gid) == (source.uid, source.gid);
+        v1::Attr {
+            mode: source.mode & !(if is_same { 0 } else { SET_IDS }),
+            mtime_ns: source.mtime_ns,
+            ..kept
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Plans the changes that bring back earlier states. A task has read these states before (FOLD-P5).
+use super::ops::undo;
+use super::ops::undo::restore::{self, Restored};
+use super::{Context, CopySource, Ids, Planned, Planning, Unplanned, ops};
+use crate::permit::{self, Who};
+use crate::read::{self, At, Inverse, UndoStep, Version, Window};
+use crate::view::Snapshot;
+use dfs_rpc::caller::Caller;
+use dfs_wire::v1::mutate::Op;
+use dfs_wire::{Refusal, v1};
+
+/// The earlier versions that a change needs.
+#[derive(Clone, Debug)]
+pub(crate) enum Earlier {
+    Copy(Box<CopySource>),
+    Undo(Vec<UndoStep>),
+    Restore(Box<Restored>),
+}
+
+impl Earlier {
+    /// Reads the first steps of an undo. `window` ends with the record of the first one.
+    pub(crate) fn of_undo(
+        snapshot: &Snapshot,
+        window: &Window,
+        op: &v1::Undo,
+        caller: &Caller,
+    ) -> Result<Earlier, Refusal> {
+        let mut steps = read::undo_steps(snapshot, window, &op.steps)?;
+        let Some(who) = Who::of(caller) else {
+            return Ok(Earlier::Undo(steps));
+        };
+        for step in &mut steps {
+            let shows_data = match &step.inverse {
+                Inverse::Revert { old, new, writes } => *writes || old.entry.xattrs != new.xattrs,
+                _ => false,
+            };
+            if let Some(old) = step.inverse.old()
+                && !who.may_use_past(snapshot, old, shows_data)?
+            {
+                step.inverse = Inverse::Denied;
+            }
+        }
+        Ok(Earlier::Undo(steps))
+    }
+
+    /// Reads the source of a restore. The caller has checked that the user may read it (FOLD-M5).
+    pub(crate) fn of_restore(
+        at: At<'_>,
+        op: &v1::RestoreEntry,
+        caller: &Caller,
+    ) -> Result<Earlier, Refusal> {
+        let old = Version::of_path(at, &op.source())?;
+        let mut removed = old.before_removal(at.snapshot)?;
+        if let (Some(who), Some(last)) = (Who::of(caller), &removed)
+            && !who.may_use_past(at.snapshot, last, false)?
+        {
+            removed = None;
+        }
+        Ok(Earlier::Restore(Box::new(Restored { old, removed })))
+    }
+
+    pub(crate) fn plan(
+        &self,
+        planning: Planning<'_>,
+        request: &v1::Mutate,
+        context: &Context<'_>,
+        ids: &mut Ids,
+    ) -> Result<Planned, Unplanned> {
+        if let Earlier::Copy(source) = self {
+            return super::mutate(planning, request, Some(source), context, ids);
+        }
+        let permitted = permit::change(planning, request, None, context)?;
+        let plan = &mut ops::Plan {
+            planning,
+            context,
+            ids,
+            permitted: permitted.as_ref(),
+            mode_not_chosen: false,
+            operation_id: request.operation,
+        };
+        match (self, &request.op) {
+            (Earlier::Undo(steps), _) => undo::plan(plan, steps),
+            (Earlier::Restore(restored), Some(Op::RestoreEntry(op))) => {
+                restore::plan(plan, op, restored)
+            }
+            _ => ops::plan(plan, request, None),
+        }
+    }
+}

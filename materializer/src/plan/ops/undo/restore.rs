@@ -1,0 +1,149 @@
+//! Makes one entry as it was at an earlier LSN (FOLD-U8).
+use super::bring_back::Subject;
+use super::{Stop, check_cluster, need, parts, with_own_time};
+use crate::permit::Who;
+use crate::plan::draft::RecordDraft;
+use crate::plan::ops::{Plan, is_regular, kind_in_words, place};
+use crate::plan::{Planned, Unplanned};
+use crate::read::{Name, TREE, Version};
+use crate::state::values::EntryValue;
+use crate::state::walk::{self, Located, Names, Operation};
+use dfs_wire::v1::UndoOutcome;
+use dfs_wire::{Code, v1};
+
+/// The versions that a restore has read.
+#[derive(Clone, Debug)]
+pub(crate) struct Restored {
+    pub(crate) old: Version,
+    /// For a directory that is detached now: its version before the removal.
+    pub(crate) removed: Option<Version>,
+}
+
+pub(crate) fn plan(
+    plan: &mut Plan<'_>,
+    op: &v1::RestoreEntry,
+    restored: &Restored,
+) -> Result<Planned, Unplanned> {
+    let (verb, path) = ("restore", &op.target());
+    let operation = Operation { verb, path };
+    check_cluster(plan, &format!("cannot restore {}", walk::show(path)))?;
+    let located = plan.locate(operation)?;
+    let mut draft = RecordDraft::default();
+    let planned = match &located.entry {
+        Some(present) => {
+            let old = &restored.old.entry;
+            let present = with_own_time(plan, present.value.clone())?;
+            let sort = |it: &EntryValue| (it.kind, it.special, it.link_target.clone());
+            if sort(&present) != sort(old) {
+                let why = format!("{} is in its place", kind_in_words(&present));
+                return Err(operation.refuse(Code::Exists, why).into());
+            }
+            let subject = Subject {
+                at: &Name::of(&located),
+                old: &restored.old,
+            };
+            change(plan, &mut draft, &subject, &present)
+        }
+        None => {
+            place::check(plan, operation, &located)?;
+            add(plan, &mut draft, op, &located, restored)
+        }
+    };
+    match planned {
+        Ok(()) => {}
+        Err(Stop::Unplanned(unplanned)) => return Err(unplanned),
+        Err(Stop::Skipped(_)) => {
+            let name = plan.context.caller.name();
+            let why = format!("{name} may not make it, or may not give it its earlier attributes");
+            let refusal = operation.refuse(Code::Denied, why);
+            return Err(refusal
+                .advice("Ask its owner or an administrator to do it")
+                .into());
+        }
+    }
+    if !draft.mutations.is_empty() {
+        draft.readable_lsns.insert(restored.old.lsn);
+        draft.done.entries = 1;
+    }
+    plan.finish(operation, draft)
+}
+
+/// Gives an existing entry the bytes and the attributes of the version.
+fn change(
+    plan: &mut Plan<'_>,
+    draft: &mut RecordDraft,
+    subject: &Subject<'_>,
+    present: &EntryValue,
+) -> Result<(), Stop> {
+    let old = &subject.old.entry;
+    let mut wanted = parts::with_attributes_of(present, old);
+    if Who::of(plan.context.caller).is_some() && present.inode != old.inode {
+        wanted.attr = Some(Who::attr_kept(present, old));
+    }
+    let writes = is_regular(old) && !parts::has_same_bytes(present, old);
+    if writes || wanted != *present {
+        need(plan, |who| Ok(who.may_change(present, &wanted)))?;
+    }
+    draft.done.inode = present.inode;
+    if writes {
+        return subject.write(plan, draft, present, &wanted);
+    }
+    subject.set_attributes(draft, present, &wanted);
+    Ok(())
+}
+
+/// Makes the entry under a name that is free.
+fn add(
+    plan: &mut Plan<'_>,
+    draft: &mut RecordDraft,
+    op: &v1::RestoreEntry,
+    located: &Located,
+    restored: &Restored,
+) -> Result<(), Stop> {
+    let (at, old) = (&Name::of(located), &restored.old);
+    let revived = match same_inode(plan, restored)?.filter(|_| op.from == op.to) {
+        Some(old) => Subject { at, old }.revive(plan, draft),
+        None => Err(UndoOutcome::Moved.into()),
+    };
+    draft.done.inode = match revived {
+        Ok(()) => old.entry.inode,
+        Err(Stop::Skipped(_)) => add_new(plan, draft, &Subject { at, old })?,
+        Err(stop) => return Err(stop),
+    };
+    draft.touch(TREE, at.parent, plan.context.now_ns, 1);
+    Ok(())
+}
+
+/// Returns the version to bring back with its inode, if the state alone proves that this makes no second entry with
+/// the same inode (FOLD-U5). A file that still exists under another name must not have changed.
+fn same_inode<'a>(plan: &Plan<'_>, restored: &'a Restored) -> Result<Option<&'a Version>, Stop> {
+    let old = &restored.old.entry;
+    if old.links <= 1 {
+        return Ok(restored.removed.as_ref());
+    }
+    let live = plan.planning.entry(TREE, old.inode, &[])?;
+    let fits = live.is_none_or(|live| parts::is_unchanged(&live.value, old));
+    Ok(fits.then_some(&restored.old))
+}
+
+/// Returns the new inode.
+fn add_new(
+    plan: &mut Plan<'_>,
+    draft: &mut RecordDraft,
+    subject: &Subject<'_>,
+) -> Result<u64, Stop> {
+    let (at, mut entry) = (subject.at, subject.old.entry.clone());
+    if let Some(who) = Who::of(plan.context.caller)
+        && let Some(directory) = walk::entry_of(&plan.planning, TREE, at.parent)?
+    {
+        entry.attr = Some(who.attr_of_copy(&directory.value, &entry));
+    }
+    need(plan, |who| {
+        Ok(who.may_revive(&entry)
+            && who.may_set_history(&[], &entry.xattrs)
+            && who.may_name(&plan.planning, at, &entry)?)
+    })?;
+    let inode = plan.ids.allocate();
+    subject.make(plan, draft, subject.made(inode, entry.attr))?;
+    Ok(inode)
+}

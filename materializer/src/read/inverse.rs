@@ -1,0 +1,233 @@
+//! Turns changes into their inverses, from their records and from the versions before and after them. The planner
+//! then needs only the present state (FOLD-U3, FOLD-P5).
+use super::feed::changes::{self, Change, Spot};
+use super::undo::Window;
+use super::version::{Name, Version, directory_at, weight_of};
+use super::{At, Logged};
+use crate::state::values::EntryValue;
+use crate::view::Snapshot;
+use bytes::Bytes;
+use dfs_wire::v1::FeedAction;
+use dfs_wire::v1::mutation::Kind;
+use dfs_wire::{Code, Refusal, v1};
+use std::ops::Range;
+
+/// No further step is read after this many bytes of versions, so that the record has less than its limit.
+const WEIGHT_MAX: usize = 256 << 10;
+
+/// The change of one inode by one record, with its inverse.
+#[derive(Clone, Debug)]
+pub(crate) struct UndoStep {
+    pub(crate) lsn: u64,
+    pub(crate) inode: u64,
+    pub(crate) inverse: Inverse,
+    /// The directories whose names the change has touched, with their times.
+    pub(crate) times: Vec<(u64, v1::TimeRewind)>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Inverse {
+    /// The file had no name, so nobody else could see the change.
+    Nothing,
+    /// The user may not read the state before the change (FOLD-U7).
+    Denied,
+    /// The bytes were not kept (FOLD-K8).
+    Forgotten,
+    /// Removes the name of `made`.
+    Remove {
+        made: Box<Version>,
+        with_entries: bool,
+    },
+    /// Gives the inode this name again.
+    Revive { at: Name, old: Box<Version> },
+    Move {
+        from: Name,
+        to: Name,
+        is_directory: bool,
+    },
+    /// The inode of the step is at `from`, and `other_inode` at `to`.
+    Exchange {
+        from: Name,
+        to: Name,
+        other_inode: u64,
+    },
+    /// Gives the entry what it had before, as far as the change has touched it.
+    Revert {
+        old: Box<Version>,
+        new: Box<EntryValue>,
+        writes: bool,
+    },
+}
+
+impl Inverse {
+    /// Returns the names that it needs or changes.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &Name> {
+        let (first, second) = match self {
+            Inverse::Nothing | Inverse::Denied | Inverse::Forgotten => (None, None),
+            Inverse::Remove { made, .. } => (Some(&made.at), None),
+            Inverse::Revive { at, .. } => (Some(at), None),
+            Inverse::Move { from, to, .. } | Inverse::Exchange { from, to, .. } => {
+                (Some(from), Some(to))
+            }
+            Inverse::Revert { old, .. } => (Some(&old.at), None),
+        };
+        first.into_iter().chain(second)
+    }
+
+    /// Returns the version that it brings back.
+    pub(crate) fn old(&self) -> Option<&Version> {
+        match self {
+            Inverse::Revive { old, .. } | Inverse::Revert { old, .. } => Some(old),
+            _ => None,
+        }
+    }
+}
+
+/// Reads the first of these steps, but at least one. `window` ends with the record of the first.
+pub(crate) fn undo_steps(
+    snapshot: &Snapshot,
+    window: &Window,
+    ids: &[v1::UndoStepId],
+) -> Result<Vec<UndoStep>, Refusal> {
+    let (mut steps, mut weight) = (Vec::new(), 0);
+    for ids in ids.chunk_by(|one, other| one.lsn == other.lsn) {
+        let lsn = ids[0].lsn;
+        if lsn < window.first_lsn {
+            break;
+        }
+        let refuse = |code: Code, why: &str| {
+            Refusal::new(code, format!("cannot undo the record at LSN {lsn}"), why)
+        };
+        if !window.can_undo(snapshot, lsn)? {
+            let refusal = refuse(Code::Trimmed, "the state before it can no longer be read");
+            return Err(refusal.advice("Run the command again, to see what is left"));
+        }
+        let found = window.records.binary_search_by_key(&lsn, |it| it.lsn);
+        let logged = &window.records[found.map_err(|_| refuse(Code::Invalid, "it is void"))?];
+        let changes = changes::of(&logged.record);
+        for id in ids {
+            if weight >= WEIGHT_MAX {
+                return Ok(steps);
+            }
+            let change = changes.get(id.index as usize);
+            let change = change.ok_or_else(|| refuse(Code::Invalid, "it has no such change"))?;
+            let step = step_of(snapshot, logged, change)?;
+            // The version after the change counts too, because the record releases it.
+            weight += match &step.inverse {
+                Inverse::Remove { made, .. } => made.weight(),
+                Inverse::Revert { old, new, .. } => old.weight() + weight_of(new),
+                other => other.old().map_or(0, Version::weight),
+            };
+            steps.push(step);
+        }
+    }
+    Ok(steps)
+}
+
+fn step_of(snapshot: &Snapshot, logged: &Logged, change: &Change<'_>) -> Result<UndoStep, Refusal> {
+    let lsn = logged.lsn;
+    let (before, after) = (At::lsn(snapshot, lsn - 1)?, At::lsn(snapshot, lsn)?);
+    let (from, to) = (change.before.map(name_of), change.after.map(name_of));
+    let inverse = match (change.action, from, to) {
+        (FeedAction::Write | FeedAction::Attributes, _, Some(at)) => {
+            revert(logged, change, Version::read(before, at)?, after)?
+        }
+        (FeedAction::Rename, Some(from), Some(to)) => Inverse::Move {
+            from: to,
+            to: from,
+            is_directory: change.kind == Some(v1::Kind::Directory as i32),
+        },
+        (FeedAction::Exchange, Some(from), Some(to)) => Inverse::Exchange {
+            other_inode: Version::read(after, from.clone())?.entry.inode,
+            from: to,
+            to: from,
+        },
+        (FeedAction::Remove, Some(at), _) => {
+            let old = Version::read(before, at.clone())?.with_bytes(before)?;
+            let old = Box::new(old.before_removal(snapshot)?.unwrap_or(old));
+            Inverse::Revive { at, old }
+        }
+        (action, _, Some(at)) if !at.name.is_empty() => Inverse::Remove {
+            made: Box::new(Version::read(after, at)?),
+            with_entries: action == FeedAction::Restore,
+        },
+        _ => Inverse::Nothing,
+    };
+    let kept = inverse
+        .old()
+        .map(|old| old.check_kept(snapshot, &v1::Path::default()));
+    let inverse = match kept {
+        Some(Err(it)) if it.state_cause() == v1::StateCause::HistoryOff => Inverse::Forgotten,
+        Some(Err(refusal)) => return Err(refusal),
+        _ => inverse,
+    };
+    let mut times = Vec::new();
+    let changes_names = !matches!(inverse, Inverse::Revert { .. });
+    for name in inverse.names().filter(|_| changes_names) {
+        let time_at = |state| directory_at(state, name.parent).map(|it| it.map(|it| it.mtime_ns));
+        let from_ns = time_at(after)?.unwrap_or_default();
+        let to_ns = time_at(before)?.unwrap_or(from_ns);
+        times.push((name.parent, v1::TimeRewind { from_ns, to_ns }));
+    }
+    Ok(UndoStep {
+        lsn,
+        inode: change.inode,
+        inverse,
+        times,
+    })
+}
+
+/// Copies the name, because it is a part of a whole frame.
+fn name_of(spot: Spot<'_>) -> Name {
+    Name {
+        parent: spot.parent,
+        name: Bytes::copy_from_slice(spot.name),
+    }
+}
+
+fn revert(
+    logged: &Logged,
+    change: &Change<'_>,
+    mut old: Version,
+    after: At<'_>,
+) -> Result<Inverse, Refusal> {
+    if old.entry.is_unnamed {
+        return Ok(Inverse::Nothing);
+    }
+    let new = Version::read(after, old.at.clone())?.entry;
+    let writes = change.action == FeedAction::Write;
+    if writes {
+        let before = At::lsn(after.snapshot, old.lsn)?;
+        let size = |entry: &EntryValue| entry.content.as_ref().map_or(0, |content| content.size);
+        let (old_size, new_size) = (size(&old.entry), size(&new));
+        old = match spliced_range(&logged.record, change.inode) {
+            Some(range) => {
+                // The size of a file changes only at its end.
+                let range = range.start.min(old_size)..range.end.min(old_size);
+                let written = (new_size + range.end - range.start).saturating_sub(old_size);
+                old.with_replaced(before, range, written)?
+            }
+            None => old.with_bytes(before)?,
+        };
+    }
+    Ok(Inverse::Revert {
+        old: Box::new(old),
+        new: Box::new(new),
+        writes,
+    })
+}
+
+/// Returns a range that has all bytes of this file that the record has replaced, or `None` if it sets a whole content.
+fn spliced_range(record: &v1::Record, inode: u64) -> Option<Range<u64>> {
+    let (mut start, mut end) = (u64::MAX, 0);
+    for mutation in &record.mutations {
+        match &mutation.kind {
+            Some(Kind::Spliced(it)) if it.inode == inode && !it.keeps_bytes => {
+                (start, end) = (start.min(it.offset), end.max(it.offset + it.length));
+            }
+            Some(Kind::ContentSet(it)) if it.inode == inode => return None,
+            _ => {}
+        }
+    }
+    (start <= end).then_some(start..end)
+}
