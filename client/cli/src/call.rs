@@ -107,7 +107,9 @@ impl Call {
         {
             self.failed(&failure);
         }
-        if let Some(line) = self.undoing.take_advice(&self.options) {
+        let current = || self.connections.named(None).ok().flatten();
+        let recorded = self.output.operations.recorded();
+        if let Some(line) = self.undoing.take_advice(&self.options, &recorded, current) {
             self.messages.note(&line);
         }
         self.exit.worst()

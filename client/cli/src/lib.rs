@@ -8,6 +8,7 @@
 //! - [`output`], `json`, `yaml`, `figures`, `quote`, `wrote`: print to standard output
 //! - [`messages`], [`failure`]: notes and errors on standard error; `undo.rs`: prints how to undo a change; [`ask`]:
 //!   asks for confirmation
+//! - `operations.rs`: the id that the records of a command have
 //! - [`exit`]: the exit code
 //! - [`address`], [`moment`], `calendar`: `[profile:][tree:]/path[@when]`
 //! - `resolve.rs`: finds the [`place`] of an address; `expand.rs`, `glob.rs`: expand patterns in addresses; `walk.rs`:
@@ -40,6 +41,7 @@ pub mod glob;
 pub mod json;
 pub mod messages;
 pub mod moment;
+mod operations;
 pub mod options;
 pub mod output;
 pub mod owner;

@@ -1,6 +1,7 @@
 //! Standard output: tables for people, JSON and names for programs.
 use crate::failure::{Failure, Outcome};
 use crate::json;
+use crate::operations::Operations;
 use crate::options::Format;
 use crate::quote;
 use crate::yaml;
@@ -29,6 +30,8 @@ pub struct Output {
     is_lost: AtomicBool,
     /// Something failed, and standard error has the reason.
     has_failed: AtomicBool,
+    /// Results name the operation of the command, as soon as it has a record.
+    pub(crate) operations: Operations,
 }
 
 /// As long as this exists, JSON and YAML objects are collected and then printed as one list. Programs could not read
@@ -97,6 +100,7 @@ impl Output {
             lsn: AtomicU64::new(0),
             is_lost: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
+            operations: Operations::default(),
         }
     }
 
@@ -182,9 +186,27 @@ impl Output {
             .map_err(|e| self.lost(&e))
     }
 
+    /// Returns the id of the command, if it has records in exactly one cluster.
+    pub fn operation(&self) -> Option<String> {
+        match &self.operations.recorded()[..] {
+            [recorded] => Some(recorded.id.to_string()),
+            _ => None,
+        }
+    }
+
     /// Prints the result of an action: a line for people, or an object. `quiet` suppresses the line.
-    pub fn result(&self, kind: &str, lsn: u64, fields: Value, name: &[u8], line: &str) -> Outcome {
+    pub fn result(
+        &self,
+        kind: &str,
+        lsn: u64,
+        mut fields: Value,
+        name: &[u8],
+        line: &str,
+    ) -> Outcome {
         self.seen_at(lsn);
+        if let (Some(fields), Some(id)) = (fields.as_object_mut(), self.operation()) {
+            fields.insert("operation".into(), id.into());
+        }
         match self.format {
             Format::Json | Format::Yaml => {
                 self.whole(&json::envelope(kind, lsn, &self.request_id, fields))

@@ -31,6 +31,7 @@ impl Call {
         let fs = self.connections.cluster_of(profile.as_deref()).await?.fs;
         let when = moment.when(&fs).await?;
         let fs = fs.with_if_lsn(self.options.if_lsn);
+        let fs = self.output.operations.join(&fs, profile.as_deref());
         Ok(ResolvedAddress {
             fs: fs.with_dry_run(self.options.dry_run),
             at,

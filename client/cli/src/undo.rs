@@ -1,8 +1,10 @@
 //! Prints how to undo a command that has replaced or removed something.
 //!
-//! Every moment stays readable, so the command for that is a `sync` with the state right before.
+//! The command for that is `dfsctl undo` with the id of the operation. Records below data format 12 have no id. There it
+//! is a `sync` with the state right before.
 use crate::address::Address;
 use crate::moment::Moment;
+use crate::operations::Recorded;
 use crate::options::GlobalOptions;
 use crate::place::ResolvedAddress;
 use crate::quote;
@@ -25,6 +27,8 @@ struct Steps {
     /// A write that is about to replace an entry. It counts only once the write has succeeded.
     ahead: Option<Step>,
     done: Vec<Step>,
+    /// Every record of the command replaces something.
+    replaces: bool,
 }
 
 /// The earlier state of a place.
@@ -57,6 +61,11 @@ impl Undoing {
 
     fn steps(&self) -> MutexGuard<'_, Steps> {
         self.steps.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that the command replaces contents or attributes with each of its records.
+    pub fn replaces(&self) {
+        self.steps().replaces = !self.is_silent;
     }
 
     /// Must be called before a write that may replace or remove an entry.
@@ -104,17 +113,38 @@ impl Undoing {
         }
     }
 
-    /// Returns the last line of the command, which says how to undo everything that was noted.
-    pub(crate) fn take_advice(&self, options: &GlobalOptions) -> Option<String> {
-        let steps = std::mem::take(&mut self.steps().done);
-        line(&steps, &dfsctl(options))
+    /// Returns the last line of the command, which says how to undo everything that was noted. `current` returns the
+    /// profile of commands that name none.
+    pub(crate) fn take_advice(
+        &self,
+        options: &GlobalOptions,
+        recorded: &[Recorded],
+        current: impl FnOnce() -> Option<String>,
+    ) -> Option<String> {
+        let steps = std::mem::take(&mut *self.steps());
+        if recorded.is_empty() {
+            return line(&steps.done, &dfsctl(options, options.profile()));
+        }
+        // A write that has failed may have replaced a part of a tree.
+        if !steps.replaces && steps.done.is_empty() && steps.ahead.is_none() {
+            return None;
+        }
+        let current = current().filter(|_| options.profile().is_none());
+        let commands = recorded.iter().map(|Recorded { id, profile }| {
+            let profile = profile
+                .as_deref()
+                .filter(|it| Some(*it) != current.as_deref());
+            format!("{} undo {id}", dfsctl(options, profile))
+        });
+        let commands: Vec<String> = commands.collect();
+        Some(format!("to undo: {}", commands.join(" && ")))
     }
 }
 
 /// Returns the beginning of a command that reaches the same cluster.
-fn dfsctl(options: &GlobalOptions) -> String {
+fn dfsctl(options: &GlobalOptions, profile: Option<&str>) -> String {
     let mut dfsctl = String::from("dfsctl");
-    if let Some(profile) = options.profile() {
+    if let Some(profile) = profile {
         dfsctl.push_str(&format!(" --profile {profile}"));
     }
     if !options.sequencers.is_empty() {

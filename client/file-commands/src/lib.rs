@@ -8,6 +8,7 @@
 //! - `stored_as.rs`: the redundancy and compression of the files that a command writes; `compressed.rs`: how much smaller
 //!   files became
 //! - `inherited.rs`: shows settings that directories inherit
+//! - `itemized.rs`: the single entries that undo and restore print
 //! - `preview.rs`: the dry run of put and get
 //! - [`predicate`]: the conditions of find; `entry.rs`: formats entries
 //! - `share.rs`: finds the part of a file that head and tail show
@@ -23,6 +24,7 @@ mod entry;
 mod filter;
 mod human;
 mod inherited;
+mod itemized;
 mod links;
 pub mod local;
 pub mod mode;

@@ -255,8 +255,29 @@ fn complain(call: &Call, name: &str, complaint: &Complaint) {
     });
 }
 
+/// The commands that may overwrite or remove something. At a terminal they print how to undo it.
+const REPLACING: [&str; 13] = [
+    "put",
+    "copyFromLocal",
+    "moveFromLocal",
+    "cp",
+    "rm",
+    "rmr",
+    "rmdir",
+    "truncate",
+    "chmod",
+    "chown",
+    "chgrp",
+    "setfacl",
+    "setfattr",
+];
+
 async fn dispatch(call: &Call, name: &str, words: Words) -> ShellResult {
     let known = usage::find(name).map_or("", |usage| usage.name);
+    // Scripts for HDFS may take any line on standard error for a failure.
+    if REPLACING.contains(&known) && std::io::IsTerminal::is_terminal(&std::io::stderr()) {
+        call.undoing.replaces();
+    }
     match known {
         "help" | "usage" => usage::show(call, name == "help", words),
         "ls" | "lsr" => list::ls(call, name, words).await,

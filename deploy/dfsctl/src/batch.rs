@@ -74,6 +74,8 @@ struct Ended {
     /// The LSN that the command has printed; 0: it has printed none.
     lsn: u64,
     output: Vec<u8>,
+    /// The id of its records, if it has any.
+    operation: Option<String>,
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Exit {
@@ -184,6 +186,7 @@ async fn one(call: &Call, line: Line, from_stdin: bool) -> Ended {
         lsn: part.output.lsn(),
         request_id: part.request_id,
         output: output.take(),
+        operation: part.output.operation(),
     }
 }
 
@@ -221,6 +224,9 @@ fn tell(call: &Call, ended: &Ended) -> Outcome {
             "line": number, "command": ended.text, "exit": exit, "request_id": ended.request_id,
         });
         put_json_bytes(&mut fields, "output", &ended.output);
+        if let Some(id) = &ended.operation {
+            fields["operation"] = id.as_str().into();
+        }
         return call.output.object("Line", ended.lsn, fields);
     }
     call.output.raw(&ended.output)?;

@@ -13,9 +13,9 @@ pub(crate) struct Habit {
 
 const HABITS: &[Habit] = &[
     Habit {
-        typed: &["undelete", "restore", "recover", "undo", "trash"],
+        typed: &["undelete", "recover", "trash"],
         why: "there is no trash: removed and replaced files stay readable at earlier moments",
-        advice: "Copy the file or directory from the past, for example as it was an hour ago: dfsctl cp /demo@-1h /demo",
+        advice: "Bring the file or directory back, for example as it was an hour ago: dfsctl restore /demo --at -1h",
     },
     Habit {
         typed: &["snapshots", "snap"],

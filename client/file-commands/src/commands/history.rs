@@ -31,7 +31,15 @@ pub struct Args {
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let place = call.place(&args.path).await?;
-    let columns = ["LSN", "TIME", "BY", "CHANGE", "SIZE", "ADDRESS"];
+    let columns = [
+        "LSN",
+        "TIME",
+        "BY",
+        "CHANGE",
+        "SIZE",
+        "ADDRESS",
+        "OPERATION",
+    ];
     let columns = columns.map(|title| match title {
         "LSN" | "SIZE" => Column::figure(title),
         _ => Column::text(title),
@@ -148,6 +156,8 @@ fn item(place: &ResolvedAddress, version: &v1::PathVersion) -> Item {
     fields["change"] = change.into();
     fields["inode"] = version.inode.into();
     fields["size"] = version.size.into();
+    let operation = version.operation.map(|id| id.to_string());
+    fields["operation"] = operation.clone().into();
     if version.is_not_followed {
         fields["not_followed"] = true.into();
     }
@@ -165,6 +175,7 @@ fn item(place: &ResolvedAddress, version: &v1::PathVersion) -> Item {
         change.to_owned(),
         version.size.map_or_else(|| "-".into(), |it| it.to_string()),
         address.as_deref().map_or_else(|| "-".into(), quote::shown),
+        operation.unwrap_or_else(|| "-".into()),
     ];
     Item {
         json: fields,

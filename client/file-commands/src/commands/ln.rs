@@ -65,6 +65,9 @@ async fn symbolic(call: &Call, args: &Args) -> Outcome {
     let target = args.target.as_bytes();
     let shown = quote::shown(target);
     let place = place(call.target(&args.link).await?, target)?;
+    if args.force {
+        call.undoing.may_replace(&place).await;
+    }
     let done = place.fs.symlink(&place.at, target, args.force).await?;
     let raw = String::from_utf8_lossy(target);
     let target = Target {

@@ -22,6 +22,7 @@ mod mkdir;
 mod mv;
 mod policy;
 mod put;
+mod restore;
 mod retention;
 mod rm;
 mod setfacl;
@@ -34,6 +35,7 @@ mod test;
 mod touch;
 mod tree;
 mod truncate;
+mod undo;
 mod xattr;
 
 use clap::Subcommand;
@@ -83,6 +85,10 @@ pub enum Command {
     /// Show what the history costs, and turn it off for a directory
     #[command(subcommand)]
     Retention(retention::Args),
+    /// Undo the changes of a command, or of a range of the log
+    Undo(undo::Args),
+    /// Make a file or directory as it was at an earlier moment
+    Restore(restore::Args),
     /// Show the differences between two trees
     Diff(diff::Args),
     /// Make one tree equal to another
@@ -144,11 +150,25 @@ impl Command {
         matches!(self, Command::Get(_) | Command::Sync(_))
     }
 
+    /// Returns true if each of its records replaces contents or attributes. Other commands say so for each entry.
+    fn replaces(&self) -> bool {
+        matches!(
+            self,
+            Command::Truncate(_)
+                | Command::Chmod(_)
+                | Command::Chown(_)
+                | Command::Setfacl(_)
+                | Command::Xattr(_)
+        )
+    }
+
     /// Returns the verb after `cannot` in errors.
     fn verb(&self) -> &'static str {
         match self {
             Command::Ls(_) | Command::Tree(_) | Command::Find(_) => "list",
             Command::History(_) => "list the versions of",
+            Command::Undo(_) => "undo",
+            Command::Restore(_) => "restore",
             Command::Cp(_) => "copy",
             Command::Mv(_) => "move",
             Command::Rm(_) => "remove",
@@ -185,6 +205,9 @@ pub fn run(call: &Call, command: Command) -> LocalBoxFuture<'_, Exit> {
         verb: command.verb(),
         reports_problems: false,
     };
+    if command.replaces() {
+        call.undoing.replaces();
+    }
     dfs_cli::run(call, doing, begun(call, command))
 }
 
@@ -207,6 +230,8 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::History(args) => Box::pin(history::run(call, args)).await,
         Command::Snapshot(args) => Box::pin(snapshot::run(call, args)).await,
         Command::Retention(args) => Box::pin(retention::run(call, args)).await,
+        Command::Undo(args) => Box::pin(undo::run(call, args)).await,
+        Command::Restore(args) => Box::pin(restore::run(call, args)).await,
         Command::Diff(args) => Box::pin(diff::run(call, args)).await,
         Command::Sync(args) => Box::pin(sync::run(call, args)).await,
         Command::Find(args) => Box::pin(find::run(call, *args)).await,

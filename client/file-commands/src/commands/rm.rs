@@ -23,7 +23,7 @@ Examples:
   dfsctl rm -r /demo/photos     asks first if there are more than 1,000 entries
   dfsctl rm -rf /demo/photos    never asks, for scripts
   dfsctl ls /demo/photos@-1m    shows the directory before its removal
-  dfsctl sync --delete /demo/photos@-1m /demo/photos    restores it
+  dfsctl sync --delete /demo/photos@-1m /demo/photos    copies it from there
   dfsctl find /demo --name '*.tmp' -0 | xargs -0 dfsctl rm --literal"
 )]
 pub struct Args {

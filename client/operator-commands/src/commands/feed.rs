@@ -205,6 +205,7 @@ fn action_word(action: FeedAction) -> &'static str {
         FeedAction::Exchange => "exchange",
         FeedAction::Link => "link",
         FeedAction::Remove => "remove",
+        FeedAction::Restore => "restore",
         FeedAction::Unspecified => "unknown",
     }
 }
@@ -233,6 +234,7 @@ fn item(event: &v1::FeedEvent, typed: &Address, format: Format) -> Item {
         "type": record::kind_word(event.kind),
         "by": event.user,
         "verified": event.is_verified,
+        "operation": event.operation.map(|id| id.to_string()),
         "size": size,
         "crc32c": crc32c,
     });

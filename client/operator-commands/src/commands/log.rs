@@ -292,6 +292,9 @@ fn columns() -> Vec<Column> {
 fn item(placed: &Placed) -> Item {
     let mutations = placed.record.mutations.iter().map(record::line);
     let mut mutations = mutations.collect::<Vec<String>>().join("; ");
+    if let Some(id) = placed.record.operation {
+        mutations.push_str(&format!("; operation {id}"));
+    }
     if placed.void == Some(true) {
         mutations.insert_str(0, "void, no effect: ");
     }
@@ -321,6 +324,7 @@ fn fields(placed: &Placed) -> serde_json::Value {
         "idx": placed.idx,
         "order": order,
         "actor": placed.record.actor,
+        "operation": placed.record.operation.map(|id| id.to_string()),
         "slot": slot.map(|slot| json!({
             "session": slot.session, "slot": slot.slot, "seq": slot.seq, "attempt": slot.attempt,
         })),
@@ -373,6 +377,7 @@ fn long_columns(placed: &Placed) -> Vec<Column> {
     let mutations = placed.record.mutations.iter().map(|_| "mutation");
     titles
         .into_iter()
+        .chain(placed.record.operation.map(|_| "operation"))
         .chain(mutations)
         .map(Column::text)
         .collect()
@@ -406,6 +411,7 @@ fn long_item(placed: &Placed) -> Item {
         slot,
         effect.into(),
     ];
+    cells.extend(placed.record.operation.map(|id| id.to_string()));
     cells.extend(placed.record.mutations.iter().map(record::line));
     Item {
         json: fields(placed),

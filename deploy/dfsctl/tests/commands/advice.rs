@@ -74,6 +74,10 @@ const ADVICE: &[(&str, Tried)] = &[
     ),
     ("put", By("files_that_are_lost_are_named_by_the_advice")),
     ("rack set", By("racks")),
+    (
+        "restore",
+        By("the_advised_restore_works_after_the_log_was_trimmed"),
+    ),
     ("retention", Looks),
     ("role", By("users")),
     ("safemode", By("safemode")),

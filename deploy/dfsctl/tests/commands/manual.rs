@@ -1,12 +1,12 @@
 //! Types the manual: every `console` block of a page runs in a shell, in the order of the page. The output must equal
 //! the lines below the commands.
 //!
-//! Numbers in lines that describe the machine differ between runs (`LOOKS`). LSNs differ, too: if a command contains
-//! an LSN of the page, the test replaces it by the one that was printed. With `REWRITE=1` in the environment, a page
-//! that differs is rewritten.
+//! Numbers in lines that describe the machine differ between runs (`LOOKS`). LSNs and the ids of operations differ,
+//! too: if a command contains one of the page, the test replaces it by the one that was printed. With `REWRITE=1` in the
+//! environment, a page that differs is rewritten.
 use crate::nodes::free_address;
 use crate::system::System;
-use crate::transcript::steady;
+use crate::transcript::{operation_id, steady};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -173,16 +173,16 @@ impl Lsns {
     }
 }
 
-/// Returns the positions of the LSNs in a line.
+/// Returns the positions of the LSNs and of the ids of operations in a line.
 fn lsns(line: &str) -> Vec<Range<usize>> {
     let behind = |before: &'static str| {
         line.match_indices(before).map(move |(at, _)| {
             let begin = at + before.len();
             let digits = line[begin..].bytes().take_while(u8::is_ascii_digit);
-            begin..begin + digits.count()
+            begin..begin + operation_id(&line[begin..]).unwrap_or(digits.count())
         })
     };
-    let mut found: Vec<Range<usize>> = ["lsn ", "@", "log show "]
+    let mut found: Vec<Range<usize>> = ["lsn ", "@", "log show ", "undo "]
         .into_iter()
         .flat_map(behind)
         .collect();

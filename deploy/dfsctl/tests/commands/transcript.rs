@@ -111,6 +111,11 @@ fn typed() {
 }
 
 #[test]
+fn undo() {
+    replay("undo");
+}
+
+#[test]
 fn examples() {
     replay("examples");
 }
@@ -204,8 +209,19 @@ pub(crate) fn steady(line: &str) -> String {
     out
 }
 
+/// Returns the length of the id of an operation at the beginning of `text`.
+pub(crate) fn operation_id(text: &str) -> Option<usize> {
+    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+    let nonce = text[digits..].strip_prefix('-')?.bytes();
+    let is_id = digits > 0 && nonce.take_while(u8::is_ascii_hexdigit).count() == 8;
+    is_id.then_some(digits + 9)
+}
+
 /// Returns the length of the variable part at the beginning of `text`, and its replacement.
 fn variable(text: &str, before: &str) -> Option<(usize, &'static str)> {
+    if let Some(length) = operation_id(text) {
+        return Some((length, "ID"));
+    }
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let after = |word: &str| before.ends_with(word);
     let key = before.rsplit('"').nth(1).unwrap_or_default();
@@ -267,6 +283,7 @@ fn what_differs_from_run_to_run_is_left_out() {
         ),
         ("{\"lsn\":7,\"size\": 5}", "{\"lsn\":N,\"size\": 5}"),
         ("  \"mtime_ns\": 99,", "  \"mtime_ns\": N,"),
+        ("dfsctl undo 12-9f3a07c2", "dfsctl undo ID"),
         ("synced /a@15  1 file", "synced /a@N  1 file"),
         ("2 units at 127.0.0.1:9010", "2 units at 127.0.0.1:PORT"),
     ] {

@@ -54,6 +54,7 @@ fn is_write(mutation: &v1::Mutation) -> bool {
 /// Describes a mutation that makes, removes or moves names.
 fn of_name(kind: &Kind) -> Option<Change> {
     let (action, at, to, entry_kind) = match kind {
+        Kind::Made(m) if m.with_entries => ("restore", Spot::new(m.parent, &m.name), None, m.kind),
         Kind::Made(m) => ("create", Spot::new(m.parent, &m.name), None, m.kind),
         Kind::Removed(m) => ("remove", Spot::new(m.parent, &m.name), None, m.kind),
         Kind::Moved(m) => {
@@ -78,7 +79,7 @@ fn of_name(kind: &Kind) -> Option<Change> {
         to,
         moves_tree: match kind {
             Kind::Exchanged(m) => is_directory || m.second_kind() == v1::Kind::Directory,
-            Kind::Made(_) => false,
+            Kind::Made(m) => m.with_entries,
             _ => is_directory,
         },
         detail: record::kind_word(entry_kind).to_owned(),
@@ -122,7 +123,7 @@ fn attributes(set: &v1::AttrSet) -> String {
         set.uid.map(|uid| format!("uid {uid}")),
         set.gid.map(|gid| format!("gid {gid}")),
         set.mtime_ns.map(|_| "mtime".to_owned()),
-        set.atime_ns.map(|_| "atime".to_owned()),
+        (set.atime_ns.is_some() || set.clears_atime).then(|| "atime".to_owned()),
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     parts.join(", ")

@@ -15,11 +15,12 @@ use dfs_fs::{Fs, When};
 use dfs_wire::Code;
 use std::ops::{ControlFlow, Range};
 
-const COLUMNS: [Column; 4] = [
+const COLUMNS: [Column; 5] = [
     Column::figure("LSN"),
     Column::text("ACTION"),
     Column::text("PATH"),
     Column::text("DETAIL"),
+    Column::text("OPERATION"),
 ];
 
 pub(super) async fn show(call: &Call, query: &Query) -> Outcome {
@@ -182,6 +183,8 @@ fn item(placed: &Placed, found: &Found) -> Item {
     json["action"] = change.action.into();
     json["detail"] = change.detail.as_str().into();
     json["effect_known"] = placed.void.is_some().into();
+    let operation = placed.record.operation.map(|id| id.to_string());
+    json["operation"] = operation.clone().into();
     let mut paths = Vec::new();
     for (key, path) in [("path", at), ("to", to)] {
         let Some(path) = path.as_ref().map(Path::to_bytes) else {
@@ -200,6 +203,7 @@ fn item(placed: &Placed, found: &Found) -> Item {
     let mut cells = doer.cells();
     cells.extend([placed.lsn.to_string(), change.action.to_owned()]);
     cells.extend([paths.join(" -> "), detail]);
+    cells.push(operation.unwrap_or_else(|| "-".into()));
     let name = match at.as_ref().and_then(Path::whole) {
         Some(path) => address::escape(path),
         None => placed.lsn.to_string().into_bytes(),

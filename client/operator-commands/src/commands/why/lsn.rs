@@ -52,13 +52,24 @@ pub(super) async fn why(call: &Call, lsn: u64) -> Outcome {
             .map(|line| format!("  {line}")),
     );
     lines.push(format!("  log time {}", calendar::format(at.log_time_us)));
+    let operation = operation_of(&at, lsn);
+    lines.extend(operation.iter().map(|id| format!("  operation {id}")));
     let fields = json!({
         "verdict": verdict, "there": true, "lane": lane, "idx": idx, "cut_seq": at.cut_seq,
         "stripe": stripe, "units": units, "log_time_us": at.log_time_us, "behind": behind,
+        "operation": operation,
     });
     let name = lsn.to_string();
     call.output
         .data("Why", lsn, fields, name.as_bytes(), &lines.join("\n"))
+}
+
+/// Returns the id of the command that the record belongs to, if it has one.
+fn operation_of(at: &FrameAt, lsn: u64) -> Option<String> {
+    let mut bodies = at.frame.records().ok()?.into_iter();
+    let body = bodies.nth((lsn - at.first_lsn) as usize)?;
+    let record = <v1::Record as prost::Message>::decode(body).ok()?;
+    Some(record.operation?.to_string())
 }
 
 fn missing(call: &Call, lsn: u64, status: &Status) -> Outcome {

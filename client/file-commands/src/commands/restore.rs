@@ -1,0 +1,112 @@
+//! `dfsctl restore`: makes a file or directory as it was at an earlier moment, by reference.
+use crate::itemized::Itemized;
+use crate::target;
+use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::wrote::Wrote;
+use dfs_cli::{Call, ResolvedAddress, ask, figures, json, quote};
+use dfs_fs::{Code, RestoreChange, RestoreStep, When};
+use serde_json::json;
+use std::ffi::OsString;
+
+#[derive(clap::Args, Debug)]
+#[command(
+    after_help = "--at names the moment. Afterwards the path has the entries, contents and attributes that it had then: \
+        newer entries below it are removed, also those of other users. To revert only the changes of one command, use \
+        dfsctl undo. No bytes are copied. If the command is interrupted, run it again. It prints how to undo the restore.
+
+Examples:
+  dfsctl restore /demo --at -1h --dry-run
+  dfsctl restore /demo --at -1h
+  dfsctl restore /demo/a.txt --at 12 --to /demo/a.old"
+)]
+pub struct Args {
+    /// The file or directory, by the path that it had at that moment
+    #[arg(value_name = "ADDRESS")]
+    path: OsString,
+    /// Restore it under this path instead; asks first if the path exists
+    #[arg(long, value_name = "ADDRESS")]
+    to: Option<OsString>,
+}
+
+pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    call.options
+        .one_record("a restore may change many entries")?;
+    let from = call.place(&args.path).await?;
+    if from.when == When::Head {
+        let what = format!("cannot restore {}", from.typed);
+        let advice = "Add a moment, such as --at -1h; dfsctl history lists the versions of a path";
+        return Err(Failure::usage(what, "no earlier moment is named", advice));
+    }
+    let to = target_of(call, &args, &from).await?;
+    // Afterwards, NotFound can only mean the directory of the target.
+    let when = When::Lsn(from.fs.stat(&from.at, from.when).await?.lsn);
+    let begun = to.fs.restore(&from.at, when, &to.at).await;
+    let mut restore = begun.map_err(|refusal| match refusal.code() {
+        Code::NotFound => refusal.advice("Restore that directory, or name another place with --to"),
+        _ => refusal,
+    })?;
+    let (mut restored, mut removed, mut lsn) = (0, 0, 0);
+    let mut items = Itemized::new(call, "RestoreStep");
+    while let Some(steps) = restore.next_steps().await? {
+        for RestoreStep {
+            at,
+            change,
+            lsn: step_lsn,
+        } in steps
+        {
+            let (verb, count) = match change {
+                RestoreChange::Restored => ("restore", &mut restored),
+                RestoreChange::Removed => ("remove", &mut removed),
+                RestoreChange::Skipped(refusal) => {
+                    call.failed(&refusal.into());
+                    continue;
+                }
+            };
+            *count += 1;
+            lsn = step_lsn.max(lsn);
+            call.undoing.replaces();
+            if call.options.dry_run {
+                let mut fields = json::at_path(at.path());
+                fields["change"] = verb.into();
+                items.push(
+                    &format!("would {verb} /{}", quote::shown(at.path())),
+                    fields,
+                )?;
+            }
+        }
+    }
+    let entries = figures::count(restored, "entry", "entries");
+    call.wrote(Wrote {
+        kind: "Restored",
+        did: "restored",
+        place: &to,
+        more: format!(
+            ": {entries} changed, {} removed",
+            figures::thousands(removed)
+        ),
+        fields: items.end(json!({ "restored": restored, "removed": removed })),
+        lsn,
+    })
+}
+
+/// Returns the place that is changed. `--at` belongs to the source, so this is not [`Call::target`].
+async fn target_of(call: &Call, args: &Args, from: &ResolvedAddress) -> Outcome<ResolvedAddress> {
+    let mut to = match &args.to {
+        Some(to) => call.place_unresolved(to).await?,
+        None => from.clone(),
+    };
+    if let (Some(_), Some(moment)) = (&args.to, &to.typed.moment) {
+        let what = format!("cannot change {}", to.typed);
+        let why = format!("@{moment} is a moment, and only the present can be changed");
+        let advice = "Omit the moment; if the @ is part of the name, write @@";
+        return Err(Failure::usage(what, why, advice));
+    }
+    (to.when, to.typed.moment) = (When::Head, None);
+    target::same_cluster(call, from, &to).await?;
+    let asks = to.at != from.at && !call.options.yes && !call.options.dry_run;
+    if asks && to.fs.find(&to.at, When::Head).await?.is_some() {
+        let question = format!("replace {}, with everything below it?", to.typed);
+        ask::confirm(&question, false)?;
+    }
+    Ok(to)
+}
