@@ -1,0 +1,210 @@
+#!/usr/bin/env python3
+"""Undoes the removal of a large tree, an overwrite among other writers, and a large overwrite while processes are killed.
+
+    bench/acceptance/undo.py [DFSCTL] [--files 1000000] [--overwritten 10000] [--kills 20]     (DFSCTL: target/release/dfsctl)
+
+1. A tree is removed, and that is undone. Each command must be faster than `--seconds`. The tree must have the same names,
+   inodes, attributes and checksums as before, and the units must have stored no extent.
+2. One command overwrites files, while another client writes into the same directories. The undo must bring back the
+   overwritten files, and keep those of the other client.
+3. One command overwrites the whole tree. While that is undone, the client or the primary is killed with SIGKILL at random
+   moments, and the command is run again. It must end without a conflict, and with the same tree as before.
+"""
+import argparse
+import hashlib
+import json
+import random
+import signal
+import subprocess
+import tempfile
+import threading
+import time
+import urllib.error
+from concurrent.futures import ThreadPoolExecutor
+
+from cluster import PATIENCE, Cluster
+from three_nodes import DFSCTL
+
+FILES_PER_DIRECTORY = 1000
+# One of this many files is too large for its record, and is stored in an extent.
+LARGE_EVERY = 20
+LARGE_BYTES = 20_000
+COPY = ["cp", "-r", "-j", "256", "--timeout", "10m"]  # the machine may be busy
+COPIES_AT_ONCE = 4
+# The fields of an entry that say when it was read or written, and not what it is.
+NOT_COMPARED = ("lsn", "request_id", "version_lsn", "version_time_us")
+
+
+def store_sample(cluster, name):
+    """Stores one directory, whose files differ from those of other samples."""
+    local = cluster.work / name
+    local.mkdir()
+    for number in range(FILES_PER_DIRECTORY):
+        size = LARGE_BYTES if number % LARGE_EVERY == 0 else 0
+        (local / str(number)).write_bytes(f"{name} {number}".encode().ljust(size, b"."))
+    cluster.run("put", "-q", local, f"/{name}")
+
+
+def make_tree(cluster, sample, top, files):
+    """Copies the sample by reference, which is the fastest way to make many files."""
+    cluster.run("mkdir", top)
+    with ThreadPoolExecutor(COPIES_AT_ONCE) as pool:
+        numbers = range(files // FILES_PER_DIRECTORY)
+        list(pool.map(lambda number: cluster.run(*COPY, "-q", f"/{sample}", f"{top}/{number}"), numbers))
+
+
+def checksum(cluster, top, *conditions):
+    """Returns the number of entries, and a sum over all their fields."""
+    command = [cluster.dfsctl, "find", top, *conditions, "-o", "jsonl"]
+    count = total = 0
+    with subprocess.Popen(command, env=cluster.environment, stdout=subprocess.PIPE) as listing:
+        for line in listing.stdout:
+            entry = {key: value for key, value in json.loads(line).items() if key not in NOT_COMPARED}
+            count += 1
+            total += int.from_bytes(hashlib.sha256(json.dumps(entry, sort_keys=True).encode()).digest(), "big")
+    assert listing.returncode == 0, f"{top} could not be listed"
+    return count, total
+
+
+def stored_bytes(cluster):
+    return sum(value for _, value in cluster.figures("dfs_unit_stored_bytes_total"))
+
+
+def timed(cluster, *words):
+    begun = time.monotonic()
+    return cluster.json(*words), time.monotonic() - begun
+
+
+def assert_readable(cluster, directory):
+    for number in (0, 1):
+        assert cluster.run_bytes("cat", f"{directory}/{number}") == (cluster.work / "old" / str(number)).read_bytes()
+
+
+def remove_and_undo(cluster, arguments, before):
+    stored = stored_bytes(cluster)
+    removed, removing = timed(cluster, "rm", "-r", "-y", "/tree")
+    assert cluster.call("test", "-e", "/tree").returncode, "the tree is still there"
+    undone, undoing = timed(cluster, "undo", removed["operation"])
+    added = stored_bytes(cluster) - stored
+    print(f"{before[0]:,} entries: removed in {removing:.3f} s, undone in {undoing:.3f} s, {added:.0f} bytes stored")
+    assert undone["undone"] == 1, undone
+    assert checksum(cluster, "/tree") == before, "the tree differs"
+    assert_readable(cluster, "/tree/0")
+    assert added == 0, "bytes were stored"
+    assert max(removing, undoing) < arguments.seconds, "too slow"
+
+
+def undo_among_writers(cluster, arguments):
+    make_tree(cluster, "old", "/shared", arguments.overwritten)
+    make_tree(cluster, "new", "/wrong", arguments.overwritten)
+    numbered = ("--type", "f", "--name", "[0-9]*")
+    before, theirs, over = checksum(cluster, "/shared", *numbered), {}, threading.Event()
+
+    def write():
+        while not theirs or not over.is_set():
+            path = f"/shared/{len(theirs) % (arguments.overwritten // FILES_PER_DIRECTORY)}/theirs-{len(theirs)}"
+            cluster.call("put", "-q", "-", path, input=path.encode(), check=True)
+            theirs[path] = path
+
+    with ThreadPoolExecutor(1) as pool:
+        writer = pool.submit(write)
+        try:
+            operation = cluster.json(*COPY, "/wrong", "/shared")["operation"]
+            assert checksum(cluster, "/shared", *numbered) != before, "nothing was overwritten"
+            undone, seconds = timed(cluster, "undo", operation)
+        finally:
+            over.set()
+        writer.result()
+    print(f"{undone['undone']:,} changes undone in {seconds:.2f} s; another client wrote {len(theirs)} files")
+    assert checksum(cluster, "/shared", *numbered) == before, "the overwritten files differ"
+    assert_readable(cluster, "/shared/0")
+    for path, content in theirs.items():
+        assert cluster.run("cat", path) == content, f"{path} has changed"
+
+
+def is_primary(materializer):
+    try:
+        roles = materializer.figures("dfs_materializer_role")
+    except (urllib.error.URLError, ConnectionError):
+        return False  # it starts
+    return any(value == 1 and 'role="primary"' in labels for labels, value in roles)
+
+
+def kill_primary(cluster):
+    begun = time.monotonic()
+    while not (primary := next(filter(is_primary, cluster.materializers), None)):
+        assert time.monotonic() - begun < PATIENCE, "there is no primary"
+        time.sleep(0.1)
+    primary.stop(signal.SIGKILL)
+    primary.start()
+
+
+def undo_with_kills(cluster, arguments, before):
+    make_tree(cluster, "new", "/other", arguments.files)
+    operation = cluster.json(*COPY, "/other", "/tree")["operation"]
+    words = ["undo", operation, "--timeout", "10m"]
+    chance, killed, begun = random.Random(arguments.seed), {"client": 0, "primary": 0}, time.monotonic()
+    client = None
+    try:
+        for _ in range(arguments.kills):
+            client = client or subprocess.Popen([cluster.dfsctl, *words, "-q"], env=cluster.environment)
+            time.sleep(chance.uniform(0, 2 * arguments.pause))
+            if client.poll() is not None:
+                assert client.returncode == 0, f"the undo has ended with {client.returncode}"
+                break
+            victim = chance.choice(list(killed))
+            killed[victim] += 1
+            if victim == "primary":
+                kill_primary(cluster)
+            else:
+                client.kill()
+                client.wait()
+                client = None
+    finally:
+        if client:
+            client.kill()
+            client.wait()
+    last = cluster.json(*words)
+    print(
+        f"{last['undone'] + last['already_undone']:,} changes undone in {time.monotonic() - begun:.0f} s, with "
+        f"{killed['client']} kills of the client and {killed['primary']} of the primary; {last['undone']:,} were left for the last run"
+    )
+    assert last["undone"] + last["already_undone"] >= arguments.files, last
+    assert checksum(cluster, "/tree") == before, "the tree differs"
+    assert_readable(cluster, "/tree/0")
+    cluster.wait_until_healthy()
+    cluster.run("verify", "digest")
+
+
+def main():
+    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    arguments.add_argument("dfsctl", nargs="?", default=DFSCTL)
+    arguments.add_argument("--files", type=int, default=1_000_000, help="a multiple of 1000")
+    arguments.add_argument("--overwritten", type=int, default=10_000, help="a multiple of 1000")
+    arguments.add_argument("--seconds", type=float, default=1, help="the limit for the removal, and for its undo")
+    arguments.add_argument("--kills", type=int, default=20, help="fewer if the undo ends before")
+    arguments.add_argument("--pause", type=float, default=3, help="the mean number of seconds between two kills")
+    arguments.add_argument("--seed", type=int, default=1, help="chooses the moments of the kills")
+    arguments.add_argument("--directory", help="the disk that stores everything while the script runs")
+    arguments = arguments.parse_args()
+    with (
+        tempfile.TemporaryDirectory(prefix="undo-", dir=arguments.directory) as work,
+        Cluster(arguments.dfsctl, work, 1, (1, 1), 2, file_copies=1) as cluster,
+    ):
+        # An undo reads the records of its operation, so snapshots must not let the log be trimmed.
+        for materializer in cluster.materializers:
+            materializer.stop()
+            materializer.config.write_text(materializer.config.read_text() + "[snapshots]\nevery_records = 0\nevery_mib = 0\n")
+            materializer.start()
+        cluster.connect()
+        for sample in ("old", "new"):
+            store_sample(cluster, sample)
+        make_tree(cluster, "old", "/tree", arguments.files)
+        before = checksum(cluster, "/tree")
+        remove_and_undo(cluster, arguments, before)
+        undo_among_writers(cluster, arguments)
+        undo_with_kills(cluster, arguments, before)
+
+
+if __name__ == "__main__":
+    main()
