@@ -572,7 +572,14 @@ fn values_of_control() -> Vec<Sample> {
         ("agreed", agreed(4096, 0).encode_to_vec()),
         ("agreed_on", agreed(4096, 1).encode_to_vec()),
         ("counts", counts.encode_to_vec()),
-        ("floor", values::FloorValue { lsn: 300 }.encode_to_vec()),
+        (
+            "floor",
+            values::FloorValue {
+                lsn: 300,
+                wanted_lsn: 0,
+            }
+            .encode_to_vec(),
+        ),
         ("format", values::FormatValue { format: 2 }.encode_to_vec()),
         ("cluster", cluster().encode_to_vec()),
         ("group", group().encode_to_vec()),

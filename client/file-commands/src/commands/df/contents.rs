@@ -92,7 +92,7 @@ mod tests {
             garbage: unused(3),
             awaits_sessions: unused(20),
             awaits_floor: unused(100),
-            is_rough: false,
+            ..Space::default()
         };
         let bytes = uses(&space, 4000, 7).map(|(_, bytes, _)| bytes);
         assert_eq!(bytes, [100, 200, 15, 4123, 7]);

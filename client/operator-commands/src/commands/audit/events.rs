@@ -12,7 +12,6 @@ use dfs_cli::moment::Moment;
 use dfs_cli::output::{Column, Item};
 use dfs_cli::remote::Cluster;
 use dfs_cli::{calendar, figures};
-use dfs_fs::When;
 use dfs_rpc::roles::Connector;
 use dfs_wire::v1::{self, AuditEvent, AuditKind, AuditRequest};
 use dfs_wire::{Code, Refusal};
