@@ -18,6 +18,7 @@ use crate::ops::kept_storage::KnownGroups;
 use crate::ops::policy::KnownPolicies;
 use crate::placing::Placing;
 use crate::session::Session;
+use crate::uploads::{UploadSession, Uploads};
 use crate::when::Consistency;
 
 /// A client of the cluster with its streams, session and budgets. Cloning is cheap, and clones share these. If it is
@@ -31,6 +32,8 @@ pub struct Fs {
     /// Changes are made in this session, or not at all.
     pub(crate) only_session: Option<u64>,
     pub(crate) operation: Option<Operation>,
+    /// New extents are stored in this session instead of the client's own.
+    pub(crate) upload_session: Option<Arc<UploadSession>>,
     /// New entries get default attributes, even if the caller asks for others.
     pub(crate) makes_new: bool,
     /// The modes in its requests are defaults, which nobody chose.
@@ -46,6 +49,7 @@ pub(crate) struct Shared {
     pub(crate) dialog: Arc<Dialog>,
     pub(crate) session: Arc<Session>,
     pub(crate) extents: Extents,
+    pub(crate) uploads: Uploads,
     pub(crate) policies: KnownPolicies,
     pub(crate) groups: KnownGroups,
 }
@@ -75,12 +79,14 @@ impl Fs {
         let dialog = Arc::new(Dialog::new(env.clone(), connector.clone(), config));
         let session = Arc::new(Session::new(dialog.clone()));
         let placing = Placing::new(dialog.clone(), session.clone());
+        let uploads = Uploads::new(connector.clone(), extents.clone(), env.now());
         let extents = Extents::new(env.clone(), connector, Arc::new(placing), extents);
         let shared = Shared {
             env,
             dialog,
             session,
             extents,
+            uploads,
             policies: KnownPolicies::default(),
             groups: KnownGroups::default(),
         };
@@ -91,6 +97,7 @@ impl Fs {
             dry_run: false,
             only_session: None,
             operation: None,
+            upload_session: None,
             makes_new: false,
             mode_not_chosen: false,
             redundancy: None,
@@ -198,7 +205,8 @@ impl Fs {
 
     /// Ends the session. Call it last: later mutations are refused.
     pub async fn close(&self) -> Result<(), Refusal> {
-        self.shared.session.close().await
+        let of_uploads = self.shared.uploads.close().await;
+        self.shared.session.close().await.and(of_uploads)
     }
 }
 

@@ -7,6 +7,7 @@
 //! - `dialog/`: the request streams to materializers, the list of materializers, and retries of reads.
 //! - `session/`: the session, its slots, and the rules that apply a mutation exactly once.
 //! - `placing.rs`: the questions of `dfs-extents` to the primary of shard 0.
+//! - `uploads.rs`: the sessions in which a client that runs for long stores its extents.
 //! - `links.rs`: follows symlinks. Only clients do this.
 //! - `known.rs`: changes and locks files that are named by their inodes.
 //! - `walk.rs`, `du.rs`, `follow.rs`: combine several operations.
@@ -48,6 +49,7 @@ mod ops;
 mod placing;
 mod session;
 mod unfinished;
+mod uploads;
 mod walk;
 mod watch;
 mod when;

@@ -16,11 +16,22 @@ use crate::session::Session;
 pub(crate) struct Placing {
     dialog: Arc<Dialog>,
     session: Arc<Session>,
+    /// The session of new extents, if it is not that of the client.
+    storing: Option<Arc<Session>>,
 }
 
 impl Placing {
     pub(crate) fn new(dialog: Arc<Dialog>, session: Arc<Session>) -> Placing {
-        Placing { dialog, session }
+        Placing {
+            dialog,
+            session,
+            storing: None,
+        }
+    }
+
+    pub(crate) fn storing_in(self, session: Arc<Session>) -> Placing {
+        let storing = Some(session);
+        Placing { storing, ..self }
     }
 
     async fn placement(&self, op: Op) -> Result<v1::Placement, Refusal> {
@@ -38,11 +49,12 @@ impl Placer for Placing {
         redundancy: Option<v1::Redundancy>,
         failed_groups: Vec<u64>,
     ) -> Result<v1::Placement, Refusal> {
+        let storing = self.storing.as_ref().unwrap_or(&self.session);
         self.placement(Op::Place(v1::Place {
             redundancy,
             failed_groups,
             is_question: false,
-            session: self.session.open().map_or(0, |(session, _)| session),
+            session: storing.open().map_or(0, |(session, _)| session),
         }))
         .await
     }
@@ -57,7 +69,12 @@ impl Placer for Placing {
     }
 
     async fn next_extent(&self) -> Result<v1::ExtentId, Refusal> {
-        let grant = self.session.grant(self.dialog.deadline()).await?;
+        let deadline = self.dialog.deadline();
+        let grant = match &self.storing {
+            // No change is made in this session, so only a question shows that it has ended.
+            Some(storing) => storing.settings(deadline).await?,
+            None => self.session.grant(deadline).await?,
+        };
         let counter = grant.extents.fetch_add(1, Ordering::Relaxed) + 1;
         Ok(v1::ExtentId {
             session: grant.session,

@@ -36,7 +36,8 @@ impl Fs {
         source: Source,
         options: AppendOptions,
     ) -> Result<Committed, Refusal> {
-        let appending = Box::pin(self.store_and_join(at, source, options));
+        let fs = self.clone().for_upload();
+        let appending = Box::pin(fs.store_and_join(at, source, options));
         self.as_one("append", appending).await
     }
 

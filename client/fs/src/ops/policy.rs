@@ -151,7 +151,7 @@ impl Fs {
     /// Returns a writer for the bytes of a file. `size`: their expected number.
     pub(crate) fn writer(&self, storage: Storage, size: Option<u64>) -> Writer {
         let Storage { redundancy, codec } = storage;
-        let writer = self.shared.extents.writer(size, redundancy);
+        let writer = self.storing().writer(size, redundancy);
         writer.compressed(codec)
     }
 

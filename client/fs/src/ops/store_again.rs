@@ -27,7 +27,7 @@ impl Fs {
             };
             if let Some(extents) = extents_of(&mut mutate) {
                 let frozen = &refusal.get().frozen_groups;
-                *extents = Box::pin(self.shared.extents.store_again(extents, frozen)).await?;
+                *extents = Box::pin(self.storing().store_again(extents, frozen)).await?;
             }
         }
         session.mutate(what, mutate, only).await

@@ -19,7 +19,7 @@ impl Fs {
     }
 
     async fn cut_or_move(&self, at: &Address, size: u64) -> Result<Committed, Refusal> {
-        let mut fs = self.clone();
+        let mut fs = self.clone().for_upload();
         for _ in 1..TRIES_MAX {
             match fs.cut(at, size).await {
                 Err(refusal) if !self.needs_extents(&refusal).await => return Err(refusal),

@@ -64,7 +64,7 @@ impl Fs {
         if span.is_kept() {
             span.set("path", at);
         }
-        let fs = self.for_mode(options.mode);
+        let fs = self.for_mode(options.mode).for_upload();
         span.covers(Box::pin(fs.write_file(at, source, options)))
             .await
     }

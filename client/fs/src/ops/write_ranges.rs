@@ -133,7 +133,8 @@ impl Fs {
     /// A user who does not own the file cannot choose the times: the file then gets the time of the primary. `State` while
     /// older builds run in the cluster.
     pub async fn write_ranges(&self, at: &Address, writes: Writes) -> Result<Written, Refusal> {
-        let writing = Box::pin(self.store_and_write(at, writes));
+        let fs = self.clone().for_upload();
+        let writing = Box::pin(fs.store_and_write(at, writes));
         self.as_one("write_ranges", writing).await
     }
 
@@ -146,11 +147,12 @@ impl Fs {
             return Ok(None);
         }
         let mut request = v1::WriteRanges::default();
-        Box::pin(self.store_with_patches(file, &[], &mut request)).await?;
+        let fs = self.clone().for_upload();
+        Box::pin(fs.store_with_patches(file, &[], &mut request)).await?;
         if request.moved.is_empty() {
             return Ok(None);
         }
-        self.send_ranges(file, &request).await.map(Some)
+        fs.send_ranges(file, &request).await.map(Some)
     }
 
     async fn store_and_write(&self, at: &Address, writes: Writes) -> Result<Written, Refusal> {

@@ -10,3 +10,4 @@ mod operations;
 mod pending_retries;
 mod session;
 mod traces;
+mod uploads;

@@ -1,0 +1,111 @@
+//! Gives the uploads of a client that runs for long a new session every hour, because the extents of an open session are never
+//! deleted (FOLD-B10). Changes, locks and held files stay in the client's own session (FOLD-S1).
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use dfs_extents::{Extents, ExtentsConfig};
+use dfs_rpc::roles::Connector;
+use dfs_wire::Refusal;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::fs::{Fs, Shared};
+use crate::placing::Placing;
+use crate::session::Session;
+
+/// Uploads begin in one session for this time. Each session costs two records, and delays the deletion of its extents.
+const BEGIN_FOR: Duration = Duration::from_secs(3600);
+
+/// A session that only stores extents. Its first extent opens it, and it ends with its lease after it was dropped.
+pub(crate) struct UploadSession {
+    session: Arc<Session>,
+    /// Each session has its own placements, because their capabilities name it (FOLD-B20).
+    extents: Extents,
+}
+
+pub(crate) struct Uploads {
+    connector: Arc<dyn Connector>,
+    config: ExtentsConfig,
+    newest: Mutex<Newest>,
+}
+
+struct Newest {
+    /// Empty while uploads use the client's own session.
+    session: Weak<UploadSession>,
+    until: Instant,
+}
+
+impl Uploads {
+    pub(crate) fn new(
+        connector: Arc<dyn Connector>,
+        config: ExtentsConfig,
+        now: Instant,
+    ) -> Uploads {
+        let newest = Mutex::new(Newest {
+            session: Weak::new(),
+            until: now + BEGIN_FOR,
+        });
+        Uploads {
+            connector,
+            config,
+            newest,
+        }
+    }
+
+    /// Returns the session for an upload that begins now. `None`: the client's own.
+    fn current(&self, shared: &Shared) -> Option<Arc<UploadSession>> {
+        let now = shared.env.now();
+        let mut newest = self.newest.lock();
+        if now < newest.until {
+            return newest.session.upgrade();
+        }
+        let session = Arc::new(Session::new(shared.dialog.clone()));
+        let placing = Placing::new(shared.dialog.clone(), shared.session.clone());
+        let placing = Arc::new(placing.storing_in(session.clone()));
+        let (connector, config) = (self.connector.clone(), self.config.clone());
+        let extents = Extents::new(shared.env.clone(), connector, placing, config);
+        let next = Arc::new(UploadSession { session, extents });
+        (newest.session, newest.until) = (Arc::downgrade(&next), now + BEGIN_FOR);
+        // The session also ends if no further upload begins.
+        let (env, kept) = (shared.env.clone(), next.clone());
+        shared.env.spawn("uploads", async move {
+            env.sleep(BEGIN_FOR).await;
+            drop(kept);
+        });
+        Some(next)
+    }
+
+    pub(crate) async fn close(&self) -> Result<(), Refusal> {
+        let newest = self.newest.lock().session.upgrade();
+        match newest {
+            Some(newest) => Box::pin(newest.session.close()).await,
+            None => Ok(()),
+        }
+    }
+}
+
+impl Fs {
+    /// Says that this client will run for long, as a mount or a gateway does. Call it before the first write. Otherwise
+    /// the bytes that the client stores in its first hour keep their space until it ends, even if they are overwritten.
+    pub fn will_run_for_long(&self) {
+        self.shared.uploads.newest.lock().until = self.shared.env.now();
+    }
+
+    /// Returns the client for one upload. The session of its extents stays open as long as this client or a clone of it
+    /// exists, so keep it until the change that names them is answered. Other clients store in their own session.
+    pub(crate) fn for_upload(mut self) -> Fs {
+        if self.upload_session.is_none() {
+            self.upload_session = self.shared.uploads.current(&self.shared);
+        }
+        self
+    }
+
+    /// Returns the part of the client that stores new extents.
+    pub(crate) fn storing(&self) -> &Extents {
+        match &self.upload_session {
+            Some(upload) => &upload.extents,
+            None => &self.shared.extents,
+        }
+    }
+}
