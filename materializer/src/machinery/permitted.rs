@@ -9,13 +9,11 @@ use dfs_wire::{Code, Refusal, v1};
 
 use super::hub::RoleHub;
 use super::metrics::Counted;
-use super::open::view_failed;
 use super::reads;
 use super::streams::{Body, Reply, Stream};
 use super::views::Seen;
 use crate::permit::{self, Looked, Who};
 use crate::read::{self, At};
-use crate::state;
 
 /// Notes the user of a request in its reply. Returns `None` after refusing a user who lacks the role.
 pub(super) fn admit(caller: &Caller, request: &mut v1::Request, mut reply: Reply) -> Option<Reply> {
@@ -162,8 +160,14 @@ pub(super) async fn stat(
             Err(refusal) => refusal.code() == Code::Trimmed,
         };
         // FOLD-K7: a snapshot outlives the records through which the file could be followed.
-        if is_untraced && is_pinned(hub, seen).await? {
-            return Ok(entry);
+        if is_untraced {
+            let (tree, own) = (path.tree, entry.clone());
+            let is_kept = decide(hub, seen, user, move |at, _| {
+                permit::is_in_snapshot(at, tree, &own)
+            });
+            if is_kept.await? {
+                return Ok(entry);
+            }
         }
         let file = file?;
         let checked = decide(hub, &today, user, move |head, who| {
@@ -172,17 +176,6 @@ pub(super) async fn stat(
         checked.await?;
     }
     Ok(entry)
-}
-
-/// Returns whether the LSN of a read has a point pin.
-async fn is_pinned(hub: &RoleHub, seen: &Seen) -> Result<bool, Refusal> {
-    let (snapshot, lsn) = (seen.snapshot.clone(), seen.moment().lsn);
-    let points = hub
-        .on_store(move || state::pins::points(&*snapshot))
-        .await?;
-    Ok(points
-        .map_err(view_failed)?
-        .is_some_and(|it| it.contains(&lsn)))
 }
 
 /// FOLD-M5: checks that a restricted user may read the source of a copy from the past.

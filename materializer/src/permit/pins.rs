@@ -1,9 +1,12 @@
-//! Decides how much of a pin a user may see (FOLD-K7).
+//! Decides how much of a pin a user may see, and which files it keeps readable (FOLD-K7).
 use super::reads;
 use super::who::Who;
-use crate::read::At;
+use crate::read::{self, At};
+use crate::state::pins;
+use crate::state::walk::{self, store_failed};
 use dfs_rpc::caller::Caller;
-use dfs_wire::v1::{self, UserRole};
+use dfs_wire::Refusal;
+use dfs_wire::v1::{self, NamedPinKind, UserRole};
 
 /// Returns the part of a pin that the user may see. `is_named`: the request has its name.
 pub(crate) fn visible_pin(
@@ -38,12 +41,33 @@ pub(crate) fn visible_pin(
 /// Returns whether the user can find the entry of a pin today, so that its path reveals nothing.
 fn finds(head: At<'_>, who: Who<'_>, pin: &v1::NamedPin) -> bool {
     let request = v1::StatRequest {
-        path: Some(v1::Path {
-            tree: pin.tree,
-            base_inode: 0,
-            path: pin.path.clone(),
-        }),
+        path: Some(path_of(pin)),
         ..v1::StatRequest::default()
     };
     reads::stat(head, who, &request).is_ok()
+}
+
+/// Returns whether a point pin lets a file of its LSN count as removed, if the file cannot be followed to the present. A pin
+/// that was made later does so only below its path. Otherwise a user could pin an own directory in the past, and so read
+/// any file again that was renamed and closed to this user since.
+pub(crate) fn is_in_snapshot(at: At<'_>, tree: u64, file: &v1::Entry) -> Result<bool, Refusal> {
+    let mut points = pins::of_kinds(at.snapshot, NamedPinKind::is_point).map_err(store_failed)?;
+    points.retain(|pin| pin.lsn == at.lsn);
+    if points.iter().any(|pin| pin.created_lsn == pin.lsn) {
+        return Ok(true);
+    }
+    let mut way = walk::above(&at, tree, file.parent)?.unwrap_or_default();
+    way.push(file.inode);
+    Ok(points.iter().any(|pin| {
+        let top = read::stat(at, &path_of(pin), false);
+        top.is_ok_and(|top| way.contains(&top.inode))
+    }))
+}
+
+fn path_of(pin: &v1::NamedPin) -> v1::Path {
+    v1::Path {
+        tree: pin.tree,
+        base_inode: 0,
+        path: pin.path.clone(),
+    }
 }

@@ -1,8 +1,8 @@
 //! Plans the changes of pins that the primary makes itself: those of policies (FOLD-K5) and of schedules (FOLD-K6).
 use super::draft::RecordDraft;
-use super::{Context, Planned, Planning, Unplanned};
+use super::{Context, CopySource, Planned, Planning, Unplanned};
 use crate::state::keys::letter;
-use crate::state::{self, pins};
+use crate::state::{self, Kept, pins};
 use crate::view::Keyspace;
 use dfs_wire::settings;
 use dfs_wire::v1::mutation::Kind;
@@ -52,6 +52,33 @@ impl Planning<'_> {
         }
         let why = "old contents were collected while the file was looked up";
         Err(Refusal::new(Code::Busy, "the earlier version", why).into())
+    }
+
+    /// Does the same for a copy, but accepts a source that is certainly still there. Otherwise no file could be restored
+    /// while much garbage is removed.
+    pub(crate) fn check_source_kept(&self, past: &CopySource) -> Result<(), Unplanned> {
+        match self.check_not_reaped_since(past.folded_lsn) {
+            Err(Unplanned::Refused(_)) if self.still_has(past)? => Ok(()),
+            checked => checked,
+        }
+    }
+
+    fn still_has(&self, past: &CopySource) -> Result<bool, Unplanned> {
+        // A large content has too many extents for a plan to look up.
+        if past.source.is_some() {
+            let points = pins::of_kinds(self.folded, NamedPinKind::is_point)?;
+            let keeps =
+                |pin: &v1::NamedPin| pin.lsn == past.lsn && pin.created_lsn <= past.folded_lsn;
+            return Ok(points.iter().any(keeps));
+        }
+        let kept = Kept::of(self.folded)?;
+        let extents = past.entry.content.iter().flat_map(|it| &it.extents);
+        for id in extents.filter_map(|extent| extent.extent) {
+            if !kept.has_extent(self.folded, id)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn wait_for_control(&self, key: &[u8]) -> Result<(), Unplanned> {

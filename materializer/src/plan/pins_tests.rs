@@ -1,4 +1,5 @@
 //! Tests the rules of named pins, and of directories without history (FOLD-K1 to FOLD-K9).
+mod limits;
 mod random;
 
 use super::pins::{Due, PinDuty, plan_duty};

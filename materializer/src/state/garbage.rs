@@ -33,14 +33,23 @@ pub(crate) struct Found {
 
 struct Judge<'a> {
     read: &'a dyn Read,
-    kept: Kept,
+    kept: &'a Kept,
     /// True if snapshots that were replaced are not needed either.
     with_snapshots: bool,
     /// The last session that was read, and whether it is open.
     session: Option<(u64, bool)>,
 }
 
-impl Judge<'_> {
+impl<'a> Judge<'a> {
+    fn new(read: &'a dyn Read, kept: &'a Kept, with_snapshots: bool) -> Judge<'a> {
+        Judge {
+            read,
+            kept,
+            with_snapshots,
+            session: None,
+        }
+    }
+
     /// Returns true if this row no longer makes the extent necessary for any state that can be read.
     fn is_over(&self, key: &[u8], hold: &HoldValue) -> bool {
         #[cfg(test)]
@@ -80,12 +89,15 @@ impl Judge<'_> {
 /// too.
 pub(crate) fn garbage(read: &dyn Read, from: ExtentKey, rows: usize) -> Result<Found, ViewError> {
     let (session, counter) = from;
-    find(read, &first_row(session, counter), HOLDS_END, rows, true)
+    let kept = Kept::of(read)?;
+    let judge = Judge::new(read, &kept, true);
+    find(judge, &first_row(session, counter), HOLDS_END, rows)
 }
 
 /// Returns the extents of a run that are garbage.
 pub(crate) fn garbage_in(
     read: &dyn Read,
+    kept: &Kept,
     run: &v1::ExtentRun,
     with_snapshots: bool,
 ) -> Result<Vec<Garbage>, ViewError> {
@@ -94,26 +106,16 @@ pub(crate) fn garbage_in(
         first_row(run.session, run.first_counter),
         first_row(run.session, end),
     );
-    Ok(find(read, &from, &to, usize::MAX, with_snapshots)?.garbage)
+    let judge = Judge::new(read, kept, with_snapshots);
+    Ok(find(judge, &from, &to, usize::MAX)?.garbage)
 }
 
 fn first_row(session: u64, counter: u64) -> Vec<u8> {
     keys::hold(&v1::ExtentId { session, counter }, 0, 0)
 }
 
-fn find(
-    read: &dyn Read,
-    from: &[u8],
-    to: &[u8],
-    rows: usize,
-    with_snapshots: bool,
-) -> Result<Found, ViewError> {
-    let mut judge = Judge {
-        read,
-        kept: Kept::of(read)?,
-        with_snapshots,
-        session: None,
-    };
+fn find(mut judge: Judge<'_>, from: &[u8], to: &[u8], rows: usize) -> Result<Found, ViewError> {
+    let read = judge.read;
     let mut found = Found::default();
     // The extent of the last rows, and its garbage unless one of these rows is still needed.
     let (mut last, mut over): (Option<ExtentKey>, Option<Garbage>) = (None, None);

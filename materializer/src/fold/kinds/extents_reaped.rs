@@ -4,7 +4,7 @@
 //! record. So a planner with an old or wrong state removes nothing that is needed.
 use super::{extent_groups, history_off};
 use crate::fold::Stage;
-use crate::state::garbage_in;
+use crate::state::{Kept, garbage_in};
 use crate::view::{Keyspace, ViewError};
 use dfs_wire::v1;
 
@@ -14,8 +14,9 @@ pub(crate) fn apply(stage: &mut Stage<'_>, reaped: &v1::ExtentsReaped) -> Result
     if stage.is_overlay() {
         return Ok(());
     }
+    let kept = Kept::of(&stage.read())?;
     for run in &reaped.extents {
-        let garbage = garbage_in(&stage.read(), run, reaped.with_snapshots)?;
+        let garbage = garbage_in(&stage.read(), &kept, run, reaped.with_snapshots)?;
         for hold in garbage.iter().flat_map(|extent| &extent.holds) {
             stage.put::<()>(Keyspace::Blocks, hold, None)?;
         }

@@ -1,5 +1,5 @@
 //! Finds the row that all names of an inode share, and updates it when a name is removed.
-use super::file_content;
+use super::{Releasing, file_content};
 use crate::fold::Stage;
 use crate::state::rows::Versioned;
 use crate::state::values::EntryValue;
@@ -23,6 +23,10 @@ pub(crate) fn holder(
     }
     let key = keys::own(tree, row.value.inode);
     let own = stage.row::<EntryValue>(Versioned::Namespace, &key)?;
+    // FOLD-K8: another name may be in a directory with history.
+    if own.as_ref().is_some_and(|own| own.value.links > 1) {
+        stage.releasing = Releasing::Kept;
+    }
     Ok(own.map(|own| (key, own.value)))
 }
 

@@ -36,7 +36,7 @@ pub(crate) fn plan(
         Some(past) if past.entry.kind() == v1::Kind::File && past.entry.special.is_none() => {
             draft.readable_lsn = Some(past.lsn);
             if past.entry.extents > 0 {
-                plan.planning.check_not_reaped_since(past.folded_lsn)?;
+                plan.planning.check_source_kept(past)?;
             }
             if let Some(source) = past.source {
                 plan.planning
