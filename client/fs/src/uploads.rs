@@ -93,8 +93,9 @@ impl Fs {
     }
 
     /// Returns the client for one upload. The session of its extents stays open as long as this client or a clone of it
-    /// exists, so keep it until the change that names them is answered. Other clients store in their own session.
-    pub(crate) fn for_upload(mut self) -> Fs {
+    /// exists, so keep it until the change that names them is answered. Operations that both store and commit, such as
+    /// [`Fs::write`], call this themselves. Without it, extents are stored in the client's own session.
+    pub fn for_upload(mut self) -> Fs {
         if self.upload_session.is_none() {
             self.upload_session = self.shared.uploads.current(&self.shared);
         }
