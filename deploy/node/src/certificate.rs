@@ -1,6 +1,7 @@
 //! Gives a process its certificate before its port serves.
 use crate::config::{NodeConfig, RoleName, TlsConfig};
 use crate::directory::Directory;
+use crate::restore::is_unfinished;
 use anyhow::Context;
 use dfs_env::Env;
 use dfs_rpc::connector::NodeConnector;
@@ -63,11 +64,13 @@ pub(crate) async fn open(
 ///
 /// A sequencer that founds the cluster or belongs to it is left open. Nobody may be able to register before it has
 /// answered other sequencers, which may have no certificates yet.
+///
+/// The process of a restore into a directory has the files before it has their users, so only a table opens it (FOLD-Y4).
 pub(crate) fn await_table(config: &NodeConfig, directory: &Directory, shared: &SharedRoles) {
     let Some(gate) = shared.read().gate.clone() else {
         return;
     };
     let has_certificate = config.tls.ca_file.is_some() || gate.secret().is_some();
     let joins = !config.runs(RoleName::Sequencer) || (config.join && directory.node_id() == 0);
-    gate.set_joining(has_certificate && joins);
+    gate.set_joining(has_certificate && (joins || is_unfinished(config)));
 }

@@ -103,6 +103,11 @@ fn finish(dir: &Path) -> Result<(), Refusal> {
     synced.map_err(|error| unreadable(&dir.display().to_string(), &error))
 }
 
+/// Returns whether the process runs in a directory whose restore has not finished.
+pub(crate) fn is_unfinished(config: &NodeConfig) -> bool {
+    config.cluster.awaits_restore && config.dir.join(UNFINISHED).exists()
+}
+
 /// Refuses a directory whose restore has not finished.
 pub(crate) fn check_finished(dir: &Path) -> Result<(), Refusal> {
     if !dir.join(UNFINISHED).exists() {

@@ -329,7 +329,9 @@ fn identify(place: &Place, registered: &v1::Registered, incarnation: u64) {
         if let Some(table) = registered.access.as_deref() {
             gate.hear(table.clone());
         }
-        gate.set_joining(false);
+        if !crate::restore::is_unfinished(&place.config) {
+            gate.set_joining(false);
+        }
     }
     place.shared.write().identity = v1::Greeted {
         cluster_id: registered.cluster_id.clone(),
