@@ -24,6 +24,7 @@ use prost::Message;
 use crate::read::moment_of;
 use crate::replay::{Census, ExtentSource, State};
 use crate::state::walk::store_failed;
+use copy::{Copier, Earlier};
 use layout::Layout;
 use target::Target;
 
@@ -48,7 +49,7 @@ pub struct Restored {
     pub outline: Outline,
     /// The number of extents that this call has stored. An earlier call has stored the others.
     pub copied: u64,
-    /// The extents that this call has given up.
+    /// The extents that are given up, also by an earlier call.
     pub lost: Vec<v1::ExtentId>,
 }
 
@@ -114,14 +115,23 @@ impl Restore {
             lost: Vec::new(),
         };
         let history = target.history().await?;
-        if !origin.is_continued_by(&history.renewals) {
-            let is_resumed = history.restoring.is_some();
-            if !is_resumed {
+        let earlier = match history.restoring {
+            Some(_) => Earlier::Begun,
+            None if origin.is_continued_by(&history.renewals) => Earlier::Finished,
+            None => Earlier::Nothing,
+        };
+        let copier = Copier::new(&target, &layout, self.clone(), earlier);
+        let needed = prepared.census.into_extents(self.state.snapshot().clone());
+        if earlier == Earlier::Finished {
+            // The earlier call may have ended before it could say what is lost.
+            if self.gives_up_extents {
+                Box::pin(copier.store_extents(needed, &mut restored)).await?;
+            }
+        } else {
+            if earlier == Earlier::Nothing {
                 layout.check_space(&target.units)?;
             }
             target.change(Change::RestoreBegun(origin.clone())).await?;
-            let copier = copy::Copier::new(&target, &layout, self.clone(), is_resumed);
-            let needed = prepared.census.into_extents(self.state.snapshot().clone());
             Box::pin(copier.store_extents(needed, &mut restored)).await?;
             let location = Box::pin(copier.store_snapshot(&layout)).await?;
             let finished = v1::RestoreFinished {

@@ -22,7 +22,8 @@
 //!
 //! Format 12 has added:
 //! - `Content.patches` and references to them, `Spliced.keeps_bytes`, `Locked`; `Refusal.state_cause` in slots
-//! - restored clusters: the Raft commands `RestoreBegun` and `RestoreFinished`, `Renewal.former_cluster_id`, `LineageStarted`
+//! - restored clusters: the Raft commands `RestoreBegun` and `RestoreFinished`, `LineageStarted`,
+//!   `Renewal.former_cluster_id` and `.former_digest`
 //! - `Checkpoint`, and the setting `checkpoint_seconds` (FOLD-Z1)
 //! - `NamedPin`, `PinAdvanced`, `PinId` as mutations; the guard `KeptFrom`; `dfs.history` of directories
 //! - `Record.operation`; `Undone`, `Made.has_own_row` and `.with_entries`, `AttrSet.clears_atime`,

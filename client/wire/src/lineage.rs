@@ -10,12 +10,15 @@ impl LineagePart {
 }
 
 impl RestoreOrigin {
-    /// Returns whether the cluster with these renewals was restored from the log of this cluster, at this LSN.
+    /// Returns whether the cluster with these renewals was restored from this state. Two states of one cluster may
+    /// have the same LSN, if the order of their last records was lost.
     pub fn is_continued_by(&self, renewals: &[Renewal]) -> bool {
         let mut renewals = renewals.iter();
         let restore = renewals.rfind(|renewal| !renewal.former_cluster_id.is_empty());
         restore.is_some_and(|restore| {
-            restore.former_cluster_id == self.cluster_id && restore.from_lsn == self.lsn + 1
+            restore.former_cluster_id == self.cluster_id
+                && restore.from_lsn == self.lsn + 1
+                && restore.former_digest == self.digest
         })
     }
 }
@@ -53,6 +56,7 @@ impl LogLineage {
                 true => bytes::Bytes::new(),
                 false => pair[0].cluster_id.clone(),
             },
+            former_digest: 0,
         };
         self.parts.windows(2).map(renewal).collect()
     }
@@ -121,6 +125,7 @@ mod tests {
             from_lsn,
             log_time_us: from_lsn * 100,
             former_cluster_id: former.into(),
+            former_digest: 0,
         };
         vec![renewal(10, b""), renewal(20, b"a")]
     }

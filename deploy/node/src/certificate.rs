@@ -65,7 +65,7 @@ pub(crate) async fn open(
 /// A sequencer that founds the cluster or belongs to it is left open. Nobody may be able to register before it has
 /// answered other sequencers, which may have no certificates yet.
 ///
-/// The process of a restore into a directory has the files before it has their users, so only a table opens it (FOLD-Y4).
+/// A restore into a directory has the files before their users, so only a table opens its port (FOLD-Y4).
 pub(crate) fn await_table(config: &NodeConfig, directory: &Directory, shared: &SharedRoles) {
     let Some(gate) = shared.read().gate.clone() else {
         return;

@@ -72,7 +72,7 @@ pub(super) async fn start(
     }
 }
 
-/// Returns the cluster and the LSN of the state, if it belongs to another cluster than this one.
+/// Returns the cluster, the LSN and the digest of the state, if it belongs to another cluster than this one.
 async fn foreign(
     hub: &RoleHub,
     view: &Arc<dyn View>,
@@ -81,14 +81,15 @@ async fn foreign(
     let view = view.clone();
     let looked = hub.on_store(move || {
         let folded = view.snapshot();
-        (folded.stamp.lsn, state::cluster(&folded))
+        (folded.stamp, state::cluster(&folded))
     });
-    let (lsn, cluster) = looked.await?;
+    let (stamp, cluster) = looked.await?;
     let cluster = cluster.map_err(view_failed)?;
     let other = cluster.filter(|cluster| cluster.cluster_id[..] != *cluster_id);
     Ok(other.map(|other| v1::RestoreOrigin {
         cluster_id: other.cluster_id,
-        lsn,
+        lsn: stamp.lsn,
+        digest: stamp.digest,
         ..v1::RestoreOrigin::default()
     }))
 }

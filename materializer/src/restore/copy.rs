@@ -36,8 +36,17 @@ pub(super) struct Copier {
     env: Env,
     extents: Extents,
     restore: Arc<Restore>,
+    earlier: Earlier,
+}
+
+/// How far earlier attempts have come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Earlier {
+    Nothing,
     /// The units may have some of the extents.
-    is_resumed: bool,
+    Begun,
+    /// The cluster may be in use, so nothing is stored. Only the extents that were given up are searched for.
+    Finished,
 }
 
 /// The result for one extent.
@@ -54,7 +63,7 @@ impl Copier {
         target: &Target,
         layout: &Layout,
         restore: Restore,
-        is_resumed: bool,
+        earlier: Earlier,
     ) -> Copier {
         let placer = Planned {
             groups: layout
@@ -78,7 +87,7 @@ impl Copier {
             extents: Extents::new(env.clone(), connector, Arc::new(placer), config),
             env,
             restore: Arc::new(restore),
-            is_resumed,
+            earlier,
         }
     }
 
@@ -132,7 +141,7 @@ impl Copier {
     }
 
     async fn copy(self, extent: v1::ExtentRef) -> Result<(v1::ExtentRef, Fate), Refusal> {
-        if self.is_resumed && Box::pin(self.extents.is_stored(&extent)).await? {
+        if self.earlier != Earlier::Nothing && Box::pin(self.extents.is_stored(&extent)).await? {
             return Ok((extent, Fate::WasStored));
         }
         let gives_up = self.restore.gives_up_extents;
@@ -141,6 +150,13 @@ impl Copier {
             Err(refusal) if gives_up && is_final(&refusal) => return Ok((extent, Fate::Lost)),
             Err(refusal) => return Err(refusal),
         };
+        if self.earlier == Earlier::Finished {
+            // The cluster may have moved or deleted the extent since.
+            let fate = extent
+                .check_stored(&bytes)
+                .map_or(Fate::Lost, |()| Fate::WasStored);
+            return Ok((extent, fate));
+        }
         match Box::pin(self.extents.store_verbatim(&extent, bytes.clone())).await {
             Ok(()) => Ok((extent, Fate::Stored)),
             Err(_) if gives_up && extent.check_stored(&bytes).is_err() => Ok((extent, Fate::Lost)),

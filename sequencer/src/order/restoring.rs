@@ -42,6 +42,7 @@ impl Order {
             from_lsn,
             log_time_us: self.log_time_us,
             former_cluster_id: origin.cluster_id,
+            former_digest: origin.digest,
         });
         self.history.trim_lsn = from_lsn;
         for pin in self.history.pins.values_mut() {
@@ -111,5 +112,10 @@ mod tests {
             assert_eq!((order.log_time_us, order.cut_seq), (5_001, 30));
         }
         assert_eq!(apply(&mut order, Kind::RestoreBegun(origin(41))), exists);
+        let other = v1::RestoreOrigin {
+            digest: 98,
+            ..origin(40)
+        };
+        assert_eq!(apply(&mut order, Kind::RestoreBegun(other)), exists);
     }
 }

@@ -10,10 +10,12 @@ use dfs_node::config::NodeConfig;
 use dfs_node::process::Node;
 use dfs_node::restore::replay::{ExtentSource, Replay, stored_snapshot};
 use dfs_node::restore::{Restore, into_directory};
+use dfs_rpc::connector::NodeConnector;
+use dfs_rpc::serve::SharedRoles;
 use dfs_wire::{Code, Refusal, v1};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -232,6 +234,63 @@ async fn an_interrupted_restore_into_a_directory_continues_and_serves_only_then(
         node.stop().await;
     }
     source.node.stop().await;
+}
+
+/// Always returns damaged bytes for the extent that is loaded first.
+struct Damaging {
+    whole: Arc<Running>,
+    damaged: OnceLock<Option<v1::ExtentId>>,
+}
+
+#[async_trait]
+impl ExtentSource for Damaging {
+    async fn load(&self, extent: &v1::ExtentRef) -> Result<Bytes, Refusal> {
+        if *self.damaged.get_or_init(|| extent.extent) == extent.extent {
+            return Ok("damaged".into());
+        }
+        self.whole.load(extent).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_that_is_repeated_after_its_end_still_names_what_it_gave_up() {
+    let dir = tempfile::tempdir().unwrap();
+    let source = Box::pin(Source::new(dir.path())).await;
+    let damaging = Damaging {
+        whole: source.extents(1000),
+        damaged: OnceLock::new(),
+    };
+    let restore = Restore {
+        source: Arc::new(damaging),
+        gives_up_extents: true,
+        ..Box::pin(source.restore(source.lsn)).await
+    };
+    let mut config = NodeConfig::embedded(dir.path().join("restored"), 1, 0);
+    config.cluster.awaits_restore = true;
+    let env = &source.env;
+    let node = Node::start(env, config).await.unwrap();
+    let first = restore.clone().run(env, node.connector()).await.unwrap();
+    assert_eq!((first.copied, first.lost.len()), (3, 1));
+    let again = restore.run(env, node.connector()).await.unwrap();
+    assert_eq!((again.copied, again.lost), (0, first.lost));
+    node.stop().await;
+    source.node.stop().await;
+}
+
+/// FOLD-Y4.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_port_is_closed_to_local_users_while_a_directory_is_restored() {
+    let (env, dir) = (Env::real(), tempfile::tempdir().unwrap());
+    std::fs::write(dir.path().join("RESTORING"), "").unwrap();
+    let mut config = NodeConfig::embedded(dir.path().to_owned(), 1, 0);
+    (config.cluster.awaits_restore, config.tls.enabled) = (true, true);
+    let node = Node::start(&env, config).await.unwrap();
+    let client = NodeConnector::new(env.clone(), SharedRoles::default(), Vec::new());
+    let address = node.address().to_string();
+    let asked = client.audit_page(&address, v1::AuditRequest::default());
+    let refused = asked.await.unwrap_err();
+    assert!(refused.to_string().contains("who may call"), "{refused}");
+    node.stop().await;
 }
 
 /// Starts a process that waits for a restore. It has a sequencer if `sequencers` is empty.
