@@ -53,7 +53,10 @@ const ARROWS: [(&str, &[&[&str]]); 29] = [
         "client/hdfs-shell",
         &[FILE_COMMANDS, CLI, TRANSFER, FS, BELOW_FS],
     ),
-    ("client/operator-commands", &[CLI, FS, BELOW_FS]),
+    (
+        "client/operator-commands",
+        &[&["client/bridges"], CLI, FS, BELOW_FS],
+    ),
     ("client/bridges", &[CLI, FS, BELOW_FS]),
     ("client/gateways/s3", &[CLI, FS, BELOW_FS]),
     ("client/mount", &[CLI, FS, BELOW_FS]),
