@@ -11,6 +11,7 @@
 //! - `links.rs`: follows symlinks. Only clients do this.
 //! - `known.rs`: changes and locks files that are named by their inodes.
 //! - `walk.rs`, `du.rs`, `follow.rs`: combine several operations.
+//! - `consumer.rs`: reads the change feed from a place that the cluster keeps.
 //! - `watch.rs`: tells a cache which of its inodes and names have changed.
 //! - [`Operation`]: one id for all records of a command, by which [`Fs::undo`] finds them.
 //! - `extensions.rs`: values that crates above this one keep with a client.
@@ -36,6 +37,7 @@
 
 mod address;
 mod config;
+mod consumer;
 mod dialog;
 mod du;
 mod entry;
@@ -56,6 +58,7 @@ mod when;
 
 pub use address::{Address, MAIN_TREE};
 pub use config::FsConfig;
+pub use consumer::{Beginning, Consumer};
 pub use dfs_extents::Part;
 pub use dfs_rpc::credentials::Credentials;
 pub use dfs_rpc::tls::CertificateFiles;

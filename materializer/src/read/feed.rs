@@ -146,7 +146,7 @@ impl FeedQuery {
             true => (end_lsn, 0),
             false => (self.from.lsn, self.from.index),
         };
-        let mut places = Places::default();
+        let (mut places, mut has_passed_changes) = (Places::default(), false);
         'records: for logged in records {
             let (lsn, record) = (logged.lsn, &logged.record);
             for (index, change) in (0u32..).zip(changes::of(record)) {
@@ -164,6 +164,7 @@ impl FeedQuery {
                 };
                 names += sides.routes().map(|it| it.names.len()).sum::<usize>();
                 let Some(mut event) = self.event(at, &change, sides, sight)? else {
+                    has_passed_changes = true;
                     continue;
                 };
                 (event.index, event.log_time_us) = (index, logged.log_time_us);
@@ -183,6 +184,7 @@ impl FeedQuery {
         Ok(v1::FeedPage {
             events,
             next: Some(next),
+            has_passed_changes,
         })
     }
 

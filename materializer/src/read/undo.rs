@@ -304,7 +304,7 @@ fn kind_of(action: FeedAction) -> UndoKind {
         FeedAction::Attributes => UndoKind::Attributes,
         FeedAction::Rename | FeedAction::Exchange => UndoKind::Rename,
         FeedAction::Remove => UndoKind::Delete,
-        FeedAction::Unspecified => UndoKind::Unspecified,
+        FeedAction::Unspecified | FeedAction::Existing => UndoKind::Unspecified,
     }
 }
 

@@ -16,6 +16,7 @@ pub struct Feed {
     /// The request for the next page.
     request: v1::FeedRequest,
     is_ended: bool,
+    passed: u64,
 }
 
 impl Fs {
@@ -41,6 +42,7 @@ impl Fs {
             fs: self.clone(),
             request,
             is_ended: false,
+            passed: 0,
         }
     }
 }
@@ -50,6 +52,21 @@ impl Feed {
     pub fn until(mut self, lsn: u64) -> Feed {
         self.request.until_lsn = Some(lsn);
         self
+    }
+
+    /// Sets the most events in a page.
+    pub(crate) fn limit(mut self, events: u32) -> Feed {
+        self.request.limit = events;
+        self
+    }
+
+    pub(crate) fn is_ended(&self) -> bool {
+        self.is_ended
+    }
+
+    /// Returns how many pages have passed changes that the path does not select.
+    pub(crate) fn passed(&self) -> u64 {
+        self.passed
     }
 
     /// Returns the place after all events that were returned so far.
@@ -76,6 +93,7 @@ impl Feed {
         let page = page.await?.value;
         let next = page.next.ok_or_else(|| unexpected_answer(WHAT))?;
         self.request.from = Some(next);
+        self.passed += u64::from(page.has_passed_changes);
         self.is_ended = self.request.until_lsn.is_some_and(|last| next.lsn > last);
         Ok(Some(page.events))
     }

@@ -130,7 +130,7 @@ impl Fs {
     }
 
     /// Returns 0 for the present: the record then pins its own LSN.
-    async fn lsn_to_pin(&self, when: When) -> Result<u64, Refusal> {
+    pub(crate) async fn lsn_to_pin(&self, when: When) -> Result<u64, Refusal> {
         if when == When::Head {
             return Ok(0);
         }
@@ -143,7 +143,11 @@ impl Fs {
         }
     }
 
-    async fn change_pin(&self, id: &PinId, change: Change) -> Result<Committed, Refusal> {
+    pub(crate) async fn change_pin(
+        &self,
+        id: &PinId,
+        change: Change,
+    ) -> Result<Committed, Refusal> {
         let op = mutate::Op::ChangePin(Box::new(v1::ChangePin {
             id: Some(id.clone()),
             change: Some(change),

@@ -176,6 +176,7 @@ fn a_request_at_the_end_of_the_log_waits_for_a_record_but_not_for_long() {
         let nothing = v1::FeedPage {
             events: Vec::new(),
             next: end,
+            has_passed_changes: false,
         };
         assert_eq!(idle.body, Some(Body::Feed(nothing)));
 
