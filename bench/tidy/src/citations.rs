@@ -6,9 +6,10 @@ use std::collections::BTreeSet;
 use crate::{Fault, Tree};
 
 /// The prefixes of citations, and the documents with these rules.
-const DOCUMENTS: [(&str, &str); 15] = [
+const DOCUMENTS: [(&str, &str); 16] = [
     ("LOG-", "client/log/LOG.md"),
     ("FOLD-", "materializer/FOLD.md"),
+    ("BRIDGES-", "client/bridges/src/lib.rs"),
     ("CLI-", "client/cli/src/lib.rs"),
     ("ENV-", "client/env/src/lib.rs"),
     ("EXTENTS-", "client/extents/src/lib.rs"),

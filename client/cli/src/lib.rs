@@ -9,7 +9,7 @@
 //! - [`messages`], [`failure`]: notes and errors on standard error; `undo.rs`: prints how to undo a change; [`ask`]:
 //!   asks for confirmation
 //! - `operations.rs`: the id that the records of a command have
-//! - [`exit`]: the exit code
+//! - [`exit`]: the exit code; [`events`]: events and cursors of the change feed as text
 //! - [`address`], [`moment`], `calendar`: `[profile:][tree:]/path[@when]`
 //! - `resolve.rs`: finds the [`place`] of an address; `expand.rs`, `glob.rs`: expand patterns in addresses; `walk.rs`:
 //!   reads directories page by page
@@ -33,6 +33,7 @@ pub mod call;
 mod connections;
 mod consistency;
 pub mod disks;
+pub mod events;
 pub mod exit;
 mod expand;
 pub mod failure;

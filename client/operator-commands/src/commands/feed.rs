@@ -1,15 +1,15 @@
 //! `dfsctl feed tail`: shows the changes at and below a path, in order and without gaps.
-use crate::record;
+use super::feed_consumer;
 use clap::Subcommand;
 use dfs_cli::address::Address;
 use dfs_cli::call::Call;
+use dfs_cli::events::{self, cursor_text, parse_cursor, position_text};
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_cli::json::put_bytes;
 use dfs_cli::moment::Moment;
 use dfs_cli::options::Format;
-use dfs_cli::output::{Column, Item};
-use dfs_cli::{calendar, quote};
-use dfs_fs::{Feed, Fs};
+use dfs_cli::output::{Column, Item, List};
+use dfs_cli::{calendar, pins, quote};
+use dfs_fs::{Consumer, Feed, Fs};
 use dfs_wire::v1::{self, FeedAction};
 use serde_json::json;
 use std::ffi::OsString;
@@ -38,16 +38,29 @@ pub enum Args {
 Examples:
   dfsctl feed tail /demo --from 1200
   dfsctl feed tail /demo@1219 -o jsonl
-  dfsctl feed tail /demo -f --from 1200 --until 1219"
+  dfsctl feed tail /demo -f --from 1200 --until 1219
+  dfsctl feed tail --consumer indexer --ack -o jsonl"
     )]
     Tail(TailArgs),
+    /// Manage named consumers, for which the cluster keeps events until they are acknowledged
+    #[command(subcommand)]
+    Consumer(feed_consumer::Args),
+    /// Send the events of a consumer to a webhook or to NATS
+    #[command(subcommand)]
+    Bridge(dfs_bridges::Args),
 }
 
 #[derive(clap::Args, Debug)]
 pub struct TailArgs {
     /// Show what happens at or below this path; it need not exist
-    #[arg(value_name = "PATH")]
-    address: OsString,
+    #[arg(value_name = "PATH", required_unless_present = "consumer")]
+    address: Option<OsString>,
+    /// Show the events that this consumer has not acknowledged; it has its own path and beginning
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["address", "from", "resume"])]
+    consumer: Option<String>,
+    /// Acknowledge the consumer's events as soon as they are printed, even if no program reads them
+    #[arg(long, requires = "consumer", conflicts_with = "address")]
+    ack: bool,
     /// Begin with this LSN, or after this time, such as -5m; default with --follow: now
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     from: Option<Moment>,
@@ -65,49 +78,100 @@ pub struct TailArgs {
     follow: bool,
 }
 
-/// Parses the result of [`cursor_text`]. The time is required, because it shows whether the log is still the same.
-fn parse_cursor(text: &str) -> Result<v1::FeedCursor, String> {
-    let parse = || {
-        let (lsn, rest) = text.split_once('.')?;
-        let (index, rest) = rest.split_once('.')?;
-        // Cursors of earlier releases end after the time.
-        let (log_time_us, lineage) = rest.split_once('.').unwrap_or((rest, "0"));
-        Some(v1::FeedCursor {
-            lsn: lsn.parse().ok()?,
-            index: index.parse().ok()?,
-            log_time_us: log_time_us.parse().ok()?,
-            lineage: u64::from_str_radix(lineage, 16).ok()?,
-        })
-    };
-    let cursor = parse().filter(|cursor| cursor.lsn > 0 && cursor.log_time_us > 0);
-    cursor.ok_or_else(|| "it is no cursor; use the field `cursor` of an event, not its id".into())
-}
-
-fn cursor_text(cursor: v1::FeedCursor) -> String {
-    let place = format!("{}.{}.{}", cursor.lsn, cursor.index, cursor.log_time_us);
-    match cursor.lineage {
-        0 => place,
-        lineage => format!("{place}.{lineage:016x}"),
+pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    match args {
+        Args::Tail(args) => match &args.consumer {
+            Some(name) => Box::pin(tail_consumer(call, name, &args)).await,
+            None => Box::pin(tail(call, &args)).await,
+        },
+        Args::Consumer(args) => Box::pin(feed_consumer::run(call, args)).await,
+        Args::Bridge(args) => Box::pin(dfs_bridges::run(call, args)).await,
     }
 }
 
-pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
-    let Args::Tail(args) = args;
-    let place = call.place_unresolved(&args.address).await?;
+async fn tail(call: &Call, args: &TailArgs) -> Outcome {
+    let address = args.address.as_deref().unwrap_or_default();
+    let place = call.place_unresolved(address).await?;
     let what = format!("cannot follow the changes of {}", place.typed);
-    check_format(call.options.output, &args, &what)?;
+    check_format(call.options.output, args, &what)?;
     let listed = place.typed.moment.or(call.options.at);
-    let from = beginning(&place.fs, &args, listed, &what).await?;
+    let from = beginning(&place.fs, args, listed, &what).await?;
     if args.until.is_some_and(|until| until < from.lsn - 1) {
         let why = format!("--until is before the beginning, which is LSN {}", from.lsn);
         return Err(Failure::usage(what, why, "Give a later LSN to --until"));
     }
-    let mut until = args.until.unwrap_or(u64::MAX);
-    if !args.follow {
-        until = until.min(lsn_at(&place.fs, Moment::Head).await?);
-    }
+    let until = last_lsn(&place.fs, args).await?;
     let feed = place.fs.resume_feed(&place.at, from).until(until);
-    Box::pin(show(call, feed, &args, &place.typed)).await
+    Box::pin(show(call, feed, args, &place.typed)).await
+}
+
+/// Returns the LSN after which the command ends.
+async fn last_lsn(fs: &Fs, args: &TailArgs) -> Outcome<u64> {
+    let until = args.until.unwrap_or(u64::MAX);
+    match args.follow {
+        true => Ok(until),
+        false => Ok(until.min(lsn_at(fs, Moment::Head).await?)),
+    }
+}
+
+async fn tail_consumer(call: &Call, name: &str, args: &TailArgs) -> Outcome {
+    let what = format!("cannot follow {}", Consumer::id(name));
+    check_format(call.options.output, args, &what)?;
+    if call.options.asks_for_past() {
+        let advice = "Omit --at; dfsctl feed consumer seek moves a consumer";
+        return Err(Failure::usage(what, "it has its own beginning", advice));
+    }
+    let fs = pins::client(call).await?;
+    let consumer = match args.ack {
+        true => Box::pin(fs.open_consumer(name)).await?,
+        false => Box::pin(fs.peek_consumer(name)).await?,
+    };
+    let mut consumer = consumer.until(last_lsn(&fs, args).await?);
+    let mut list = call.output.list("EventList", COLUMNS.to_vec());
+    let ended = Box::pin(show_consumer(call, &mut consumer, &mut list, args)).await;
+    let position = consumer.position();
+    let (lsn, cursor) = (
+        position.next.unwrap_or_default().lsn - 1,
+        position_text(position),
+    );
+    list.end(lsn, ended.is_err())?;
+    ended?;
+    if args.checkpoints {
+        call.output
+            .object("Checkpoint", lsn, json!({ "cursor": cursor }))?;
+    }
+    if !args.ack {
+        let note = format!("to acknowledge: dfsctl feed consumer ack {name} {cursor}");
+        call.messages.note(&note);
+    }
+    Ok(())
+}
+
+async fn show_consumer(
+    call: &Call,
+    consumer: &mut Consumer,
+    list: &mut List<'_>,
+    args: &TailArgs,
+) -> Outcome {
+    let root = Address {
+        prefixes: Default::default(),
+        path: Vec::new(),
+        directory: false,
+        moment: None,
+    };
+    let (format, mut checkpoint_due_us) = (call.options.output, 0);
+    while let Some(events) = consumer.next_page().await? {
+        list.push_all(events.iter().map(|it| (it.lsn, item(it, &root, format))))?;
+        list.flush()?;
+        consumer.acknowledge().await?;
+        let position = consumer.position();
+        let cursor = position.next.unwrap_or_default();
+        if args.checkpoints && !position.is_in_snapshot && cursor.log_time_us >= checkpoint_due_us {
+            print_checkpoint(call, cursor)?;
+            checkpoint_due_us = cursor.log_time_us + CHECKPOINT_EVERY_US;
+        }
+    }
+    Ok(())
 }
 
 fn check_format(format: Format, args: &TailArgs, what: &str) -> Outcome {
@@ -117,6 +181,9 @@ fn check_format(format: Format, args: &TailArgs, what: &str) -> Outcome {
         _ if args.checkpoints => "checkpoints are lines of JSON",
         Format::Json | Format::Yaml if never_ends => {
             "this format is printed at the end, and --follow has no end"
+        }
+        Format::Json | Format::Yaml if args.ack => {
+            "this format is printed at the end, and --ack acknowledges before that"
         }
         _ => return Ok(()),
     };
@@ -196,63 +263,15 @@ fn print_checkpoint(call: &Call, cursor: v1::FeedCursor) -> Outcome {
     call.output.object("Checkpoint", cursor.lsn - 1, fields)
 }
 
-fn action_word(action: FeedAction) -> &'static str {
-    match action {
-        FeedAction::Create => "create",
-        FeedAction::Write => "write",
-        FeedAction::Attributes => "attributes",
-        FeedAction::Rename => "rename",
-        FeedAction::Exchange => "exchange",
-        FeedAction::Link => "link",
-        FeedAction::Remove => "remove",
-        FeedAction::Restore => "restore",
-        FeedAction::Unspecified => "unknown",
-    }
-}
-
 fn item(event: &v1::FeedEvent, typed: &Address, format: Format) -> Item {
-    let id = format!("{}.{}", event.lsn, event.index);
-    let action = action_word(event.action());
-    let has_bytes = event.kind() != v1::Kind::Directory && event.action() != FeedAction::Remove;
-    let size = has_bytes.then_some(event.size);
-    let crc32c = (event.crc32c != 0).then(|| format!("{:08x}", event.crc32c));
-    let after = v1::FeedCursor {
-        lsn: event.lsn,
-        index: event.index + 1,
-        log_time_us: event.log_time_us,
-        lineage: event.lineage,
-    };
-    let mut json = json!({
-        "id": id,
-        "cursor": cursor_text(after),
-        "record_lsn": event.lsn,
-        "index": event.index,
-        "log_time_us": event.log_time_us,
-        "lineage": (event.lineage != 0).then(|| format!("{:016x}", event.lineage)),
-        "action": action,
-        "inode": event.inode,
-        "type": record::kind_word(event.kind),
-        "by": event.user,
-        "verified": event.is_verified,
-        "operation": event.operation.map(|id| id.to_string()),
-        "size": size,
-        "crc32c": crc32c,
-    });
-    for (key, path) in [
-        ("path_before", &event.path_before),
-        ("path_after", &event.path_after),
-    ] {
-        if !path.is_empty() {
-            put_bytes(&mut json, key, path);
-        }
-    }
+    let (id, json) = (events::id(event), events::to_json(event));
     let cells = || {
         vec![
             id.clone(),
             calendar::format(event.log_time_us),
             quote::shown(event.user.as_bytes()),
-            action.to_owned(),
-            size.map_or_else(|| "-".to_owned(), |it| it.to_string()),
+            events::action_word(event.action()).to_owned(),
+            events::size(event).map_or_else(|| "-".to_owned(), |it| it.to_string()),
             shown_paths(event, typed),
         ]
     };

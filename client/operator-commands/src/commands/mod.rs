@@ -8,6 +8,7 @@ mod connect;
 mod doctor;
 mod encrypt;
 mod feed;
+mod feed_consumer;
 mod fsck;
 mod gc;
 mod group;

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// A note names at most this many pins.
 const NAMED_MAX: usize = 8;
 
-const COLUMNS: [Column; 8] = [
+pub(super) const COLUMNS: [Column; 8] = [
     Column::text("PIN"),
     Column::figure("LSN"),
     Column::text("OWNER"),
@@ -73,6 +73,16 @@ pub enum Policy {
     Block,
 }
 
+impl From<Policy> for PinPolicy {
+    fn from(policy: Policy) -> PinPolicy {
+        match policy {
+            Policy::Drop => PinPolicy::Drop,
+            Policy::Restart => PinPolicy::Restart,
+            Policy::Block => PinPolicy::Block,
+        }
+    }
+}
+
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let fs = pins::client(call).await?;
     match args {
@@ -95,7 +105,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     }
 }
 
-fn item(report: &v1::PinReport, costs: &Costs) -> Item {
+pub(super) fn item(report: &v1::PinReport, costs: &Costs) -> Item {
     let pin = report.pin.clone().unwrap_or_default();
     let of_range = |cell: String| pin.cursor().map_or_else(|| "-".to_owned(), |_| cell);
     let lag = figures::span(Duration::from_secs(report.lag_us / 1_000_000));
@@ -141,11 +151,7 @@ async fn set(
     budget_bytes: Option<u64>,
     policy: Option<Policy>,
 ) -> Outcome {
-    let policy = policy.map(|policy| match policy {
-        Policy::Drop => PinPolicy::Drop,
-        Policy::Restart => PinPolicy::Restart,
-        Policy::Block => PinPolicy::Block,
-    });
+    let policy = policy.map(PinPolicy::from);
     let options = v1::PinOptions {
         budget_bytes,
         policy: policy.map(|policy| policy as i32),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The examples that no transcript can run, and the test that covers each.
-const ELSEWHERE: [(&str, &str); 69] = [
+const ELSEWHERE: [(&str, &str); 72] = [
     // These need a file with several versions.
     ("dfsctl history /demo/a.txt", "history"),
     ("dfsctl history /demo/a.txt --limit 3 -o jsonl", "history"),
@@ -35,6 +35,16 @@ const ELSEWHERE: [(&str, &str); 69] = [
     (
         "dfsctl pin set consumer/indexer --budget 50GiB --policy restart",
         "pins",
+    ),
+    // These need a cursor or a receiver.
+    ("dfsctl feed consumer ack indexer \"$cursor\"", "consumers"),
+    (
+        "dfsctl feed bridge webhook https://example.org/dfs --consumer hook --secret-file hook.secret",
+        "bridges",
+    ),
+    (
+        "dfsctl feed bridge nats nats://127.0.0.1:4222 --subject dfs.demo --consumer hook",
+        "bridges",
     ),
     // These never end.
     ("dfsctl tail -f /demo/log.txt", "first_hour"),

@@ -7,26 +7,29 @@ use std::process::Command;
 
 // The example:
 use dfs_env::Env;
-use dfs_fs::{Address, Fs, FsConfig, Refusal, When, v1};
+use dfs_fs::{Fs, FsConfig, Refusal, When};
 
-/// Prints the changes below /demo up to now, and returns the cursor for the next run.
-async fn consume(sequencer: &str, saved: v1::FeedCursor) -> Result<v1::FeedCursor, Refusal> {
+/// Prints the events of the consumer `indexer` up to now, and returns their number.
+async fn consume(sequencer: &str) -> Result<usize, Refusal> {
     let sequencers = vec![sequencer.to_owned()];
     let any_cluster = Default::default();
     let fs = Fs::dial(Env::real(), sequencers, any_cluster, FsConfig::default()).await?;
 
     let now = fs.resolve(When::Head).await?.lsn;
-    // Without `until`, the feed never ends.
-    let mut feed = fs.resume_feed(&Address::new("/demo")?, saved).until(now);
-    while let Some(events) = feed.next_page().await? {
-        for event in events {
+    // Without `until`, the consumer never ends.
+    let mut consumer = fs.open_consumer("indexer").await?.until(now);
+    let mut count = 0;
+    while let Some(events) = consumer.next_page().await? {
+        for event in &events {
             let (before, after) = (&event.path_before, &event.path_after);
             println!("{} {:?} {before:?} {after:?}", event.lsn, event.action());
         }
-        // Store `feed.cursor()` here, in one transaction with the effects of the events.
+        count += events.len();
+        // Only after the effects of the events are durable, and also after an empty page.
+        consumer.acknowledge().await?;
     }
     fs.close().await?;
-    Ok(feed.cursor())
+    Ok(count)
 }
 // It ends here.
 
@@ -34,15 +37,10 @@ async fn consume(sequencer: &str, saved: v1::FeedCursor) -> Result<v1::FeedCurso
 async fn the_example_consumer_works() {
     let system = System::up();
     let sequencer = first(&system);
-    let mut cursor = v1::FeedCursor {
-        lsn: 1,
-        ..v1::FeedCursor::default()
-    };
+    system.ok(["feed", "consumer", "create", "/demo", "indexer"]);
     for path in ["/demo", "/demo/a"] {
-        let made = lsn(&system.ok(["mkdir", path]));
-        let consumed = Box::pin(consume(&sequencer, cursor)).await;
-        cursor = consumed.expect("it works");
-        assert!(cursor.lsn > made && cursor.log_time_us > 0);
+        system.ok(["mkdir", path]);
+        assert_eq!(Box::pin(consume(&sequencer)).await.expect("it works"), 1);
     }
     let source = include_str!("feed.rs");
     let (_, below) = source.split_once("// The example:\n").expect("it begins");

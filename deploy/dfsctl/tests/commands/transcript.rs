@@ -56,6 +56,11 @@ fn compress() {
 }
 
 #[test]
+fn consumers() {
+    replay("consumers");
+}
+
+#[test]
 fn snapshots() {
     replay("snapshots");
 }

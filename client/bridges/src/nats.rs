@@ -1,0 +1,184 @@
+//! Publishes events to NATS JetStream.
+//!
+//! Each message waits for the acknowledgement of the one before it. Otherwise a stream could refuse one message and
+//! store the next, and the repeated one would be out of order (BRIDGES-B2).
+use crate::relay::{self, Message, Receiver, Source};
+use crate::secret;
+use async_nats::jetstream::{self, Context};
+use async_nats::{ConnectOptions, HeaderMap, ServerAddr};
+use dfs_cli::options::local_path;
+use dfs_cli::{Call, Failure, Outcome};
+use dfs_env::Env;
+use std::path::PathBuf;
+use std::time::Duration;
+
+const SECRET_VARIABLE: &str = "DFSCTL_NATS_SECRET";
+
+#[derive(clap::Args, Debug)]
+pub struct Args {
+    /// The server: nats://HOST:PORT, or tls://HOST:PORT to require TLS; separate those of a cluster with commas
+    url: String,
+    /// Publish to this subject; a stream must already store it
+    #[arg(long, value_parser = parse_subject)]
+    subject: String,
+    #[command(flatten)]
+    source: Source,
+    /// Sign in to NATS as this user; the secret is then the password
+    #[arg(long, value_name = "NAME")]
+    nats_user: Option<String>,
+    /// Read the token or the password from this file; default: the variable DFSCTL_NATS_SECRET, if it is set
+    #[arg(long, value_name = "FILE", value_parser = local_path())]
+    secret_file: Option<PathBuf>,
+    /// Require TLS, and trust the certificates in this PEM file instead of those of the system
+    #[arg(long, value_name = "FILE", value_parser = local_path())]
+    ca_file: Option<PathBuf>,
+    /// Require TLS, and show the certificate in this PEM file to the server
+    #[arg(long, value_name = "FILE", value_parser = local_path(), requires = "key_file")]
+    cert_file: Option<PathBuf>,
+    /// The private key of that certificate
+    #[arg(long, value_name = "FILE", value_parser = local_path(), requires = "cert_file")]
+    key_file: Option<PathBuf>,
+}
+
+struct Nats<'a> {
+    env: Env,
+    args: &'a Args,
+    servers: Vec<ServerAddr>,
+    secret: Option<String>,
+    timeout: Duration,
+    /// `None` at first, and after a failure.
+    connected: Option<Context>,
+}
+
+pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    let servers = args.url.split(',').map(parse_server);
+    let servers = servers.collect::<Outcome<Vec<_>>>()?;
+    let secret = secret::read(args.secret_file.as_deref(), SECRET_VARIABLE)?;
+    if args.nats_user.is_some() && secret.is_none() {
+        let advice = format!("Give --secret-file, or set {SECRET_VARIABLE}");
+        return Err(refused("--nats-user needs a password", &advice));
+    }
+    // They are read again for each connection, so that they can be renewed.
+    let files = [&args.ca_file, &args.cert_file, &args.key_file];
+    for file in files.into_iter().flatten() {
+        secret::read_file(file)?;
+    }
+    let nats = Nats {
+        env: call.env.clone(),
+        args: &args,
+        servers,
+        secret,
+        timeout: call.options.timeout(),
+        connected: None,
+    };
+    Box::pin(relay::run(call, &args.source, nats)).await
+}
+
+fn refused(why: &str, advice: &str) -> Failure {
+    Failure::usage("cannot use the NATS server", why, advice)
+}
+
+/// Does not repeat the URL in errors (BRIDGES-B3).
+fn parse_server(text: &str) -> Outcome<ServerAddr> {
+    if text.contains('@') {
+        let why = "its URL has credentials, which other users of this machine can see";
+        return Err(refused(why, "Use --nats-user and --secret-file instead"));
+    }
+    let server = text.parse::<ServerAddr>().ok();
+    let server = server.filter(|it| !it.is_websocket() && !it.host().is_empty());
+    let advice = "Write nats://HOST:PORT or tls://HOST:PORT";
+    server.ok_or_else(|| refused("its URL is invalid", advice))
+}
+
+fn parse_subject(text: &str) -> Result<String, String> {
+    let is_odd = |c: char| c.is_whitespace() || c.is_control() || matches!(c, '*' | '>');
+    if text.contains(is_odd) || text.split('.').any(str::is_empty) {
+        return Err("write names with dots between them, without spaces and wildcards".into());
+    }
+    Ok(text.to_owned())
+}
+
+impl Nats<'_> {
+    fn options(&self) -> ConnectOptions {
+        let args = self.args;
+        let has_files = args.ca_file.is_some() || args.cert_file.is_some();
+        // The relay connects again. Only the servers that the user has named get the credentials.
+        let mut options = ConnectOptions::new()
+            .name(format!("dfsctl {}", args.source.consumer))
+            .max_reconnects(self.servers.len())
+            .ignore_discovered_servers()
+            .require_tls(has_files || self.servers.iter().any(ServerAddr::tls_required));
+        if let Some(file) = &args.ca_file {
+            options = options.add_root_certificates(file.clone());
+        }
+        if let (Some(cert), Some(key)) = (&args.cert_file, &args.key_file) {
+            options = options.add_client_certificate(cert.clone(), key.clone());
+        }
+        match (args.nats_user.clone(), self.secret.clone()) {
+            (Some(user), Some(password)) => options.user_and_password(user, password),
+            (None, Some(token)) => options.token(token),
+            (_, None) => options,
+        }
+    }
+
+    /// Returns the connection after the stream has stored the message.
+    async fn publish(&self, open: Option<Context>, message: &Message) -> Result<Context, String> {
+        let context = match open {
+            Some(context) => context,
+            None => {
+                let client = Box::pin(self.options().connect(self.servers.clone())).await;
+                let mut context = jetstream::new(client.map_err(|error| error.to_string())?);
+                context.set_timeout(self.timeout);
+                context
+            }
+        };
+        // A stream drops repeated ids on all its subjects. With the name, it keeps the events of each consumer.
+        let id = format!("{}/{}", self.args.source.consumer, message.id);
+        let mut headers = HeaderMap::new();
+        headers.insert("Nats-Msg-Id", id);
+        let subject = self.args.subject.clone();
+        let sent = context.publish_with_headers(subject, headers, message.json.clone());
+        let stored = sent.await.map_err(|error| error.to_string())?;
+        stored.await.map_err(|error| error.to_string())?;
+        Ok(context)
+    }
+}
+
+impl Receiver for Nats<'_> {
+    fn shown(&self) -> String {
+        let shown = |it: &ServerAddr| format!("{}://{}:{}", it.scheme(), it.host(), it.port());
+        self.servers.iter().map(shown).collect::<Vec<_>>().join(",")
+    }
+
+    async fn deliver(&mut self, messages: &[Message]) -> Result<usize, String> {
+        let open = self.connected.take();
+        let published = Box::pin(self.publish(open, &messages[0]));
+        let in_time = self.env.timeout(self.timeout, published).await;
+        self.connected = Some(in_time.map_err(|_| "it did not answer in time".to_owned())??);
+        Ok(1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bad_servers_and_subjects_are_refused() {
+        for url in [
+            "nats://u:hidden@h",
+            "hidden@h",
+            "ws://hidden",
+            "http://hidden",
+            "",
+        ] {
+            let said = parse_server(url).unwrap_err().lines("");
+            assert!(!said.contains("hidden"), "{said}");
+        }
+        assert!(parse_server("tls://h:1").unwrap().tls_required());
+        for subject in ["", "a..b", "a b", "a.*", "a.>", "a\r\nPUB"] {
+            assert!(parse_subject(subject).is_err(), "{subject}");
+        }
+        assert!(parse_subject("dfs.demo").is_ok());
+    }
+}
