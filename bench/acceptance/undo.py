@@ -191,11 +191,6 @@ def main():
         tempfile.TemporaryDirectory(prefix="undo-", dir=arguments.directory) as work,
         Cluster(arguments.dfsctl, work, 1, (1, 1), 2, file_copies=1) as cluster,
     ):
-        # An undo reads the records of its operation, so snapshots must not let the log be trimmed.
-        for materializer in cluster.materializers:
-            materializer.stop()
-            materializer.config.write_text(materializer.config.read_text() + "[snapshots]\nevery_records = 0\nevery_mib = 0\n")
-            materializer.start()
         cluster.connect()
         for sample in ("old", "new"):
             store_sample(cluster, sample)

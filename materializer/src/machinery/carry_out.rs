@@ -74,11 +74,21 @@ impl ShardLoop {
             Task::Refold { lsn, agreed } => {
                 self.spawn("refold aside", refold_aside(hub, lsn, agreed));
             }
-            Task::TakeSnapshot(folded, frees) => {
-                self.spawn("take snapshot", snapshots::take(hub, folded, frees));
+            Task::TakeSnapshot {
+                folded,
+                frees,
+                keeps_log,
+            } => {
+                self.spawn(
+                    "take snapshot",
+                    snapshots::take(hub, folded, frees, keeps_log),
+                );
             }
-            Task::RegisterSnapshot(taken) => {
-                self.spawn("register snapshot", snapshots::register(hub, taken));
+            Task::RegisterSnapshot { taken, keeps_log } => {
+                self.spawn(
+                    "register snapshot",
+                    snapshots::register(hub, taken, keeps_log),
+                );
             }
         }
     }

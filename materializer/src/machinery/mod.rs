@@ -33,6 +33,7 @@
 //! - `reaping.rs`: removes garbage from the state; `agreement.rs`: up to which LSN the replicas have the same state
 //! - `checkpoints.rs`: signs the log; `checkpoint_key.rs`: finds the private key for that
 //! - `pins.rs`: carries out schedules, and compares pins with their budgets; `trim_pin.rs`: keeps the log for range pins
+//! - `floor_pin.rs`: keeps the log from the floor on
 //! - `promoted_log.rs`: replaces a state that was folded before the log was promoted
 //! - `lineage.rs`: writes the first record of a restored cluster, and knows the lineage of the log
 //! - `formats.rs`: describes the formats of records for people
@@ -70,6 +71,7 @@ mod expiry;
 mod feed;
 mod feed_stream;
 mod file_jobs;
+mod floor_pin;
 mod formats;
 mod gathered;
 mod handover;

@@ -265,6 +265,7 @@ fn spawn_tasks(hub: &Arc<RoleHub>, view: &Arc<dyn View>, disk: Option<Arc<dyn Di
     env.spawn("reaping", reaping::run(hub.clone()));
     env.spawn("checkpoints", checkpoints::run(hub.clone()));
     env.spawn("pins", super::pins::run(hub.clone()));
+    env.spawn("floor pin", super::floor_pin::run(hub.clone()));
     env.spawn("converting", converting::run(hub.clone()));
     env.spawn("merging", merging::run(hub.clone()));
 }
@@ -451,7 +452,7 @@ fn work_of(asked: Asked) -> Result<Work, Asked> {
         Asked::KeepSession(keep) => Ok(Work::KeepSession(keep.session)),
         Asked::CloseSession(close) => Ok(Work::CloseSession(close.session)),
         Asked::Place(place) => Ok(Work::Place(place)),
-        Asked::TakeSnapshot(_) => Ok(Work::TakeSnapshot),
+        Asked::TakeSnapshot(asked) => Ok(Work::TakeSnapshot(asked)),
         Asked::ConfirmTime(_) => Ok(Work::ConfirmTime),
         Asked::ForgetHistory(forget) => Ok(Work::Control(Duty::MoveFloor(forget.until_lsn))),
         read => Err(read),

@@ -14,13 +14,15 @@ use super::hub::{Command, RoleHub};
 use crate::shard::Ended;
 use crate::view::Snapshot;
 
-pub(super) async fn take(hub: Arc<RoleHub>, folded: Snapshot, frees: Option<u64>) {
-    let outcome = take::take(&hub, folded, frees).await.map(Ended::Taken);
+pub(super) async fn take(hub: Arc<RoleHub>, folded: Snapshot, frees: Option<u64>, keeps_log: bool) {
+    let outcome = take::take(&hub, folded, frees, keeps_log)
+        .await
+        .map(Ended::Taken);
     let _ = hub.commands.send(Command::SnapshotEnded(outcome)).await; // the loop ended
 }
 
-pub(super) async fn register(hub: Arc<RoleHub>, taken: v1::SnapshotTaken) {
-    let registered = take::register(&hub, &taken).await;
+pub(super) async fn register(hub: Arc<RoleHub>, taken: v1::SnapshotTaken, keeps_log: bool) {
+    let registered = take::register(&hub, &taken, keeps_log).await;
     let outcome = registered.map(|()| Ended::Registered(taken.lsn));
     let _ = hub.commands.send(Command::SnapshotEnded(outcome)).await; // the loop ended
 }

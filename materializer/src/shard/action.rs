@@ -63,9 +63,17 @@ pub(crate) enum Task {
         lsn: u64,
         agreed: AgreedValue,
     },
-    /// Takes a snapshot. If the units are full, the number is how many bytes of the log can be trimmed after it.
-    TakeSnapshot(Snapshot, Option<u64>),
-    RegisterSnapshot(v1::SnapshotTaken),
+    TakeSnapshot {
+        folded: Snapshot,
+        /// If the units are full: how many bytes of the log can be trimmed after it.
+        frees: Option<u64>,
+        /// The trim waits for the floor (FOLD-X9).
+        keeps_log: bool,
+    },
+    RegisterSnapshot {
+        taken: v1::SnapshotTaken,
+        keeps_log: bool,
+    },
 }
 
 /// A step of a sampled request.

@@ -44,7 +44,7 @@ pub(crate) enum Work {
     Move(Move),
     /// Replaces short extents of a file by the one that has their bytes now.
     Merge(Box<Merged>),
-    TakeSnapshot,
+    TakeSnapshot(v1::TakeSnapshot),
     /// The session in which the snapshot was stored.
     SnapshotTaken(Box<v1::SnapshotTaken>, u64),
 }

@@ -69,6 +69,8 @@ pub(crate) struct Snapshots {
     is_under_way: bool,
     /// The requests of people for a snapshot.
     waiting: Vec<OpId>,
+    /// True if any of these requests allows a trim of the log above the floor.
+    is_trim_asked: bool,
     /// The bytes of frames since the last snapshot began.
     bytes_since: u64,
     bytes_at_begin: u64,
@@ -90,8 +92,18 @@ impl Snapshots {
     }
 
     /// Notes that somebody requests a snapshot.
-    pub(crate) fn ask(&mut self, id: OpId) {
+    pub(crate) fn ask(&mut self, id: OpId, keeps_log: bool) {
+        self.is_trim_asked = !keeps_log || (self.is_trim_asked && !self.waiting.is_empty());
         self.waiting.push(id);
+    }
+
+    /// Returns whether the trim after the next step waits for the floor (FOLD-X9). Limits below the defaults ask for a
+    /// short log.
+    pub(crate) fn keeps_log(&self, policy: &SnapshotPolicy) -> bool {
+        let default = SnapshotPolicy::default();
+        policy.every_bytes >= default.every_bytes
+            && !(1..default.every_records).contains(&policy.every_records)
+            && (self.waiting.is_empty() || !self.is_trim_asked)
     }
 
     /// Returns the next step. `known` contains the snapshots in CONTROL, the oldest first. There is only one step at
@@ -175,8 +187,8 @@ impl Snapshots {
         let (last_lsn, last_bytes) = known.last().map_or((0, 0), |it| (it.lsn, it.bytes));
         // Half is enough, because the last snapshot may still contain the files that were deleted.
         let is_worth = self.kept_below_floor(known, folded)? >= FREED_BYTES_MIN.max(last_bytes / 2);
-        // The next snapshot makes the last one the trim point, and the trim does not stop at the floor. Readers such as
-        // `dfsctl audit` need the log above the floor.
+        // The next snapshot makes the last one the trim point, and the trim does not always stop at the floor (FOLD-X9).
+        // Readers such as `dfsctl audit` need the log above the floor.
         if !is_worth || last_lsn > state::floor(folded)? {
             self.trim_wait = None;
             return Ok(false);
@@ -436,7 +448,7 @@ mod tests {
             due.unwrap()
         };
         assert!(look(&mut snapshots).is_none(), "it is tried again later");
-        snapshots.ask(OpId(1));
+        snapshots.ask(OpId(1), false);
         assert!(matches!(look(&mut snapshots), Some(Due::Register(it)) if it.lsn == lsn));
         snapshots.registered(lsn);
         let taken = look(&mut snapshots);

@@ -19,8 +19,8 @@ use std::ffi::OsString;
 #[derive(clap::Args, Debug)]
 #[command(
     args_conflicts_with_subcommands = true,
-    after_help = "Changes come from the log, so they are known at most for the retention; on a busy cluster, \
-        snapshots can trim the log earlier. Paths are shown as they were at that moment. The oldest row comes \
+    after_help = "Changes come from the log, so they are known at most for the retention; full disks and \
+        dfsctl log snapshot can trim the log earlier. Paths are shown as they were at that moment. The oldest row comes \
         first. The proof `claimed` means that nobody has verified the name.
 
 Examples:

@@ -8,7 +8,13 @@ use dfs_wire::v1;
 use serde_json::json;
 
 pub(crate) async fn take(call: &Call) -> Outcome {
-    let made = call.connections.cluster().await?.fs.take_snapshot().await?;
+    let made = call
+        .connections
+        .cluster()
+        .await?
+        .fs
+        .take_snapshot_and_trim()
+        .await?;
     let v1::SnapshotMade {
         shard,
         lsn,

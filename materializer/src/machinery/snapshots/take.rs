@@ -10,6 +10,7 @@ use prost::Message;
 use super::parts::next_part;
 use super::reserve;
 use crate::machinery::checkpoints;
+use crate::machinery::floor_pin;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::own_extents::{self, OwnSession, ask};
 use crate::machinery::trim_pin;
@@ -22,13 +23,14 @@ pub(super) async fn take(
     hub: &Arc<RoleHub>,
     snapshot: Snapshot,
     frees: Option<u64>,
+    keeps_log: bool,
 ) -> Result<v1::SnapshotMade, Refusal> {
     if let Some(frees) = frees {
         reserve::check(hub, snapshot.clone(), frees).await?;
     }
     Box::pin(checkpoints::before_trim(hub)).await;
     let session = OwnSession::open(hub).await?;
-    let made = make(hub, snapshot, &session, frees.is_some()).await;
+    let made = make(hub, snapshot, &session, frees, keeps_log).await;
     session.close().await;
     made
 }
@@ -37,9 +39,10 @@ async fn make(
     hub: &Arc<RoleHub>,
     snapshot: Snapshot,
     session: &OwnSession,
-    in_reserve: bool,
+    frees: Option<u64>,
+    keeps_log: bool,
 ) -> Result<v1::SnapshotMade, Refusal> {
-    let extents = session.extents(in_reserve)?;
+    let extents = session.extents(frees.is_some())?;
     let stamp = snapshot.stamp;
     let stored = store(hub, &extents, snapshot).await?;
     let list = v1::SnapshotList {
@@ -69,7 +72,7 @@ async fn make(
     };
     let work = Work::SnapshotTaken(Box::new(taken.clone()), session.id);
     ask(hub, work).await?;
-    register(hub, &taken).await?;
+    register(hub, &taken, keeps_log).await?;
     Ok(v1::SnapshotMade {
         shard: hub.shard,
         lsn: taken.lsn,
@@ -103,9 +106,14 @@ async fn groups_of(hub: &RoleHub, extents: &[v1::ExtentRef]) -> Result<Vec<v1::G
 }
 
 /// Registers the snapshot with the sequencer. If the sequencer already knows it, this is not an error (LOG-I16).
-pub(super) async fn register(hub: &RoleHub, taken: &v1::SnapshotTaken) -> Result<(), Refusal> {
-    // The registration lets the log be trimmed, so range pins come first (FOLD-K4).
+pub(super) async fn register(
+    hub: &RoleHub,
+    taken: &v1::SnapshotTaken,
+    keeps_log: bool,
+) -> Result<(), Refusal> {
+    // The registration lets the log be trimmed, so the pins come first (FOLD-K4, FOLD-X9).
     trim_pin::update(hub).await?;
+    floor_pin::before_registration(hub, keeps_log).await?;
     let location = taken.location.clone().unwrap_or_default();
     let row = v1::SnapshotRow {
         shard: taken.shard,

@@ -140,7 +140,7 @@ fn sessions_and_roles_are_checked_and_a_revoked_stream_ends() {
             request(Op::OpenSession(v1::OpenSession { client_nonce })),
             request(Op::Digest(v1::DigestRequest::default())),
             request(Op::Search(Box::default())),
-            request(Op::TakeSnapshot(v1::TakeSnapshot {})),
+            request(Op::TakeSnapshot(v1::TakeSnapshot::default())),
             request(Op::ForgetHistory(v1::ForgetHistory { until_lsn: 1 })),
         ] {
             let answer = bob.client.ask(asked.clone()).await;

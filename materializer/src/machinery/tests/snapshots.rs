@@ -21,7 +21,7 @@ pub(super) fn cluster(world: &SimWorld, every_records: u64) -> (Cluster, Shelf) 
 impl Client {
     pub(super) async fn snapshot(&mut self) -> Result<v1::SnapshotMade, Refusal> {
         let taken = self
-            .ask(request(Op::TakeSnapshot(v1::TakeSnapshot {})))
+            .ask(request(Op::TakeSnapshot(v1::TakeSnapshot::default())))
             .await?;
         match taken.body {
             Some(Body::Snapshot(made)) => Ok(made),
@@ -190,7 +190,7 @@ fn a_crash_in_the_middle_leaves_nothing_that_counts() {
         client.busy(&world, 1, 30).await;
         *shelf.hangs_after.lock() = Some(1); // the snapshot is stored, but not its list
         client
-            .send(vec![request(Op::TakeSnapshot(v1::TakeSnapshot {}))])
+            .send(vec![request(Op::TakeSnapshot(v1::TakeSnapshot::default()))])
             .await;
         first.env.sleep(Duration::from_secs(1)).await;
         assert_eq!(shelf.count(), 1);

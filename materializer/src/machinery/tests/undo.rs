@@ -1,7 +1,9 @@
 //! Tests undo with real roles: pages from a replica, steps to the primary (FOLD-U2, FOLD-U3).
 use super::formats::{in_force, says, uses};
 use super::*;
+use dfs_log::SharedLog;
 use dfs_wire::format::FORMAT;
+use std::time::Duration;
 
 const OPERATION: v1::OperationId = v1::OperationId {
     after_lsn: 0,
@@ -82,5 +84,65 @@ fn only_the_records_of_the_operation_are_undone() {
         let trimmed = list(&mut reader).await.unwrap_err();
         assert_eq!(trimmed.code(), Code::Trimmed);
         assert!(trimmed.get().advice.contains("--at"), "{trimmed}");
+    });
+}
+
+/// FOLD-X9
+#[test]
+fn the_log_is_kept_from_the_floor_on_until_a_person_or_a_full_disk_needs_the_trim() {
+    SimWorld::run(2452, |world| async move {
+        let (mut cluster, _shelf) = super::snapshots::cluster(&world, 0);
+        cluster.snapshots = SnapshotPolicy::default();
+        let node = cluster.start(1).await;
+        node.is("primary").await;
+        says(&cluster, 1, FORMAT);
+        in_force(&cluster, FORMAT);
+        uses(&node, FORMAT).await;
+        let log = cluster.log.clone();
+        let pinned = async || log.history().await.unwrap().pins.first().map(|it| it.lsn);
+        let reaches = async |lsn: u64| {
+            for _ in 0..600 {
+                if pinned().await == Some(lsn) {
+                    return;
+                }
+                node.env.sleep(Duration::from_millis(100)).await;
+            }
+            panic!("the pin is at {:?}, not at {lsn}", pinned().await);
+        };
+        let mut client = node.client().await;
+        client.open_session(7).await;
+        // FOLD-B6b: the unit reports no extents, so the start must be over before it has any.
+        let forget = |until_lsn| request(Op::ForgetHistory(v1::ForgetHistory { until_lsn }));
+        let mut attempts = 0;
+        while let Err(refusal) = client.ask(forget(1)).await {
+            attempts += 1;
+            assert!(attempts < 600, "{refusal}");
+            node.env.sleep(Duration::from_millis(100)).await;
+        }
+        let mut lsns = Vec::new();
+        for seq in 1..=3 {
+            let made = create(&format!("f{seq}"), b"x");
+            client.mutate(0, seq, made).await.unwrap();
+            let asked = Op::TakeSnapshot(v1::TakeSnapshot { keeps_log: true });
+            match client.ask(request(asked)).await.unwrap().body {
+                Some(Body::Snapshot(made)) => lsns.push(made.lsn),
+                other => panic!("{other:?}"),
+            }
+            assert_eq!(pinned().await, (seq > 1).then_some(1));
+        }
+        client.ask(forget(lsns[0])).await.unwrap();
+        reaches(lsns[0]).await;
+
+        let asked = client.snapshot().await.unwrap();
+        assert_eq!(pinned().await, Some(lsns[2]));
+        let kept = Op::TakeSnapshot(v1::TakeSnapshot { keeps_log: true });
+        client.ask(request(kept)).await.unwrap();
+        assert_eq!(pinned().await, Some(lsns[2]));
+        cluster.set_units(vec![v1::UnitRef {
+            total_bytes: 1 << 30,
+            available_bytes: 1 << 20,
+            ..super::shelf::unit()
+        }]);
+        reaches(asked.lsn).await;
     });
 }

@@ -51,7 +51,10 @@ impl<A> Shard<A> {
                 Ok(())
             }
             Work::Move(_) | Work::Merge(_) => self.record_stored(id),
-            Work::TakeSnapshot => self.wants_snapshot(id),
+            Work::TakeSnapshot(asked) => {
+                let keeps_log = asked.keeps_log;
+                self.wants_snapshot(id, keeps_log)
+            }
             Work::SnapshotTaken(..) => self.plan_snapshot_taken(id),
         }
     }

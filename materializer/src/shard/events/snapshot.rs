@@ -25,24 +25,27 @@ impl<A> Shard<A> {
         let due = self
             .snapshots
             .look(policy, &known, folded, now_us, are_full)?;
+        let keeps_log = self.snapshots.keeps_log(policy);
         match due {
-            Some(Due::Take { frees }) => {
-                self.begin(Task::TakeSnapshot(self.folded.clone(), frees));
-            }
-            Some(Due::Register(taken)) => self.begin(Task::RegisterSnapshot(taken)),
+            Some(Due::Take { frees }) => self.begin(Task::TakeSnapshot {
+                folded: self.folded.clone(),
+                frees,
+                keeps_log,
+            }),
+            Some(Due::Register(taken)) => self.begin(Task::RegisterSnapshot { taken, keeps_log }),
             None => {}
         }
         Ok(())
     }
 
     /// Somebody requests a snapshot.
-    pub(super) fn wants_snapshot(&mut self, id: OpId) -> Result<(), Failure> {
+    pub(super) fn wants_snapshot(&mut self, id: OpId, keeps_log: bool) -> Result<(), Failure> {
         if !self.own.has_units {
             let why = "this materializer knows no log units to store it on";
             self.finish(id, Err(Refusal::new(Code::State, "snapshot", why)));
             return Ok(());
         }
-        self.snapshots.ask(id);
+        self.snapshots.ask(id, keeps_log);
         self.look_for_snapshots()
     }
 

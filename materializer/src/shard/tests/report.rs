@@ -56,8 +56,8 @@ fn task_of(task: &Task) -> String {
         Task::AskEnd { .. } => "ask for the end".to_owned(),
         Task::Probe(_) => "ask if the sequencer answers".to_owned(),
         Task::Refold { lsn, .. } => format!("fold again to {lsn}"),
-        Task::TakeSnapshot(folded, _) => format!("take a snapshot of {}", folded.stamp.lsn),
-        Task::RegisterSnapshot(taken) => format!("register the snapshot of {}", taken.lsn),
+        Task::TakeSnapshot { folded, .. } => format!("take a snapshot of {}", folded.stamp.lsn),
+        Task::RegisterSnapshot { taken, .. } => format!("register the snapshot of {}", taken.lsn),
     }
 }
 

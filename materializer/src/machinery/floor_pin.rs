@@ -1,0 +1,133 @@
+//! Keeps the log from the floor on, with one pin of the sequencer, so that undo, audit and the feed reach as far back as
+//! reads do (FOLD-X9). The pin is never removed and only moves forward, so a late message of any primary does no harm.
+use std::sync::Arc;
+use std::time::Duration;
+
+use dfs_rpc::room::takes_bytes;
+use dfs_wire::format::UNDO;
+use dfs_wire::v1::history_change::Change;
+use dfs_wire::{Refusal, v1};
+
+use super::hub::RoleHub;
+use super::inventory::is_primary;
+use super::open::view_failed;
+use crate::state;
+use crate::view::{Read, ViewError};
+
+/// The name of the sequencer's pin.
+const NAME: &str = "retention";
+const EVERY: Duration = Duration::from_secs(1);
+
+/// Lets the pin follow the floor and the free space. Runs until the role ends.
+pub(crate) async fn run(hub: Arc<RoleHub>) {
+    let mut done_lsn = 0;
+    loop {
+        hub.env.sleep(EVERY).await;
+        if !is_primary(&hub) {
+            continue;
+        }
+        match follow(&hub, done_lsn).await {
+            Ok(lsn) => done_lsn = lsn,
+            Err(refusal) => tracing::debug!(%refusal, "the trim of the log was put off"),
+        }
+    }
+}
+
+/// Asks the sequencer only if the pin has to pass `done_lsn`. Returns how far it has moved.
+async fn follow(hub: &RoleHub, done_lsn: u64) -> Result<u64, Refusal> {
+    let Some(wanted) = wanted(hub, true).await?.filter(|it| it.lsn > done_lsn) else {
+        return Ok(done_lsn);
+    };
+    let history = hub.log.history().await?;
+    advance(hub, &history, wanted.lsn).await?;
+    Ok(wanted.lsn)
+}
+
+/// Sets the pin before a registration lets the sequencer trim more. Without `keeps_log`, it moves out of the way instead.
+pub(super) async fn before_registration(hub: &RoleHub, keeps_log: bool) -> Result<(), Refusal> {
+    let Some(wanted) = wanted(hub, keeps_log).await? else {
+        return Ok(());
+    };
+    let history = hub.log.history().await?;
+    if history.pins.iter().any(|pin| pin.name == NAME) {
+        return advance(hub, &history, wanted.lsn).await;
+    }
+    // The sequencer may already be trimming up to the older one of its snapshots.
+    let allowed_lsn = match &history.snapshots[..] {
+        [older, _] => older.lsn,
+        _ => 0,
+    };
+    let lsn = wanted.lsn.max(allowed_lsn).max(history.trim_lsn);
+    if lsn >= wanted.snapshot_lsn {
+        return Ok(());
+    }
+    let pin = v1::Pin {
+        name: NAME.to_owned(),
+        lsn,
+        kind: v1::PinKind::Consumer as i32,
+        budget_bytes: 0,
+    };
+    change(hub, Change::Pin(pin)).await
+}
+
+async fn advance(hub: &RoleHub, history: &v1::HistoryAnswer, lsn: u64) -> Result<(), Refusal> {
+    let is_behind = |pin: &v1::Pin| pin.name == NAME && pin.lsn < lsn;
+    if !history.pins.iter().any(is_behind) {
+        return Ok(());
+    }
+    let name = NAME.to_owned();
+    change(hub, Change::AdvancePin(v1::PinMove { name, lsn })).await
+}
+
+async fn change(hub: &RoleHub, change: Change) -> Result<(), Refusal> {
+    let change = Some(change);
+    let changed = hub.log.change_history(v1::HistoryChange { change }).await;
+    changed.map(drop)
+}
+
+struct Wanted {
+    /// The place for the pin; at least 1, because the sequencer reads 0 as the end of the log.
+    lsn: u64,
+    /// The log could be trimmed up to here without the pin.
+    snapshot_lsn: u64,
+}
+
+/// Returns `None` if no pin is needed.
+async fn wanted(hub: &RoleHub, keeps_log: bool) -> Result<Option<Wanted>, Refusal> {
+    let (newest, members) = (hub.published.newest()?, hub.members.borrow().clone());
+    let read = hub.on_store(move || wanted_in(&*newest, &members, keeps_log));
+    read.await?.map_err(view_failed)
+}
+
+fn wanted_in(
+    read: &dyn Read,
+    members: &v1::Members,
+    keeps_log: bool,
+) -> Result<Option<Wanted>, ViewError> {
+    // A primary of an earlier release would never move the pin.
+    if state::format(read)? < UNDO {
+        return Ok(None);
+    }
+    let snapshot_lsn = state::log_kept_from(read)?.by_snapshots;
+    if snapshot_lsn == 0 {
+        return Ok(None);
+    }
+    let (mut lsn, all_bytes) = (state::floor(read)?.max(1), state::log_bytes(read)?);
+    // The oldest records are given up first: half of those that are left, until the rest fits.
+    while lsn < snapshot_lsn {
+        let bytes = all_bytes.saturating_sub(state::log_bytes_before(read, lsn)?);
+        if keeps_log && leaves_room(members, bytes) {
+            break;
+        }
+        lsn += (snapshot_lsn - lsn).div_ceil(2);
+    }
+    Ok(Some(Wanted { lsn, snapshot_lsn }))
+}
+
+/// Returns whether each unit has as much free space as the log takes. So the log never takes more than half of the space
+/// that files leave.
+fn leaves_room(members: &v1::Members, log_bytes: u64) -> bool {
+    let is_used = |unit: &&v1::UnitRef| unit.live && unit.state() == v1::UnitState::Active;
+    let mut used = members.units.iter().filter(is_used);
+    used.all(|unit| !unit.full && takes_bytes(unit.total_bytes, unit.available_bytes, log_bytes))
+}
