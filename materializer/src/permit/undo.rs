@@ -84,6 +84,18 @@ impl Who<'_> {
         !is_device && !self.lends_rights(node)
     }
 
+    /// Returns whether the user may bring back an entry that somebody else has removed. A file needs the permission for
+    /// a copy. The entries below a directory come back unchecked, so it needs all permissions.
+    pub(crate) fn may_bring_back(self, entry: &EntryValue) -> bool {
+        let node = Node::from(entry);
+        match node.kind {
+            _ if self.owns(node) => true,
+            v1::Kind::Directory => self.may(node, READ | WRITE | SEARCH),
+            v1::Kind::File => self.may(node, READ),
+            _ => true,
+        }
+    }
+
     /// Returns whether a file has a set-uid or set-gid bit that the user could not set.
     fn lends_rights(self, node: Node<'_>) -> bool {
         let bits = match (self.owns(node), self.is_in(node.attr.gid)) {

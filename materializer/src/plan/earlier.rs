@@ -3,7 +3,8 @@ use super::ops::undo;
 use super::ops::undo::restore::{self, Restored};
 use super::{Context, CopySource, Ids, Planned, Planning, Unplanned, ops};
 use crate::permit::{self, Who};
-use crate::read::{self, At, Inverse, UndoStep, Version, Window};
+use crate::read::{self, At, Inverse, Name, UndoStep, Version, Window};
+use crate::state::walk::{self, Operation};
 use crate::view::Snapshot;
 use dfs_rpc::caller::Caller;
 use dfs_wire::v1::mutate::Op;
@@ -31,11 +32,16 @@ impl Earlier {
         };
         for step in &mut steps {
             let shows_data = match &step.inverse {
-                Inverse::Revert { old, new, writes } => *writes || old.entry.xattrs != new.xattrs,
+                Inverse::Revert { old, new, writes } => {
+                    *writes || old.entry.xattrs != new.entry.xattrs
+                }
                 _ => false,
             };
+            let is_of_other = matches!(step.inverse, Inverse::Revive { .. })
+                && !window.is_of_user(step.lsn, caller.name());
             if let Some(old) = step.inverse.old()
-                && !who.may_use_past(snapshot, old, shows_data)?
+                && (!who.may_use_past(snapshot, old, shows_data)?
+                    || (is_of_other && !who.may_bring_back(&old.entry)))
             {
                 step.inverse = Inverse::Denied;
             }
@@ -49,10 +55,17 @@ impl Earlier {
         op: &v1::RestoreEntry,
         caller: &Caller,
     ) -> Result<Earlier, Refusal> {
-        let old = Version::of_path(at, &op.source())?;
+        let (old, head) = (Version::of_path(at, &op.source())?, At::head(at.snapshot));
+        // The plan refuses a target that has no directory.
+        let (verb, path) = ("restore", &op.target());
+        let present = match walk::locate(&head, Operation { verb, path }) {
+            Ok(target) if target.entry.is_some() => Name::of(&target),
+            _ => Name::of_inode(old.entry.inode),
+        };
+        let old = old.compared_with(head, &present)?;
         let mut removed = old.before_removal(at.snapshot)?;
         if let (Some(who), Some(last)) = (Who::of(caller), &removed)
-            && !who.may_use_past(at.snapshot, last, false)?
+            && !(who.may_bring_back(&last.entry) && who.may_use_past(at.snapshot, last, false)?)
         {
             removed = None;
         }
@@ -81,7 +94,7 @@ impl Earlier {
         match (self, &request.op) {
             (Earlier::Undo(steps), _) => undo::plan(plan, steps),
             (Earlier::Restore(restored), Some(Op::RestoreEntry(op))) => {
-                restore::plan(plan, op, restored)
+                restore::plan(plan, op, request.if_lsn, restored)
             }
             _ => ops::plan(plan, request, None),
         }

@@ -71,9 +71,14 @@ impl Planning<'_> {
                 |pin: &v1::NamedPin| pin.lsn == past.lsn && pin.created_lsn <= past.folded_lsn;
             return Ok(points.iter().any(keeps));
         }
+        let content = past.entry.content.as_ref();
+        content.map_or(Ok(true), |content| self.keeps_extents(content))
+    }
+
+    /// Returns whether the block map keeps all extents that a content lists.
+    pub(crate) fn keeps_extents(&self, content: &v1::Content) -> Result<bool, Unplanned> {
         let kept = Kept::of(self.folded)?;
-        let extents = past.entry.content.iter().flat_map(|it| &it.extents);
-        for id in extents.filter_map(|extent| extent.extent) {
+        for id in content.extents.iter().filter_map(|extent| extent.extent) {
             if !kept.has_extent(self.folded, id)? {
                 return Ok(false);
             }

@@ -321,6 +321,7 @@ fn later_changes_are_kept() {
         ("chmod /d/f 600", "chmod /d/f 640", Changed),
         ("put /d/new", "append /d/new", Changed),
         ("ln /d/f /d/twin", "rm /d/f", Changed),
+        ("ln /d/f /twin", "append /twin, rm-r /d", Changed),
         ("append /d/f", "mv /d/f /d/g", Moved),
         ("rm /d/f", "put /d/f", NameTaken),
         ("mv /d/f /g", "mkdir /d/f", NameTaken),
@@ -342,6 +343,96 @@ fn later_changes_are_kept() {
     assert_eq!(rig.undo(lsns), [Undone]);
     let file = rig.alone.stat("e/f").unwrap();
     assert_eq!((file.size, file.attr.unwrap().mode), (4, 0o600));
+}
+
+/// The contents have the same size, checksum and time. Those of 3,000 extents are compared in several parts.
+#[test]
+fn other_bytes_with_the_same_checksum_are_a_conflict() {
+    for (extents, crc32c) in [(1, 0), (1, 7), (200, 0), (3000, 7)] {
+        let mut rig = Rig::new("");
+        let mut content = v1::Content {
+            crc32c,
+            ..rig.stored(extents)
+        };
+        let mut write = |rig: &mut Rig| {
+            let last = rig.stored(1).extents[0];
+            *content.extents.last_mut().unwrap() = last;
+            let lsn = rig.next_lsn();
+            rig.act(put("/f", content.clone())).unwrap();
+            rig.run("touch /f 5");
+            lsn..rig.next_lsn()
+        };
+        let (made, first) = (write(&mut rig), rig.tree());
+        let (mistake, second) = (write(&mut rig), rig.tree());
+        let (later, third) = (write(&mut rig), rig.tree());
+        // Only the times are undone, so each file is then as its write left it, but for the bytes.
+        for lsns in [made.clone(), mistake.clone()] {
+            let touched = rig.next_lsn();
+            let outcomes = rig.undo(lsns);
+            assert_eq!(outcomes, [Undone, Changed], "{extents}");
+            rig.undo(touched..rig.next_lsn());
+            assert_eq!(rig.tree(), third, "{extents}");
+        }
+        assert_eq!(rig.undo(later), [Undone, Undone]);
+        assert_eq!(rig.tree(), second, "{extents}");
+        assert_eq!(rig.restore("/f", made.end - 1, "/f").unwrap().entries, 1);
+        assert_eq!(rig.restore("/f", made.end - 1, "/f").unwrap().entries, 0);
+        assert_eq!(rig.tree(), first, "{extents}");
+    }
+}
+
+#[test]
+fn a_large_file_that_changes_while_it_is_compared_is_compared_again() {
+    let mut rig = Rig::new("put /f");
+    let (lsn, content) = (rig.next_lsn(), rig.stored(200));
+    rig.act(put("/f", content)).unwrap();
+    let steps = rig.steps(lsn..lsn + 1);
+    let (window, undo) = (rig.window(lsn..lsn + 1), v1::Undo { steps });
+    let earlier = Earlier::of_undo(rig.alone.snapshot(), &window, &undo, &rig.alone.caller);
+    rig.run("xattr /f user.a");
+    let refused = rig.plan(&earlier.unwrap(), Op::Undo(undo));
+    assert!(matches!(refused, Err(Unplanned::Refused(it)) if it.code() == Code::Busy));
+    assert_eq!(rig.undo(lsn..lsn + 1), [Undone]);
+}
+
+#[test]
+fn a_file_that_is_back_with_other_bytes_does_not_get_its_last_name() {
+    let mut rig = Rig::new("put /a, ln /a /b");
+    let first = rig.run("rm /a");
+    rig.run("append /b");
+    let last = rig.run("rm /b");
+    assert_eq!(rig.undo(first), [Undone]);
+    assert_eq!(rig.undo(last), [Changed]);
+}
+
+#[test]
+fn no_set_uid_program_is_made_from_parts_of_two_versions() {
+    for (undone, later) in [
+        ("chown /f 9", "append /f, chmod /f 4755"),
+        ("chmod /f 755", "append /f"),
+    ] {
+        let mut rig = Rig::new("put /f, chmod /f 4711");
+        let lsns = rig.run(undone);
+        rig.run(later);
+        assert_eq!(rig.undo(lsns), [Changed], "{undone}");
+    }
+    let mut rig = Rig::new("put /f, chmod /f 4711");
+    let lsns = rig.run("chmod /f 755");
+    assert_eq!(rig.undo(lsns), [Undone]);
+}
+
+#[test]
+fn users_bring_back_only_what_they_removed_or_could_use() {
+    let (mut rig, gate) = (Rig::new(""), gate(dfs_env::Env::real()));
+    rig.alone.caller = user(&gate, "root");
+    rig.run("mkdir /open 777");
+    rig.alone.caller = user(&gate, "alice");
+    rig.run("put /open/f 600, put /open/g 600, put /open/h, mkdir /open/d, put /open/d/f");
+    let of_alice = rig.run("rm /open/f, rm-r /open/d, rm /open/h");
+    rig.alone.caller = user(&gate, "carol");
+    let own = rig.run("rm /open/g");
+    assert_eq!(rig.undo(of_alice), [Undone, Denied, Denied]);
+    assert_eq!(rig.undo(own), [Undone]);
 }
 
 #[test]

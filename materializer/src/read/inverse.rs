@@ -2,7 +2,7 @@
 //! then needs only the present state (FOLD-U3, FOLD-P5).
 use super::feed::changes::{self, Change, Spot};
 use super::undo::Window;
-use super::version::{Name, Version, directory_at, weight_of};
+use super::version::{Name, Version, directory_at};
 use super::{At, Logged};
 use crate::state::values::EntryValue;
 use crate::view::Snapshot;
@@ -37,6 +37,8 @@ pub(crate) enum Inverse {
     Remove {
         made: Box<Version>,
         with_entries: bool,
+        /// The name from which a further name was made.
+        source: Option<Name>,
     },
     /// Gives the inode this name again.
     Revive { at: Name, old: Box<Version> },
@@ -54,7 +56,7 @@ pub(crate) enum Inverse {
     /// Gives the entry what it had before, as far as the change has touched it.
     Revert {
         old: Box<Version>,
-        new: Box<EntryValue>,
+        new: Box<Version>,
         writes: bool,
     },
 }
@@ -115,7 +117,7 @@ pub(crate) fn undo_steps(
             // The version after the change counts too, because the record releases it.
             weight += match &step.inverse {
                 Inverse::Remove { made, .. } => made.weight(),
-                Inverse::Revert { old, new, .. } => old.weight() + weight_of(new),
+                Inverse::Revert { old, new, .. } => old.weight() + new.weight(),
                 other => other.old().map_or(0, Version::weight),
             };
             steps.push(step);
@@ -127,6 +129,7 @@ pub(crate) fn undo_steps(
 fn step_of(snapshot: &Snapshot, logged: &Logged, change: &Change<'_>) -> Result<UndoStep, Refusal> {
     let lsn = logged.lsn;
     let (before, after) = (At::lsn(snapshot, lsn - 1)?, At::lsn(snapshot, lsn)?);
+    let head = At::head(snapshot);
     let (from, to) = (change.before.map(name_of), change.after.map(name_of));
     let inverse = match (change.action, from, to) {
         (FeedAction::Write | FeedAction::Attributes, _, Some(at)) => {
@@ -143,12 +146,16 @@ fn step_of(snapshot: &Snapshot, logged: &Logged, change: &Change<'_>) -> Result<
             to: from,
         },
         (FeedAction::Remove, Some(at), _) => {
-            let old = Version::read(before, at.clone())?.with_bytes(before)?;
+            let mut old = Version::read(before, at.clone())?.with_bytes(before)?;
+            if old.entry.links <= 1 {
+                old = old.compared_with(head, &Name::of_inode(change.inode))?;
+            }
             let old = Box::new(old.before_removal(snapshot)?.unwrap_or(old));
             Inverse::Revive { at, old }
         }
-        (action, _, Some(at)) if !at.name.is_empty() => Inverse::Remove {
-            made: Box::new(Version::read(after, at)?),
+        (action, source, Some(at)) if !at.name.is_empty() => Inverse::Remove {
+            made: Box::new(Version::read(after, at.clone())?.compared_with(head, &at)?),
+            source: source.filter(|it| !it.name.is_empty()),
             with_entries: action == FeedAction::Restore,
         },
         _ => Inverse::Nothing,
@@ -194,12 +201,13 @@ fn revert(
     if old.entry.is_unnamed {
         return Ok(Inverse::Nothing);
     }
-    let new = Version::read(after, old.at.clone())?.entry;
+    let (head, at) = (At::head(after.snapshot), old.at.clone());
+    let new = Version::read(after, at.clone())?.compared_with(head, &at)?;
     let writes = change.action == FeedAction::Write;
     if writes {
         let before = At::lsn(after.snapshot, old.lsn)?;
         let size = |entry: &EntryValue| entry.content.as_ref().map_or(0, |content| content.size);
-        let (old_size, new_size) = (size(&old.entry), size(&new));
+        let (old_size, new_size) = (size(&old.entry), size(&new.entry));
         old = match spliced_range(&logged.record, change.inode) {
             Some(range) => {
                 // The size of a file changes only at its end.
@@ -209,6 +217,7 @@ fn revert(
             }
             None => old.with_bytes(before)?,
         };
+        old = old.compared_with(head, &at)?;
     }
     Ok(Inverse::Revert {
         old: Box::new(old),
@@ -218,11 +227,12 @@ fn revert(
 }
 
 /// Returns a range that has all bytes of this file that the record has replaced, or `None` if it sets a whole content.
+/// Moved patches count, so that the undo of an earlier write finds the references that it expects.
 fn spliced_range(record: &v1::Record, inode: u64) -> Option<Range<u64>> {
     let (mut start, mut end) = (u64::MAX, 0);
     for mutation in &record.mutations {
         match &mutation.kind {
-            Some(Kind::Spliced(it)) if it.inode == inode && !it.keeps_bytes => {
+            Some(Kind::Spliced(it)) if it.inode == inode => {
                 (start, end) = (start.min(it.offset), end.max(it.offset + it.length));
             }
             Some(Kind::ContentSet(it)) if it.inode == inode => return None,

@@ -10,6 +10,7 @@ mod list;
 mod moment;
 mod pins;
 mod references;
+mod same_bytes;
 mod search;
 mod settings;
 mod space;

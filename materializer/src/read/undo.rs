@@ -34,6 +34,13 @@ pub(crate) struct Window {
 }
 
 impl Window {
+    /// Returns whether this verified user has asked for the record.
+    pub(crate) fn is_of_user(&self, lsn: u64, name: &str) -> bool {
+        let found = self.records.binary_search_by_key(&lsn, |it| it.lsn);
+        let record = found.map(|n| &self.records[n].record);
+        record.is_ok_and(|it| it.verified.is_some() && it.actor == name)
+    }
+
     /// Returns whether a record is known to have taken effect, and the states before and after it can be read.
     pub(super) fn can_undo(&self, snapshot: &Snapshot, lsn: u64) -> Result<bool, Refusal> {
         Ok(self.known.contains(&lsn)

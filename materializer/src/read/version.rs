@@ -1,4 +1,5 @@
 //! An earlier version of an entry, with everything that a plan needs to bring it back (FOLD-U3, FOLD-U8).
+use super::same_bytes::Compared;
 use super::undo::readable;
 use super::{At, forgotten};
 use crate::state::content::{self, EXTENTS_PER_RECORD, RELEASED_AT_ONCE, Wanted};
@@ -32,6 +33,14 @@ impl Name {
         }
     }
 
+    /// Returns the name of the row that the names of a file share.
+    pub(crate) fn of_inode(inode: u64) -> Name {
+        Name {
+            parent: inode,
+            name: Bytes::new(),
+        }
+    }
+
     /// Returns the place, without its entry.
     pub(crate) fn located(&self) -> Located {
         Located {
@@ -55,6 +64,7 @@ pub(crate) struct Version {
     pub(crate) entry: EntryValue,
     pub(crate) has_entries: bool,
     pub(crate) bytes: OldBytes,
+    pub(super) compared: Option<Compared>,
 }
 
 /// The bytes of a version, as far as they were read.
@@ -103,6 +113,7 @@ impl Version {
             entry,
             has_entries,
             bytes: OldBytes::Unread,
+            compared: None,
         })
     }
 
@@ -215,15 +226,16 @@ impl Version {
     }
 
     pub(super) fn weight(&self) -> usize {
-        match &self.bytes {
-            OldBytes::Range { content, .. } => weight_of(&self.entry) + content.encoded_len(),
-            _ => weight_of(&self.entry),
-        }
+        let range = match &self.bytes {
+            OldBytes::Range { content, .. } => content.encoded_len(),
+            _ => 0,
+        };
+        weight_of(&self.entry) + range + self.compared.map_or(0, |it| it.extents)
     }
 }
 
 /// Returns about how many bytes a record needs for an entry. The work of its fold grows in the same way.
-pub(super) fn weight_of(entry: &EntryValue) -> usize {
+fn weight_of(entry: &EntryValue) -> usize {
     const EXTENT_BYTES: usize = 48;
     entry.encoded_len() + entry.chunked_extents.min(RELEASED_AT_ONCE) as usize * EXTENT_BYTES
 }

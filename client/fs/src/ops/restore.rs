@@ -106,11 +106,7 @@ impl Fs {
         };
         let (from, to) = (from.clone(), to.clone());
         let paths = Paths { from, to };
-        // Check first that the cluster accepts a restore, before any entry is removed.
-        match work.send(&work.fs.with_dry_run(true), &paths).await {
-            Err(refusal) if refusal.code() != Code::Exists => return Err(refusal),
-            _ => {}
-        }
+        work.check(&paths).await?;
         let present = self.find(&paths.to, When::Head).await?;
         let pair = Pair {
             paths,
@@ -153,7 +149,7 @@ fn or_skipped(progress: Result<Progress, Refusal>, paths: &Paths) -> Result<Prog
     };
     let is_of_entry = matches!(
         refusal.code(),
-        Code::Denied | Code::NotFound | Code::Exists | Code::WrongKind
+        Code::Denied | Code::NotFound | Code::Exists | Code::WrongKind | Code::Conflict
     );
     if !is_of_entry && refusal.state_cause() != v1::StateCause::HistoryOff {
         return Err(refusal);
@@ -179,6 +175,14 @@ impl Restoring {
             to: paths.to.to_wire().path,
         });
         fs.mutate_there(&paths.to, op).await
+    }
+
+    /// Checks that the cluster accepts the restore of an entry, before anything is removed for it.
+    async fn check(&self, paths: &Paths) -> Result<(), Refusal> {
+        match self.send(&self.fs.with_dry_run(true), paths).await {
+            Err(refusal) if refusal.code() != Code::Exists => Err(refusal),
+            _ => Ok(()),
+        }
     }
 
     /// Asks first, so that an entry without a difference costs no record. Listings do not show all attributes.
@@ -213,6 +217,9 @@ impl Restoring {
             if self.only_missing {
                 return Ok(progress);
             }
+            if pair.past.is_some() {
+                self.check(paths).await?;
+            }
             let removed = self.fs.remove(&paths.to, true).await?;
             progress.note(paths, RestoreChange::Removed, removed.lsn);
             present = None;
@@ -224,6 +231,10 @@ impl Restoring {
             None if self.fs.dry_run => {
                 progress.note(paths, RestoreChange::Restored, 0);
                 return Ok(progress);
+            }
+            // Somebody may have made the entry since it was listed.
+            None if self.only_missing => {
+                Some(self.send(&self.fs.with_if_lsn(Some(0)), paths).await?)
             }
             None => Some(self.send(&self.fs, paths).await?),
             Some(_) if self.only_missing => None,

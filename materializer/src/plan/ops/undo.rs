@@ -24,6 +24,7 @@ use bring_back::Subject;
 use dfs_wire::format::UNDO;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::v1::{self, UndoOutcome};
+use dfs_wire::{Code, Refusal};
 use parts::Changed;
 
 /// The reason why a step has no mutations.
@@ -118,6 +119,27 @@ fn with_own_time(plan: &Plan<'_>, mut entry: EntryValue) -> Result<EntryValue, V
     Ok(entry)
 }
 
+/// Returns whether the entry at a name has the bytes of a version. Refuses if it was changed while a task compared its
+/// chunk rows; the client then retries.
+fn has_bytes_of(plan: &Plan<'_>, at: &Name, version: &Version) -> Result<bool, Unplanned> {
+    let Some(present) = plan.planning.entry(TREE, at.parent, &at.name)? else {
+        return Ok(false);
+    };
+    let why = "it was changed while it was compared with an earlier version";
+    let busy = || Unplanned::Refused(Refusal::new(Code::Busy, "the file", why));
+    version.has_bytes_of(&present).ok_or_else(busy)
+}
+
+/// Returns whether nothing has changed since a version that could be a conflict. `present` is the entry at the name.
+fn is_unchanged(
+    plan: &Plan<'_>,
+    at: &Name,
+    present: &EntryValue,
+    version: &Version,
+) -> Result<bool, Unplanned> {
+    Ok(parts::has_same_attributes(present, &version.entry) && has_bytes_of(plan, at, version)?)
+}
+
 /// One step that is being planned.
 struct Inverting<'a, 'p> {
     plan: &'a mut Plan<'p>,
@@ -140,7 +162,11 @@ impl Inverting<'_, '_> {
             Inverse::Nothing => Ok(()),
             Inverse::Denied => Err(UndoOutcome::Denied.into()),
             Inverse::Forgotten => Err(UndoOutcome::Collected.into()),
-            Inverse::Remove { made, with_entries } => self.remove(made, *with_entries),
+            Inverse::Remove {
+                made,
+                with_entries,
+                source,
+            } => self.remove(made, source.as_ref(), *with_entries),
             Inverse::Revive { at, old } => self.revive(at, old),
             Inverse::Move { from, to, .. } => self.move_back(from, to),
             Inverse::Exchange {
@@ -195,15 +221,26 @@ impl Inverting<'_, '_> {
         }));
     }
 
-    fn remove(&mut self, made: &Version, with_entries: bool) -> Result<(), Stop> {
+    fn remove(
+        &mut self,
+        made: &Version,
+        source: Option<&Name>,
+        with_entries: bool,
+    ) -> Result<(), Stop> {
         let (at, planning) = (&made.at, self.plan.planning);
         let present = self.own(at)?;
         need(self.plan, |who| who.may_name(&planning, at, &present))?;
-        // A further name can be removed if the file has another one.
-        let loses_nothing = match made.entry.links > 1 {
-            true => present.links > 1,
-            false => parts::is_unchanged(&present, &made.entry),
+        // A further name can be removed if the file has another one. Names below removed directories count too
+        // (FOLD-B5), so a file that has changed needs a name that is known to have a path.
+        let is_further = made.entry.links > 1;
+        let has_path = match source {
+            Some(source) if self.has_own(source)? => {
+                walk::above(&planning, TREE, source.parent)?.is_some()
+            }
+            _ => false,
         };
+        let loses_nothing = (!is_further || present.links > 1)
+            && (has_path || is_unchanged(self.plan, at, &present, made)?);
         if !loses_nothing {
             return Err(UndoOutcome::Changed.into());
         }
@@ -223,8 +260,19 @@ impl Inverting<'_, '_> {
         match self.standing(at)? {
             Some(it) if it.inode == self.step.inode => return Err(UndoOutcome::Already.into()),
             Some(_) => return Err(UndoOutcome::NameTaken.into()),
-            None => Subject { at, old }.revive(self.plan, &mut self.draft)?,
+            None => {}
         }
+        // The step removed the last name. If the file is back under another one, it may have other bytes.
+        let own = Name::of_inode(self.step.inode);
+        if old.entry.kind() != v1::Kind::Directory
+            && old.entry.links <= 1
+            && let Some(live) = self.standing(&own)?
+            && !live.is_unnamed
+            && !has_bytes_of(self.plan, &own, old)?
+        {
+            return Err(UndoOutcome::Changed.into());
+        }
+        Subject { at, old }.revive(self.plan, &mut self.draft)?;
         self.touch(at.parent, 1);
         Ok(())
     }
@@ -299,12 +347,14 @@ impl Inverting<'_, '_> {
         Ok(())
     }
 
-    fn revert(&mut self, old: &Version, new: &EntryValue, writes: bool) -> Result<(), Stop> {
+    fn revert(&mut self, old: &Version, new: &Version, writes: bool) -> Result<(), Stop> {
         let present = with_own_time(self.plan, self.own(&old.at)?)?;
         let changed = Changed {
             old: &old.entry,
-            new,
+            new: &new.entry,
             writes,
+            has_old_bytes: writes && has_bytes_of(self.plan, &old.at, old)?,
+            has_new_bytes: has_bytes_of(self.plan, &old.at, new)?,
         };
         let wanted = changed.reverted(&present)?;
         if !writes && wanted == present {

@@ -198,7 +198,21 @@ impl Subject<'_> {
     ) -> Result<(), Unplanned> {
         if is_in_extents(&self.old.entry) && !matches!(bytes, OldBytes::Unread) {
             draft.readable_lsns.insert(self.old.lsn);
-            plan.planning.check_not_reaped_since(self.old.folded_lsn)?;
+            // Otherwise nothing could be undone while much garbage is removed.
+            match (
+                plan.planning.check_not_reaped_since(self.old.folded_lsn),
+                bytes,
+            ) {
+                (
+                    Err(Unplanned::Refused(_)),
+                    OldBytes::Whole {
+                        content,
+                        source: None,
+                    }
+                    | OldBytes::Range { content, .. },
+                ) if plan.planning.keeps_extents(content)? => {}
+                (checked, _) => checked?,
+            }
         }
         match bytes {
             OldBytes::Whole {

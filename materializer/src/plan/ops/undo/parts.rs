@@ -4,7 +4,7 @@ use dfs_wire::v1::{self, UndoOutcome};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Part {
-    /// The size and the checksum. Extents do not count, because merges change them (FOLD-B17).
+    /// The size and the checksum. They only show that bytes differ; `Version::has_bytes_of` shows that they are equal.
     Bytes,
     Mtime,
     Atime,
@@ -14,6 +14,9 @@ enum Part {
     DefaultAcl,
     Xattrs,
 }
+
+/// The set-uid and set-gid bits of a mode.
+const SET_IDS: u32 = 0o6000;
 
 const ALL: [Part; 7] = [
     Part::Bytes,
@@ -71,20 +74,10 @@ fn sum_of(entry: &EntryValue) -> (u64, u32) {
     content.map_or((0, 0), |content| (content.size, content.crc32c))
 }
 
-/// Returns whether nothing has changed that could be a conflict.
-pub(super) fn is_unchanged(present: &EntryValue, earlier: &EntryValue) -> bool {
+/// Returns whether no attribute has changed that could be a conflict. The caller compares the bytes.
+pub(super) fn has_same_attributes(present: &EntryValue, earlier: &EntryValue) -> bool {
     let mut parts = ALL.into_iter().filter(|part| part.can_conflict(present));
     parts.all(|part| part.is_same(present, earlier))
-}
-
-/// Returns whether two files have the same bytes. Without a checksum, this needs the same extents and the same time.
-pub(super) fn has_same_bytes(one: &EntryValue, other: &EntryValue) -> bool {
-    let (size, crc32c) = sum_of(one);
-    let is_alike = || {
-        (one.chunked_extents, &one.content) == (other.chunked_extents, &other.content)
-            && Part::Mtime.is_same(one, other)
-    };
-    Part::Bytes.is_same(one, other) && (size == 0 || crc32c != 0 || is_alike())
 }
 
 /// The versions of an entry before and after a change.
@@ -93,6 +86,9 @@ pub(super) struct Changed<'a> {
     pub(super) new: &'a EntryValue,
     /// The rows do not show a write if the checksum is not known.
     pub(super) writes: bool,
+    /// The present entry has the bytes of `old`, and those of `new`.
+    pub(super) has_old_bytes: bool,
+    pub(super) has_new_bytes: bool,
 }
 
 impl Changed<'_> {
@@ -107,15 +103,24 @@ impl Changed<'_> {
             let mut parts = touched.iter().filter(|part| part.can_conflict(present));
             parts.all(|part| part.is_same(present, version))
         };
-        if !is_like(self.new) {
-            return Err(match is_like(self.old) {
-                true => UndoOutcome::Already,
-                false => UndoOutcome::Changed,
-            });
+        let like_new = is_like(self.new) && (!self.writes || self.has_new_bytes);
+        if !like_new {
+            return Err(
+                match is_like(self.old) && (!self.writes || self.has_old_bytes) {
+                    true => UndoOutcome::Already,
+                    false => UndoOutcome::Changed,
+                },
+            );
         }
         let mut wanted = present.clone();
         for part in touched.iter().filter(|it| it.is_same(present, self.new)) {
             part.copy(self.old, &mut wanted);
+        }
+        // Parts of two versions could form a program that runs with the rights of a user who has never chosen it.
+        let is_mixed = !(self.has_new_bytes && has_same_attributes(present, self.new));
+        let has_set_id = wanted.attr.is_some_and(|attr| attr.mode & SET_IDS != 0);
+        if is_mixed && has_set_id && wanted.kind() == v1::Kind::File {
+            return Err(UndoOutcome::Changed);
         }
         Ok(wanted)
     }

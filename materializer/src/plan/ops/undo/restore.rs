@@ -1,9 +1,9 @@
 //! Makes one entry as it was at an earlier LSN (FOLD-U8).
 use super::bring_back::Subject;
-use super::{Stop, check_cluster, need, parts, with_own_time};
+use super::{Stop, check_cluster, has_bytes_of, is_unchanged, need, parts, with_own_time};
 use crate::permit::Who;
 use crate::plan::draft::RecordDraft;
-use crate::plan::ops::{Plan, is_regular, kind_in_words, place};
+use crate::plan::ops::{Plan, condition, is_regular, kind_in_words, place};
 use crate::plan::{Planned, Unplanned};
 use crate::read::{Name, TREE, Version};
 use crate::state::values::EntryValue;
@@ -22,12 +22,16 @@ pub(crate) struct Restored {
 pub(crate) fn plan(
     plan: &mut Plan<'_>,
     op: &v1::RestoreEntry,
+    if_lsn: Option<u64>,
     restored: &Restored,
 ) -> Result<Planned, Unplanned> {
     let (verb, path) = ("restore", &op.target());
     let operation = Operation { verb, path };
     check_cluster(plan, &format!("cannot restore {}", walk::show(path)))?;
     let located = plan.locate(operation)?;
+    if let Some(if_lsn) = if_lsn {
+        condition::check_at(plan, operation, &located, if_lsn)?;
+    }
     let mut draft = RecordDraft::default();
     let planned = match &located.entry {
         Some(present) => {
@@ -80,7 +84,7 @@ fn change(
     if Who::of(plan.context.caller).is_some() && present.inode != old.inode {
         wanted.attr = Some(Who::attr_kept(present, old));
     }
-    let writes = is_regular(old) && !parts::has_same_bytes(present, old);
+    let writes = is_regular(old) && !has_bytes_of(plan, subject.at, subject.old)?;
     if writes || wanted != *present {
         need(plan, |who| Ok(who.may_change(present, &wanted)))?;
     }
@@ -122,7 +126,10 @@ fn same_inode<'a>(plan: &Plan<'_>, restored: &'a Restored) -> Result<Option<&'a 
         return Ok(restored.removed.as_ref());
     }
     let live = plan.planning.entry(TREE, old.inode, &[])?;
-    let fits = live.is_none_or(|live| parts::is_unchanged(&live.value, old));
+    let fits = match live {
+        Some(live) => is_unchanged(plan, &Name::of_inode(old.inode), &live.value, &restored.old)?,
+        None => true,
+    };
     Ok(fits.then_some(&restored.old))
 }
 

@@ -1,0 +1,138 @@
+//! Decides whether a file still has the bytes of an earlier version (FOLD-U3).
+//!
+//! Checksums cannot decide this: some are unknown, and files whose blocks end with their own CRC32C all have the same one.
+//! Extents never change, so the references to them are compared.
+use super::At;
+use super::version::{Name, TREE, Version};
+use crate::state::content::{self, EXTENTS_PER_RECORD, Wanted, is_in_extents};
+use crate::state::rows::Row;
+use crate::state::values::EntryValue;
+use crate::state::walk::{Names, store_failed};
+use crate::view::ViewError;
+use dfs_wire::contents::{divide, extents_in};
+use dfs_wire::{Refusal, v1};
+
+/// The result of comparing chunk rows, which is too much work for a plan (FOLD-P5). It holds for one version of one file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Compared {
+    inode: u64,
+    row_lsn: u64,
+    is_same: bool,
+    /// The number of extents that were read.
+    pub(super) extents: usize,
+}
+
+impl Version {
+    /// Returns whether a present entry has the bytes of this version. `None`: only its chunk rows can show it, and it has
+    /// changed since [`Version::compared_with`].
+    pub(crate) fn has_bytes_of(&self, present: &Row<EntryValue>) -> Option<bool> {
+        let (one, other) = (&self.entry, &present.value);
+        let sum = |it: &EntryValue| it.content.as_ref().map(|it| (it.size, it.crc32c));
+        if sum(one).unwrap_or_default() != sum(other).unwrap_or_default() {
+            return Some(false);
+        }
+        if one.inode == other.inode && present.lsn <= self.lsn {
+            return Some(true);
+        }
+        let empty = v1::Content::default();
+        let first = one.content.as_ref().unwrap_or(&empty);
+        let second = other.content.as_ref().unwrap_or(&empty);
+        if is_in_extents(one) != is_in_extents(other)
+            || first.inline != second.inline
+            || !has_same_patches(first, second)
+        {
+            return Some(false);
+        }
+        if one.chunked_extents == 0 && other.chunked_extents == 0 {
+            return Some(origins(&first.extents) == origins(&second.extents));
+        }
+        // A file that is written all the time must get an answer too.
+        if one.attr.map(|it| it.mtime_ns) != other.attr.map(|it| it.mtime_ns) {
+            return Some(false);
+        }
+        let is_current = |it: &Compared| (it.inode, it.row_lsn) == (other.inode, present.lsn);
+        self.compared.filter(is_current).map(|it| it.is_same)
+    }
+
+    /// Compares the chunk rows with those of the entry at this name, if nothing else shows whether the bytes are the same.
+    pub(crate) fn compared_with(mut self, head: At<'_>, at: &Name) -> Result<Version, Refusal> {
+        if is_in_extents(&self.entry)
+            && let Some(present) = head.entry(TREE, at.parent, &at.name)?
+            && self.has_bytes_of(&present).is_none()
+        {
+            self.compared = Some(self.compare(head, &present).map_err(store_failed)?);
+        }
+        Ok(self)
+    }
+
+    /// Has one part of each file in memory. Both have the same size.
+    fn compare(&self, head: At<'_>, present: &Row<EntryValue>) -> Result<Compared, ViewError> {
+        let size = self.entry.content.as_ref().map_or(0, |it| it.size);
+        let (mut offset, mut is_same, mut extents) = (0, true, 0);
+        while is_same && offset < size {
+            let one = extents_from(head, &self.entry, Some(self.lsn), offset)?;
+            let other = extents_from(head, &present.value, None, offset)?;
+            let length = content::length(&one).min(content::length(&other));
+            let shared = |all: &[v1::ExtentRef]| origins(&extents_in(all, 0..length));
+            is_same = length > 0 && shared(&one) == shared(&other);
+            offset += length;
+            extents += one.len();
+        }
+        Ok(Compared {
+            inode: present.value.inode,
+            row_lsn: present.lsn,
+            is_same,
+            extents,
+        })
+    }
+}
+
+fn extents_from(
+    head: At<'_>,
+    file: &EntryValue,
+    lsn: Option<u64>,
+    offset: u64,
+) -> Result<Vec<v1::ExtentRef>, ViewError> {
+    let wanted = Wanted {
+        offset,
+        extents: EXTENTS_PER_RECORD,
+    };
+    let part = content::part(head.snapshot, TREE, file, lsn, wanted)?;
+    Ok(divide(&part.extents, offset.saturating_sub(part.offset)).1)
+}
+
+/// Patches that touch are always joined (FOLD-W6), so equal bytes give equal lists.
+fn has_same_patches(one: &v1::Content, other: &v1::Content) -> bool {
+    let (one, other) = (one.patches(), other.patches());
+    let mut pairs = one.iter().zip(other);
+    one.len() == other.len() && pairs.all(|(a, b)| a.offset == b.offset && a.data == b.data)
+}
+
+/// Successive bytes of one extent, of holes, or of patches.
+#[derive(PartialEq)]
+struct Origin {
+    extent: Option<v1::ExtentId>,
+    is_patch: bool,
+    skip: u64,
+    length: u64,
+}
+
+/// Joins the references that splices have divided, and leaves out their groups (FOLD-B7).
+fn origins(extents: &[v1::ExtentRef]) -> Vec<Origin> {
+    let origin = |it: &v1::ExtentRef| Origin {
+        extent: it.extent,
+        is_patch: it.is_patch(),
+        skip: it.extent.map_or(0, |_| u64::from(it.skip)),
+        length: u64::from(it.length),
+    };
+    let mut all: Vec<Origin> = extents.iter().map(origin).collect();
+    all.dedup_by(|next, last| {
+        let continues = (last.extent, last.is_patch) == (next.extent, next.is_patch)
+            && (last.extent.is_none() || last.skip + last.length == next.skip);
+        if continues {
+            last.length += next.length;
+        }
+        continues
+    });
+    all
+}
