@@ -10,6 +10,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "audit",
         "access",
         "pins",
+        "archives",
         "certificates",
         "lineage",
         "sequencer",

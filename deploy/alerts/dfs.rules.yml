@@ -199,8 +199,32 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'a consumer or an archive is six hours behind'
+          summary: 'a consumer is six hours behind'
           runbook: deploy/runbook/DfsPinLag.md
+      - alert: DfsBackupBehind
+        expr: max(dfs_materializer_archive_age_seconds) > 900
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'the newest restorable moment of an archive is more than 15 minutes old'
+          runbook: deploy/runbook/DfsBackupBehind.md
+      - alert: DfsBackupFails
+        expr: max(dfs_materializer_archives{state="failing"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the primary cannot carry out the schedule of a backup'
+          runbook: deploy/runbook/DfsBackupFails.md
+      - alert: DfsBackupUnverified
+        expr: max by (state) (dfs_materializer_archives{state=~"damaged|unverified"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the last verification of an archive has found damage, or is overdue'
+          runbook: deploy/runbook/DfsBackupUnverified.md
       - alert: DfsScrubOverdue
         expr: max by (unit) (time() - (dfs_unit_extents_scrub_due_timestamp_seconds != 0)) > 7 * 86400
         for: 1h

@@ -3,6 +3,7 @@
 //!
 //! - `gather.rs`, `losses.rs`: ask the members; `problems.rs`, `repairs.rs`, `drains.rs`, `health.rs`: judge the answers (pure)
 //! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`: parts of the screen; `json.rs`: the same in raw numbers
+mod backups;
 pub(crate) mod drains;
 mod formats;
 pub(crate) mod gather;

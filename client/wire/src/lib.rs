@@ -11,6 +11,7 @@
 //! - [`lsns`]: ranges of the log; [`roles`]: roles of a process
 //! - [`access`]: bounds of the table of users; [`pins`]: names and bounds of named pins
 pub mod access;
+mod archives;
 pub mod compression;
 pub mod contents;
 pub mod crc32c;

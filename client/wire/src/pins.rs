@@ -172,8 +172,17 @@ impl PinReport {
         self.budget_bytes > 0 && self.used_bytes() >= self.budget_bytes - self.budget_bytes / 5
     }
 
+    /// Returns the lag of a consumer. An archive reports its own age, because its pin rests while nothing changes.
+    pub fn consumer_lag_us(&self) -> u64 {
+        let is_archive = |pin: &NamedPin| pin.kind() == NamedPinKind::Archive;
+        match self.pin.as_ref().is_some_and(is_archive) {
+            true => 0,
+            false => self.lag_us,
+        }
+    }
+
     pub fn lags(&self) -> bool {
-        self.lag_us >= LAG_US
+        self.consumer_lag_us() >= LAG_US
     }
 }
 

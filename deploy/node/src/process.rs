@@ -132,6 +132,11 @@ impl Node {
         self.connector.clone()
     }
 
+    /// Returns the group of tasks that end with this process.
+    pub fn env(&self) -> &Env {
+        &self.env
+    }
+
     pub fn roles(&self) -> &RoleSet {
         &self.roles
     }

@@ -142,6 +142,18 @@ impl RoleSet {
         self.heard.members.borrow().clone()
     }
 
+    /// Returns the data directory.
+    pub fn dir(&self) -> &std::path::Path {
+        &self.config.dir
+    }
+
+    /// Returns the materializer of this process while it is the primary.
+    pub fn primary(&self) -> Option<Arc<dfs_materializer::MaterializerRole>> {
+        self.materializers
+            .running()
+            .filter(|role| role.is_primary())
+    }
+
     /// Waits until the materializer of this process serves reads. Returns immediately if there is none.
     pub async fn serving(&self) {
         self.materializers.serving(&self.env).await;

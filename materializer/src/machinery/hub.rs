@@ -114,6 +114,8 @@ pub(crate) struct RoleHub {
     pub(crate) is_reaping: AtomicBool,
     /// The bytes of files that range pins keep, by `KIND/NAME`. Only the primary measures them.
     pub(crate) pinned_bytes: ArcSwap<BTreeMap<String, u64>>,
+    /// The latest reports of the archivers of this process.
+    pub(crate) archives: ArcSwap<Vec<v1::ArchiveReport>>,
     pub(crate) converting: Conversions,
     /// The merge that goes on now, by its LSN.
     pub(crate) merging: ArcSwap<BTreeMap<u64, ConversionProgress>>,
@@ -210,6 +212,7 @@ impl RoleHub {
             unneeded_copies: ArcSwap::default(),
             is_reaping: AtomicBool::new(false),
             pinned_bytes: ArcSwap::default(),
+            archives: ArcSwap::default(),
             converting: Conversions::default(),
             merging: ArcSwap::default(),
             // The role leaves the shard to another replica until its state is proved correct.

@@ -341,8 +341,11 @@ pub const METRICS: &[Metric] = &[
     Metric::of("dfs_materializer_job_total_bytes", Gauge, &["node", "job", "work"], "Processed bytes of the job and those that are left; the value rises if more work is found."),
     Metric::of("dfs_materializer_snapshot_bytes", Gauge, NODE, "Size of the newest snapshot of the state."),
     Metric::of("dfs_materializer_pins", Gauge, &["node", "state"], "Pins of consumers and archives by state: active, blocking, dropped, restarted."),
-    Metric::of("dfs_materializer_pin_lag_seconds", Gauge, NODE, "Log time by which the slowest consumer or archive is behind."),
+    Metric::of("dfs_materializer_pin_lag_seconds", Gauge, NODE, "Log time by which the slowest consumer is behind."),
     Metric::of("dfs_materializer_pin_budget_used_ratio", Gauge, NODE, "The largest share of its budget that a consumer or an archive uses. Only the primary counts files."),
+    Metric::of("dfs_materializer_archives", Gauge, &["node", "state"], "Scheduled backups by state: scheduled (all), failing, damaged, unverified; 0 unless this is the primary."),
+    Metric::of("dfs_materializer_archive_age_seconds", Gauge, NODE, "Age of the newest restorable moment of the archive that is furthest behind; 0 unless this is the primary."),
+    Metric::of("dfs_materializer_archive_unverified_seconds", Gauge, NODE, "Longest time since the last verification of an archive; 0 unless this is the primary."),
 ];
 
 pub(crate) const QUEUE: QueueMetrics = QueueMetrics {
@@ -385,7 +388,7 @@ fn describe_pins(reports: &[v1::PinReport], samples: &mut Samples) {
         let count = Figure::Level(pins.filter(|pin| pin.state_word() == state).count() as f64);
         samples.add("dfs_materializer_pins", &[("state", state)], count);
     }
-    let lag_us = reports.iter().map(|report| report.lag_us).max();
+    let lag_us = reports.iter().map(v1::PinReport::consumer_lag_us).max();
     samples.level(
         "dfs_materializer_pin_lag_seconds",
         lag_us.unwrap_or(0) / 1_000_000,
@@ -401,6 +404,7 @@ fn describe_pins(reports: &[v1::PinReport], samples: &mut Samples) {
 pub(crate) fn describe(status: &v1::MaterializerStatusAnswer, samples: &mut Samples) {
     describe_jobs(status, samples);
     describe_pins(&status.pins, samples);
+    super::archives::describe(&status.archives, samples);
     for role in ShardRole::ALL {
         let is = f64::from(u8::from(status.shard_role() == Some(role)));
         samples.add(

@@ -34,6 +34,7 @@
 //! - `checkpoints.rs`: signs the log; `checkpoint_key.rs`: finds the private key for that
 //! - `pins.rs`: carries out schedules, and compares pins with their budgets; `trim_pin.rs`: keeps the log for range pins
 //! - `floor_pin.rs`: keeps the log from the floor on
+//! - `archives.rs`: serves the archivers of the process, and shows their reports
 //! - `promoted_log.rs`: replaces a state that was folded before the log was promoted
 //! - `lineage.rs`: writes the first record of a restored cluster, and knows the lineage of the log
 //! - `formats.rs`: describes the formats of records for people
@@ -56,6 +57,7 @@
 mod access;
 mod affected;
 mod agreement;
+mod archives;
 mod audited;
 mod boundary;
 mod campaigns;

@@ -63,7 +63,7 @@ const PERSIST_MAX: Duration = Duration::from_secs(2);
 
 /// A running materializer. It is a replica of the shard, and becomes its primary when it wins a campaign.
 pub struct MaterializerRole {
-    hub: Arc<RoleHub>,
+    pub(super) hub: Arc<RoleHub>,
     /// Released by `stop`, so that the store can be opened again.
     view: Mutex<Option<Arc<dyn View>>>,
 }

@@ -79,6 +79,7 @@ impl RoleHub {
             answer.settings = Some(state::settings(&*newest).map_err(view_failed)?);
             answer.settings_lsn = self.settings_lsn.load(Ordering::Relaxed);
             answer.formats = Some(formats::describe(self, &newest)?);
+            answer.archives = super::archives::reports(self);
             answer.pins = read::range_pins(&newest)?;
             super::pins::add_file_bytes(&self.pinned_bytes.load(), &mut answer.pins);
             answer.begun_lsn = self.begun_lsn();

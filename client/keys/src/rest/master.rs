@@ -63,6 +63,14 @@ impl MasterKeys {
         hex::encode(&id_of(self.current()))
     }
 
+    /// Derives a key for another purpose than a ring from the key with this id.
+    ///
+    /// # Errors
+    /// If none of the keys has this id.
+    pub fn derive(&self, id: &str, purpose: &str, salt: &[u8]) -> Result<Secret, KeyError> {
+        Ok(self.find(id)?.derive(purpose, salt))
+    }
+
     pub(super) fn current(&self) -> &Secret {
         &self.0[0]
     }

@@ -67,6 +67,7 @@ pub(super) fn to_text(text: &mut String, status: &Status, unreadable: &str) {
         let kept = kept.unwrap_or_default();
         let _ = writeln!(text, "pin           {id} at lsn {lsn}, {state}{kept}");
     }
+    super::backups::to_text(text, status);
 }
 
 /// Adds a line for each pin and each snapshot.
@@ -95,6 +96,7 @@ pub(super) fn to_json(status: &Status) -> Value {
         fields
     });
     fields["named_pins"] = Value::Array(named.collect());
+    fields["archives"] = super::backups::to_json(status);
     fields
 }
 

@@ -6,11 +6,13 @@
 //! - `extents.rs`: extents that units lack; `groups.rs`: extents with too few copies
 //! - `log.rs`: ranges of the log with too few copies
 //! - `outdated.rs`: units that wait for a person to choose their directory
+//! - `backups.rs`: scheduled backups that fail, are behind, or are damaged
 //! - `pins.rs`: consumers and archives that lag, or exceed their budgets
 //! - `room.rs`: too few members, or full ones
 //! - `sequencers.rs`: a missing leader, and voters that are away
 //! - `starting.rs`: roles that will serve soon
 mod awaited;
+mod backups;
 pub(crate) mod clocks;
 pub(crate) mod disks;
 mod extents;
@@ -89,6 +91,7 @@ pub(crate) fn problems(seen: &Seen) -> Vec<Problem> {
         found.extend(room::safe_mode(seen));
         found.extend(room::paused_repair(seen));
         found.extend(pins::problems(seen));
+        found.extend(backups::problems(seen));
     }
     found.extend(disks::problems(seen));
     found.sort_by_key(|problem| (!problem.stops, problem.act.is_empty()));

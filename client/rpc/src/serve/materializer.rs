@@ -47,5 +47,13 @@ fn without_paths(mut status: v1::MaterializerStatusAnswer) -> v1::MaterializerSt
     for job in status.conversions.iter_mut().chain(&mut status.merges) {
         job.path.clear();
     }
+    // The damage of an archive may name a file of the tree.
+    for archive in status
+        .archives
+        .iter_mut()
+        .filter(|it| !it.damage.is_empty())
+    {
+        archive.damage = "an administrator can see where".to_owned();
+    }
     status
 }

@@ -268,6 +268,11 @@ impl<'a> Changing<'a> {
             self.need_operator("let a pin block writers, or give it more than the usual budget")?;
         }
         match kind {
+            // The primary copies all files to the target, so only a user who may read them all can choose it.
+            NamedPinKind::Archive if options.target.is_some() || options.settings.is_some() => {
+                let caller = &self.plan.context.caller;
+                caller.require(UserRole::Administer, "schedule backups")?;
+            }
             NamedPinKind::Archive => self.need_operator("make or change an archive")?,
             NamedPinKind::Schedule => self.check_schedule(&pin)?,
             _ => {}

@@ -1,0 +1,74 @@
+//! Finds scheduled backups that fail, are behind, are damaged, or have not been verified.
+use super::Problem;
+use crate::status::Seen;
+use crate::status::backups::{reports, span};
+use dfs_cli::quote;
+use dfs_wire::v1;
+
+pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
+    reports(&seen.status).iter().flat_map(of_archive).collect()
+}
+
+fn of_archive(report: &v1::ArchiveReport) -> Vec<Problem> {
+    let (name, age) = (format!("archive/{}", report.name), span(report.age_us()));
+    let (target, mut found) = (quote::for_shell(report.target.as_bytes()), Vec::new());
+    if !report.trouble.is_empty() {
+        let what = format!(
+            "{name} is {age} old, and fails: {}",
+            quote::one_line(&report.trouble)
+        );
+        let act = format!(
+            "fix the cause, and the primary continues by itself; to end the schedule: dfsctl backup schedule --off --name {}",
+            report.name
+        );
+        found.push(Problem::of(what).act(act));
+    } else if report.is_behind() {
+        let what = format!("{name} is still copying, and lacks the changes of the last {age}");
+        found.push(Problem::of(what).act(
+            "if the age keeps growing, give the primary a faster way to the target".to_owned(),
+        ));
+    }
+    if !report.damage.is_empty() {
+        let what = format!("{name} is damaged: {}", quote::one_line(&report.damage));
+        let act = format!(
+            "make a backup that shares no file with it: dfsctl backup create {target} --full"
+        );
+        found.push(Problem::of(what).act(act));
+    } else if report.is_unverified() {
+        let what = format!(
+            "{name} has not been verified for {}",
+            span(report.unverified_us())
+        );
+        found.push(Problem::of(what).act(format!("verify it now: dfsctl backup verify {target}")));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_archive_in_trouble_is_a_problem() {
+        const HOUR_US: u64 = 3_600_000_000;
+        let judged = |change: fn(&mut v1::ArchiveReport)| {
+            let mut report = v1::ArchiveReport {
+                name: "a".into(),
+                now_us: 100 * HOUR_US,
+                current_us: 100 * HOUR_US,
+                verified_us: 90 * HOUR_US,
+                ..v1::ArchiveReport::default()
+            };
+            change(&mut report);
+            of_archive(&report)
+                .into_iter()
+                .map(|it| it.what)
+                .collect::<String>()
+        };
+        assert_eq!(judged(|it| it.verify_every_us = 5 * HOUR_US), "");
+        assert!(judged(|it| it.verify_every_us = 4 * HOUR_US).contains("verified for 10 h"));
+        assert!(judged(|it| it.current_us -= HOUR_US).contains("the last 1 h"));
+        assert!(judged(|it| it.trouble = "full".into()).ends_with("fails: full"));
+        assert!(judged(|it| it.damage = "x".into()).ends_with("is damaged: x"));
+    }
+}
