@@ -14,12 +14,15 @@ pub(crate) enum Command {
     Hdfs(dfs_hdfs_shell::Args),
     #[command(flatten)]
     Operators(dfs_operator_commands::Command),
+    #[command(flatten)]
+    Backups(dfs_backup::Command),
 }
 
 impl Command {
     /// Returns true if it moves enough bytes to be worth more than one thread.
     pub(crate) fn is_bulk(&self) -> bool {
-        matches!(self, Command::Files(command) if command.is_bulk())
+        matches!(self, Command::Backups(_))
+            || matches!(self, Command::Files(command) if command.is_bulk())
     }
 
     /// Returns true if the command writes local files that are incomplete until they are renamed.
@@ -43,6 +46,7 @@ pub(crate) fn run(call: &Call, command: Command) -> LocalBoxFuture<'_, Exit> {
     match command {
         Command::Files(command) => dfs_file_commands::run(call, command),
         Command::Hdfs(args) => dfs_hdfs_shell::run(call, args),
+        Command::Backups(command) => dfs_backup::run(call, command),
         Command::Operators(command) => dfs_operator_commands::run(call, command),
     }
 }

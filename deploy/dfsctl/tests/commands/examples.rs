@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The examples that no transcript can run, and the test that covers each.
-const ELSEWHERE: [(&str, &str); 72] = [
+const ELSEWHERE: [(&str, &str); 83] = [
     // These need a file with several versions.
     ("dfsctl history /demo/a.txt", "history"),
     ("dfsctl history /demo/a.txt --limit 3 -o jsonl", "history"),
@@ -45,6 +45,30 @@ const ELSEWHERE: [(&str, &str); 72] = [
     (
         "dfsctl feed bridge nats nats://127.0.0.1:4222 --subject dfs.demo --consumer hook",
         "bridges",
+    ),
+    // These need an archive.
+    ("dfsctl backup create ./archive", "backups"),
+    (
+        "dfsctl backup schedule ./archive --every 1day --keep 7",
+        "backups",
+    ),
+    ("dfsctl backup schedule --off -y", "backups"),
+    ("dfsctl backup list ./archive", "backups"),
+    ("dfsctl backup verify ./archive", "backups"),
+    ("dfsctl backup prune ./archive --keep 1 -y", "backups"),
+    (
+        "dfsctl backup restore ./archive --to-dir ./restored",
+        "backups",
+    ),
+    (
+        "dfsctl backup restore ./archive --path /demo --to /demo-before",
+        "backups",
+    ),
+    ("dfsctl replay ./archive", "backups"),
+    ("dfsctl replay ./archive /demo -o jsonl", "backups"),
+    (
+        "dfsctl backup restore s3://backups/prod --at 2026-11-19T10:00Z --into-cluster --sequencers 10.0.1.1:9010",
+        "disaster.py",
     ),
     // These never end.
     ("dfsctl tail -f /demo/log.txt", "first_hour"),

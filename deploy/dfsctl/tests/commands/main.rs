@@ -5,6 +5,7 @@
 )]
 mod advice;
 mod audit;
+mod backups;
 mod bench;
 mod blocks;
 mod bridges;

@@ -1,0 +1,119 @@
+//! `dfsctl backup create`: makes one backup of the present state.
+use bytes::Bytes;
+use dfs_cli::{Call, Failure, Outcome, figures};
+use dfs_fs::{Address, Fs, When};
+use dfs_wire::{Code, Refusal, v1};
+use serde_json::json;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{Location, Work};
+use crate::archive::Archive;
+use crate::base::{self, Sharing};
+use crate::catalog::Catalog;
+use crate::packing::Packer;
+use crate::replaying::shown;
+use crate::store::{IfMissing, Store};
+
+#[derive(clap::Args, Debug)]
+#[command(
+    after_help = "This command copies the state and all files that the archive lacks, and makes the archive if there is \
+        none. If it is interrupted, run it again: it continues. A large tree needs a longer --timeout. To archive \
+        every change, use dfsctl backup schedule.
+
+Examples:
+  dfsctl backup create ./archive"
+)]
+pub struct Args {
+    #[command(flatten)]
+    location: Location,
+    /// Copy all files again, so that the backup shares none with earlier ones
+    #[arg(long)]
+    full: bool,
+    #[command(flatten)]
+    work: Work,
+}
+
+pub(super) async fn run(call: &Call, args: Args) -> Outcome {
+    if call.options.asks_for_past() {
+        return Err(Failure::usage(
+            "cannot make a backup of the past",
+            "a backup begins at the present",
+            "Omit --at",
+        ));
+    }
+    let (fs, target) = (call.connections.cluster().await?.fs, &args.location.target);
+    let keys = args.location.keys(call).await?;
+    if call.options.dry_run {
+        let fields = json!({ "target": target.to_string(), "dry_run": true });
+        return call.output.result(
+            "BackupCreated",
+            0,
+            fields,
+            b"",
+            &format!("would make a backup in {target}"),
+        );
+    }
+    let lineage = fs.lineage().await?;
+    let store = Store::open(&call.env, target, IfMissing::Create).await?;
+    let archive = Archive::open_for(store, keys.as_ref(), &lineage, IfMissing::Create).await?;
+    let backup = Catalog::read(&archive).await?.newest + 1;
+    // The same command finds the pin of an interrupted run.
+    let name = format!(
+        "backup-{:08x}",
+        xxh3_64(&archive.envelope.archive.to_le_bytes()) >> 32
+    );
+    let pin = v1::PinId::new(v1::NamedPinKind::Consumer, name);
+    keep_present(&fs, &pin).await?;
+    let packer = Packer {
+        archive,
+        backup,
+        fs,
+        pin,
+    };
+    let sharing = if args.full {
+        Sharing::Never
+    } else {
+        Sharing::Allowed
+    };
+    let made = Box::pin(base::make(&packer, sharing, args.work.work_dir.clone())).await;
+    let unpinned = packer.fs.remove_pin(&packer.pin).await;
+    let made = args.work.end(made.map_err(Failure::from))?;
+    if let Err(refusal) = unpinned {
+        call.messages.note(&format!(
+            "{refusal}\n  do: dfsctl pin delete {}",
+            packer.pin
+        ));
+    }
+    let (lsn, time_us) = (made.base.snapshot.lsn, made.base.log_time_us);
+    let fields = json!({
+        "target": target.to_string(), "backup": backup, "log_time_us": time_us, "bytes": made.base.bytes,
+        "copied_bytes": made.copied_bytes,
+    });
+    let (moment, copied) = (shown(lsn, time_us), figures::bytes(made.copied_bytes));
+    let line = format!("made backup {backup} in {target}: {moment}, {copied} copied");
+    call.output.result(
+        "BackupCreated",
+        lsn,
+        fields,
+        backup.to_string().as_bytes(),
+        &line,
+    )
+}
+
+/// Keeps the files of the present, and of all later states, while they are copied.
+async fn keep_present(fs: &Fs, pin: &v1::PinId) -> Result<(), Refusal> {
+    match fs
+        .create_pin(
+            pin,
+            &Address::default(),
+            When::Head,
+            v1::PinOptions::default(),
+        )
+        .await
+    {
+        Err(refusal) if refusal.code() == Code::Exists => {
+            fs.seek_pin(pin, When::Head, Bytes::new()).await.map(drop)
+        }
+        made => made.map(drop),
+    }
+}

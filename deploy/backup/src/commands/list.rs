@@ -1,0 +1,90 @@
+//! `dfsctl backup list`: lists the backups of an archive.
+use dfs_cli::output::{Column, Item};
+use dfs_cli::{Call, Outcome, calendar, figures};
+use dfs_wire::Refusal;
+use serde_json::json;
+
+use super::Location;
+use crate::archive::Archive;
+use crate::catalog::{Backup, Catalog, End, last_check};
+
+const COLUMNS: [Column; 6] = [
+    Column::figure("BACKUP"),
+    Column::figure("FROM LSN"),
+    Column::text("FROM"),
+    Column::figure("TO LSN"),
+    Column::text("TO"),
+    Column::figure("FILES AT FIRST"),
+];
+
+#[derive(clap::Args, Debug)]
+#[command(
+    after_help = "Every moment from the first to the last LSN of a backup can be restored. No cluster is needed.
+
+Examples:
+  dfsctl backup list ./archive"
+)]
+pub struct Args {
+    #[command(flatten)]
+    location: Location,
+}
+
+pub(super) async fn run(call: &Call, args: Args) -> Outcome {
+    let archive = args.location.open(call).await?;
+    let (mut list, mut last_lsn) = (call.output.list("BackupList", COLUMNS.to_vec()), 0);
+    let mut gaps = Vec::new();
+    for number in Catalog::read(&archive).await?.live {
+        let (backup, end) = match Box::pin(read(&archive, number)).await {
+            Ok(read) => read,
+            Err(refusal) => {
+                call.failed(&refusal.into());
+                continue;
+            }
+        };
+        let start = backup.start();
+        let follows_gap = last_lsn > 0 && start.lsn > last_lsn + 1;
+        if follows_gap {
+            gaps.push(format!("{} to {}", last_lsn + 1, start.lsn - 1));
+        }
+        let item = Item {
+            json: json!({
+                "backup": number, "first_lsn": start.lsn, "first_time_us": start.time_us, "last_lsn": end.lsn,
+                "last_time_us": end.time_us, "bytes": backup.base.bytes, "follows_gap": follows_gap,
+            }),
+            name: number.to_string().into_bytes(),
+            cells: vec![
+                number.to_string(),
+                start.lsn.to_string(),
+                calendar::format(start.time_us),
+                end.lsn.to_string(),
+                calendar::format(end.time_us),
+                figures::bytes(backup.base.bytes),
+            ],
+        };
+        list.push(end.lsn, item)?;
+        last_lsn = last_lsn.max(end.lsn);
+    }
+    list.end(last_lsn, false)?;
+    if !gaps.is_empty() {
+        call.messages
+            .note(&format!("no backup has the LSNs {}", gaps.join(", ")));
+    }
+    if let Some(check) = last_check(&archive).await? {
+        let found = if check.damage.is_empty() {
+            "no damage"
+        } else {
+            check.damage.as_str()
+        };
+        call.messages.note(&format!(
+            "last verified at {}: {found}",
+            calendar::format(check.time_us)
+        ));
+    }
+    Ok(())
+}
+
+async fn read(archive: &Archive, number: u64) -> Result<(Backup, End), Refusal> {
+    let backup = Backup::read(archive, number).await?;
+    let end = backup.end().await?;
+    Ok((backup, end))
+}

@@ -1,0 +1,136 @@
+//! `dfsctl backup schedule`: stores a schedule in the pin of an archive, or removes it.
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::Bytes;
+use dfs_cli::moment::microseconds;
+use dfs_cli::options::local_path;
+use dfs_cli::{Call, Exit, Failure, Outcome, pins};
+use dfs_fs::{Address, Fs, When};
+use dfs_wire::{Code, v1};
+use prost::Message;
+use serde_json::json;
+
+use crate::messages::Schedule;
+use crate::store::Target;
+
+const ASK_EVERY: Duration = Duration::from_millis(100);
+
+#[derive(clap::Args, Debug)]
+#[command(
+    after_help = "From now on, the process of the primary archives the log and all new files every two seconds, also \
+        after a failover. So every machine with a materializer must reach TARGET and the key file under these names, and \
+        have the credentials in its environment. dfsctl status shows how old the newest restorable moment is.
+
+The command replaces the schedule with the same name. If the archive cannot be reached, the cluster keeps what it \
+        lacks, up to a budget: see dfsctl pin set --help.
+
+Examples:
+  dfsctl backup schedule ./archive --every 1day --keep 7
+  dfsctl backup schedule --off -y"
+)]
+pub struct Args {
+    /// The archive: a directory, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH
+    #[arg(value_name = "TARGET", required_unless_present = "off")]
+    target: Option<Target>,
+    /// Name of the schedule; a cluster can have several
+    #[arg(long, default_value = "main")]
+    name: String,
+    /// Begin a new backup after this time, if anything has changed; a restore replays the log since then
+    #[arg(long, value_name = "D", default_value = "1day", value_parser = microseconds)]
+    every: u64,
+    /// Number of backups to keep
+    #[arg(long, value_name = "N", default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..))]
+    keep: u32,
+    /// Verify the newest backup after this time; 0s: never
+    #[arg(long, value_name = "D", default_value = "7days", value_parser = microseconds)]
+    verify_every: u64,
+    /// Encrypt the archive with the key in this file: 64 hex digits
+    #[arg(long, value_name = "FILE", value_parser = local_path())]
+    key_file: Option<PathBuf>,
+    /// End the schedule; the archive stays
+    #[arg(long, conflicts_with_all = ["target", "every", "keep", "verify_every", "key_file"])]
+    off: bool,
+}
+
+pub(super) async fn run(call: &Call, args: Args) -> Outcome {
+    let (fs, id) = (
+        pins::client(call).await?,
+        v1::PinId::new(v1::NamedPinKind::Archive, &args.name),
+    );
+    let Some(target) = args
+        .target
+        .as_ref()
+        .map(ToString::to_string)
+        .filter(|_| !args.off)
+    else {
+        return pins::delete(call, &fs, &id).await;
+    };
+    if args.every < 1_000_000 {
+        let why = "--every is shorter than a second";
+        return Err(Failure::usage(
+            "cannot store the schedule",
+            why,
+            "Use a longer time, such as 1day",
+        ));
+    }
+    let key_file = match &args.key_file {
+        Some(path) => {
+            std::path::absolute(path).map_err(|error| Failure::local("find", path, &error))?
+        }
+        None => PathBuf::new(),
+    };
+    let schedule = Schedule {
+        id: call.env.random_u64(),
+        cluster_id: Bytes::copy_from_slice(fs.lineage().await?.cluster_id()),
+        base_every_us: args.every,
+        keep: args.keep,
+        verify_every_us: args.verify_every,
+        key_file: key_file.display().to_string(),
+    };
+    let options = v1::PinOptions {
+        settings: Some(schedule.encode_to_vec().into()),
+        target: Some(target.clone()),
+        first_lsn: Some(0),
+        ..v1::PinOptions::default()
+    };
+    let first = v1::PinOptions {
+        policy: Some(v1::PinPolicy::Restart as i32),
+        ..options.clone()
+    };
+    let lsn = match fs
+        .create_pin(&id, &Address::default(), When::Head, first)
+        .await
+    {
+        Err(refusal) if refusal.code() == Code::Exists => fs.set_pin(&id, options).await?.lsn,
+        made => made?.lsn,
+    };
+    let fields = json!({ "target": target, "every_us": args.every, "keep": args.keep, "verify_every_us": args.verify_every });
+    pins::changed(call, "BackupScheduled", "scheduled", &id, fields, lsn)?;
+    match call.options.dry_run {
+        true => Ok(()),
+        false => Box::pin(await_archiver(call, &fs, schedule.id)).await,
+    }
+}
+
+/// Waits until the primary has opened the archive, because only it can tell whether it reaches the target.
+async fn await_archiver(call: &Call, fs: &Fs, schedule_id: u64) -> Outcome {
+    let deadline = call.env.now() + call.options.timeout();
+    let why = loop {
+        let answers = fs.status().await?.materializers.into_iter();
+        let mut reports = answers
+            .filter_map(|(_, answer)| answer.ok())
+            .flat_map(|it| it.archives);
+        match reports.find(|report| report.schedule_id == schedule_id) {
+            Some(report) if report.is_open => return Ok(()),
+            Some(report) if !report.trouble.is_empty() => break report.trouble,
+            _ if call.env.now() >= deadline => {
+                break "it has not opened the archive in time".to_owned();
+            }
+            _ => call.env.sleep(ASK_EVERY).await,
+        }
+    };
+    let what = "the schedule is stored, but the primary does not archive yet";
+    let advice = "Fix the cause, or store another schedule. The primary keeps trying, and dfsctl status shows the result";
+    Err(Failure::new(Exit::Unavailable, what, why, advice))
+}

@@ -1,0 +1,93 @@
+//! `dfsctl backup verify`: replays backups, and reads and compares every file.
+use dfs_cli::{Call, Exit, Failure, Outcome, figures, quote};
+use serde_json::{Value, json};
+
+use super::{Location, Work};
+use crate::verify::verify;
+
+#[derive(clap::Args, Debug)]
+#[command(
+    after_help = "Each backup is replayed and compared with the digests of the cluster, and every byte of the archive is \
+        checked. Then every file of the newest tree is read as a restore reads it. Damage is named with its file and \
+        offset, and the exit code is then 13. No cluster is needed.
+
+Examples:
+  dfsctl backup verify ./archive"
+)]
+pub struct Args {
+    #[command(flatten)]
+    location: Location,
+    /// Verify only this backup
+    #[arg(long, value_name = "N")]
+    backup: Option<u64>,
+    #[command(flatten)]
+    work: Work,
+}
+
+pub(super) async fn run(call: &Call, args: Args) -> Outcome {
+    let (archive, target) = (
+        args.location.open(call).await?,
+        args.location.target.to_string(),
+    );
+    if call.options.dry_run {
+        let fields = json!({ "target": target, "dry_run": true });
+        return call.output.result(
+            "BackupVerified",
+            0,
+            fields,
+            b"",
+            &format!("would verify {target}"),
+        );
+    }
+    let verified = Box::pin(verify(&archive, args.backup, args.work.work_dir.clone())).await;
+    let verified = args.work.end(verified.map_err(Failure::from))?;
+    if verified.has_newest
+        && let Err(refusal) = verified.record(&archive).await
+    {
+        call.messages.note(&format!(
+            "dfsctl status will not show this verification: {refusal}"
+        ));
+    }
+    let (mut lines, mut damage) = (Vec::new(), Vec::<Value>::new());
+    for refusal in &verified.damage {
+        lines.push(format!(
+            "damaged: {}",
+            quote::one_line(&refusal.to_string())
+        ));
+        damage.push(json!({ "file": refusal.get().what, "why": refusal.get().why }));
+    }
+    let backups = figures::count(verified.backups.len() as u64, "backup", "backups");
+    let files = figures::count(verified.archive_files, "file", "files");
+    lines.push(match damage.is_empty() {
+        true => {
+            let (entries, bytes) = (
+                figures::count(verified.entries, "entry", "entries"),
+                figures::bytes(verified.bytes),
+            );
+            format!(
+                "verified {backups} in {files}; read {entries} with {bytes} at lsn {}",
+                verified.lsn
+            )
+        }
+        false => format!("{target} is damaged; checked {backups} in {files}"),
+    });
+    let fields = json!({
+        "target": target, "backups": verified.backups, "archive_files": verified.archive_files,
+        "entries": verified.entries, "bytes": verified.bytes, "damage": damage,
+    });
+    call.output.data(
+        "BackupVerified",
+        verified.lsn,
+        fields,
+        target.as_bytes(),
+        &lines.join("\n"),
+    )?;
+    if !verified.damage.is_empty() {
+        call.exit.add(Exit::Violation);
+        let target = quote::for_shell(target.as_bytes());
+        call.messages.note(&format!(
+            "while the cluster runs, make a sound backup: dfsctl backup create {target} --full"
+        ));
+    }
+    Ok(())
+}

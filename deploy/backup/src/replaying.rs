@@ -1,0 +1,268 @@
+//! Computes the state at a moment from an archive alone.
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use dfs_cli::calendar;
+use dfs_log::FrameAt;
+use dfs_materializer::replay::{Replay, State, extents_of, stored_snapshot};
+use dfs_materializer::view::Stamp;
+use dfs_wire::frame::Frame;
+use dfs_wire::{Code, Refusal};
+
+use crate::archive::Archive;
+use crate::catalog::{Backup, Catalog, End};
+use crate::messages::Chunk;
+use crate::source::Packs;
+
+/// The moment to restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    Newest,
+    /// Like `Newest`, and every chunk must have a place for each extent that its frames name.
+    Everything,
+    Lsn(u64),
+    /// The last record with at most this log time.
+    TimeUs(u64),
+}
+
+impl Wanted {
+    fn compared_with(self, moment: &End) -> std::cmp::Ordering {
+        match self {
+            Wanted::Newest | Wanted::Everything => std::cmp::Ordering::Greater,
+            Wanted::Lsn(lsn) => lsn.cmp(&moment.lsn),
+            Wanted::TimeUs(us) => us.cmp(&moment.time_us),
+        }
+    }
+
+    fn refuse(self, code: Code, why: String, advice: String) -> Refusal {
+        let moment = match self {
+            Wanted::Newest | Wanted::Everything => "the newest moment".to_owned(),
+            Wanted::Lsn(lsn) => format!("lsn {lsn}"),
+            Wanted::TimeUs(us) => calendar::format(us),
+        };
+        Refusal::new(code, format!("the archive does not have {moment}"), why).advice(advice)
+    }
+
+    fn beyond(self, lsn: u64, time_us: u64) -> Refusal {
+        let why = format!("its log ends before that, at {}", shown(lsn, time_us));
+        self.refuse(Code::Invalid, why, format!("Use that moment: --at {lsn}"))
+    }
+}
+
+/// Returns `lsn 12 of 2026-11-19T10:00:00Z`.
+pub(crate) fn shown(lsn: u64, time_us: u64) -> String {
+    format!("lsn {lsn} of {}", calendar::format(time_us))
+}
+
+/// Returns the newest backup that has the moment. `only` names the backup to use.
+pub(crate) async fn choose(
+    archive: &Archive,
+    wanted: Wanted,
+    only: Option<u64>,
+) -> Result<Backup, Refusal> {
+    let mut numbers = Catalog::read(archive).await?.select(archive, only)?;
+    let (mut later, mut before) = (None::<End>, None::<End>);
+    while let Some(number) = numbers.pop() {
+        let backup = Backup::read(archive, number).await?;
+        if wanted == Wanted::Newest {
+            return Ok(further(backup, numbers.pop()).await);
+        }
+        if wanted.compared_with(&backup.start()).is_lt() {
+            later = Some(backup.start());
+            continue;
+        }
+        match backup.end().await {
+            // While a new backup catches up, the one before it reaches further.
+            Ok(end) if wanted.compared_with(&end).is_gt() && before.is_none() => before = Some(end),
+            Ok(end) if wanted.compared_with(&end).is_gt() => break,
+            // Damage at the end does not matter for an earlier moment.
+            Err(refusal) if refusal.code() != Code::Corrupt => return Err(refusal),
+            _ => return Ok(backup),
+        }
+    }
+    let next = later.unwrap_or(End {
+        lsn: 0,
+        time_us: 0,
+        changed_lsn: 0,
+        hash: Default::default(),
+    });
+    let (begins, advice) = (
+        shown(next.lsn, next.time_us),
+        format!("Use that moment: --at {}", next.lsn),
+    );
+    Err(match before {
+        Some(end) if next.lsn == 0 => wanted.beyond(end.lsn, end.time_us),
+        Some(end) => {
+            let why = format!(
+                "one backup ends at {}, and the next begins at {begins}",
+                shown(end.lsn, end.time_us)
+            );
+            wanted.refuse(Code::Trimmed, why, advice)
+        }
+        None => wanted.refuse(
+            Code::Trimmed,
+            format!("its oldest moment is {begins}"),
+            advice,
+        ),
+    })
+}
+
+/// Returns the backup before the newest one if it reaches further, because the newest one has not caught up.
+async fn further(newest: Backup, before: Option<u64>) -> Backup {
+    let Some(number) = before else {
+        return newest;
+    };
+    let Ok(older) = Backup::read(&newest.archive, number).await else {
+        return newest;
+    };
+    match (older.end().await, newest.end().await) {
+        (Ok(old), Ok(new)) if old.lsn > new.lsn && older.base.lineage == newest.base.lineage => {
+            older
+        }
+        _ => newest,
+    }
+}
+
+/// A state, with the source of its extents.
+pub(crate) struct Replayed {
+    pub(crate) state: State,
+    pub(crate) packs: Arc<Packs>,
+    /// The highest LSN at which the replay had the digest of the cluster. A digest covers all records before it.
+    pub(crate) confirmed_lsn: u64,
+}
+
+/// Loads the base, and folds the log up to the moment. The state is kept in `work_dir`, or in memory.
+pub(crate) async fn replay(
+    backup: &Backup,
+    wanted: Wanted,
+    work_dir: Option<PathBuf>,
+) -> Result<Replayed, Refusal> {
+    let (store, row) = (&backup.archive.store, &backup.base.snapshot);
+    let packs = Packs::new(&backup.archive, backup.number, &backup.places().await?);
+    let snapshot = stored_snapshot(packs.clone(), row.clone());
+    let mut replay = Box::new(Replay::load(&store.env, work_dir, snapshot).await?);
+    check_digest(replay.stamp(), row.digest)?;
+    let state = (wanted == Wanted::Lsn(row.lsn))
+        .then(|| replay.state())
+        .transpose()?;
+    let mut folding = Folding {
+        replay,
+        wanted,
+        state,
+        confirmed_lsn: row.lsn,
+        differs: None,
+    };
+    let mut chunks = backup.chunks().await?;
+    // It goes on beyond the moment, to the next digest.
+    while folding
+        .state
+        .as_ref()
+        .is_none_or(|it| it.stamp().lsn > folding.confirmed_lsn)
+    {
+        let (name, chunk) = match chunks.read_next().await {
+            Ok(Some(next)) => next,
+            Err(refusal) if folding.state.is_none() => return Err(refusal),
+            Ok(None) | Err(_) => break,
+        };
+        packs.places.write().add(&chunk.places);
+        let folded = store.env.blocking(move || folding.fold(chunk)).await;
+        folding = folded.map_err(|refusal| match refusal.code() {
+            Code::Corrupt => store.damaged(&name, refusal.to_string()),
+            _ => refusal,
+        })?;
+    }
+    let confirmed_lsn = folding.confirmed_lsn;
+    let state = store.env.blocking(move || folding.finish()).await?;
+    Ok(Replayed {
+        state,
+        packs,
+        confirmed_lsn,
+    })
+}
+
+/// Refuses a state that does not have the digest which the cluster had at its LSN.
+pub(crate) fn check_digest(stamp: Stamp, expected: u64) -> Result<(), Refusal> {
+    if stamp.digest == expected {
+        return Ok(());
+    }
+    let what = format!("the state at LSN {}", stamp.lsn);
+    let why = format!(
+        "its digest is {:016x}, and the cluster had {expected:016x}",
+        stamp.digest
+    );
+    Err(Refusal::new(Code::Corrupt, what, why)
+        .advice("Use another backup, and report this as a bug"))
+}
+
+struct Folding {
+    replay: Box<Replay>,
+    wanted: Wanted,
+    /// The state at the wanted moment, once the replay has reached it.
+    state: Option<State>,
+    confirmed_lsn: u64,
+    /// The last digest was another one. If a later one is equal, a replica was wrong, and the replay is right.
+    differs: Option<Refusal>,
+}
+
+impl Folding {
+    fn fold(mut self, chunk: Chunk) -> Result<Folding, Refusal> {
+        let placed: BTreeSet<(u64, u64)> = chunk
+            .places
+            .iter()
+            .map(|it| (it.session, it.counter))
+            .collect();
+        for stored in chunk.frames {
+            let first_lsn = self.replay.stamp().lsn + 1;
+            let wrong = |why: String| {
+                Refusal::new(Code::Corrupt, format!("the frame at LSN {first_lsn}"), why)
+            };
+            let at = FrameAt {
+                first_lsn,
+                cut_seq: stored.cut_seq,
+                log_time_us: stored.log_time_us,
+                frame: Frame::parse(stored.bytes).map_err(|error| wrong(error.to_string()))?,
+            };
+            match self.wanted {
+                _ if self.state.is_some() => {}
+                Wanted::Lsn(lsn) if lsn <= at.last_lsn() => {
+                    self.state = Some(self.replay.state_within(&at, lsn)?)
+                }
+                Wanted::TimeUs(us) if us < at.log_time_us => {
+                    self.state = Some(self.replay.state()?)
+                }
+                Wanted::Everything => {
+                    let mut ids = extents_of(&at)?.into_iter().filter_map(|it| it.extent);
+                    if ids.any(|id| !placed.contains(&(id.session, id.counter))) {
+                        return Err(wrong("it names an extent that was not archived".to_owned()));
+                    }
+                }
+                _ => {}
+            }
+            self.replay.fold(&at)?;
+        }
+        if let Some(digest) = chunk.digest {
+            self.differs = check_digest(self.replay.stamp(), digest).err();
+            if self.differs.is_none() {
+                self.confirmed_lsn = chunk.last_lsn;
+            }
+        }
+        Ok(self)
+    }
+
+    fn finish(mut self) -> Result<State, Refusal> {
+        if let Some(refusal) = self.differs {
+            let lsn = self.confirmed_lsn;
+            return Err(refusal.advice(format!(
+                "Use the last moment with equal digests: --at {lsn}. Report this as a bug"
+            )));
+        }
+        let stamp = self.replay.stamp();
+        match (self.state, self.wanted) {
+            (Some(state), _) => Ok(state),
+            (None, Wanted::Newest | Wanted::Everything) => self.replay.state(),
+            (None, Wanted::TimeUs(us)) if us == stamp.log_time_us => self.replay.state(),
+            (None, wanted) => Err(wanted.beyond(stamp.lsn, stamp.log_time_us)),
+        }
+    }
+}

@@ -1,0 +1,386 @@
+//! Writes an entry of a replayed state, with everything below it, into a running cluster.
+//!
+//! It is built in a private directory beside its destination, and renamed when it is complete. The name of that
+//! directory follows from the archive and both paths, so the same restore finds it again.
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use dfs_env::Env;
+use dfs_fs::{Address, AttrChange, Entry, Fs, Kind, When, WriteOptions};
+use dfs_materializer::replay::{State, Walk, Walked};
+use dfs_wire::{Code, Refusal, v1};
+use futures::stream::{self, StreamExt, TryStreamExt};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::replaying::Replayed;
+
+/// A page ends after this many entries or extents.
+const PAGE_ENTRIES: usize = 1024;
+const PAGE_EXTENTS: u64 = 1 << 16;
+/// The number of entries that are written at the same time. A session has 64 slots, and a large file has several
+/// extents in memory.
+const AT_ONCE: usize = 48;
+const LARGE_AT_ONCE: usize = 4;
+const LARGE_BYTES: u64 = 2 << 20;
+/// This directory says that the entry beside it is complete.
+const COMPLETE: &str = "complete";
+
+/// Returns the entries of a tree in pages, each directory before its entries.
+pub(crate) struct Pages {
+    env: Env,
+    walk: Option<Box<Walk>>,
+}
+
+impl Pages {
+    pub(crate) fn new(env: &Env, state: &State, top: &v1::Path) -> Result<Pages, Refusal> {
+        let walk = Box::new(state.walk(top, state.stamp().lsn)?);
+        Ok(Pages {
+            env: env.clone(),
+            walk: Some(walk),
+        })
+    }
+
+    pub(crate) async fn read_next(&mut self) -> Result<Option<Vec<Walked>>, Refusal> {
+        let Some(mut walk) = self.walk.take() else {
+            return Ok(None);
+        };
+        let reading = self.env.blocking(move || -> Result<_, Refusal> {
+            let (mut page, mut extents) = (Vec::new(), 0);
+            while page.len() < PAGE_ENTRIES && extents < PAGE_EXTENTS {
+                let Some(walked) = walk.next().transpose()? else {
+                    return Ok((page, None));
+                };
+                extents += u64::from(walked.entry.extents);
+                page.push(walked);
+            }
+            Ok((page, Some(walk)))
+        });
+        let (page, rest) = reading.await?;
+        self.walk = rest;
+        Ok(Some(page))
+    }
+}
+
+/// A restore of one path. Either side may be in any tree.
+pub(crate) struct TreeRestore<'a> {
+    pub(crate) replayed: &'a Replayed,
+    /// The id of the archive.
+    pub(crate) archive: u128,
+    pub(crate) from: v1::Path,
+    pub(crate) fs: &'a Fs,
+    /// It must not exist.
+    pub(crate) to: &'a Address,
+}
+
+/// The size of a restored tree.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Written {
+    pub(crate) entries: u64,
+    pub(crate) bytes: u64,
+    /// The record that has made it visible; 0 if there is none.
+    pub(crate) lsn: u64,
+}
+
+impl TreeRestore<'_> {
+    fn pages(&self) -> Result<Pages, Refusal> {
+        Pages::new(self.fs.env(), &self.replayed.state, &self.from)
+    }
+
+    fn stage(&self, to: &Address) -> Result<Address, Refusal> {
+        let (Some(parent), Some(name)) = (to.parent(), to.name()) else {
+            let advice = "Name a new path with --to, such as /restored, or restore a new cluster with --to-dir";
+            return Err(Refusal::new(
+                Code::Exists,
+                "cannot restore to /",
+                "the root always exists",
+            )
+            .advice(advice));
+        };
+        let (archive, tree) = (self.archive.to_le_bytes(), self.from.tree.to_le_bytes());
+        let id = xxh3_64(
+            &[
+                &archive[..],
+                &tree[..],
+                name,
+                &b"/"[..],
+                &self.from.path[..],
+            ]
+            .concat(),
+        );
+        parent.join(format!(".dfs-restoring-{id:016x}"))
+    }
+
+    async fn exists(&self, at: &Address) -> Result<bool, Refusal> {
+        Ok(self.fs.find(at, When::Head).await?.is_some())
+    }
+
+    fn occupied(&self) -> Refusal {
+        let (what, why) = (
+            format!("cannot restore to {}", self.to),
+            "it exists, and a restore replaces nothing",
+        );
+        Refusal::new(Code::Exists, what, why)
+            .advice("Name a new path with --to, or move the existing entry away")
+    }
+
+    /// Returns what a restore would write. Changes nothing.
+    pub(crate) async fn measure(&self) -> Result<Written, Refusal> {
+        self.stage(self.to)?;
+        if self.exists(self.to).await? {
+            return Err(self.occupied());
+        }
+        let (mut pages, mut written) = (self.pages()?, Written::default());
+        while let Some(page) = pages.read_next().await? {
+            written.add(&page);
+        }
+        Ok(written)
+    }
+
+    pub(crate) async fn run(&self) -> Result<Written, Refusal> {
+        let (fs, pages) = (self.fs, self.pages()?);
+        self.stage(self.to)?;
+        let (to, _) = Box::pin(fs.make_parent(self.to)).await?;
+        let stage = self.stage(&to)?;
+        let top = stage.join(self.replayed.state.stamp().lsn.to_string())?;
+        let (complete, is_resumed) = (stage.join(COMPLETE)?, self.exists(&top).await?);
+        if self.exists(&to).await? {
+            if is_resumed || !self.exists(&complete).await? {
+                return Err(self.occupied());
+            }
+            // An earlier run was killed after the rename.
+            let lsn = fs.remove(&stage, true).await?.lsn;
+            return Ok(Written {
+                lsn,
+                ..Written::default()
+            });
+        }
+        if !is_resumed && self.exists(&stage).await? {
+            fs.remove(&stage, true).await?; // it has another moment
+        }
+        fs.mkdir(&stage, Some(0o700), true).await?;
+        let own = fs.stat(&stage, When::Head).await?.value;
+        if own.default_acl.is_some() {
+            fs.set_acl(
+                &stage,
+                v1::SetAcl {
+                    remove_default: true,
+                    ..v1::SetAcl::default()
+                },
+            )
+            .await?;
+        }
+        if own.mode != 0o700 {
+            // With the bit setgid, new entries would get its group.
+            fs.set_attr(
+                &stage,
+                AttrChange {
+                    mode: Some(0o700),
+                    ..AttrChange::default()
+                },
+            )
+            .await?;
+        }
+        let owner_differs = (own.uid, own.gid) != (fs.config().uid, fs.config().gid);
+        let writer = Writer {
+            restore: self,
+            top: &top,
+            is_resumed,
+            owner_differs,
+        };
+        let written = Box::pin(writer.entries(pages)).await?;
+        Box::pin(writer.finish_directories()).await?;
+        fs.mkdir(&complete, None, true).await?;
+        let lsn = fs.rename(&top, &to, true).await?.lsn;
+        fs.remove(&stage, true).await?;
+        Ok(Written { lsn, ..written })
+    }
+}
+
+impl Written {
+    fn add(&mut self, page: &[Walked]) {
+        self.entries += page.len() as u64;
+        let files = page.iter().filter(|it| it.entry.kind() == v1::Kind::File);
+        self.bytes += files.map(|it| it.entry.size).sum::<u64>();
+    }
+}
+
+struct Writer<'a> {
+    restore: &'a TreeRestore<'a>,
+    top: &'a Address,
+    /// Some entries may exist. Each is created by one record, so those have their whole contents.
+    is_resumed: bool,
+    /// The cluster gives new entries another owner than the one that this client claims to be.
+    owner_differs: bool,
+}
+
+/// Runs these steps, `at_once` at a time.
+async fn all<F: Future<Output = Result<(), Refusal>>>(
+    steps: Vec<F>,
+    at_once: usize,
+) -> Result<(), Refusal> {
+    let mut steps = stream::iter(steps).buffer_unordered(at_once);
+    while steps.try_next().await?.is_some() {}
+    Ok(())
+}
+
+impl Writer<'_> {
+    async fn entries(&self, mut pages: Pages) -> Result<Written, Refusal> {
+        let (mut written, mut first_names) = (Written::default(), BTreeMap::<u64, Address>::new());
+        while let Some(page) = pages.read_next().await? {
+            written.add(&page);
+            let mut by_depth = BTreeMap::<usize, Vec<_>>::new();
+            let (mut small, mut large, mut links) = (Vec::new(), Vec::new(), Vec::new());
+            for walked in page {
+                let (at, entry) = (
+                    self.top.join(&walked.path)?,
+                    Entry::from_wire(walked.entry)?,
+                );
+                if entry.is_directory() {
+                    let depth = at.names().count();
+                    by_depth
+                        .entry(depth)
+                        .or_default()
+                        .push(Box::pin(self.directory(at, entry)));
+                    continue;
+                }
+                if let Some(first) = first_names.get(&entry.inode) {
+                    links.push(Box::pin(self.link(first.clone(), at)));
+                    continue;
+                }
+                if entry.links > 1 {
+                    first_names.insert(entry.inode, at.clone());
+                }
+                let group = if entry.size > LARGE_BYTES {
+                    &mut large
+                } else {
+                    &mut small
+                };
+                group.push(self.file(at, entry));
+            }
+            for directories in by_depth.into_values() {
+                all(directories, AT_ONCE).await?;
+            }
+            futures::try_join!(all(small, AT_ONCE), all(large, LARGE_AT_ONCE))?;
+            all(links, AT_ONCE).await?;
+        }
+        Ok(written)
+    }
+
+    async fn is_written(&self, at: &Address) -> Result<bool, Refusal> {
+        Ok(self.is_resumed && self.restore.exists(at).await?)
+    }
+
+    /// Its policies are set at once, because they say how its files are stored.
+    async fn directory(&self, at: Address, entry: Entry) -> Result<(), Refusal> {
+        self.restore.fs.mkdir(&at, Some(0o700), true).await?;
+        self.xattrs(&at, entry.xattrs).await
+    }
+
+    async fn link(&self, first: Address, at: Address) -> Result<(), Refusal> {
+        if !self.is_written(&at).await? {
+            self.restore.fs.link(&first, &at).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes a file, a symlink or a special file.
+    async fn file(&self, at: Address, mut entry: Entry) -> Result<(), Refusal> {
+        if !Box::pin(self.is_written(&at)).await? {
+            let content = entry.content.take().unwrap_or_default();
+            Box::pin(self.create(&at, &entry, content)).await?;
+        }
+        let config = self.restore.fs.config();
+        if self.owner_differs && (entry.uid == config.uid || entry.gid == config.gid) {
+            let mode = (entry.kind != Kind::Symlink).then_some(entry.mode);
+            Box::pin(self.restore.fs.set_attr(
+                &at,
+                AttrChange {
+                    mode,
+                    ..AttrChange::of(&entry)
+                },
+            ))
+            .await?;
+        }
+        Box::pin(self.xattrs(&at, std::mem::take(&mut entry.xattrs))).await?;
+        Box::pin(self.acls_and_times(&at, &entry)).await
+    }
+
+    async fn create(
+        &self,
+        at: &Address,
+        entry: &Entry,
+        content: v1::Content,
+    ) -> Result<(), Refusal> {
+        let fs = self.restore.fs;
+        if entry.kind == Kind::Symlink {
+            return fs.symlink_like(entry, at, false).await.map(drop);
+        }
+        if entry.special.is_some() {
+            return fs.special_like(entry, at, true).await.map(drop);
+        }
+        let options = WriteOptions {
+            mode: Some(entry.mode),
+            uid: Some(entry.uid),
+            gid: Some(entry.gid),
+            mtime_ns: Some(entry.mtime_ns),
+            create_only: true,
+            size: Some(entry.size),
+            ..WriteOptions::default()
+        };
+        let source = self.restore.replayed.packs.contents(content);
+        fs.write(at, source, options).await.map(drop)
+    }
+
+    async fn xattrs(&self, at: &Address, xattrs: Vec<v1::Xattr>) -> Result<(), Refusal> {
+        if !xattrs.is_empty() {
+            self.restore
+                .fs
+                .set_xattrs(at, xattrs, Vec::<Bytes>::new())
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn acls_and_times(&self, at: &Address, entry: &Entry) -> Result<(), Refusal> {
+        let fs = self.restore.fs;
+        if entry.acl.is_some() || entry.default_acl.is_some() {
+            let change = v1::SetAcl {
+                modify: entry.access_acl(),
+                modify_in_default: entry.default_acl.clone().unwrap_or_default().entries,
+                ..v1::SetAcl::default()
+            };
+            fs.set_acl(at, change).await?;
+        }
+        if entry.atime_ns != entry.mtime_ns {
+            fs.set_times(at, Some(entry.atime_ns), None).await?;
+        }
+        Ok(())
+    }
+
+    /// Directories get their attributes last: new entries would change their times, and inherit from them.
+    async fn finish_directories(&self) -> Result<(), Refusal> {
+        let mut pages = self.restore.pages()?;
+        while let Some(page) = pages.read_next().await? {
+            let mut steps = Vec::new();
+            for walked in page {
+                if walked.entry.kind() == v1::Kind::Directory {
+                    steps.push(Box::pin(self.finish_directory(walked)));
+                }
+            }
+            all(steps, AT_ONCE).await?;
+        }
+        Ok(())
+    }
+
+    async fn finish_directory(&self, walked: Walked) -> Result<(), Refusal> {
+        let (at, entry) = (
+            self.top.join(&walked.path)?,
+            Entry::from_wire(walked.entry)?,
+        );
+        self.restore
+            .fs
+            .set_attr(&at, AttrChange::of(&entry))
+            .await?;
+        self.acls_and_times(&at, &entry).await
+    }
+}
