@@ -35,7 +35,7 @@ class Process:
             f'dir = "{self.directory}"\nlisten = "{self.address}"\nroles = ["{role}"]\n'
             f'sequencers = ["{sequencer}"]\nmetrics = "127.0.0.1:{self.metrics}"\n{more}'
             f"[cluster]\nlog_replicas = {cluster.log_copies[0]}\nlog_write_quorum = {cluster.log_copies[1]}\n"
-            f"file_copies = {cluster.file_copies}\nshard_replicas = {cluster.replicas}\n"
+            f"file_copies = {cluster.file_copies}\nshard_replicas = {cluster.replicas}\n{cluster.more_of_cluster()}"
         )
         self.start()
 
@@ -78,6 +78,10 @@ class Cluster:
         self.sequencer = self.others[0].address
         self.others += [Process(self, "materializer") for _ in range(materializers)]
         self.units = [Process(self, "unit") for _ in range(units)]
+
+    def more_of_cluster(self):
+        """Further lines for the section [cluster] of every process."""
+        return ""
 
     def __enter__(self):
         return self
