@@ -8,6 +8,7 @@ use crate::rust::RustFile;
 /// Each is one file (`…/order.rs`), or everything below a directory, or both.
 const ROOMS: &[&str] = &[
     "bench/model/src",
+    "client/mount/src/rules",
     "log-units/src/unit",
     "materializer/src/access",
     "materializer/src/control",

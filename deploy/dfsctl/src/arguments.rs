@@ -55,6 +55,8 @@ pub(crate) struct Arguments {
 pub(crate) enum Command {
     #[command(flatten)]
     Client(client::Command),
+    #[command(flatten)]
+    Mount(dfs_mount::Command),
     /// Run a complete system on this machine, for development
     #[command(subcommand)]
     Dev(dev::Args),

@@ -58,9 +58,9 @@ const HABITS: &[Habit] = &[
         advice: "For existing files: dfsctl setrep 2 /demo; for new ones: dfsctl ec set /demo replicated-2",
     },
     Habit {
-        typed: &["mount", "umount", "fuse", "nfs"],
-        why: "the file system cannot be mounted yet",
-        advice: "Copy files with dfsctl get and dfsctl put, or keep a local directory up to date: dfsctl sync /demo ./demo",
+        typed: &["fuse", "nfs"],
+        why: "the file system is mounted with another command",
+        advice: "Mount it at a local directory: dfsctl mount /demo /mnt/demo",
     },
     Habit {
         typed: &["s3", "bucket", "buckets", "mb"],

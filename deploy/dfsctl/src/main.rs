@@ -75,6 +75,7 @@ fn main() -> ExitCode {
 fn lines(command: &Command) -> Lines {
     match command {
         Command::Serve(_) => Lines::Json,
+        Command::Mount(_) => Lines::Short,
         Command::Dev(_) | Command::Bench(_) => Lines::Short,
         Command::Client(_)
         | Command::Run(_)
@@ -91,6 +92,7 @@ fn lines(command: &Command) -> Lines {
 fn runtime(command: &Command) -> std::io::Result<Runtime> {
     let many = match command {
         Command::Client(command) => command.is_bulk(),
+        Command::Mount(_) => true,
         Command::Dev(_) | Command::Serve(_) | Command::Bench(_) | Command::Run(_) => true,
         Command::Offline(_) => true,
         Command::Completions(_) | Command::Config(_) | Command::Man(_) => false,
@@ -120,6 +122,7 @@ async fn run(arguments: arguments::Arguments) -> Exit {
         Command::Man(args) => call.end(man::run(&args)),
         Command::Offline(args) => call.end(Box::pin(offline::run(&call, args)).await),
         // These commands handle signals themselves, and stop everything that they have started.
+        Command::Mount(command) => dfs_mount::run(&call, command).await,
         Command::Serve(args) => {
             let done = Box::pin(serve::run(&call, args)).await;
             system::end(&call, done)

@@ -137,7 +137,7 @@ mod tests {
             ("check /", "dfsctl fsck"),
             ("cluster read-only", "dfsctl safemode enter"),
             ("replication 2", "dfsctl setrep 2 /demo"),
-            ("mount /demo", "dfsctl sync"),
+            ("nfs /demo", "dfsctl mount"),
         ] {
             let (what, _, advised) = report(typed);
             let name = typed.split(' ').next().unwrap_or_default();

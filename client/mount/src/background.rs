@@ -1,0 +1,137 @@
+//! The tasks that run beside the calls of a mount.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dfs_env::Task;
+use dfs_fs::{News, Notices};
+use fuser::{INodeNo, Notifier};
+
+use crate::mount::{Lane, Mount, State};
+use crate::rules::invalidations::{Invalidation, Queue};
+
+const TICK: Duration = Duration::from_secs(1);
+/// A store begins within a tick after this, which leaves it a second of the five that are promised.
+const UNSAVED_FOR_US: u64 = 3_000_000;
+
+pub(crate) async fn listen(mount: Arc<Mount>, mut notices: Notices) {
+    loop {
+        let news = notices.next().await;
+        mount.with(|state| match news {
+            News::Changed { notices, .. } => {
+                for notice in notices {
+                    state.table.hear(notice);
+                }
+            }
+            News::Reset => state.table.reset(true),
+            News::Lost(refusal) if state.table.has_stream() => {
+                tracing::warn!(%refusal, "nothing is cached until the stream is open again");
+                state.table.reset(false);
+            }
+            News::Lost(_) => {}
+        });
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Cache {
+    Names,
+    Inodes,
+}
+
+impl Cache {
+    fn lane(self, mount: &Mount) -> &Lane {
+        match self {
+            Cache::Names => &mount.names,
+            Cache::Inodes => &mount.inodes,
+        }
+    }
+
+    fn queue(self, state: &mut State) -> &mut Queue {
+        match self {
+            Cache::Names => &mut state.table.names,
+            Cache::Inodes => &mut state.table.inodes,
+        }
+    }
+}
+
+/// Starts the threads that invalidate (MOUNT-M3).
+pub(crate) fn start_invalidating(mount: &Arc<Mount>, kernel: &Notifier) -> [Task<()>; 2] {
+    [Cache::Names, Cache::Inodes].map(|cache| {
+        let task = invalidate(mount.clone(), kernel.clone(), cache);
+        mount.env.spawn_thread("invalidate", task)
+    })
+}
+
+async fn invalidate(mount: Arc<Mount>, kernel: Notifier, cache: Cache) {
+    let lane = cache.lane(&mount);
+    loop {
+        let Some(invalidation) = mount.with(|state| cache.queue(state).pop()) else {
+            lane.wake.notified().await;
+            continue;
+        };
+        if let Err(error) = send(&kernel, &invalidation) {
+            tracing::debug!(%error, ?invalidation, "the kernel has refused an invalidation");
+        }
+        mount.with(|state| cache.queue(state).done += 1);
+        lane.done.send_modify(|done| *done += 1);
+        // This wakes the calls that wait, before the next invalidation can block.
+        tokio::task::yield_now().await;
+    }
+}
+
+fn send(kernel: &Notifier, invalidation: &Invalidation) -> std::io::Result<()> {
+    match invalidation {
+        Invalidation::Bytes { ino, from } => kernel.inval_inode(INodeNo(*ino), *from as i64, 0),
+        Invalidation::Attributes { ino } => kernel.inval_inode(INodeNo(*ino), -1, 0),
+        Invalidation::Evicted { parent, name } => {
+            kernel.inval_entry(INodeNo(*parent), OsStr::from_bytes(name))
+        }
+        Invalidation::Name { parent, name } => {
+            let (parent, name) = (INodeNo(*parent), OsStr::from_bytes(name));
+            match kernel.expire_entry(parent, name) {
+                // Linux before 6.2 can only drop a name.
+                Err(error) if error.raw_os_error() == Some(libc::ENOTSUP) => {
+                    kernel.inval_entry(parent, name)
+                }
+                expired => expired,
+            }
+        }
+    }
+}
+
+pub(crate) async fn tick(mount: Arc<Mount>) {
+    loop {
+        mount.env.sleep(TICK).await;
+        mount.with(|state| {
+            state.table.names.tick();
+            state.table.inodes.tick();
+            let is_open = |ino: u64| state.files.contains_key(&ino);
+            state.table.evict(mount.options.inodes_max, is_open);
+            for ino in state.files.keys().copied().collect::<Vec<u64>>() {
+                tend(&mount, state, ino);
+            }
+        });
+    }
+}
+
+fn tend(mount: &Arc<Mount>, state: &mut State, ino: u64) {
+    mount.check_session(state, ino);
+    if !state.table.has_stream() && state.node(ino).is_ok_and(|node| node.past.is_none()) {
+        state.table.invalidate(ino);
+    }
+    let Some(file) = state.files.get_mut(&ino) else {
+        return;
+    };
+    let is_old = mount.env.elapsed_us() >= file.since_us + UNSAVED_FOR_US;
+    if file.has_failed || is_old && file.unsaved.open_weight() > 0 {
+        mount.store_later(ino, file);
+    }
+    if let Ok(mut slot) = file.waits.reader.try_lock()
+        && let Some(reader) = slot.as_mut()
+    {
+        reader.rest();
+    }
+}

@@ -1,0 +1,31 @@
+//! The commands `mount` and `umount`.
+
+mod detach;
+mod mount;
+mod prepare;
+mod serve;
+mod umount;
+
+use dfs_cli::{Call, Exit};
+use futures::future::LocalBoxFuture;
+
+#[derive(clap::Subcommand, Debug)]
+pub enum Command {
+    /// Make a directory of the cluster a local directory, for all programs
+    Mount(mount::Args),
+    /// Store all unsaved bytes of a mount, and end it
+    #[command(alias = "unmount")]
+    Umount(umount::Args),
+}
+
+/// Runs a command, and returns its exit code. A mount in the foreground handles signals itself.
+pub fn run(call: &Call, command: Command) -> LocalBoxFuture<'_, Exit> {
+    Box::pin(async move {
+        let done = match command {
+            Command::Mount(args) => Box::pin(mount::run(call, args)).await,
+            Command::Umount(args) => umount::run(call, args).await,
+        };
+        call.connections.close().await;
+        call.end(done)
+    })
+}

@@ -1,0 +1,143 @@
+//! Checks that a directory can be mounted, and finds the properties of the mount.
+
+use std::path::PathBuf;
+
+use dfs_cli::remote::Cluster;
+use dfs_cli::{Call, Exit, Failure, Outcome};
+use dfs_fs::{Entry, Fs, MAIN_TREE, When};
+use dfs_wire::limits::FILE_BYTES_MAX;
+use dfs_wire::{Code, format, v1};
+
+use super::mount::{Args, cannot_mount};
+use crate::mount::Options;
+use crate::rules::owners::{Owners, Swap};
+use crate::rules::table::Past;
+
+pub(super) struct Prepared {
+    pub(super) cluster: Cluster,
+    /// The address as it was typed, and the absolute path of the local directory.
+    pub(super) source: String,
+    pub(super) directory: PathBuf,
+    pub(super) root: Entry,
+    pub(super) past: Option<Past>,
+    pub(super) user: Option<v1::User>,
+    pub(super) options: Options,
+}
+
+pub(super) async fn prepare(call: &Call, args: &Args) -> Outcome<Prepared> {
+    let directory = local_directory(args)?;
+    let address = args.address.clone().unwrap_or_else(|| "/".into());
+    let place = Box::pin(call.place(&address)).await?;
+    let cluster = Box::pin(call.cluster_with(&address)).await?;
+    let (path, root) = Box::pin(cluster.fs.follow_links(&place.at, place.when)).await?;
+    let source = place.typed.to_string();
+    if !root.is_directory() {
+        let why = format!("{source} is a {}", root.kind_name());
+        return Err(cannot_mount(args, Exit::Usage, why, "Mount a directory"));
+    }
+    let (lsn, view) = (root.lsn, 0);
+    let past = (place.when != When::Head).then_some(Past { lsn, view });
+    let is_read_only = args.read_only || past.is_some();
+    let shares_locks = past.is_none() && has_format(&cluster.fs).await?;
+    if !(is_read_only || shares_locks) {
+        let needed = format::PATCHES;
+        let why = format!("writing needs data format {needed}, and the cluster uses an older one");
+        let advice = "Upgrade all members of the cluster, or add --read-only";
+        return Err(cannot_mount(args, Exit::State, why, advice));
+    }
+    let user = Box::pin(signed_in(&cluster)).await?;
+    let restricted = user.as_ref().filter(|_| cluster.fs.is_restricted());
+    if let Some(user) = restricted.filter(|_| args.allow_other) {
+        let why = format!("{} cannot act for other users", user.name);
+        let advice = "Omit --allow-other, or sign in as an administrator";
+        return Err(cannot_mount(args, Exit::Denied, why, advice));
+    }
+    let single = user.as_ref().filter(|_| !args.allow_other);
+    let options = Options {
+        root: path,
+        is_read_only,
+        shares_locks,
+        owners: single.map(owners_for).unwrap_or_default(),
+        restricted: restricted.map(|user| user.uid),
+        inodes_max: args.inodes,
+        file_bytes_max: file_bytes_max(&cluster.fs).await,
+    };
+    Ok(Prepared {
+        cluster,
+        source,
+        directory,
+        root: root.value,
+        past,
+        user,
+        options,
+    })
+}
+
+fn local_directory(args: &Args) -> Outcome<PathBuf> {
+    let path = &args.directory;
+    // The second call reaches the process of a mount even if the kernel has cached its root.
+    let found = path.canonicalize().and_then(|it| it.read_dir().map(|_| it));
+    found.map_err(|error| match error.raw_os_error() {
+        Some(libc::ENOTCONN) => {
+            let why = "the process of an earlier mount there has ended";
+            let advice = format!("Run dfsctl umount {} first", path.display());
+            cannot_mount(args, Exit::State, why, &advice)
+        }
+        _ => Failure::local("mount at", path, &error),
+    })
+}
+
+/// Plans an unlock, which needs the same format as writes. Unlike the status of the cluster, this is open to every user.
+async fn has_format(fs: &Fs) -> Outcome<bool> {
+    let lock = v1::FileLock {
+        end: u64::MAX,
+        ..v1::FileLock::default()
+    };
+    let (fs, any_inode) = (fs.with_dry_run(true), 1);
+    match Box::pin(fs.unlock(MAIN_TREE, any_inode, lock)).await {
+        Ok(()) => Ok(true),
+        Err(it) if it.state_cause() == v1::StateCause::SafeMode => Ok(true),
+        Err(it) if matches!(it.code(), Code::State | Code::Mismatch | Code::Invalid) => Ok(false),
+        Err(refusal) => Err(refusal.into()),
+    }
+}
+
+async fn signed_in(cluster: &Cluster) -> Outcome<Option<v1::User>> {
+    let identified = match cluster.connector.identified().await {
+        // An older build has no users.
+        Err(refusal) if matches!(refusal.code(), Code::Mismatch | Code::Invalid) => {
+            return Ok(None);
+        }
+        identified => identified?,
+    };
+    if identified.name.is_empty() {
+        return Ok(None);
+    }
+    let users = cluster.fs.access().await?.users;
+    Ok(users.into_iter().find(|user| user.name == identified.name))
+}
+
+fn owners_for(user: &v1::User) -> Owners {
+    let gid = rustix::process::getegid().as_raw();
+    Owners {
+        user: Swap {
+            local: rustix::process::geteuid().as_raw(),
+            cluster: user.uid,
+        },
+        group: Swap {
+            local: gid,
+            cluster: user.gids.first().copied().unwrap_or(gid),
+        },
+    }
+}
+
+/// Without the setting, a lower limit is reported when the bytes are stored, and not by the write.
+async fn file_bytes_max(fs: &Fs) -> u64 {
+    let settings = Box::pin(fs.settings(When::Head)).await;
+    let mut all = settings
+        .map(|seen| seen.value)
+        .unwrap_or_default()
+        .into_iter();
+    let found = all.find(|it| it.setting == v1::Setting::FileBytesMax as u32);
+    found.map_or(FILE_BYTES_MAX, |setting| setting.value)
+}

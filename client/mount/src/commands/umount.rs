@@ -1,0 +1,130 @@
+//! `dfsctl umount`: stores the unsaved bytes of a mount, unmounts it, and waits for its process.
+
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use dfs_cli::options::local_path;
+use dfs_cli::{Call, Exit, Failure, Outcome};
+use rustix::io::Errno;
+use serde_json::json;
+
+use crate::ops::xattrs::STORE_ALL;
+
+/// The process only has to end its sessions.
+const ENDS_WITHIN: Duration = Duration::from_secs(10);
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+#[derive(clap::Args, Debug)]
+#[command(after_help = "Example:\n  dfsctl umount /mnt/dfs")]
+pub struct Args {
+    /// The local directory of the mount
+    #[arg(value_name = "DIR", value_parser = local_path())]
+    directory: PathBuf,
+    /// Do not wait for the cluster or for programs; open files may lose what was not fsynced
+    #[arg(long)]
+    force: bool,
+}
+
+pub(super) async fn run(call: &Call, args: Args) -> Outcome {
+    let what = format!("cannot unmount {}", args.directory.display());
+    let Some(directory) = find(&args.directory) else {
+        let advice = "findmnt -t fuse.dfs lists all mounts";
+        return Err(Failure::new(
+            Exit::NotFound,
+            what,
+            "it is no mount of dfs",
+            advice,
+        ));
+    };
+    let shown = directory.display().to_string();
+    let mut line = format!("would unmount {shown}");
+    if !call.options.dry_run {
+        let pid = match args.force {
+            true => None,
+            false => store_all(&directory).map_err(|error| {
+                let why = format!("unsaved bytes cannot be stored: {error}");
+                let advice = "See with dfsctl status what stops the cluster, and try again";
+                Failure::new(Exit::State, &what, why, advice)
+            })?,
+        };
+        unmount(&directory, args.force).map_err(|why| {
+            let advice = format!("End the programs that use it; fuser -vm {shown} lists them");
+            Failure::new(Exit::State, &what, why, advice)
+        })?;
+        let ended = async {
+            while pid.as_deref().is_some_and(is_running) {
+                call.env.sleep(LOOK_EVERY).await;
+            }
+        };
+        if call.env.timeout(ENDS_WITHIN, ended).await.is_err() {
+            call.messages
+                .note("the process of the mount still runs; it may also be mounted elsewhere");
+        }
+        line = format!("unmounted {shown}");
+    }
+    let fields = json!({ "directory": shown });
+    call.output
+        .result("Unmounted", 0, fields, shown.as_bytes(), &line)
+}
+
+/// Returns the absolute path if it is a mount of dfs. The directory itself is not touched first, because its process may hang.
+fn find(directory: &Path) -> Option<PathBuf> {
+    let mounts = std::fs::read("/proc/self/mounts").ok()?;
+    let is_mount = |path: &PathBuf| {
+        let mut lines = mounts.split(|byte| *byte == b'\n').rev();
+        let top = lines.find_map(|line| {
+            let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
+            (fields.len() > 2 && fields[1] == escaped(path)).then(|| fields[2] == b"fuse.dfs")
+        });
+        top == Some(true)
+    };
+    let absolute = std::path::absolute(directory).ok()?;
+    let in_parent = absolute.parent().zip(absolute.file_name());
+    let in_parent = in_parent.and_then(|(above, name)| Some(above.canonicalize().ok()?.join(name)));
+    let followed = || absolute.canonicalize().ok().filter(is_mount);
+    in_parent.filter(is_mount).or_else(followed)
+}
+
+/// Writes a path as the kernel does in its table of mounts.
+fn escaped(path: &Path) -> Vec<u8> {
+    let escape = |byte: &u8| match byte {
+        b' ' | b'\t' | b'\n' | b'\\' => format!("\\{byte:03o}").into_bytes(),
+        _ => vec![*byte],
+    };
+    let bytes = path.as_os_str().as_bytes();
+    bytes.iter().flat_map(escape).collect()
+}
+
+/// Returns the process id of the mount. `None`: it has ended, or does not answer this user.
+fn store_all(directory: &Path) -> std::io::Result<Option<String>> {
+    let mut pid = [0u8; 16];
+    match rustix::fs::getxattr(directory, STORE_ALL, &mut pid[..]) {
+        Ok(length) => Ok(Some(String::from_utf8_lossy(&pid[..length]).into_owned())),
+        Err(Errno::NOTCONN | Errno::CONNABORTED | Errno::ACCESS) => Ok(None),
+        Err(errno) => Err(errno.into()),
+    }
+}
+
+/// Only root may unmount by itself. Returns the message of the program that has failed.
+fn unmount(directory: &Path, is_forced: bool) -> Result<(), String> {
+    let (program, options): (&str, &[&str]) =
+        match (rustix::process::geteuid().is_root(), is_forced) {
+            (true, false) => ("umount", &["-c"]),
+            (true, true) => ("umount", &["-c", "-f", "-l"]),
+            (false, false) => ("fusermount3", &["-u"]),
+            (false, true) => ("fusermount3", &["-u", "-z"]),
+        };
+    let ended = Command::new(program).args(options).arg(directory).output();
+    let ended = ended.map_err(|error| format!("{program} cannot be run: {error}"))?;
+    match ended.status.success() {
+        true => Ok(()),
+        false => Err(String::from_utf8_lossy(&ended.stderr).trim().to_owned()),
+    }
+}
+
+fn is_running(pid: &str) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"));
+    status.is_ok_and(|status| !status.contains("State:\tZ"))
+}

@@ -1,0 +1,596 @@
+//! Translates the requests of the kernel into calls of the mount. The thread that reads them never waits.
+
+mod answers;
+mod arguments;
+mod calls;
+
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use dfs_fs::CopiedRange;
+use fuser::{
+    AccessFlags, BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, Filesystem, INodeNo,
+    InitFlags, KernelConfig, LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate,
+    ReplyData, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen,
+    ReplyStatfs, ReplyWrite, ReplyXattr, Request, RequestId, TimeOrNow, WriteFlags,
+};
+
+pub(crate) use calls::Signal;
+
+use crate::mount::{Mount, State};
+use crate::ops::attributes::Change;
+use crate::ops::list::Wanted;
+use crate::ops::locks::Locked;
+use crate::ops::make::New;
+use crate::ops::ranges::Copying;
+use crate::ops::write::Write;
+use crate::ops::xattrs::is_supported;
+use crate::rules::unsaved::Pending;
+use answers::{Fitted, LAST_BYTE};
+use arguments::{bytes_of, lock_of, making_of, name_of, new_of, ns_of, opened_of};
+
+/// The default limit of Linux for one request.
+const WRITE_BYTES_MAX: u32 = 1 << 20;
+/// Reads ahead and releases that the kernel has in flight. Its default of 12 would leave the network idle.
+const BACKGROUND_MAX: u16 = 128;
+/// The least space that an entry takes in the answer to a listing.
+const ENTRY_BYTES: usize = 160;
+
+pub(crate) struct Kernel(pub(crate) Arc<Mount>);
+
+impl Kernel {
+    fn lock(&self, req: &Request, asked: Locked, sleep: bool, reply: ReplyEmpty) {
+        let call = self.begin(req, "lock");
+        let signal = sleep.then(|| call.signal.clone());
+        self.serve(
+            call,
+            reply,
+            |m| async move { m.set_lock(asked, signal).await },
+        );
+    }
+}
+
+impl Filesystem for Kernel {
+    fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
+        let mut needed = InitFlags::FUSE_DO_READDIRPLUS | InitFlags::FUSE_DONT_MASK;
+        let mut wanted = InitFlags::FUSE_PARALLEL_DIROPS
+            | InitFlags::FUSE_CACHE_SYMLINKS
+            | InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP;
+        if self.0.options.shares_locks {
+            needed |= InitFlags::FUSE_POSIX_LOCKS | InitFlags::FUSE_FLOCK_LOCKS;
+        }
+        // The kernel does not know the groups of a restricted user.
+        if self.0.options.restricted.is_none() {
+            wanted |= InitFlags::FUSE_POSIX_ACL;
+        }
+        // Both values are within the bounds that these methods check.
+        let _ = config.set_max_write(WRITE_BYTES_MAX);
+        let _ = config.set_max_background(BACKGROUND_MAX);
+        let flags = needed | (wanted & config.capabilities());
+        let added = config.add_capabilities(flags);
+        added.map_err(|missing| io::Error::other(format!("the kernel lacks {missing:?}")))
+    }
+
+    fn interrupt(&self, _: &Request, id: RequestId) -> Result<(), Errno> {
+        if let Some(call) = self.0.calls.lock().get(&id.0) {
+            call.send_replace(true);
+        }
+        Ok(())
+    }
+
+    fn lookup(&self, req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        let (call, pid, at) = (self.begin(req, "lookup"), req.pid(), name_of(parent, name));
+        self.serve(call, reply, |m| async move { m.look_up(pid, at).await });
+    }
+
+    fn forget(&self, _: &Request, ino: INodeNo, lookups: u64) {
+        self.0.with(|state| state.table.forget(ino.0, lookups));
+    }
+
+    fn getattr(&self, req: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
+        match self.0.with(|state| self.0.shown(state, ino.0)) {
+            Ok(shown) if !shown.ttl.is_zero() => {
+                self.0.metrics.count("getattr", 0, false);
+                reply.attr(&shown.ttl, &shown.attr);
+            }
+            _ => {
+                let call = self.begin(req, "getattr");
+                self.serve(call, reply, |m| async move { m.attributes(ino.0).await });
+            }
+        }
+    }
+
+    fn setattr(
+        &self,
+        req: &Request,
+        ino: INodeNo,
+        mode: Option<u32>,
+        uid: Option<u32>,
+        gid: Option<u32>,
+        size: Option<u64>,
+        atime: Option<TimeOrNow>,
+        mtime: Option<TimeOrNow>,
+        _ctime: Option<SystemTime>,
+        handle: Option<FileHandle>,
+        _crtime: Option<SystemTime>,
+        _chgtime: Option<SystemTime>,
+        _bkuptime: Option<SystemTime>,
+        _: Option<BsdFileFlags>,
+        _kill_suid_gid: bool,
+        reply: ReplyAttr,
+    ) {
+        let now_ns = self.0.now_ns();
+        // A truncate sets the time itself.
+        let mtime = mtime.filter(|_| size.is_none());
+        let pending = Pending {
+            mtime_ns: mtime.map(|time| ns_of(time, now_ns)),
+            atime_ns: atime.map(|time| ns_of(time, now_ns)),
+            mode: mode.map(|mode| mode & 0o7777),
+            ctime_ns: now_ns,
+        };
+        let change = Change {
+            size,
+            opened: handle.map(|handle| opened_of(ino, handle)),
+            uid,
+            gid,
+            pending,
+        };
+        let call = self.begin(req, "setattr");
+        self.serve(call, reply, |m| async move {
+            m.set_attributes(ino.0, change).await
+        });
+    }
+
+    fn access(&self, req: &Request, ino: INodeNo, mask: AccessFlags, reply: ReplyEmpty) {
+        let (call, wanted) = (self.begin(req, "access"), mask.bits() as u32);
+        self.serve(call, reply, |m| async move {
+            m.check_access(ino.0, wanted).await
+        });
+    }
+
+    fn readlink(&self, _: &Request, ino: INodeNo, reply: ReplyData) {
+        let target = |state: &mut State| state.node(ino.0).map(|it| it.entry.link_target.clone());
+        match self.0.with(target) {
+            Ok(target) => reply.data(&target),
+            Err(errno) => reply.error(errno),
+        }
+    }
+
+    fn mknod(
+        &self,
+        req: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        umask: u32,
+        device: u32,
+        owner: Owner,
+        reply: ReplyEntry,
+    ) {
+        let making = making_of(name_of(parent, name), mode, umask, owner);
+        let (call, new) = (self.begin(req, "mknod"), new_of(mode, device));
+        self.serve(call, reply, |m| async move { m.make(&making, new).await });
+    }
+
+    fn mkdir(
+        &self,
+        req: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        umask: u32,
+        owner: Owner,
+        reply: ReplyEntry,
+    ) {
+        let making = making_of(name_of(parent, name), mode, umask, owner);
+        let (call, new) = (self.begin(req, "mkdir"), New::Directory);
+        self.serve(call, reply, |m| async move { m.make(&making, new).await });
+    }
+
+    fn symlink(
+        &self,
+        req: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        target: &Path,
+        owner: Owner,
+        reply: ReplyEntry,
+    ) {
+        let making = making_of(name_of(parent, name), 0o777, 0, owner);
+        let new = New::Symlink(bytes_of(target.as_os_str()));
+        let call = self.begin(req, "symlink");
+        self.serve(call, reply, |m| async move { m.make(&making, new).await });
+    }
+
+    fn create(
+        &self,
+        req: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        umask: u32,
+        flags: i32,
+        _kill_suid_gid: bool,
+        owner: Owner,
+        reply: ReplyCreate,
+    ) {
+        let making = making_of(name_of(parent, name), mode, umask, owner);
+        let call = self.begin(req, "create");
+        self.serve(
+            call,
+            reply,
+            |m| async move { m.create(&making, flags).await },
+        );
+    }
+
+    fn tmpfile(
+        &self,
+        req: &Request,
+        parent: INodeNo,
+        mode: u32,
+        umask: u32,
+        flags: i32,
+        kill_suid_gid: bool,
+        owner: Owner,
+        reply: ReplyCreate,
+    ) {
+        let name = OsStr::new("");
+        self.create(
+            req,
+            parent,
+            name,
+            mode,
+            umask,
+            flags,
+            kill_suid_gid,
+            owner,
+            reply,
+        );
+    }
+
+    fn unlink(&self, req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        let (call, at) = (self.begin(req, "remove"), name_of(parent, name));
+        self.serve(call, reply, |m| async move { m.remove(at).await });
+    }
+
+    fn rmdir(&self, req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        self.unlink(req, parent, name, reply);
+    }
+
+    fn rename(
+        &self,
+        req: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        new_parent: INodeNo,
+        new_name: &OsStr,
+        flags: RenameFlags,
+        _: Option<Owner>,
+        reply: ReplyEmpty,
+    ) {
+        let (from, to) = (name_of(parent, name), name_of(new_parent, new_name));
+        let call = self.begin(req, "rename");
+        self.serve(
+            call,
+            reply,
+            |m| async move { m.rename(from, to, flags).await },
+        );
+    }
+
+    fn link(&self, req: &Request, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        let (call, to) = (self.begin(req, "link"), name_of(parent, name));
+        self.serve(call, reply, |m| async move { m.link(ino.0, to).await });
+    }
+
+    fn open(&self, req: &Request, ino: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
+        let (call, pid) = (self.begin(req, "open"), req.pid());
+        self.serve(
+            call,
+            reply,
+            |m| async move { m.open(pid, ino.0, flags.0).await },
+        );
+    }
+
+    fn read(
+        &self,
+        req: &Request,
+        ino: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        size: u32,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+        reply: ReplyData,
+    ) {
+        let (call, opened) = (self.begin(req, "read"), opened_of(ino, handle));
+        let range = offset..offset + u64::from(size);
+        self.serve(call, reply, |m| async move { m.read(opened, range).await });
+    }
+
+    fn write(
+        &self,
+        req: &Request,
+        ino: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        data: &[u8],
+        how: WriteFlags,
+        flags: OpenFlags,
+        _: Option<LockOwner>,
+        reply: ReplyWrite,
+    ) {
+        let is_of_mapping = how.contains(WriteFlags::FUSE_WRITE_CACHE);
+        let write = Write {
+            opened: opened_of(ino, handle),
+            offset,
+            bytes: Bytes::copy_from_slice(data),
+            flags: if is_of_mapping { 0 } else { flags.0 },
+            is_of_mapping,
+        };
+        if self.0.write_at_once(&write) {
+            self.0.metrics.count("write", 0, false);
+            return reply.written(data.len() as u32);
+        }
+        let call = self.begin(req, "write");
+        self.serve(call, reply, |m| async move { m.write(write).await });
+    }
+
+    fn flush(
+        &self,
+        req: &Request,
+        ino: INodeNo,
+        handle: FileHandle,
+        owner: LockOwner,
+        reply: ReplyEmpty,
+    ) {
+        let opened = opened_of(ino, handle);
+        if self.0.is_flushed(opened) {
+            self.0.metrics.count("flush", 0, false);
+            return reply.ok();
+        }
+        let call = self.begin(req, "flush");
+        self.serve(
+            call,
+            reply,
+            |m| async move { m.flush(opened, owner.0).await },
+        );
+    }
+
+    fn release(
+        &self,
+        req: &Request,
+        ino: INodeNo,
+        handle: FileHandle,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+        _flush: bool,
+        reply: ReplyEmpty,
+    ) {
+        let (call, opened) = (self.begin(req, "release"), opened_of(ino, handle));
+        self.0.announce_release(opened);
+        self.serve(call, reply, |m| async move {
+            m.release(opened).await;
+            Ok(())
+        });
+    }
+
+    fn fsync(&self, req: &Request, ino: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
+        let (call, opened) = (self.begin(req, "fsync"), opened_of(ino, handle));
+        self.serve(call, reply, |m| async move { m.sync(opened).await });
+    }
+
+    fn opendir(&self, req: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+        let (call, pid) = (self.begin(req, "opendir"), req.pid());
+        self.serve(call, reply, |m| async move {
+            m.open_directory(pid, ino.0).await
+        });
+    }
+
+    fn readdirplus(
+        &self,
+        req: &Request,
+        ino: INodeNo,
+        handle: FileHandle,
+        position: u64,
+        reply: ReplyDirectoryPlus,
+    ) {
+        let wanted = Wanted {
+            directory: ino.0,
+            handle: handle.0,
+            position,
+            count: reply.remaining_capacity() / ENTRY_BYTES,
+        };
+        let call = self.begin(req, "readdir");
+        self.serve(call, reply, |m| async move { m.list(wanted).await });
+    }
+
+    fn releasedir(
+        &self,
+        _: &Request,
+        _: INodeNo,
+        handle: FileHandle,
+        _: OpenFlags,
+        reply: ReplyEmpty,
+    ) {
+        self.0.close_directory(handle.0);
+        reply.ok();
+    }
+
+    /// Every change of a name is durable when its call returns.
+    fn fsyncdir(&self, _: &Request, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+        reply.ok();
+    }
+
+    fn statfs(&self, req: &Request, _: INodeNo, reply: ReplyStatfs) {
+        let call = self.begin(req, "statfs");
+        self.serve(call, reply, |m| async move { m.space().await });
+    }
+
+    fn getxattr(&self, req: &Request, ino: INodeNo, name: &OsStr, room: u32, reply: ReplyXattr) {
+        if !is_supported(name.as_bytes()) {
+            return reply.error(Errno::ENODATA);
+        }
+        let (call, name) = (self.begin(req, "getxattr"), bytes_of(name));
+        self.serve(call, reply, |m| async move {
+            let value = m.xattr(ino.0, &name).await;
+            value.map(|bytes| Fitted { bytes, room })
+        });
+    }
+
+    fn listxattr(&self, req: &Request, ino: INodeNo, room: u32, reply: ReplyXattr) {
+        let call = self.begin(req, "listxattr");
+        self.serve(call, reply, |m| async move {
+            let names = m.xattr_names(ino.0).await;
+            names.map(|bytes| Fitted { bytes, room })
+        });
+    }
+
+    fn setxattr(
+        &self,
+        req: &Request,
+        ino: INodeNo,
+        name: &OsStr,
+        value: &[u8],
+        flags: i32,
+        _position: u32,
+        reply: ReplyEmpty,
+    ) {
+        let (name, value) = (bytes_of(name), Some(Bytes::copy_from_slice(value)));
+        let call = self.begin(req, "setxattr");
+        self.serve(call, reply, |m| async move {
+            m.set_xattr(ino.0, name, value, flags).await
+        });
+    }
+
+    fn removexattr(&self, req: &Request, ino: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        let (call, name) = (self.begin(req, "setxattr"), bytes_of(name));
+        self.serve(call, reply, |m| async move {
+            m.set_xattr(ino.0, name, None, 0).await
+        });
+    }
+
+    fn getlk(
+        &self,
+        req: &Request,
+        ino: INodeNo,
+        _: FileHandle,
+        owner: LockOwner,
+        start: u64,
+        last: u64,
+        kind: i32,
+        pid: u32,
+        reply: ReplyLock,
+    ) {
+        let (call, lock) = (
+            self.begin(req, "getlk"),
+            lock_of(owner, start, last, kind, pid),
+        );
+        self.serve(
+            call,
+            reply,
+            |m| async move { m.test_lock(ino.0, lock).await },
+        );
+    }
+
+    fn setlk(
+        &self,
+        req: &Request,
+        ino: INodeNo,
+        handle: FileHandle,
+        owner: LockOwner,
+        start: u64,
+        last: u64,
+        kind: i32,
+        pid: u32,
+        sleep: bool,
+        reply: ReplyEmpty,
+    ) {
+        let (opened, lock) = (
+            opened_of(ino, handle),
+            lock_of(owner, start, last, kind, pid),
+        );
+        self.lock(req, Locked { opened, lock }, sleep, reply);
+    }
+
+    fn flock(
+        &self,
+        req: &Request,
+        ino: INodeNo,
+        handle: FileHandle,
+        owner: LockOwner,
+        kind: i32,
+        pid: u32,
+        sleep: bool,
+        reply: ReplyEmpty,
+    ) {
+        let (opened, mut lock) = (
+            opened_of(ino, handle),
+            lock_of(owner, 0, LAST_BYTE, kind, pid),
+        );
+        lock.is_flock = true;
+        self.lock(req, Locked { opened, lock }, sleep, reply);
+    }
+
+    fn fallocate(
+        &self,
+        req: &Request,
+        ino: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        length: u64,
+        mode: i32,
+        reply: ReplyEmpty,
+    ) {
+        let (call, opened) = (self.begin(req, "fallocate"), opened_of(ino, handle));
+        let range = offset..offset.saturating_add(length);
+        self.serve(call, reply, |m| async move {
+            m.allocate(opened, range, mode).await
+        });
+    }
+
+    fn lseek(
+        &self,
+        req: &Request,
+        ino: INodeNo,
+        handle: FileHandle,
+        offset: i64,
+        whence: i32,
+        reply: ReplyLseek,
+    ) {
+        let (call, opened) = (self.begin(req, "lseek"), opened_of(ino, handle));
+        self.serve(call, reply, |m| async move {
+            m.seek(opened, offset, whence).await
+        });
+    }
+
+    fn copy_file_range(
+        &self,
+        req: &Request,
+        from: INodeNo,
+        from_handle: FileHandle,
+        from_offset: u64,
+        to: INodeNo,
+        to_handle: FileHandle,
+        to_offset: u64,
+        length: u64,
+        _: CopyFileRangeFlags,
+        reply: ReplyWrite,
+    ) {
+        let copying = Copying {
+            from: opened_of(from, from_handle),
+            to: opened_of(to, to_handle),
+            range: CopiedRange {
+                from_offset,
+                to_offset,
+                length,
+            },
+        };
+        let call = self.begin(req, "copy_file_range");
+        self.serve(call, reply, |m| async move { m.copy(copying).await });
+    }
+}

@@ -1,0 +1,118 @@
+//! Runs each request of the kernel as a task, and answers early if its process is killed (MOUNT-M4).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fuser::{Errno, Request};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::sync::watch;
+
+use super::Kernel;
+use super::answers::Answer;
+use crate::errno::Answered;
+use crate::mount::Mount;
+
+/// The kernel reports only the first signal of a call, so a later one that kills has to be looked for.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// Tells a call that its process has got a signal.
+#[derive(Clone)]
+pub(crate) struct Signal(watch::Receiver<bool>);
+
+impl Signal {
+    pub(crate) async fn arrives(mut self) {
+        let _ = self.0.wait_for(|has_arrived| *has_arrived).await; // an error: the call has ended
+    }
+}
+
+pub(super) struct Call {
+    id: u64,
+    pid: u32,
+    name: &'static str,
+    pub(super) signal: Signal,
+}
+
+impl Kernel {
+    pub(super) fn begin(&self, request: &Request, name: &'static str) -> Call {
+        let (sender, receiver) = watch::channel(false);
+        let (id, pid) = (request.request_id().0, request.pid());
+        self.0.calls.lock().insert(id, sender);
+        Call {
+            id,
+            pid,
+            name,
+            signal: Signal(receiver),
+        }
+    }
+
+    pub(super) fn serve<T, F>(
+        &self,
+        call: Call,
+        reply: impl Answer<T>,
+        work: impl FnOnce(Arc<Mount>) -> F,
+    ) where
+        T: Send + 'static,
+        F: Future<Output = Answered<T>> + Send + 'static,
+    {
+        let work = work(self.0.clone()).boxed();
+        self.0.spawn("call", run(self.0.clone(), call, reply, work));
+    }
+}
+
+async fn run<T: Send + 'static, R: Answer<T>>(
+    mount: Arc<Mount>,
+    call: Call,
+    reply: R,
+    mut work: BoxFuture<'static, Answered<T>>,
+) {
+    let begun_us = mount.env.elapsed_us();
+    let ended = tokio::select! {
+        biased;
+        ended = &mut work => Some(ended),
+        () = killed(&mount, &call) => None,
+    };
+    mount.calls.lock().remove(&call.id);
+    let (us, is_ok) = (
+        mount.env.elapsed_us() - begun_us,
+        matches!(ended, Some(Ok(_))),
+    );
+    mount.metrics.count(call.name, us, !is_ok);
+    match ended {
+        Some(Ok(value)) => reply.send(&mount, value),
+        Some(Err(errno)) => reply.fail(errno),
+        None => {
+            reply.fail(Errno::EINTR);
+            if let Ok(value) = work.await {
+                R::undo(&mount, value);
+            }
+        }
+    }
+}
+
+/// Waits until the process of a call is being killed. Other signals do not end a call, because programs do not expect EINTR
+/// from a disk.
+async fn killed(mount: &Mount, call: &Call) {
+    call.signal.clone().arrives().await;
+    loop {
+        mount.env.sleep(LOOK_EVERY).await;
+        let path = format!("/proc/{}/status", call.pid);
+        let status = mount.env.blocking(|| std::fs::read_to_string(path)).await;
+        // A process in another namespace cannot be seen, and has to stay killable.
+        if status.ok().is_none_or(|status| is_dying(&status)) {
+            return;
+        }
+    }
+}
+
+/// Linux adds SIGKILL to the pending signals of each thread for any signal that ends the process.
+fn is_dying(status: &str) -> bool {
+    let mask = |line: &str| {
+        let hex = line
+            .strip_prefix("SigPnd:")
+            .or(line.strip_prefix("ShdPnd:"))?;
+        u64::from_str_radix(hex.trim(), 16).ok()
+    };
+    let mut masks = status.lines().filter_map(mask);
+    masks.any(|mask| mask & (1 << (libc::SIGKILL - 1)) != 0)
+}

@@ -1,0 +1,251 @@
+//! The state that all calls of a mount share.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use dfs_cli::disks::Disks;
+use dfs_env::{Env, Task};
+use dfs_fs::{Address, Consistency, Fs, MAIN_TREE, Watcher, When};
+use fuser::Errno;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, Semaphore, watch};
+
+use crate::errno::Answered;
+use crate::metrics::Metrics;
+use crate::ops::list::Listing;
+use crate::ops::locks::LockOwner;
+use crate::ops::read::{BLOCKS_AHEAD_MAX, Reader};
+use crate::rules::owners::Owners;
+use crate::rules::retries::Retries;
+use crate::rules::table::{Node, Past, Step, Table};
+use crate::rules::unsaved::Unsaved;
+
+/// The properties of a mount that never change.
+pub(crate) struct Options {
+    /// The path of the mounted directory.
+    pub(crate) root: Address,
+    pub(crate) is_read_only: bool,
+    /// Otherwise the kernel keeps locks for this machine alone.
+    pub(crate) shares_locks: bool,
+    pub(crate) owners: Owners,
+    /// The user, if permissions limit the mount. Otherwise the kernel checks them.
+    pub(crate) restricted: Option<u32>,
+    pub(crate) inodes_max: usize,
+    pub(crate) file_bytes_max: u64,
+}
+
+pub(crate) struct Mount {
+    pub(crate) env: Env,
+    pub(crate) fs: Fs,
+    pub(crate) watcher: Watcher,
+    pub(crate) options: Options,
+    pub(crate) metrics: Metrics,
+    /// The calls that run, by the ids of their requests. The value becomes true when the process gets a signal.
+    pub(crate) calls: Mutex<HashMap<u64, watch::Sender<bool>>>,
+    pub(crate) names: Lane,
+    pub(crate) inodes: Lane,
+    pub(crate) blocks_ahead: Arc<Semaphore>,
+    runtime: Handle,
+    state: Mutex<State>,
+}
+
+pub(crate) struct State {
+    pub(crate) table: Table,
+    pub(crate) retries: Retries,
+    pub(crate) files: HashMap<u64, OpenFile>,
+    pub(crate) listings: HashMap<u64, Arc<tokio::sync::Mutex<Listing>>>,
+    /// No handle so far is above this number.
+    pub(crate) handles: u64,
+    /// The memory of the unsaved bytes of all files.
+    pub(crate) unsaved_bytes: u64,
+    /// The groups of a restricted user, as they were last read.
+    pub(crate) groups: Vec<u32>,
+    /// The space of the cluster, and when it was read.
+    pub(crate) space: Option<(u64, Disks)>,
+}
+
+/// The state that all handles of one file share.
+#[derive(Default)]
+pub(crate) struct OpenFile {
+    pub(crate) handles: usize,
+    /// Change it only with [`State::edit`].
+    pub(crate) unsaved: Unsaved,
+    /// When the oldest write arrived that no store has taken.
+    pub(crate) since_us: u64,
+    pub(crate) is_store_queued: bool,
+    pub(crate) has_failed: bool,
+    pub(crate) was_stored: bool,
+    /// The kernel may have the page at the end of the file.
+    pub(crate) was_read: bool,
+    pub(crate) is_held: bool,
+    /// Handles up to this number have lost bytes or locks, and answer EIO.
+    pub(crate) lost_until: u64,
+    /// The owners of locks with the handles that they have used, and the session of these locks.
+    pub(crate) locks: BTreeMap<LockOwner, u64>,
+    pub(crate) session: u64,
+    pub(crate) waits: Arc<Waits>,
+}
+
+/// Orders the calls of one file.
+#[derive(Default)]
+pub(crate) struct Waits {
+    /// For changes of its bytes in the cluster.
+    pub(crate) turn: tokio::sync::Mutex<()>,
+    /// For holding and releasing it.
+    pub(crate) holding: tokio::sync::Mutex<()>,
+    pub(crate) reader: tokio::sync::Mutex<Option<Reader>>,
+    /// Wakes writers that wait for room.
+    pub(crate) room: Notify,
+    /// The number of closed handles whose locks have not ended yet.
+    pub(crate) closing: watch::Sender<usize>,
+}
+
+/// The way to a thread that invalidates.
+#[derive(Default)]
+pub(crate) struct Lane {
+    pub(crate) wake: Notify,
+    pub(crate) done: watch::Sender<u64>,
+}
+
+impl Lane {
+    /// Waits until the kernel has carried out an invalidation. Mind MOUNT-M3.
+    pub(crate) async fn reach(&self, ticket: u64) {
+        let mut done = self.done.subscribe();
+        let _ = done.wait_for(|done| *done >= ticket).await; // the sender is in `self`
+    }
+}
+
+/// How to reach an inode.
+pub(crate) struct Place {
+    pub(crate) at: Address,
+    pub(crate) inode: u64,
+    pub(crate) past: Option<Past>,
+    /// A client whose reads show at least all changes of the inode that the mount knows.
+    pub(crate) fs: Fs,
+}
+
+impl Place {
+    pub(crate) fn when(&self) -> When {
+        self.past.map_or(When::Head, |past| When::Lsn(past.lsn))
+    }
+}
+
+impl State {
+    pub(crate) fn node(&self, ino: u64) -> Answered<&Node> {
+        self.table.node(ino).ok_or(Errno::ESTALE)
+    }
+
+    pub(crate) fn file(&mut self, ino: u64) -> Answered<&mut OpenFile> {
+        self.files.get_mut(&ino).ok_or(Errno::EBADF)
+    }
+
+    /// Changes the unsaved bytes of a file, if it is open.
+    pub(crate) fn edit<T>(&mut self, ino: u64, edit: impl FnOnce(&mut Unsaved) -> T) -> Option<T> {
+        let unsaved = &mut self.files.get_mut(&ino)?.unsaved;
+        self.unsaved_bytes -= unsaved.weight();
+        let value = edit(unsaved);
+        self.unsaved_bytes += unsaved.weight();
+        Some(value)
+    }
+
+    /// Returns an even number, so that its last bit can be a flag.
+    pub(crate) fn new_handle(&mut self) -> u64 {
+        self.handles = (self.handles + 2) | 1;
+        self.handles - 1
+    }
+}
+
+impl Mount {
+    /// Call it on the runtime that will serve the mount.
+    pub(crate) fn new(fs: Fs, watcher: Watcher, table: Table, options: Options) -> Mount {
+        Mount {
+            env: fs.env().group("mount"),
+            fs,
+            watcher,
+            options,
+            metrics: Metrics::default(),
+            calls: Mutex::default(),
+            names: Lane::default(),
+            inodes: Lane::default(),
+            blocks_ahead: Arc::new(Semaphore::new(BLOCKS_AHEAD_MAX)),
+            runtime: Handle::current(),
+            state: Mutex::new(State {
+                table,
+                retries: Retries::default(),
+                files: HashMap::new(),
+                listings: HashMap::new(),
+                handles: 0,
+                unsaved_bytes: 0,
+                groups: Vec::new(),
+                space: None,
+            }),
+        }
+    }
+
+    /// Uses the state, and passes on what the table then asks for. `act` must not call this again.
+    pub(crate) fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock();
+        let value = act(&mut state);
+        for step in state.table.steps.drain(..) {
+            match step {
+                Step::Inode {
+                    inode,
+                    parent,
+                    name,
+                    lsn,
+                } => self.watcher.watch_inode(inode, parent, &name, lsn),
+                Step::Names { directory, lsn } => self.watcher.watch_names(directory, lsn),
+                Step::End(inode) => self.watcher.unwatch(inode),
+            }
+        }
+        if !state.table.names.is_empty() {
+            self.names.wake.notify_one();
+        }
+        if !state.table.inodes.is_empty() {
+            self.inodes.wake.notify_one();
+        }
+        value
+    }
+
+    /// Starts a task, also from the thread that reads the requests of the kernel.
+    pub(crate) fn spawn<F>(&self, name: &'static str, task: F) -> Task<F::Output>
+    where
+        F: Future + Send + 'static,
+        F::Output: Send + 'static,
+    {
+        let _entered = self.runtime.enter();
+        self.env.spawn(name, task)
+    }
+
+    pub(crate) fn now_ns(&self) -> i64 {
+        self.env.wall_us() as i64 * 1000
+    }
+
+    pub(crate) fn place_of(&self, node: &Node) -> Place {
+        let least = node.least_lsn().map(Consistency::AtLeast);
+        Place {
+            at: Address::of_entry(MAIN_TREE, &node.entry),
+            inode: node.entry.inode,
+            past: node.past,
+            fs: self.fs.with_consistency(least.unwrap_or_default()),
+        }
+    }
+
+    pub(crate) fn place(&self, ino: u64) -> Answered<Place> {
+        self.with(|state| Ok(self.place_of(state.node(ino)?)))
+    }
+
+    /// Returns the place of an inode that is about to be changed.
+    pub(crate) fn changeable(&self, ino: u64) -> Answered<Place> {
+        let place = self.place(ino)?;
+        match self.options.is_read_only || place.past.is_some() {
+            true => Err(Errno::EROFS),
+            false => Ok(place),
+        }
+    }
+
+    pub(crate) fn waits(&self, ino: u64) -> Option<Arc<Waits>> {
+        self.with(|state| state.files.get(&ino).map(|file| file.waits.clone()))
+    }
+}

@@ -1,0 +1,16 @@
+//! The calls of a mount, without the encoding of FUSE.
+
+pub(crate) mod attributes;
+pub(crate) mod list;
+pub(crate) mod locks;
+mod look_up;
+pub(crate) mod make;
+mod names;
+pub(crate) mod open;
+mod past;
+pub(crate) mod ranges;
+pub(crate) mod read;
+mod space;
+mod store;
+pub(crate) mod write;
+pub(crate) mod xattrs;

@@ -1,0 +1,189 @@
+//! Shows and changes the attributes of an inode, and checks its permissions.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use dfs_fs::{AttrChange, Entry, Kind, When};
+use dfs_wire::Code;
+use dfs_wire::limits::{EXTENT_BYTES_MAX, INLINE_BYTES_MAX};
+use dfs_wire::v1::{Special, SpecialKind};
+use fuser::{Errno, FileAttr, FileType, INodeNo};
+
+use super::open::Opened;
+use crate::errno::{Answered, errno, errno_of_owner};
+use crate::mount::{Mount, State};
+use crate::rules::acl::permits;
+use crate::rules::unsaved::{Pending, Unsaved};
+
+/// Notices end cached answers. This limit only guards against an invalidation that the kernel has missed.
+const CACHED_FOR: Duration = Duration::from_secs(60);
+/// Programs choose the size of their buffers by it.
+const BLOCK_BYTES: u32 = 128 << 10;
+
+/// Attributes, and how long the kernel may cache them.
+pub(crate) struct Shown {
+    pub(crate) attr: FileAttr,
+    pub(crate) ttl: Duration,
+}
+
+/// The attributes to set. Owners have local numbers.
+#[derive(Clone, Copy)]
+pub(crate) struct Change {
+    pub(crate) size: Option<u64>,
+    /// The handle of `ftruncate`.
+    pub(crate) opened: Option<Opened>,
+    pub(crate) uid: Option<u32>,
+    pub(crate) gid: Option<u32>,
+    pub(crate) pending: Pending,
+}
+
+pub(crate) fn ttl(is_valid: bool) -> Duration {
+    if is_valid { CACHED_FOR } else { Duration::ZERO }
+}
+
+fn time_of(ns: i64) -> SystemTime {
+    let distance = Duration::from_nanos(ns.unsigned_abs());
+    match ns < 0 {
+        true => UNIX_EPOCH - distance,
+        false => UNIX_EPOCH + distance,
+    }
+}
+
+fn kind_of(entry: &Entry) -> FileType {
+    match (entry.kind, entry.special.unwrap_or_default().kind()) {
+        (Kind::Directory, _) => FileType::Directory,
+        (Kind::Symlink, _) => FileType::Symlink,
+        (Kind::File, SpecialKind::Fifo) => FileType::NamedPipe,
+        (Kind::File, SpecialKind::Socket) => FileType::Socket,
+        (Kind::File, SpecialKind::CharacterDevice) => FileType::CharDevice,
+        (Kind::File, SpecialKind::BlockDevice) => FileType::BlockDevice,
+        (Kind::File, SpecialKind::Unspecified) => FileType::RegularFile,
+    }
+}
+
+impl Mount {
+    /// Returns the attributes that are known, with the effects of unsaved writes.
+    pub(crate) fn shown(&self, state: &State, ino: u64) -> Answered<Shown> {
+        let (node, none) = (state.node(ino)?, Unsaved::default());
+        let unsaved = state.files.get(&ino).map_or(&none, |file| &file.unsaved);
+        let (entry, pending) = (&node.entry, unsaved.pending());
+        let (size, links) = match entry.kind {
+            Kind::File => (unsaved.size(entry.size), entry.links),
+            Kind::Symlink => (entry.link_target.len() as u64, entry.links),
+            Kind::Directory => (0, entry.subdirectories.map_or(1, |count| count + 2)),
+        };
+        // An upper bound, which is low enough for programs to look for the holes of a very sparse file.
+        let in_extents = u64::from(entry.extents) * EXTENT_BYTES_MAX as u64;
+        let used = in_extents + INLINE_BYTES_MAX as u64 + unsaved.weight();
+        let Special { major, minor, .. } = entry.special.unwrap_or_default();
+        let attr = FileAttr {
+            ino: INodeNo(ino),
+            size,
+            blocks: size.min(used).div_ceil(512),
+            atime: time_of(pending.atime_ns.unwrap_or(entry.atime_ns)),
+            mtime: time_of(pending.mtime_ns.unwrap_or(entry.mtime_ns)),
+            ctime: time_of(pending.ctime_ns.max(entry.log_time_us as i64 * 1000)),
+            crtime: UNIX_EPOCH,
+            kind: kind_of(entry),
+            perm: pending.mode.unwrap_or(entry.mode) as u16,
+            nlink: if node.is_gone { 0 } else { links as u32 },
+            uid: self.options.owners.user.of(entry.uid),
+            gid: self.options.owners.group.of(entry.gid),
+            rdev: (minor & 0xff) | (major << 8) | ((minor & !0xff) << 12),
+            blksize: BLOCK_BYTES,
+            flags: 0,
+        };
+        let ttl = ttl(node.is_valid());
+        Ok(Shown { attr, ttl })
+    }
+
+    /// Reads the entry unless the table has a valid one.
+    pub(crate) async fn fetch(&self, ino: u64) -> Answered {
+        if self.with(|state| state.node(ino).map(|node| node.is_valid()))? {
+            return Ok(());
+        }
+        let place = self.place(ino)?;
+        match Box::pin(place.fs.stat(&place.at, When::Head)).await {
+            Ok(answer) => self.with(|state| state.table.accept(ino, answer)),
+            // A working directory that was removed still has attributes.
+            Err(it) if it.code() == Code::NotFound => self.with(|state| state.table.set_gone(ino)),
+            Err(refusal) => return Err(errno(refusal)),
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn entry(&self, ino: u64) -> Answered<Entry> {
+        self.fetch(ino).await?;
+        self.with(|state| Ok(state.node(ino)?.entry.clone()))
+    }
+
+    pub(crate) async fn attributes(&self, ino: u64) -> Answered<Shown> {
+        self.fetch(ino).await?;
+        self.with(|state| self.shown(state, ino))
+    }
+
+    pub(crate) async fn set_attributes(&self, ino: u64, change: Change) -> Answered<Shown> {
+        self.changeable(ino)?;
+        if let Some(size) = change.size {
+            if let Some(opened) = change.opened {
+                self.with(|state| self.usable(state, opened).map(drop))?;
+            }
+            self.truncate(ino, size).await?;
+        }
+        let Change {
+            uid, gid, pending, ..
+        } = change;
+        let has_times = pending.atime_ns.or(pending.mtime_ns).is_some();
+        let has_more = pending.mode.or(uid).or(gid).is_some();
+        if !(has_times || has_more) || uid.or(gid).is_none() && self.defer(ino, pending) {
+            return self.attributes(ino).await;
+        }
+        self.store(ino).await?;
+        let (at, owners) = (self.place(ino)?.at, self.options.owners);
+        if has_more {
+            let change = AttrChange {
+                mode: pending.mode,
+                uid: uid.map(|uid| owners.user.of(uid)),
+                gid: gid.map(|gid| owners.group.of(gid)),
+                mtime_ns: None,
+            };
+            let done = Box::pin(self.fs.set_attr(&at, change)).await;
+            self.changed(ino, done.map_err(errno_of_owner)?.lsn);
+        }
+        if has_times {
+            let done = Box::pin(self.fs.set_times(&at, pending.atime_ns, pending.mtime_ns)).await;
+            self.changed(ino, done.map_err(errno_of_owner)?.lsn);
+        }
+        self.attributes(ino).await
+    }
+
+    pub(crate) fn changed(&self, ino: u64, lsn: u64) {
+        self.with(|state| state.table.changed(ino, lsn));
+    }
+
+    /// Adds the change to unsaved bytes, which saves a commit. Returns false if there are none, or it may be refused.
+    fn defer(&self, ino: u64, pending: Pending) -> bool {
+        self.with(|state| {
+            let owner = state.table.node(ino).map(|node| node.entry.uid);
+            let is_allowed = self.options.restricted.is_none_or(|it| Some(it) == owner);
+            is_allowed && state.edit(ino, |unsaved| unsaved.set(pending)) == Some(true)
+        })
+    }
+
+    /// Refuses a restricted user early, where programs expect it. The cluster checks each request again.
+    pub(crate) async fn check_access(&self, ino: u64, wanted: u32) -> Answered {
+        let Some(uid) = self.options.restricted else {
+            return Ok(());
+        };
+        let entry = self.entry(ino).await?;
+        if self.with(|state| permits(&entry, uid, &state.groups, wanted)) {
+            return Ok(());
+        }
+        // The user may have joined a group.
+        let access = Box::pin(self.fs.access()).await.map_err(errno)?;
+        let user = access.users.into_iter().find(|user| user.uid == uid);
+        let groups = user.map(|user| user.gids).unwrap_or_default();
+        let is_permitted = permits(&entry, uid, &groups, wanted);
+        self.with(|state| state.groups = groups);
+        is_permitted.then_some(()).ok_or(Errno::EACCES)
+    }
+}

@@ -1,0 +1,135 @@
+//! Lists a directory as it was at one LSN. A position is the number of entries before it, so it stays valid.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use dfs_fs::{Entry, Seen, When};
+use dfs_wire::Code;
+use fuser::Errno;
+
+use super::past::{MOMENTS, is_moments};
+use crate::errno::{Answered, errno};
+use crate::mount::{Mount, Place};
+use crate::rules::table::{Found, Name};
+
+/// The entries that an open directory keeps in memory.
+const PAGE_ENTRIES: u32 = 1024;
+/// The positions of `.` and `..`.
+pub(crate) const DOTS: u64 = 2;
+
+#[derive(Default)]
+pub(crate) struct Listing {
+    /// `None` until the first page was read.
+    lsn: Option<u64>,
+    /// The current page, the number of entries before it, and its last name.
+    entries: Vec<Entry>,
+    before: u64,
+    last: Bytes,
+    is_complete: bool,
+}
+
+pub(crate) struct OpenedDirectory(pub(crate) u64);
+
+/// The entries from a position on. There are none at the end.
+pub(crate) struct Listed {
+    pub(crate) directory: u64,
+    pub(crate) position: u64,
+    pub(crate) entries: Vec<Found>,
+}
+
+/// Says which entries are wanted.
+pub(crate) struct Wanted {
+    pub(crate) directory: u64,
+    pub(crate) handle: u64,
+    pub(crate) position: u64,
+    pub(crate) count: usize,
+}
+
+impl Mount {
+    pub(crate) async fn open_directory(&self, pid: u32, ino: u64) -> Answered<OpenedDirectory> {
+        if self.place(ino)?.past.is_none() {
+            self.hear_all_above(ino).await;
+            self.check_path(pid, ino).await?;
+        }
+        self.check_access(ino, 4).await?;
+        Ok(self.with(|state| {
+            let handle = state.new_handle();
+            state.listings.insert(handle, Arc::default());
+            OpenedDirectory(handle)
+        }))
+    }
+
+    pub(crate) fn close_directory(&self, handle: u64) {
+        self.with(|state| state.listings.remove(&handle));
+    }
+
+    pub(crate) async fn list(&self, wanted: Wanted) -> Answered<Listed> {
+        let Wanted {
+            directory,
+            position,
+            ..
+        } = wanted;
+        let listing = self.with(|state| state.listings.get(&wanted.handle).cloned());
+        let (listing, place) = (listing.ok_or(Errno::EBADF)?, self.place(directory)?);
+        let mut listing = listing.lock().await;
+        let index = position.saturating_sub(DOTS);
+        if position == 0 || index < listing.before {
+            *listing = Listing {
+                lsn: listing.lsn.filter(|_| position > 0),
+                is_complete: place.past == Some(MOMENTS),
+                ..Listing::default()
+            };
+        }
+        while !listing.is_complete && index >= listing.before + listing.entries.len() as u64 {
+            Box::pin(self.next_page(directory, &place, &mut listing)).await?;
+        }
+        let lsn = listing.lsn.unwrap_or(0);
+        let found = |entry: &Entry| Found {
+            at: name_of(directory, entry),
+            lsn,
+            past: place.past,
+            entry: Seen {
+                lsn,
+                log_time_us: 0,
+                value: entry.clone(),
+            },
+        };
+        let rest = listing
+            .entries
+            .iter()
+            .skip((index - listing.before) as usize);
+        Ok(Listed {
+            directory,
+            position,
+            entries: rest.take(wanted.count).map(found).collect(),
+        })
+    }
+
+    async fn next_page(&self, directory: u64, place: &Place, listing: &mut Listing) -> Answered {
+        let (at, last) = (&place.at, listing.last.clone());
+        let when = listing.lsn.map_or(place.when(), When::Lsn);
+        let page = match self.fs.list_itself(at, when, &last, PAGE_ENTRIES).await {
+            // The retention has passed, so the rest is listed from the present.
+            Err(refusal) if refusal.code() == Code::Trimmed && place.past.is_none() => {
+                self.fs
+                    .list_itself(at, When::Head, &last, PAGE_ENTRIES)
+                    .await
+            }
+            page => page,
+        };
+        let page = page.map_err(errno)?;
+        listing.lsn = Some(page.lsn);
+        listing.before += listing.entries.len() as u64;
+        listing.is_complete = !page.more;
+        listing.last = page.entries.last().map_or(last, |it| it.name.clone());
+        listing.entries = page.value.entries;
+        let is_shown = |entry: &Entry| !is_moments(&name_of(directory, entry));
+        listing.entries.retain(is_shown);
+        Ok(())
+    }
+}
+
+fn name_of(parent: u64, entry: &Entry) -> Name {
+    let name = entry.name.clone();
+    Name { parent, name }
+}

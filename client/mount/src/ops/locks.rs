@@ -1,0 +1,152 @@
+//! Takes, tests and ends the locks of `flock` and `fcntl` (FOLD-N6).
+
+use dfs_fs::MAIN_TREE;
+use dfs_wire::Code;
+use dfs_wire::v1::{FileLock, LockMode};
+use fuser::Errno;
+
+use super::open::Opened;
+use crate::errno::{Answered, errno};
+use crate::fuse::Signal;
+use crate::mount::Mount;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LockOwner {
+    pub(crate) owner: u64,
+    pub(crate) is_flock: bool,
+}
+
+impl LockOwner {
+    fn of(lock: &FileLock) -> LockOwner {
+        let (owner, is_flock) = (lock.owner, lock.is_flock);
+        LockOwner { owner, is_flock }
+    }
+
+    fn whole_file(self) -> FileLock {
+        FileLock {
+            owner: self.owner,
+            is_flock: self.is_flock,
+            end: u64::MAX,
+            ..FileLock::default()
+        }
+    }
+}
+
+/// A lock that was set, or an unlock.
+pub(crate) struct Locked {
+    pub(crate) opened: Opened,
+    pub(crate) lock: FileLock,
+}
+
+impl Mount {
+    pub(crate) async fn test_lock(&self, ino: u64, lock: FileLock) -> Answered<Option<FileLock>> {
+        let place = self.place(ino)?;
+        if place.past.is_some() {
+            return Ok(None);
+        }
+        self.wait_for_closed_handles(ino).await;
+        let tested = Box::pin(self.fs.test_lock(&place.at, lock)).await;
+        tested.map_err(errno)
+    }
+
+    /// Changes a lock. With a `signal`, waits for the lock until the process gets one.
+    pub(crate) async fn set_lock(&self, asked: Locked, signal: Option<Signal>) -> Answered<Locked> {
+        let Locked { opened, lock } = asked;
+        // The past cannot change, so its locks never conflict.
+        if self.place(opened.ino)?.past.is_some() {
+            return Ok(asked);
+        }
+        // A shared lock may replace an exclusive one, which is an unlock too.
+        self.sync(opened).await?;
+        if lock.mode() == LockMode::None {
+            return self.unlock(opened.ino, lock).await.map(|()| asked);
+        }
+        self.wait_for_closed_handles(opened.ino).await;
+        Box::pin(self.take_lock(opened, lock, signal)).await?;
+        self.refresh(opened.ino, None).await?;
+        Ok(asked)
+    }
+
+    async fn wait_for_closed_handles(&self, ino: u64) {
+        if let Some(waits) = self.waits(ino) {
+            let mut closing = waits.closing.subscribe();
+            let _ = closing.wait_for(|count| *count == 0).await; // the sender is in `waits`
+        }
+    }
+
+    async fn take_lock(&self, opened: Opened, lock: FileLock, signal: Option<Signal>) -> Answered {
+        let at = self.place(opened.ino)?.at;
+        let mut may_repeat = true;
+        let (session, taken) = loop {
+            let session = self.fs.session().await.map_err(errno)?;
+            let fs = self.fs.in_session(session);
+            let taken = match signal.clone() {
+                Some(signal) => Box::pin(fs.lock(&at, lock, signal.arrives())).await,
+                None => Box::pin(fs.try_lock(&at, lock)).await,
+            };
+            match taken {
+                // The session had expired before the mount knew it.
+                Err(it) if it.code() == Code::SessionGone && may_repeat => may_repeat = false,
+                taken => break (session, taken.map_err(errno)?),
+            }
+        };
+        if taken.is_none() {
+            return Err(signal.map_or(Errno::EAGAIN, |_| Errno::EINTR));
+        }
+        let noted = self.with(|state| {
+            self.usable(state, opened).map(|file| {
+                file.session = session;
+                file.locks.insert(LockOwner::of(&lock), opened.handle);
+            })
+        });
+        if noted.is_err() {
+            let unlocked = Box::pin(self.fs.unlock(MAIN_TREE, opened.ino, lock)).await;
+            unlocked.map_err(errno)?;
+        }
+        noted
+    }
+
+    pub(crate) async fn unlock(&self, ino: u64, lock: FileLock) -> Answered {
+        let (owner, is_whole) = (
+            LockOwner::of(&lock),
+            lock.start == 0 && lock.end == u64::MAX,
+        );
+        // The owner is removed first, because another of its threads may take a lock in the meantime.
+        let handle = self.with(|state| {
+            let locks = &mut state.files.get_mut(&ino)?.locks;
+            match is_whole {
+                true => locks.remove(&owner),
+                false => locks.get(&owner).copied(),
+            }
+        });
+        let Some(handle) = handle else {
+            return Ok(());
+        };
+        let unlocked = Box::pin(self.fs.unlock(MAIN_TREE, ino, lock)).await;
+        if unlocked.is_err() {
+            self.with(|state| state.file(ino).map(|file| file.locks.insert(owner, handle)))?;
+        }
+        unlocked.map_err(errno)
+    }
+
+    /// Ends all locks of the owners that `ends` selects. It also gets the handle that each has used. Store the file first.
+    pub(super) async fn end_locks(
+        &self,
+        ino: u64,
+        ends: impl Fn(LockOwner, u64) -> bool,
+    ) -> Answered {
+        let owners = self.with(|state| {
+            let file = state.files.get(&ino)?;
+            let ended = file.locks.iter().filter(|(it, used)| ends(**it, **used));
+            let owners: Vec<LockOwner> = ended.map(|(owner, _)| *owner).collect();
+            if file.has_failed && !owners.is_empty() {
+                self.lose(state, ino, "they cannot be stored, and its locks end");
+            }
+            Some(owners)
+        });
+        for owner in owners.unwrap_or_default() {
+            self.unlock(ino, owner.whole_file()).await?;
+        }
+        Ok(())
+    }
+}

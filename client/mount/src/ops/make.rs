@@ -1,0 +1,157 @@
+//! Makes files, directories, symlinks and special files.
+
+use bytes::Bytes;
+use dfs_fs::{Address, Committed, Consistency, MAIN_TREE, When, WriteOptions, source_of};
+use dfs_wire::{Code, Refusal, v1};
+use fuser::{Errno, Owner};
+
+use super::open::{Opened, wanted_by};
+use crate::errno::{Answered, errno, errno_of_bytes};
+use crate::mount::Mount;
+use crate::rules::acl::permits;
+use crate::rules::table::{Found, Name};
+
+/// Each further attempt needs another machine to make and remove the same name in between.
+const ATTEMPTS_MAX: usize = 16;
+
+pub(crate) enum New {
+    Directory,
+    Symlink(Bytes),
+    Special(v1::Special),
+    File,
+    /// A file that is open from its first moment. Its name may be empty.
+    HeldFile,
+}
+
+pub(crate) struct Making {
+    pub(crate) at: Name,
+    pub(crate) mode: u32,
+    pub(crate) umask: u32,
+    pub(crate) owner: Owner,
+}
+
+/// A file that was made and opened.
+pub(crate) struct Created {
+    pub(crate) found: Found,
+    pub(crate) opened: Opened,
+}
+
+impl Mount {
+    pub(crate) async fn make(&self, making: &Making, new: New) -> Answered<Found> {
+        let (at, address) = (making.at.clone(), self.address_to_change(&making.at)?);
+        let (parent, owners) = (self.entry(at.parent).await?, self.options.owners);
+        let is_directory = matches!(new, New::Directory);
+        let mut attr = v1::Attr {
+            mode: making.mode & 0o7777,
+            uid: owners.user.of(making.owner.uid),
+            gid: owners.group.of(making.owner.gid),
+            mtime_ns: self.now_ns(),
+        };
+        if parent.default_acl.is_none() {
+            attr.mode &= !making.umask;
+        }
+        if parent.mode & libc::S_ISGID != 0 {
+            attr.gid = parent.gid;
+            attr.mode |= if is_directory { libc::S_ISGID } else { 0 };
+        }
+        let made = match Box::pin(self.commit_new(&address, new, attr)).await {
+            // The cluster may have a lower limit.
+            Err(refusal) if refusal.code() == Code::Invalid => Err(Errno::ENAMETOOLONG),
+            made => made.map_err(errno),
+        }?;
+        self.with(|state| state.table.name_changed(&at, made.lsn));
+        let directory = match at.name.is_empty() {
+            true => made.inode,
+            false => parent.inode,
+        };
+        let address = match is_directory {
+            true => Address::below(MAIN_TREE, made.inode, ""),
+            false => Address::of_made(MAIN_TREE, directory, &at.name, &made),
+        };
+        // The cluster decides about the owner and the ACL.
+        let address = address.map_err(errno)?;
+        self.found_after(at, &address, made.lsn).await
+    }
+
+    /// Reads the entry to which this mount has just given a name.
+    pub(super) async fn found_after(&self, at: Name, entry: &Address, lsn: u64) -> Answered<Found> {
+        let fs = self.fs.with_consistency(Consistency::AtLeast(lsn));
+        let entry = Box::pin(fs.stat(entry, When::Head)).await.map_err(errno)?;
+        Ok(Found {
+            at,
+            lsn,
+            past: None,
+            entry,
+        })
+    }
+
+    async fn commit_new(
+        &self,
+        at: &Address,
+        new: New,
+        attr: v1::Attr,
+    ) -> Result<Committed, Refusal> {
+        let fs = &self.fs;
+        match new {
+            New::Directory => fs.make_directory(at, attr, false).await,
+            New::Symlink(target) => fs.make_symlink(at, &target, attr, false).await,
+            New::Special(special) => fs.make_special(at, special, attr).await,
+            New::HeldFile if at.path().is_empty() => fs.make_unnamed(at, attr).await,
+            New::HeldFile => fs.make_held(at, attr).await,
+            New::File => {
+                let options = WriteOptions {
+                    mode: Some(attr.mode),
+                    uid: Some(attr.uid),
+                    gid: Some(attr.gid),
+                    create_only: true,
+                    ..WriteOptions::default()
+                };
+                Box::pin(fs.write(at, source_of(Bytes::new()), options)).await
+            }
+        }
+    }
+
+    /// Makes and opens a file. Without `O_EXCL`, opens the one that another machine has made since the look-up.
+    pub(crate) async fn create(&self, making: &Making, flags: i32) -> Answered<Created> {
+        for _ in 0..ATTEMPTS_MAX {
+            let found = match self.make(making, New::HeldFile).await {
+                Err(it) if it == Errno::EEXIST && flags & libc::O_EXCL == 0 => {
+                    match Box::pin(self.hold_existing(making, flags)).await {
+                        Err(it) if it == Errno::ENOENT => continue,
+                        held => held?,
+                    }
+                }
+                made => made?,
+            };
+            let opened = self.add_handle(found.entry.inode, flags);
+            self.with(|state| state.file(opened.ino).map(|file| file.is_held = true))?;
+            return Ok(Created { found, opened });
+        }
+        Err(Errno::ESTALE)
+    }
+
+    /// The kernel takes the file for a new one, and checks no permission. So unclear cases get ESTALE, and it begins again.
+    async fn hold_existing(&self, making: &Making, flags: i32) -> Answered<Found> {
+        let (at, owners) = (making.at.clone(), self.options.owners);
+        let address = self.address_to_change(&at)?;
+        let entry = self.fs.stat(&address, When::Head).await.map_err(errno)?;
+        let uid = owners.user.of(making.owner.uid);
+        let is_root = making.owner.uid == 0 && self.options.restricted.is_none();
+        let is_own = uid == entry.uid && permits(&entry, uid, &[], wanted_by(flags));
+        if !(entry.is_file() && (is_root || is_own)) {
+            return Err(Errno::ESTALE);
+        }
+        let file = Address::of_entry(MAIN_TREE, &entry);
+        let mut lsn = Box::pin(self.fs.hold(&file)).await.map_err(errno)?.lsn;
+        if flags & libc::O_TRUNC != 0 {
+            let cut = Box::pin(self.fs.truncate(&file, 0)).await;
+            lsn = cut.map_err(errno_of_bytes)?.lsn;
+        }
+        self.changed(entry.inode, lsn);
+        let found = self.found_after(at, &file, lsn).await?;
+        Ok(Found {
+            lsn: entry.lsn,
+            ..found
+        })
+    }
+}

@@ -1,0 +1,80 @@
+//! Removes, moves and adds the names of existing entries.
+
+use dfs_fs::{Address, MAIN_TREE};
+use fuser::{Errno, RenameFlags};
+
+use super::look_up::address;
+use super::past::is_moments;
+use crate::errno::{Answered, errno};
+use crate::mount::Mount;
+use crate::rules::table::{Found, Name};
+
+impl Mount {
+    pub(super) fn address_to_change(&self, at: &Name) -> Answered<Address> {
+        if is_moments(at) {
+            return Err(Errno::EROFS);
+        }
+        address(self.changeable(at.parent)?.inode, &at.name)
+    }
+
+    pub(crate) async fn remove(&self, at: Name) -> Answered {
+        let address = self.address_to_change(&at)?;
+        self.hold_if_open(&at).await;
+        let done = Box::pin(self.fs.remove(&address, false)).await;
+        let done = done.map_err(errno)?;
+        self.with(|state| state.table.name_changed(&at, done.lsn));
+        self.changed(done.inode, done.lsn);
+        Ok(())
+    }
+
+    pub(crate) async fn rename(&self, from: Name, to: Name, flags: RenameFlags) -> Answered {
+        let known = RenameFlags::RENAME_EXCHANGE | RenameFlags::RENAME_NOREPLACE;
+        if !known.contains(flags) {
+            return Err(Errno::EINVAL);
+        }
+        let (source, target) = (self.address_to_change(&from)?, self.address_to_change(&to)?);
+        let swaps = flags.contains(RenameFlags::RENAME_EXCHANGE);
+        // Readers of the new name must not see a file without its bytes.
+        self.store_named(&from).await?;
+        let done = if swaps {
+            self.store_named(&to).await?;
+            Box::pin(self.fs.exchange(&source, &target)).await
+        } else {
+            self.hold_if_open(&to).await;
+            let no_replace = flags.contains(RenameFlags::RENAME_NOREPLACE);
+            Box::pin(self.fs.rename(&source, &target, no_replace)).await
+        };
+        let done = done.map_err(errno)?;
+        self.with(|state| state.table.renamed(&from, &to, &done, swaps));
+        Ok(())
+    }
+
+    pub(crate) async fn link(&self, ino: u64, to: Name) -> Answered<Found> {
+        let (target, file) = (self.address_to_change(&to)?, self.place(ino)?);
+        if file.past.is_some() {
+            return Err(Errno::EXDEV);
+        }
+        self.store(ino).await?;
+        let done = Box::pin(self.fs.link(&file.at, &target)).await;
+        let done = done.map_err(errno)?;
+        self.with(|state| state.table.name_changed(&to, done.lsn));
+        self.changed(ino, done.lsn);
+        let directory = self.place(to.parent)?.inode;
+        let linked = Address::of_made(MAIN_TREE, directory, &to.name, &done).map_err(errno)?;
+        self.found_after(to, &linked, done.lsn).await
+    }
+
+    async fn store_named(&self, at: &Name) -> Answered {
+        match self.with(|state| state.table.child(at)) {
+            Some(ino) => self.store(ino).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Readers do not hold a file, because that would cost two commits for each `open`. They do before it loses a name.
+    async fn hold_if_open(&self, at: &Name) {
+        if let Some(ino) = self.with(|state| state.table.child(at)) {
+            let _ = self.hold(ino).await; // without the hold, the retention keeps it readable
+        }
+    }
+}

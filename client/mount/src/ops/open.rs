@@ -1,0 +1,220 @@
+//! Opens and closes files.
+
+use std::sync::Arc;
+
+use dfs_fs::{MAIN_TREE, When};
+use dfs_wire::Code;
+use dfs_wire::limits::INLINE_BYTES_DEFAULT;
+use fuser::Errno;
+
+use super::locks::LockOwner;
+use crate::errno::{Answered, errno};
+use crate::mount::{Mount, OpenFile, State, Waits};
+
+#[derive(Clone, Copy)]
+pub(crate) struct Opened {
+    pub(crate) ino: u64,
+    pub(crate) handle: u64,
+}
+
+impl Opened {
+    /// Returns whether its calls bypass the pages of the kernel. Otherwise the kernel would divide an append at the end of a
+    /// page, and another machine could write in between.
+    pub(crate) fn is_direct(self) -> bool {
+        self.handle & 1 == 1
+    }
+}
+
+/// Returns the permission bits that the flags of `open` need.
+pub(super) fn wanted_by(flags: i32) -> u32 {
+    let truncates = if flags & libc::O_TRUNC == 0 { 0 } else { 2 };
+    match flags & libc::O_ACCMODE {
+        libc::O_RDONLY => 4 | truncates,
+        libc::O_WRONLY => 2,
+        _ => 6,
+    }
+}
+
+/// Returns the file, unless it was closed and opened again since `waits` was taken.
+fn same<'a>(state: &'a mut State, ino: u64, waits: &Arc<Waits>) -> Option<&'a mut OpenFile> {
+    let file = state.files.get_mut(&ino);
+    file.filter(|file| Arc::ptr_eq(&file.waits, waits))
+}
+
+impl Mount {
+    pub(super) fn add_handle(&self, ino: u64, flags: i32) -> Opened {
+        let appends = flags & libc::O_APPEND != 0 && flags & libc::O_ACCMODE != libc::O_RDONLY;
+        self.with(|state| {
+            let file = state.files.entry(ino).or_default();
+            // Pages may be left from an earlier `open`.
+            (file.handles, file.was_read) = (file.handles + 1, true);
+            let handle = state.new_handle() | u64::from(appends);
+            Opened { ino, handle }
+        })
+    }
+
+    pub(crate) async fn open(&self, pid: u32, ino: u64, flags: i32) -> Answered<Opened> {
+        let writes = flags & libc::O_ACCMODE != libc::O_RDONLY;
+        if writes {
+            self.changeable(ino)?;
+        }
+        let opened = self.add_handle(ino, flags);
+        let ready = async {
+            let held = if writes { self.hold(ino).await } else { Ok(()) };
+            // If the file was removed, the path is looked up again.
+            self.refresh(ino, Some(pid)).await?;
+            self.check_access(ino, wanted_by(flags)).await?;
+            held.or_else(|it| if it == Errno::ENOENT { Ok(()) } else { Err(it) })
+        };
+        if let Err(errno) = ready.await {
+            self.close(opened).await;
+            return Err(errno);
+        }
+        Ok(opened)
+    }
+
+    /// Waits until the caches of an inode show all changes that were acknowledged before. `opener` is the thread that has
+    /// just followed a path to it.
+    pub(super) async fn refresh(&self, ino: u64, opener: Option<u32>) -> Answered {
+        if self.place(ino)?.past.is_some() {
+            return Ok(());
+        }
+        let watch = || self.with(|state| state.table.node(ino).and_then(|node| node.watch()));
+        let before = watch();
+        let is_heard = self.hear_all().await;
+        if let Some(pid) = opener {
+            self.check_path(pid, ino).await?;
+        }
+        if !is_heard || before.is_none() || before != watch() {
+            let at = self.place(ino)?.at;
+            match Box::pin(self.fs.stat(&at, When::Head)).await {
+                Ok(answer) => self.with(|state| state.table.accept_newest(ino, answer)),
+                Err(it) if it.code() == Code::NotFound => self.with(|it| it.table.invalidate(ino)),
+                Err(refusal) => return Err(errno(refusal)),
+            }
+        }
+        let ticket = self.with(|state| state.node(ino).map(|node| node.invalidated))?;
+        self.inodes.reach(ticket).await;
+        Ok(())
+    }
+
+    /// Answers ESTALE if a name on the way to an inode has changed. Call [`Mount::hear_all`] first.
+    pub(super) async fn check_path(&self, pid: u32, ino: u64) -> Answered {
+        let ticket = self.with(|state| {
+            let doubts = state.table.doubts(ino);
+            let ticket = doubts.iter().copied().fold(0, u64::max);
+            let must_repeat = state.retries.must_repeat(pid, Some(ino), doubts);
+            must_repeat.then_some(ticket)
+        });
+        let Some(ticket) = ticket else {
+            return Ok(());
+        };
+        self.names.reach(ticket).await;
+        Err(Errno::ESTALE)
+    }
+
+    /// Keeps a file even without a name, until it is closed.
+    pub(super) async fn hold(&self, ino: u64) -> Answered {
+        let Some(waits) = self.waits(ino) else {
+            return Ok(());
+        };
+        let _holding = waits.holding.lock().await;
+        let is_needed = |file: &mut OpenFile| file.handles > 0 && !file.is_held;
+        if !self.with(|state| same(state, ino, &waits).is_some_and(is_needed)) {
+            return Ok(());
+        }
+        let at = self.place(ino)?.at;
+        Box::pin(self.fs.hold(&at)).await.map_err(errno)?;
+        self.with(|state| state.file(ino).map(|file| file.is_held = true))
+    }
+
+    /// Returns whether [`Mount::flush`] would do nothing and succeed.
+    pub(crate) fn is_flushed(&self, opened: Opened) -> bool {
+        self.with(|state| {
+            let file = self.usable(state, opened);
+            file.is_ok_and(|file| file.unsaved.weight() == 0 && file.locks.is_empty())
+        })
+    }
+
+    /// Serves each `close`. It ends the locks of `fcntl` that the process has on the file.
+    pub(crate) async fn flush(&self, opened: Opened, owner: u64) -> Answered {
+        let stored = self.sync(opened).await;
+        let is_flock = false;
+        let closer = LockOwner { owner, is_flock };
+        let unlocked = self.end_locks(opened.ino, |it, _| it == closer).await;
+        stored.and(unlocked)
+    }
+
+    /// Makes new locks wait for the end of a handle, because the kernel does not. Call [`Mount::release`] next.
+    pub(crate) fn announce_release(&self, opened: Opened) {
+        if let Some(waits) = self.waits(opened.ino) {
+            waits.closing.send_modify(|count| *count += 1);
+        }
+    }
+
+    /// Ends a handle that the kernel has not got.
+    pub(crate) async fn close(&self, opened: Opened) {
+        self.announce_release(opened);
+        self.release(opened).await;
+    }
+
+    /// Ends a handle after its last descriptor and mapping. Errors cannot reach a program here.
+    pub(crate) async fn release(&self, opened: Opened) {
+        let ino = opened.ino;
+        let Some(waits) = self.waits(ino) else {
+            return;
+        };
+        let _ = self.store(ino).await;
+        let _ = self.end_locks(ino, |_, used| used == opened.handle).await;
+        waits.closing.send_modify(|count| *count -= 1);
+        let left = self.with(|state| {
+            let file = state.files.get_mut(&ino)?;
+            file.handles -= 1;
+            Some(file.handles)
+        });
+        if left == Some(0) {
+            Box::pin(self.release_file(ino, &waits)).await;
+        }
+    }
+
+    async fn release_file(&self, ino: u64, waits: &Arc<Waits>) {
+        let _holding = waits.holding.lock().await;
+        let ended = self.with(|state| {
+            let file = same(state, ino, waits).filter(|file| file.handles == 0)?;
+            let ended = (file.is_held, file.was_stored);
+            (file.is_held, file.was_stored) = (false, false);
+            if file.unsaved.weight() > 0 {
+                self.lose(state, ino, "it was closed, and they cannot be stored");
+            }
+            Some(ended)
+        });
+        let Some((is_held, was_stored)) = ended else {
+            return;
+        };
+        if was_stored {
+            self.settle(ino).await;
+        }
+        if is_held && let Err(refusal) = Box::pin(self.fs.release(MAIN_TREE, ino)).await {
+            tracing::warn!(%refusal, "the file is held until the mount ends");
+        }
+        self.with(|state| {
+            if same(state, ino, waits).is_some_and(|file| file.handles == 0) {
+                state.files.remove(&ino);
+            }
+        });
+    }
+
+    /// Moves small writes into extents, so that clients of older releases can read the file (FOLD-W6).
+    async fn settle(&self, ino: u64) {
+        let file = self.with(|state| {
+            let node = state.table.node(ino)?;
+            let is_large = node.entry.size > INLINE_BYTES_DEFAULT as u64;
+            (is_large || node.entry.extents > 0).then(|| self.place_of(node).at)
+        });
+        if let Some(file) = file
+            && let Err(refusal) = Box::pin(self.fs.settle(&file)).await
+        {
+            tracing::debug!(%refusal, "the file keeps its patches");
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Truncates files, punches holes and copies ranges. These changes are committed at once.
+
+use std::ops::Range;
+
+use dfs_fs::{CopiedRange, Fs, Part, Writes};
+use fuser::Errno;
+
+use super::open::Opened;
+use crate::errno::{Answered, errno_of_bytes};
+use crate::mount::Mount;
+
+/// The answer of FUSE has 32 bits.
+const COPIED_BYTES_MAX: u64 = 1 << 31;
+
+pub(crate) struct Copying {
+    pub(crate) from: Opened,
+    pub(crate) to: Opened,
+    pub(crate) range: CopiedRange,
+}
+
+impl Mount {
+    /// Returns a client whose changes are refused if the locks of the file have expired.
+    fn bound_to_locks(&self, ino: u64) -> Fs {
+        self.with(|state| match state.files.get(&ino) {
+            Some(file) if !file.locks.is_empty() => self.fs.in_session(file.session),
+            _ => self.fs.clone(),
+        })
+    }
+
+    fn check_size(&self, size: u64) -> Answered {
+        let fits = size <= self.options.file_bytes_max;
+        fits.then_some(()).ok_or(Errno::EFBIG)
+    }
+
+    /// Unsaved bytes are cut and not stored, so this also works on full disks.
+    pub(super) async fn truncate(&self, ino: u64, size: u64) -> Answered {
+        self.check_size(size)?;
+        if self.with(|state| state.file(ino).is_ok_and(|it| it.unsaved.has_appended())) {
+            self.store(ino).await?;
+        }
+        let waits = self.waits(ino).unwrap_or_default();
+        let _turn = waits.turn.lock().await;
+        let (fs, at) = (self.bound_to_locks(ino), self.changeable(ino)?.at);
+        let done = Box::pin(fs.truncate(&at, size)).await;
+        let lsn = done.map_err(errno_of_bytes)?.lsn;
+        self.with(|state| {
+            state.edit(ino, |unsaved| unsaved.cut(size, self.now_ns()));
+            state.table.changed(ino, lsn);
+        });
+        Ok(())
+    }
+
+    /// Serves `fallocate`. No space is reserved, because each write is stored in a new place.
+    pub(crate) async fn allocate(&self, opened: Opened, range: Range<u64>, mode: i32) -> Answered {
+        let zeroing = libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE;
+        if mode & !(zeroing | libc::FALLOC_FL_KEEP_SIZE) != 0 {
+            return Err(Errno::EOPNOTSUPP);
+        }
+        if mode == libc::FALLOC_FL_KEEP_SIZE {
+            return Ok(());
+        }
+        let mut writes = match mode & zeroing {
+            0 => Writes::default(),
+            _ => Writes::at(range.start, Part::Hole(range.end - range.start)),
+        };
+        if mode & libc::FALLOC_FL_KEEP_SIZE == 0 {
+            self.check_size(range.end)?;
+            writes.min_size = range.end;
+        }
+        self.sync(opened).await?;
+        let (fs, at) = (
+            self.bound_to_locks(opened.ino),
+            self.changeable(opened.ino)?.at,
+        );
+        let written = Box::pin(fs.write_ranges(&at, writes)).await;
+        self.changed(opened.ino, written.map_err(errno_of_bytes)?.lsn);
+        Ok(())
+    }
+
+    /// Serves `copy_file_range`, which may copy fewer bytes than it was asked to.
+    pub(crate) async fn copy(&self, copying: Copying) -> Answered<u32> {
+        let Copying {
+            from,
+            to,
+            mut range,
+        } = copying;
+        if self.place(from.ino)?.past.is_some() {
+            // The kernel then copies the bytes itself.
+            return Err(Errno::EOPNOTSUPP);
+        }
+        self.sync(from).await?;
+        self.sync(to).await?;
+        range.length = range.length.min(COPIED_BYTES_MAX);
+        let (source, target) = (self.place(from.ino)?.at, self.changeable(to.ino)?.at);
+        let fs = self.bound_to_locks(to.ino);
+        let copied = Box::pin(fs.copy_range(&source, &target, range)).await;
+        let copied = copied.map_err(errno_of_bytes)?;
+        self.changed(to.ino, copied.lsn);
+        Ok(copied.bytes as u32)
+    }
+}

@@ -1,0 +1,186 @@
+//! Reads files, ahead of readers that proceed in order, and finds holes.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use dfs_fs::FileVersion;
+use fuser::Errno;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::open::Opened;
+use crate::errno::{Answered, errno_of_bytes};
+use crate::mount::Mount;
+
+/// The kernel asks for 128 KiB at a time, which is too little for one request to a log unit.
+const BLOCK_BYTES: u64 = 2 << 20;
+/// The blocks of all files: 128 MiB.
+pub(crate) const BLOCKS_AHEAD_MAX: usize = 64;
+/// How far one file is read ahead: two extents, which may be on different units.
+const AHEAD_BYTES_MAX: u64 = 16 << 20;
+/// Reads that begin this near to the last one are in order, because tasks overtake each other. Reading ahead begins after
+/// so many bytes in order.
+const NEAR_BYTES: u64 = 512 << 10;
+
+#[derive(Clone)]
+struct Loaded {
+    bytes: Bytes,
+    _room: Arc<OwnedSemaphorePermit>,
+}
+
+#[derive(Clone)]
+struct Block {
+    start: u64,
+    loading: Shared<BoxFuture<'static, Option<Loaded>>>,
+}
+
+impl Block {
+    fn end(&self) -> u64 {
+        self.start + BLOCK_BYTES
+    }
+}
+
+/// Reads one version of an open file.
+pub(crate) struct Reader {
+    version: Arc<FileVersion>,
+    /// They follow each other without gaps.
+    blocks: VecDeque<Block>,
+    /// The end of the last read, and the bytes that were read in order before it.
+    next: u64,
+    run: u64,
+    is_idle: bool,
+}
+
+impl Reader {
+    /// Frees the blocks if there was no read since the last call.
+    pub(crate) fn rest(&mut self) {
+        if std::mem::replace(&mut self.is_idle, true) {
+            self.blocks.clear();
+        }
+    }
+
+    /// Notes a read, and returns the blocks that have parts of it.
+    fn advance(&mut self, mount: &Mount, range: &Range<u64>) -> Vec<Block> {
+        if range.start.abs_diff(self.next) > NEAR_BYTES {
+            self.run = 0;
+            self.blocks.clear();
+        }
+        self.run += range.end - range.start;
+        (self.next, self.is_idle) = (range.end, false);
+        self.blocks.retain(|it| it.end() + NEAR_BYTES > range.start);
+        let ahead = AHEAD_BYTES_MAX.min(2 * self.run);
+        let until = self.version.entry().size.min(range.end + ahead);
+        let first = range.start - range.start % BLOCK_BYTES;
+        let mut start = self.blocks.back().map_or(first, Block::end);
+        while self.run > NEAR_BYTES && start < until {
+            let Ok(room) = mount.blocks_ahead.clone().try_acquire_owned() else {
+                break;
+            };
+            let version = self.version.clone();
+            let task = mount.spawn("read ahead", async move {
+                let read = Box::pin(version.read(start..start + BLOCK_BYTES)).await;
+                let _room = Arc::new(room);
+                read.ok().map(|bytes| Loaded { bytes, _room })
+            });
+            let loading = task.map(|ended| ended.ok().flatten()).boxed().shared();
+            self.blocks.push_back(Block { start, loading });
+            start += BLOCK_BYTES;
+        }
+        let touches = |block: &&Block| block.start < range.end && range.start < block.end();
+        self.blocks.iter().filter(touches).cloned().collect()
+    }
+}
+
+/// Returns `None` if the blocks do not cover the range, or could not be loaded.
+async fn from_blocks(blocks: Vec<Block>, range: Range<u64>) -> Option<Bytes> {
+    if blocks.first()?.start > range.start || blocks.last()?.end() < range.end {
+        return None;
+    }
+    let mut parts = Vec::new();
+    for block in blocks {
+        let bytes = block.loading.await?.bytes;
+        let within = |offset: u64| bytes.len().min(offset.saturating_sub(block.start) as usize);
+        parts.push(bytes.slice(within(range.start)..within(range.end)));
+    }
+    match parts.len() {
+        1 => parts.pop(),
+        _ => Some(parts.concat().into()),
+    }
+}
+
+impl Mount {
+    pub(crate) async fn read(&self, opened: Opened, range: Range<u64>) -> Answered<Bytes> {
+        let ino = opened.ino;
+        let (waits, has_appended) = self.with(|state| {
+            self.usable(state, opened).map(|file| {
+                file.was_read = true;
+                (file.waits.clone(), file.unsaved.has_appended())
+            })
+        })?;
+        if has_appended {
+            self.store(ino).await?;
+        }
+        // The unsaved bytes are taken first. What is missing among them was stored before the version is chosen (MOUNT-M2).
+        let overlay = self.with(|it| it.file(ino).map(|it| it.unsaved.overlay(range.clone())))?;
+        let (version, blocks) = {
+            let mut slot = waits.reader.lock().await;
+            let reader = self.newest(ino, &mut slot).await?;
+            (reader.version.clone(), reader.advance(self, &range))
+        };
+        let stored = match from_blocks(blocks, range.clone()).await {
+            Some(bytes) => bytes,
+            None if range.start >= version.entry().size => Bytes::new(),
+            None => Box::pin(version.read(range))
+                .await
+                .map_err(errno_of_bytes)?,
+        };
+        let bytes = overlay.over(stored);
+        let read = &self.metrics.read_bytes;
+        read.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        Ok(bytes)
+    }
+
+    /// Serves `lseek` with `SEEK_DATA` or `SEEK_HOLE`.
+    pub(crate) async fn seek(&self, opened: Opened, offset: i64, whence: i32) -> Answered<u64> {
+        let offset = u64::try_from(offset).map_err(|_| Errno::ENXIO)?;
+        self.sync(opened).await?;
+        let waits = self.waits(opened.ino).ok_or(Errno::EBADF)?;
+        let version = {
+            let mut slot = waits.reader.lock().await;
+            let reader = self.newest(opened.ino, &mut slot).await?;
+            reader.version.clone()
+        };
+        let found = match whence {
+            libc::SEEK_DATA => Box::pin(version.seek_data(offset)).await,
+            libc::SEEK_HOLE => Box::pin(version.seek_hole(offset)).await,
+            _ => return Err(Errno::EINVAL),
+        };
+        found.map_err(errno_of_bytes)?.ok_or(Errno::ENXIO)
+    }
+
+    /// Returns a reader of the newest version that the mount knows.
+    async fn newest<'a>(&self, ino: u64, slot: &'a mut Option<Reader>) -> Answered<&'a mut Reader> {
+        let is_valid = |reader: &Reader| {
+            let lsn = reader.version.entry().lsn;
+            self.with(|state| state.node(ino).is_ok_and(|node| node.has_bytes_of(lsn)))
+        };
+        if let Some(reader) = slot.take().filter(is_valid) {
+            return Ok(slot.insert(reader));
+        }
+        let place = self.place(ino)?;
+        let version = Box::pin(place.fs.open_version(&place.at, place.when())).await;
+        let version = version.map_err(errno_of_bytes)?;
+        self.with(|state| state.table.accept_bytes(ino, version.entry().clone()));
+        Ok(slot.insert(Reader {
+            version: Arc::new(version),
+            blocks: VecDeque::new(),
+            next: 0,
+            run: 0,
+            is_idle: false,
+        }))
+    }
+}

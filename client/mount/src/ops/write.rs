@@ -1,0 +1,166 @@
+//! Takes writes into memory, and makes writers wait when it is full.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use fuser::Errno;
+
+use super::open::Opened;
+use crate::errno::Answered;
+use crate::mount::{Mount, OpenFile, State};
+use crate::rules::invalidations::Invalidation;
+
+/// A store begins at this size: two whole extents.
+const BATCH_BYTES: u64 = 16 << 20;
+/// Writers of a file wait at this size, which lets them fill one batch while another is stored.
+const OPEN_BYTES_MAX: u64 = 2 * BATCH_BYTES;
+/// The unsaved bytes of all files. Each waiting writer can exceed it by one write.
+const UNSAVED_BYTES_MAX: u64 = 256 << 20;
+
+pub(crate) struct Write {
+    pub(crate) opened: Opened,
+    pub(crate) offset: u64,
+    pub(crate) bytes: Bytes,
+    /// The flags of the descriptor; 0 for the pages of a mapping.
+    pub(crate) flags: i32,
+    pub(crate) is_of_mapping: bool,
+}
+
+impl Write {
+    fn appends(&self) -> bool {
+        self.flags & libc::O_APPEND != 0
+    }
+
+    fn is_durable(&self) -> bool {
+        self.flags & libc::O_DSYNC != 0
+    }
+
+    /// A store that has failed is repeated first, so that the writer gets its error.
+    fn needs_store(&self, file: &OpenFile) -> bool {
+        file.has_failed || !(self.appends() || file.unsaved.takes_ranges())
+    }
+
+    /// Only such a write may wait for an invalidation, because the kernel holds no page for it (MOUNT-M3).
+    fn bypasses_pages(&self) -> bool {
+        self.opened.is_direct() && !self.is_of_mapping
+    }
+
+    /// A page at the old end has zeros where these bytes are added.
+    fn outdates_page(&self, file: &OpenFile) -> bool {
+        self.bypasses_pages() && file.was_read
+    }
+}
+
+fn is_full(file: &OpenFile) -> bool {
+    file.unsaved.open_weight() >= OPEN_BYTES_MAX && !file.has_failed
+}
+
+/// The kernel caches what is written, so a watch has to cover it (MOUNT-M1).
+fn needs_watch(state: &State, ino: u64) -> bool {
+    let node = state.table.node(ino);
+    state.table.has_stream() && node.is_some_and(|node| !node.is_watched())
+}
+
+impl Mount {
+    /// Takes a write that need not wait for anything. Otherwise returns false, and [`Mount::write`] has to take it.
+    pub(crate) fn write_at_once(self: &Arc<Self>, write: &Write) -> bool {
+        self.with(|state| {
+            let is_ready = self.usable(state, write.opened).is_ok_and(|file| {
+                !(write.needs_store(file) || write.outdates_page(file) || is_full(file))
+            });
+            let has_room = state.unsaved_bytes < UNSAVED_BYTES_MAX;
+            let is_plain = !(write.is_durable() || needs_watch(state, write.opened.ino));
+            is_ready && has_room && is_plain && self.take(state, write).is_ok()
+        })
+    }
+
+    pub(crate) async fn write(self: &Arc<Self>, write: Write) -> Answered<u32> {
+        let ino = write.opened.ino;
+        self.wait_for_room(ino).await?;
+        if self.with(|state| needs_watch(state, ino)) {
+            self.fetch(ino).await?;
+        }
+        let ticket = loop {
+            let taken =
+                self.with(
+                    |state| match write.needs_store(self.usable(state, write.opened)?) {
+                        true => Ok(None),
+                        false => self.take(state, &write).map(Some),
+                    },
+                );
+            match taken? {
+                Some(ticket) => break ticket,
+                None => self.store(ino).await?,
+            }
+        };
+        self.inodes.reach(ticket).await;
+        if write.is_durable() {
+            self.sync(write.opened).await?;
+        }
+        Ok(write.bytes.len() as u32)
+    }
+
+    async fn wait_for_room(self: &Arc<Self>, ino: u64) -> Answered {
+        if self.with(|state| state.unsaved_bytes >= UNSAVED_BYTES_MAX) {
+            self.with(|state| {
+                for (ino, file) in &mut state.files {
+                    self.store_later(*ino, file);
+                }
+            });
+            return self.store(ino).await;
+        }
+        let waits = self.waits(ino).ok_or(Errno::EBADF)?;
+        loop {
+            let room = waits.room.notified();
+            let must_wait = self.with(|state| {
+                let file = state.files.get_mut(&ino).filter(|file| is_full(file));
+                file.map(|file| self.store_later(ino, file)).is_some()
+            });
+            if !must_wait {
+                return Ok(());
+            }
+            room.await;
+        }
+    }
+
+    /// Returns the ticket of an invalidation for which the writer has to wait, or 0.
+    fn take(self: &Arc<Self>, state: &mut State, write: &Write) -> Answered<u64> {
+        let (ino, bytes) = (write.opened.ino, write.bytes.clone());
+        let (length, stored) = (bytes.len() as u64, state.node(ino)?.entry.size);
+        let file = state.file(ino)?;
+        let offset = match write.appends() {
+            true => file.unsaved.size(stored),
+            false => write.offset,
+        };
+        if length == 0 {
+            return Ok(0);
+        }
+        if offset.saturating_add(length) > self.options.file_bytes_max {
+            return Err(Errno::EFBIG);
+        }
+        if file.unsaved.open_weight() == 0 {
+            file.since_us = self.env.elapsed_us();
+        }
+        let outdates_page = write.outdates_page(file);
+        file.was_read = !write.bypasses_pages();
+        if file.unsaved.open_weight() + length >= BATCH_BYTES {
+            self.store_later(ino, file);
+        }
+        state.edit(ino, |unsaved| match write.appends() {
+            true => unsaved.append(offset, bytes, self.now_ns()),
+            false => unsaved.write(offset, bytes, self.now_ns()),
+        });
+        let written = &self.metrics.written_bytes;
+        written.fetch_add(length, Ordering::Relaxed);
+        if offset != write.offset {
+            // The kernel had an outdated size.
+            state.table.invalidate(ino);
+        }
+        if !outdates_page {
+            return Ok(0);
+        }
+        let from = offset.min(write.offset);
+        Ok(state.table.inodes.push(Invalidation::Bytes { ino, from }))
+    }
+}

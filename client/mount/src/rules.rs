@@ -1,0 +1,8 @@
+//! The rules of the mount. They use no tasks, clocks or I/O.
+
+pub(crate) mod acl;
+pub(crate) mod invalidations;
+pub(crate) mod owners;
+pub(crate) mod retries;
+pub(crate) mod table;
+pub(crate) mod unsaved;

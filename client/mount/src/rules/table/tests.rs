@@ -1,0 +1,222 @@
+//! Tests the table with notices that arrive at any moment.
+
+use bytes::Bytes;
+use dfs_fs::{Committed, Entry, Notice, Seen, Written};
+use dfs_wire::v1;
+use proptest::prelude::{ProptestConfig, proptest};
+use proptest::test_runner::RngSeed;
+
+use super::{Found, Name, Past, ROOT, Step, Table};
+use crate::rules::invalidations::Invalidation;
+use crate::rules::unsaved::Pending;
+
+const TOP: u64 = 5;
+const FILE: u64 = 7;
+
+fn seen(inode: u64, lsn: u64) -> Seen<Entry> {
+    let kind = match inode < FILE {
+        true => v1::Kind::Directory,
+        false => v1::Kind::File,
+    };
+    let wire = v1::Entry {
+        inode,
+        kind: kind as i32,
+        size: lsn,
+        ..v1::Entry::default()
+    };
+    Seen {
+        lsn,
+        log_time_us: 0,
+        value: Entry::from_wire(wire).unwrap(),
+    }
+}
+
+fn name(parent: u64, name: &'static str) -> Name {
+    let name = Bytes::from(name);
+    Name { parent, name }
+}
+
+fn found(at: Name, inode: u64, lsn: u64) -> Found {
+    Found {
+        at,
+        lsn,
+        past: None,
+        entry: seen(inode, lsn),
+    }
+}
+
+fn table() -> Table {
+    let mut table = Table::new(seen(TOP, 1).value, None);
+    table.reset(true);
+    table.inodes.pop();
+    table
+}
+
+fn notice_of(name: &'static str, lsn: u64) -> Notice {
+    Notice::Name {
+        directory: TOP,
+        name: name.into(),
+        lsn,
+    }
+}
+
+#[test]
+fn a_changed_name_is_doubted_on_every_path_through_it_until_it_is_found_again() {
+    let mut table = table();
+    assert_eq!(table.enter(found(name(ROOT, "d"), 6, 10)), (6, true));
+    table.enter(found(name(6, "f"), FILE, 10));
+    table.hear(notice_of("d", 10));
+    assert!(table.doubts(FILE).is_empty() && table.names.is_empty());
+    table.hear(notice_of("d", 11));
+    assert_eq!(table.doubts(FILE), [1]);
+    assert_eq!(table.enter(found(name(ROOT, "d"), 6, 10)), (6, false));
+    table.enter(found(name(ROOT, "e"), 6, 11));
+    assert_eq!(table.doubts(FILE), [1], "the kernel still has the old name");
+    table.names.done = 1;
+    table.enter(found(name(ROOT, "e"), 6, 11));
+    assert!(table.doubts(FILE).is_empty());
+}
+
+#[test]
+fn a_rename_of_an_unexpected_entry_expires_the_new_name() {
+    for (inode, is_expected) in [(FILE, true), (FILE + 1, false)] {
+        let (mut table, from, to) = (table(), name(ROOT, "a"), name(ROOT, "b"));
+        table.enter(found(from.clone(), FILE, 10));
+        let done = Committed {
+            lsn: 12,
+            inode,
+            ..Committed::default()
+        };
+        table.renamed(&from, &to, &done, false);
+        table.hear(notice_of("b", 12));
+        assert_eq!(table.child(&from), None);
+        assert_eq!(table.child(&to).is_some(), is_expected);
+        assert_eq!(table.names.is_empty(), is_expected);
+    }
+}
+
+#[test]
+fn nothing_is_cached_without_the_stream() {
+    let mut table = table();
+    table.enter(found(name(ROOT, "a"), FILE, 10));
+    table.reset(false);
+    assert_eq!(table.doubts(FILE), [1]);
+    assert_eq!(table.enter(found(name(ROOT, "a"), FILE, 11)), (FILE, false));
+    assert!(!table.node(FILE).unwrap().is_valid());
+}
+
+#[test]
+fn the_past_has_its_own_numbers_and_a_full_table_drops_closed_files() {
+    let mut table = table();
+    let mut old = found(name(ROOT, "old"), FILE, 3);
+    old.past = Some(Past { lsn: 3, view: 9 });
+    let (ino, _) = table.enter(old);
+    table.enter(found(name(ROOT, "a"), FILE, 10));
+    assert!(ino != FILE && table.count() == 3);
+    table.evict(1, |open| open == ino);
+    let Name { parent, name } = name(ROOT, "a");
+    let evicted = Invalidation::Evicted { parent, name };
+    assert_eq!(
+        (table.names.pop(), table.names.pop()),
+        (Some(evicted), None)
+    );
+    table.forget(FILE, 1);
+    assert_eq!(table.steps.last(), Some(&Step::End(FILE)));
+    assert_eq!(table.count(), 2);
+}
+
+/// A file, each of whose LSNs is a change, with the materializer and the kernel around the table.
+struct World {
+    table: Table,
+    lsn: u64,
+    /// The LSN after which the materializer reports the first change, and the notices on their way.
+    watched: Option<u64>,
+    notices: Vec<u64>,
+    /// The LSNs of a read and of a store whose answers are on their way.
+    reading: Option<u64>,
+    storing: Option<u64>,
+    /// The pages of the kernel lack the changes of others after this LSN.
+    pages: Option<u64>,
+    foreign: u64,
+}
+
+impl World {
+    fn act(&mut self, kind: u8) {
+        match (kind, self.reading, self.storing) {
+            (0, ..) => (self.lsn, self.foreign) = (self.lsn + 1, self.lsn + 1),
+            (1, None, _) => self.reading = Some(self.lsn),
+            (2, Some(lsn), _) => {
+                self.table.accept_bytes(FILE, seen(FILE, lsn));
+                (self.reading, self.pages) = (None, Some(self.pages.unwrap_or(lsn).min(lsn)));
+            }
+            (3, _, None) => {
+                self.table.begin_store(FILE);
+                (self.lsn, self.storing) = (self.lsn + 1, Some(self.lsn + 1));
+            }
+            (4, _, Some(lsn)) => {
+                let written = Written { lsn, size: lsn };
+                self.table.stored(FILE, written, Pending::default());
+                self.table.end_store(FILE);
+                self.storing = None;
+                assert!(self.table.node(FILE).unwrap().entry.size >= lsn);
+            }
+            (5, ..) if !self.notices.is_empty() => {
+                let lsn = Some(self.notices.remove(0));
+                self.table.hear(Notice::Inode { inode: FILE, lsn });
+            }
+            (6, ..) => {
+                while self.table.inodes.pop().is_some() {
+                    self.pages = None;
+                }
+            }
+            _ => {}
+        }
+        for step in self.table.steps.drain(..) {
+            if let Step::Inode { lsn, .. } = step {
+                assert_eq!(self.watched.replace(lsn), None, "one watch at a time");
+            }
+        }
+        if let Some(after) = self.watched.take_if(|after| *after < self.lsn) {
+            self.notices.push(after + 1);
+        }
+    }
+}
+
+fn check(kinds: &[u8]) {
+    let mut world = World {
+        table: table(),
+        lsn: 1,
+        watched: None,
+        notices: Vec::new(),
+        reading: None,
+        storing: None,
+        pages: None,
+        foreign: 0,
+    };
+    world.table.enter(found(name(ROOT, "a"), FILE, 1));
+    for kind in [7].iter().chain(kinds).chain(&[2, 4]) {
+        world.act(*kind);
+    }
+    while !world.notices.is_empty() {
+        world.act(5);
+    }
+    let is_invalidated = !world.table.inodes.is_empty();
+    world.act(6);
+    let node = world.table.node(FILE).unwrap();
+    assert!(!node.is_valid() || node.entry.size == world.lsn);
+    assert!(!node.has_bytes_of(world.lsn - 1));
+    assert!(world.pages.is_none_or(|lsn| lsn >= world.foreign));
+    if kinds.iter().all(|kind| *kind > 2) {
+        assert!(!is_invalidated, "own stores keep the pages");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 2000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #[test]
+    fn nothing_outdated_is_cached_once_all_notices_have_arrived(
+        kinds in proptest::collection::vec(0..7u8, 0..24),
+    ) {
+        check(&kinds);
+    }
+}
