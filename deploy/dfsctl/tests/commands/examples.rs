@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The examples that no transcript can run, and the test that covers each.
-const ELSEWHERE: [(&str, &str); 83] = [
+const ELSEWHERE: [(&str, &str); 86] = [
     // These need a file with several versions.
     ("dfsctl history /demo/a.txt", "history"),
     ("dfsctl history /demo/a.txt --limit 3 -o jsonl", "history"),
@@ -70,6 +70,10 @@ const ELSEWHERE: [(&str, &str); 83] = [
         "dfsctl backup restore s3://backups/prod --at 2026-11-19T10:00Z --into-cluster --sequencers 10.0.1.1:9010",
         "disaster.py",
     ),
+    // These need /dev/fuse.
+    ("dfsctl mount /mnt/dfs", "mounted"),
+    ("dfsctl mount /demo@-1h /mnt/earlier", "mounted"),
+    ("dfsctl umount /mnt/dfs", "mounted"),
     // These never end.
     ("dfsctl tail -f /demo/log.txt", "first_hour"),
     ("dfsctl log tail -f -o jsonl", "formats"),

@@ -28,6 +28,7 @@ mod last_copy;
 mod library;
 mod manual;
 mod members;
+mod mounted;
 mod names;
 mod nodes;
 mod older_sequencer;

@@ -1,0 +1,303 @@
+#!/usr/bin/env python3
+"""Runs ordinary programs on two mounts of a cluster of three nodes. Needs /dev/fuse, and root for `pjdfstest`.
+
+    bench/acceptance/mount.py [DFSCTL] [--parts exercise,programs,sharing,kills,rates] [--pjdfstest DIR]
+
+pjdfstest  runs the tests of a built pjdfstest in DIR, with `prove`.
+exercise   reads, writes, truncates, maps, appends and punches at random, and compares with a local file.
+programs   unpacks a tree, and uses git, SQLite and rsync from both mounts.
+sharing    appends to one file, renames over one name, and counts under locks, from both mounts.
+kills      kills the primary, the leading sequencer or another node while files are fsynced. Each node also has a log unit.
+rates      measures the mount beside the local disk.
+"""
+import argparse
+import concurrent.futures
+import contextlib
+import ctypes
+import fcntl
+import mmap
+import os
+import pathlib
+import random
+import signal
+import sqlite3
+import subprocess
+import tempfile
+import time
+
+from cluster import PATIENCE
+from three_nodes import DFSCTL, ThreeNodes
+
+
+class Mount:
+    """One `dfsctl mount`, which is ended at the end of a `with` block in any case."""
+
+    def __init__(self, cluster, name, *options):
+        self.cluster, self.path = cluster, cluster.work / name
+        self.path.mkdir()
+        self.pid = cluster.json("mount", "--log", cluster.work / f"{name}.log", *options, self.path)["pid"]
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, failure, *_):
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            if not failure and self.cluster.call("umount", self.path, timeout=PATIENCE).returncode == 0:
+                return
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(self.pid, signal.SIGKILL)
+        self.cluster.call("umount", "--force", self.path)
+        assert failure, f"{self.path} could not be unmounted"
+
+    def usage(self):
+        status = pathlib.Path(f"/proc/{self.pid}/status").read_text()
+        seconds = time.clock_gettime(~self.pid << 3 | 2)  # the clock of clock_getcpuclockid(3)
+        return f"{seconds:.1f} s of CPU, at most {int(status.split('VmHWM:')[1].split()[0]) >> 10} MiB"
+
+
+def run(*words, cwd=None):
+    done = subprocess.run([str(word) for word in words], cwd=cwd, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, f"{words}: {done.stdout[-3000:]}{done.stderr[-3000:]}"
+    return done.stdout
+
+
+def together(calls):
+    """Runs each call, a function and its arguments, in its own process."""
+    with concurrent.futures.ProcessPoolExecutor(len(calls)) as pool:
+        return [job.result() for job in [pool.submit(*call) for call in calls]]
+
+
+def pjdfstest(a, _b, _local, arguments, _cluster):
+    assert arguments.pjdfstest, "name its directory with --pjdfstest"
+    print(run("prove", "-r", arguments.pjdfstest.resolve() / "tests", cwd=a).strip().splitlines()[-2])
+
+
+def change(path, file, kind, offset, content):
+    size, end = os.fstat(file).st_size, offset + len(content)
+    if kind == "write":
+        os.pwrite(file, content, offset)
+    elif kind == "truncate":
+        os.ftruncate(file, offset)
+    elif kind == "append":
+        with open(path, "ab") as appended:
+            appended.write(content)
+    elif kind == "punch":
+        keep_size_and_punch, length = 3, ctypes.c_long(len(content))
+        assert ctypes.CDLL(None).fallocate(file, keep_size_and_punch, ctypes.c_long(offset), length) == 0
+    elif kind == "map" and end <= size:
+        with mmap.mmap(file, size) as mapped:
+            mapped[offset:end] = content
+            mapped.flush()
+    elif kind == "copy" and 2 * end <= size:
+        while offset < end:
+            offset += os.copy_file_range(file, file, end - offset, offset, offset + size // 2)
+    elif kind == "drop":
+        os.posix_fadvise(file, 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def exercise(a, b, local, arguments, _cluster):
+    chance = random.Random(arguments.seed)
+    paths = [a / "f", local / "f"]
+    files = [os.open(path, os.O_RDWR | os.O_CREAT) for path in paths]
+    kinds = ["write"] * 6 + ["read"] * 4 + ["truncate", "append", "punch", "map", "copy", "drop", "other"]
+    for step in range(arguments.steps):
+        kind, length = chance.choice(kinds), chance.randint(1, chance.choice([10, 5000, 200_000]))
+        offset, content = chance.randrange(chance.choice([20_000, arguments.file_bytes])), chance.randbytes(length)
+        where = f"seed {arguments.seed}, step {step}: {kind} {length} at {offset}"
+        for path, file in zip(paths, files):
+            change(path, file, kind, offset, content)
+        mounted, expected = ((os.fstat(file).st_size, os.pread(file, length * (kind == "read"), offset)) for file in files)
+        assert mounted == expected, where
+        if kind == "other":
+            os.fsync(files[0])
+            assert (b / "f").read_bytes() == paths[1].read_bytes(), where
+    for file in files:
+        os.close(file)
+    assert (b / "f").read_bytes() == paths[1].read_bytes()
+
+
+def insert(path, mode, count):
+    with contextlib.closing(sqlite3.connect(path, timeout=600, isolation_level=None)) as database:
+        database.execute(f"pragma journal_mode = {mode}")
+        database.execute("create table if not exists rows (bytes blob)")
+        for _ in range(count):
+            database.execute("insert into rows values (randomblob(3000))")
+
+
+def programs(a, b, local, arguments, _cluster):
+    chance = random.Random(arguments.seed)
+    for number in range(arguments.files):
+        path = local / "tree" / str(number // 100) / f"{number}.c"
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(chance.randbytes(chance.choice([50, 2000, 20_000])).hex())
+    run("tar", "cf", local / "tree.tar", "-C", local, "tree")
+    run("tar", "xf", local / "tree.tar", "-C", a)
+    run("diff", "-r", local / "tree", b / "tree")
+    git = ["git", "-c", "user.name=a", "-c", "user.email=a@example.org", "-c", "gc.auto=0"]
+    for words in [["init", "-q"], ["add", "."], ["commit", "-qm", "all"]]:
+        run(*git, *words, cwd=a / "tree")
+    run(*git, "clone", "-q", b / "tree", b / "clone")
+    together([(run, *git, "-C", a / "tree", "gc", "-q"), (run, *git, "-C", b / "clone", "gc", "-q")])
+    for path in [b / "tree", a / "clone"]:
+        assert run(*git, "status", "--porcelain", cwd=path) == ""
+        run(*git, "fsck", "--full", cwd=path)
+    run("rsync", "-a", f"{local}/tree/", a / "copy")
+    assert run("rsync", "-ai", f"{local}/tree/", b / "copy") == "", "the second rsync has moved something"
+    for mode, second in [("delete", b), ("wal", a)]:
+        insert(a / mode, mode, 0)
+        together([(insert, directory / mode, mode, arguments.rounds) for directory in [a, second]])
+        with contextlib.closing(sqlite3.connect(b / mode)) as database:
+            assert database.execute("pragma integrity_check").fetchall() == [("ok",)]
+            assert database.execute("select count(*) from rows").fetchone() == (2 * arguments.rounds,)
+
+
+def share(directory, name, rounds):
+    for number in range(rounds):
+        with open(directory / "log", "a") as log:
+            log.write(f"{name}-{number}\n")
+        (directory / name).write_text(name * 1000)
+        os.rename(directory / name, directory / "current")
+        current = (directory / "current").read_text()
+        assert current and current == current[0] * 1000
+        for lock in [fcntl.flock, fcntl.lockf]:
+            with open(directory / lock.__name__, "r+b", buffering=0) as counter:
+                lock(counter, fcntl.LOCK_EX)
+                os.pwrite(counter.fileno(), b"%9d" % (int(counter.read()) + 1), 0)
+
+
+def sharing(a, b, _local, arguments, _cluster):
+    for name in ["flock", "lockf"]:
+        (a / name).write_text("0")
+    together([(share, directory, name, arguments.rounds) for directory, name in zip([a, a, b, b], "wxyz")])
+    expected = [f"{name}-{number}" for name in "wxyz" for number in range(arguments.rounds)]
+    assert sorted((a / "log").read_text().split()) == sorted(expected)
+    assert [int((b / name).read_text()) for name in ["flock", "lockf"]] == [4 * arguments.rounds] * 2
+
+
+def content_of(name):
+    chance = random.Random(name)
+    return chance.randbytes(chance.choice([4096, 100_000, 1 << 20]))
+
+
+def write_until(directory, name, stop):
+    """Returns the number of files. Any error ends the script."""
+    count = 0
+    with open(directory / f"{name}.log", "ab", buffering=0) as log:
+        fcntl.flock(log, fcntl.LOCK_EX)
+        while not stop.exists():
+            with open(directory / f"{name}-{count}", "wb") as file:
+                file.write(content_of(f"{name}-{count}"))
+                file.flush()
+                os.fsync(file.fileno())
+            log.write(b"%d\n" % count)
+            os.fsync(log.fileno())
+            count += 1
+            time.sleep(0.05)  # so that the disk does not fill
+    return count
+
+
+def victim(cluster, number, chance):
+    status = cluster.json("status")
+    primary = [it["address"] for it in status["materializers"] if (it["status"] or {}).get("role") == "primary"]
+    leader = [it["address"] for it in status["sequencer"]["voters"] if it["leads"]]
+    addresses = [primary, leader, cluster.addresses][number % 3]
+    return chance.choice([node for node in cluster.nodes if node.address in addresses])
+
+
+def kills(a, b, local, arguments, cluster):
+    chance, stop = random.Random(arguments.seed), local / "stop"
+    with concurrent.futures.ProcessPoolExecutor(2) as pool:
+        writers = [pool.submit(write_until, directory, name, stop) for directory, name in [(a, "a"), (b, "b")]]
+        try:
+            for number in range(arguments.kills):
+                time.sleep(chance.uniform(0.2, 2))
+                node = victim(cluster, number, chance)
+                node.stop(signal.SIGKILL)
+                time.sleep(chance.uniform(0, 3))
+                node.start()
+                cluster.wait_until_healthy()
+        finally:
+            stop.touch()
+        counts = [writer.result() for writer in writers]
+    for directory, name, count in zip([b, a], "ab", counts):
+        assert (directory / f"{name}.log").read_text().split() == [str(number) for number in range(count)]
+        for file in [f"{name}-{number}" for number in range(count)]:
+            assert (directory / file).read_bytes() == content_of(file), file
+    print(f"{sum(counts)} files were fsynced during {arguments.kills} kills")
+
+
+def make_files(directory, count, size):
+    directory.mkdir()
+    for number in range(count):
+        with open(directory / str(number), "wb", buffering=0) as file:
+            if size:
+                file.write(bytes(size))
+                os.fsync(file.fileno())
+
+
+def measure(written, read, arguments):
+    """Reads through another mount, whose caches are empty. The local disk reads from its page cache."""
+    each, block = max(1, arguments.files // 8), os.urandom(1 << 20)
+    small = [read / f"4096-{process}" / str(number) for process in range(8) for number in range(each)]
+
+    def create(size):
+        together([(make_files, written / f"{size}-{process}", each, size) for process in range(8)])
+
+    def write_large():
+        with open(written / "large", "wb", buffering=0) as file:
+            for _ in range(arguments.large_mib):
+                file.write(block)
+            os.fsync(file.fileno())
+
+    def read_large():
+        with open(read / "large", "rb", buffering=0) as file:
+            assert sum(map(len, iter(lambda: file.read(1 << 20), b""))) == arguments.large_mib << 20
+
+    for name, amount, work in [
+        ("4 KiB files with fsync, 8 processes, files/s", 8 * each, lambda: create(4096)),
+        ("empty files, 8 processes, files/s", 8 * each, lambda: create(0)),
+        ("first stat, files/s", 8 * each, lambda: [path.stat() for path in small]),
+        ("listing, entries/s", 8 * each, lambda: [os.listdir(read / f"0-{process}") for process in range(8)]),
+        ("reading 4 KiB files, files/s", 8 * each, lambda: [path.read_bytes() for path in small]),
+        ("writing a large file, MiB/s", arguments.large_mib, write_large),
+        ("reading it, MiB/s", arguments.large_mib, read_large),
+    ]:
+        begun = time.monotonic()
+        work()
+        yield name, amount / (time.monotonic() - begun)
+
+
+def rates(a, b, local, arguments, _cluster):
+    print(f"{'':46}{'mount':>10}{'local':>10}")
+    for (name, mounted), (_, disk) in zip(measure(a, b, arguments), measure(local, local, arguments)):
+        print(f"{name:46}{mounted:10.0f}{disk:10.0f}")
+
+
+def main():
+    parts = {part.__name__: part for part in [pjdfstest, exercise, programs, sharing, kills, rates]}
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("dfsctl", nargs="?", default=DFSCTL)
+    parser.add_argument("--parts", help="default: all, and pjdfstest only with --pjdfstest")
+    parser.add_argument("--pjdfstest", type=pathlib.Path, metavar="DIR")
+    sizes = {"steps": 20_000, "file-bytes": 4 << 20, "files": 50_000, "rounds": 500, "kills": 50, "large-mib": 1024, "seed": 1}
+    for name, default in sizes.items():
+        parser.add_argument(f"--{name}", type=int, default=default, help=f"default: {default}")
+    arguments = parser.parse_args()
+    chosen = arguments.parts.split(",") if arguments.parts else list(parts)[0 if arguments.pjdfstest else 1:]
+    if unknown := set(chosen) - set(parts):
+        parser.error(f"there is no part {unknown.pop()}")
+    options = ["--allow-other", "--with", "suid,dev"] if os.geteuid() == 0 else []
+    with tempfile.TemporaryDirectory() as work, ThreeNodes(arguments.dfsctl, pathlib.Path(work) / "cluster") as cluster:
+        os.chmod(work, 0o755)  # pjdfstest acts as other users
+        cluster.connect()
+        with Mount(cluster, "a", *options) as a, Mount(cluster, "b", *options) as b:
+            for name in chosen:
+                begun, local = time.monotonic(), cluster.work / f"local-{name}"
+                local.mkdir()
+                (a.path / name).mkdir()
+                parts[name](a.path / name, b.path / name, local, arguments, cluster)
+                print(f"{name}: passed in {time.monotonic() - begun:.0f} s; the first mount has used {a.usage()}", flush=True)
+
+
+if __name__ == "__main__":
+    main()

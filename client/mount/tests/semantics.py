@@ -1,0 +1,538 @@
+#!/usr/bin/env python3
+"""Checks each promise of SEMANTICS.md with system calls, on two mounts of one cluster.
+
+    semantics.py DFSCTL SERVER_PID [NAME...]
+
+The profile must lead to a new development system, whose process is stopped for a moment. The mounts are made below the working
+directory. Each promise runs in its own process, so one that hangs can be killed. The exit code 77 means that this machine
+does not allow mounts.
+"""
+import contextlib
+import ctypes
+import errno
+import fcntl
+import json
+import mmap
+import os
+import pathlib
+import signal
+import socket
+import stat
+import struct
+import subprocess
+import sys
+import time
+import traceback
+import urllib.request
+
+PATIENCE = 90
+MOUNTS = pathlib.Path("mounts").resolve()
+LIBC = ctypes.CDLL(None, use_errno=True)
+PROMISES = []
+
+
+def promise(check):
+    """The text of the promise is the docstring. The check gets one new directory, as each of the two mounts shows it."""
+    PROMISES.append(check)
+    return check
+
+
+def dfsctl(*words, code=0, **variables):
+    done = subprocess.run([sys.argv[1], *map(str, words)], env={**os.environ, **variables}, capture_output=True, text=True)
+    assert done.returncode == code, f"{words}: {done.returncode}: {done.stderr}"
+    return done.stdout
+
+
+def mount(name, *words, **variables):
+    """Returns the directory and the process id. The file with the id lets the caller of this script clean up."""
+    directory = MOUNTS / name
+    directory.mkdir(parents=True)
+    pid = json.loads(dfsctl("mount", "-o", "json", "--log", "mounts.log", *words, directory, **variables))["pid"]
+    directory.with_suffix(".pid").write_text(str(pid))
+    return directory, pid
+
+
+def umount(directory):
+    dfsctl("umount", directory)
+    directory.with_suffix(".pid").unlink()
+
+
+def end_all_mounts():
+    for note in MOUNTS.glob("*.pid"):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(int(note.read_text()), signal.SIGKILL)
+        subprocess.run([sys.argv[1], "umount", "--force", note.with_suffix("")], capture_output=True, check=False)
+        note.unlink()
+
+
+def until(is_true):
+    deadline = time.monotonic() + PATIENCE
+    while not is_true():
+        assert time.monotonic() < deadline, "it does not happen"
+        time.sleep(0.02)
+
+
+def error_of(call, *arguments):
+    try:
+        call(*arguments)
+    except OSError as error:
+        return error.errno
+    return 0
+
+
+def libc(name, *arguments):
+    return ctypes.get_errno() if getattr(LIBC, name)(*arguments) else 0
+
+
+def start(call):
+    """Runs a function in a new process."""
+    if pid := os.fork():
+        return pid
+    try:
+        call()
+        os._exit(0)
+    except BaseException:
+        traceback.print_exc()
+        os._exit(1)
+
+
+def code_of(pid):
+    deadline = time.monotonic() + PATIENCE
+    while not (ended := os.waitpid(pid, os.WNOHANG))[0]:
+        if time.monotonic() > deadline:
+            os.kill(pid, signal.SIGKILL)
+            raise AssertionError("a process hangs")
+        time.sleep(0.005)
+    return os.waitstatus_to_exitcode(ended[1])
+
+
+def opened(path, flags=0):
+    return os.open(path, os.O_RDWR | os.O_CREAT | flags, 0o644)
+
+
+def try_flock(descriptor):
+    return error_of(fcntl.flock, descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+@promise
+def expiry(a, b):
+    """If a mount cannot reach the cluster until its session expires, its locks end. The unsaved bytes of locked files are dropped, and their descriptors answer EIO."""
+    own, pid = mount("expiry", f"/{a.name}")
+    lost = opened(own / "f")
+    other = opened(b / "f")
+    assert try_flock(lost) == 0
+    os.write(lost, b"first")
+    os.fsync(lost)
+    os.kill(pid, signal.SIGSTOP)
+    (MOUNTS / "is-expiring").touch()
+    fcntl.flock(other, fcntl.LOCK_EX)
+    os.kill(pid, signal.SIGCONT)
+    assert error_of(os.pwrite, lost, b"later", 0) in (0, errno.EIO)
+    assert error_of(os.fsync, lost) == errno.EIO
+    until(lambda: error_of(os.pwrite, lost, b"later", 0) == errno.EIO)
+    assert error_of(os.close, lost) == errno.EIO
+    assert (own / "f").read_bytes() == b"first"
+    umount(own)
+
+
+@promise
+def close_to_open(a, b):
+    """What was closed or fsynced on one machine is seen by the next `open` on any other."""
+    for size in [5, 3, 3, 100_000, 100_000, 0, 3 << 20]:
+        content = os.urandom(size)
+        (a / "f").write_bytes(content)
+        assert (b / "f").read_bytes() == content
+    file = opened(a / "f")
+    os.pwrite(file, b"in the middle", 70_000)
+    os.fsync(file)
+    assert (b / "f").read_bytes() == content[:70_000] + b"in the middle" + content[70_013:]
+
+
+@promise
+def paths(a, b):
+    """`open` follows the names as they are when it is called, also after another machine has replaced a directory on the way. A name that is replaced is never missing."""
+    for number in range(4):
+        (a / "new").mkdir()
+        (a / "new" / "same").write_text(str(number))
+        (a / "new" / str(number)).touch()
+        if number:
+            os.rename(a / "d", a / f"old-{number}")
+        os.rename(a / "new", a / "d")
+        assert (b / "d" / ("same" if number % 2 else str(number))).read_text() == (str(number) if number % 2 else "")
+
+    (a / "f").write_text("whole")
+    replacing = start(lambda: [((a / "next").write_text("whole"), os.rename(a / "next", a / "f")) for _ in range(10)])
+    assert {(b / "f").read_text() for _ in range(50)} == {"whole"}
+    assert code_of(replacing) == 0
+
+
+@promise
+def notices(a, b):
+    """`stat`, and reads of a file that is already open, show the changes of other machines after the delay of the stream of changes."""
+    (a / "f").write_bytes(b"old")
+    file = os.open(b / "f", os.O_RDONLY)
+    assert os.pread(file, 9, 0) == b"old"
+    (a / "f").write_bytes(b"new")
+    os.chmod(a / "f", 0o600)
+    begun = time.monotonic()
+    until(lambda: os.pread(file, 9, 0) == b"new" and os.stat(b / "f").st_mode & 0o777 == 0o600)
+    os.unlink(a / "f")
+    until(lambda: not (b / "f").exists())
+    assert time.monotonic() - begun < 50, "the cache has only expired"
+
+
+@promise
+def unsaved(a, b):
+    """Writes are seen at once on their own machine. They are stored without `fsync` and `close` within 5 s if the cluster keeps up, and before their file is renamed or linked."""
+    file = opened(a / "f")
+    os.pwrite(file, b"one", 5000)
+    assert os.pread(file, 9, 4998) == b"\0\0one" and os.stat(a / "f").st_size == 5003
+    os.rename(a / "f", a / "g")
+    assert (b / "g").read_bytes().endswith(b"one")
+    os.pwrite(file, b"two", 5000)
+    os.link(a / "g", a / "h")
+    assert (b / "h").read_bytes().endswith(b"two")
+    os.pwrite(file, b"six", 5000)
+    until(lambda: (b / "h").read_bytes().endswith(b"six"))
+
+
+@promise
+def appends(a, b):
+    """A write of less than 1 MiB to a file that was opened with `O_APPEND` is added as a whole at the true end, also while other machines append."""
+    def append(directory, letter):
+        file = opened(directory / "f", os.O_APPEND)
+        for _ in range(10):
+            os.write(file, letter * 2999 + b"\n")
+            os.fsync(file)
+
+    writers = [start(lambda: append(a, b"a")), start(lambda: append(b, b"b"))]
+    assert [code_of(writer) for writer in writers] == [0, 0]
+    assert sorted((a / "f").read_bytes().split()) == [b"a" * 2999] * 10 + [b"b" * 2999] * 10
+    reader, writer = opened(a / "g"), opened(a / "g", os.O_APPEND)
+    for line in [b"one", b"two"]:
+        os.write(writer, line)
+        assert os.read(reader, 99) == line
+
+
+@promise
+def mappings(a, b):
+    """Shared mappings agree with reads and writes on one machine. Other machines see them after `msync`."""
+    file = opened(a / "f")
+    os.ftruncate(file, 10_000)
+    mapped = mmap.mmap(file, 10_000)
+    mapped[5000:5003] = b"map"
+    os.pwrite(file, b"write", 0)
+    assert os.pread(file, 3, 5000) == b"map" and mapped[:5] == b"write"
+    mapped.flush()
+    assert (b / "f").read_bytes() == mapped[:]
+
+
+@promise
+def removed(a, b):
+    """A file that is open for writing can be read and written after any machine has removed it. A file that is open for reading stays readable. A file from `O_TMPFILE` can get a name."""
+    (a / "r").write_bytes(b"read")
+    writer, reader = opened(a / "w"), os.open(a / "r", os.O_RDONLY)
+    os.unlink(b / "w")
+    os.unlink(a / "r")
+    os.write(writer, b"kept")
+    os.fsync(writer)
+    assert (os.pread(writer, 9, 0), os.read(reader, 9), os.fstat(reader).st_nlink) == (b"kept", b"read", 0)
+    unnamed = os.open(a, os.O_TMPFILE | os.O_WRONLY, 0o644)
+    os.write(unnamed, b"named")
+    at_cwd, follow = -100, 0x400
+    assert libc("linkat", at_cwd, f"/proc/self/fd/{unnamed}".encode(), at_cwd, bytes(a / "t"), follow) == 0
+    assert os.listdir(b) == ["t"] and (b / "t").read_bytes() == b"named"
+
+
+@promise
+def names(a, b):
+    """There are hard links, symlinks, FIFOs and sockets, and renames that exchange or do not replace. Times have nanoseconds."""
+    (a / "f").write_text("f")
+    (a / "g").write_text("g")
+    os.link(a / "f", a / "hard")
+    os.symlink("f", a / "soft")
+    os.mkfifo(a / "fifo")
+    os.mknod(a / "socket", stat.S_IFSOCK | 0o600)
+    at_cwd, no_replace, exchange = -100, 1, 2
+    assert libc("renameat2", at_cwd, bytes(a / "f"), at_cwd, bytes(a / "g"), no_replace) == errno.EEXIST
+    assert libc("renameat2", at_cwd, bytes(a / "f"), at_cwd, bytes(a / "g"), exchange) == 0
+    os.utime(a / "g", ns=(-7, 1_234_567_890_123_456_789))
+    for seen in [a, b]:
+        hard = os.stat(seen / "hard")
+        assert (hard.st_nlink, hard.st_atime_ns, hard.st_mtime_ns) == (2, -7, 1_234_567_890_123_456_789)
+        assert (seen / "soft").read_text() == "g" and os.path.samefile(seen / "g", seen / "hard")
+        assert (seen / "fifo").is_fifo() and (seen / "socket").is_socket()
+
+
+@promise
+def holes(a, b):
+    """Files can be sparse. `fallocate` extends a file and punches holes, `lseek` finds them, and `copy_file_range` copies ranges."""
+    file, megabyte = opened(a / "f"), 1 << 20
+    os.write(file, b"x" * 3 * megabyte)
+    keep_size, punch = 1, 2
+    assert libc("fallocate", file, keep_size | punch, ctypes.c_long(megabyte), ctypes.c_long(megabyte)) == 0
+    os.posix_fallocate(file, 3 * megabyte, megabyte)
+    assert (os.lseek(file, 0, os.SEEK_HOLE), os.lseek(file, megabyte, os.SEEK_DATA)) == (megabyte, 2 * megabyte)
+    copy, copied = opened(a / "g"), 0
+    while copied < 4 * megabyte:
+        copied += os.copy_file_range(file, copy, 4 * megabyte, copied, copied)
+    assert (b / "g").read_bytes() == (b"x" * megabyte + bytes(megabyte)) * 2
+    os.ftruncate(file, 100 << 30)
+    assert os.fstat(file).st_blocks * 512 < 1 << 30 and os.pread(file, 2, 50 << 30) == b"\0\0"
+
+
+@promise
+def attributes(a, b):
+    """Files have extended attributes whose names begin with `user.`, and ACLs. A default ACL replaces the umask."""
+    entries = [(1, 7, -1), (2, 6, 4321), (4, 5, -1), (16, 7, -1), (32, 0, -1)]
+    os.setxattr(a, "system.posix_acl_default", struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *it) for it in entries))
+    os.umask(0o077)
+    (a / "f").touch()
+    os.setxattr(a / "f", "user.colour", b"blue")
+    assert error_of(os.setxattr, a / "f", "user.colour", b"red", os.XATTR_CREATE) == errno.EEXIST
+    assert os.stat(b / "f").st_mode & 0o777 == 0o660 and os.getxattr(b / "f", "user.colour") == b"blue"
+    assert struct.pack("<HHi", 2, 6, 4321) in os.getxattr(b / "f", "system.posix_acl_access")
+    os.removexattr(b / "f", "user.colour")
+    assert os.listxattr(b / "f") == ["system.posix_acl_access"]
+    assert error_of(os.getxattr, b / "f", "user.colour") == errno.ENODATA
+
+
+@promise
+def listings(a, b):
+    """An open directory is listed as it was at the first read, until `rewinddir`. Its positions stay valid while entries are removed."""
+    expected = [f"{number:02}".ljust(250, "n") for number in range(20)]
+    for name in expected:
+        os.mkfifo(a / name)
+    directory, buffer, listed = os.open(a, os.O_RDONLY), ctypes.create_string_buffer(600), []
+    while (size := LIBC.getdents64(directory, buffer, len(buffer))) > 0:
+        entries = buffer.raw[:size]
+        while entries:
+            listed.append(entries[19:].split(b"\0")[0].decode())
+            entries = entries[struct.unpack_from("<H", entries, 16)[0]:]
+        for name in set(listed) & set(os.listdir(a)):
+            os.unlink(a / name)
+        (b / "z").touch()
+    assert listed == [".", "..", *expected]
+    os.lseek(directory, 0, os.SEEK_SET)
+    assert os.listdir(directory) == ["z"] and not (a / expected[-1]).exists()
+
+
+@promise
+def locks(a, b):
+    """Locks of `flock` and `fcntl` hold across machines, and end when their file is closed. What was written before an unlock is read after the next lock."""
+    here, there = opened(a / "f"), opened(b / "f")
+    for number in range(4):
+        writer, reader = (here, there) if number % 2 else (there, here)
+        fcntl.lockf(writer, fcntl.LOCK_EX, 10, 5)
+        assert error_of(fcntl.lockf, reader, fcntl.LOCK_SH | fcntl.LOCK_NB, 1, 14) == errno.EAGAIN
+        fcntl.lockf(reader, fcntl.LOCK_SH | fcntl.LOCK_NB, 1, 15)
+        os.pwrite(writer, bytes([number]), 0)
+        fcntl.lockf(writer, fcntl.LOCK_UN)
+        fcntl.lockf(reader, fcntl.LOCK_EX)
+        assert os.pread(reader, 1, 0) == bytes([number])
+        fcntl.lockf(reader, fcntl.LOCK_UN)
+    fcntl.lockf(here, fcntl.LOCK_EX)
+    assert (try_flock(here), try_flock(there)) == (0, errno.EAGAIN)
+    os.close(here)
+    fcntl.lockf(there, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    fcntl.flock(there, fcntl.LOCK_EX)
+
+
+@promise
+def signals(a, b):
+    """A signal ends the wait for a lock."""
+    def give_up(*_):
+        raise OSError(errno.ETIME, "the alarm")
+
+    here, there = opened(a / "f"), opened(b / "f")
+    assert try_flock(here) == 0
+    signal.signal(signal.SIGALRM, give_up)
+    assert error_of(lambda: (signal.setitimer(signal.ITIMER_REAL, 0.3), fcntl.flock(there, fcntl.LOCK_EX))) == errno.ETIME
+    fcntl.flock(here, fcntl.LOCK_UN)
+    assert try_flock(here) == 0
+
+
+@promise
+def past(a, b):
+    """`.at/WHEN` in the root of a mount shows that moment, and `.at/-5m` is a symlink to a fixed one. `.at` is not listed, cannot be changed, and has its own inode numbers."""
+    (a / "f").write_text("old")
+    moments = a.parent / ".at"
+    old = moments / os.readlink(moments / "head") / a.name / "f"
+    (a / "f").write_text("newer")
+    assert old.read_text() == "old" and not os.path.samefile(old, a / "f") and (moments / "-0s").is_symlink()
+    assert error_of(old.write_text, "x") == errno.EROFS and ".at" not in os.listdir(a.parent)
+    assert not (moments / "nonsense").exists() and not (moments / str(1 << 60)).exists()
+    subprocess.run(["cp", old, a / "f"], check=True)
+    assert (b / "f").read_text() == "old"
+
+
+@promise
+def moment(a, _):
+    """A mount of a moment is read-only, and a snapshot keeps the moment until the mount ends."""
+    (a / "f").write_text("old")
+    lsn = os.readlink(a.parent / ".at" / "head")
+    (a / "f").unlink()
+    earlier, _ = mount("moment", f"/{a.name}@{lsn}")
+    assert (earlier / "f").read_text() == "old" and error_of((earlier / "g").touch) == errno.EROFS
+    assert "mount-" in dfsctl("snapshot", "list")
+    umount(earlier)
+    until(lambda: "mount-" not in dfsctl("snapshot", "list"))
+
+
+@promise
+def errors(a, _):
+    """A name of more than 255 bytes gets ENAMETOOLONG, a loop of symlinks ELOOP, and a write beyond the largest size EFBIG."""
+    os.symlink("loop", a / "loop")
+    assert error_of(opened, a / ("n" * 256)) == errno.ENAMETOOLONG and error_of(opened, a / "loop") == errno.ELOOP
+    file = opened(a / "f")
+    assert error_of(os.pwrite, file, b"x", 1 << 44) == error_of(os.ftruncate, file, (1 << 44) + 1) == errno.EFBIG
+    assert error_of(os.rmdir, a) == errno.ENOTEMPTY and os.statvfs(a).f_bavail > 0
+
+
+@promise
+def failed_store(a, b):
+    """If bytes cannot be stored, `write` and `fsync` of every descriptor of the file fail until they are stored."""
+    first, second = opened(a / "f"), opened(a / "f")
+    dfsctl("safemode", "enter", "-y")
+    try:
+        os.write(first, b"late")
+        failed = [error_of(os.fsync, first), error_of(os.fsync, second), error_of(os.pwrite, second, b"x", 9)]
+    finally:
+        dfsctl("safemode", "leave", "-y")
+    os.fsync(second)
+    assert failed == [errno.EROFS] * 3 and (b / "f").read_bytes() == b"late"
+
+
+@promise
+def outage(a, b):
+    """While the cluster does not answer, calls wait, and a process that waits can be killed. On a mount with `--soft`, they fail with EIO."""
+    soft, _ = mount("soft", "--soft", "--timeout", "5s", f"/{a.name}")
+    os.kill(int(sys.argv[2]), signal.SIGSTOP)
+    try:
+        waiting, killed = start((a / "d").mkdir), start((b / "missing").exists)
+        assert error_of(os.stat, soft / "missing") == errno.EIO
+        os.kill(killed, signal.SIGTERM)
+        assert code_of(killed) == -signal.SIGTERM
+    finally:
+        os.kill(int(sys.argv[2]), signal.SIGCONT)
+    assert code_of(waiting) == 0 and (b / "d").is_dir()
+    umount(soft)
+
+
+@promise
+def killed(a, b):
+    """If the process of a mount is killed, all that was fsynced is in the cluster. Calls fail with ENOTCONN until the directory is unmounted."""
+    own, pid = mount("killed", f"/{a.name}")
+    file = opened(own / "f")
+    os.write(file, b"safe")
+    os.fsync(file)
+    os.kill(pid, signal.SIGKILL)
+    until(lambda: error_of(os.listdir, own) == errno.ENOTCONN)
+    assert error_of(os.close, file) == errno.ENOTCONN and (b / "f").read_bytes() == b"safe"
+    dfsctl("mount", own, code=11)
+    umount(own)
+
+
+@promise
+def bounded(a, _):
+    """If the kernel knows more inodes than `--inodes`, the mount makes it forget files that are not open. A mount with open files is not unmounted."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+    for number in range(12):
+        os.mkfifo(a / str(number))
+    own, _ = mount("bounded", "--inodes", 4, "--metrics", address, f"/{a.name}")
+    file = opened(own / "f")
+    assert len(os.listdir(own)) == 13
+    scrape = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
+    until(lambda: int(scrape(f"http://{address}/metrics").read().split(b"\ndfs_mount_inodes ")[1].split()[0]) <= 4)
+    dfsctl("umount", own, code=11)
+    os.close(file)
+    umount(own)
+    dfsctl("umount", own, code=3)
+
+
+@promise
+def all_users(a, _):
+    """With `--allow-other`, each user of the machine has their own permissions, and owns the files that they make."""
+    def as_other():
+        os.chdir(own)
+        os.setgroups([])
+        os.setgid(4321)
+        os.setuid(4321)
+        assert error_of(opened, "private") == errno.EACCES and error_of(os.unlink, "private") == errno.EPERM
+        opened("own")
+
+    if os.geteuid() != 0:
+        return print("skipped the users of one machine: it needs root", flush=True)
+    a.chmod(0o1777)
+    (a / "private").touch(0o600)
+    own, _ = mount("all-users", "--allow-other", f"/{a.name}")
+    assert code_of(start(as_other)) == 0 and (a / "own").stat().st_uid == 4321
+    return umount(own)
+
+
+@promise
+def one_user(a, _):
+    """A mount of a user who has signed in has the permissions of that user, and shows their files as those of the local user."""
+    (a / "private").touch(0o600)
+    for command in ["security on", "user add alice", f"chown alice /{a.name}"]:
+        dfsctl(*command.split())
+    token = dfsctl("token", "issue", "alice").strip()
+    own, _ = mount("one-user", f"/{a.name}", DFSCTL_TOKEN=token)
+    file = os.open(own / "f", os.O_WRONLY | os.O_CREAT, 0o444)
+    os.write(file, b"read-only")
+    os.close(file)
+    assert (own / "f").read_bytes() == b"read-only" and (own / "f").stat().st_uid == os.geteuid()
+    assert error_of(opened, own / "f") == error_of((own / "private").read_bytes) == errno.EACCES
+    assert "alice" in dfsctl("ls", "-l", f"/{a.name}/f")
+    dfsctl("mount", "--allow-other", MOUNTS, code=5, DFSCTL_TOKEN=token)
+    umount(own)
+
+
+def check_all(a, b):
+    """Returns the names of the promises that were broken. The lease for `expiry` passes while the others run."""
+    failed, expiring = [], None
+    for check in [it for it in PROMISES if it.__name__ in sys.argv[3:] or len(sys.argv) == 3]:
+        name = check.__name__
+        if check is one_user and expiring:
+            failed += ["expiry"] * (code_of(expiring) != 0)
+            expiring = None
+        (a / name).mkdir()
+        pid = start(lambda: check(a / name, b / name))
+        if check is expiry:
+            expiring = pid
+            until((MOUNTS / "is-expiring").exists)
+        elif code_of(pid):
+            failed.append(name)
+    return failed + ["expiry"] * (expiring is not None and code_of(expiring) != 0)
+
+
+def main():
+    text = (pathlib.Path(__file__).parent.parent / "SEMANTICS.md").read_text()
+    written = {line[2:] for line in text.splitlines() if line.startswith("- ")}
+    assert written == {check.__doc__ for check in PROMISES}, written ^ {check.__doc__ for check in PROMISES}
+    if error_of(lambda: os.close(os.open("/dev/fuse", os.O_RDWR))):
+        print("/dev/fuse cannot be opened")
+        return 77
+    try:
+        try:
+            a, _ = mount("a")
+        except AssertionError as failure:
+            why = next((line for line in str(failure).splitlines() if line.startswith("  why:")), "")
+            if not any(words in why for words in ["not permitted", "Permission denied", "fusermount"]):
+                raise
+            print(f"mounting is not allowed: {why}")
+            return 77
+        b, _ = mount("b", "/")
+        failed = check_all(a, b)
+        assert not failed, f"broken promises: {failed}"
+        umount(a)
+        umount(b)
+        return 0
+    finally:
+        os.kill(int(sys.argv[2]), signal.SIGCONT)
+        end_all_mounts()
+
+
+if __name__ == "__main__":
+    sys.exit(main())
