@@ -19,6 +19,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "unit",
         "undo",
         "record",
+        "object",
         "materializer",
         "streams",
         "figures",
@@ -58,6 +59,9 @@ fn builder() -> tonic_prost_build::Builder {
         // Every request and every answer is moved from task to task, and most of them are smaller than these.
         .boxed(".dfs.v1.Request.op.mutate")
         .boxed(".dfs.v1.Request.op.plan")
+        .boxed(".dfs.v1.Request.op.objects")
+        .boxed(".dfs.v1.Answer.body.objects")
+        .boxed(".dfs.v1.Mutate.op.change_object")
         .boxed(".dfs.v1.Request.op.search")
         .boxed(".dfs.v1.Request.op.feed")
         .boxed(".dfs.v1.Request.op.test_lock")

@@ -5,6 +5,7 @@
 //! - [`fold`]: turns frames into rows; it is deterministic and accepts every known frame
 //! - [`plan`]: turns a request into mutations or a refusal, based on the folded state and the plans in flight
 //! - [`read`]: what a request can see at one LSN
+//! - `objects`: the keys of buckets as entries, for plans and reads
 //! - `permit`: decides what a verified user may do, for plans and reads
 //! - `snapshot`: converts a complete state to bytes and back (SNAPSHOT.md)
 //! - `shard`: the rules for a replica of one shard and for its primary, which turn an input into actions
@@ -26,6 +27,7 @@ mod control;
 mod failure;
 pub mod fold;
 mod machinery;
+mod objects;
 mod permit;
 pub mod plan;
 pub mod read;

@@ -61,6 +61,8 @@ pub(crate) fn apply(model: &Model, request: &v1::Mutate, lsn: u64, who: Who) -> 
         Op::ChangeAccess(_) | Op::ChangePin(_) => {}
         // Their tests compare the tree with its own past.
         Op::Undo(_) | Op::RestoreEntry(_) => {}
+        // The model has no objects.
+        Op::ChangeObject(_) => {}
         // The model does not know where bytes are stored.
         Op::Convert(_) | Op::ConvertCold(_) | Op::Merge(_) | Op::CancelJob(_) => {}
     }
@@ -92,6 +94,7 @@ pub fn judged(op: &Op) -> v1::Path {
         Op::Exchange(op) => &op.first,
         Op::Link(op) => &op.from,
         Op::SetSettings(_) | Op::ChangeAccess(_) | Op::ChangePin(_) => &None,
+        Op::ChangeObject(op) => &op.bucket,
         Op::SetXattr(op) => &op.path,
         Op::SetAcl(op) => &op.path,
         Op::Convert(op) => &op.path,

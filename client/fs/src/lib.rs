@@ -77,6 +77,7 @@ pub use ops::file_version::FileVersion;
 pub use ops::history::History;
 pub use ops::locate::Stretch;
 pub use ops::lost_groups::LostGroups;
+pub use ops::objects::ObjectAddress;
 pub use ops::read::Reading;
 pub use ops::remove::Removal;
 pub use ops::resolve::Moment;

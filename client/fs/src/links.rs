@@ -295,6 +295,7 @@ pub(crate) fn places(op: &mut Op) -> Vec<(&mut v1::Path, Option<When>)> {
         Op::Remove(op) => (&mut op.path, None, None),
         Op::SetAttr(op) => (&mut op.path, None, None),
         Op::SetTimes(op) => (&mut op.path, None, None),
+        Op::ChangeObject(op) => (&mut op.bucket, None, None),
         Op::SetXattr(op) => (&mut op.path, None, None),
         Op::SetAcl(op) => (&mut op.path, None, None),
         Op::Convert(op) => (&mut op.path, None, None),

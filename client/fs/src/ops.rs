@@ -28,6 +28,7 @@ mod lock;
 pub(crate) mod lost_groups;
 mod make_directory;
 mod make_special;
+pub(crate) mod objects;
 mod older_build;
 mod pins;
 pub(crate) mod policy;

@@ -148,7 +148,7 @@ impl Caller {
     pub fn require(&self, role: v1::UserRole, action: &str) -> Result<(), Refusal> {
         if self
             .verified()
-            .is_none_or(|verified| verified.user.role() >= role)
+            .is_none_or(|verified| verified.user.role().includes(role))
         {
             return Ok(());
         }

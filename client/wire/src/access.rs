@@ -33,6 +33,16 @@ impl v1::UserRole {
             v1::UserRole::Observe => "observe",
             v1::UserRole::Operate => "operate",
             v1::UserRole::Administer => "administer",
+            v1::UserRole::Gateway => "gateway",
+        }
+    }
+
+    /// Returns true if this role allows everything that the other one does.
+    pub fn includes(self, other: v1::UserRole) -> bool {
+        match (self, other) {
+            (v1::UserRole::Administer, _) | (_, v1::UserRole::None) => true,
+            (v1::UserRole::Gateway, _) | (_, v1::UserRole::Gateway) => self == other,
+            _ => self >= other,
         }
     }
 }

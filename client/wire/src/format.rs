@@ -28,6 +28,7 @@
 //! - `NamedPin`, `PinAdvanced`, `PinId` as mutations; the guard `KeptFrom`; `dfs.history` of directories
 //! - `Record.operation`; `Undone`, `Made.has_own_row` and `.with_entries`, `AttrSet.clears_atime`,
 //!   `ParentTouched.rewind`, `Done.undo_outcome` and `.has_operation`
+//! - the attributes `dfs.object`, which ends with its content, and `dfs.bucket.*`; the role `gateway` (FOLD-O rules)
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
@@ -44,6 +45,8 @@ pub const USERS: u32 = 11;
 pub const PATCHES: u32 = 12;
 /// The first format in which a cluster can continue the log of another one (LOG-Y1).
 pub const LINEAGE: u32 = 12;
+/// The first format with objects, and with the role `gateway`.
+pub const OBJECTS: u32 = 12;
 /// The first format in which the cluster can refuse changes of files (FOLD-B6).
 pub const SAFE_MODE: u32 = 6;
 /// The first format in which all jobs can be paused.

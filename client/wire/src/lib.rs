@@ -10,6 +10,7 @@
 //! - [`jobs`]: names of the long work that a cluster does, and the settings that pause it
 //! - [`lsns`]: ranges of the log; [`roles`]: roles of a process
 //! - [`access`]: bounds of the table of users; [`pins`]: names and bounds of named pins
+//! - [`objects`]: names and bounds of objects
 pub mod access;
 mod archives;
 pub mod compression;
@@ -23,6 +24,7 @@ pub mod limits;
 mod lineage;
 pub mod lsns;
 mod newcomer;
+pub mod objects;
 mod operation;
 pub mod pins;
 pub mod redundancy;

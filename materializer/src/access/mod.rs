@@ -8,7 +8,7 @@ mod rights;
 mod tests;
 mod users;
 
-pub(crate) use rights::{holder, visible};
+pub(crate) use rights::{holder, revealed, visible};
 
 use dfs_rpc::caller::Caller;
 use dfs_wire::access::{NAME_BYTES_MAX, TABLE_BYTES_MAX};

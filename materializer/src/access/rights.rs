@@ -109,6 +109,32 @@ pub(crate) fn holder<'a>(
     Ok(user)
 }
 
+/// FOLD-O6: returns a key whose secret the caller may read, if the key can be used at this time.
+pub(crate) fn revealed<'a>(
+    table: &'a v1::Access,
+    caller: &Caller,
+    id: &str,
+    now_us: u64,
+) -> Result<&'a v1::AccessKey, Refusal> {
+    let what = "cannot read the secret of a key";
+    let is_gateway = |user: &v1::User| user.role() == v1::UserRole::Gateway;
+    if caller.verified().is_none() || !limited(table, caller, what)?.is_none_or(is_gateway) {
+        let why = "only a user with the role `gateway` or `administer` may do that";
+        let advice = "Sign in as such a user; see deploy/docs/s3.md";
+        return Err(Refusal::new(Code::Denied, what, why).advice(advice));
+    }
+    require_lasting_proof(caller, what)?;
+    let is_usable = |key: &&v1::AccessKey| {
+        let mut users = table.users.iter();
+        (key.expires_us == 0 || now_us < key.expires_us)
+            && users.any(|user| user.uid == key.uid && !user.is_disabled)
+    };
+    let key = table.keys.iter().find(|key| key.id == id);
+    let why = "no key with this id can be used";
+    key.filter(is_usable)
+        .ok_or_else(|| Refusal::new(Code::NotFound, what, why))
+}
+
 /// Returns the table without sealed secrets and salts. Users who are no administrators see only their own keys.
 pub(crate) fn visible(table: &v1::Access, caller: &Caller) -> Result<v1::Access, Refusal> {
     let mut seen = table.clone();

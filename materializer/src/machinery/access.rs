@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dfs_rpc::access::{Access, Gate};
 use dfs_rpc::caller::Caller;
-use dfs_rpc::credentials::{issue_token, new_access_key};
+use dfs_rpc::credentials::{issue_token, new_access_key, secret_of_key};
 use dfs_wire::access::TOKEN_US_MAX;
 use dfs_wire::v1::access_request::Wanted;
 use dfs_wire::{Code, Refusal, v1};
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::hub::RoleHub;
 use super::open::view_failed;
 use super::streams::{Body, Reply};
-use crate::access::{holder, visible};
+use crate::access::{holder, revealed, visible};
 use crate::state;
 use crate::view::{Snapshot, Stamp};
 
@@ -92,6 +92,7 @@ async fn find(hub: &RoleHub, question: &Question, reply: &Reply) -> Result<(Stam
             }
         }
         Some(Wanted::IssueToken(issue)) => token(hub, table, caller, issue)?,
+        Some(Wanted::RevealKey(id)) => reveal(hub, table, caller, id)?,
         None => {
             let why = "this build does not know it";
             return Err(Refusal::new(Code::Invalid, "the request is not valid", why));
@@ -124,6 +125,28 @@ fn token(
         key_id: token.id,
         secret: token.text,
         expires_us: token.expires_us,
+        ..v1::AccessDone::default()
+    })
+}
+
+fn reveal(
+    hub: &RoleHub,
+    table: &v1::Access,
+    caller: &Caller,
+    id: &str,
+) -> Result<v1::AccessDone, Refusal> {
+    let what = "cannot read the secret of a key";
+    let gate = gate(hub, what)?;
+    let key = revealed(table, caller, id, gate.now_us())?;
+    let unreadable = || Refusal::new(Code::State, what, "it cannot be decrypted");
+    Ok(v1::AccessDone {
+        key_id: key.id.clone(),
+        secret: secret_of_key(gate, key).ok_or_else(unreadable)?,
+        expires_us: key.expires_us,
+        drawn: Some(v1::AccessKey {
+            sealed_secret: bytes::Bytes::new(),
+            ..key.clone()
+        }),
         ..v1::AccessDone::default()
     })
 }

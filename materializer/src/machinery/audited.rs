@@ -35,6 +35,13 @@ impl Auditor {
 
     /// Returns `None` if the request reads no file or directory.
     pub(crate) fn read_of(&self, request: &v1::Request) -> Option<Box<AuditedRead>> {
+        if let Some((action, path)) = crate::objects::read_by(request.op.as_ref()?) {
+            return Some(Box::new(AuditedRead {
+                caller: self.caller.of_request(request),
+                action,
+                path,
+            }));
+        }
         let own;
         let (action, path) = match request.op.as_ref()? {
             Op::Stat(stat) if stat.with_content => ("read", &stat.path),

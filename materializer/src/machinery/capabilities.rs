@@ -20,6 +20,7 @@ impl Recipient {
         let session = match request.op.as_ref()? {
             Op::Stat(stat) if stat.with_content => 0,
             Op::List(list) if list.with_content => 0,
+            Op::Objects(_) => 0,
             Op::Place(place) if !place.is_question => place.session,
             _ => return None,
         };
@@ -31,6 +32,7 @@ impl Recipient {
         let entries = match body {
             Body::Entry(entry) => std::slice::from_mut(&mut **entry),
             Body::Listing(listing) => &mut listing.entries[..],
+            Body::Objects(page) => page.file.as_mut_slice(),
             Body::Placement(placement) => {
                 let groups = placement.groups.iter().map(|group| group.group).collect();
                 placement.capability = Signer::new(&self.verified)?.writing(self.session, groups);

@@ -12,6 +12,7 @@ use super::metrics::Counted;
 use super::reads;
 use super::streams::{Body, Reply, Stream};
 use super::views::Seen;
+use crate::objects;
 use crate::permit::{self, Looked, Who};
 use crate::read::{self, At};
 
@@ -93,12 +94,9 @@ pub(super) fn body_of(
     user: Option<&Caller>,
     asked: &Asked,
 ) -> Option<Result<Body, Refusal>> {
+    let moved = || Refusal::new(Code::Moved, "the file", "it has another name today");
     let entry_of = |looked: Looked| match looked.is_moved {
-        true => Err(Refusal::new(
-            Code::Moved,
-            "the file",
-            "it has another name today",
-        )),
+        true => Err(moved()),
         false => Ok(Body::Entry(Box::new(looked.entry))),
     };
     Some(match (asked, user.and_then(Who::of)) {
@@ -111,6 +109,13 @@ pub(super) fn body_of(
             listing.map(|listing| Body::Listing(Box::new(listing)))
         }
         (Asked::Pins(request), _) => read::pins(&seen.snapshot, user, request).map(Body::Pins),
+        (Asked::Objects(request), who) => {
+            let read = seen.at().and_then(|at| objects::read(at, who, request));
+            read.and_then(|read| match read.is_moved {
+                true => Err(moved()),
+                false => Ok(Body::Objects(Box::new(read.page))),
+            })
+        }
         (Asked::Can(request), _) => {
             let gate = user.and_then(Caller::verified).map(|it| &it.gate);
             let gate = gate.or(hub.gate.as_ref());
@@ -143,39 +148,69 @@ pub(super) async fn stat(
     let Looked { entry, is_moved } = looked;
     if is_moved {
         let path = request.path.clone().unwrap_or_default();
-        let then = v1::StatRequest {
-            path: Some(v1::Path {
-                tree: path.tree,
-                base_inode: entry.parent,
-                path: entry.name.clone(),
-            }),
-            inode: entry.inode,
-            seen_lsn: seen.moment().lsn,
-            ..v1::StatRequest::default()
-        };
-        let today = seen.today();
-        let file = follow(hub, &today, then).await;
-        let is_untraced = match &file {
-            Ok(file) => file.is_none(),
-            Err(refusal) => refusal.code() == Code::Trimmed,
-        };
-        // FOLD-K7: a snapshot outlives the records through which the file could be followed.
-        if is_untraced {
-            let (tree, own) = (path.tree, entry.clone());
-            let is_kept = decide(hub, seen, user, move |at, _| {
-                permit::is_in_snapshot(at, tree, &own)
-            });
-            if is_kept.await? {
-                return Ok(entry);
-            }
-        }
-        let file = file?;
-        let checked = decide(hub, &today, user, move |head, who| {
-            permit::check_moved(head, who, &path, file.as_ref())
-        });
-        checked.await?;
+        check_today(hub, seen, user, path, &entry).await?;
     }
     Ok(entry)
+}
+
+/// Answers a restricted user who reads an object of the past, whose file has left its place since.
+pub(super) async fn moved_object(
+    hub: &RoleHub,
+    seen: &Seen,
+    user: &Caller,
+    request: &v1::ObjectRequest,
+) -> Result<v1::ObjectPage, Refusal> {
+    let own = request.clone();
+    let read = decide(hub, seen, user, move |at, who| {
+        objects::read(at, Some(who), &own)
+    });
+    let page = read.await?.page;
+    if let Some(file) = &page.file {
+        let path = dfs_wire::objects::shown_path(request.bucket.as_ref(), &request.key);
+        check_today(hub, seen, user, path, file).await?;
+    }
+    Ok(page)
+}
+
+/// FOLD-M5: checks today's permissions of a file that was at `path` in the state `seen`.
+async fn check_today(
+    hub: &RoleHub,
+    seen: &Seen,
+    user: &Caller,
+    path: v1::Path,
+    entry: &v1::Entry,
+) -> Result<(), Refusal> {
+    let then = v1::StatRequest {
+        path: Some(v1::Path {
+            tree: path.tree,
+            base_inode: entry.parent,
+            path: entry.name.clone(),
+        }),
+        inode: entry.inode,
+        seen_lsn: seen.moment().lsn,
+        ..v1::StatRequest::default()
+    };
+    let today = seen.today();
+    let file = follow(hub, &today, then).await;
+    let is_untraced = match &file {
+        Ok(file) => file.is_none(),
+        Err(refusal) => refusal.code() == Code::Trimmed,
+    };
+    // FOLD-K7: a snapshot outlives the records through which the file could be followed.
+    if is_untraced {
+        let (tree, own) = (path.tree, entry.clone());
+        let is_kept = decide(hub, seen, user, move |at, _| {
+            permit::is_in_snapshot(at, tree, &own)
+        });
+        if is_kept.await? {
+            return Ok(());
+        }
+    }
+    let file = file?;
+    let checked = decide(hub, &today, user, move |head, who| {
+        permit::check_moved(head, who, &path, file.as_ref())
+    });
+    checked.await
 }
 
 /// FOLD-M5: checks that a restricted user may read the source of a copy from the past.

@@ -322,6 +322,10 @@ async fn find(hub: Arc<RoleHub>, seen: Seen, read: Read) {
                 let entry = permitted::stat(&hub, &seen, user, request).await?;
                 Ok(Body::Entry(Box::new(entry)))
             }
+            (Some(user), Asked::Objects(request)) => {
+                let page = permitted::moved_object(&hub, &seen, user, request).await?;
+                Ok(Body::Objects(Box::new(page)))
+            }
             (user, Asked::PathHistory(request)) => {
                 let page = super::history::page(&hub, &seen, user, request).await;
                 page.map(Body::PathHistory)
@@ -399,6 +403,7 @@ impl Read {
         match &self.asked {
             Asked::Stat(_) | Asked::Resolve(_) => true,
             Asked::List(request) => !request.with_content,
+            Asked::Objects(request) => crate::objects::reads_few_rows(request),
             _ => false,
         }
     }
@@ -412,7 +417,8 @@ impl Read {
     /// Returns whether the name now belongs to another entry, or to none, although the request also names the inode.
     fn is_elsewhere(&self, found: &Result<Body, Refusal>) -> bool {
         let Asked::Stat(request) = &self.asked else {
-            return false;
+            let is_moved = found.as_ref().is_err_and(|it| it.code() == Code::Moved);
+            return is_moved && matches!(self.asked, Asked::Objects(_));
         };
         let there = match found {
             Ok(Body::Entry(entry)) => entry.inode == request.inode,
@@ -515,6 +521,7 @@ fn view_of(asked: &Asked) -> v1::View {
     let view = match asked {
         Asked::Stat(request) => request.view,
         Asked::List(request) => request.view,
+        Asked::Objects(request) => request.view,
         Asked::Search(request) => request.view,
         Asked::PathHistory(request) => request.view,
         Asked::Resolve(request) => request.view,

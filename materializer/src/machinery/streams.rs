@@ -204,6 +204,7 @@ fn bytes_of(answer: &v1::Answer) -> usize {
         Some(Body::Entry(entry)) if entry.content.is_some() || !entry.xattrs.is_empty() => {
             entry.encoded_len()
         }
+        Some(Body::Objects(page)) => page.encoded_len(),
         Some(Body::Found(found)) => found.encoded_len(),
         Some(Body::Feed(page)) => page.encoded_len(),
         Some(Body::UndoPage(page)) => page.encoded_len(),

@@ -124,6 +124,12 @@ impl<'a> Check<'a> {
             Op::WriteRanges(op) => self.write_ranges(op),
             Op::CopyRange(op) => self.copy_range(op),
             Op::SetLock(op) => self.set_lock(op),
+            // Its plan checks the rest while it follows the key (FOLD-O5).
+            Op::ChangeObject(op) => {
+                let bucket = self.file("change an object in", &op.bucket)?;
+                self.check_extents(&bucket, &op.content)?;
+                Ok(Permitted::default())
+            }
             // It releases only what the session of the request holds.
             Op::Release(_) => Ok(Permitted::default()),
             Op::Convert(op) => self.job("convert", &op.path),
@@ -449,7 +455,7 @@ impl<'a> Check<'a> {
         };
         let target = self.file("pin", &Some(path))?;
         match target.entry() {
-            _ if self.who.user.role() >= UserRole::Operate => {}
+            _ if self.who.user.role().includes(UserRole::Operate) => {}
             None => return Err(target.operation().not_found().into()),
             Some(_) if op.id.as_ref().is_some_and(|id| id.kind().is_range()) => {
                 target.need(READ)?

@@ -44,7 +44,13 @@ impl FeedSight for Who<'_> {
         let nearest = nearest_remaining(head, directories)?;
         let mut above = None;
         for (depth, inode) in directories.iter().copied().enumerate() {
-            let row = walk::entry_of(&at, 0, inode)?.filter(|row| row.value.inode == inode);
+            let mut row = walk::entry_of(&at, 0, inode)?.filter(|row| row.value.inode == inode);
+            // The record may have removed the directory too (FOLD-O2).
+            if row.is_none()
+                && let Some(before) = at.before()
+            {
+                row = walk::entry_of(&before, 0, inode)?.filter(|row| row.value.inode == inode);
+            }
             let Some(row) = row else {
                 return Ok(false);
             };

@@ -11,6 +11,7 @@
 //! - `history`: the versions and earlier names of a path that a user may see
 //! - `pins`: the pins that a user may see
 //! - `undo`: the changes that a user may undo, and the entries that a user may restore
+//! - `objects`: the permissions for keys of buckets
 //! - `requests`: the role that each request needs
 //! - `explain`: answers `dfsctl policy can`
 mod bits;
@@ -18,6 +19,7 @@ mod changes;
 mod explain;
 mod feed;
 mod history;
+mod objects;
 mod pins;
 mod reads;
 mod requests;
@@ -33,6 +35,7 @@ pub(crate) mod tests;
 
 pub(crate) use changes::{Permitted, change};
 pub(crate) use explain::explain;
+pub(crate) use objects::Rights;
 pub(crate) use pins::{is_in_snapshot, visible_pin};
 pub(crate) use reads::{Looked, check_moved, check_test_lock, followed, list, stat};
 pub(crate) use requests::{check_role, foreign_session, own_by_default};

@@ -18,11 +18,11 @@ pub(crate) fn visible_pin(
     let Some(who) = user.and_then(Who::of) else {
         return Some(pin);
     };
-    if pin.owner_uid == Some(who.user.uid) || who.user.role() >= UserRole::Operate {
+    if pin.owner_uid == Some(who.user.uid) || who.user.role().includes(UserRole::Operate) {
         return Some(pin);
     }
     let is_point = pin.kind().is_point();
-    if who.user.role() >= UserRole::Observe || (is_point && finds(head, who, &pin)) {
+    if who.user.role().includes(UserRole::Observe) || (is_point && finds(head, who, &pin)) {
         return Some(v1::NamedPin {
             settings: Default::default(),
             position: Default::default(),

@@ -14,6 +14,7 @@ pub(crate) fn check_role(caller: &Caller, asked: &Asked) -> Result<(), Refusal> 
         Asked::TestLock(_) => return Ok(()),
         // The answer has only what the user may see (FOLD-K7).
         Asked::Pins(_) => return Ok(()),
+        Asked::Objects(_) => return Ok(()),
         // The primary checks whose session it is.
         Asked::OpenSession(_) | Asked::KeepSession(_) | Asked::CloseSession(_) => return Ok(()),
         // Every client needs these to read and write.

@@ -128,6 +128,8 @@ impl Who<'_> {
             let is_sticky = Node::from(entry).attr.mode & STICKY != 0;
             let mut xattrs = entry.xattrs.clone();
             xattrs.retain(|xattr| is_sticky || !xattr.name.starts_with(b"user."));
+            // It belongs to the bytes of a file (FOLD-O3).
+            xattrs.retain(|xattr| xattr.name != dfs_wire::objects::INFO);
             (entry.acl.clone(), entry.default_acl.clone(), xattrs)
         };
         (is_regular(present) || node.kind == v1::Kind::Directory)
@@ -140,7 +142,7 @@ impl Who<'_> {
     /// FOLD-K8: only operators turn history off or on.
     pub(crate) fn may_set_history(self, present: &[v1::Xattr], wanted: &[v1::Xattr]) -> bool {
         let is_it = |xattr: &&v1::Xattr| xattr.name == HISTORY_ATTRIBUTE;
-        self.user.role() >= v1::UserRole::Operate
+        self.user.role().includes(v1::UserRole::Operate)
             || present.iter().find(is_it) == wanted.iter().find(is_it)
     }
 

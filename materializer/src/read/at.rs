@@ -39,6 +39,11 @@ impl<'a> At<'a> {
         Err(Refusal::new(Code::NotYet, format!("read at LSN {lsn}"), why).at(folded))
     }
 
+    /// Returns the state before the last record, if it can still be read.
+    pub(crate) fn before(self) -> Option<At<'a>> {
+        At::lsn(self.snapshot, self.lsn.checked_sub(1)?).ok()
+    }
+
     fn is_head(&self) -> bool {
         self.lsn == self.snapshot.stamp.lsn
     }

@@ -11,7 +11,7 @@ use dfs_wire::format::COMPRESSED;
 use dfs_wire::limits::WHOLE_EXTENTS_MAX;
 use dfs_wire::pins::{HISTORY_ATTRIBUTE, HISTORY_OFF};
 use dfs_wire::v1::Redundancy;
-use dfs_wire::{Code, Refusal, compression, redundancy, v1};
+use dfs_wire::{Code, Refusal, compression, objects, redundancy, v1};
 
 /// Answers a client. `view` is not used, because `at` is already the requested state.
 ///
@@ -182,8 +182,8 @@ fn of_row(
         ]
         .contains(&name)
     };
-    let xattrs = xattrs.filter(|xattr| !is_policy(&xattr.name)).cloned();
-    let xattrs = xattrs.collect();
+    let xattrs = xattrs.filter(|it| !is_policy(&it.name) && !objects::is_reserved(&it.name));
+    let xattrs = xattrs.cloned().collect();
     let (tree, parent) = (located.tree, located.parent);
     let entry = entry(at, tree, parent, located.name, row, wanted);
     let entry = entry.map_err(store_failed)?;

@@ -126,6 +126,7 @@ impl Trail {
         for_client(&mut found, self.request.codecs);
         if self.request.with_xattrs {
             found.xattrs = xattrs;
+            found.xattrs.retain(|it| it.name != dfs_wire::objects::INFO);
         }
         if !named && !linked {
             found.links = 0;

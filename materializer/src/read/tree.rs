@@ -55,7 +55,9 @@ fn complete(
     name: Bytes,
     row: Row<EntryValue>,
 ) -> Result<v1::Entry, ViewError> {
-    let xattrs = row.value.xattrs.clone();
+    let mut xattrs = row.value.xattrs.clone();
+    // A copy of a file does not get it (FOLD-O3).
+    xattrs.retain(|xattr| xattr.name != dfs_wire::objects::INFO);
     let found = entry(at, tree, parent, name, row, Wanted::All)?;
     Ok(v1::Entry { xattrs, ..found })
 }

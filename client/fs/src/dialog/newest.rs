@@ -68,6 +68,7 @@ pub(crate) fn view_of(op: &Op) -> Option<Wanted> {
     let view = match op {
         Op::Stat(request) => request.view,
         Op::List(request) => request.view,
+        Op::Objects(request) => request.view,
         Op::Search(request) => request.view,
         Op::PathHistory(request) => request.view,
         Op::Resolve(request) => request.view,

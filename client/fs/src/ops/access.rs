@@ -91,6 +91,12 @@ impl Fs {
         self.credential(Wanted::IssueToken(issue)).await
     }
 
+    /// Returns the secret of an access key, and its row in `drawn`. It needs the role `gateway` or `administer`.
+    /// `NotFound`: there is no such key, it has expired, or its user is disabled.
+    pub async fn reveal_key(&self, id: &str) -> Result<v1::AccessDone, Refusal> {
+        self.credential(Wanted::RevealKey(id.to_owned())).await
+    }
+
     async fn credential(&self, wanted: Wanted) -> Result<v1::AccessDone, Refusal> {
         let request = v1::AccessRequest {
             view: None,

@@ -172,6 +172,21 @@ impl Fs {
         self.read_from(name, content, Origin::default(), range)
     }
 
+    /// Reads a range within the extents that an answer has listed. Does not look them up again.
+    pub(super) fn read_known(
+        &self,
+        name: &str,
+        file: &v1::Entry,
+        range: Range<u64>,
+    ) -> Result<Parts, Refusal> {
+        let origin = Origin {
+            begins: file.content_offset,
+            capabilities: &file.capabilities,
+            version: None,
+        };
+        self.read_from(name, file.content.as_ref(), origin, Some(range))
+    }
+
     fn read_from(
         &self,
         name: &str,

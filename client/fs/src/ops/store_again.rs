@@ -41,6 +41,7 @@ fn extents_of(mutate: &mut v1::Mutate) -> Option<&mut Vec<v1::ExtentRef>> {
         Op::Append(append) => &mut append.content,
         Op::Splice(splice) => &mut splice.content,
         Op::WriteRanges(write) => &mut write.content,
+        Op::ChangeObject(object) => &mut object.content,
         _ => return None,
     };
     let extents = &mut content.as_mut()?.extents;

@@ -170,7 +170,7 @@ impl Fs {
         })
     }
 
-    async fn store_in_extents(
+    pub(super) async fn store_in_extents(
         &self,
         first: Vec<Part>,
         mut source: Source,
@@ -207,8 +207,8 @@ impl Fs {
 
 /// The first parts of a source.
 #[derive(Default)]
-struct First {
-    parts: Vec<Part>,
+pub(super) struct First {
+    pub(super) parts: Vec<Part>,
     length: u64,
     /// The source has no more parts.
     has_ended: bool,
@@ -217,7 +217,11 @@ struct First {
 impl First {
     /// Reads until there are more than `max` bytes or the source ends. Returns whether the source has ended with at
     /// most `max` bytes.
-    async fn is_all(&mut self, source: &mut Source, max: usize) -> Result<bool, Refusal> {
+    pub(super) async fn is_all(
+        &mut self,
+        source: &mut Source,
+        max: usize,
+    ) -> Result<bool, Refusal> {
         while !self.has_ended && self.length <= max as u64 {
             match source.try_next().await? {
                 Some(part) => {

@@ -19,6 +19,8 @@ pub enum Role {
     Operate,
     /// Also users and keys, the log, and all files
     Administer,
+    /// Only files, and the secrets of access keys: for a gateway
+    Gateway,
 }
 
 impl Role {
@@ -28,6 +30,7 @@ impl Role {
             Role::Observe => v1::UserRole::Observe,
             Role::Operate => v1::UserRole::Operate,
             Role::Administer => v1::UserRole::Administer,
+            Role::Gateway => v1::UserRole::Gateway,
         }
     }
 }

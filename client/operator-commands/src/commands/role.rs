@@ -10,7 +10,7 @@ use serde_json::json;
 
 #[derive(Subcommand, Debug)]
 pub enum Args {
-    /// Give a user a role; each role includes the ones before it
+    /// Give a user a role; each one up to administer includes the ones before it
     #[command(after_help = "Examples:\n  dfsctl role set alice operate")]
     Set {
         /// The name of the user
@@ -48,10 +48,20 @@ async fn list(call: &Call) -> Outcome {
     let seen = access::read(call).await?;
     let columns = vec![Column::text("ROLE"), Column::text("USERS")];
     let mut list = call.output.list("RoleList", columns);
-    for role in [Role::Administer, Role::Operate, Role::Observe].map(Role::on_wire) {
+    for role in [
+        Role::Administer,
+        Role::Operate,
+        Role::Observe,
+        Role::Gateway,
+    ]
+    .map(Role::on_wire)
+    {
         let users = seen.value.table().users.iter();
         let users = users.filter(|user| user.role() == role);
         let mut users: Vec<&str> = users.map(|user| user.name.as_str()).collect();
+        if users.is_empty() && role == v1::UserRole::Gateway {
+            continue;
+        }
         users.sort_unstable();
         let item = Item {
             json: json!({ "role": role.word(), "users": users }),

@@ -45,6 +45,12 @@ pub fn new_access_key(
     Ok((key, secret))
 }
 
+/// Decrypts the secret of a key. Returns `None` if this process does not have the secret of the cluster.
+pub fn secret_of_key(gate: &Gate, key: &v1::AccessKey) -> Option<String> {
+    let secret = sealing_key(gate)?.open(&key.sealed_secret, key.id.as_bytes())?;
+    Some(String::from_utf8_lossy(&secret).into_owned())
+}
+
 /// Returns the user of a key if the secret is right. The caller checks the expiry.
 pub(super) fn verify<'a>(
     gate: &Gate,

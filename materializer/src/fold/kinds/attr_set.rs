@@ -1,6 +1,7 @@
 //! `AttrSet`: mode, owner or times of an entry.
 use super::inode;
 use crate::fold::Stage;
+use crate::objects;
 use crate::state::keys;
 use crate::state::rows::Versioned;
 use crate::state::values::DirectoryValue;
@@ -12,6 +13,9 @@ pub(crate) fn apply(stage: &mut Stage<'_>, set: &v1::AttrSet) -> Result<(), View
     let Some((key, mut entry)) = holder else {
         return Ok(());
     };
+    if set.mode.is_some() || set.uid.is_some() || set.gid.is_some() {
+        objects::keep_directory(&mut entry);
+    }
     let attr = entry.attr.get_or_insert_default();
     attr.mode = set.mode.unwrap_or(attr.mode);
     attr.uid = set.uid.unwrap_or(attr.uid);

@@ -1,6 +1,7 @@
 //! `ContentSet`: replaces the content of a file.
 use super::{file_content, inode};
 use crate::fold::Stage;
+use crate::objects;
 use crate::state::rows::Versioned;
 use crate::view::ViewError;
 use dfs_wire::v1;
@@ -10,6 +11,7 @@ pub(crate) fn apply(stage: &mut Stage<'_>, set: &v1::ContentSet) -> Result<(), V
     let Some((key, mut entry)) = holder else {
         return Ok(());
     };
+    objects::end_info(&mut entry);
     let empty = v1::Content::default();
     let content = set.content.as_ref().unwrap_or(&empty);
     let (tree, id) = (set.tree, set.content_id);

@@ -4,6 +4,7 @@ use super::file_content::LAST_EXTENTS;
 use super::holds::{self, Holder};
 use super::{extent_groups, file_content, inode};
 use crate::fold::Stage;
+use crate::objects;
 use crate::state::content::{self, EXTENTS_PER_ROW, Stretch, is_in_extents};
 use crate::state::rows::Versioned;
 use crate::state::values::EntryValue;
@@ -20,6 +21,9 @@ pub(crate) fn apply(stage: &mut Stage<'_>, spliced: &v1::Spliced) -> Result<(), 
     let put = spliced.content.as_ref().unwrap_or(&nothing);
     if !fits(&entry, spliced, put) {
         return Ok(());
+    }
+    if !entry.xattrs.is_empty() && !spliced.keeps_bytes && !is_merge(&entry, spliced) {
+        objects::end_info(&mut entry);
     }
     let (offset, length) = (spliced.offset, spliced.length);
     let in_extents = is_in_extents(&entry) || !put.extents.is_empty();
@@ -69,6 +73,14 @@ fn join_patches(extents: &mut Vec<v1::ExtentRef>) {
         }
         is_joined
     });
+}
+
+/// Returns true if the file keeps its size, its checksum and its time, as in a merge of extents (FOLD-O3).
+fn is_merge(entry: &EntryValue, spliced: &v1::Spliced) -> bool {
+    let before = entry.content.as_ref().map(|it| (it.size, it.crc32c));
+    spliced.crc32c != 0
+        && before == Some((spliced.size, spliced.crc32c))
+        && spliced.mtime_ns == entry.attr.map(|attr| attr.mtime_ns)
 }
 
 /// Returns whether the change is possible. The planner has ensured two things: the number of bytes changes only at

@@ -1,6 +1,7 @@
 //! `XattrSet`: changes the extended attributes of an inode, which its row contains in the order of their names.
 use super::{history_off, inode};
 use crate::fold::Stage;
+use crate::objects;
 use crate::state::rows::Versioned;
 use crate::view::ViewError;
 use dfs_wire::v1;
@@ -11,6 +12,7 @@ pub(crate) fn apply(stage: &mut Stage<'_>, set: &v1::XattrSet) -> Result<(), Vie
         return Ok(());
     };
     history_off::attributes_set(stage, &set.set)?;
+    objects::keep_directory(&mut entry);
     entry.xattrs = after(entry.xattrs, set);
     stage.put_row(Versioned::Namespace, &key, Some(&entry))
 }

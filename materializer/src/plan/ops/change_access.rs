@@ -7,7 +7,8 @@ use crate::plan::{Planned, Unplanned};
 use crate::state;
 use crate::state::access::AccessRow;
 use crate::view::Keyspace;
-use dfs_wire::format::USERS;
+use dfs_wire::format::{OBJECTS, USERS};
+use dfs_wire::v1::access_changed::Fact;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
 
@@ -23,6 +24,9 @@ pub(crate) fn plan(plan: &Plan<'_>, op: &v1::ChangeAccess) -> Result<Planned, Un
     let table = state::access::table(plan.planning.folded)?;
     let mut draft = RecordDraft::default();
     for fact in access::decide(table, op, asking)? {
+        if matches!(&fact, Fact::User(user) if user.role() == v1::UserRole::Gateway) {
+            placing::require_format("the role `gateway`", OBJECTS, plan.planning.format()?)?;
+        }
         draft.push(Kind::AccessChanged(v1::AccessChanged { fact: Some(fact) }));
     }
     plan.finish_as(WHAT, draft)

@@ -92,6 +92,7 @@ pub(super) fn judged(op: &Op) -> (&'static str, &Option<v1::Path>) {
         // The operation names an inode, which has no version of its own.
         Op::Release(_) => ("release", &None),
         Op::Link(op) => ("link", &op.from),
+        Op::ChangeObject(op) => ("change an object in", &op.bucket),
         Op::SetTimes(op) => ("set times of", &op.path),
         Op::SetXattr(op) => ("set attributes of", &op.path),
         Op::SetAcl(op) => ("set the ACL of", &op.path),

@@ -7,7 +7,7 @@ use crate::state::copying;
 use crate::state::values::EntryValue;
 use crate::state::walk::{Located, Operation};
 use dfs_wire::v1::mutation::Kind;
-use dfs_wire::{Code, v1};
+use dfs_wire::{Code, objects, v1};
 
 pub(crate) fn plan(
     plan: &mut Plan<'_>,
@@ -74,7 +74,11 @@ pub(crate) fn plan(
 }
 
 /// Returns the current content of a file. The extents of a large content are not listed (FOLD-W5).
-fn what_stands(plan: &Plan<'_>, tree: u64, entry: &EntryValue) -> Result<Given, Unplanned> {
+pub(super) fn what_stands(
+    plan: &Plan<'_>,
+    tree: u64,
+    entry: &EntryValue,
+) -> Result<Given, Unplanned> {
     if !plan.planning.is_released_later(entry)? {
         return Ok(plan.planning.content(tree, entry)?.into());
     }
@@ -105,13 +109,15 @@ fn carry(
 ) -> Result<(), Unplanned> {
     let there = at.entry.as_ref().map(|entry| &entry.value);
     let old = there.map_or(&[][..], |entry| &entry.xattrs);
-    if !old.is_empty() || !from.xattrs.is_empty() {
+    let mut set = from.xattrs.clone();
+    set.retain(|xattr| xattr.name != objects::INFO);
+    if !old.is_empty() || !set.is_empty() {
         draft.push(Kind::XattrSet(v1::XattrSet {
             tree: at.tree,
             parent: at.parent,
             name: at.name.clone(),
             inode,
-            set: from.xattrs.clone(),
+            set,
             removed: old.iter().map(|xattr| xattr.name.clone()).collect(),
         }));
     }

@@ -16,6 +16,7 @@ mod make_directory;
 mod make_special;
 mod make_symlink;
 pub(super) mod merge;
+mod object;
 mod place;
 mod ranges;
 mod remove;
@@ -100,6 +101,7 @@ pub(crate) fn plan(
         Some(Op::SetSettings(op)) => set_settings::plan(plan, op),
         Some(Op::ChangeAccess(op)) => change_access::plan(plan, op),
         Some(Op::ChangePin(op)) => change_pin::plan(plan, op),
+        Some(Op::ChangeObject(op)) => object::plan(plan, op),
         Some(Op::SetTimes(op)) => set_times::plan(plan, op),
         Some(Op::SetXattr(op)) => set_xattr::plan(plan, op),
         Some(Op::SetAcl(op)) => set_acl::plan(plan, op),

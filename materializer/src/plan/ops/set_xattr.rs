@@ -1,19 +1,19 @@
 //! Changes the extended attributes of an inode. These are `user.*`, as far as they fit into its row, and the policies of
 //! directories: `dfs.redundancy` and `dfs.compression` specify how files below them are stored, and
-//! `dfs.history` whether their old contents are kept.
+//! `dfs.history` whether their old contents are kept. `dfs.bucket.*` are the settings of a bucket.
 use super::{Plan, path_of};
 use crate::control::placing;
 use crate::fold::kinds::xattrs_after;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::walk::Operation;
-use dfs_wire::format::{COMPRESSED, PINS};
+use dfs_wire::format::{COMPRESSED, OBJECTS, PINS};
 use dfs_wire::limits::{XATTR_BYTES_MAX, XATTR_NAME_BYTES_MAX};
 use dfs_wire::pins::{HISTORY_ATTRIBUTE, HISTORY_OFF, HISTORY_ON};
 use dfs_wire::redundancy::ENCODED;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::v1::{Codec, Redundancy};
-use dfs_wire::{Code, Refusal, compression, redundancy, v1};
+use dfs_wire::{Code, Refusal, compression, objects, redundancy, v1};
 
 /// The only namespace that users can change. Attributes in other namespaces have a meaning that nothing here would
 /// respect.
@@ -67,6 +67,10 @@ fn policy(name: &[u8]) -> Option<Policy> {
     POLICIES.into_iter().find(|policy| policy.name == name)
 }
 
+fn is_of_bucket(name: &[u8]) -> bool {
+    name.starts_with(objects::SETTINGS.as_bytes())
+}
+
 pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::SetXattr) -> Result<Planned, Unplanned> {
     let path = path_of(&op.path);
     let operation = Operation {
@@ -81,7 +85,9 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::SetXattr) -> Result<Planned, Un
         caller.require(v1::UserRole::Operate, "turn history off or on")?;
     }
     for (n, name) in named.clone().enumerate() {
-        if policy(name).is_none() {
+        if is_of_bucket(name) {
+            placing::require_format("a setting of a bucket", OBJECTS, plan.planning.format()?)?;
+        } else if policy(name).is_none() {
             check_name(operation, name)?;
         }
         if named.clone().take(n).any(|other| other == name) {
@@ -96,6 +102,10 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::SetXattr) -> Result<Planned, Un
     let entry = &entry.value;
     if says_policy {
         check_policy(plan, operation, op, entry.kind())?;
+    }
+    if entry.kind() != v1::Kind::Directory && named.clone().any(|name| is_of_bucket(name)) {
+        let why = "only a directory can be a bucket";
+        return Err(operation.refuse(Code::WrongKind, why).into());
     }
     let is_there = |name: &[u8]| entry.xattrs.iter().any(|xattr| xattr.name == name);
     if let Some(absent) = op.remove.iter().find(|name| !is_there(name)) {
@@ -166,6 +176,7 @@ fn check_name(operation: Operation<'_>, name: &[u8]) -> Result<(), Refusal> {
 fn check_room(operation: Operation<'_>, after: &[v1::Xattr]) -> Result<(), Refusal> {
     let bytes = after
         .iter()
+        .filter(|xattr| xattr.name != objects::INFO)
         .map(|xattr| xattr.name.len() + xattr.value.len());
     let bytes: usize = bytes.sum();
     if bytes <= XATTR_BYTES_MAX {

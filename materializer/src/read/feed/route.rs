@@ -55,7 +55,14 @@ impl Route {
         }
         let (mut names, mut directories) = (vec![name.clone()], vec![parent]);
         while parent != ROOT_INODE {
-            match places.of(at, parent)? {
+            let mut place = places.of(at, parent)?.filter(|place| !place.detached);
+            // A record for an object also removes the directories that it leaves empty (FOLD-O2).
+            if place.is_none()
+                && let Some(before) = at.before()
+            {
+                place = before.place(0, parent)?;
+            }
+            match place {
                 Some(place) if !place.detached && names.len() <= PATH_BYTES_MAX => {
                     parent = place.parent;
                     names.push(place.name);

@@ -180,6 +180,7 @@ fn time_us(clocks: Clocks, request: &v1::Mutate) -> u64 {
 /// FOLD-T5: returns whether the request frees space, as a shorter retention does. Such a request is accepted even if
 /// there is no space. So is a change of users: full disks must not keep a stolen key valid.
 fn makes_room(request: &v1::Mutate) -> bool {
+    use v1::change_object::Change;
     use v1::mutate::Op;
     if let Some(Op::SetLock(op)) = &request.op {
         // Others may need the lock before they can delete anything.
@@ -187,6 +188,9 @@ fn makes_room(request: &v1::Mutate) -> bool {
     }
     if let Some(Op::ChangePin(op)) = &request.op {
         return !matches!(op.change, Some(v1::change_pin::Change::Create(_)));
+    }
+    if let Some(Op::ChangeObject(op)) = &request.op {
+        return matches!(op.change, Some(Change::Delete(_) | Change::AbortUpload(_)));
     }
     matches!(
         request.op,

@@ -1,5 +1,6 @@
 //! Plans the mutations that bring back a version of an entry. Undo and restore share them (FOLD-U5, FOLD-U6).
 use super::{Stop, need};
+use crate::objects;
 use crate::plan::Unplanned;
 use crate::plan::draft::RecordDraft;
 use crate::plan::ops::content::Given;
@@ -139,6 +140,10 @@ impl Subject<'_> {
         let (at, mut written) = (self.at.located(), present.clone());
         let bytes = self.bytes_for(present);
         self.guard(plan, draft, &bytes)?;
+        if !matches!(bytes, OldBytes::Unread) {
+            // The fold does the same (FOLD-O3).
+            objects::end_info(&mut written);
+        }
         match bytes {
             OldBytes::Unread => {}
             OldBytes::Whole { content, source } => {

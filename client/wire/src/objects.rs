@@ -1,0 +1,90 @@
+//! Names and bounds of objects, on which gateways and materializers agree (FOLD-O rules).
+use crate::v1;
+
+/// The attribute that contains a [`v1::ObjectInfo`].
+pub const INFO: &[u8] = b"dfs.object";
+/// The names of the attributes that are settings of a bucket begin with this.
+pub const SETTINGS: &str = "dfs.bucket.";
+/// The setting that makes a bucket keep versions. Its value is [`ENABLED`] or [`SUSPENDED`].
+pub const VERSIONING: &str = "dfs.bucket.versioning";
+pub const ENABLED: &str = "Enabled";
+pub const SUSPENDED: &str = "Suspended";
+/// The directory in a bucket for versions, uploads, and keys that have no path.
+pub const HIDDEN: &str = ".s3";
+
+/// A key, as in S3.
+pub const KEY_BYTES_MAX: usize = 1024;
+/// The parts of an upload, as in S3.
+pub const PARTS_MAX: u32 = 10_000;
+/// The objects and prefixes of a page, as in S3.
+pub const PAGE_OBJECTS_MAX: u32 = 1000;
+/// An encoded [`v1::ObjectInfo`]. It has room for the sizes of all parts.
+pub const INFO_BYTES_MAX: usize = 160 << 10;
+/// The extents of an object that is made from parts. One record names all of them.
+pub const JOINED_EXTENTS_MAX: usize = 1 << 15;
+/// The MD5 of no bytes.
+pub const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
+
+const IS_DELETE_MARKER: u64 = 1;
+const IS_VERSIONED: u64 = 2;
+
+/// The result of a [`v1::ChangeObject`]. It is stored in a [`v1::Done`], so a retry gets it too.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ObjectDone {
+    /// The version that was made, changed or deleted, or the new upload.
+    pub number: u64,
+    pub is_delete_marker: bool,
+    /// The bucket has versions, or had them.
+    pub is_versioned: bool,
+}
+
+impl From<ObjectDone> for v1::Done {
+    fn from(done: ObjectDone) -> v1::Done {
+        v1::Done {
+            inode: done.number,
+            entries: (u64::from(done.is_delete_marker) * IS_DELETE_MARKER)
+                | (u64::from(done.is_versioned) * IS_VERSIONED),
+            ..v1::Done::default()
+        }
+    }
+}
+
+impl From<v1::Done> for ObjectDone {
+    fn from(done: v1::Done) -> ObjectDone {
+        ObjectDone {
+            number: done.inode,
+            is_delete_marker: done.entries & IS_DELETE_MARKER != 0,
+            is_versioned: done.entries & IS_VERSIONED != 0,
+        }
+    }
+}
+
+/// Returns true for attributes that only requests for objects show.
+pub fn is_reserved(name: &[u8]) -> bool {
+    name == INFO || name.starts_with(SETTINGS.as_bytes())
+}
+
+/// Returns the path that messages show for a key. It need not be a valid path.
+pub fn shown_path(bucket: Option<&v1::Path>, key: &str) -> v1::Path {
+    let mut path = bucket.cloned().unwrap_or_default();
+    if !key.is_empty() {
+        path.path = [&path.path[..], b"/", key.as_bytes()].concat().into();
+    }
+    path
+}
+
+/// Returns the prefix that stands for a key in a listing, if the key has the delimiter after `prefix`.
+pub fn common_prefix<'a>(key: &'a [u8], prefix: &str, delimiter: &str) -> Option<&'a [u8]> {
+    let rest = key.strip_prefix(prefix.as_bytes())?;
+    if delimiter.is_empty() {
+        return None;
+    }
+    let mut windows = rest.windows(delimiter.len());
+    let at = windows.position(|window| window == delimiter.as_bytes())?;
+    Some(&key[..prefix.len() + at + delimiter.len()])
+}
+
+/// Returns bytes that come after all keys with this prefix, and before all greater keys. No key has the byte 0xff.
+pub fn behind(prefix: &[u8]) -> Vec<u8> {
+    [prefix, &[0xff]].concat()
+}

@@ -1,0 +1,45 @@
+//! Objects: the keys of a bucket as entries below its directory (FOLD-O rules). `plan/ops/object` changes them.
+//!
+//! - `names`: the path of a key, and its names in the hidden directory
+//! - `bucket`: finds the versions and uploads of a key, for plans and for reads
+//! - `reads`: answers requests; `listing`: merges directories into the order of keys
+mod bucket;
+mod listing;
+pub(crate) mod names;
+mod reads;
+
+#[cfg(test)]
+mod model_tests;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use bucket::{Bucket, Entries, Spot, Version};
+pub(crate) use reads::{read, read_by, reads_few_rows};
+
+use crate::state::values::EntryValue;
+use dfs_wire::objects::INFO;
+use dfs_wire::v1;
+use prost::Message;
+
+/// Returns what the writer of an object has stored with it.
+pub(crate) fn info_of(entry: &EntryValue) -> Option<v1::ObjectInfo> {
+    let xattr = entry.xattrs.iter().find(|xattr| xattr.name == INFO)?;
+    v1::ObjectInfo::decode(xattr.value.clone()).ok()
+}
+
+/// Returns true for a directory that was only made for the keys below it.
+pub(crate) fn is_implied(entry: &EntryValue) -> bool {
+    entry.kind() == v1::Kind::Directory && info_of(entry).is_some_and(|info| info.is_implied)
+}
+
+/// FOLD-O3: the fold calls this when the bytes of a file change.
+pub(crate) fn end_info(entry: &mut EntryValue) {
+    entry.xattrs.retain(|xattr| xattr.name != INFO);
+}
+
+/// FOLD-O2: the fold calls this when somebody sets permissions or attributes. They must not be lost with the last key.
+pub(crate) fn keep_directory(entry: &mut EntryValue) {
+    if is_implied(entry) {
+        end_info(entry);
+    }
+}

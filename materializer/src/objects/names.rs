@@ -1,0 +1,174 @@
+//! Turns keys into names of entries and back (FOLD-O1). These names are stored, so they must never change.
+use bytes::Bytes;
+use dfs_wire::limits::NAME_BYTES_MAX;
+use dfs_wire::objects::HIDDEN;
+
+/// A name in the hidden directory ends with the character that makes it at least this long.
+const CHUNK_BYTES: usize = 192;
+/// Smaller bytes are written as `%XX`. That keeps the order, because `%` is one of them.
+const FIRST_PLAIN: u8 = b'0';
+/// Follows a key that has a number. It comes before `%`, so that a key comes before longer ones.
+const NUMBERED: u8 = b'!';
+/// Stands for the version "null". It comes before all numbers.
+const NULL: &[u8] = b"-null";
+/// Ends the name of a directory in which the rest of a long key follows.
+const MORE: u8 = b'+';
+
+/// A directory in the hidden directory of a bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Area {
+    /// Current objects that cannot be at their path.
+    Keys,
+    /// Earlier versions, and delete markers.
+    Versions,
+    Uploads,
+}
+
+impl Area {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Area::Keys => "keys",
+            Area::Versions => "versions",
+            Area::Uploads => "uploads",
+        }
+    }
+}
+
+/// A key as a path below its bucket.
+pub(crate) struct KeyPath<'a> {
+    pub(crate) key: &'a str,
+    /// The names before the last one, as far as they are valid.
+    pub(crate) directories: Vec<&'a str>,
+    /// The last name, if all names are valid.
+    pub(crate) name: Option<&'a str>,
+    /// The key ends with a slash.
+    pub(crate) is_directory: bool,
+}
+
+impl<'a> KeyPath<'a> {
+    pub(crate) fn of(key: &'a str) -> KeyPath<'a> {
+        let stem = key.strip_suffix('/');
+        let mut names: Vec<&str> = stem.unwrap_or(key).split('/').collect();
+        let is_valid = |name: &&&str| {
+            !matches!(**name, "" | "." | "..")
+                && name.len() <= NAME_BYTES_MAX
+                && !name.contains('\0')
+        };
+        let valid = match names[0] {
+            HIDDEN => 0,
+            _ => names.iter().take_while(is_valid).count(),
+        };
+        let is_path = valid == names.len();
+        let name = names.pop().filter(|_| is_path);
+        names.truncate(valid);
+        KeyPath {
+            key,
+            directories: names,
+            name,
+            is_directory: stem.is_some(),
+        }
+    }
+}
+
+/// A key as a path in the hidden directory.
+pub(crate) struct HiddenPath {
+    /// The directories from the bucket on.
+    pub(crate) directories: Vec<Bytes>,
+    /// The last name, without its ending.
+    pub(crate) stem: Vec<u8>,
+}
+
+impl HiddenPath {
+    pub(crate) fn of(area: Area, key: &str) -> HiddenPath {
+        let mut directories = vec![Bytes::from(HIDDEN), Bytes::from(area.name())];
+        let (mut stem, mut rest) = first_stem(key.as_bytes());
+        while !rest.is_empty() {
+            directories.push(Ending::More.after(&stem));
+            (stem, rest) = first_stem(rest);
+        }
+        HiddenPath { directories, stem }
+    }
+}
+
+/// Says what a name in the hidden directory stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// The key itself.
+    Plain,
+    /// A version or an upload, with its place among those of the key.
+    Order(u64),
+    Null,
+    More,
+}
+
+impl Ending {
+    /// Newer versions have greater numbers, and come first. The version "null" is 0.
+    pub(crate) fn of_version(version: u64) -> Ending {
+        match version {
+            0 => Ending::Null,
+            version => Ending::Order(!version),
+        }
+    }
+
+    /// Returns the whole name.
+    pub(crate) fn after(self, stem: &[u8]) -> Bytes {
+        let name = match self {
+            Ending::Plain => stem.to_vec(),
+            Ending::Order(order) => {
+                [stem, &[NUMBERED], format!("{order:016x}").as_bytes()].concat()
+            }
+            Ending::Null => [stem, &[NUMBERED], NULL].concat(),
+            Ending::More => [stem, &[MORE]].concat(),
+        };
+        name.into()
+    }
+}
+
+/// Returns the range of the names of all versions with this stem: [from, to).
+pub(crate) fn numbered(stem: &[u8]) -> [Vec<u8>; 2] {
+    [NUMBERED, NUMBERED + 1].map(|byte| [stem, &[byte]].concat())
+}
+
+/// Returns the name of a part in the directory of its upload.
+pub(crate) fn part(number: u32) -> Bytes {
+    format!("{number:05}").into()
+}
+
+/// Encodes the beginning of a key. Returns it, and the bytes that belong into further names.
+pub(crate) fn first_stem(key: &[u8]) -> (Vec<u8>, &[u8]) {
+    let mut stem = Vec::with_capacity(key.len().min(CHUNK_BYTES));
+    for (index, byte) in key.iter().enumerate() {
+        let continues_character = byte & 0xc0 == 0x80 && stem.len() < CHUNK_BYTES + 3;
+        if stem.len() >= CHUNK_BYTES && !continues_character {
+            return (stem, &key[index..]);
+        }
+        match *byte {
+            FIRST_PLAIN.. => stem.push(*byte),
+            low => stem.extend_from_slice(format!("%{low:02X}").as_bytes()),
+        }
+    }
+    (stem, &[])
+}
+
+/// Returns the part of a key that a name stands for. Returns `None` for a name that no key has.
+pub(crate) fn parse(name: &[u8]) -> Option<(String, Ending)> {
+    let text = std::str::from_utf8(name).ok()?;
+    let (stem, ending) = match text.split_once(char::from(NUMBERED)) {
+        Some((stem, number)) if number.as_bytes() == NULL => (stem, Ending::Null),
+        Some((stem, number)) => (stem, Ending::Order(u64::from_str_radix(number, 16).ok()?)),
+        None => match text.strip_suffix(char::from(MORE)) {
+            Some(stem) if stem.len() >= CHUNK_BYTES => (stem, Ending::More),
+            _ => (text, Ending::Plain),
+        },
+    };
+    let mut pieces = stem.split('%');
+    let mut key = pieces.next()?.to_owned();
+    for piece in pieces {
+        let (low, plain) = piece.split_at_checked(2)?;
+        key.push(char::from(u8::from_str_radix(low, 16).ok()?));
+        key.push_str(plain);
+    }
+    let (again, rest) = first_stem(key.as_bytes());
+    let is_exact = !key.is_empty() && rest.is_empty() && ending.after(&again) == name;
+    is_exact.then_some((key, ending))
+}

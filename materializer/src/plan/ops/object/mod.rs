@@ -1,0 +1,78 @@
+//! Changes one key of a bucket in one record (FOLD-O rules). All entries are found first, and then changed.
+//!
+//! - `edit`: the mutations, with the directories that they need and those that they leave empty
+//! - `versions`: puts, deletions and tags; `sources`: the content of a copy or an upload; `uploads`: uploads and parts
+mod edit;
+mod sources;
+mod uploads;
+mod versions;
+
+use self::edit::Edit;
+use super::Plan;
+use crate::control::placing;
+use crate::objects::names::KeyPath;
+use crate::objects::{Bucket, Entries};
+use crate::permit::{Rights, Who};
+use crate::plan::{Planned, Planning, Unplanned};
+use crate::state::keys;
+use crate::state::walk::Operation;
+use crate::view::{Keyspace, Read};
+use bytes::Bytes;
+use dfs_wire::format::OBJECTS;
+use dfs_wire::objects::{self, KEY_BYTES_MAX, ObjectDone};
+use dfs_wire::v1::change_object::Change;
+use dfs_wire::{Code, Refusal, v1};
+
+impl Entries for Planning<'_> {
+    fn names(&self, from: Vec<u8>, to: Vec<u8>, most: usize) -> Result<Vec<Bytes>, Unplanned> {
+        let (seen, mut names) = (self.overlay.over(self.folded), Vec::new());
+        for row in seen.scan(Keyspace::Head, &from, &to).take(most) {
+            names.push(Bytes::copy_from_slice(keys::name_of(&row?.0)));
+        }
+        // A locked frame may add the names that are lacking.
+        match self.overlay.lock_within(from, to) {
+            Some(locking) if names.len() < most => Err(Unplanned::Blocked(locking)),
+            _ => Ok(names),
+        }
+    }
+
+    fn has_no_entries(&self, tree: u64, directory: u64) -> Result<bool, Unplanned> {
+        self.is_empty(tree, directory)
+    }
+}
+
+pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::ChangeObject) -> Result<Planned, Unplanned> {
+    placing::require_format("writing objects", OBJECTS, plan.planning.format()?)?;
+    let is_key = (1..=KEY_BYTES_MAX).contains(&op.key.len());
+    let Some(change) = op.change.as_ref().filter(|_| is_key) else {
+        let why = "the key is empty or too long, or this build does not know the change";
+        return Err(Refusal::new(Code::Invalid, "the change of an object", why).into());
+    };
+    let verb = match change {
+        Change::Put(_) => "put",
+        Change::Delete(_) => "remove",
+        Change::Tag(_) => "set the tags of",
+        Change::BeginUpload(_) | Change::PutPart(_) => "upload to",
+        Change::AbortUpload(_) => "end an upload to",
+    };
+    let path = &objects::shown_path(op.bucket.as_ref(), &op.key);
+    let (operation, planning) = (Operation { verb, path }, plan.planning);
+    let rights = Who::of(plan.context.caller).map(|who| Rights::new(&planning, who, operation));
+    let bucket = Bucket::open(&planning, rights, operation, op.bucket.as_ref())?;
+    let key = KeyPath::of(&op.key);
+    // Requests for objects have no mode.
+    plan.mode_not_chosen = true;
+    let mut edit = Edit::new(plan, &bucket, &key)?;
+    let done = match change {
+        Change::Put(put) => versions::put(&mut edit, op, put)?,
+        Change::Delete(delete) => versions::delete(&mut edit, op, delete.version)?,
+        Change::Tag(tag) => versions::tag(&mut edit, tag)?,
+        Change::BeginUpload(begin) => uploads::begin(&mut edit, begin)?,
+        Change::PutPart(part) => uploads::put_part(&mut edit, op, part)?,
+        Change::AbortUpload(abort) => uploads::abort(&mut edit, abort.upload)?,
+    };
+    edit.finish(ObjectDone {
+        is_versioned: bucket.versioning() != v1::Versioning::Off,
+        ..done
+    })
+}

@@ -1,0 +1,234 @@
+//! Puts, deletes and tags objects, and keeps their earlier versions (FOLD-O4).
+use super::edit::Edit;
+use super::sources;
+use crate::objects::names::{Area, Ending};
+use crate::objects::{self, Version};
+use crate::plan::Unplanned;
+use dfs_wire::objects::ObjectDone;
+use dfs_wire::v1::Versioning;
+use dfs_wire::{Code, v1};
+
+/// The entries that a new version of a key ends.
+struct Standing {
+    at_path: Option<Version>,
+    /// It is current unless there is an object at the path.
+    hidden: Option<Version>,
+    /// An earlier version "null", if the new version has that name too.
+    null: Option<Version>,
+}
+
+impl Standing {
+    /// Also checks that the caller may end them.
+    fn find(edit: &Edit<'_, '_>) -> Result<Standing, Unplanned> {
+        let (bucket, key) = (edit.bucket, edit.path.key);
+        bucket.need_change(&edit.above, None)?;
+        let at_path = bucket.at_path(edit.path, &edit.above)?;
+        let hidden = bucket.in_area(Area::Keys, key, Ending::Plain)?;
+        let null = match bucket.versioning() {
+            Versioning::Suspended => bucket.in_area(Area::Versions, key, Ending::Null)?,
+            Versioning::Off | Versioning::Enabled => None,
+        };
+        for ended in at_path.iter().chain(&hidden).chain(&null) {
+            bucket.need_change(&edit.above, Some(&ended.spot))?;
+        }
+        Ok(Standing {
+            at_path,
+            hidden,
+            null,
+        })
+    }
+
+    fn current(&self) -> Option<&Version> {
+        self.at_path.as_ref().or(self.hidden.as_ref())
+    }
+
+    /// Ends them, and returns the number of the new version.
+    fn end(&self, edit: &mut Edit<'_, '_>) -> Result<u64, Unplanned> {
+        let versioning = edit.bucket.versioning();
+        if let Some(null) = &self.null {
+            edit.remove_version(null)?;
+        }
+        for version in self.hidden.iter().chain(&self.at_path) {
+            match (versioning, version.info.version) {
+                (Versioning::Enabled, _) | (Versioning::Suspended, 1..) => keep(edit, version)?,
+                _ => remove(edit, version)?,
+            }
+        }
+        // The record makes an inode after this, so the number is never assigned again.
+        Ok(match versioning {
+            Versioning::Enabled => edit.plan.ids.allocate(),
+            Versioning::Off | Versioning::Suspended => 0,
+        })
+    }
+}
+
+/// Makes a current version an earlier one.
+fn keep(edit: &mut Edit<'_, '_>, version: &Version) -> Result<(), Unplanned> {
+    let (key, ending) = (edit.path.key, Ending::of_version(version.info.version));
+    let target = edit.hidden_target(Area::Versions, key, ending)?;
+    if !version.spot.is_directory() {
+        return edit.move_version(version, target);
+    }
+    edit.make_file(target, v1::Content::default().into(), &version.info)?;
+    remove(edit, version)
+}
+
+/// A directory that has entries only stops being an object.
+fn remove(edit: &mut Edit<'_, '_>, version: &Version) -> Result<(), Unplanned> {
+    let spot = &version.spot;
+    match spot.is_directory() && !edit.is_empty(spot.inode(), &[])? {
+        true => edit.set_implied(spot),
+        false => edit.remove_version(version),
+    }
+}
+
+fn check(edit: &Edit<'_, '_>, op: &v1::ChangeObject, found: &Version) -> Result<(), Unplanned> {
+    let Some(condition) = &op.condition else {
+        return Ok(());
+    };
+    let etags = [&condition.if_match, &condition.if_none_match];
+    if etags.into_iter().flatten().any(|etag| etag != "*") {
+        edit.bucket.need_read(&found.spot)?;
+    }
+    let matches = |etag: &String| etag == "*" || *etag == found.info.etag;
+    if condition.if_none_match.as_ref().is_some_and(matches) {
+        return Err(edit.refuse(Code::Exists, "it already exists"));
+    }
+    let mtime_s = found.spot.attr().mtime_ns.div_euclid(1_000_000_000);
+    let holds = condition.if_match.as_ref().is_none_or(matches)
+        && condition
+            .if_size
+            .is_none_or(|size| size == found.spot.size())
+        && condition.if_mtime_s.is_none_or(|asked| asked == mtime_s);
+    match holds {
+        true => Ok(()),
+        false => Err(edit.refuse(Code::Conflict, "it does not meet the condition")),
+    }
+}
+
+fn done(number: u64, is_delete_marker: bool) -> ObjectDone {
+    ObjectDone {
+        number,
+        is_delete_marker,
+        ..ObjectDone::default()
+    }
+}
+
+pub(super) fn put(
+    edit: &mut Edit<'_, '_>,
+    op: &v1::ChangeObject,
+    put: &v1::PutObject,
+) -> Result<ObjectDone, Unplanned> {
+    let mut standing = Standing::find(edit)?;
+    match standing.current() {
+        Some(current) => check(edit, op, current)?,
+        None if op
+            .condition
+            .as_ref()
+            .is_some_and(|it| it.if_match.is_some()) =>
+        {
+            return Err(edit.refuse(Code::NotFound, "there is no such object"));
+        }
+        None => {}
+    }
+    let given = sources::content(edit, op, put)?;
+    let path = edit.path;
+    // A directory cannot have bytes or earlier versions.
+    let may_be_directory =
+        path.is_directory && given.content.size == 0 && edit.bucket.versioning() == Versioning::Off;
+    let directory = path.name.filter(|_| may_be_directory);
+    if directory.is_some() {
+        standing.at_path = None;
+    }
+    let info = v1::ObjectInfo {
+        etag: put.etag.clone(),
+        version: standing.end(edit)?,
+        tags: put.tags.clone(),
+        details: put.details.clone(),
+        ..v1::ObjectInfo::default()
+    };
+    if let Some(name) = directory
+        && let Some(spot) = edit.directories(&[&path.directories[..], &[name]].concat())?
+    {
+        let (at, now_ns) = (spot.located(edit.bucket.tree()), edit.plan.context.now_ns);
+        (edit.plan).set_attr(&mut edit.draft, &at, spot.inode(), None, now_ns);
+        edit.set_info(&spot, &info)?;
+    } else {
+        let target = edit.current_target()?;
+        edit.make_file(target, given, &info)?;
+    }
+    Ok(done(info.version, false))
+}
+
+pub(super) fn delete(
+    edit: &mut Edit<'_, '_>,
+    op: &v1::ChangeObject,
+    version: Option<u64>,
+) -> Result<ObjectDone, Unplanned> {
+    if let Some(number) = version {
+        return delete_version(edit, op, number);
+    }
+    let standing = Standing::find(edit)?;
+    if let Some(current) = standing.current() {
+        check(edit, op, current)?;
+    }
+    let version = standing.end(edit)?;
+    if edit.bucket.versioning() == Versioning::Off {
+        return Ok(ObjectDone::default());
+    }
+    let marker = v1::ObjectInfo {
+        version,
+        is_delete_marker: true,
+        ..v1::ObjectInfo::default()
+    };
+    let key = edit.path.key;
+    let target = edit.hidden_target(Area::Versions, key, Ending::of_version(version))?;
+    edit.make_file(target, v1::Content::default().into(), &marker)?;
+    Ok(done(version, true))
+}
+
+/// If it was the latest version, the one before it becomes current.
+fn delete_version(
+    edit: &mut Edit<'_, '_>,
+    op: &v1::ChangeObject,
+    number: u64,
+) -> Result<ObjectDone, Unplanned> {
+    let (bucket, path) = (edit.bucket, edit.path);
+    let found = bucket.version(path, &edit.above, Some(number))?;
+    bucket.need_change(&edit.above, found.as_ref().map(|found| &found.spot))?;
+    let Some(found) = found else {
+        return Ok(done(number, false));
+    };
+    if !found.info.is_delete_marker {
+        check(edit, op, &found)?;
+    }
+    let is_found = |other: &Version| other.spot.inode() == found.spot.inode();
+    let latest = bucket.version(path, &edit.above, None)?;
+    let hidden = bucket.in_area(Area::Keys, path.key, Ending::Plain)?;
+    remove(edit, &found)?;
+    if latest.as_ref().is_some_and(is_found) && hidden.as_ref().is_none_or(is_found) {
+        let mut earlier = bucket.newest_earlier(path.key)?.into_iter();
+        let next = earlier.find(|version| !is_found(version));
+        if let Some(next) = next.filter(|next| !next.info.is_delete_marker) {
+            let target = edit.current_target()?;
+            edit.move_version(&next, target)?;
+        }
+    }
+    Ok(done(number, found.info.is_delete_marker))
+}
+
+pub(super) fn tag(edit: &mut Edit<'_, '_>, tag: &v1::TagObject) -> Result<ObjectDone, Unplanned> {
+    let found = edit.bucket.version(edit.path, &edit.above, tag.version)?;
+    let Some(found) = found.filter(|found| !found.info.is_delete_marker) else {
+        return Err(edit.refuse(Code::NotFound, "there is no such object"));
+    };
+    if let Some(rights) = &edit.bucket.rights {
+        rights.need_tags(found.spot.entry())?;
+    }
+    let info = v1::ObjectInfo {
+        tags: tag.tags.clone(),
+        ..objects::info_of(found.spot.entry()).unwrap_or_default()
+    };
+    edit.set_info(&found.spot, &info)?;
+    Ok(done(found.info.version, false))
+}
