@@ -188,7 +188,8 @@ impl Connections {
         Ok(reached)
     }
 
-    fn config(&self, profile: &Profile) -> FsConfig {
+    /// Returns the configuration of a client for the user and the options of this command.
+    pub fn config(&self, profile: &Profile) -> FsConfig {
         let asked = self.options.consistency.or(profile.consistency);
         let consistency = match asked.unwrap_or_default() {
             Consistency::Linearizable => dfs_fs::Consistency::Linearizable,

@@ -62,6 +62,9 @@ pub(crate) enum Command {
     Dev(dev::Args),
     /// Run the roles of a cluster in this process
     Serve(serve::Args),
+    /// Serve the files of a cluster with another protocol
+    #[command(subcommand)]
+    Gateway(dfs_s3::gateway_command::Args),
     /// Measure the speed of a new system on this machine
     #[command(subcommand)]
     Bench(bench::Args),

@@ -12,6 +12,8 @@ pub(crate) enum Command {
     Files(dfs_file_commands::Command),
     /// Run commands of the HDFS shell, for existing scripts
     Hdfs(dfs_hdfs_shell::Args),
+    /// Print a link with which anybody can read or write a file for some time
+    Share(dfs_s3::share::Args),
     #[command(flatten)]
     Operators(dfs_operator_commands::Command),
     #[command(flatten)]
@@ -47,6 +49,7 @@ pub(crate) fn run(call: &Call, command: Command) -> LocalBoxFuture<'_, Exit> {
         Command::Files(command) => dfs_file_commands::run(call, command),
         Command::Hdfs(args) => dfs_hdfs_shell::run(call, args),
         Command::Backups(command) => dfs_backup::run(call, command),
+        Command::Share(args) => dfs_s3::share::run(call, args),
         Command::Operators(command) => dfs_operator_commands::run(call, command),
     }
 }

@@ -64,8 +64,8 @@ const HABITS: &[Habit] = &[
     },
     Habit {
         typed: &["s3", "bucket", "buckets", "mb"],
-        why: "there is no S3 interface yet",
-        advice: "Use directories in place of buckets: dfsctl mkdir /demo; dfsctl put ./photos /demo/photos",
+        why: "a bucket is a directory, which a gateway serves to clients of S3",
+        advice: "Make one with dfsctl mkdir /demo, and start a gateway with dfsctl gateway s3; dfsctl dev up has one",
     },
     Habit {
         typed: &["dfsadmin", "report", "health", "info"],

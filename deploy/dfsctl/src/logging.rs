@@ -20,6 +20,8 @@ pub(crate) enum Lines {
 /// leader's lease has expired. It also returns them, and the sequencer tries again or passes them to its caller.
 const SERVER: &str = "warn,openraft=error,openraft::raft::api::management=off,\
                       dfsctl=info,dfs_node=info,dfs_sequencer=info,dfs_materializer=info,dfs_log_units=info";
+/// This library logs every missing key as an error, and signatures for debugging.
+const WITHOUT_S3S: &str = "s3s=off";
 
 /// Starts the log. Call it once, before anything is logged.
 pub(crate) fn start(lines: Lines, quiet: bool, verbose: u8) {
@@ -34,7 +36,7 @@ pub(crate) fn start(lines: Lines, quiet: bool, verbose: u8) {
         (false, _) => "trace",
     };
     let subscriber = tracing_subscriber::fmt()
-        .with_env_filter(filter(level))
+        .with_env_filter(filter(&format!("{level},{WITHOUT_S3S}")))
         .with_writer(std::io::stderr)
         // Otherwise, an error while writing the log, such as a full disk, would cause a panic and end the role that
         // logs.

@@ -18,6 +18,7 @@ mod client;
 mod completions;
 mod config;
 mod dev;
+mod gateway;
 mod habits;
 mod logging;
 mod man;
@@ -74,7 +75,7 @@ fn main() -> ExitCode {
 
 fn lines(command: &Command) -> Lines {
     match command {
-        Command::Serve(_) => Lines::Json,
+        Command::Serve(_) | Command::Gateway(_) => Lines::Json,
         Command::Mount(_) => Lines::Short,
         Command::Dev(_) | Command::Bench(_) => Lines::Short,
         Command::Client(_)
@@ -94,6 +95,7 @@ fn runtime(command: &Command) -> std::io::Result<Runtime> {
         Command::Client(command) => command.is_bulk(),
         Command::Mount(_) => true,
         Command::Dev(_) | Command::Serve(_) | Command::Bench(_) | Command::Run(_) => true,
+        Command::Gateway(_) => true,
         Command::Offline(_) => true,
         Command::Completions(_) | Command::Config(_) | Command::Man(_) => false,
     };
@@ -127,6 +129,7 @@ async fn run(arguments: arguments::Arguments) -> Exit {
             let done = Box::pin(serve::run(&call, args)).await;
             system::end(&call, done)
         }
+        Command::Gateway(args) => system::end(&call, Box::pin(gateway::run(&call, args)).await),
         Command::Bench(args) => {
             let done = Box::pin(bench::run(&call, args)).await;
             system::end(&call, done)

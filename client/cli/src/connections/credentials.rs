@@ -101,7 +101,7 @@ impl Profile {
     }
 
     /// Returns the credentials in the variables, or else those of this profile.
-    pub(super) fn credentials(&self) -> Outcome<Option<Credentials>> {
+    pub fn credentials(&self) -> Outcome<Option<Credentials>> {
         let names = [ACCESS_KEY, SECRET_KEY, TOKEN];
         let values = names.map(|name| text_variable(name).map(|it| it.trim().to_owned()));
         // The key of the profile would have priority over the certificate, and may belong to another user.

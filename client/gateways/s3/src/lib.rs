@@ -1,1 +1,33 @@
-//! Empty.
+//! The S3 gateway: serves directories as buckets. It keeps no state, and reaches the cluster only through `dfs-fs`.
+//!
+//! SEMANTICS.md says how keys become paths. The materializer applies those rules (FOLD-O1 to FOLD-O6), so a small put or
+//! get is one request to it.
+//!
+//! # The way of a request
+//! 1. `http/listener.rs` accepts connections, and `http/front.rs` handles each request.
+//! 2. `http/screen.rs` refuses what `s3s` would accept or ignore, and `http/body.rs` bounds what `s3s` reads.
+//! 3. `s3s` parses the request, and checks its signature with a secret from `users.rs`.
+//! 4. `authorize.rs` decides whether it may go on, and as which user. The cluster then checks the permissions of files.
+//! 5. `operations/` answers it, with the helpers of `visit.rs`.
+//!
+//! `commands/` has `dfsctl gateway s3`, `dfsctl share`, and the gateway of `dfsctl dev up`.
+mod authorize;
+mod checksums;
+mod commands;
+mod details;
+mod errors;
+mod gateway;
+mod http;
+mod incoming;
+mod local;
+mod metrics;
+mod operations;
+mod presign;
+mod users;
+mod visit;
+
+#[cfg(test)]
+mod fuzz_tests;
+
+pub use commands::{development, gateway as gateway_command, share};
+pub use local::LocalKey;

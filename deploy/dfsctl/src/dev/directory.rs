@@ -39,6 +39,9 @@ pub(crate) struct Running {
     /// Absent: an older build wrote the file.
     #[serde(default)]
     pub(crate) directory: Option<PathBuf>,
+    /// The URL of its gateway for S3; absent: it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) s3: Option<String>,
     /// False until the system has answered for the first time. After that it stays true, even if the system is
     /// killed.
     pub(crate) ready: bool,

@@ -8,6 +8,7 @@ mod name;
 mod present;
 mod process;
 mod reset;
+mod s3;
 mod space;
 mod up;
 

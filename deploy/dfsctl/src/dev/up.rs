@@ -3,7 +3,7 @@ use super::before::Before;
 use super::directory::{DevDirectory, Running};
 use super::name::Name;
 use super::process::{self, Server};
-use super::{present, space};
+use super::{present, s3, space};
 use crate::system::{self, End, Nodes, Signals};
 use dfs_cli::options::local_path;
 use dfs_cli::profile::{self, Profiles};
@@ -79,6 +79,9 @@ pub(crate) struct Place {
     /// Port on 127.0.0.1; 0 chooses a free one; default: 9010, or as before
     #[arg(long, value_name = "P")]
     port: Option<u16>,
+    /// Port of the gateway for S3; a free one is chosen if it is in use; default: 9000 beside 9010, or as before
+    #[arg(long, value_name = "P")]
+    s3_port: Option<u16>,
     /// Encrypt logs and contents with the master key in this file; every later start needs it. Default: the source in
     /// DFS_ENCRYPTION__KEY_…, or none
     #[arg(long, value_name = "FILE", value_parser = local_path())]
@@ -328,6 +331,7 @@ async fn start_here(
         Err(end) => return Ok(Err(end)),
     };
     let mut running = Running {
+        s3: made.as_ref().and_then(|made| made.s3.clone()),
         pid: std::process::id(),
         address: node.address().to_string(),
         units,
@@ -356,6 +360,13 @@ async fn start_here(
         return completed.map(|end| Err(end.unwrap_or(End::Done)));
     }
     name.remember(&running)?;
+    running.s3 = s3::open(
+        call,
+        &running,
+        &name.profile,
+        place.s3_port,
+        running.s3.as_deref(),
+    );
     running.ready = true;
     directory.write_state(&running)?;
     Ok(Ok((nodes, running)))
@@ -443,6 +454,9 @@ fn detach(
     }
     if let Some(file) = &place.key_file {
         command.arg("--key-file").arg(file);
+    }
+    if let Some(port) = place.s3_port {
+        command.args(["--s3-port", &port.to_string()]);
     }
     if let Some(seconds) = place.retention {
         command.args(["--retention", &seconds.to_string()]);
@@ -548,20 +562,22 @@ fn tell(call: &Call, directory: &DevDirectory, running: &Running, how: &str) -> 
     };
     let name = Name::of_running(call, running)?;
     let profile = &name.profile;
-    let found = match Profiles::load(&profile::path()?)?.current {
-        Some(current) if current == *profile => "written and selected".to_owned(),
+    let profiles = Profiles::load(&profile::path()?)?;
+    let found = match &profiles.current {
+        Some(current) if current == profile => "written and selected".to_owned(),
         _ => format!("written; use it with --profile {profile}, or DFSCTL_PROFILE={profile}"),
     };
-    let text = format!(
+    let mut text = format!(
         "system {how} at {address}  process {pid}\n  profile \"{profile}\" {found}\n  \
         data    {path}  units {units}, {stored}  sequencers {sequencers}  materializers {materializers}\n  \
         cluster {cluster_id}\n  stop    dfsctl dev down{}",
         dir_flag(directory)
     );
-    let fields = json!({
+    let mut fields = json!({
         "pid": pid, "address": address, "units": units, "sequencers": sequencers,
         "materializers": materializers, "cluster_id": cluster_id, "dir": path.to_string(), "profile": profile,
     });
+    s3::describe(running, &profiles, profile, &mut text, &mut fields);
     call.output
         .result("DevSystem", 0, fields, address.as_bytes(), &text)
 }

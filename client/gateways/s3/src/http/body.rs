@@ -1,0 +1,139 @@
+//! Passes the body of a request to `s3s`, and ends it before `s3s` waits for ever or keeps too much of it.
+use super::chunks::Chunks;
+use super::listener::SILENCE_MAX;
+use crate::errors::error;
+use crate::visit::Visit;
+use bytes::{Bytes, BytesMut};
+use futures::stream::{self, TryStreamExt};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Body as _, Frame, Incoming};
+use hyper::http::request::Parts;
+use s3s::{Body, S3ErrorCode, S3Result};
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// The fields before the file of a form must fit. No more is read without a right signature.
+const FORM_HEAD_BYTES: usize = 128 << 10;
+
+pub(super) struct Guarded {
+    visit: Arc<Visit>,
+    incoming: Incoming,
+    ready: VecDeque<Bytes>,
+    chunks: Option<Chunks>,
+    is_form: bool,
+}
+
+impl Guarded {
+    pub(super) fn new(visit: Arc<Visit>, incoming: Incoming) -> Guarded {
+        visit
+            .is_body_read
+            .store(incoming.is_end_stream(), Ordering::Relaxed);
+        Guarded {
+            visit,
+            incoming,
+            ready: VecDeque::new(),
+            chunks: None,
+            is_form: false,
+        }
+    }
+
+    pub(super) fn of_request(mut self, head: &Parts) -> Body {
+        if self.incoming.is_end_stream() {
+            return Body::empty();
+        }
+        let payload = head.headers.get("x-amz-content-sha256");
+        self.chunks = payload.and_then(|payload| Chunks::of(payload.as_bytes()));
+        self.into_body()
+    }
+
+    /// Reads the beginning of the form first. `s3s` would parse it again for each piece that arrives.
+    pub(super) async fn of_form(mut self) -> S3Result<Body> {
+        let mut head = BytesMut::new();
+        while head.len() < FORM_HEAD_BYTES {
+            let Some(bytes) = self.receive().await? else {
+                break;
+            };
+            head.extend_from_slice(&bytes);
+        }
+        if let Some(name) = file_name(&String::from_utf8_lossy(&head)) {
+            let _ = self.visit.file_name.set(name.to_owned());
+        }
+        self.ready.push_back(head.freeze());
+        self.is_form = true;
+        Ok(self.into_body())
+    }
+
+    fn into_body(self) -> Body {
+        let pieces = stream::try_unfold(self, |mut body| async move {
+            match body.next().await {
+                Ok(piece) => Ok(piece.map(|piece| (piece, body))),
+                Err(error) => {
+                    *body.visit.body_error.lock() = Some(error);
+                    Err(io::Error::other("the body was refused"))
+                }
+            }
+        });
+        Body::http_body_unsync(StreamBody::new(pieces.map_ok(Frame::data)))
+    }
+
+    async fn next(&mut self) -> S3Result<Option<Bytes>> {
+        while self.ready.is_empty() {
+            let Some(bytes) = self.receive().await? else {
+                return Ok(None);
+            };
+            if self.is_form && !self.visit.has_key.load(Ordering::Relaxed) {
+                let message =
+                    format!("The first {FORM_HEAD_BYTES} bytes of the form have no signature.");
+                return Err(error(S3ErrorCode::AccessDenied, message));
+            }
+            match &mut self.chunks {
+                Some(chunks) => chunks.take(bytes, &mut self.ready)?,
+                None => self.ready.push_back(bytes),
+            }
+        }
+        Ok(self.ready.pop_front())
+    }
+
+    async fn receive(&mut self) -> S3Result<Option<Bytes>> {
+        let visit = &self.visit;
+        while !visit.is_body_read.load(Ordering::Relaxed) {
+            let frame = visit
+                .gateway
+                .env
+                .timeout(SILENCE_MAX, self.incoming.frame())
+                .await;
+            let silent = |_| {
+                error(
+                    S3ErrorCode::RequestTimeout,
+                    "The client has stopped sending the body.",
+                )
+            };
+            let broken = |_| {
+                error(
+                    S3ErrorCode::IncompleteBody,
+                    "The connection has ended within the body.",
+                )
+            };
+            let frame = frame.map_err(silent)?.transpose().map_err(broken)?;
+            let is_last = frame.is_none() || self.incoming.is_end_stream();
+            visit.is_body_read.store(is_last, Ordering::Relaxed);
+            if let Some(bytes) = frame.and_then(|frame| frame.into_data().ok()) {
+                visit
+                    .gateway
+                    .metrics
+                    .received_bytes
+                    .inc_by(bytes.len() as u64);
+                return Ok(Some(bytes));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Returns the name of the file in a form, without the directories that some browsers send.
+fn file_name(form: &str) -> Option<&str> {
+    let (_, rest) = form.split_once("name=\"file\"; filename=\"")?;
+    rest.split_once('"')?.0.rsplit(['/', '\\']).next()
+}

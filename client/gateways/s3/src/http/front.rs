@@ -1,0 +1,115 @@
+//! Handles one request: checks it, passes it to `s3s`, and completes the answer.
+use super::{body, cors, screen};
+use crate::errors::error;
+use crate::gateway::Gateway;
+use crate::visit::{Handler, Visit, set_header};
+use hyper::body::Incoming;
+use hyper::http::request::Parts;
+use hyper::{Method, Request, Response, StatusCode};
+use s3s::service::S3ServiceBuilder;
+use s3s::{Body, S3Error, S3ErrorCode, S3Result};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+pub(super) async fn answer(gateway: Arc<Gateway>, request: Request<Incoming>) -> Response<Body> {
+    let trace = gateway.traces.begin(&gateway.env);
+    let visit = Arc::new(Visit::new(gateway.clone()));
+    let (head, incoming) = request.into_parts();
+    let body = body::Guarded::new(visit.clone(), incoming);
+    let origin = cors::Origin::of(&gateway, &head);
+    let answered = match head.method == Method::OPTIONS {
+        true => Box::pin(cors::preflight(&gateway, origin)).await,
+        false => {
+            let served = trace.span.run(Box::pin(serve(&visit, head, body))).await;
+            let mut response = served.unwrap_or_else(response_of);
+            if let Some(origin) = origin {
+                Box::pin(origin.allow(&gateway, response.headers_mut())).await;
+            }
+            Ok(response)
+        }
+    };
+    let mut response = answered.unwrap_or_else(response_of);
+    complete(&visit, &format!("{:032x}", trace.id), &mut response);
+    let operation = visit.operation.get().map_or("unknown", String::as_str);
+    let took = gateway.env.now().saturating_duration_since(trace.began);
+    gateway.metrics.answered(operation, response.status(), took);
+    gateway
+        .traces
+        .end(&visit, trace, operation, response.status());
+    response
+}
+
+async fn serve(
+    visit: &Arc<Visit>,
+    mut head: Parts,
+    body: body::Guarded,
+) -> S3Result<Response<Body>> {
+    let gateway = &visit.gateway;
+    let _ = visit.reading.set(screen::request(&mut head)?);
+    let is_form = screen::is_form(&head);
+    let (body, _place) = match is_form {
+        true => (body.of_form().await?, gateway.forms.acquire().await.ok()),
+        false => (body.of_request(&head), None),
+    };
+    let handler = Handler(visit.clone());
+    let mut service = S3ServiceBuilder::new(handler.clone());
+    service.set_auth(handler.clone());
+    service.set_access(handler);
+    service.set_host(gateway.domains.clone());
+    service.set_config(match is_form {
+        true => gateway.form_limits.clone(),
+        false => gateway.limits.clone(),
+    });
+    let service = service.build();
+    let response = Box::pin(service.call(Request::from_parts(head, body)))
+        .await
+        .ok();
+    if let Some(error) = visit.body_error.lock().take() {
+        return Err(error);
+    }
+    let response = response.ok_or(S3ErrorCode::InternalError)?;
+    if response.status() == StatusCode::INTERNAL_SERVER_ERROR
+        && !visit.is_parsed.load(Ordering::Relaxed)
+    {
+        let message = "The body cannot be read, or does not match the header x-amz-content-sha256.";
+        return Err(error(S3ErrorCode::InvalidRequest, message));
+    }
+    Ok(response)
+}
+
+fn response_of(error: S3Error) -> Response<Body> {
+    error.to_http_response().unwrap_or_else(|_| {
+        let mut response = Response::new(Body::empty());
+        *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
+        response
+    })
+}
+
+fn complete(visit: &Visit, request_id: &str, response: &mut Response<Body>) {
+    let status = response.status();
+    if status == StatusCode::OK && response.headers().contains_key("content-range") {
+        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+    }
+    if status == StatusCode::NOT_MODIFIED {
+        *response.body_mut() = Body::empty();
+    } else if status.is_client_error() || status.is_server_error() {
+        let text = response.body().bytes().unwrap_or_default();
+        let end = format!("<RequestId>{request_id}</RequestId></Error>");
+        let text = String::from_utf8_lossy(&text).replace("</Error>", &end);
+        if status == StatusCode::INTERNAL_SERVER_ERROR {
+            tracing::warn!(request_id, answer = text, "a request for S3 has failed");
+        }
+        *response.body_mut() = text.into();
+        set_header(response.headers_mut(), "content-type", "application/xml");
+    }
+    let headers = response.headers_mut();
+    set_header(headers, "x-amz-request-id", request_id);
+    let lsn = visit.lsn.load(Ordering::Relaxed);
+    if lsn > 0 {
+        headers.insert("x-dfs-lsn", lsn.into());
+    }
+    // The rest of the body would be taken for the next request.
+    if !visit.is_body_read.load(Ordering::Relaxed) {
+        set_header(headers, "connection", "close");
+    }
+}

@@ -1,0 +1,9 @@
+//! HTTP in front of `s3s`: connections, the checks before it, and the headers that every answer gets.
+mod body;
+pub(crate) mod chunks;
+pub(crate) mod cors;
+mod front;
+pub(crate) mod host;
+pub(crate) mod listener;
+pub(crate) mod screen;
+pub(crate) mod traces;

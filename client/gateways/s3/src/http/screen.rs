@@ -1,0 +1,363 @@
+//! Refuses requests that `s3s` would accept although they are unsafe, or carry out as something else than they ask for.
+use crate::checksums::Algorithm;
+use crate::errors::{error, invalid, lacking};
+use crate::presign::LIFETIME_MAX;
+use crate::visit::Reading;
+use dfs_cli::moment::Moment;
+use dfs_fs::{Consistency, When};
+use hyper::header::{HeaderName, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, Method};
+use s3s::{S3Error, S3ErrorCode, S3Result};
+
+/// The names and values of all headers. S3 allows half of this.
+const HEADER_BYTES_MAX: usize = 16 << 10;
+const AT: &str = "x-dfs-at";
+const AT_LEAST: &str = "x-dfs-at-least";
+/// The parameters that a signature in a URL consists of, after `x-amz-`.
+const OF_SIGNATURE: [&str; 7] = [
+    "algorithm",
+    "content-sha256",
+    "credential",
+    "date",
+    "expires",
+    "signature",
+    "signedheaders",
+];
+/// The beginnings of headers that ask for a feature which this gateway lacks.
+const LACKING: [(&str, &str); 9] = [
+    (
+        "x-amz-server-side-encryption",
+        "encryption that a request chooses",
+    ),
+    (
+        "x-amz-copy-source-server-side-encryption",
+        "encryption that a request chooses",
+    ),
+    ("x-amz-object-lock-", "object lock"),
+    ("x-amz-write-offset-bytes", "appending to an object"),
+    ("x-amz-rename-source", "renaming an object"),
+    (
+        "x-amz-expected-bucket-owner",
+        "the check of a bucket's owner",
+    ),
+    (
+        "x-amz-source-expected-bucket-owner",
+        "the check of a bucket's owner",
+    ),
+    (
+        "x-amz-if-match-initiated-time",
+        "conditions for the end of an upload",
+    ),
+    ("x-amz-mfa", "deletion with a second factor"),
+];
+const OF_LISTINGS: [&str; 9] = [
+    "continuation-token",
+    "delimiter",
+    "encoding-type",
+    "fetch-owner",
+    "list-type",
+    "marker",
+    "max-keys",
+    "prefix",
+    "start-after",
+];
+
+type Query = Vec<(String, String)>;
+
+fn parse(query: &str) -> Query {
+    form_urlencoded::parse(query.as_bytes())
+        .into_owned()
+        .collect()
+}
+
+fn parameter<'q>(query: &'q Query, name: &str) -> Option<&'q str> {
+    query.iter().find(|it| it.0 == name).map(|it| it.1.as_str())
+}
+
+pub(crate) fn is_form(head: &Parts) -> bool {
+    let mut kinds = head.headers.get_all("content-type").iter();
+    let is_of_form = |kind: &HeaderValue| {
+        kind.as_bytes()
+            .to_ascii_lowercase()
+            .starts_with(b"multipart/form-data")
+    };
+    head.method == Method::POST && kinds.any(is_of_form)
+}
+
+/// Checks the head of a request, and returns the state that it wants to read.
+pub(crate) fn request(head: &mut Parts) -> S3Result<Reading> {
+    let bytes = head
+        .headers
+        .iter()
+        .map(|(name, value)| name.as_str().len() + value.len());
+    if bytes.sum::<usize>() > HEADER_BYTES_MAX {
+        let message = format!("The headers have more than {HEADER_BYTES_MAX} bytes.");
+        return Err(error(S3ErrorCode::RequestHeaderSectionTooLarge, message));
+    }
+    let query = parse(head.uri.query().unwrap_or_default());
+    check_signature(&head.headers, &query)?;
+    let is_link = parameter(&query, "X-Amz-Signature").is_some();
+    if is_form(head) && (is_link || head.headers.contains_key("authorization")) {
+        return Err(invalid("The signature of a form must be in its fields."));
+    }
+    if is_link {
+        move_to_headers(&query, &mut head.headers)?;
+    }
+    for (name, value) in &head.headers {
+        if name.as_str().starts_with("x-amz-") {
+            feature(name.as_str(), &String::from_utf8_lossy(value.as_bytes()))?;
+        }
+    }
+    reading(head)
+}
+
+pub(crate) fn old_signature() -> S3Error {
+    let message = "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.";
+    error(S3ErrorCode::InvalidRequest, message)
+}
+
+/// `s3s` verifies the headers that a signature names. Whoever has a link could add others, such as the source of a copy.
+fn check_signature(headers: &HeaderMap, query: &Query) -> S3Result {
+    let authorization = headers
+        .get("authorization")
+        .map(|it| it.to_str().unwrap_or_default());
+    if parameter(query, "Signature").is_some()
+        || authorization.is_some_and(|it| it.starts_with("AWS "))
+    {
+        return Err(old_signature());
+    }
+    let signed = match (authorization, parameter(query, "X-Amz-Signature")) {
+        (None, None) => return Ok(()),
+        (Some(_), Some(_)) => return Err(invalid("A request can have only one signature.")),
+        (Some(header), None) => {
+            let rest = header.split_once("SignedHeaders=").map(|it| it.1);
+            rest.and_then(|rest| rest.split(',').next())
+        }
+        (None, Some(_)) => {
+            let seconds = parameter(query, "X-Amz-Expires").and_then(|it| it.parse::<u64>().ok());
+            if seconds.is_none_or(|seconds| seconds > LIFETIME_MAX.as_secs()) {
+                let message = "X-Amz-Expires must be a number of seconds, and at most a week.";
+                return Err(error(
+                    S3ErrorCode::AuthorizationQueryParametersError,
+                    message,
+                ));
+            }
+            parameter(query, "X-Amz-SignedHeaders")
+        }
+    };
+    let is_signed = |name: &str| signed.is_some_and(|all| all.split(';').any(|it| it == name));
+    if !is_signed("host") {
+        let message = "The signature must be of version 4, and include the header host.";
+        return Err(error(S3ErrorCode::AuthorizationHeaderMalformed, message));
+    }
+    for (name, value) in headers {
+        let name = name.as_str();
+        // A signature in a header includes these two in any case.
+        let is_exempt = matches!(name, "x-amz-content-sha256" | "x-amz-date");
+        let matters = name == AT || (name.starts_with("x-amz-") && !is_exempt);
+        if matters && !is_signed(name) {
+            return Err(error(
+                S3ErrorCode::AccessDenied,
+                format!("The header {name} is not signed."),
+            ));
+        }
+        if matters && std::str::from_utf8(value.as_bytes()).is_err() {
+            return Err(invalid(format!("The header {name} is not in UTF-8.")));
+        }
+    }
+    Ok(())
+}
+
+/// SDKs put headers such as metadata into the query of a link, where they are signed too. Their checksum is that of an empty
+/// body, because they do not know the bytes yet.
+fn move_to_headers(query: &Query, headers: &mut HeaderMap) -> S3Result {
+    for (name, value) in query.iter().take(HEADER_BYTES_MAX / 16) {
+        let name = name.to_ascii_lowercase();
+        let is_header = name.strip_prefix("x-amz-").is_some_and(|rest| {
+            !OF_SIGNATURE.contains(&rest)
+                && !rest.starts_with("checksum-")
+                && !rest.starts_with("sdk-")
+        });
+        if !is_header {
+            continue;
+        }
+        let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_str(value))
+        else {
+            return Err(invalid(
+                "A parameter x-amz-… has characters that a header cannot have.",
+            ));
+        };
+        headers.entry(name).or_insert(value);
+    }
+    Ok(())
+}
+
+pub(crate) fn no_acls() -> S3Error {
+    let message = "This gateway does not support ACLs of S3. Use `dfsctl chmod` or `dfsctl acl`.";
+    error(S3ErrorCode::AccessControlListNotSupported, message)
+}
+
+/// Refuses a header, or a field of a form, that would have no effect.
+pub(crate) fn feature(name: &str, value: &str) -> S3Result {
+    if let Some((_, feature)) = LACKING.iter().find(|it| name.starts_with(it.0)) {
+        return Err(lacking(feature));
+    }
+    let is_checksum = || Algorithm::ALL.iter().any(|it| it.header() == name);
+    match (name, value) {
+        ("x-amz-security-token", _) => {
+            let message = "This gateway issues no session tokens. Use an access key without one.";
+            Err(error(S3ErrorCode::InvalidToken, message))
+        }
+        ("x-amz-acl", "private" | "bucket-owner-full-control") => Ok(()),
+        ("x-amz-acl", _) => Err(no_acls()),
+        _ if name.starts_with("x-amz-grant-") => Err(no_acls()),
+        ("x-amz-storage-class", "STANDARD") => Ok(()),
+        ("x-amz-storage-class", _) => {
+            let message = "The only storage class is STANDARD. `dfsctl ec set` chooses how a bucket is stored.";
+            Err(error(S3ErrorCode::InvalidStorageClass, message))
+        }
+        ("x-amz-bucket-object-lock-enabled", _) if !value.eq_ignore_ascii_case("false") => {
+            Err(lacking("object lock"))
+        }
+        ("x-amz-checksum-mode" | "x-amz-checksum-type" | "x-amz-checksum-algorithm", _) => Ok(()),
+        _ if name.starts_with("x-amz-checksum-") && !is_checksum() => {
+            Err(lacking("this checksum algorithm"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn reading(head: &Parts) -> S3Result<Reading> {
+    let text = |name: &str| {
+        head.headers
+            .get(name)
+            .map(|it| it.to_str().unwrap_or_default())
+    };
+    let mut reading = Reading::default();
+    if let Some(moment) = text(AT) {
+        let moment = moment.parse::<Moment>();
+        reading.when = moment
+            .map_err(|why| invalid(format!("The header {AT} is not valid: {why}")))?
+            .when();
+    }
+    // The reads within a change must see the present.
+    if !head.method.is_safe() {
+        return match reading.when {
+            When::Head => Ok(reading),
+            _ => Err(invalid(format!(
+                "The past cannot be changed: {AT} is only for GET and HEAD."
+            ))),
+        };
+    }
+    if let Some(lsn) = text(AT_LEAST) {
+        let lsn = lsn
+            .parse()
+            .map_err(|_| invalid(format!("The header {AT_LEAST} must be an LSN.")))?;
+        reading.consistency = Consistency::AtLeast(lsn);
+    }
+    Ok(reading)
+}
+
+/// `s3s` takes a request with a sub-resource that it does not know for one of these plain operations. A `DELETE ?something`
+/// would then delete the bucket.
+pub(crate) fn sub_resources(operation: &str, query: &str) -> S3Result {
+    let (known, is_read): (&[&str], bool) = match operation {
+        "CreateBucket" | "DeleteBucket" | "PutObject" | "CopyObject" => (&[], false),
+        "DeleteObject" => (&["versionId"], false),
+        "GetObject" | "HeadObject" => (&["versionId", "partNumber"], true),
+        "ListObjects" | "ListObjectsV2" => (&OF_LISTINGS, true),
+        _ => return Ok(()),
+    };
+    for (name, value) in parse(query) {
+        let lower = name.to_ascii_lowercase();
+        // Browsers add parameters with a value to get past caches. A sub-resource has none.
+        let is_harmless = is_read && (!value.is_empty() || lower.starts_with("response-"));
+        if !(known.contains(&name.as_str())
+            || is_harmless
+            || name == "x-id"
+            || lower.starts_with("x-amz-"))
+        {
+            return Err(lacking(&format!("the parameter `{name}` for this request")));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LINK: &str = "/b/k?X-Amz-Signature=0&X-Amz-Expires=60&X-Amz-SignedHeaders=host";
+    const SIGNED: &str =
+        "AWS4-HMAC-SHA256 Credential=c, SignedHeaders=host;x-amz-acl;x-dfs-at, Signature=0";
+
+    fn head(method: &str, uri: &str, headers: &[(&str, &str)]) -> Parts {
+        let mut request = hyper::Request::builder().method(method).uri(uri);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        request.body(()).unwrap().into_parts().0
+    }
+
+    fn code(method: &str, uri: &str, headers: &[(&str, &str)]) -> String {
+        let refused = request(&mut head(method, uri, headers)).unwrap_err();
+        refused.code().as_str().to_owned()
+    }
+
+    #[test]
+    fn what_a_signature_does_not_cover_is_refused() {
+        let copy = [("x-amz-copy-source", "/b/secret")];
+        assert_eq!(code("PUT", LINK, &copy), "AccessDenied");
+        assert_eq!(code("GET", LINK, &[(AT, "5")]), "AccessDenied");
+        assert_eq!(
+            code("PUT", "/b/k", &[("authorization", SIGNED), copy[0]]),
+            "AccessDenied"
+        );
+        assert_eq!(code("GET", "/b/k?Signature=0", &[]), "InvalidRequest");
+        assert_eq!(
+            code("GET", "/b/k", &[("authorization", "AWS key:0")]),
+            "InvalidRequest"
+        );
+        assert_eq!(
+            code("GET", &format!("{LINK}&X-Amz-Security-Token=t"), &[]),
+            "InvalidToken"
+        );
+        let long = LINK.replace("=60", "=604801");
+        assert_eq!(code("GET", &long, &[]), "AuthorizationQueryParametersError");
+    }
+
+    #[test]
+    fn what_would_have_no_effect_is_refused() {
+        let signed = |header| [("authorization", SIGNED), header];
+        assert_eq!(
+            code("PUT", "/b/k", &signed(("x-amz-acl", "public-read"))),
+            "AccessControlListNotSupported"
+        );
+        assert_eq!(code("PUT", "/b/k", &signed((AT, "5"))), "InvalidArgument");
+        assert_eq!(
+            code(
+                "PUT",
+                &format!("{LINK}&x-amz-object-lock-mode=COMPLIANCE"),
+                &[]
+            ),
+            "NotImplemented"
+        );
+        assert!(sub_resources("DeleteBucket", "something").is_err());
+        assert!(sub_resources("PutObject", "uploadId=1").is_err());
+        assert!(sub_resources("ListObjects", "something").is_err());
+        assert!(sub_resources("GetObject", "v=2&x-id=GetObject&versionId=null").is_ok());
+    }
+
+    #[test]
+    fn a_link_can_carry_metadata() {
+        let mut head = head(
+            "PUT",
+            &format!("{LINK}&x-amz-meta-a=1&x-amz-checksum-crc32=AAAAAA%3D%3D"),
+            &[],
+        );
+        request(&mut head).unwrap();
+        let names: Vec<_> = head.headers.keys().map(HeaderName::as_str).collect();
+        assert_eq!(names, ["x-amz-meta-a"]);
+    }
+}

@@ -1,0 +1,160 @@
+//! Lists, makes and deletes buckets. A bucket is a directory whose name S3 allows.
+use super::listings::Listing;
+use crate::details::timestamp;
+use crate::errors::{Answer, error, refused};
+use crate::presign::REGION;
+use crate::visit::{BUCKET_MODE, Visit};
+use dfs_wire::v1::change_object::Change;
+use dfs_wire::{Code, v1};
+use futures::TryStreamExt;
+use s3s::path::check_bucket_name;
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, dto};
+
+/// The buckets in one answer, as in S3.
+const BUCKETS_MAX: i32 = 10_000;
+
+fn not_empty() -> S3Error {
+    let message = "The bucket has objects or versions, or entries that only `dfsctl ls` shows.";
+    error(S3ErrorCode::BucketNotEmpty, message)
+}
+
+fn shown(name: String, mtime_ns: i64) -> dto::Bucket {
+    dto::Bucket {
+        bucket_region: Some(REGION.to_owned()),
+        creation_date: Some(timestamp(mtime_ns)),
+        name: Some(name),
+    }
+}
+
+impl Visit {
+    pub(super) async fn list_buckets(
+        &self,
+        request: S3Request<dto::ListBucketsInput>,
+    ) -> Answer<dto::ListBucketsOutput> {
+        let (input, fs, uid) = (request.input, self.fs()?, self.client()?.uid);
+        let (prefix, after) = (
+            input.prefix.clone().unwrap_or_default(),
+            input.continuation_token.unwrap_or_default(),
+        );
+        let is_asked = |name: &str| name.starts_with(&prefix) && name > after.as_str();
+        let most = input
+            .max_buckets
+            .unwrap_or(BUCKETS_MAX)
+            .clamp(1, BUCKETS_MAX) as usize;
+        let (mut entries, mut buckets) = (fs.list_all(&self.gateway.root, self.when()), Vec::new());
+        while buckets.len() <= most {
+            let Some(entry) = entries.try_next().await.map_err(refused)? else {
+                break;
+            };
+            self.saw(entry.lsn);
+            let name = String::from_utf8_lossy(&entry.name).into_owned();
+            if !(entry.is_directory() && check_bucket_name(&name) && is_asked(&name)) {
+                continue;
+            }
+            if fs.is_restricted() && entry.uid != uid {
+                match self.bucket(&name).await {
+                    Ok(_) => {}
+                    Err(error)
+                        if matches!(
+                            error.code(),
+                            S3ErrorCode::AccessDenied | S3ErrorCode::NoSuchBucket
+                        ) =>
+                    {
+                        continue;
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            buckets.push(shown(name, entry.mtime_ns));
+        }
+        let promised = self.gateway.promised.lock().clone();
+        if let Some(name) = promised.filter(|name| is_asked(name))
+            && let Err(at) = buckets.binary_search_by(|it| it.name.as_ref().cmp(&Some(&name)))
+        {
+            buckets.insert(at, shown(name, 0));
+        }
+        let is_truncated = buckets.len() > most;
+        buckets.truncate(most);
+        Ok(S3Response::new(dto::ListBucketsOutput {
+            continuation_token: buckets
+                .last()
+                .filter(|_| is_truncated)
+                .and_then(|it| it.name.clone()),
+            buckets: Some(buckets),
+            owner: Some(self.owner(uid)),
+            prefix: input.prefix,
+        }))
+    }
+
+    /// As in the oldest region of S3, the owner may create a bucket again.
+    pub(super) async fn create_bucket(
+        &self,
+        request: S3Request<dto::CreateBucketInput>,
+    ) -> Answer<dto::CreateBucketOutput> {
+        let (name, fs) = (request.input.bucket, self.fs()?);
+        let at = self.address(&name, "")?.bucket;
+        match Box::pin(fs.mkdir(&at, Some(BUCKET_MODE), false)).await {
+            Ok(made) => self.saw(made.lsn),
+            Err(refusal) if refusal.code() == Code::Exists => {
+                let uid = self.client()?.uid;
+                let is_own = |bucket: v1::Entry| {
+                    !fs.is_restricted() || bucket.attr.is_some_and(|it| it.uid == uid)
+                };
+                if !self.bucket(&name).await.is_ok_and(is_own) {
+                    let message = "The name belongs to a bucket of another user, or to a file.";
+                    return Err(error(S3ErrorCode::BucketAlreadyExists, message));
+                }
+            }
+            Err(refusal) => return Err(refused(refusal)),
+        }
+        let location = Some(format!("/{name}"));
+        Ok(S3Response::new(dto::CreateBucketOutput { location }))
+    }
+
+    pub(super) async fn head_bucket(
+        &self,
+        request: S3Request<dto::HeadBucketInput>,
+    ) -> Answer<dto::HeadBucketOutput> {
+        self.bucket(&request.input.bucket).await?;
+        Ok(S3Response::new(dto::HeadBucketOutput {
+            bucket_region: Some(REGION.to_owned()),
+            ..dto::HeadBucketOutput::default()
+        }))
+    }
+
+    /// Uploads end with their bucket.
+    pub(super) async fn delete_bucket(
+        &self,
+        request: S3Request<dto::DeleteBucketInput>,
+    ) -> Answer<dto::DeleteBucketOutput> {
+        let name = &request.input.bucket;
+        let versions = Listing::whole(name, v1::ObjectSet::Versions, 1);
+        if !self.list(&versions, None).await?.objects.is_empty() {
+            return Err(not_empty());
+        }
+        let uploads = Listing::whole(name, v1::ObjectSet::Uploads, 1000);
+        let mut is_truncated = true;
+        while is_truncated {
+            let listed = self.list(&uploads, None).await?;
+            is_truncated = listed.is_truncated;
+            for upload in listed.objects {
+                let abort = Change::AbortUpload(v1::AbortUpload {
+                    upload: upload.order,
+                });
+                self.change(&self.address(name, &upload.key)?, abort, None, None)
+                    .await?;
+            }
+        }
+        // If a file has replaced the directory, the condition prevents its removal.
+        let fs = self.fs()?.with_if_lsn(Some(self.bucket(name).await?.lsn));
+        let at = self.address(name, "")?.bucket;
+        match Box::pin(fs.remove(&at, false)).await {
+            Ok(removed) => self.saw(removed.lsn),
+            Err(refusal) if matches!(refusal.code(), Code::NotEmpty | Code::Conflict) => {
+                return Err(self.missing(name, not_empty()).await);
+            }
+            Err(refusal) => return Err(refused(refusal)),
+        }
+        Ok(S3Response::new(dto::DeleteBucketOutput::default()))
+    }
+}

@@ -1,0 +1,273 @@
+//! Copies an object by reference. The bytes pass the gateway only for a new checksum, and for a part of an upload.
+use super::reads::Conditions;
+use super::writes::new_version;
+use crate::checksums::{self, Algorithm, with_fields};
+use crate::details::{self, etag, said, timestamp, version_of};
+use crate::errors::{Answer, error, invalid, lacking, no_such_key, unmet_condition};
+use crate::incoming::{Incoming, Purpose};
+use crate::visit::{Found, Visit};
+use bytes::Bytes;
+use dfs_fs::ObjectAddress;
+use dfs_wire::v1;
+use dfs_wire::v1::change_object::Change;
+use hyper::HeaderMap;
+use prost::Message;
+use s3s::dto::{self, ETagCondition};
+use s3s::{S3ErrorCode, S3Request, S3Response, S3Result};
+use std::ops::Range;
+
+/// The source may be replaced between its lookup and the copy.
+const ATTEMPTS_MAX: u32 = 4;
+
+struct Source {
+    at: ObjectAddress,
+    version: Option<u64>,
+    conditions: Conditions,
+}
+
+/// Takes the [`Conditions`] for the source from the input of a copy.
+macro_rules! conditions {
+    ($input:expr) => {
+        Conditions {
+            if_match: $input.copy_source_if_match.take(),
+            if_none_match: $input.copy_source_if_none_match.take(),
+            if_modified_since: $input.copy_source_if_modified_since.take(),
+            if_unmodified_since: $input.copy_source_if_unmodified_since.take(),
+        }
+    };
+}
+
+/// How a copy differs from its source.
+struct Changes {
+    details: Option<v1::ObjectDetails>,
+    tags: Option<Bytes>,
+    algorithm: Option<Algorithm>,
+}
+
+impl Changes {
+    fn asked(input: &mut dto::CopyObjectInput) -> S3Result<Changes> {
+        let mut changes = Changes {
+            details: None,
+            tags: None,
+            algorithm: Algorithm::asked(input.checksum_algorithm.as_ref())?,
+        };
+        let directive = input.metadata_directive.as_ref();
+        if replaces(directive.map(dto::MetadataDirective::as_str))? {
+            changes.details = Some(said!(input).checked()?);
+        }
+        let directive = input.tagging_directive.as_ref();
+        if replaces(directive.map(dto::TaggingDirective::as_str))? {
+            changes.tags = Some(details::tags_of_header(input.tagging.as_deref())?);
+        }
+        Ok(changes)
+    }
+}
+
+fn replaces(directive: Option<&str>) -> S3Result<bool> {
+    match directive {
+        None | Some("COPY") => Ok(false),
+        Some("REPLACE") => Ok(true),
+        Some(_) => Err(invalid("A directive must be COPY or REPLACE.")),
+    }
+}
+
+/// `s3s` does not parse the conditions for the target of a copy.
+fn condition_of(headers: &HeaderMap) -> S3Result<Option<v1::ObjectCondition>> {
+    let parse = |name: &str| {
+        let parsed = headers
+            .get(name)
+            .map(|it| ETagCondition::parse_http_header(it.as_bytes()));
+        parsed
+            .transpose()
+            .map_err(|_| invalid(format!("The header {name} is not valid.")))
+    };
+    Ok(details::condition(
+        parse("if-match")?.as_ref(),
+        parse("if-none-match")?.as_ref(),
+    ))
+}
+
+fn source_range(text: Option<&str>, size: u64) -> S3Result<Range<u64>> {
+    match text.map(dto::Range::parse) {
+        None => Ok(0..size),
+        Some(Ok(dto::Range::Int {
+            first,
+            last: Some(last),
+        })) if first <= last => match last < size {
+            true => Ok(first..last + 1),
+            false => Err(error(
+                S3ErrorCode::InvalidRange,
+                "The range is outside of the source.",
+            )),
+        },
+        Some(_) => Err(invalid(
+            "The range of the source must have the form bytes=FIRST-LAST.",
+        )),
+    }
+}
+
+impl Visit {
+    fn source(&self, source: &dto::CopySource, conditions: Conditions) -> S3Result<Source> {
+        let dto::CopySource::Bucket {
+            bucket,
+            key,
+            version_id,
+        } = source
+        else {
+            return Err(lacking("access points"));
+        };
+        Ok(Source {
+            at: self.address(bucket, key)?,
+            version: version_of(version_id.as_deref())?,
+            conditions,
+        })
+    }
+
+    async fn find_source(&self, source: &Source, offset: Option<u64>) -> S3Result<Found> {
+        let found = self.find(&source.at, source.version, offset).await?;
+        match source.conditions.is_wanted(&found)? {
+            true => Ok(found),
+            false => Err(unmet_condition()),
+        }
+    }
+
+    /// Returns the change that makes the copy, its content unless it is made by reference, and its details.
+    async fn copy_of(
+        &self,
+        source: &Source,
+        found: Found,
+        to: &ObjectAddress,
+        changes: &Changes,
+    ) -> S3Result<(v1::PutObject, Option<v1::Content>, v1::ObjectDetails)> {
+        let said = changes
+            .details
+            .clone()
+            .unwrap_or_else(|| found.details.clone());
+        let mut details = v1::ObjectDetails {
+            headers: said.headers,
+            metadata: said.metadata,
+            upload: 0,
+            ..found.details
+        };
+        let mut put = v1::PutObject {
+            etag: found.info.etag.clone(),
+            tags: changes.tags.clone().unwrap_or(found.info.tags),
+            ..v1::PutObject::default()
+        };
+        let mut content = None;
+        if changes
+            .algorithm
+            .is_none_or(|it| Some(it) == Algorithm::of(details.checksum.as_ref()))
+        {
+            put.source = Some(v1::put_object::Source::CopyOf(v1::CopiedObject {
+                bucket: Bytes::copy_from_slice(source.at.bucket.path()),
+                key: source.at.key.clone(),
+                version: Some(found.info.version),
+                etag: found.info.etag,
+            }));
+        } else {
+            let size = found.object.size;
+            let mut incoming = Incoming::copied(
+                self.fs()?.object_bytes(&source.at, found.page, 0..size),
+                size,
+            );
+            incoming.algorithm = changes.algorithm;
+            let stored = Box::pin(incoming.store(self, to, Purpose::Object)).await?;
+            (put.etag, details.checksum, content) =
+                (stored.etag, stored.checksum, Some(stored.content));
+            (details.part_sizes, details.part_checksums) = (Vec::new(), Bytes::new());
+        }
+        put.details = details.encode_to_vec().into();
+        Ok((put, content, details))
+    }
+
+    pub(super) async fn copy_object(
+        &self,
+        request: S3Request<dto::CopyObjectInput>,
+    ) -> Answer<dto::CopyObjectOutput> {
+        let (mut input, condition) = (request.input, condition_of(&request.headers)?);
+        let (to, conditions) = (self.address(&input.bucket, &input.key)?, conditions!(input));
+        let source = self.source(&input.copy_source, conditions)?;
+        let changes = Changes::asked(&mut input)?;
+        let is_same =
+            source.at.bucket == to.bucket && source.at.key == to.key && source.version.is_none();
+        if is_same
+            && changes.details.is_none()
+            && changes.algorithm.is_none()
+            && input.storage_class.is_none()
+        {
+            let message =
+                "A copy of an object to itself must replace its metadata or its checksum.";
+            return Err(error(S3ErrorCode::InvalidRequest, message));
+        }
+        let mut before = None;
+        for _ in 0..ATTEMPTS_MAX {
+            let found = self.find_source(&source, None).await?;
+            // If the source has not changed, the target is what the last attempt lacked.
+            let now = (found.object.order, found.info.etag.clone());
+            if before.replace(now.clone()) == Some(now) {
+                return Err(self.missing(&input.bucket, no_such_key()).await);
+            }
+            let copy_source_version_id = found.version_id();
+            let (put, content, details) =
+                Box::pin(self.copy_of(&source, found, &to, &changes)).await?;
+            let (e_tag, checksum) = (etag(&put.etag), details.checksum.as_ref());
+            let Some(done) = self
+                .change(&to, Change::Put(put), condition.clone(), content)
+                .await?
+            else {
+                continue;
+            };
+            let result = dto::CopyObjectResult {
+                checksum_type: checksums::kind(checksum),
+                e_tag,
+                last_modified: Some(timestamp(done.log_time_us.cast_signed() * 1000)),
+                ..dto::CopyObjectResult::default()
+            };
+            return Ok(S3Response::new(dto::CopyObjectOutput {
+                copy_object_result: Some(with_fields!(
+                    result,
+                    checksums::fields(checksum, details.part_sizes.len())
+                )),
+                copy_source_version_id,
+                version_id: new_version(&done),
+                ..dto::CopyObjectOutput::default()
+            }));
+        }
+        Err(error(
+            S3ErrorCode::SlowDown,
+            "The source is replaced too often to be copied.",
+        ))
+    }
+
+    pub(super) async fn upload_part_copy(
+        &self,
+        request: S3Request<dto::UploadPartCopyInput>,
+    ) -> Answer<dto::UploadPartCopyOutput> {
+        let mut input = request.input;
+        let (to, conditions) = (self.address(&input.bucket, &input.key)?, conditions!(input));
+        let source = self.source(&input.copy_source, conditions)?;
+        let found = self.find_source(&source, Some(0)).await?;
+        let range = source_range(input.copy_source_range.as_deref(), found.object.size)?;
+        let (copy_source_version_id, length) = (found.version_id(), range.end - range.start);
+        let incoming = Incoming::copied(
+            self.fs()?.object_bytes(&source.at, found.page, range),
+            length,
+        );
+        let (text, checksum) =
+            Box::pin(self.store_part(&to, &input.upload_id, input.part_number, incoming)).await?;
+        let result = dto::CopyPartResult {
+            e_tag: etag(&text),
+            last_modified: Some(timestamp(self.gateway.env.wall_us().cast_signed() * 1000)),
+            ..dto::CopyPartResult::default()
+        };
+        Ok(S3Response::new(dto::UploadPartCopyOutput {
+            copy_part_result: Some(with_fields!(
+                result,
+                checksums::fields(checksum.as_ref(), 0)
+            )),
+            copy_source_version_id,
+            ..dto::UploadPartCopyOutput::default()
+        }))
+    }
+}

@@ -1,0 +1,265 @@
+//! Keeps the state of one HTTP request, and has the calls to the cluster that several operations need.
+use crate::details::version_text;
+use crate::errors::{error, no_such_bucket, no_such_key, refused, unmet_condition};
+use crate::gateway::Gateway;
+use crate::users::Client;
+use dfs_fs::{Consistency, Fs, ObjectAddress, Seen, When};
+use dfs_wire::objects::ObjectDone;
+use dfs_wire::v1::change_object::Change;
+use dfs_wire::v1::object_request::Wanted;
+use dfs_wire::{Code, Refusal, v1};
+use hyper::HeaderMap;
+use hyper::header::HeaderValue;
+use prost::Message;
+use s3s::{S3Error, S3ErrorCode, S3Result, dto};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+/// Only the owner of a new bucket can use it.
+pub(crate) const BUCKET_MODE: u32 = 0o700;
+
+/// The state that reads of a request see.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Reading {
+    pub(crate) when: When,
+    pub(crate) consistency: Consistency,
+}
+
+pub(crate) struct Visit {
+    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) reading: OnceLock<Reading>,
+    pub(crate) operation: OnceLock<String>,
+    /// The request names a valid key. Its signature is checked before more of its body is read.
+    pub(crate) has_key: AtomicBool,
+    pub(crate) client: OnceLock<Arc<Client>>,
+    /// Keeps the session of the stored bytes open until the change that names them is answered.
+    upload: OnceLock<Fs>,
+    /// `s3s` has called an operation, so the request was well-formed.
+    pub(crate) is_parsed: AtomicBool,
+    pub(crate) is_body_read: AtomicBool,
+    /// Why the body ended early. `s3s` does not pass that on.
+    pub(crate) body_error: parking_lot::Mutex<Option<S3Error>>,
+    /// The name of the file in a form.
+    pub(crate) file_name: OnceLock<String>,
+    /// The newest LSN that the request has read or written.
+    pub(crate) lsn: AtomicU64,
+}
+
+/// Gives `s3s` the secrets, the decision and the operations for one request.
+#[derive(Clone)]
+pub(crate) struct Handler(pub(crate) Arc<Visit>);
+
+/// A version of an object that is no delete marker.
+pub(crate) struct Found {
+    pub(crate) page: Seen<v1::ObjectPage>,
+    pub(crate) object: v1::Object,
+    pub(crate) info: v1::ObjectInfo,
+    pub(crate) details: v1::ObjectDetails,
+}
+
+impl Found {
+    /// A bucket that never had versions shows none.
+    pub(crate) fn version_id(&self) -> Option<String> {
+        (self.page.versioning() != v1::Versioning::Off).then(|| version_text(self.info.version))
+    }
+}
+
+pub(crate) fn details_of(info: &v1::ObjectInfo) -> v1::ObjectDetails {
+    v1::ObjectDetails::decode(info.details.clone()).unwrap_or_default()
+}
+
+impl Visit {
+    pub(crate) fn new(gateway: Arc<Gateway>) -> Visit {
+        Visit {
+            gateway,
+            reading: OnceLock::new(),
+            operation: OnceLock::new(),
+            has_key: AtomicBool::new(false),
+            client: OnceLock::new(),
+            upload: OnceLock::new(),
+            is_parsed: AtomicBool::new(false),
+            is_body_read: AtomicBool::new(false),
+            body_error: parking_lot::Mutex::new(None),
+            file_name: OnceLock::new(),
+            lsn: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn client(&self) -> S3Result<&Client> {
+        let client = self.client.get().map(Arc::as_ref);
+        client.ok_or_else(|| S3ErrorCode::AccessDenied.into())
+    }
+
+    pub(crate) fn fs(&self) -> S3Result<Fs> {
+        let reading = self.reading.get().copied().unwrap_or_default();
+        Ok(self.client()?.fs.with_consistency(reading.consistency))
+    }
+
+    /// Returns the client that stores the bytes of this request and commits them.
+    pub(crate) fn upload(&self) -> S3Result<&Fs> {
+        let fs = self.fs()?;
+        Ok(self.upload.get_or_init(|| fs.for_upload()))
+    }
+
+    pub(crate) fn when(&self) -> When {
+        self.reading
+            .get()
+            .map_or(When::Head, |reading| reading.when)
+    }
+
+    pub(crate) fn saw(&self, lsn: u64) {
+        self.lsn.fetch_max(lsn, Ordering::Relaxed);
+    }
+
+    /// `s3s` has checked that the name of the bucket is one name.
+    pub(crate) fn address(&self, bucket: &str, key: &str) -> S3Result<ObjectAddress> {
+        Ok(ObjectAddress {
+            bucket: self.gateway.root.join(bucket).map_err(refused)?,
+            key: key.to_owned(),
+        })
+    }
+
+    /// The gateway does not read the table of users, so it knows only the name of the caller.
+    pub(crate) fn owner(&self, uid: u32) -> dto::Owner {
+        let own = self.client.get().filter(|client| client.uid == uid);
+        dto::Owner {
+            display_name: Some(own.map_or_else(|| uid.to_string(), |own| own.name.clone())),
+            id: Some(uid.to_string()),
+        }
+    }
+
+    /// Makes the directory of the promised bucket, if this is it.
+    pub(crate) async fn keep_promise(&self, bucket: &str) -> S3Result {
+        let (at, fs) = (self.address(bucket, "")?.bucket, self.fs()?);
+        if !self.gateway.is_promised(&at) {
+            return Ok(());
+        }
+        match Box::pin(fs.mkdir(&at, Some(BUCKET_MODE), false)).await {
+            Err(refusal) if refusal.code() != Code::Exists => return Err(refused(refusal)),
+            _ => *self.gateway.promised.lock() = None,
+        }
+        Ok(())
+    }
+
+    fn page(
+        &self,
+        at: &ObjectAddress,
+        asked: Result<Seen<v1::ObjectPage>, Refusal>,
+    ) -> S3Result<Seen<v1::ObjectPage>> {
+        let refusal = match asked {
+            Ok(page) => {
+                self.saw(page.lsn);
+                return Ok(page);
+            }
+            Err(refusal) => refusal,
+        };
+        match refusal.code() {
+            Code::NotFound if self.gateway.is_promised(&at.bucket) => Ok(Seen {
+                lsn: refusal.get().lsn,
+                log_time_us: 0,
+                value: v1::ObjectPage::default(),
+            }),
+            Code::WrongKind => Err(no_such_bucket()),
+            Code::Trimmed if self.when() != When::Head => {
+                Err(error(S3ErrorCode::InvalidRequest, refusal.to_string()))
+            }
+            _ => Err(refused(refusal)),
+        }
+    }
+
+    pub(crate) async fn ask(
+        &self,
+        at: &ObjectAddress,
+        wanted: Wanted,
+    ) -> S3Result<Seen<v1::ObjectPage>> {
+        let fs = self.fs()?;
+        let asked = Box::pin(fs.objects(at, self.when(), wanted)).await;
+        self.page(at, asked)
+    }
+
+    /// Returns the directory of a bucket, with its settings as attributes.
+    pub(crate) async fn bucket(&self, bucket: &str) -> S3Result<v1::Entry> {
+        let page = self
+            .ask(&self.address(bucket, "")?, Wanted::Settings(true))
+            .await?;
+        Ok(page.value.file.unwrap_or_default())
+    }
+
+    /// Looks an object up. With an offset, its bytes can be read.
+    pub(crate) async fn find(
+        &self,
+        at: &ObjectAddress,
+        version: Option<u64>,
+        offset: Option<u64>,
+    ) -> S3Result<Found> {
+        let fs = self.fs()?;
+        let asked = Box::pin(fs.object(at, self.when(), version, offset)).await;
+        let page = self.page(at, asked)?;
+        let Some(mut object) = page.objects.first().cloned() else {
+            return Err(match version {
+                Some(_) => error(S3ErrorCode::NoSuchVersion, "The version does not exist."),
+                None => no_such_key(),
+            });
+        };
+        let info = object.info.take().unwrap_or_default();
+        if !info.is_delete_marker {
+            let details = details_of(&info);
+            return Ok(Found {
+                page,
+                object,
+                info,
+                details,
+            });
+        }
+        let mut marker = match version {
+            Some(_) => error(
+                S3ErrorCode::MethodNotAllowed,
+                "The version is a delete marker.",
+            ),
+            None => no_such_key(),
+        };
+        let mut headers = HeaderMap::new();
+        headers.insert("x-amz-delete-marker", HeaderValue::from_static("true"));
+        set_header(
+            &mut headers,
+            "x-amz-version-id",
+            &version_text(info.version),
+        );
+        marker.set_headers(headers);
+        Err(marker)
+    }
+
+    /// Returns `None` if the bucket, or something else that the change needs, does not exist.
+    pub(crate) async fn change(
+        &self,
+        at: &ObjectAddress,
+        change: Change,
+        condition: Option<v1::ObjectCondition>,
+        content: Option<v1::Content>,
+    ) -> S3Result<Option<Seen<ObjectDone>>> {
+        let (fs, is_conditional) = (self.upload()?, condition.is_some());
+        match Box::pin(fs.change_object(at, change, condition, content)).await {
+            Ok(done) => {
+                self.saw(done.lsn);
+                Ok(Some(done))
+            }
+            Err(refusal) => match refusal.code() {
+                Code::NotFound => Ok(None),
+                Code::Conflict | Code::Exists if is_conditional => Err(unmet_condition()),
+                _ => Err(refused(refusal)),
+            },
+        }
+    }
+
+    /// Returns why the bucket cannot be used, or else the other error.
+    pub(crate) async fn missing(&self, bucket: &str, other: S3Error) -> S3Error {
+        self.bucket(bucket).await.err().unwrap_or(other)
+    }
+}
+
+/// Leaves out a value that cannot be in a header.
+pub(crate) fn set_header(headers: &mut HeaderMap, name: &'static str, value: &str) {
+    if let Ok(value) = HeaderValue::from_str(value) {
+        headers.insert(name, value);
+    }
+}
