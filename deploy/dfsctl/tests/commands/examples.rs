@@ -5,7 +5,18 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The examples that no transcript can run, and the test that covers each.
-const ELSEWHERE: [(&str, &str); 86] = [
+const ELSEWHERE: [(&str, &str); 90] = [
+    // These never end, or print a link that differs each time.
+    ("dfsctl gateway s3", "s3"),
+    (
+        "dfsctl gateway s3 --listen 0.0.0.0:9000 --certificate s3.pem --root /buckets",
+        "s3",
+    ),
+    ("dfsctl share /my-bucket/report.pdf", "s3"),
+    (
+        "dfsctl share /my-bucket/upload.zip --put --expires 2d",
+        "s3",
+    ),
     // These need a file with several versions.
     ("dfsctl history /demo/a.txt", "history"),
     ("dfsctl history /demo/a.txt --limit 3 -o jsonl", "history"),

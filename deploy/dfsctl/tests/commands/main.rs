@@ -50,6 +50,7 @@ mod removed;
 mod repairs;
 mod replaced;
 mod rights;
+mod s3;
 mod salvaged;
 mod scrubbed;
 mod secured;
