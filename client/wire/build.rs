@@ -20,6 +20,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "undo",
         "record",
         "object",
+        "branches",
         "materializer",
         "streams",
         "figures",
@@ -68,6 +69,7 @@ fn builder() -> tonic_prost_build::Builder {
         .boxed(".dfs.v1.Mutate.op.write_ranges")
         .boxed(".dfs.v1.Content.patches")
         .boxed(".dfs.v1.Mutate.op.change_pin")
+        .boxed(".dfs.v1.Mutate.op.merge_entry")
         .boxed(".dfs.v1.Mutation.kind.pin_set")
         .boxed(".dfs.v1.Answer.body.space")
         .boxed(".dfs.v1.Request.op.undo_list")

@@ -60,7 +60,7 @@ pub(crate) fn apply(model: &Model, request: &v1::Mutate, lsn: u64, who: Who) -> 
         // The model has no users, and keeps all states without pins.
         Op::ChangeAccess(_) | Op::ChangePin(_) => {}
         // Their tests compare the tree with its own past.
-        Op::Undo(_) | Op::RestoreEntry(_) => {}
+        Op::Undo(_) | Op::RestoreEntry(_) | Op::MergeEntry(_) => {}
         // The model has no objects.
         Op::ChangeObject(_) => {}
         // The model does not know where bytes are stored.
@@ -101,7 +101,7 @@ pub fn judged(op: &Op) -> v1::Path {
         Op::ConvertCold(op) => op.convert.as_ref().map_or(&None, |op| &op.path),
         Op::Merge(op) => &op.path,
         Op::CancelJob(_) => &None,
-        Op::Undo(_) | Op::RestoreEntry(_) => &None,
+        Op::Undo(_) | Op::RestoreEntry(_) | Op::MergeEntry(_) => &None,
     })
 }
 

@@ -29,6 +29,7 @@
 //! - `Record.operation`; `Undone`, `Made.has_own_row` and `.with_entries`, `AttrSet.clears_atime`,
 //!   `ParentTouched.rewind`, `Done.undo_outcome` and `.has_operation`
 //! - the attributes `dfs.object`, which ends with its content, and `dfs.bucket.*`; the role `gateway` (FOLD-O rules)
+//! - branches: records for trees other than 0, `NamedPin.is_shared`, `BranchCleared` (FOLD-J1)
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.

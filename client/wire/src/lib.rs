@@ -13,6 +13,7 @@
 //! - [`objects`]: names and bounds of objects
 pub mod access;
 mod archives;
+pub mod branches;
 pub mod compression;
 pub mod contents;
 pub mod crc32c;

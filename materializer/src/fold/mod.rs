@@ -201,7 +201,13 @@ impl Folder {
         folded: &mut Folded,
     ) -> Result<(), ViewError> {
         let digest = &mut self.stamp.digest;
-        let mut stage = Stage::new(&mut self.layer, &self.base, lsn, log_time_us, digest);
+        let mut stage = Stage::new(
+            &mut self.layer,
+            self.base.stored(),
+            lsn,
+            log_time_us,
+            digest,
+        );
         stage.changed = self.changed.as_mut();
         if let Some(record) = record {
             report(&stage, record, folded)?;

@@ -3,6 +3,7 @@
 use super::changed::{self, Changed};
 use super::effect;
 use super::kinds::Releasing;
+use crate::state::inherited::Inheriting;
 use crate::state::rows::{self, Row, Versioned};
 use crate::state::values::CountsValue;
 use crate::state::{counts, keys};
@@ -25,6 +26,8 @@ pub(crate) struct Stage<'a> {
     pub(super) changed: Option<&'a mut Vec<Changed>>,
     /// Says whether the contents that the present mutation releases stay in the history.
     pub(crate) releasing: Releasing,
+    /// The present mutation changes a branch, whose entries are not counted.
+    pub(crate) is_in_branch: bool,
     /// The row that was read last. It is usually the row that is written next.
     fetched: Option<Fetched>,
 }
@@ -51,15 +54,20 @@ impl<'a> Stage<'a> {
             digest,
             changed: None,
             releasing: Releasing::Kept,
+            is_in_branch: false,
             fetched: None,
         }
     }
 
-    pub(crate) fn read(&self) -> Layered<'_> {
-        Layered {
+    /// The fold adds inherited rows above its batch, because the batch may have made the branch. An overlay has no
+    /// superseded rows to hide them, so its state has them already (FOLD-J2).
+    pub(crate) fn read(&self) -> Inheriting<Layered<'_>> {
+        let stored = Layered {
             over: self.layer,
             under: self.under,
-        }
+        };
+        let adds = !self.is_overlay();
+        Inheriting { stored, adds }
     }
 
     pub(crate) fn is_overlay(&self) -> bool {
@@ -232,6 +240,7 @@ impl<'a> Stage<'a> {
             largest_id,
             entries: before,
         } = counts(&self.read())?;
+        let entries = if self.is_in_branch { 0 } else { entries };
         let counted = CountsValue {
             largest_id: largest_id.max(id),
             entries: before.saturating_add_signed(entries),

@@ -54,9 +54,14 @@ impl Auditor {
             Op::Can(can) => ("can", &can.path),
             Op::UndoList(list) => {
                 own = Some(v1::Path {
+                    tree: list.tree,
                     path: list.path.clone(),
                     ..v1::Path::default()
                 });
+                ("list changes", &own)
+            }
+            Op::BranchChanges(changes) => {
+                own = Some(v1::BranchPlace::default().path_in(changes.tree));
                 ("list changes", &own)
             }
             // The record of a copy does not name its source.

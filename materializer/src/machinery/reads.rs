@@ -481,6 +481,9 @@ fn body_of(hub: &RoleHub, seen: &Seen, asked: &Asked) -> Result<Body, Refusal> {
         Asked::Search(request) => {
             super::search::page(hub, seen.at()?, request).map(|found| Body::Found(Box::new(found)))
         }
+        Asked::BranchChanges(request) => {
+            read::branch_changes(seen.at()?, request).map(Body::BranchChanges)
+        }
         Asked::Known(request) => read::known(&*seen.snapshot, request).map(Body::Known),
         Asked::Groups(request) => groups(hub, seen, &request.groups).map(Body::Placement),
         Asked::Digest(_) => Ok(Body::Digest(v1::DigestAnswer {
@@ -529,6 +532,9 @@ fn view_of(asked: &Asked) -> v1::View {
         Asked::SettingHistory(request) => request.view,
         Asked::Voids(request) => Some(v1::View {
             view: Some(Wanted::AtLeastLsn(request.until_lsn.saturating_sub(1))),
+        }),
+        Asked::BranchChanges(request) => Some(v1::View {
+            view: Some(Wanted::AtLsn(request.lsn)),
         }),
         Asked::Known(request) => Some(v1::View {
             view: Some(Wanted::AtLeastLsn(request.at_least_lsn)),
@@ -579,6 +585,7 @@ async fn earlier_of(
             Some(Change::RestoreEntry(op)) => {
                 super::undo::restored(hub, op, caller, deadline).await
             }
+            Some(Change::MergeEntry(op)) => super::undo::merged(hub, op, caller, deadline).await,
             Some(Change::Copy(copy)) => {
                 let source = source_of(hub, copy, caller, deadline).await?;
                 Ok(Earlier::Copy(Box::new(source)))
@@ -614,7 +621,7 @@ async fn source_of(
 /// Returns whether a change reads another state than the current one.
 pub(crate) fn needs_past(request: &v1::Mutate) -> bool {
     match &request.op {
-        Some(Change::Undo(_) | Change::RestoreEntry(_)) => true,
+        Some(Change::Undo(_) | Change::RestoreEntry(_) | Change::MergeEntry(_)) => true,
         Some(Change::Copy(copy)) => {
             let view = copy.from_view.and_then(|view| view.view);
             !matches!(view, None | Some(Wanted::Linearizable(_)))

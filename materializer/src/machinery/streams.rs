@@ -207,6 +207,7 @@ fn bytes_of(answer: &v1::Answer) -> usize {
         Some(Body::Objects(page)) => page.encoded_len(),
         Some(Body::Found(found)) => found.encoded_len(),
         Some(Body::Feed(page)) => page.encoded_len(),
+        Some(Body::BranchChanges(page)) => page.encoded_len(),
         Some(Body::UndoPage(page)) => page.encoded_len(),
         Some(Body::PathHistory(page)) => page.encoded_len(),
         Some(Body::Pins(page)) => page.encoded_len(),

@@ -1,4 +1,4 @@
-//! Reads the log and the past for undo and restore, so that the loop only plans (FOLD-U2, FOLD-U3, FOLD-P5).
+//! Reads the log and the past for undo, restore and merges of branches, so that the loop only plans (FOLD-U2, FOLD-P5).
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -113,5 +113,18 @@ pub(super) async fn restored(
     }
     let caller = caller.clone();
     let read = hub.on_store(move || Earlier::of_restore(seen.at()?, &op, &caller));
+    read.await?
+}
+
+pub(super) async fn merged(
+    hub: &RoleHub,
+    op: Box<v1::MergeEntry>,
+    caller: &Caller,
+    deadline: Instant,
+) -> Result<Earlier, Refusal> {
+    let view = Some(Wanted::AtLsn(op.lsn));
+    let seen = hub.seen(&v1::View { view }, deadline).await?;
+    let caller = caller.clone();
+    let read = hub.on_store(move || Earlier::of_merge(seen.at()?, &op, &caller));
     read.await?
 }

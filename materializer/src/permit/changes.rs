@@ -74,7 +74,11 @@ pub(crate) fn change(
         who,
         if_lsn: request.if_lsn,
     };
-    check.op(op, source).map(Some)
+    let mut permitted = check.op(op, source)?;
+    if permitted.found.iter().any(|(path, _)| path.tree != 0) {
+        permitted.rights = 0; // FOLD-J4
+    }
+    Ok(Some(permitted))
 }
 
 struct Check<'a> {
@@ -142,6 +146,11 @@ impl<'a> Check<'a> {
             Op::ChangePin(op) => self.pin(op),
             // Their plans check each entry (FOLD-U7).
             Op::Undo(_) => Ok(Permitted::default()),
+            Op::MergeEntry(_) => {
+                let caller = self.context.caller;
+                caller.require(UserRole::Administer, "merge a branch")?;
+                Ok(Permitted::default())
+            }
             Op::RestoreEntry(op) => self.name("restore", &Some(op.target())).map(Permitted::at),
             Op::CancelJob(_) => Ok(operate("cancel a job").map(|()| Permitted::default())?),
             Op::SetSettings(_) => Ok(operate("change settings").map(|()| Permitted::default())?),
@@ -154,7 +163,8 @@ impl<'a> Check<'a> {
         path: &Option<v1::Path>,
         follow: impl FnOnce(&Way<'_, Planning<'a>>) -> Result<Reached, Unplanned>,
     ) -> Result<Target<'a>, Unplanned> {
-        let (who, path) = (self.who, path.clone().unwrap_or_default());
+        let path = path.clone().unwrap_or_default();
+        let who = self.who.in_tree(path.tree);
         let reached = follow(&Way {
             state: &self.planning,
             today: None,

@@ -29,8 +29,18 @@ impl FeedSight for Who<'_> {
         }
     }
 
-    fn sees_path(&self, at: At<'_>, directories: &[u64], known: usize) -> Result<bool, Refusal> {
-        let (head, root) = (At::head(at.snapshot), v1::Path::default());
+    fn sees_path(
+        &self,
+        at: At<'_>,
+        tree: u64,
+        directories: &[u64],
+        known: usize,
+    ) -> Result<bool, Refusal> {
+        let head = At::head(at.snapshot);
+        let root = v1::Path {
+            tree,
+            ..v1::Path::default()
+        };
         let way = Way {
             state: &at,
             today: Some(&head),
@@ -41,15 +51,15 @@ impl FeedSight for Who<'_> {
                 path: &root,
             },
         };
-        let nearest = nearest_remaining(head, directories)?;
+        let nearest = nearest_remaining(head, tree, directories)?;
         let mut above = None;
         for (depth, inode) in directories.iter().copied().enumerate() {
-            let mut row = walk::entry_of(&at, 0, inode)?.filter(|row| row.value.inode == inode);
+            let mut row = walk::entry_of(&at, tree, inode)?.filter(|row| row.value.inode == inode);
             // The record may have removed the directory too (FOLD-O2).
             if row.is_none()
                 && let Some(before) = at.before()
             {
-                row = walk::entry_of(&before, 0, inode)?.filter(|row| row.value.inode == inode);
+                row = walk::entry_of(&before, tree, inode)?.filter(|row| row.value.inode == inode);
             }
             let Some(row) = row else {
                 return Ok(false);
@@ -68,12 +78,13 @@ impl FeedSight for Who<'_> {
     fn sees_checksum(
         &self,
         at: At<'_>,
+        tree: u64,
         parent: u64,
         name: &[u8],
         file: &EntryValue,
     ) -> Result<bool, Refusal> {
         // As in a listing, a file that has left its name is not followed.
-        let today = At::head(at.snapshot).entry(0, parent, name)?;
+        let today = At::head(at.snapshot).entry(tree, parent, name)?;
         let today = today.filter(|row| row.value.inode == file.inode);
         let may_read = |file: &EntryValue| self.may(Node::from(file), READ);
         Ok(may_read(file) && today.is_some_and(|row| may_read(&row.value)))
@@ -86,12 +97,12 @@ fn without_grants(who: Who<'_>) -> Who<'_> {
 }
 
 /// Returns the depth of the last of these directories that is connected to the root today.
-fn nearest_remaining(head: At<'_>, directories: &[u64]) -> Result<usize, Refusal> {
+fn nearest_remaining(head: At<'_>, tree: u64, directories: &[u64]) -> Result<usize, Refusal> {
     let mut nearest = 0;
     for (depth, inode) in directories.iter().copied().enumerate().skip(1) {
-        let remains = match head.place(0, inode)?.filter(|place| !place.detached) {
+        let remains = match head.place(tree, inode)?.filter(|place| !place.detached) {
             Some(place) if place.parent == directories[depth - 1] => nearest == depth - 1,
-            Some(_) => walk::above(&head, 0, inode)?.is_some(),
+            Some(_) => walk::above(&head, tree, inode)?.is_some(),
             None => false,
         };
         if remains {

@@ -23,7 +23,7 @@ impl<'a, N: Names> Rights<'a, N> {
         let way = Way {
             state,
             today: None,
-            who,
+            who: who.in_tree(operation.path.tree),
             operation,
         };
         Rights { way }

@@ -34,6 +34,7 @@ pub(crate) fn visible_pin(
         kind: pin.kind,
         name: pin.name,
         lsn: pin.lsn,
+        created_lsn: pin.created_lsn,
         ..v1::NamedPin::default()
     })
 }

@@ -44,7 +44,10 @@ impl<'a> Reader<'a> {
         Reader {
             at,
             head,
-            who: Who { past_lsn, ..who },
+            who: Who {
+                past_lsn,
+                ..who.in_tree(path.tree)
+            },
             operation: Operation { verb, path },
         }
     }
@@ -83,14 +86,15 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn grant(&self, inode: u64, rights: u32) -> v1::Grant {
-        v1::Grant {
+    /// Returns `None` in a branch (FOLD-J4).
+    fn grant(&self, inode: u64, rights: u32) -> Option<v1::Grant> {
+        (self.operation.path.tree == 0).then(|| v1::Grant {
             inode,
             rights,
             lsn: self.at.lsn,
             is_of_past: self.who.past_lsn.is_some(),
             ..v1::Grant::default()
-        }
+        })
     }
 
     /// Removes the checksum of a file that is not readable, and adds the grant for one that is opened.
@@ -107,7 +111,7 @@ impl<'a> Reader<'a> {
         if request.with_content && entry.kind() == v1::Kind::File {
             let writes = self.who.past_lsn.is_none() && self.who.may(Node::from(&entry), WRITE);
             let rights = FOUND | READ | if writes { WRITE } else { 0 };
-            entry.grants.push(self.grant(entry.inode, rights));
+            entry.grants.extend(self.grant(entry.inode, rights));
         }
         Looked { entry, is_moved }
     }
@@ -162,7 +166,7 @@ pub(crate) fn stat(at: At<'_>, who: Who<'_>, request: &v1::StatRequest) -> Resul
     let inodes = found.into_iter().chain(directory);
     entry
         .grants
-        .extend(inodes.map(|inode| reader.grant(inode, FOUND)));
+        .extend(inodes.filter_map(|inode| reader.grant(inode, FOUND)));
     Ok(reader.finish(request, entry, readable))
 }
 
@@ -172,7 +176,8 @@ pub(crate) fn check_test_lock(
     who: Who<'_>,
     request: &v1::TestLockRequest,
 ) -> Result<(), Refusal> {
-    if who.granted(request.inode) != 0 {
+    let tree = request.path.as_ref().map_or(0, |path| path.tree);
+    if who.in_tree(tree).granted(request.inode) != 0 {
         return Ok(());
     }
     let request = v1::StatRequest {
@@ -244,6 +249,7 @@ pub(crate) fn check_moved(
     path: &v1::Path,
     today: Option<&v1::Entry>,
 ) -> Result<(), Refusal> {
+    let who = who.in_tree(path.tree);
     let is_allowed = match today {
         None => false,
         Some(file) if file.links == 0 => true,
@@ -287,7 +293,9 @@ pub(crate) fn list(
     if !is_listed {
         let all = listing.directory.iter_mut().chain(&mut listing.entries);
         for directory in all.filter(|entry| entry.kind() == v1::Kind::Directory) {
-            directory.grants.push(reader.grant(directory.inode, FOUND));
+            directory
+                .grants
+                .extend(reader.grant(directory.inode, FOUND));
         }
     }
     Ok(listing)

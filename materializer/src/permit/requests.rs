@@ -39,6 +39,7 @@ pub(crate) fn check_role(caller: &Caller, asked: &Asked) -> Result<(), Refusal> 
         // Their answers have the names or the extents of all users.
         Asked::Search(_) => (Administer, "search all files by their extents"),
         Asked::References(_) => (Administer, "list the references to extents"),
+        Asked::BranchChanges(_) => (Administer, "list the changes of a branch"),
         Asked::Known(_) => (Administer, "ask which extents are needed"),
     };
     caller.require(role, action)

@@ -4,10 +4,10 @@
 use super::bits::{Node, READ, SEARCH, SET_GID, SET_UID, STICKY, WRITE};
 use super::subtree;
 use super::target::{Imposed, is_regular};
-use super::way::{Above, climb};
+use super::way::{Above, climb, is_open_to_users};
 use super::who::Who;
 use crate::plan::{Planning, Unplanned};
-use crate::read::{At, Name, TREE, Version};
+use crate::read::{At, Name, Version};
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Names, Operation};
 use crate::view::Snapshot;
@@ -20,18 +20,18 @@ const SET_IDS: u32 = SET_UID | SET_GID;
 impl Who<'_> {
     /// Returns the directory of a name if the user may search it, and all directories above it.
     fn reached<N: Names>(self, state: &N, at: &Name) -> Result<Option<EntryValue>, N::Stop> {
-        let directory = walk::entry_of(state, TREE, at.parent)?.map(|row| row.value);
+        let directory = walk::entry_of(state, at.tree, at.parent)?.map(|row| row.value);
         let Some(directory) = directory.filter(|it| it.inode == at.parent) else {
             return Ok(None);
         };
         let is_open = self.may(Node::from(&directory), SEARCH)
-            && climb(state, self, TREE, at.parent, SEARCH)? == Above::Open;
+            && climb(state, self, at.tree, at.parent, SEARCH)? == Above::Open;
         Ok(is_open.then_some(directory))
     }
 
     pub(crate) fn may_reach<N: Names>(self, state: &N, at: &Name) -> Result<bool, N::Stop> {
         let is_root = at.parent == 0;
-        Ok(is_root || self.reached(state, at)?.is_some())
+        Ok(is_open_to_users(state, at.tree)? && (is_root || self.reached(state, at)?.is_some()))
     }
 
     /// Returns whether the user could reach a version at its time. `shows_data`: its bytes or its extended attributes

@@ -84,6 +84,11 @@ pub(super) fn climb<N: Names>(
     Ok(Above::Closed)
 }
 
+/// FOLD-J4: returns false for a branch that only administrators may use.
+pub(super) fn is_open_to_users<N: Names>(state: &N, tree: u64) -> Result<bool, N::Stop> {
+    Ok(tree == 0 || state.branch(tree)?.is_none_or(|branch| branch.is_shared))
+}
+
 /// Returns the first `depth` names of a path, for people.
 pub(super) fn shown(path: &v1::Path, depth: usize) -> String {
     let names = path.path.split(|byte| *byte == b'/');
@@ -145,6 +150,7 @@ impl<N: Names> Way<'_, N> {
 
     /// Follows the path as far as it exists.
     pub(super) fn descend(&self) -> Result<Reached, N::Stop> {
+        self.check_branch()?;
         let (state, operation) = (self.state, self.operation);
         let tree = operation.path.tree;
         let names = walk::names(operation)?;
@@ -190,6 +196,14 @@ impl<N: Names> Way<'_, N> {
         }
     }
 
+    fn check_branch(&self) -> Result<(), N::Stop> {
+        if is_open_to_users(self.state, self.operation.path.tree)? {
+            return Ok(());
+        }
+        let why = "may not use this branch: it is not shared";
+        Err(self.who.refuse(self.operation, why).into())
+    }
+
     /// FOLD-M4: a path may begin at an inode for which the user has a grant, or which listings from the root would show.
     /// Returns true in the second case.
     fn check_base(&self) -> Result<bool, N::Stop> {
@@ -215,6 +229,7 @@ impl<N: Names> Way<'_, N> {
         depth: usize,
         above: Option<u64>,
     ) -> Result<(), N::Stop> {
+        self.check_branch()?;
         let operation = self.operation;
         let need = |who: Who<'_>, directory: &EntryValue| {
             let node = Node::from(directory);

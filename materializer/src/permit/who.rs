@@ -36,6 +36,17 @@ impl<'a> Who<'a> {
         }
     }
 
+    /// FOLD-J4: a grant names only an inode, and branches have the inodes of the main tree. So it counts only there.
+    pub(super) fn in_tree(self, tree: u64) -> Who<'a> {
+        match tree {
+            0 => self,
+            _ => Who {
+                grants: &[],
+                ..self
+            },
+        }
+    }
+
     /// Returns the rights that grants give for an inode at this moment; 0 if there are none.
     pub(super) fn granted(self, inode: u64) -> u32 {
         let applies = |grant: &&v1::Grant| match (grant.is_of_past, self.past_lsn) {

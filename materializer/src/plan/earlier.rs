@@ -1,5 +1,6 @@
 //! Plans the changes that bring back earlier states. A task has read these states before (FOLD-P5).
 use super::ops::undo;
+use super::ops::undo::merge_entry::{self, Versions};
 use super::ops::undo::restore::{self, Restored};
 use super::{Context, CopySource, Ids, Planned, Planning, Unplanned, ops};
 use crate::permit::{self, Who};
@@ -16,6 +17,7 @@ pub(crate) enum Earlier {
     Copy(Box<CopySource>),
     Undo(Vec<UndoStep>),
     Restore(Box<Restored>),
+    Merge(Box<Versions>),
 }
 
 impl Earlier {
@@ -60,7 +62,7 @@ impl Earlier {
         let (verb, path) = ("restore", &op.target());
         let present = match walk::locate(&head, Operation { verb, path }) {
             Ok(target) if target.entry.is_some() => Name::of(&target),
-            _ => Name::of_inode(old.entry.inode),
+            _ => Name::of_inode(path.tree, old.entry.inode),
         };
         let old = old.compared_with(head, &present)?;
         let mut removed = old.before_removal(at.snapshot)?;
@@ -70,6 +72,39 @@ impl Earlier {
             removed = None;
         }
         Ok(Earlier::Restore(Box::new(Restored { old, removed })))
+    }
+
+    /// Reads the versions that a merge compares with the present (FOLD-J6).
+    pub(crate) fn of_merge(
+        at: At<'_>,
+        op: &v1::MergeEntry,
+        caller: &Caller,
+    ) -> Result<Earlier, Refusal> {
+        caller.require(v1::UserRole::Administer, "merge a branch")?;
+        let fork = read::fork_of(at, "merge", op.tree)?;
+        let (head, to) = (At::head(at.snapshot), op.to.clone().unwrap_or_default());
+        let (verb, path) = ("merge into", &to.path_in(0));
+        // The plan finds out why a place is missing.
+        let present = walk::locate(&head, Operation { verb, path }).ok();
+        let read = |state: At<'_>, path: v1::Path| -> Result<Version, Refusal> {
+            let version = Version::of_path(state, &path)?;
+            match &present {
+                Some(present) => version.compared_with(head, &Name::of(present)),
+                None => Ok(version),
+            }
+        };
+        let before = op.before.as_ref().map(|it| read(fork, it.path_in(0)));
+        let after = op.after.as_ref().map(|it| read(at, it.path_in(op.tree)));
+        let (before, after) = (before.transpose()?, after.transpose()?);
+        let is_written = match (&before, &after) {
+            (Some(before), Some(after)) => !before.has_bytes_in(at, &after.at)?,
+            _ => false,
+        };
+        Ok(Earlier::Merge(Box::new(Versions {
+            before,
+            after,
+            is_written,
+        })))
     }
 
     pub(crate) fn plan(
@@ -95,6 +130,9 @@ impl Earlier {
             (Earlier::Undo(steps), _) => undo::plan(plan, steps),
             (Earlier::Restore(restored), Some(Op::RestoreEntry(op))) => {
                 restore::plan(plan, op, request.if_lsn, restored)
+            }
+            (Earlier::Merge(versions), Some(Op::MergeEntry(op))) => {
+                merge_entry::plan(plan, op, versions)
             }
             _ => ops::plan(plan, request, None),
         }

@@ -1,11 +1,12 @@
 //! Records that the primary appends in the background, one after the other. Each has a limited fold step. They copy
 //! extents of large contents, and release extents of contents that were removed or replaced (FOLD-W4, FOLD-W5). They
 //! count directories of older formats (FOLD-N4), and release files and locks whose session has ended (FOLD-N5, FOLD-N8).
+//! They also remove the rows of deleted branches (FOLD-J3).
 use super::draft::{buckets, planned, record, term_guard};
 use super::{Context, Planned};
 use crate::state::keys::letter;
 use crate::state::values::{ChunkValue, EntryValue, Pass};
-use crate::state::{content, copying, counting, held, keys, rows};
+use crate::state::{branches, content, copying, counting, held, keys, rows};
 use crate::view::{Keyspace, Read, ViewError};
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Tag, v1};
@@ -33,6 +34,8 @@ pub enum Leftover {
     Holder { session: u64 },
     /// Removes the locks that this session had.
     Locker { session: u64 },
+    /// Removes rows of this deleted branch.
+    Branch { tree: u64 },
 }
 
 /// Finds the next background work. Returns `None` if there is none.
@@ -45,6 +48,10 @@ pub fn leftover(folded: &dyn Read) -> Result<Option<Leftover>, ViewError> {
     }
     if let Some(session) = held::gone_holder(folded, letter::LOCKER)? {
         return Ok(Some(Leftover::Locker { session }));
+    }
+    // This comes after all contents, because a copy may still read the branch.
+    if let Some(tree) = branches::deleted(folded)? {
+        return Ok(Some(Leftover::Branch { tree }));
     }
     let counting = counting(folded)?.filter(|it| it.pass() != Pass::Done);
     Ok(counting.map(|_| Leftover::Directories))
@@ -63,6 +70,13 @@ pub fn do_leftover(folded: &dyn Read, context: &Context<'_>) -> Result<Option<Pl
         }
         Some(Leftover::Holder { session }) => let_go(folded, session, &mut tags)?,
         Some(Leftover::Locker { session }) => end_locks(folded, session)?,
+        Some(Leftover::Branch { tree }) => {
+            let holds = branches::next_holds(folded, tree)?;
+            let extents = holds.iter().filter_map(|hold| keys::held_extent(hold));
+            tags.extend(extents.map(|id| Tag::blocks(id.session)));
+            tags.extend([Tag::CONTROL, Tag::SKELETON]);
+            vec![Kind::BranchCleared(v1::BranchCleared { tree })]
+        }
         Some(Leftover::Content { tree, content_id }) => {
             let (kind, rows) = of_content(folded, tree, content_id)?;
             tags.extend(buckets(rows.iter().flat_map(|row| &row.extents)));
@@ -117,7 +131,9 @@ fn let_go(
     let mut kinds = Vec::new();
     for (tree, inode) in held::held_by(folded, letter::HELD, session, LET_GO_AT_ONCE)? {
         let key = keys::own(tree, inode);
-        if let Some(row) = rows::current::<EntryValue>(folded, Keyspace::Head, &key)? {
+        if branches::exists(folded, tree)?
+            && let Some(row) = rows::current::<EntryValue>(folded, Keyspace::Head, &key)?
+        {
             let content = match content::is_released_later(folded, &row.value)? {
                 true => row.value.content.unwrap_or_default(),
                 false => content::current(folded, tree, &row.value)?,

@@ -1,4 +1,5 @@
 //! Tests the rules of named pins, and of directories without history (FOLD-K1 to FOLD-K9).
+mod branches;
 mod limits;
 mod random;
 
@@ -266,9 +267,12 @@ fn a_snapshot_keeps_exactly_one_lsn_until_it_is_removed() {
     assert_eq!(rig.costs(), ["snapshot/a 10"]);
 
     assert_eq!(rig.refused(create("snapshot/a", 0)), Code::Exists);
-    assert_eq!(rig.refused(create("branch/b", pinned + 1)), Code::Trimmed);
+    assert_eq!(
+        rig.refused(create("snapshot/second", pinned + 1)),
+        Code::Trimmed
+    );
     assert_eq!(rig.refused(create("consumer/c", pinned)), Code::Trimmed);
-    rig.act(create("branch/b", pinned));
+    rig.act(create("snapshot/second", pinned));
     assert!(rig.costs().is_empty(), "neither keeps it alone");
     rig.act(unpin("snapshot/a"));
     rig.collect();
@@ -277,7 +281,7 @@ fn a_snapshot_keeps_exactly_one_lsn_until_it_is_removed() {
     let late = rig
         .alone
         .plan(&op(create("snapshot/late", pinned)), None, None);
-    rig.act(unpin("branch/b"));
+    rig.act(unpin("snapshot/second"));
     assert!(!rig.apply(late.unwrap()), "its guard fails");
     rig.collect();
     assert_eq!(rig.stored(), [10]);

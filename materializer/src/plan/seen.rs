@@ -2,6 +2,7 @@
 //! for.
 use super::{PlanId, Planning, Unplanned};
 use crate::fold::PROVISIONAL_LSN;
+use crate::state::branches::{self, BranchValue};
 use crate::state::content::Stretch;
 use crate::state::keys::{self, letter};
 use crate::state::rows::{self, Row, Versioned};
@@ -36,6 +37,10 @@ impl Names for Planning<'_> {
         let key = keys::control(letter::PLACE, &[tree, inode]);
         Ok(self.row(Versioned::Skeleton, &key)?.map(|row| row.value))
     }
+
+    fn branch(&self, tree: u64) -> Result<Option<BranchValue>, Unplanned> {
+        Ok(branches::live(&self.overlay.over(self.folded), tree)?)
+    }
 }
 
 impl Planning<'_> {
@@ -58,6 +63,10 @@ impl Planning<'_> {
 
     /// Returns whether a directory has no entries.
     pub(crate) fn is_empty(&self, tree: u64, inode: u64) -> Result<bool, Unplanned> {
+        if tree != 0 {
+            // A scan would pass all inherited entries that the branch has removed.
+            return Ok(self.children(tree, inode)? == 0);
+        }
         let (from, to) = keys::names_from(tree, inode, &[]);
         let seen = self.overlay.over(self.folded);
         let first = seen.scan(Keyspace::Head, &from, &to).next().transpose()?;

@@ -1,5 +1,6 @@
 //! A state to read: a snapshot, and an LSN that it contains.
 use super::check_readable;
+use crate::state::branches::{self, BranchValue};
 use crate::state::keys::{self, letter};
 use crate::state::rows::{self, Row, Versioned};
 use crate::state::scan_at::{self, ScanAt};
@@ -152,5 +153,9 @@ impl Names for At<'_> {
 
     fn place(&self, tree: u64, inode: u64) -> Result<Option<PlaceValue>, Refusal> {
         Ok(self.place_row(tree, inode)?.map(|row| row.value))
+    }
+
+    fn branch(&self, tree: u64) -> Result<Option<BranchValue>, Refusal> {
+        branches::live(self.snapshot, tree).map_err(store_failed)
     }
 }

@@ -47,12 +47,19 @@ pub(crate) trait FeedSight {
 
     /// Returns whether the user may see a path. `directories` have its names, from the root on. The request itself
     /// has the first `known` of these names.
-    fn sees_path(&self, at: At<'_>, directories: &[u64], known: usize) -> Result<bool, Refusal>;
+    fn sees_path(
+        &self,
+        at: At<'_>,
+        tree: u64,
+        directories: &[u64],
+        known: usize,
+    ) -> Result<bool, Refusal>;
 
     /// Returns whether the user may see the checksum of a file whose path is visible.
     fn sees_checksum(
         &self,
         at: At<'_>,
+        tree: u64,
         parent: u64,
         name: &[u8],
         file: &EntryValue,
@@ -61,6 +68,7 @@ pub(crate) trait FeedSight {
 
 /// A request for a page, after it was checked.
 pub(crate) struct FeedQuery {
+    tree: u64,
     /// The names in the path of the filter.
     top: Vec<Bytes>,
     from: v1::FeedCursor,
@@ -87,10 +95,11 @@ impl FeedQuery {
         let path = &request.path.clone().unwrap_or_default();
         let verb = "follow the changes of";
         let operation = Operation { verb, path };
-        if path.tree != 0 || !matches!(path.base_inode, 0 | ROOT_INODE) {
-            let why = "the path must begin at the root of the main tree";
+        if !matches!(path.base_inode, 0 | ROOT_INODE) {
+            let why = "the path must begin at the root";
             return Err(operation.refuse(Code::Invalid, why));
         }
+        walk::check_tree(&At::head(snapshot), operation)?;
         let top = walk::names(operation)?;
         // Otherwise the cursor would pass all events silently while the directory is closed.
         if let Some(sight) = sight {
@@ -101,6 +110,7 @@ impl FeedQuery {
             refusal.naming(format!("{verb} {} from LSN {}", show(path), from.lsn))
         })?;
         Ok(FeedQuery {
+            tree: path.tree,
             top,
             from,
             until_lsn: request.until_lsn.unwrap_or(u64::MAX),
@@ -147,7 +157,7 @@ impl FeedQuery {
             false => (self.from.lsn, self.from.index),
         };
         let (mut places, mut has_passed_changes) = (Places::default(), false);
-        'records: for logged in records {
+        'records: for logged in records.iter().filter(|it| it.record.tree() == self.tree) {
             let (lsn, record) = (logged.lsn, &logged.record);
             for (index, change) in (0u32..).zip(changes::of(record)) {
                 if (lsn, index) < (self.from.lsn, self.from.index) {
@@ -226,7 +236,10 @@ impl FeedQuery {
         let Some(spot) = spot else {
             return Ok(Some(event));
         };
-        let Some(entry) = at.entry(0, spot.parent, spot.name)?.map(|row| row.value) else {
+        let Some(entry) = at
+            .entry(spot.tree, spot.parent, spot.name)?
+            .map(|row| row.value)
+        else {
             return Ok(Some(event));
         };
         let is_write = change.action == FeedAction::Write && !change.is_undo;
@@ -238,7 +251,7 @@ impl FeedQuery {
         event.size = content.map_or(entry.link_target.len() as u64, |content| content.size);
         let has_checksum = match sight {
             Some(_) if sides.after.is_none() => false,
-            Some(sight) => sight.sees_checksum(at, spot.parent, spot.name, &entry)?,
+            Some(sight) => sight.sees_checksum(at, spot.tree, spot.parent, spot.name, &entry)?,
             None => true,
         };
         if has_checksum {
@@ -259,7 +272,7 @@ impl FeedQuery {
         };
         let pairs = route.names.iter().zip(&self.top);
         let known = pairs.take_while(|(name, asked)| name == asked).count();
-        let is_visible = sight.sees_path(at, &route.directories, known)?;
+        let is_visible = sight.sees_path(at, route.tree, &route.directories, known)?;
         Ok(is_visible.then_some(route))
     }
 
@@ -287,7 +300,7 @@ fn only_moved_to_extents(at: At<'_>, spot: Spot<'_>, entry: &EntryValue) -> Resu
         return Ok(false);
     };
     let before = At::lsn(at.snapshot, at.lsn - 1)?;
-    let Some(mut row) = before.entry(0, spot.parent, spot.name)? else {
+    let Some(mut row) = before.entry(spot.tree, spot.parent, spot.name)? else {
         return Ok(false);
     };
     let old = row.value.content.replace(new.clone()).unwrap_or_default();

@@ -18,6 +18,7 @@ const WEIGHT_MAX: usize = 256 << 10;
 /// The change of one inode by one record, with its inverse.
 #[derive(Clone, Debug)]
 pub(crate) struct UndoStep {
+    pub(crate) tree: u64,
     pub(crate) lsn: u64,
     pub(crate) inode: u64,
     pub(crate) inverse: Inverse,
@@ -148,7 +149,7 @@ fn step_of(snapshot: &Snapshot, logged: &Logged, change: &Change<'_>) -> Result<
         (FeedAction::Remove, Some(at), _) => {
             let mut old = Version::read(before, at.clone())?.with_bytes(before)?;
             if old.entry.links <= 1 {
-                old = old.compared_with(head, &Name::of_inode(change.inode))?;
+                old = old.compared_with(head, &Name::of_inode(at.tree, change.inode))?;
             }
             let old = Box::new(old.before_removal(snapshot)?.unwrap_or(old));
             Inverse::Revive { at, old }
@@ -171,12 +172,14 @@ fn step_of(snapshot: &Snapshot, logged: &Logged, change: &Change<'_>) -> Result<
     let mut times = Vec::new();
     let changes_names = !matches!(inverse, Inverse::Revert { .. });
     for name in inverse.names().filter(|_| changes_names) {
-        let time_at = |state| directory_at(state, name.parent).map(|it| it.map(|it| it.mtime_ns));
+        let time_at =
+            |state| directory_at(state, name.tree, name.parent).map(|it| it.map(|it| it.mtime_ns));
         let from_ns = time_at(after)?.unwrap_or_default();
         let to_ns = time_at(before)?.unwrap_or(from_ns);
         times.push((name.parent, v1::TimeRewind { from_ns, to_ns }));
     }
     Ok(UndoStep {
+        tree: change.tree,
         lsn,
         inode: change.inode,
         inverse,
@@ -187,6 +190,7 @@ fn step_of(snapshot: &Snapshot, logged: &Logged, change: &Change<'_>) -> Result<
 /// Copies the name, because it is a part of a whole frame.
 fn name_of(spot: Spot<'_>) -> Name {
     Name {
+        tree: spot.tree,
         parent: spot.parent,
         name: Bytes::copy_from_slice(spot.name),
     }

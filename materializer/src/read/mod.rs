@@ -1,5 +1,6 @@
 //! Reads return everything that a request can see at one LSN of one snapshot (FOLD-R1).
 mod at;
+mod branch;
 mod entry;
 mod feed;
 mod forgotten;
@@ -29,6 +30,7 @@ mod history_tests;
 mod tests;
 
 pub use at::At;
+pub(crate) use branch::{branch_changes, fork_of};
 pub(crate) use feed::{FeedQuery, FeedSight, LIST_AGAIN, Logged, add_lineage, check_lineage};
 pub(crate) use history::History;
 pub(crate) use inverse::{Inverse, UndoStep, undo_steps};
@@ -48,7 +50,7 @@ pub(crate) use stat::{stat_located, stat_to_copy};
 pub(crate) use trail::{MOVES_MAX, Step, Trail};
 pub(crate) use tree::{entries_after, entry_at};
 pub(crate) use undo::{Lister, UNDO_RECORDS_MAX, UndoQuery, Window};
-pub(crate) use version::{Name, OldBytes, TREE, Version};
+pub(crate) use version::{Name, OldBytes, Version};
 pub(crate) use voids::void_records;
 pub use voids::voids;
 pub(crate) use watches::{Recent, Watches, hide_name};

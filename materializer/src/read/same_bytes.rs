@@ -3,7 +3,7 @@
 //! Checksums cannot decide this: some are unknown, and files whose blocks end with their own CRC32C all have the same one.
 //! Extents never change, so the references to them are compared.
 use super::At;
-use super::version::{Name, TREE, Version};
+use super::version::{Name, Version};
 use crate::state::content::{self, EXTENTS_PER_RECORD, Wanted, is_in_extents};
 use crate::state::rows::Row;
 use crate::state::values::EntryValue;
@@ -23,15 +23,15 @@ pub(crate) struct Compared {
 }
 
 impl Version {
-    /// Returns whether a present entry has the bytes of this version. `None`: only its chunk rows can show it, and it has
-    /// changed since [`Version::compared_with`].
-    pub(crate) fn has_bytes_of(&self, present: &Row<EntryValue>) -> Option<bool> {
+    /// Returns whether a present entry of a tree has the bytes of this version. `None`: only its chunk rows can show it,
+    /// and it has changed since [`Version::compared_with`].
+    pub(crate) fn has_bytes_of(&self, tree: u64, present: &Row<EntryValue>) -> Option<bool> {
         let (one, other) = (&self.entry, &present.value);
         let sum = |it: &EntryValue| it.content.as_ref().map(|it| (it.size, it.crc32c));
         if sum(one).unwrap_or_default() != sum(other).unwrap_or_default() {
             return Some(false);
         }
-        if one.inode == other.inode && present.lsn <= self.lsn {
+        if (self.at.tree, one.inode) == (tree, other.inode) && present.lsn <= self.lsn {
             return Some(true);
         }
         let empty = v1::Content::default();
@@ -57,21 +57,46 @@ impl Version {
     /// Compares the chunk rows with those of the entry at this name, if nothing else shows whether the bytes are the same.
     pub(crate) fn compared_with(mut self, head: At<'_>, at: &Name) -> Result<Version, Refusal> {
         if is_in_extents(&self.entry)
-            && let Some(present) = head.entry(TREE, at.parent, &at.name)?
-            && self.has_bytes_of(&present).is_none()
+            && let Some(present) = head.entry(at.tree, at.parent, &at.name)?
+            && self.has_bytes_of(at.tree, &present).is_none()
         {
-            self.compared = Some(self.compare(head, &present).map_err(store_failed)?);
+            let compared = self.compare(head, at.tree, &present);
+            self.compared = Some(compared.map_err(store_failed)?);
         }
         Ok(self)
     }
 
+    /// Returns whether the entry that has this name in any state has the bytes of this version.
+    pub(crate) fn has_bytes_in(&self, state: At<'_>, at: &Name) -> Result<bool, Refusal> {
+        let Some(row) = state.entry(at.tree, at.parent, &at.name)? else {
+            return Ok(false);
+        };
+        let plain = Version {
+            compared: None,
+            ..self.clone()
+        };
+        match plain.has_bytes_of(at.tree, &row) {
+            Some(is_same) => Ok(is_same),
+            None => Ok(self
+                .compare(state, at.tree, &row)
+                .map_err(store_failed)?
+                .is_same),
+        }
+    }
+
     /// Has one part of each file in memory. Both have the same size.
-    fn compare(&self, head: At<'_>, present: &Row<EntryValue>) -> Result<Compared, ViewError> {
+    fn compare(
+        &self,
+        state: At<'_>,
+        tree: u64,
+        present: &Row<EntryValue>,
+    ) -> Result<Compared, ViewError> {
         let size = self.entry.content.as_ref().map_or(0, |it| it.size);
+        let lsn = Some(state.lsn).filter(|lsn| *lsn < state.snapshot.stamp.lsn);
         let (mut offset, mut is_same, mut extents) = (0, true, 0);
         while is_same && offset < size {
-            let one = extents_from(head, &self.entry, Some(self.lsn), offset)?;
-            let other = extents_from(head, &present.value, None, offset)?;
+            let one = extents_from(state, self.at.tree, &self.entry, Some(self.lsn), offset)?;
+            let other = extents_from(state, tree, &present.value, lsn, offset)?;
             let length = content::length(&one).min(content::length(&other));
             let shared = |all: &[v1::ExtentRef]| origins(&extents_in(all, 0..length));
             is_same = length > 0 && shared(&one) == shared(&other);
@@ -88,7 +113,8 @@ impl Version {
 }
 
 fn extents_from(
-    head: At<'_>,
+    state: At<'_>,
+    tree: u64,
     file: &EntryValue,
     lsn: Option<u64>,
     offset: u64,
@@ -97,7 +123,7 @@ fn extents_from(
         offset,
         extents: EXTENTS_PER_RECORD,
     };
-    let part = content::part(head.snapshot, TREE, file, lsn, wanted)?;
+    let part = content::part(state.snapshot, tree, file, lsn, wanted)?;
     Ok(divide(&part.extents, offset.saturating_sub(part.offset)).1)
 }
 

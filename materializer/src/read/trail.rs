@@ -83,6 +83,8 @@ impl Trail {
     /// name.
     pub(crate) fn step(&self, snapshot: &Snapshot) -> Result<Step, Refusal> {
         let at = At::lsn(snapshot, self.wanted_lsn)?;
+        let (verb, path) = ("stat", &self.path);
+        walk::check_tree(&at, Operation { verb, path })?;
         if let Some(row) = self.named(at)? {
             let attached = walk::above(&at, self.path.tree, self.parent)?.is_some();
             return self.found(at, row, attached);

@@ -1,12 +1,12 @@
 //! Lists the changes that an undo selects, the newest first (FOLD-U2).
 use super::feed::changes::{self, Change};
 use super::feed::route::{Places, Route, Sides};
-use super::version::{TREE, directory_at};
+use super::version::directory_at;
 use super::{At, FeedSight, Logged};
 use crate::state::detached::is_due;
 use crate::state::undone::is_undone;
 use crate::state::walk::{self, Operation, store_failed};
-use crate::state::{self, keys, pins, rows};
+use crate::state::{self, branches, keys, pins, rows};
 use crate::view::{Keyspace, Read, Snapshot, ViewError};
 use bytes::Bytes;
 use dfs_wire::v1::mutation::Kind;
@@ -144,6 +144,9 @@ impl UndoQuery {
         let (mut next, mut places) = ((window.first_lsn, 0), Places::default());
         let records = window.records.iter().rev();
         'records: for logged in records.filter(|it| self.selects_record(&it.record)) {
+            if !branches::exists(snapshot, logged.record.tree()).map_err(store_failed)? {
+                continue;
+            }
             let (lsn, changes) = (logged.lsn, changes::of(&logged.record));
             let can_undo = !changes.is_empty() && window.can_undo(snapshot, lsn)?;
             for (index, change) in changes.iter().enumerate().rev() {
@@ -191,7 +194,9 @@ impl UndoQuery {
 
     fn selects_record(&self, record: &v1::Record) -> bool {
         let request = &self.request;
+        let is_any_tree = request.tree == 0 && request.operation.is_some() && self.top.is_empty();
         (request.operation.is_none() || request.operation == record.operation)
+            && (is_any_tree || request.tree == record.tree())
             && request.user.as_ref().is_none_or(|it| *it == record.actor)
     }
 
@@ -235,6 +240,7 @@ impl UndoQuery {
             path_before: sides.before.as_ref().map(Route::path).unwrap_or_default(),
             path_after: sides.after.as_ref().map(Route::path).unwrap_or_default(),
             inode: change.inode,
+            tree: change.tree,
             is_undone,
             with_entries: change.action == FeedAction::Restore,
             ..v1::UndoStep::default()
@@ -257,7 +263,10 @@ impl UndoQuery {
         for route in sides.routes() {
             let pairs = route.names.iter().zip(&self.top);
             let known = pairs.take_while(|(name, asked)| name == asked).count();
-            if !lister.sight.sees_path(at, &route.directories, known)? {
+            if !lister
+                .sight
+                .sees_path(at, route.tree, &route.directories, known)?
+            {
                 return Ok(false);
             }
         }
@@ -274,8 +283,8 @@ fn before_collection(
     if change.action != FeedAction::Remove || change.kind != Some(v1::Kind::Directory as i32) {
         return Ok(None);
     }
-    let own = directory_at(At::lsn(snapshot, lsn - 1)?, change.inode)?;
-    let place = At::head(snapshot).place_row(TREE, change.inode)?;
+    let own = directory_at(At::lsn(snapshot, lsn - 1)?, change.tree, change.inode)?;
+    let place = At::head(snapshot).place_row(change.tree, change.inode)?;
     let retention_lsn = state::retention_lsn(snapshot).map_err(store_failed)?;
     let is_gone = place.is_none_or(|place| is_due(&place, retention_lsn));
     Ok((is_gone && own.is_some_and(|own| own.children > 0)).then_some(lsn - 1))
@@ -295,7 +304,7 @@ fn last_pinned(
     let Some(pinned) = points.into_iter().rfind(|pinned| *pinned < lsn) else {
         return Ok(None);
     };
-    let (from, to) = keys::history_until(&keys::entry(TREE, at.parent, at.name), pinned);
+    let (from, to) = keys::history_until(&keys::entry(change.tree, at.parent, at.name), pinned);
     let row = snapshot
         .scan(Keyspace::History, &from, &to)
         .next()

@@ -15,12 +15,10 @@ use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
 use std::ops::Range;
 
-/// The only tree.
-pub(crate) const TREE: u64 = 0;
-
 /// A name in a directory. It is empty for the root, and for a file that is named by its inode.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name {
+    pub(crate) tree: u64,
     pub(crate) parent: u64,
     pub(crate) name: Bytes,
 }
@@ -28,14 +26,16 @@ pub(crate) struct Name {
 impl Name {
     pub(crate) fn of(located: &Located) -> Name {
         Name {
+            tree: located.tree,
             parent: located.parent,
             name: located.name.clone(),
         }
     }
 
     /// Returns the name of the row that the names of a file share.
-    pub(crate) fn of_inode(inode: u64) -> Name {
+    pub(crate) fn of_inode(tree: u64, inode: u64) -> Name {
         Name {
+            tree,
             parent: inode,
             name: Bytes::new(),
         }
@@ -44,7 +44,7 @@ impl Name {
     /// Returns the place, without its entry.
     pub(crate) fn located(&self) -> Located {
         Located {
-            tree: TREE,
+            tree: self.tree,
             parent: self.parent,
             name: self.name.clone(),
             entry: None,
@@ -87,7 +87,7 @@ pub(crate) enum OldBytes {
 impl Version {
     /// Reads the entry without its bytes. Refuses if the name has none.
     pub(super) fn read(state: At<'_>, at: Name) -> Result<Version, Refusal> {
-        let row = state.entry(TREE, at.parent, &at.name)?;
+        let row = state.entry(at.tree, at.parent, &at.name)?;
         let lsn = state.lsn;
         let missing = || {
             let name = String::from_utf8_lossy(&at.name);
@@ -101,7 +101,7 @@ impl Version {
         let mut entry = row.ok_or_else(missing)?.value;
         let mut has_entries = false;
         if entry.kind() == v1::Kind::Directory
-            && let Some(own) = directory_at(state, entry.inode)?
+            && let Some(own) = directory_at(state, at.tree, entry.inode)?
         {
             entry.attr.get_or_insert_default().mtime_ns = own.mtime_ns;
             has_entries = own.children > 0;
@@ -146,7 +146,7 @@ impl Version {
         self.bytes = match self.is_large(state)? {
             true => self.large_bytes(),
             false => OldBytes::Whole {
-                content: state.content(TREE, entry).map_err(store_failed)?,
+                content: state.content(self.at.tree, entry).map_err(store_failed)?,
                 source: None,
             },
         };
@@ -157,7 +157,7 @@ impl Version {
     pub(crate) fn large_bytes(&self) -> OldBytes {
         OldBytes::Whole {
             content: self.entry.content.clone().unwrap_or_default(),
-            source: Some(copying::source(TREE, &self.entry, self.lsn)),
+            source: Some(copying::source(self.at.tree, &self.entry, self.lsn)),
         }
     }
 
@@ -179,7 +179,13 @@ impl Version {
                 offset,
                 extents: EXTENTS_PER_RECORD + 1,
             };
-            let part = content::part(state.snapshot, TREE, &self.entry, Some(state.lsn), wanted);
+            let part = content::part(
+                state.snapshot,
+                self.at.tree,
+                &self.entry,
+                Some(state.lsn),
+                wanted,
+            );
             let part = part.map_err(store_failed)?;
             extents = extents_in(&part.extents, offset - part.offset..range.end - part.offset);
             extent_groups::add(state.snapshot, &mut extents).map_err(store_failed)?;
@@ -215,13 +221,14 @@ impl Version {
         if self.entry.kind() != v1::Kind::Directory {
             return Ok(None);
         }
-        let place = At::head(snapshot).place_row(TREE, self.entry.inode)?;
+        let tree = self.at.tree;
+        let place = At::head(snapshot).place_row(tree, self.entry.inode)?;
         let Some(place) = place.filter(|place| place.value.detached) else {
             return Ok(None);
         };
         let PlaceValue { parent, name, .. } = place.value;
         let state = readable(snapshot, place.lsn - 1)?;
-        let last = state.map(|state| Version::read(state, Name { parent, name }));
+        let last = state.map(|state| Version::read(state, Name { tree, parent, name }));
         last.transpose()
     }
 
@@ -240,7 +247,11 @@ fn weight_of(entry: &EntryValue) -> usize {
     entry.encoded_len() + entry.chunked_extents.min(RELEASED_AT_ONCE) as usize * EXTENT_BYTES
 }
 
-pub(super) fn directory_at(state: At<'_>, inode: u64) -> Result<Option<DirectoryValue>, Refusal> {
-    let own = state.row::<DirectoryValue>(Versioned::Namespace, &keys::own(TREE, inode));
+pub(super) fn directory_at(
+    state: At<'_>,
+    tree: u64,
+    inode: u64,
+) -> Result<Option<DirectoryValue>, Refusal> {
+    let own = state.row::<DirectoryValue>(Versioned::Namespace, &keys::own(tree, inode));
     Ok(own.map_err(store_failed)?.map(|row| row.value))
 }

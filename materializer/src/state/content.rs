@@ -370,10 +370,16 @@ pub(crate) struct Remains {
 pub(crate) fn remains(read: &dyn Read, tree: u64, content_id: u64) -> Result<Remains, ViewError> {
     let (from, to) = keys::chunks(tree, content_id);
     let (mut rows, mut more) = (BTreeMap::new(), false);
-    for row in scan_at::now(read, &from, &to) {
+    // A branch has no holds for the rows that it inherits, so it leaves them as they are (FOLD-J3).
+    let end = match tree {
+        0 => to.clone(),
+        _ => super::inherited::end_of(tree),
+    };
+    for row in scan_at::now(read, &from, &end) {
         let (key, row) = row?;
-        more = rows.len() == ROWS_PER_RECORD;
-        if more {
+        let is_past = key[..] >= to[..];
+        more = !is_past && rows.len() == ROWS_PER_RECORD;
+        if more || is_past {
             break;
         }
         rows.insert(key.to_vec(), rows::value_of::<ChunkValue>(row.value)?);

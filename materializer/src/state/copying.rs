@@ -10,13 +10,16 @@ pub(crate) fn key(tree: u64, content_id: u64) -> Vec<u8> {
     keys::control(letter::COPYING, &[tree, content_id])
 }
 
-/// Returns what still has to be copied into a content.
+/// Returns what still has to be copied into a content. A branch may have inherited it, and its id is unique in all trees.
 pub(crate) fn into(
     read: &dyn Read,
     tree: u64,
     content_id: u64,
 ) -> Result<Option<CopyingValue>, ViewError> {
-    control::value(read, &key(tree, content_id))
+    match control::value(read, &key(tree, content_id))? {
+        None if tree != 0 => control::value(read, &key(0, content_id)),
+        copying => Ok(copying),
+    }
 }
 
 /// Refers to the extents in chunk rows of a file as they are at `lsn`. If `lsn` is 0, this is the state that the

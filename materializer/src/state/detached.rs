@@ -37,7 +37,9 @@ pub(crate) fn detached(
             let numbers = key.get(1..).unwrap_or_default().as_chunks::<8>().0;
             if let [tree, inode] = numbers {
                 let (tree, inode) = (u64::from_be_bytes(*tree), u64::from_be_bytes(*inode));
-                found.push(Directory { tree, inode });
+                if super::branches::exists(read, tree)? {
+                    found.push(Directory { tree, inode });
+                }
             }
         }
         (last, count) = (Some(key), count + 1);

@@ -22,6 +22,8 @@ const CHUNK: u8 = b'/';
 /// The first bytes of keys in control. A letter that is no longer used is never used again.
 pub(crate) mod letter {
     pub(crate) const AGREED: u8 = b'a';
+    pub(crate) const BRANCH: u8 = b'A';
+    pub(crate) const BRANCH_HOLD: u8 = b'G';
     pub(crate) const BEGUN_OF: u8 = b'B';
     pub(crate) const LOG_BYTES: u8 = b'b';
     pub(crate) const CLUSTER: u8 = b'c';

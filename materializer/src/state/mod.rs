@@ -13,11 +13,13 @@ mod sharing;
 mod short_extents;
 
 pub(crate) mod access;
+pub(crate) mod branches;
 pub(crate) mod checkpoints;
 pub(crate) mod content;
 pub(crate) mod copying;
 pub(crate) mod extent_groups;
 pub(crate) mod held;
+pub(crate) mod inherited;
 pub(crate) mod keys;
 pub(crate) mod linked;
 pub(crate) mod locks;

@@ -1,7 +1,7 @@
 //! Finds the rows that no state which can be read needs any more (FOLD-X3, FOLD-K2).
 use super::Kept;
 use super::keys::{self, letter};
-use super::rows;
+use super::{branches, inherited, rows};
 use crate::read;
 use crate::view::{Keyspace, Read, STAMP_KEY, ViewError};
 use bytes::Bytes;
@@ -77,7 +77,13 @@ impl Sweep {
             let is_needed = match at.rows {
                 Rows::Versions => {
                     let (until, row) = rows::split_superseded(row)?;
-                    self.kept.needs_version(rows::split(&row)?.lsn..until)
+                    // No pin can read a branch that is gone (FOLD-J3).
+                    match inherited::branch_of(at.space, key) {
+                        Some(tree) if branches::get(read, tree)?.is_none() => {
+                            until > self.kept.floor
+                        }
+                        _ => self.kept.needs_version(rows::split(&row)?.lsn..until),
+                    }
                 }
                 Rows::Times => self.needs_time(key, found.get(n + 1).map(|next| &next.0)),
                 Rows::Undone => false,

@@ -1,5 +1,6 @@
 //! Finds the entry at a path. Checks the names, the kinds, and whether the path is connected to the root (FOLD-P0b).
 use super::ROOT_INODE;
+use super::branches::BranchValue;
 use super::rows::Row;
 use super::values::{EntryValue, PlaceValue};
 use bytes::Bytes;
@@ -20,6 +21,8 @@ pub(crate) trait Names {
         name: &[u8],
     ) -> Result<Option<Row<EntryValue>>, Self::Stop>;
     fn place(&self, tree: u64, inode: u64) -> Result<Option<PlaceValue>, Self::Stop>;
+    /// Returns a branch that exists now, also in a state of the past.
+    fn branch(&self, tree: u64) -> Result<Option<BranchValue>, Self::Stop>;
 }
 
 /// The operation and its path, for refusals.
@@ -120,14 +123,23 @@ pub(crate) fn names(operation: Operation<'_>) -> Result<Vec<Bytes>, Refusal> {
     Ok(names)
 }
 
+/// Refuses a path in a branch that does not exist (FOLD-J3).
+pub(crate) fn check_tree<N: Names>(state: &N, operation: Operation<'_>) -> Result<(), N::Stop> {
+    let tree = operation.path.tree;
+    if tree == 0 || state.branch(tree)?.is_some() {
+        return Ok(());
+    }
+    let why = format!("there is no tree {tree}: its branch was deleted, or never made");
+    let refusal = operation.refuse(Code::NotFound, why);
+    Err(refusal
+        .advice("dfsctl branch list shows all branches")
+        .into())
+}
+
 /// Returns the directory that a path begins at. It must be connected to the root.
 pub(crate) fn base<N: Names>(state: &N, operation: Operation<'_>) -> Result<u64, N::Stop> {
     let path = operation.path;
-    if path.tree != 0 {
-        return Err(operation
-            .refuse(Code::NotFound, format!("there is no tree {}", path.tree))
-            .into());
-    }
+    check_tree(state, operation)?;
     if matches!(path.base_inode, 0 | ROOT_INODE) {
         return Ok(ROOT_INODE);
     }
@@ -184,7 +196,10 @@ pub(crate) fn locate<N: Names>(state: &N, operation: Operation<'_>) -> Result<Lo
 /// name (FOLD-N5).
 fn file_itself<N: Names>(state: &N, path: &v1::Path) -> Result<Option<Located>, N::Stop> {
     let (tree, inode) = (path.tree, path.base_inode);
-    if matches!(inode, 0 | ROOT_INODE) || tree != 0 || state.place(tree, inode)?.is_some() {
+    if matches!(inode, 0 | ROOT_INODE)
+        || state.place(tree, inode)?.is_some()
+        || (tree != 0 && state.branch(tree)?.is_none())
+    {
         return Ok(None);
     }
     let entry = state.entry(tree, inode, &[])?;

@@ -20,6 +20,7 @@ pub use layer::{Layer, Layered};
 pub use lsm::LsmView;
 pub use memory::MemoryView;
 
+use crate::state::inherited;
 use bytes::Bytes;
 use dfs_env::Lack;
 use std::sync::Arc;
@@ -96,9 +97,9 @@ pub(crate) const STAMP_KEY: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xffstamp";
 pub(crate) const REMEMBERED: [u8; 8] = [0xff; 8];
 
 /// The first bytes of the rows of control that are read for each frame or request: term, order, counts, format, floor,
-/// session, user of a session, group, and place of a directory. [`View::forget`] must not delete such rows,
+/// session, user of a session, group, place of a directory, and branch. [`View::forget`] must not delete such rows,
 /// because it leaves them in memory.
-const REMEMBERED_LETTERS: &[u8] = b"toiFfswgk";
+const REMEMBERED_LETTERS: &[u8] = b"toiFfswgkA";
 
 impl Stamp {
     pub(crate) fn encode(&self) -> Bytes {
@@ -173,6 +174,7 @@ pub struct FirstRows<'a> {
 pub trait Read {
     fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Bytes>, ViewError>;
     /// Returns the result of `get` without waiting for a disk. Returns `None` if only `get` can find it.
+    /// This and `scan_remembered` know only stored rows, and none that a branch inherits.
     fn get_remembered(&self, _: Keyspace, _: &[u8]) -> Option<Option<Bytes>> {
         None
     }
@@ -203,6 +205,11 @@ impl Snapshot {
         Snapshot { stamp, rows }
     }
 
+    /// Returns the rows without those that branches inherit (FOLD-J2).
+    pub(crate) fn stored(&self) -> &dyn Read {
+        &*self.rows
+    }
+
     /// Returns this state after the writes of a layer, which lead to `stamp`.
     pub(crate) fn with(self, layer: Layer, stamp: Stamp) -> Snapshot {
         Snapshot::new(stamp, Arc::new(layer::Uncommitted { layer, base: self }))
@@ -211,7 +218,7 @@ impl Snapshot {
 
 impl Read for Snapshot {
     fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
-        self.rows.get(space, key)
+        inherited::get(self.stored(), space, key)
     }
 
     fn get_remembered(&self, space: Keyspace, key: &[u8]) -> Option<Option<Bytes>> {
@@ -219,7 +226,7 @@ impl Read for Snapshot {
     }
 
     fn scan<'a>(&'a self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a> {
-        self.rows.scan(space, from, to)
+        inherited::scan(self.stored(), space, from, to)
     }
 
     fn scan_remembered<'a>(
@@ -237,7 +244,7 @@ impl Read for Snapshot {
         from: &[u8],
         to: &[u8],
     ) -> Result<Option<(Bytes, Bytes)>, ViewError> {
-        self.rows.last(space, from, to)
+        inherited::last(self.stored(), space, from, to)
     }
 }
 

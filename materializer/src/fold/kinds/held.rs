@@ -1,5 +1,5 @@
 //! `Held` and `LetGo`: a session holds an inode, which then continues to exist without a name (FOLD-N5).
-use super::file_content;
+use super::{branches, file_content};
 use crate::fold::Stage;
 use crate::state::held::{holders, holders_key, key};
 use crate::state::keys;
@@ -29,7 +29,7 @@ pub(crate) fn let_go(stage: &mut Stage<'_>, gone: v1::LetGo) -> Result<(), ViewE
     let sessions = holders(&stage.read(), tree, inode)?.saturating_sub(1);
     let left = (sessions > 0).then_some(HoldersValue { sessions });
     stage.put(Keyspace::Control, &holders_key(tree, inode), left.as_ref())?;
-    if sessions > 0 {
+    if sessions > 0 || branches::is_deleted(stage, tree)? {
         return Ok(());
     }
     let key = keys::own(tree, inode);

@@ -1,6 +1,6 @@
 //! The holds of a file on its extents. An inode has one hold on each extent. The hold is valid in
 //! [made, released) (FOLD-B3).
-use super::history_off;
+use super::{branches, history_off};
 use crate::fold::Stage;
 use crate::state::content::SPLICED;
 use crate::state::values::HoldValue;
@@ -154,7 +154,11 @@ fn take(
 ) -> Result<(), ViewError> {
     // The extent was held before and released. One longer hold covers the same time as two, and never lets bytes be
     // deleted too early.
-    let made = of(stage, key)?.map_or(since, |hold| hold.made.min(since));
+    let before = of(stage, key)?;
+    if before.is_none() {
+        branches::list(stage, key)?;
+    }
+    let made = before.map_or(since, |hold| hold.made.min(since));
     let hold = HoldValue {
         group: extent.group,
         generation: extent.generation,

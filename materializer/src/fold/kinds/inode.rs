@@ -21,6 +21,10 @@ pub(crate) fn holder(
     if !row.value.linked {
         return Ok(Some((key, row.value)));
     }
+    if tree != 0 {
+        // FOLD-J5: the row of an inode has no name, so a branch also notes the name through which it was changed.
+        stage.put_row(Versioned::Namespace, &key, Some(&row.value))?;
+    }
     let key = keys::own(tree, row.value.inode);
     let own = stage.row::<EntryValue>(Versioned::Namespace, &key)?;
     // FOLD-K8: another name may be in a directory with history.

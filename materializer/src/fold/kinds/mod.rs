@@ -3,6 +3,7 @@
 mod access_changed;
 mod acl_set;
 mod attr_set;
+mod branches;
 mod checkpoint;
 mod cluster_created;
 mod content_copied;
@@ -59,6 +60,11 @@ pub(crate) fn apply(stage: &mut Stage<'_>, record: &v1::Record) -> Result<(), Vi
         .iter()
         .filter_map(|mutation| mutation.kind.as_ref())
     {
+        let branch = kind.branch();
+        if branches::is_deleted(stage, branch)? {
+            continue;
+        }
+        stage.is_in_branch = branch != 0;
         stage.releasing = Releasing::of(kind);
         one(stage, kind, &record.actor)?;
     }
@@ -100,6 +106,7 @@ fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError>
         Kind::PinSet(m) => pins::set(stage, m),
         Kind::PinAdvanced(m) => pins::advanced(stage, m),
         Kind::PinRemoved(m) => pins::removed(stage, m),
+        Kind::BranchCleared(m) => branches::cleared(stage, *m),
         Kind::FormatRaised(m) => format_raised::apply(stage, *m),
         Kind::Made(m) => made::apply(stage, m),
         Kind::Removed(m) => removed::apply(stage, m),
@@ -149,6 +156,7 @@ pub(crate) fn is_control(kind: &Kind) -> bool {
         | Kind::PinSet(_)
         | Kind::PinAdvanced(_)
         | Kind::PinRemoved(_)
+        | Kind::BranchCleared(_)
         | Kind::ConversionBegun(_)
         | Kind::ConversionEnded(_)
         | Kind::FormatRaised(_) => true,

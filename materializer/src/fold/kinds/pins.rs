@@ -1,6 +1,7 @@
 //! `NamedPin`, `PinAdvanced`, `PinId`: make, change, move and remove named pins (FOLD-K1).
 //!
 //! An overlay only notes which rows are being changed. Plans wait for these rows, and then read the folded ones.
+use super::branches;
 use crate::fold::Stage;
 use crate::state::keys::letter;
 use crate::state::pins;
@@ -27,6 +28,7 @@ pub(crate) fn set(stage: &mut Stage<'_>, pin: &v1::NamedPin) -> Result<(), ViewE
         loss.until_lsn = cursor;
     }
     note_use(stage)?;
+    branches::pin_set(stage, &pin)?;
     write(stage, &pin.id(), Some(&pin))
 }
 
@@ -50,6 +52,7 @@ pub(crate) fn advanced(stage: &mut Stage<'_>, advanced: &v1::PinAdvanced) -> Res
 }
 
 pub(crate) fn removed(stage: &mut Stage<'_>, id: &v1::PinId) -> Result<(), ViewError> {
+    branches::pin_removed(stage, id)?;
     match stage.is_overlay() {
         true => note(stage, id),
         false => write(stage, id, None),
@@ -94,9 +97,20 @@ fn write(
         return Ok(());
     }
     let list = match id.kind().is_point() {
-        true => [letter::POINTS],
-        false => [letter::CURSORS],
+        true => letter::POINTS,
+        false => letter::CURSORS,
     };
+    relist(stage, list, before, after)
+}
+
+/// Replaces one LSN by another one in the list with this letter.
+pub(super) fn relist(
+    stage: &mut Stage<'_>,
+    list: u8,
+    before: Option<u64>,
+    after: Option<u64>,
+) -> Result<(), ViewError> {
+    let list = [list];
     let pinned = stage.value::<PinnedValue>(Keyspace::Control, &list)?;
     let mut lsns = pinned.unwrap_or_default().lsns;
     if let Some(place) = before.and_then(|lsn| lsns.binary_search(&lsn).ok()) {

@@ -1,5 +1,5 @@
 //! Makes, changes, moves and removes a named pin (FOLD-K1, FOLD-K7).
-use super::{Plan, safe_mode};
+use super::{Plan, branch, safe_mode};
 use crate::control::placing;
 use crate::plan::draft::RecordDraft;
 use crate::plan::pins::default_budget;
@@ -134,6 +134,7 @@ impl<'a> Changing<'a> {
         let operation = Operation { verb, path };
         let names = walk::names(operation)?;
         walk::base(&self.plan.planning, operation)?;
+        branch::check_pin(self.plan, &self.what, &self.id, create)?;
         // A pin in the past may save something that is removed by now, and a consumer may wait for its directory.
         if lsn == 0 && !kind.is_range() && self.plan.locate(operation)?.entry.is_none() {
             return Err(operation.not_found().into());
@@ -250,6 +251,7 @@ impl<'a> Changing<'a> {
             first_lsn: options.first_lsn.unwrap_or(pin.first_lsn),
             every_seconds: options.every_seconds.unwrap_or(pin.every_seconds),
             keep: options.keep.unwrap_or(pin.keep),
+            is_shared: options.is_shared.unwrap_or(pin.is_shared),
             // Writers continue at once. If the pin still keeps too much, the primary blocks them again.
             blocks_writers: pin.blocks_writers && !limits,
             ..pin
@@ -275,6 +277,10 @@ impl<'a> Changing<'a> {
             }
             NamedPinKind::Archive => self.need_operator("make or change an archive")?,
             NamedPinKind::Schedule => self.check_schedule(&pin)?,
+            NamedPinKind::Branch => {
+                let caller = self.plan.context.caller;
+                caller.require(UserRole::Administer, "change a branch")?;
+            }
             _ => {}
         }
         Ok(pin)

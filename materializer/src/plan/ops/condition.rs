@@ -101,6 +101,7 @@ pub(super) fn judged(op: &Op) -> (&'static str, &Option<v1::Path>) {
         Op::Merge(op) => ("merge the extents of", &op.path),
         Op::CancelJob(_) => ("cancel", &None),
         Op::Undo(_) | Op::RestoreEntry(_) => ("restore", &None),
+        Op::MergeEntry(_) => ("merge", &None),
         // The operation has no path, and was checked before.
         Op::SetSettings(_) | Op::ChangeAccess(_) | Op::ChangePin(_) => ("set", &None),
     }

@@ -43,6 +43,7 @@ pub(super) fn begin(
     operation: Operation<'_>,
     wanted: v1::ConversionBegun,
 ) -> Result<Planned, Unplanned> {
+    super::branch::check_main_tree(operation)?;
     let located = plan.locate(operation)?;
     let Some(entry) = &located.entry else {
         return Err(operation.not_found().into());

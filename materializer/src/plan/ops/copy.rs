@@ -5,7 +5,7 @@ use crate::plan::draft::RecordDraft;
 use crate::plan::{CopySource, Planned, Unplanned};
 use crate::state::copying;
 use crate::state::values::EntryValue;
-use crate::state::walk::{Located, Operation};
+use crate::state::walk::{self, Located, Operation};
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, objects, v1};
 
@@ -34,6 +34,8 @@ pub(crate) fn plan(
             (entry, given)
         }
         Some(past) if past.entry.kind() == v1::Kind::File && past.entry.special.is_none() => {
+            // The extents of a deleted branch may be gone.
+            walk::check_tree(&plan.planning, from_operation)?;
             draft.readable_lsn = Some(past.lsn);
             if past.entry.extents > 0 {
                 plan.planning.check_source_kept(past)?;

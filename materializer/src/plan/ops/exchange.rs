@@ -19,6 +19,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Exchange) -> Result<Planned, Un
         path: &second_path,
     };
     plan.check_posix(first_errand)?;
+    super::branch::check_same_tree(&first_path, operation)?;
     let (first, first_entry) = standing(plan, first_errand)?;
     let (second, second_entry) = standing(plan, operation)?;
     let mut draft = RecordDraft::default();

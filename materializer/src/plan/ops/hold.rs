@@ -130,6 +130,7 @@ pub(crate) fn release(plan: &mut Plan<'_>, op: &v1::Release) -> Result<Planned, 
     draft.done.inode = inode;
     // For a directory, this key has another row. Sessions do not hold directories.
     if plan.planning.place(tree, inode)?.is_none()
+        && (tree == 0 || plan.planning.branch(tree)?.is_some())
         && let Some(entry) = plan.planning.entry(tree, inode, &[])?
     {
         plan.release(&mut draft, tree, &entry.value)?;

@@ -17,6 +17,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Link) -> Result<Planned, Unplan
         verb: "link to",
         path: &to_path,
     };
+    super::branch::check_same_tree(&from_path, operation)?;
     let from = plan.locate(from_operation)?;
     let Some(entry) = &from.entry else {
         return Err(from_operation.not_found().into());

@@ -1,5 +1,6 @@
 //! Plans the operations of the namespace. Each has a file that decides on the mutations, or on the refusal.
 mod append;
+mod branch;
 mod cancel_job;
 mod change_access;
 mod change_pin;
@@ -109,7 +110,7 @@ pub(crate) fn plan(
         Some(Op::ConvertCold(op)) => convert::plan_cold(plan, op),
         Some(Op::Merge(op)) => merge::plan(plan, op),
         Some(Op::CancelJob(op)) => cancel_job::plan(plan, *op),
-        Some(Op::Undo(_) | Op::RestoreEntry(_)) => {
+        Some(Op::Undo(_) | Op::RestoreEntry(_) | Op::MergeEntry(_)) => {
             let why = "the earlier state that it needs was not read";
             Err(Refusal::new(Code::Invalid, "a mutation", why).into())
         }

@@ -17,6 +17,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Rename) -> Result<Planned, Unpl
         verb: "move to",
         path: &to_path,
     };
+    super::branch::check_same_tree(&from_path, operation)?;
     let from = plan.locate(from_operation)?;
     if let Some(why) = from.stays() {
         return Err(from_operation.refuse(Code::Invalid, why).into());

@@ -4,8 +4,10 @@
 //! - `parts.rs`: compares and merges versions of an entry
 //! - `bring_back.rs`: the mutations that give an entry an earlier version
 //! - `restore.rs`: does the same for one entry of a restore
+//! - `merge_entry.rs`: gives an entry the version that it has in a branch
 mod batch;
 mod bring_back;
+pub(crate) mod merge_entry;
 mod parts;
 pub(crate) mod restore;
 
@@ -14,7 +16,7 @@ use crate::control::placing;
 use crate::permit::Who;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
-use crate::read::{Inverse, Name, TREE, UndoStep, Version};
+use crate::read::{Inverse, Name, UndoStep, Version};
 use crate::state::values::{DirectoryValue, EntryValue};
 use crate::state::walk::{self, Names};
 use crate::state::{keys, rows, undone};
@@ -109,9 +111,13 @@ fn need(
 
 /// Gives a directory the mtime of its own row. Plans in flight do not count, because a directory may change all the
 /// time (FOLD-P1).
-fn with_own_time(plan: &Plan<'_>, mut entry: EntryValue) -> Result<EntryValue, ViewError> {
+fn with_own_time(
+    plan: &Plan<'_>,
+    tree: u64,
+    mut entry: EntryValue,
+) -> Result<EntryValue, ViewError> {
     if entry.kind() == v1::Kind::Directory {
-        let (folded, key) = (plan.planning.folded, keys::own(TREE, entry.inode));
+        let (folded, key) = (plan.planning.folded, keys::own(tree, entry.inode));
         if let Some(own) = rows::current::<DirectoryValue>(folded, Keyspace::Head, &key)? {
             entry.attr.get_or_insert_default().mtime_ns = own.value.mtime_ns;
         }
@@ -122,12 +128,12 @@ fn with_own_time(plan: &Plan<'_>, mut entry: EntryValue) -> Result<EntryValue, V
 /// Returns whether the entry at a name has the bytes of a version. Refuses if it was changed while a task compared its
 /// chunk rows; the client then retries.
 fn has_bytes_of(plan: &Plan<'_>, at: &Name, version: &Version) -> Result<bool, Unplanned> {
-    let Some(present) = plan.planning.entry(TREE, at.parent, &at.name)? else {
+    let Some(present) = plan.planning.entry(at.tree, at.parent, &at.name)? else {
         return Ok(false);
     };
     let why = "it was changed while it was compared with an earlier version";
     let busy = || Unplanned::Refused(Refusal::new(Code::Busy, "the file", why));
-    version.has_bytes_of(&present).ok_or_else(busy)
+    version.has_bytes_of(at.tree, &present).ok_or_else(busy)
 }
 
 /// Returns whether nothing has changed since a version that could be a conflict. `present` is the entry at the name.
@@ -152,6 +158,9 @@ struct Inverting<'a, 'p> {
 impl Inverting<'_, '_> {
     fn run(&mut self) -> Result<(), Stop> {
         let step = self.step;
+        if step.tree != 0 && self.plan.planning.branch(step.tree)?.is_none() {
+            return Err(UndoOutcome::NoDirectory.into());
+        }
         if undone::is_undone(self.plan.planning.folded, step.lsn, step.inode)? {
             return Err(UndoOutcome::Already.into());
         }
@@ -184,7 +193,7 @@ impl Inverting<'_, '_> {
             return Ok(());
         }
         let planning = &self.plan.planning;
-        if !at.name.is_empty() && walk::above(planning, TREE, at.parent)?.is_none() {
+        if !at.name.is_empty() && walk::above(planning, self.step.tree, at.parent)?.is_none() {
             return Err(UndoOutcome::NoDirectory.into());
         }
         need(self.plan, |who| who.may_reach(planning, at))
@@ -195,7 +204,10 @@ impl Inverting<'_, '_> {
         if self.batch.has_freed(at) {
             return Ok(None);
         }
-        let row = self.plan.planning.entry(TREE, at.parent, &at.name)?;
+        let row = self
+            .plan
+            .planning
+            .entry(self.step.tree, at.parent, &at.name)?;
         Ok(row.map(|row| row.value))
     }
 
@@ -213,7 +225,7 @@ impl Inverting<'_, '_> {
     fn touch(&mut self, inode: u64, children: i32) {
         let mut times = self.step.times.iter();
         self.draft.push(Kind::ParentTouched(v1::ParentTouched {
-            tree: TREE,
+            tree: self.step.tree,
             inode,
             mtime_ns: self.plan.context.now_ns,
             children,
@@ -235,7 +247,7 @@ impl Inverting<'_, '_> {
         let is_further = made.entry.links > 1;
         let has_path = match source {
             Some(source) if self.has_own(source)? => {
-                walk::above(&planning, TREE, source.parent)?.is_some()
+                walk::above(&planning, source.tree, source.parent)?.is_some()
             }
             _ => false,
         };
@@ -247,7 +259,7 @@ impl Inverting<'_, '_> {
         if with_entries {
             need(self.plan, |who| who.may_empty(planning, &present))?;
         } else if present.kind() == v1::Kind::Directory
-            && !planning.is_empty(TREE, present.inode)?
+            && !planning.is_empty(self.step.tree, present.inode)?
         {
             return Err(UndoOutcome::NotEmpty.into());
         }
@@ -263,7 +275,7 @@ impl Inverting<'_, '_> {
             None => {}
         }
         // The step removed the last name. If the file is back under another one, it may have other bytes.
-        let own = Name::of_inode(self.step.inode);
+        let own = Name::of_inode(self.step.tree, self.step.inode);
         if old.entry.kind() != v1::Kind::Directory
             && old.entry.links <= 1
             && let Some(live) = self.standing(&own)?
@@ -286,7 +298,8 @@ impl Inverting<'_, '_> {
                 && (stays || who.may_move(entry)))
         })?;
         if entry.kind() == v1::Kind::Directory
-            && walk::above(planning, TREE, to.parent)?.is_none_or(|it| it.contains(&entry.inode))
+            && walk::above(planning, self.step.tree, to.parent)?
+                .is_none_or(|it| it.contains(&entry.inode))
         {
             return Err(UndoOutcome::NoDirectory.into());
         }
@@ -303,7 +316,7 @@ impl Inverting<'_, '_> {
         }
         self.check_move(&present, from, to)?;
         self.draft.push(Kind::Moved(v1::Moved {
-            tree: TREE,
+            tree: self.step.tree,
             from_parent: from.parent,
             from_name: from.name.clone(),
             to_parent: to.parent,
@@ -330,7 +343,7 @@ impl Inverting<'_, '_> {
         self.check_move(&present, from, to)?;
         self.check_move(&other, to, from)?;
         self.draft.push(Kind::Exchanged(v1::Exchanged {
-            tree: TREE,
+            tree: self.step.tree,
             first_parent: from.parent,
             first_name: from.name.clone(),
             second_parent: to.parent,
@@ -348,7 +361,7 @@ impl Inverting<'_, '_> {
     }
 
     fn revert(&mut self, old: &Version, new: &Version, writes: bool) -> Result<(), Stop> {
-        let present = with_own_time(self.plan, self.own(&old.at)?)?;
+        let present = with_own_time(self.plan, old.at.tree, self.own(&old.at)?)?;
         let changed = Changed {
             old: &old.entry,
             new: &new.entry,

@@ -6,12 +6,14 @@ use dfs_wire::v1::{self, FeedAction};
 /// A name in a directory. The root has the parent 0. A file that is named by its inode is its own parent.
 #[derive(Clone, Copy)]
 pub(crate) struct Spot<'a> {
+    pub(crate) tree: u64,
     pub(crate) parent: u64,
     pub(crate) name: &'a Bytes,
 }
 
 /// An event whose paths are not resolved yet.
 pub(crate) struct Change<'a> {
+    pub(crate) tree: u64,
     pub(crate) action: FeedAction,
     pub(crate) before: Option<Spot<'a>>,
     pub(crate) after: Option<Spot<'a>>,
@@ -46,42 +48,44 @@ pub(crate) fn of(record: &v1::Record) -> Vec<Change<'_>> {
     changes
 }
 
-fn spot(parent: u64, name: &Bytes) -> Option<Spot<'_>> {
-    Some(Spot { parent, name })
+fn spot(tree: u64, parent: u64, name: &Bytes) -> Option<Spot<'_>> {
+    Some(Spot { tree, parent, name })
 }
 
 /// Describes a mutation that makes, removes or moves names.
 fn of_name(kind: &Kind) -> Option<Change<'_>> {
+    let tree = kind.branch();
     let (action, before, after, inode, kind) = match kind {
         Kind::Made(m) => {
-            let at = spot(m.parent, &m.name);
+            let at = spot(tree, m.parent, &m.name);
             match m.with_entries {
                 true => (FeedAction::Restore, None, at, m.inode, m.kind),
                 false => (FeedAction::Create, None, at, m.inode, m.kind),
             }
         }
         Kind::Removed(m) => {
-            let at = spot(m.parent, &m.name);
+            let at = spot(tree, m.parent, &m.name);
             (FeedAction::Remove, at, None, m.inode, m.kind)
         }
         Kind::Moved(m) => {
-            let from = spot(m.from_parent, &m.from_name);
-            let to = spot(m.to_parent, &m.to_name);
+            let from = spot(tree, m.from_parent, &m.from_name);
+            let to = spot(tree, m.to_parent, &m.to_name);
             (FeedAction::Rename, from, to, m.inode, m.kind)
         }
         Kind::Linked(m) => {
-            let from = spot(m.from_parent, &m.from_name);
-            let to = spot(m.to_parent, &m.to_name);
+            let from = spot(tree, m.from_parent, &m.from_name);
+            let to = spot(tree, m.to_parent, &m.to_name);
             (FeedAction::Link, from, to, m.inode, m.kind)
         }
         Kind::Exchanged(m) => {
-            let from = spot(m.first_parent, &m.first_name);
-            let to = spot(m.second_parent, &m.second_name);
+            let from = spot(tree, m.first_parent, &m.first_name);
+            let to = spot(tree, m.second_parent, &m.second_name);
             (FeedAction::Exchange, from, to, m.first_inode, m.first_kind)
         }
         _ => return None,
     };
     Some(Change {
+        tree,
         action,
         before,
         after,
@@ -93,15 +97,31 @@ fn of_name(kind: &Kind) -> Option<Change<'_>> {
 
 /// Describes a mutation that changes an entry in its place.
 fn of_entry(kind: &Kind) -> Option<Change<'_>> {
+    let tree = kind.branch();
     let (action, at, inode) = match kind {
-        Kind::ContentSet(m) => (FeedAction::Write, spot(m.parent, &m.name), m.inode),
-        Kind::Spliced(m) if !m.keeps_bytes => (FeedAction::Write, spot(m.parent, &m.name), m.inode),
-        Kind::AttrSet(m) => (FeedAction::Attributes, spot(m.parent, &m.name), m.inode),
-        Kind::XattrSet(m) => (FeedAction::Attributes, spot(m.parent, &m.name), m.inode),
-        Kind::AclSet(m) => (FeedAction::Attributes, spot(m.parent, &m.name), m.inode),
+        Kind::ContentSet(m) => (FeedAction::Write, spot(tree, m.parent, &m.name), m.inode),
+        Kind::Spliced(m) if !m.keeps_bytes => {
+            (FeedAction::Write, spot(tree, m.parent, &m.name), m.inode)
+        }
+        Kind::AttrSet(m) => (
+            FeedAction::Attributes,
+            spot(tree, m.parent, &m.name),
+            m.inode,
+        ),
+        Kind::XattrSet(m) => (
+            FeedAction::Attributes,
+            spot(tree, m.parent, &m.name),
+            m.inode,
+        ),
+        Kind::AclSet(m) => (
+            FeedAction::Attributes,
+            spot(tree, m.parent, &m.name),
+            m.inode,
+        ),
         _ => return None,
     };
     Some(Change {
+        tree,
         action,
         before: at,
         after: at,

@@ -12,27 +12,27 @@ use std::collections::BTreeMap;
 
 /// The places of directories that one page has read. Most events are in few directories, which seldom move.
 #[derive(Default)]
-pub(crate) struct Places(BTreeMap<u64, Option<Row<PlaceValue>>>);
+pub(crate) struct Places(BTreeMap<(u64, u64), Option<Row<PlaceValue>>>);
 
 impl Places {
-    fn of(&mut self, at: At<'_>, inode: u64) -> Result<Option<PlaceValue>, Refusal> {
-        let newest = match self.0.get(&inode) {
+    fn of(&mut self, at: At<'_>, tree: u64, inode: u64) -> Result<Option<PlaceValue>, Refusal> {
+        let newest = match self.0.get(&(tree, inode)) {
             Some(newest) => newest.clone(),
             None => {
-                let newest = At::head(at.snapshot).place_row(0, inode)?;
-                self.0.entry(inode).or_insert(newest).clone()
+                let newest = At::head(at.snapshot).place_row(tree, inode)?;
+                self.0.entry((tree, inode)).or_insert(newest).clone()
             }
         };
         match newest {
             Some(row) if row.lsn <= at.lsn => Ok(Some(row.value)),
-            _ => at.place(0, inode),
+            _ => at.place(tree, inode),
         }
     }
 }
 
 /// The way from the root to an entry. It is empty for the root itself.
-#[derive(Default)]
 pub(crate) struct Route {
+    pub(crate) tree: u64,
     pub(crate) names: Vec<Bytes>,
     /// The inode of the directory that has each name.
     pub(crate) directories: Vec<u64>,
@@ -46,21 +46,30 @@ impl Route {
         spot: Option<Spot<'_>>,
         places: &mut Places,
     ) -> Result<Option<Route>, Refusal> {
-        let Some(Spot { mut parent, name }) = spot else {
+        let Some(Spot {
+            tree,
+            mut parent,
+            name,
+        }) = spot
+        else {
             return Ok(None);
         };
         if name.is_empty() {
             // This is the root, or a file that the request has named by its inode.
-            return Ok((parent == 0).then(Route::default));
+            return Ok((parent == 0).then(|| Route {
+                tree,
+                names: Vec::new(),
+                directories: Vec::new(),
+            }));
         }
         let (mut names, mut directories) = (vec![name.clone()], vec![parent]);
         while parent != ROOT_INODE {
-            let mut place = places.of(at, parent)?.filter(|place| !place.detached);
+            let mut place = places.of(at, tree, parent)?.filter(|place| !place.detached);
             // A record for an object also removes the directories that it leaves empty (FOLD-O2).
             if place.is_none()
                 && let Some(before) = at.before()
             {
-                place = before.place(0, parent)?;
+                place = before.place(tree, parent)?;
             }
             match place {
                 Some(place) if !place.detached && names.len() <= PATH_BYTES_MAX => {
@@ -73,7 +82,11 @@ impl Route {
         }
         names.reverse();
         directories.reverse();
-        Ok(Some(Route { names, directories }))
+        Ok(Some(Route {
+            tree,
+            names,
+            directories,
+        }))
     }
 
     /// Returns the path with a leading slash.

@@ -10,6 +10,8 @@ use std::collections::BTreeSet;
 
 #[derive(Default)]
 pub(super) struct Batch {
+    /// A record changes only one tree.
+    tree: u64,
     draft: RecordDraft,
     undone: Vec<v1::UndoneChange>,
     inodes: BTreeSet<u64>,
@@ -25,7 +27,8 @@ pub(super) struct Batch {
 impl Batch {
     pub(super) fn admits(&self, step: &UndoStep) -> bool {
         let is_changed = |at: &Name| self.inodes.contains(&at.parent) || self.taken.contains(at);
-        let depends = self.inodes.contains(&step.inode)
+        let depends = self.tree != step.tree
+            || self.inodes.contains(&step.inode)
             || self.parents.contains(&step.inode)
             || step.inverse.names().any(is_changed);
         self.undone.is_empty() || !(self.is_closed || moves_tree(&step.inverse) || depends)
@@ -42,6 +45,7 @@ impl Batch {
     /// Adds a step that is undone by the mutations of `draft`.
     pub(super) fn add(&mut self, step: &UndoStep, draft: RecordDraft) {
         let (lsn, inode) = (step.lsn, step.inode);
+        self.tree = step.tree;
         self.undone.push(v1::UndoneChange { lsn, inode });
         self.inodes.insert(inode);
         self.parents

@@ -5,7 +5,7 @@ use crate::plan::Unplanned;
 use crate::plan::draft::RecordDraft;
 use crate::plan::ops::content::Given;
 use crate::plan::ops::{Plan, splice};
-use crate::read::{Name, OldBytes, TREE, Version};
+use crate::read::{Name, OldBytes, Version};
 use crate::state::content::{is_in_extents, patches};
 use crate::state::detached::is_due;
 use crate::state::keys::{self, letter};
@@ -34,11 +34,11 @@ impl Subject<'_> {
             made.with_entries = self.has_its_entries(plan)?;
             let stays = self.at.parent == self.old.at.parent;
             need(plan, |who| Ok(stays || who.may_move(old)))?;
-        } else if let Some(live) = plan.planning.entry(TREE, old.inode, &[])? {
+        } else if let Some(live) = plan.planning.entry(self.at.tree, old.inode, &[])? {
             // It has other names, or a session holds it.
             need(plan, |who| Ok(who.may_link(&live.value)))?;
             draft.push(Kind::Linked(v1::Linked {
-                tree: TREE,
+                tree: self.at.tree,
                 from_parent: old.inode,
                 to_parent: self.at.parent,
                 to_name: self.at.name.clone(),
@@ -57,15 +57,18 @@ impl Subject<'_> {
     /// Returns true if the directory is detached with all its entries, and false if it was removed empty.
     fn has_its_entries(&self, plan: &Plan<'_>) -> Result<bool, Stop> {
         let (inode, folded) = (self.old.entry.inode, plan.planning.folded);
-        let planned = plan.planning.place(TREE, inode)?;
-        let key = keys::control(letter::PLACE, &[TREE, inode]);
+        let planned = plan.planning.place(self.at.tree, inode)?;
+        let key = keys::control(letter::PLACE, &[self.at.tree, inode]);
         let place = rows::current::<PlaceValue>(folded, Keyspace::Control, &key)?;
         match (planned, place) {
             (None, None) if !self.old.has_entries => Ok(false),
             (None, None) => Err(UndoOutcome::Collected.into()),
             (Some(planned), Some(place)) if planned.detached => {
                 // FOLD-U6: its entries are collected only after a folded state has made them due.
-                if is_due(&place, state::retention_lsn(folded)?) {
+                // FOLD-J5: a branch cannot list the entries that it has inherited below a removed directory as changes.
+                let branch = state::branches::get(folded, self.at.tree)?;
+                let is_inherited = branch.is_some_and(|it| place.lsn <= it.fork_lsn);
+                if is_inherited || is_due(&place, state::retention_lsn(folded)?) {
                     return Err(UndoOutcome::Collected.into());
                 }
                 match place.lsn == self.old.lsn + 1 {
@@ -81,7 +84,7 @@ impl Subject<'_> {
     pub(super) fn made(&self, inode: u64, attr: Option<v1::Attr>) -> v1::Made {
         let old = &self.old.entry;
         v1::Made {
-            tree: TREE,
+            tree: self.at.tree,
             parent: self.at.parent,
             name: self.at.name.clone(),
             inode,
@@ -111,7 +114,7 @@ impl Subject<'_> {
             self.guard(plan, draft, &self.old.bytes)?;
             draft.blocks(content);
             draft.push(Kind::ContentSet(v1::ContentSet {
-                tree: TREE,
+                tree: self.at.tree,
                 parent: self.at.parent,
                 name: self.at.name.clone(),
                 inode: plain.inode,
@@ -223,7 +226,9 @@ impl Subject<'_> {
             OldBytes::Whole {
                 source: Some(source),
                 ..
-            } => plan.planning.check_copied(TREE, source.content_id, 0),
+            } => plan
+                .planning
+                .check_copied(source.tree, source.content_id, 0),
             _ => Ok(()),
         }
     }
@@ -243,7 +248,7 @@ impl Subject<'_> {
         let has_other_atime = present.atime_ns != wanted.atime_ns;
         if old != new || has_other_atime {
             draft.push(Kind::AttrSet(v1::AttrSet {
-                tree: TREE,
+                tree: self.at.tree,
                 parent,
                 name: name.clone(),
                 inode,
@@ -260,7 +265,7 @@ impl Subject<'_> {
                 |xattr: &v1::Xattr| wanted.xattrs.iter().any(|it| it.name == xattr.name);
             let unwanted = present.xattrs.iter().filter(|it| !is_wanted(it));
             draft.push(Kind::XattrSet(v1::XattrSet {
-                tree: TREE,
+                tree: self.at.tree,
                 parent,
                 name: name.clone(),
                 inode,
@@ -270,7 +275,7 @@ impl Subject<'_> {
         }
         if (&present.acl, &present.default_acl) != (&wanted.acl, &wanted.default_acl) {
             draft.push(Kind::AclSet(v1::AclSet {
-                tree: TREE,
+                tree: self.at.tree,
                 parent,
                 name: name.clone(),
                 inode,

@@ -5,7 +5,7 @@ use crate::permit::Who;
 use crate::plan::draft::RecordDraft;
 use crate::plan::ops::{Plan, condition, is_regular, kind_in_words, place};
 use crate::plan::{Planned, Unplanned};
-use crate::read::{Name, TREE, Version};
+use crate::read::{Name, Version};
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Located, Names, Operation};
 use dfs_wire::v1::UndoOutcome;
@@ -36,7 +36,7 @@ pub(crate) fn plan(
     let planned = match &located.entry {
         Some(present) => {
             let old = &restored.old.entry;
-            let present = with_own_time(plan, present.value.clone())?;
+            let present = with_own_time(plan, located.tree, present.value.clone())?;
             let sort = |it: &EntryValue| (it.kind, it.special, it.link_target.clone());
             if sort(&present) != sort(old) {
                 let why = format!("{} is in its place", kind_in_words(&present));
@@ -114,7 +114,7 @@ fn add(
         Err(Stop::Skipped(_)) => add_new(plan, draft, &Subject { at, old })?,
         Err(stop) => return Err(stop),
     };
-    draft.touch(TREE, at.parent, plan.context.now_ns, 1);
+    draft.touch(at.tree, at.parent, plan.context.now_ns, 1);
     Ok(())
 }
 
@@ -125,9 +125,9 @@ fn same_inode<'a>(plan: &Plan<'_>, restored: &'a Restored) -> Result<Option<&'a 
     if old.links <= 1 {
         return Ok(restored.removed.as_ref());
     }
-    let live = plan.planning.entry(TREE, old.inode, &[])?;
-    let fits = match live {
-        Some(live) => is_unchanged(plan, &Name::of_inode(old.inode), &live.value, &restored.old)?,
+    let own = Name::of_inode(restored.old.at.tree, old.inode);
+    let fits = match plan.planning.entry(own.tree, own.parent, &[])? {
+        Some(live) => is_unchanged(plan, &own, &live.value, &restored.old)?,
         None => true,
     };
     Ok(fits.then_some(&restored.old))
@@ -141,7 +141,7 @@ fn add_new(
 ) -> Result<u64, Stop> {
     let (at, mut entry) = (subject.at, subject.old.entry.clone());
     if let Some(who) = Who::of(plan.context.caller)
-        && let Some(directory) = walk::entry_of(&plan.planning, TREE, at.parent)?
+        && let Some(directory) = walk::entry_of(&plan.planning, at.tree, at.parent)?
     {
         entry.attr = Some(who.attr_of_copy(&directory.value, &entry));
     }

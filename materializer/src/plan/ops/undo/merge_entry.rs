@@ -1,0 +1,238 @@
+//! Makes one change of a branch in the main tree. It compares three versions of the entry: that of the fork, that of the
+//! branch, and the present one (FOLD-J6).
+use super::bring_back::Subject;
+use super::parts::Changed;
+use super::{Stop, check_cluster, has_bytes_of, is_unchanged, with_own_time};
+use crate::plan::draft::RecordDraft;
+use crate::plan::ops::{Plan, is_regular, place};
+use crate::plan::{Planned, Unplanned};
+use crate::read::{Name, Version};
+use crate::state::values::EntryValue;
+use crate::state::walk::{self, Located, Names, Operation};
+use dfs_wire::branches::interim_name;
+use dfs_wire::v1::UndoOutcome;
+use dfs_wire::v1::mutation::Kind;
+use dfs_wire::{Code, v1};
+
+/// The entry at the fork, and the one in the branch.
+#[derive(Clone, Debug)]
+pub(crate) struct Versions {
+    pub(crate) before: Option<Version>,
+    pub(crate) after: Option<Version>,
+    /// Both exist, and they have different bytes.
+    pub(crate) is_written: bool,
+}
+
+/// A change that is being planned.
+struct Merging<'a, 'p> {
+    plan: &'a mut Plan<'p>,
+    operation: Operation<'a>,
+    /// The place in the main tree.
+    to: Located,
+    draft: RecordDraft,
+}
+
+pub(crate) fn plan(
+    plan: &mut Plan<'_>,
+    op: &v1::MergeEntry,
+    versions: &Versions,
+) -> Result<Planned, Unplanned> {
+    let (verb, to) = ("merge into", op.to.clone().unwrap_or_default());
+    let (path, in_branch) = (&to.path_in(0), &to.path_in(op.tree));
+    let operation = Operation { verb, path };
+    check_cluster(plan, "cannot merge the branch")?;
+    // The extents of a deleted branch may be gone.
+    let path = in_branch;
+    walk::check_tree(&plan.planning, Operation { verb, path })?;
+    let (merged, mut draft) = match plan.locate(operation) {
+        Ok(to) => {
+            let mut merging = Merging {
+                plan: &mut *plan,
+                operation,
+                to,
+                draft: RecordDraft::default(),
+            };
+            (merging.run(versions), merging.draft)
+        }
+        Err(Unplanned::Refused(refusal)) if refusal.code() == Code::NotFound => {
+            let outcome = match &versions.after {
+                None => UndoOutcome::Already,
+                Some(_) if to.name.is_empty() => UndoOutcome::Moved,
+                Some(_) => UndoOutcome::NoDirectory,
+            };
+            (Err(outcome.into()), RecordDraft::default())
+        }
+        Err(unplanned) => return Err(unplanned),
+    };
+    draft.done.undo_outcome = match merged {
+        Ok(()) => UndoOutcome::Undone as i32,
+        Err(Stop::Skipped(outcome)) => outcome as i32,
+        Err(Stop::Unplanned(unplanned)) => return Err(unplanned),
+    };
+    plan.finish(operation, draft)
+}
+
+fn is_directory(entry: &EntryValue) -> bool {
+    entry.kind() == v1::Kind::Directory
+}
+
+/// Returns whether one entry can become the other one without being made again.
+fn is_same_sort(one: &EntryValue, other: &EntryValue) -> bool {
+    (one.kind, one.special, &one.link_target) == (other.kind, other.special, &other.link_target)
+}
+
+impl Merging<'_, '_> {
+    /// Any directory is like another one, because its entries are merged separately.
+    fn is_like(&self, present: &EntryValue, version: &Version) -> Result<bool, Unplanned> {
+        let at = Name::of(&self.to);
+        Ok(is_same_sort(present, &version.entry)
+            && (is_directory(present) || is_unchanged(self.plan, &at, present, version)?))
+    }
+
+    /// Adds no mutation if the change is skipped.
+    fn run(&mut self, versions: &Versions) -> Result<(), Stop> {
+        let present = self.to.entry.clone().map(|row| row.value);
+        self.draft.done.inode = present.as_ref().map_or(0, |it| it.inode);
+        let (before, after) = (versions.before.as_ref(), versions.after.as_ref());
+        let Some((old, new)) = before.zip(after) else {
+            return self.replace(present.as_ref(), before, after);
+        };
+        let is_same = old.entry.inode == new.entry.inode;
+        let are_directories = is_directory(&old.entry) && is_directory(&new.entry);
+        if are_directories && is_same && self.draft.done.inode != old.entry.inode {
+            return self.move_directory(old);
+        }
+        match present {
+            Some(present) if is_same || are_directories => {
+                self.change(present, old, new, versions.is_written)
+            }
+            None if old.entry.kind == new.entry.kind => Err(UndoOutcome::Moved.into()),
+            present => self.replace(present.as_ref(), before, after),
+        }
+    }
+
+    /// Gives an entry the bytes and the attributes that the branch has changed, and keeps the others.
+    fn change(
+        &mut self,
+        present: EntryValue,
+        old: &Version,
+        new: &Version,
+        is_written: bool,
+    ) -> Result<(), Stop> {
+        let is_other = is_directory(&present) && present.inode != old.entry.inode;
+        if is_other || !is_same_sort(&present, &old.entry) {
+            return Err(UndoOutcome::Changed.into());
+        }
+        let present = with_own_time(self.plan, 0, present)?;
+        let (at, writes) = (&Name::of(&self.to), is_written && is_regular(&present));
+        // The change is made in the same way as the opposite one would be undone.
+        let opposite = Changed {
+            old: &new.entry,
+            new: &old.entry,
+            writes,
+            has_old_bytes: writes && has_bytes_of(self.plan, at, new)?,
+            has_new_bytes: has_bytes_of(self.plan, at, old)?,
+        };
+        let wanted = opposite.reverted(&present)?;
+        let subject = Subject { at, old: new };
+        if writes {
+            return subject.write(self.plan, &mut self.draft, &present, &wanted);
+        }
+        if wanted == present {
+            return Err(UndoOutcome::Already.into());
+        }
+        subject.set_attributes(&mut self.draft, &present, &wanted);
+        Ok(())
+    }
+
+    /// Removes the entry of the fork, adds that of the branch, or does both.
+    fn replace(
+        &mut self,
+        present: Option<&EntryValue>,
+        before: Option<&Version>,
+        after: Option<&Version>,
+    ) -> Result<(), Stop> {
+        let is_merged = match (present, after) {
+            (Some(present), Some(after)) => self.is_like(present, after)?,
+            (present, after) => present.is_none() && after.is_none(),
+        };
+        if is_merged {
+            return Err(UndoOutcome::Already.into());
+        }
+        if let Some(why) = self.to.stays() {
+            let refusal = self.operation.refuse(Code::Invalid, why);
+            return Err(Unplanned::Refused(refusal).into());
+        }
+        match (present, before) {
+            (None, _) => place::check(self.plan, self.operation, &self.to)?,
+            (Some(present), Some(before)) => self.remove(present, before)?,
+            (Some(_), None) => return Err(UndoOutcome::NameTaken.into()),
+        }
+        self.draft.done.inode = 0;
+        if let Some(old) = after {
+            let (at, inode) = (&Name::of(&self.to), self.plan.ids.allocate());
+            let subject = Subject { at, old };
+            let made = subject.made(inode, old.entry.attr);
+            subject.make(self.plan, &mut self.draft, made)?;
+            self.draft.done.inode = inode;
+        }
+        let children = i32::from(after.is_some()) - i32::from(present.is_some());
+        let now_ns = self.plan.context.now_ns;
+        self.draft.touch(0, self.to.parent, now_ns, children);
+        Ok(())
+    }
+
+    /// Removes an entry, if no change of the main tree is lost by that.
+    fn remove(&mut self, present: &EntryValue, old: &Version) -> Result<(), Stop> {
+        let is_other = is_directory(present) && present.inode != old.entry.inode;
+        if is_other || !self.is_like(present, old)? {
+            return Err(UndoOutcome::Changed.into());
+        }
+        let planning = self.plan.planning;
+        if is_directory(present) && !planning.is_empty(0, present.inode)? {
+            self.draft.done.entries = planning.children(0, present.inode)?;
+            return Err(UndoOutcome::NotEmpty.into());
+        }
+        Ok(self.plan.unmake(&mut self.draft, &self.to, present)?)
+    }
+
+    /// Moves a directory that still has its place of the fork, or its interim name.
+    fn move_directory(&mut self, old: &Version) -> Result<(), Stop> {
+        let (planning, inode) = (self.plan.planning, old.entry.inode);
+        let is_connected = walk::above(&planning, 0, inode)?.is_some();
+        let from = planning.place(0, inode)?.filter(|it| {
+            let stays = (it.parent, &it.name) == (old.at.parent, &old.at.name);
+            is_connected && (stays || it.name == interim_name(inode))
+        });
+        let from = from.ok_or(UndoOutcome::Moved)?;
+        if self.to.entry.is_some() {
+            return Err(UndoOutcome::NameTaken.into());
+        }
+        let above = walk::above(&planning, 0, self.to.parent)?;
+        if above.is_none_or(|above| above.contains(&inode)) {
+            return Err(UndoOutcome::NotEmpty.into());
+        }
+        let (parent, now_ns) = (self.to.parent, self.plan.context.now_ns);
+        place::check_name(self.plan, self.operation, &self.to).map_err(Unplanned::Refused)?;
+        if parent != from.parent {
+            place::check_entries(self.plan, self.operation, &self.to)?;
+        }
+        self.draft.push(Kind::Moved(v1::Moved {
+            tree: 0,
+            from_parent: from.parent,
+            from_name: from.name,
+            to_parent: parent,
+            to_name: self.to.name.clone(),
+            inode,
+            kind: old.entry.kind,
+        }));
+        if parent == from.parent {
+            self.draft.touch(0, parent, now_ns, 0);
+        } else {
+            self.draft.touch(0, from.parent, now_ns, -1);
+            self.draft.touch(0, parent, now_ns, 1);
+        }
+        self.draft.done.inode = inode;
+        Ok(())
+    }
+}
