@@ -8,6 +8,8 @@ use dfs_fs::{Code, Fs};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
+const WITHIN_RETENTION: &str = "then kept only within the retention";
+
 /// The bytes of files that pins keep, by `KIND/NAME`. `None`: the user may not ask for them.
 pub struct Costs(Option<BTreeMap<String, u64>>);
 
@@ -98,6 +100,10 @@ pub fn figures_json(report: &v1::PinReport) -> Value {
             fields["target"] = pin.target.into();
             fields["first_lsn"] = pin.first_lsn.into();
         }
+        NamedPinKind::Branch => {
+            fields["tree"] = pin.created_lsn.into();
+            fields["shared"] = pin.is_shared.into();
+        }
         NamedPinKind::Schedule => {
             fields["every_seconds"] = pin.every_seconds.into();
             fields["keep"] = pin.keep.into();
@@ -135,12 +141,17 @@ pub fn changed(
 pub async fn delete(call: &Call, fs: &Fs, id: &PinId) -> Outcome {
     let pin = fs.pin(id).await?.value.pin.unwrap_or_default();
     let lost = match (pin.point(), pin.cursor()) {
-        (Some(lsn), _) => Some(format!("The state of lsn {lsn} is")),
-        (_, Some(lsn)) => Some(format!("The changes after lsn {lsn} are")),
+        _ if id.kind() == NamedPinKind::Branch => {
+            Some("Its changes that are not merged are lost, and cannot be undone".to_owned())
+        }
+        (Some(lsn), _) => Some(format!("The state of lsn {lsn} is {WITHIN_RETENTION}")),
+        (_, Some(lsn)) => Some(format!(
+            "The changes after lsn {lsn} are {WITHIN_RETENTION}"
+        )),
         _ => None,
     };
     if let Some(lost) = lost.filter(|_| !call.options.dry_run) {
-        let question = format!("delete {id}? {lost} then kept only within the retention");
+        let question = format!("delete {id}? {lost}");
         ask::confirm(&question, call.options.yes)?;
     }
     let lsn = fs.remove_pin(id).await?.lsn;

@@ -1,11 +1,13 @@
 //! Resolves the addresses that users type: to a cluster, a path in it, and a moment.
 use crate::address::{self, Address};
 use crate::call::Call;
+use crate::connections::profile;
 use crate::connections::remote::{Cluster, MAIN_TREE_NAME};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::moment::Moment;
 use crate::place::{ResolvedAddress, lsn_at};
+use dfs_fs::{Code, Fs};
 use std::ffi::OsStr;
 
 impl Call {
@@ -25,10 +27,14 @@ impl Call {
     pub async fn place_unresolved(&self, argument: impl AsRef<OsStr>) -> Outcome<ResolvedAddress> {
         let typed = parse(argument.as_ref())?;
         self.messages.set_without_moment(None);
-        let profile = self.profile_of(&typed)?;
-        let at = dfs_fs::Address::in_tree(dfs_fs::MAIN_TREE, &typed.path)?;
+        let (profile, branch) = self.prefixes_of(&typed)?;
+        let mut at = dfs_fs::Address::new(&typed.path)?;
         let moment = typed.moment.or(self.options.at).unwrap_or(Moment::Head);
         let fs = self.connections.cluster_of(profile.as_deref()).await?.fs;
+        if let Some(name) = branch {
+            let tree = Box::pin(tree_of(&fs, &typed, name)).await?;
+            at = dfs_fs::Address::in_tree(tree, &typed.path)?;
+        }
         let when = moment.when(&fs).await?;
         let fs = fs.with_if_lsn(self.options.if_lsn);
         let fs = self.output.operations.join(&fs, profile.as_deref());
@@ -70,31 +76,45 @@ impl Call {
 
     /// Returns the cluster of an address, without reading the address.
     pub async fn cluster_with(&self, argument: &OsStr) -> Outcome<Cluster> {
-        let profile = self.profile_of(&parse(argument)?)?;
+        let profile = self.prefixes_of(&parse(argument)?)?.0;
         self.connections.cluster_of(profile.as_deref()).await
     }
 
-    /// Returns the profile that the prefixes of an address name, or the one in use. They may also name the only tree.
-    fn profile_of(&self, typed: &Address) -> Outcome<Option<String>> {
+    /// Returns the profile that the prefixes of an address name, or the one in use, and the branch that they name. A single
+    /// prefix is the profile of that name if there is one.
+    fn prefixes_of<'a>(&self, typed: &'a Address) -> Outcome<(Option<String>, Option<&'a str>)> {
         let default = self.connections.profile_in_use();
-        let profile = match typed.prefixes.as_slice() {
-            [] => default,
-            [tree] if tree == MAIN_TREE_NAME => default,
-            [profile] => Some(profile.as_str()),
-            [profile, tree, ..] if tree == MAIN_TREE_NAME => Some(profile.as_str()),
-            [_, tree, ..] => {
-                let what = format!("no tree `{tree}`");
-                let why = format!("the only tree is `{MAIN_TREE_NAME}`");
-                return Err(Failure::new(
-                    Exit::NotFound,
-                    what,
-                    why,
-                    "Omit the name of the tree",
-                ));
+        let (profile, tree) = match typed.prefixes.as_slice() {
+            [] => (default, None),
+            [name] if name != MAIN_TREE_NAME && profile::exists(name)? => {
+                (Some(name.as_str()), None)
             }
+            [tree] => (default, Some(tree.as_str())),
+            [profile, tree, ..] => (Some(profile.as_str()), Some(tree.as_str())),
         };
-        self.connections.named(profile)
+        let branch = tree.filter(|tree| *tree != MAIN_TREE_NAME);
+        Ok((self.connections.named(profile)?, branch))
     }
+}
+
+/// Returns the tree of the branch that an address names.
+async fn tree_of(fs: &Fs, typed: &Address, name: &str) -> Outcome<u64> {
+    let refusal = match fs.branch(name).await {
+        Ok(branch) => return Ok(branch.tree),
+        Err(refusal) => refusal,
+    };
+    // An older build has no branches, and no branch has an invalid name.
+    let is_missing = matches!(
+        refusal.code(),
+        Code::NotFound | Code::Mismatch | Code::Invalid
+    );
+    if !is_missing || typed.prefixes.len() > 1 {
+        return Err(refusal.into());
+    }
+    let what = format!("no profile or branch `{name}`");
+    let why = "the name before the `:` of an address is one of these";
+    let advice = "dfsctl profile list and dfsctl branch list show them";
+    Err(Failure::new(Exit::NotFound, what, why, advice))
 }
 
 fn parse(argument: &OsStr) -> Outcome<Address> {

@@ -314,7 +314,7 @@ pub(crate) fn places(op: &mut Op) -> Vec<(&mut v1::Path, Option<When>)> {
             };
             (&mut op.from, Some(&mut op.to), when)
         }
-        Op::Undo(_) | Op::RestoreEntry(_) => return Vec::new(),
+        Op::Undo(_) | Op::RestoreEntry(_) | Op::MergeEntry(_) => return Vec::new(),
         Op::SetSettings(_)
         | Op::ChangeAccess(_)
         | Op::Release(_)

@@ -5,6 +5,7 @@ mod access;
 pub(crate) mod append;
 mod archiving;
 mod as_new;
+pub(crate) mod branch;
 mod can;
 mod checkpoints;
 pub(crate) mod checksum;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use dfs_cli::disks::Disks;
 use dfs_env::{Env, Task};
-use dfs_fs::{Address, Consistency, Fs, MAIN_TREE, Watcher, When};
+use dfs_fs::{Address, Consistency, Fs, Watcher, When};
 use fuser::Errno;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -222,10 +222,15 @@ impl Mount {
         self.env.wall_us() as i64 * 1000
     }
 
+    /// Returns the main tree, or the branch that is mounted.
+    pub(crate) fn tree(&self) -> u64 {
+        self.options.root.tree()
+    }
+
     pub(crate) fn place_of(&self, node: &Node) -> Place {
         let least = node.least_lsn().map(Consistency::AtLeast);
         Place {
-            at: Address::of_entry(MAIN_TREE, &node.entry),
+            at: Address::of_entry(self.tree(), &node.entry),
             inode: node.entry.inode,
             past: node.past,
             fs: self.fs.with_consistency(least.unwrap_or_default()),

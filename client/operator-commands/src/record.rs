@@ -44,6 +44,7 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::PinSet(m) => pin_set(m),
         Kind::PinAdvanced(m) => pin_advanced(m),
         Kind::PinRemoved(m) => format!("PinRemoved {m}"),
+        Kind::BranchCleared(m) => format!("BranchCleared in tree {}", m.tree),
         Kind::FormatRaised(m) => format!("FormatRaised to {}", m.format),
         Kind::Made(m) => made(m),
         Kind::Removed(m) => {
@@ -226,6 +227,7 @@ fn kind_name(kind: &Kind) -> &'static str {
         Kind::PinSet(_) => "PinSet",
         Kind::PinAdvanced(_) => "PinAdvanced",
         Kind::PinRemoved(_) => "PinRemoved",
+        Kind::BranchCleared(_) => "BranchCleared",
         Kind::AttrSet(_) => "AttrSet",
         Kind::XattrSet(_) => "XattrSet",
         Kind::AclSet(_) => "AclSet",

@@ -147,6 +147,15 @@ impl Profiles {
     }
 }
 
+/// Returns whether a profile with this name is stored.
+pub(crate) fn exists(name: &str) -> Outcome<bool> {
+    // With `--sequencers`, there may be no place for profiles at all.
+    let Ok(path) = path() else {
+        return Ok(false);
+    };
+    Ok(Profiles::load(&path)?.profiles.contains_key(name))
+}
+
 /// Checks that a name can be part of an address: letters, digits, `-`, `_` and `.`.
 pub fn check_name(name: &str) -> Outcome {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);

@@ -11,8 +11,7 @@ use dfs_rpc::serve::SharedRoles;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The name of the main tree in addresses.
-pub const MAIN_TREE_NAME: &str = "main";
+pub use dfs_wire::branches::MAIN_TREE_NAME;
 
 /// The time between attempts. An attempt fails at once if no process listens, so this finds a starting cluster soon
 /// without flooding it.

@@ -116,7 +116,8 @@ async fn copy(
 /// Refuses to copy a file to itself, which would only change its time. With a symlink on the way, one file can have
 /// two addresses. A past version may be copied to the same file, which restores it.
 async fn refuse_same_file(from: &ResolvedAddress, seen: &Entry, to: &ResolvedAddress) -> Outcome {
-    if from.when != When::Head || from.at == to.at || !seen.is_file() || seen.links > 1 {
+    let is_past_or_other_tree = from.when != When::Head || from.at.tree() != to.at.tree();
+    if is_past_or_other_tree || from.at == to.at || !seen.is_file() || seen.links > 1 {
         return Ok(());
     }
     let there = to.fs.find(&to.at, When::Head).await;

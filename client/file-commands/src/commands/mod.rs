@@ -1,6 +1,7 @@
 //! The commands. Each has its own file. This file has their names.
 mod append;
 mod block;
+mod branch;
 mod cat;
 mod checksum;
 mod chmod;
@@ -82,6 +83,9 @@ pub enum Command {
     /// Keep moments under a name, beyond the retention
     #[command(subcommand)]
     Snapshot(snapshot::Args),
+    /// Work in a writable copy of the whole tree, and merge it
+    #[command(subcommand)]
+    Branch(branch::Args),
     /// Show what the history costs, and turn it off for a directory
     #[command(subcommand)]
     Retention(retention::Args),
@@ -167,6 +171,7 @@ impl Command {
         match self {
             Command::Ls(_) | Command::Tree(_) | Command::Find(_) => "list",
             Command::History(_) => "list the versions of",
+            Command::Branch(args) => args.verb(),
             Command::Undo(_) => "undo",
             Command::Restore(_) => "restore",
             Command::Cp(_) => "copy",
@@ -229,6 +234,7 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Stat(args) => Box::pin(stat::run(call, args)).await,
         Command::History(args) => Box::pin(history::run(call, args)).await,
         Command::Snapshot(args) => Box::pin(snapshot::run(call, args)).await,
+        Command::Branch(args) => Box::pin(branch::run(call, args)).await,
         Command::Retention(args) => Box::pin(retention::run(call, args)).await,
         Command::Undo(args) => Box::pin(undo::run(call, args)).await,
         Command::Restore(args) => Box::pin(restore::run(call, args)).await,

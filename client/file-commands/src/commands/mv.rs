@@ -71,6 +71,9 @@ async fn rename(
 /// Refuses to rename one name of a file to another of its names, because this would move nothing. Refuses to rename a
 /// symlink to the file that it leads to, because this would destroy the file.
 async fn refuse_same_file(from: &ResolvedAddress, to: &ResolvedAddress) -> Outcome {
+    if from.at.tree() != to.at.tree() {
+        return Ok(()); // the rename itself is refused
+    }
     let found = |place: &ResolvedAddress| {
         let (fs, at, when) = (place.fs.clone(), place.at.clone(), place.when);
         async move { fs.find(&at, when).await }

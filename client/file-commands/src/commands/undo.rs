@@ -24,7 +24,7 @@ pub struct Args {
     /// The id of an operation, an LSN, or a range such as 100..250 with both ends
     #[arg(value_name = "OPERATION|LSN[..LSN]", value_parser = parse_target)]
     target: UndoTarget,
-    /// Undo only the changes at and below this path, as it was named then
+    /// Undo only the changes at and below this path, as it was named then; NAME:/ selects a branch
     #[arg(long, value_name = "ADDRESS")]
     path: Option<OsString>,
     /// Undo only these kinds of changes
@@ -273,6 +273,7 @@ fn fields_of(step: &UndoStep, outcome: UndoOutcome) -> Value {
         "change": kind_word(step.kind()),
         "outcome": words_of(outcome).0,
         "inode": step.inode,
+        "tree": step.tree,
         "kept_lsn": (step.kept_lsn > 0).then_some(step.kept_lsn),
     });
     for (key, path) in [

@@ -12,6 +12,7 @@ pub(crate) fn kind_of(op: &Op) -> &'static str {
         Op::Feed(_) => "feed",
         Op::PathHistory(_) => "path_history",
         Op::UndoList(_) => "undo_list",
+        Op::BranchChanges(_) => "branch_changes",
         Op::Can(_) => "can",
         Op::Pins(_) => "pins",
         Op::Objects(_) => "objects",
@@ -64,6 +65,7 @@ fn mutation_of(op: &mutate::Op) -> &'static str {
         Op::Merge(_) => "merge",
         Op::Undo(_) => "undo",
         Op::RestoreEntry(_) => "restore_entry",
+        Op::MergeEntry(_) => "merge_entry",
         Op::CancelJob(_) => "cancel_job",
         Op::Splice(_) => "splice",
     }

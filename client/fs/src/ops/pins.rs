@@ -89,6 +89,7 @@ impl Fs {
             let refusal = Refusal::new(Code::NotFound, what, why).at(page.lsn);
             return Err(refusal.advice(match id.kind() {
                 NamedPinKind::Snapshot => "dfsctl snapshot list shows all snapshots",
+                NamedPinKind::Branch => "dfsctl branch list shows all branches",
                 _ => "dfsctl pin list shows all pins",
             }));
         };

@@ -98,6 +98,11 @@ impl Fs {
         when: When,
         to: &Address,
     ) -> Result<Restore, Refusal> {
+        if from.tree() != to.tree() {
+            let what = format!("cannot restore {from} to {to}");
+            let refusal = Refusal::new(Code::Invalid, what, "they are in different trees");
+            return Err(refusal.advice("Copy it instead; this moves no bytes"));
+        }
         let past = self.stat(from, when).await?;
         let work = Restoring {
             fs: self.with_if_lsn(None),

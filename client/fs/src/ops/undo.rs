@@ -36,6 +36,7 @@ pub enum UndoTarget {
 #[derive(Clone, Debug, Default)]
 pub struct UndoFilter {
     /// The entry was at or below this path, before or after the change. The address must begin at the root.
+    /// A range of LSNs is undone only in its tree.
     pub path: Option<Address>,
     pub kinds: Vec<v1::UndoKind>,
     pub user: Option<String>,
@@ -74,6 +75,7 @@ impl Fs {
                 .as_ref()
                 .map(|it| it.to_wire().path)
                 .unwrap_or_default(),
+            tree: filter.path.as_ref().map_or(0, Address::tree),
             kinds: filter.kinds.iter().map(|kind| *kind as i32).collect(),
             user: filter.user.clone(),
             ..v1::UndoListRequest::default()
@@ -124,6 +126,7 @@ impl Fs {
         let mut next = Some(v1::UndoListRequest {
             from_lsn: step.id.unwrap_or_default().lsn + 1,
             in_force_below: step.inode,
+            tree: step.tree,
             ..v1::UndoListRequest::default()
         });
         while let Some(request) = next {
@@ -139,7 +142,8 @@ impl Fs {
     /// Makes a removed entry again from an LSN that is still kept (FOLD-U9). An earlier attempt may have made a part of a directory, so
     /// an existing one gets the entries that it lacks.
     async fn undo_from_snapshot(&self, step: &v1::UndoStep) -> Result<Run, Refusal> {
-        let (at, when) = (Address::new(&step.path_before)?, When::Lsn(step.kept_lsn));
+        let at = Address::in_tree(step.tree, &step.path_before)?;
+        let when = When::Lsn(step.kept_lsn);
         let mut restore = match self.restore(&at, when, &at).await {
             Ok(restore) => restore.only_missing(),
             Err(refusal) => {

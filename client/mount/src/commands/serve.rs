@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_cli::{Call, Exit, Failure, Outcome};
-use dfs_fs::{Consistency, Fs, FsConfig, MAIN_TREE, News, When};
+use dfs_fs::{Consistency, Fs, FsConfig, News, When};
 use dfs_wire::v1::{NamedPinKind, PinId, PinOptions};
 use fuser::{Config, MountOption, Session, SessionACL};
 use tokio::net::TcpListener;
@@ -172,7 +172,7 @@ async fn start(call: &Call, args: &Args, prepared: Prepared) -> Outcome<Arc<Moun
     let connecting = Fs::connect(call.env.clone(), cluster.connector, config);
     let fs = Box::pin(connecting).await?;
     fs.will_run_for_long();
-    let (watcher, mut notices) = fs.watch(MAIN_TREE);
+    let (watcher, mut notices) = fs.watch(prepared.options.root.tree());
     let mut table = Table::new(prepared.root, past);
     if past.is_none() {
         table.reset(notices.next().await == News::Reset);

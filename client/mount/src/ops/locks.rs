@@ -1,6 +1,5 @@
 //! Takes, tests and ends the locks of `flock` and `fcntl` (FOLD-N6).
 
-use dfs_fs::MAIN_TREE;
 use dfs_wire::Code;
 use dfs_wire::v1::{FileLock, LockMode};
 use fuser::Errno;
@@ -100,7 +99,7 @@ impl Mount {
             })
         });
         if noted.is_err() {
-            let unlocked = Box::pin(self.fs.unlock(MAIN_TREE, opened.ino, lock)).await;
+            let unlocked = Box::pin(self.fs.unlock(self.tree(), opened.ino, lock)).await;
             unlocked.map_err(errno)?;
         }
         noted
@@ -122,7 +121,7 @@ impl Mount {
         let Some(handle) = handle else {
             return Ok(());
         };
-        let unlocked = Box::pin(self.fs.unlock(MAIN_TREE, ino, lock)).await;
+        let unlocked = Box::pin(self.fs.unlock(self.tree(), ino, lock)).await;
         if unlocked.is_err() {
             self.with(|state| state.file(ino).map(|file| file.locks.insert(owner, handle)))?;
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dfs_fs::{Address, MAIN_TREE};
+use dfs_fs::Address;
 use dfs_wire::limits::NAME_BYTES_MAX;
 use fuser::Errno;
 
@@ -18,11 +18,11 @@ pub(crate) struct Entered {
     pub(crate) name_ttl: Duration,
 }
 
-pub(super) fn address(directory: u64, name: &[u8]) -> Answered<Address> {
+pub(super) fn address(tree: u64, directory: u64, name: &[u8]) -> Answered<Address> {
     if name.len() > NAME_BYTES_MAX {
         return Err(Errno::ENAMETOOLONG);
     }
-    Address::below(MAIN_TREE, directory, name).map_err(errno)
+    Address::below(tree, directory, name).map_err(errno)
 }
 
 impl Mount {
@@ -34,7 +34,7 @@ impl Mount {
         if parent.past == Some(MOMENTS) {
             return Box::pin(self.moment(at)).await;
         }
-        let (address, past) = (address(parent.inode, &at.name)?, parent.past);
+        let (address, past) = (address(self.tree(), parent.inode, &at.name)?, parent.past);
         let finding = Box::pin(self.fs.find(&address, parent.when()));
         // The name may be missing only because another directory has taken the place of this one.
         let (found, ()) = futures::join!(finding, self.hear_all_above(at.parent));

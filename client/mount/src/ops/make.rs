@@ -1,7 +1,7 @@
 //! Makes files, directories, symlinks and special files.
 
 use bytes::Bytes;
-use dfs_fs::{Address, Committed, Consistency, MAIN_TREE, When, WriteOptions, source_of};
+use dfs_fs::{Address, Committed, Consistency, When, WriteOptions, source_of};
 use dfs_wire::{Code, Refusal, v1};
 use fuser::{Errno, Owner};
 
@@ -65,8 +65,8 @@ impl Mount {
             false => parent.inode,
         };
         let address = match is_directory {
-            true => Address::below(MAIN_TREE, made.inode, ""),
-            false => Address::of_made(MAIN_TREE, directory, &at.name, &made),
+            true => Address::below(self.tree(), made.inode, ""),
+            false => Address::of_made(self.tree(), directory, &at.name, &made),
         };
         // The cluster decides about the owner and the ACL.
         let address = address.map_err(errno)?;
@@ -141,7 +141,7 @@ impl Mount {
         if !(entry.is_file() && (is_root || is_own)) {
             return Err(Errno::ESTALE);
         }
-        let file = Address::of_entry(MAIN_TREE, &entry);
+        let file = Address::of_entry(self.tree(), &entry);
         let mut lsn = Box::pin(self.fs.hold(&file)).await.map_err(errno)?.lsn;
         if flags & libc::O_TRUNC != 0 {
             let cut = Box::pin(self.fs.truncate(&file, 0)).await;

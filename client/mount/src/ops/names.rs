@@ -1,6 +1,6 @@
 //! Removes, moves and adds the names of existing entries.
 
-use dfs_fs::{Address, MAIN_TREE};
+use dfs_fs::Address;
 use fuser::{Errno, RenameFlags};
 
 use super::look_up::address;
@@ -14,7 +14,7 @@ impl Mount {
         if is_moments(at) {
             return Err(Errno::EROFS);
         }
-        address(self.changeable(at.parent)?.inode, &at.name)
+        address(self.tree(), self.changeable(at.parent)?.inode, &at.name)
     }
 
     pub(crate) async fn remove(&self, at: Name) -> Answered {
@@ -60,7 +60,7 @@ impl Mount {
         self.with(|state| state.table.name_changed(&to, done.lsn));
         self.changed(ino, done.lsn);
         let directory = self.place(to.parent)?.inode;
-        let linked = Address::of_made(MAIN_TREE, directory, &to.name, &done).map_err(errno)?;
+        let linked = Address::of_made(self.tree(), directory, &to.name, &done).map_err(errno)?;
         self.found_after(to, &linked, done.lsn).await
     }
 

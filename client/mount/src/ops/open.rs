@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dfs_fs::{MAIN_TREE, When};
+use dfs_fs::When;
 use dfs_wire::Code;
 use dfs_wire::limits::INLINE_BYTES_DEFAULT;
 use fuser::Errno;
@@ -194,7 +194,7 @@ impl Mount {
         if was_stored {
             self.settle(ino).await;
         }
-        if is_held && let Err(refusal) = Box::pin(self.fs.release(MAIN_TREE, ino)).await {
+        if is_held && let Err(refusal) = Box::pin(self.fs.release(self.tree(), ino)).await {
             tracing::warn!(%refusal, "the file is held until the mount ends");
         }
         self.with(|state| {

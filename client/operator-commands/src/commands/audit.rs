@@ -75,6 +75,8 @@ enum Command {
 struct Query {
     /// Without a slash at either end; `None`: no limit on paths.
     path: Option<Vec<u8>>,
+    /// The tree of the changes; `None`: all trees.
+    tree: Option<u64>,
     by: Option<String>,
     since: Option<Moment>,
     until: Option<Moment>,
@@ -105,12 +107,15 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     if let Some(Command::Reads(args)) = args.command {
         return reads::run(call, args).await;
     }
-    let path = match args.address.or(args.path) {
-        Some(typed) => path_of(call, typed).await?,
+    let at = match args.address.or(args.path) {
+        Some(typed) => Some(address_of(call, typed).await?),
         None => None,
     };
+    // The root of the main tree is no limit.
+    let at = at.filter(|at| !at.is_root() || at.tree() != dfs_fs::MAIN_TREE);
     let query = Query {
-        path,
+        tree: at.as_ref().map(dfs_fs::Address::tree),
+        path: at.filter(|at| !at.is_root()).map(|at| at.path().to_vec()),
         by: args.by,
         since: args.since,
         until: args.until.or(call.options.at),
@@ -132,8 +137,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     }
 }
 
-/// Returns the path of an address, and selects its cluster. The root is no limit.
-async fn path_of(call: &Call, typed: OsString) -> Outcome<Option<Vec<u8>>> {
+/// Resolves an address, and selects its cluster.
+async fn address_of(call: &Call, typed: OsString) -> Outcome<dfs_fs::Address> {
     let place = call.place_unresolved(typed).await?;
     if let Some(moment) = place.typed.moment {
         let what = format!("cannot audit {}", place.typed);
@@ -144,7 +149,7 @@ async fn path_of(call: &Call, typed: OsString) -> Outcome<Option<Vec<u8>>> {
     if let Some(profile) = place.profile {
         call.connections.use_profile(profile);
     }
-    Ok((!place.at.is_root()).then(|| place.at.path().to_vec()))
+    Ok(place.at)
 }
 
 #[cfg(test)]

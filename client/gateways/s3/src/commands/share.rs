@@ -124,6 +124,10 @@ async fn key(call: &Call, place: &ResolvedAddress, cluster_id: &str) -> Outcome<
 async fn share(call: &Call, args: Args) -> Outcome {
     let place = call.place(&args.path).await?;
     let what = format!("cannot share {}", place.at);
+    if place.at.tree() != dfs_fs::MAIN_TREE {
+        let advice = "Copy the file into the main tree with dfsctl cp, and share the copy";
+        return Err(Failure::usage(what, "gateways serve no branches", advice));
+    }
     if place.when != When::Head {
         return Err(Failure::usage(
             what,

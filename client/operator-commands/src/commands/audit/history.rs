@@ -31,6 +31,7 @@ pub(super) async fn show(call: &Call, query: &Query) -> Outcome {
         fs: &cluster.fs,
         query,
         directories: Directories::default(),
+        tree: 0,
         without_path: 0,
     };
     let mut rows = Rows::new(call, query, "ChangeList", &COLUMNS);
@@ -112,6 +113,8 @@ struct Finder<'a> {
     fs: &'a Fs,
     query: &'a Query,
     directories: Directories,
+    /// The tree of `directories`.
+    tree: u64,
     /// The number of changes of which nobody can say whether they are below the path of the query.
     without_path: u64,
 }
@@ -133,6 +136,14 @@ impl Finder<'_> {
         let is_of_user = record.slot.is_some() || !record.actor.is_empty();
         let by = self.query.by.as_ref();
         let is_wanted = is_of_user && by.is_none_or(|by| *by == record.actor);
+        let tree = record.tree();
+        if self.query.tree.is_some_and(|wanted| wanted != tree) {
+            return Ok(items);
+        }
+        if self.tree != tree {
+            self.directories.forget();
+            self.tree = tree;
+        }
         for mutation in &record.mutations {
             if is_wanted && let Some(change) = change::of(mutation, record) {
                 let at = self.path(change.at.as_ref(), placed.lsn).await?;
@@ -155,7 +166,11 @@ impl Finder<'_> {
 
     async fn path(&mut self, spot: Option<&Spot>, lsn: u64) -> Outcome<Option<Path>> {
         match spot {
-            Some(spot) => Ok(Some(self.directories.path(self.fs, spot, lsn - 1).await?)),
+            Some(spot) => Ok(Some(
+                self.directories
+                    .path(self.fs, self.tree, spot, lsn - 1)
+                    .await?,
+            )),
             None => Ok(None),
         }
     }
@@ -196,10 +211,15 @@ fn item(placed: &Placed, found: &Found) -> Item {
     if paths.is_empty() {
         paths.push("-".to_owned());
     }
-    let detail = match placed.void {
+    let mut detail = match placed.void {
         Some(_) => change.detail.clone(),
         None => format!("{} (it may have had no effect)", change.detail),
     };
+    let tree = placed.record.tree();
+    if tree != 0 {
+        json["tree"] = tree.into();
+        detail.push_str(&format!(" (in the branch made at lsn {tree})"));
+    }
     let mut cells = doer.cells();
     cells.extend([placed.lsn.to_string(), change.action.to_owned()]);
     cells.extend([paths.join(" -> "), detail]);

@@ -1,7 +1,7 @@
 //! Makes whole paths from the inodes of directories, as they were at one LSN.
 use bytes::Bytes;
 use dfs_cli::failure::Outcome;
-use dfs_fs::{Address, Fs, MAIN_TREE, When};
+use dfs_fs::{Address, Fs, When};
 use dfs_wire::Code;
 use dfs_wire::limits::PATH_BYTES_MAX;
 use dfs_wire::v1::{self, mutation::Kind};
@@ -60,7 +60,7 @@ pub(super) fn is_within(path: &[u8], top: &[u8]) -> bool {
     top.is_empty() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(b"/"))
 }
 
-/// The places of some directories. Records keep them current, so each is looked up only once.
+/// The places of some directories of one tree. Records keep them current, so each is looked up only once.
 #[derive(Default)]
 pub(super) struct Directories(BTreeMap<u64, Spot>);
 
@@ -121,14 +121,20 @@ impl Directories {
     }
 
     /// Returns the path of a spot. Directories that are not known yet are looked up in the state at `lsn`.
-    pub(super) async fn path(&mut self, fs: &Fs, spot: &Spot, lsn: u64) -> Outcome<Path> {
+    pub(super) async fn path(
+        &mut self,
+        fs: &Fs,
+        tree: u64,
+        spot: &Spot,
+        lsn: u64,
+    ) -> Outcome<Path> {
         loop {
             let path = self.known_path(spot);
             let inode = match &path {
                 Path::Below(inode, _) if !self.0.contains_key(inode) => *inode,
                 _ => return Ok(path),
             };
-            let at = Address::below(MAIN_TREE, inode, "")?;
+            let at = Address::below(tree, inode, "")?;
             match fs.stat(&at, When::Lsn(lsn)).await {
                 Ok(found) if found.is_directory() => {
                     self.0.insert(inode, Spot::new(found.parent, &found.name));

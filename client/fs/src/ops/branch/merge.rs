@@ -1,0 +1,355 @@
+//! Makes the changes of a branch in the main tree, by reference (FOLD-J6).
+//!
+//! The primary compares each entry with the fork when it plans the step, so a concurrent change of the main tree is
+//! never lost. Nothing is remembered: a repeated merge finds that the entries already are as in the branch.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use dfs_wire::branches::interim_name;
+use dfs_wire::v1::answer::Body;
+use dfs_wire::v1::request::Op;
+use dfs_wire::v1::{UndoOutcome, mutate};
+use dfs_wire::{Refusal, v1};
+use futures::future::join_all;
+
+use super::Branch;
+use super::order::Order;
+use super::steps::{MergeAction, Slot, Step, Steps};
+use crate::entry::Committed;
+use crate::fs::Fs;
+use crate::when::When;
+
+const WHAT: &str = "the merge";
+/// The most steps that are under way at a time.
+const AT_ONCE: usize = 64;
+
+/// The outcome of one change. All but the first two are conflicts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MergeOutcome {
+    Merged,
+    /// The main tree already has the change.
+    Already,
+    /// The main tree has changed the entry in another way.
+    Changed,
+    /// The main tree has moved or removed the entry.
+    Gone,
+    NameTaken,
+    /// The main tree lacks the directory for the entry.
+    NoDirectory,
+    /// The directory to remove has entries that stay.
+    NotEmpty,
+    /// The main tree has moved the new place of a directory below that directory.
+    IntoItself,
+    /// A directory had to make room, and then found neither its new place nor its old one. It has the name
+    /// `.dfs-merge-INODE`, from which a repeated merge takes it.
+    Parked,
+}
+
+impl MergeOutcome {
+    pub fn is_conflict(self) -> bool {
+        !matches!(self, MergeOutcome::Merged | MergeOutcome::Already)
+    }
+}
+
+/// A step of a merge, with its outcome.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MergedEntry {
+    /// In the branch, with a leading slash. Empty for a file that is only known by its inode.
+    pub path: Bytes,
+    /// The entry at the fork, or 0.
+    pub inode: u64,
+    pub action: MergeAction,
+    pub outcome: MergeOutcome,
+}
+
+/// A merge that is under way. It has all changes of the branch in memory.
+pub struct BranchMerge {
+    fs: Fs,
+    tree: u64,
+    branch_lsn: u64,
+    last_lsn: u64,
+    steps: Steps,
+    order: Order,
+    /// The directories that the branch has made, by their inodes there.
+    made: BTreeMap<u64, Made>,
+    /// The moves whose directories have an interim name.
+    parked: BTreeSet<usize>,
+    /// The entries of which a step removes a name.
+    unlinked: BTreeSet<u64>,
+    /// Only in a dry run: the names that would be free by now, by their directories.
+    freed: BTreeMap<u64, BTreeSet<Bytes>>,
+}
+
+/// The counterpart in the main tree of a new directory of the branch.
+#[derive(Clone, Copy)]
+enum Made {
+    As(u64),
+    /// A dry run would have made it.
+    Foreseen,
+    Not,
+}
+
+/// The result of a step.
+#[derive(Clone, Copy)]
+struct Tried {
+    outcome: MergeOutcome,
+    /// The entry that is in its place afterwards, or 0.
+    inode: u64,
+    /// Its last record, or 0.
+    lsn: u64,
+}
+
+impl Tried {
+    fn without_record(outcome: MergeOutcome) -> Tried {
+        Tried {
+            outcome,
+            inode: 0,
+            lsn: 0,
+        }
+    }
+}
+
+impl Fs {
+    /// Begins to make the changes that a branch has at `when` in the main tree. With [`Fs::with_operation`], the merge can
+    /// be undone by its id. A dry run foresees the outcomes. The branch and its fork do not change.
+    pub async fn merge_branch(&self, branch: &Branch, when: When) -> Result<BranchMerge, Refusal> {
+        let changes = self.branch_changes(branch, when).await?;
+        let steps = Steps::of(self, branch.fork_lsn, changes.value).await?;
+        let unlinks = |it: &&Step| matches!(it.action, MergeAction::Remove | MergeAction::Replace);
+        let unlinked = steps.all.iter().filter(unlinks).map(|it| it.old_inode);
+        Ok(BranchMerge {
+            fs: self.with_if_lsn(None),
+            tree: branch.tree,
+            branch_lsn: changes.lsn,
+            last_lsn: 0,
+            unlinked: unlinked.collect(),
+            order: Order::of(&steps.all),
+            steps,
+            made: BTreeMap::new(),
+            parked: BTreeSet::new(),
+            freed: BTreeMap::new(),
+        })
+    }
+}
+
+impl BranchMerge {
+    /// Returns the LSN at which the branch is read.
+    pub fn branch_lsn(&self) -> u64 {
+        self.branch_lsn
+    }
+
+    /// Returns the last record of the merge so far, or 0.
+    pub fn last_lsn(&self) -> u64 {
+        self.last_lsn
+    }
+
+    /// Makes or skips the next changes. Returns `None` after the last one. After an error, begin a new merge.
+    pub async fn next_steps(&mut self) -> Result<Option<Vec<MergedEntry>>, Refusal> {
+        let mut ready = self.order.take_ready(AT_ONCE);
+        while ready.is_empty() {
+            let Some(index) = self.order.in_circle() else {
+                return Ok(None);
+            };
+            self.park(index).await?;
+            ready = self.order.take_ready(AT_ONCE);
+        }
+        let mut under_way = Vec::with_capacity(ready.len());
+        for index in &ready {
+            under_way.push(self.run(*index));
+        }
+        let results = join_all(under_way).await;
+        let lsns = results.iter().flatten().map(|tried| tried.lsn);
+        self.last_lsn = lsns.fold(self.last_lsn, u64::max);
+        let mut entries = Vec::with_capacity(ready.len());
+        for (index, tried) in ready.into_iter().zip(results) {
+            entries.push(self.note(index, tried?));
+        }
+        Ok(Some(entries))
+    }
+
+    /// Gives a directory an interim name, so that the steps that wait for its place can go on.
+    async fn park(&mut self, index: usize) -> Result<(), Refusal> {
+        let step = &self.steps.all[index];
+        let tried = self.send(step, &self.interim_place(step)).await?;
+        self.last_lsn = self.last_lsn.max(tried.lsn);
+        if tried.inode == step.old_inode || tried.outcome == MergeOutcome::Merged {
+            self.parked.insert(index);
+            self.free(index);
+        }
+        self.order.left(index);
+        Ok(())
+    }
+
+    /// Returns a place in the nearest directory above the old place that the merge does not remove.
+    fn interim_place(&self, step: &Step) -> Slot {
+        let mut parent = step.before.as_ref().map_or(0, |it| it.parent);
+        while let Some(above) = self.steps.parents.get(&parent) {
+            parent = *above;
+        }
+        let name = interim_name(step.old_inode);
+        Slot { parent, name }
+    }
+
+    fn free(&mut self, index: usize) {
+        if let Some(slot) = &self.steps.all[index].before
+            && self.fs.dry_run
+        {
+            let names = self.freed.entry(slot.parent).or_default();
+            names.insert(slot.name.clone());
+        }
+    }
+
+    fn note(&mut self, index: usize, tried: Tried) -> MergedEntry {
+        let (step, outcome) = (&self.steps.all[index], tried.outcome);
+        let entry = MergedEntry {
+            path: step.path.clone(),
+            inode: step.old_inode,
+            action: step.action,
+            outcome,
+        };
+        let made = match outcome {
+            MergeOutcome::Merged if self.fs.dry_run => Made::Foreseen,
+            MergeOutcome::Merged | MergeOutcome::Already => Made::As(tried.inode),
+            _ => Made::Not,
+        };
+        self.made.extend(step.makes.map(|inode| (inode, made)));
+        let leaves = matches!(entry.action, MergeAction::Move | MergeAction::Remove);
+        if leaves && outcome == MergeOutcome::Merged {
+            self.free(index);
+        }
+        self.order.done(index);
+        entry
+    }
+
+    async fn run(&self, index: usize) -> Result<Tried, Refusal> {
+        let step = &self.steps.all[index];
+        let tried = self.arrive(step).await?;
+        let is_there = tried.inode == step.old_inode || !tried.outcome.is_conflict();
+        let origin = step
+            .before
+            .as_ref()
+            .filter(|_| !is_there && !self.fs.dry_run);
+        let Some(origin) = origin.filter(|_| self.parked.contains(&index)) else {
+            return Ok(tried);
+        };
+        let back = self.send(step, origin).await?;
+        let outcome = match back.inode == step.old_inode {
+            true => tried.outcome,
+            false => MergeOutcome::Parked,
+        };
+        Ok(Tried { outcome, ..back })
+    }
+
+    /// Makes the change at its place in the main tree.
+    async fn arrive(&self, step: &Step) -> Result<Tried, Refusal> {
+        let is_move = step.action == MergeAction::Move;
+        let parent = match self.made.get(&step.to.parent).copied() {
+            _ if step.is_elsewhere => return Ok(Tried::without_record(MergeOutcome::Gone)),
+            None => step.to.parent,
+            Some(Made::As(inode)) => inode,
+            Some(Made::Not) => return Ok(Tried::without_record(MergeOutcome::NoDirectory)),
+            // Any free place shows whether the directory can leave.
+            Some(Made::Foreseen) if is_move => {
+                return self.send(step, &self.interim_place(step)).await;
+            }
+            Some(Made::Foreseen) => return Ok(Tried::without_record(MergeOutcome::Merged)),
+        };
+        let name = step.to.name.clone();
+        let to = Slot { parent, name };
+        let tried = self.send(step, &to).await?;
+        if !is_move || tried.lsn == 0 {
+            return Ok(tried);
+        }
+        // The same request now finds the directory in its place, and gives it its attributes.
+        let again = self.send(step, &to).await?;
+        let outcome = match again.outcome {
+            MergeOutcome::Changed => MergeOutcome::Changed,
+            _ => MergeOutcome::Merged,
+        };
+        Ok(Tried {
+            outcome,
+            inode: tried.inode,
+            lsn: tried.lsn.max(again.lsn),
+        })
+    }
+
+    async fn send(&self, step: &Step, to: &Slot) -> Result<Tried, Refusal> {
+        let op = mutate::Op::MergeEntry(Box::new(v1::MergeEntry {
+            tree: self.tree,
+            lsn: self.branch_lsn,
+            before: step.before.as_ref().map(Slot::to_wire),
+            after: step.after.as_ref().map(Slot::to_wire),
+            to: Some(to.to_wire()),
+        }));
+        let done = match self.fs.dry_run {
+            true => Box::pin(self.plan(op)).await?,
+            false => Box::pin(self.fs.mutate_there(&WHAT, op)).await?,
+        };
+        let is_made = done.undo_outcome == UndoOutcome::Undone;
+        Ok(Tried {
+            outcome: self.foresee(step, to, &done),
+            inode: done.inode,
+            lsn: if is_made { done.lsn } else { 0 },
+        })
+    }
+
+    /// Other dry runs return no inode.
+    async fn plan(&self, op: mutate::Op) -> Result<Committed, Refusal> {
+        let mutate = Box::new(v1::Mutate {
+            op: Some(op),
+            ..v1::Mutate::default()
+        });
+        let planned = self.fs.ask(WHAT, Op::Plan(mutate), |body| match body {
+            Body::Done(done) => Some(done),
+            _ => None,
+        });
+        let done = planned.await?.value;
+        Ok(Committed {
+            inode: done.inode,
+            entries: done.entries,
+            undo_outcome: done.undo_outcome(),
+            ..Committed::default()
+        })
+    }
+
+    /// Returns the outcome. In a dry run, it takes into account what the earlier steps would have done.
+    fn foresee(&self, step: &Step, to: &Slot, done: &Committed) -> MergeOutcome {
+        let outcome = self.judge(step, done);
+        let freed = |directory: u64| self.freed.get(&directory);
+        let would_merge = match outcome {
+            MergeOutcome::NameTaken => freed(to.parent).is_some_and(|it| it.contains(&to.name)),
+            MergeOutcome::NotEmpty => {
+                freed(step.old_inode).is_some_and(|it| it.len() as u64 == done.entries)
+            }
+            MergeOutcome::IntoItself => !self.freed.is_empty(),
+            _ => false,
+        };
+        match would_merge {
+            true => MergeOutcome::Merged,
+            false => outcome,
+        }
+    }
+
+    fn judge(&self, step: &Step, done: &Committed) -> MergeOutcome {
+        let finds_moved = self.steps.moved.contains(&done.inode);
+        match done.undo_outcome {
+            UndoOutcome::Undone => MergeOutcome::Merged,
+            // The directory that should have left is not the new one.
+            UndoOutcome::Already if finds_moved && step.makes.is_some() => MergeOutcome::NameTaken,
+            UndoOutcome::Already => MergeOutcome::Already,
+            // An earlier merge has removed the entry, and moved a directory to its place.
+            _ if finds_moved && step.action == MergeAction::Remove => MergeOutcome::Already,
+            // The merge has removed its old names, and the new ones have the changed file.
+            UndoOutcome::Moved if step.is_by_inode && self.unlinked.contains(&step.old_inode) => {
+                MergeOutcome::Already
+            }
+            UndoOutcome::Moved => MergeOutcome::Gone,
+            UndoOutcome::NameTaken => MergeOutcome::NameTaken,
+            UndoOutcome::NoDirectory => MergeOutcome::NoDirectory,
+            UndoOutcome::NotEmpty if step.action == MergeAction::Move => MergeOutcome::IntoItself,
+            UndoOutcome::NotEmpty => MergeOutcome::NotEmpty,
+            _ => MergeOutcome::Changed,
+        }
+    }
+}
