@@ -2,6 +2,7 @@
 
 mod away;
 mod balance;
+mod branches;
 mod clocks;
 mod compressed;
 mod contents;

@@ -16,6 +16,7 @@ use Tried::{By, Looks};
 
 const ADVICE: &[(&str, Tried)] = &[
     ("balance", Looks),
+    ("branch", Looks),
     ("cert", By("security")),
     ("compress get", Looks),
     ("config history", Looks),

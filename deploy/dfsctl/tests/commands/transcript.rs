@@ -56,6 +56,11 @@ fn compress() {
 }
 
 #[test]
+fn branches() {
+    replay("branches");
+}
+
+#[test]
 fn consumers() {
     replay("consumers");
 }

@@ -1,0 +1,208 @@
+//! Merges branches with random changes, and with conflicts (FOLD-J5, FOLD-J6).
+#![allow(clippy::unwrap_used, reason = "a test fails by it")]
+
+use dfs_fs::{
+    Address, AttrChange, Branch, Fs, MAIN_TREE, MergeOutcome, MergedEntry, UndoFilter, UndoTarget,
+    When, WriteOptions, source_of,
+};
+use dfs_sim::quiet_with;
+use std::collections::BTreeMap;
+
+/// The mode, the size and the checksum of each entry, by path. The path of a directory ends with a slash.
+type Tree = BTreeMap<String, (u32, u64, u32)>;
+
+/// Runs a command such as `mv a b`, and returns whether it was accepted.
+async fn run(fs: &Fs, tree: u64, command: &str) -> bool {
+    let words: Vec<&str> = command.split(' ').collect();
+    let at = Address::in_tree(tree, words[1]).unwrap();
+    match words[0] {
+        "put" => {
+            let bytes = source_of(words[2].repeat(words[2].len().pow(4)));
+            let put = fs.write(&at, bytes, WriteOptions::default());
+            Box::pin(put).await.is_ok()
+        }
+        "mkdir" => Box::pin(fs.mkdir(&at, None, true)).await.is_ok(),
+        "rm" => Box::pin(fs.remove(&at, true)).await.is_ok(),
+        "mv" => {
+            let to = Address::in_tree(tree, words[2]).unwrap();
+            Box::pin(fs.rename(&at, &to, false)).await.is_ok()
+        }
+        _ => {
+            let change = AttrChange {
+                mode: Some(0o700),
+                ..AttrChange::default()
+            };
+            Box::pin(fs.set_attr(&at, change)).await.is_ok()
+        }
+    }
+}
+
+async fn run_all(fs: &Fs, tree: u64, commands: &str) {
+    for command in commands.split(", ") {
+        assert!(run(fs, tree, command).await, "{command}");
+    }
+}
+
+async fn read_tree(fs: &Fs, tree: u64) -> Tree {
+    let (mut all, mut left) = (Tree::new(), vec![String::new()]);
+    while let Some(directory) = left.pop() {
+        let at = Address::in_tree(tree, &directory).unwrap();
+        for entry in fs
+            .list(&at, When::Head, b"", 0)
+            .await
+            .unwrap()
+            .value
+            .entries
+        {
+            let mut path = format!("{directory}{}", String::from_utf8_lossy(&entry.name));
+            if entry.is_directory() {
+                path.push('/');
+                left.push(path.clone());
+            }
+            let size = if entry.is_file() { entry.size } else { 0 };
+            all.insert(path, (entry.mode, size, entry.crc32c));
+        }
+    }
+    all
+}
+
+async fn branch(fs: &Fs, name: &str) -> Branch {
+    fs.create_branch(name, When::Head, false).await.unwrap();
+    fs.branch(name).await.unwrap()
+}
+
+/// Returns the outcomes, sorted by path.
+async fn merge(fs: &Fs, branch: &Branch) -> Vec<(String, MergeOutcome)> {
+    let mut merge = Box::pin(fs.merge_branch(branch, When::Head)).await.unwrap();
+    let mut all: Vec<MergedEntry> = Vec::new();
+    while let Some(entries) = Box::pin(merge.next_steps()).await.unwrap() {
+        all.extend(entries);
+    }
+    all.sort_by(|one, other| one.path.cmp(&other.path));
+    let path = |it: &MergedEntry| String::from_utf8_lossy(&it.path).into_owned();
+    all.iter().map(|it| (path(it), it.outcome)).collect()
+}
+
+/// Merges a branch while the main tree is still as at the fork, repeats that, and undoes it.
+async fn merge_and_undo(fs: &Fs, branch: &Branch) {
+    let before = read_tree(fs, MAIN_TREE).await;
+    let wanted = read_tree(fs, branch.tree).await;
+    let foreseen = merge(&fs.with_dry_run(true), branch).await;
+    assert!(
+        !foreseen.iter().any(|it| it.1.is_conflict()),
+        "{foreseen:?}"
+    );
+    assert_eq!(read_tree(fs, MAIN_TREE).await, before);
+
+    let operation = fs.new_operation();
+    let merged = merge(&fs.with_operation(Some(&operation)), branch).await;
+    assert!(!merged.iter().any(|it| it.1.is_conflict()), "{merged:?}");
+    assert_eq!(read_tree(fs, MAIN_TREE).await, wanted);
+    let again = merge(&fs.with_operation(Some(&operation)), branch).await;
+    assert!(!again.iter().any(|it| it.1.is_conflict()), "{again:?}");
+    assert_eq!(read_tree(fs, MAIN_TREE).await, wanted);
+
+    let mut undo = fs.undo(
+        &UndoTarget::Operation(operation.id()),
+        &UndoFilter::default(),
+    );
+    while Box::pin(undo.next_steps()).await.unwrap().is_some() {}
+    assert_eq!(read_tree(fs, MAIN_TREE).await, before);
+    assert_eq!(read_tree(fs, branch.tree).await, wanted);
+}
+
+fn random_command(chance: &mut u64) -> String {
+    let mut below = |bound: u64| {
+        *chance = xxhash_rust::xxh3::xxh3_64(&chance.to_le_bytes());
+        (*chance % bound) as usize
+    };
+    let [one, other] = [(); 2].map(|()| {
+        let depth = 1 + below(3);
+        let names: Vec<&str> = (0..depth).map(|_| ["a", "b", "c"][below(3)]).collect();
+        names.join("/")
+    });
+    match below(10) {
+        0 | 1 => format!("put {one} {}", ["x", "yy", "in-extents"][below(3)]),
+        2..=4 => format!("mkdir {one}"),
+        5 => format!("rm {one}"),
+        6 => format!("chmod {one}"),
+        _ => format!("mv {one} {other}"),
+    }
+}
+
+#[test]
+fn a_merge_makes_the_main_tree_like_the_branch_and_can_be_undone() {
+    quiet_with(1, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        for seed in 0..12u64 {
+            println!("seed {seed}");
+            let mut chance = seed;
+            for _ in 0..15 {
+                run(&fs, MAIN_TREE, &random_command(&mut chance)).await;
+            }
+            let trial = branch(&fs, "trial").await;
+            for _ in 0..30 {
+                run(&fs, trial.tree, &random_command(&mut chance)).await;
+            }
+            Box::pin(merge_and_undo(&fs, &trial)).await;
+            fs.delete_branch("trial").await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn directories_may_wait_for_the_places_of_each_other() {
+    quiet_with(2, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        run_all(
+            &fs,
+            MAIN_TREE,
+            "mkdir a/c, mkdir b, put a/c/f x, put b/g yy",
+        )
+        .await;
+        for commands in [
+            "mv a t, mv b a, mv t b",
+            "mv a/c t, rm a, mv t a",
+            "mv a t, mkdir a, mv t a/old",
+            "mv a/c t, mv a t/a, mv t a",
+        ] {
+            let trial = branch(&fs, "trial").await;
+            run_all(&fs, trial.tree, commands).await;
+            Box::pin(merge_and_undo(&fs, &trial)).await;
+            fs.delete_branch("trial").await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_merge_keeps_the_changes_of_the_main_tree() {
+    quiet_with(3, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        let made = "mkdir d, mkdir e, put both x, put gone x, put kept x, put mode x";
+        run_all(&fs, MAIN_TREE, made).await;
+        let trial = branch(&fs, "trial").await;
+        let changed = "put both yy, put gone yy, rm kept, put mode yy, put new x, rm d, put e/f x";
+        run_all(&fs, trial.tree, changed).await;
+        let mut feed = fs.feed(&Address::root(MAIN_TREE), trial.tree);
+        assert!(feed.next_page().await.unwrap().unwrap().is_empty());
+        let changed = "put both zzz, rm gone, put kept yy, chmod mode, put new yy, put d/f x, rm e";
+        run_all(&fs, MAIN_TREE, changed).await;
+
+        let mut wanted = read_tree(&fs, MAIN_TREE).await;
+        let (_, size, crc32c) = read_tree(&fs, trial.tree).await["mode"];
+        wanted.insert("mode".to_owned(), (0o700, size, crc32c));
+        let outcomes = [
+            ("/both", MergeOutcome::Changed),
+            ("/d", MergeOutcome::NotEmpty),
+            ("/e/f", MergeOutcome::NoDirectory),
+            ("/gone", MergeOutcome::Gone),
+            ("/kept", MergeOutcome::Changed),
+            ("/mode", MergeOutcome::Merged),
+            ("/new", MergeOutcome::NameTaken),
+        ];
+        let outcomes = outcomes.map(|(path, outcome)| (path.to_owned(), outcome));
+        assert_eq!(merge(&fs.with_dry_run(true), &trial).await, outcomes);
+        assert_eq!(merge(&fs, &trial).await, outcomes);
+        assert_eq!(read_tree(&fs, MAIN_TREE).await, wanted);
+    });
+}
