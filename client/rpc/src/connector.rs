@@ -217,6 +217,8 @@ impl NodeConnector {
         let connections: Vec<Connection> = self.connections.lock().values().cloned().collect();
         let whole = connections.iter().filter(|kept| !kept.is_broken());
         let offers = whole.map(|connection| keep_spans(connection, trace_id, spans.to_vec()));
+        // With the closures in it, the compiler could not prove that this future is `Send`.
+        let offers: Vec<_> = offers.collect();
         let mut offers = stream::iter(offers).buffer_unordered(ASKED_AT_ONCE);
         let mut last = Ok(()); // the process has no connections
         while let Some(kept) = offers.next().await {

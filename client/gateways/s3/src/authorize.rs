@@ -45,6 +45,7 @@ impl S3Access for Handler {
         let _ = visit.operation.set(operation.clone());
         authorize(visit, request.credentials()).await?;
         screen::sub_resources(&operation, request.uri().query().unwrap_or_default())?;
+        visit.resolve_moment().await?;
         match request.s3_path().get_bucket_name() {
             Some(bucket) if !request.method().is_safe() => visit.keep_promise(bucket).await,
             _ => Ok(()),

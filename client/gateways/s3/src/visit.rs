@@ -3,6 +3,7 @@ use crate::details::version_text;
 use crate::errors::{error, no_such_bucket, no_such_key, refused, unmet_condition};
 use crate::gateway::Gateway;
 use crate::users::Client;
+use dfs_cli::moment::Moment;
 use dfs_fs::{Consistency, Fs, ObjectAddress, Seen, When};
 use dfs_wire::objects::ObjectDone;
 use dfs_wire::v1::change_object::Change;
@@ -21,13 +22,15 @@ pub(crate) const BUCKET_MODE: u32 = 0o700;
 /// The state that reads of a request see.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Reading {
-    pub(crate) when: When,
+    pub(crate) moment: Option<Moment>,
     pub(crate) consistency: Consistency,
 }
 
 pub(crate) struct Visit {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) reading: OnceLock<Reading>,
+    /// The moment of `reading`. The name of a snapshot is looked up once the user is known.
+    pub(crate) when: OnceLock<When>,
     pub(crate) operation: OnceLock<String>,
     /// The request names a valid key. Its signature is checked before more of its body is read.
     pub(crate) has_key: AtomicBool,
@@ -73,6 +76,7 @@ impl Visit {
         Visit {
             gateway,
             reading: OnceLock::new(),
+            when: OnceLock::new(),
             operation: OnceLock::new(),
             has_key: AtomicBool::new(false),
             client: OnceLock::new(),
@@ -102,9 +106,15 @@ impl Visit {
     }
 
     pub(crate) fn when(&self) -> When {
-        self.reading
-            .get()
-            .map_or(When::Head, |reading| reading.when)
+        self.when.get().copied().unwrap_or_default()
+    }
+
+    pub(crate) async fn resolve_moment(&self) -> S3Result {
+        if let Some(moment) = self.reading.get().and_then(|reading| reading.moment) {
+            let when = moment.when(&self.fs()?).await.map_err(refused)?;
+            let _ = self.when.set(when);
+        }
+        Ok(())
     }
 
     pub(crate) fn saw(&self, lsn: u64) {

@@ -30,6 +30,7 @@ pub(super) fn of_refusal(caller: &Caller, action: &str, refusal: &v1::Refusal) -
 pub(super) fn of_read(caller: &Caller, read: Read<'_>) -> AuditEvent {
     AuditEvent {
         object: cut(&String::from_utf8_lossy(&read.path.path), TEXT_BYTES_MAX),
+        tree: read.path.tree,
         directory: read.path.base_inode,
         lsn: read.lsn,
         ..of_caller(caller, read.action)
@@ -85,6 +86,9 @@ pub(super) fn to_line(kind: v1::AuditKind, event: &AuditEvent) -> String {
         v1::AuditKind::Read => {
             line["directory"] = event.directory.into();
             line["lsn"] = event.lsn.into();
+            if event.tree != 0 {
+                line["tree"] = event.tree.into();
+            }
         }
         v1::AuditKind::Cluster => {}
     }
@@ -111,6 +115,7 @@ pub(super) fn parse(line: &[u8]) -> Option<Line> {
         why: text("why"),
         directory: number("directory"),
         lsn: number("lsn"),
+        tree: number("tree"),
     };
     let dropped = number("dropped");
     Some(Line { event, dropped })

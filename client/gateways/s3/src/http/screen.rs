@@ -4,7 +4,7 @@ use crate::errors::{error, invalid, lacking};
 use crate::presign::LIFETIME_MAX;
 use crate::visit::Reading;
 use dfs_cli::moment::Moment;
-use dfs_fs::{Consistency, When};
+use dfs_fs::Consistency;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method};
@@ -237,14 +237,13 @@ fn reading(head: &Parts) -> S3Result<Reading> {
     let mut reading = Reading::default();
     if let Some(moment) = text(AT) {
         let moment = moment.parse::<Moment>();
-        reading.when = moment
-            .map_err(|why| invalid(format!("The header {AT} is not valid: {why}")))?
-            .when();
+        let moment = moment.map_err(|why| invalid(format!("The header {AT} is not valid: {why}")));
+        reading.moment = Some(moment?);
     }
     // The reads within a change must see the present.
     if !head.method.is_safe() {
-        return match reading.when {
-            When::Head => Ok(reading),
+        return match reading.moment {
+            None | Some(Moment::Head) => Ok(reading),
             _ => Err(invalid(format!(
                 "The past cannot be changed: {AT} is only for GET and HEAD."
             ))),

@@ -151,7 +151,7 @@ fn joined_details(upload: &Upload, named: &[Named]) -> S3Result<v1::ObjectDetail
 }
 
 impl Visit {
-    async fn upload(
+    async fn find_upload(
         &self,
         at: &ObjectAddress,
         id: &str,
@@ -218,7 +218,7 @@ impl Visit {
             .filter(|it| (1..=PARTS_MAX).contains(it));
         let number = number
             .ok_or_else(|| invalid(format!("The number of a part is from 1 to {PARTS_MAX}.")))?;
-        let upload = self.upload(at, id, 0, 0).await?;
+        let upload = self.find_upload(at, id, 0, 0).await?;
         if let Some(wanted) = Algorithm::of(upload.details.checksum.as_ref())
             && *incoming.algorithm.get_or_insert(wanted) != wanted
         {
@@ -284,7 +284,7 @@ impl Visit {
             most.cast_unsigned() + 1,
         );
         let upload = self
-            .upload(&at, &input.upload_id, after.cast_unsigned(), limit)
+            .find_upload(&at, &input.upload_id, after.cast_unsigned(), limit)
             .await?;
         let mut parts = Vec::new();
         for stored in upload.parts.iter().take(most as usize) {
@@ -333,7 +333,7 @@ impl Visit {
         input: &mut dto::CompleteMultipartUploadInput,
         named: Vec<Named>,
     ) -> S3Result<Option<(v1::ObjectDetails, Option<String>)>> {
-        let upload = match self.upload(at, &input.upload_id, 0, PARTS_MAX).await {
+        let upload = match self.find_upload(at, &input.upload_id, 0, PARTS_MAX).await {
             Err(error) if *error.code() == S3ErrorCode::NoSuchUpload => return Ok(None),
             upload => upload?,
         };
@@ -386,7 +386,7 @@ impl Visit {
         {
             return Ok((found.details.clone(), found.version_id()));
         }
-        self.upload(at, id, 0, 0).await?;
+        self.find_upload(at, id, 0, 0).await?;
         Err(match found {
             Err(_) => no_such_key(),
             Ok(_) => error(

@@ -200,8 +200,8 @@ fn names_path(text: &str, top: &[u8]) -> bool {
 #[derive(Default)]
 struct ReadPaths {
     directories: Directories,
-    /// The LSN at which `directories` is true.
-    lsn: u64,
+    /// The tree and the LSN for which `directories` is true.
+    state: (u64, u64),
     /// The number of reads of which nobody can say whether they are below the path of the query.
     unknown: u64,
 }
@@ -214,7 +214,8 @@ impl ReadPaths {
         event: &mut AuditEvent,
         top: Option<&[u8]>,
     ) -> Outcome<bool> {
-        if std::mem::replace(&mut self.lsn, event.lsn) != event.lsn {
+        let state = (event.tree, event.lsn);
+        if std::mem::replace(&mut self.state, state) != state {
             self.directories.forget();
         }
         self.directories.keep_small();
@@ -228,7 +229,10 @@ impl ReadPaths {
             parent: event.directory,
             name: Bytes::from(names.join("/")),
         };
-        let path = self.directories.path(&cluster.fs, &spot, event.lsn).await?;
+        let path = self
+            .directories
+            .path(&cluster.fs, event.tree, &spot, event.lsn);
+        let path = path.await?;
         event.object = String::from_utf8_lossy(&path.to_bytes()).into_owned();
         let Some(top) = top else { return Ok(true) };
         let Some(whole) = path.whole() else {

@@ -312,12 +312,10 @@ impl<'e, 'p> Edit<'e, 'p> {
                     at = next;
                     continue;
                 }
-                Some(other) => {
-                    if !self.moves_away(&other, &names[..=index].join("/"))? {
-                        return Ok(None);
-                    }
+                Some(other) if !self.moves_away(&other, &names[..=index].join("/"))? => {
+                    return Ok(None);
                 }
-                None => {}
+                _ => {}
             }
             let target = Target {
                 directory: at.inode(),
