@@ -184,8 +184,11 @@ impl Users {
         if id.len() != KEY_ID_BYTES || !id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
             return Err(unknown_key());
         }
-        if keys.len() >= KEYS_MAX {
-            forget(&mut keys, self.env.now(), SECRET_FOR);
+        // Anybody can send ids that do not exist. They are forgotten first, so that real keys keep their connections.
+        for idle in [IDLE_FOR, SECRET_FOR] {
+            if keys.len() >= KEYS_MAX {
+                forget(&mut keys, self.env.now(), idle);
+            }
         }
         if keys.len() >= KEYS_MAX {
             return Err(error(

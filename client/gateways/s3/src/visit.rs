@@ -206,10 +206,14 @@ impl Visit {
         let asked = Box::pin(fs.object(at, self.when(), version, offset)).await;
         let page = self.page(at, asked)?;
         let Some(mut object) = page.objects.first().cloned() else {
-            return Err(match version {
+            let mut missing = match version {
                 Some(_) => error(S3ErrorCode::NoSuchVersion, "The version does not exist."),
                 None => no_such_key(),
-            });
+            };
+            let mut headers = HeaderMap::new();
+            set_header(&mut headers, "x-amz-delete-marker", "false");
+            missing.set_headers(headers);
+            return Err(missing);
         };
         let info = object.info.take().unwrap_or_default();
         if !info.is_delete_marker {

@@ -45,6 +45,11 @@ fn objects_and_files_are_one_tree() {
             .status,
         304
     );
+    let wanted = [("x-amz-object-attributes", "ETag")];
+    let attributes = s3.with("GET /my-bucket/a/b?attributes=", &wanted, "");
+    assert_eq!(attributes.all("ETag"), [MD5_OF_HELLO.trim_matches('"')]);
+    let missing = s3.ask("HEAD /my-bucket/other");
+    assert_eq!(missing.header("x-amz-delete-marker"), "false");
     let taken = s3.with("PUT /my-bucket/a/b", &[("if-none-match", "*")], "other");
     assert_eq!(taken.error(), "412 PreconditionFailed");
     assert_eq!(taken.all("RequestId"), [taken.header("x-amz-request-id")]);

@@ -80,14 +80,18 @@ impl Guarded {
 
     async fn next(&mut self) -> S3Result<Option<Bytes>> {
         while self.ready.is_empty() {
-            let Some(bytes) = self.receive().await? else {
-                return Ok(None);
-            };
-            if self.is_form && !self.visit.has_key.load(Ordering::Relaxed) {
+            // Only a few forms are served at once, so one without a key must not wait for its client.
+            if self.is_form
+                && !self.visit.has_key.load(Ordering::Relaxed)
+                && !self.visit.is_body_read.load(Ordering::Relaxed)
+            {
                 let message =
                     format!("The first {FORM_HEAD_BYTES} bytes of the form have no signature.");
                 return Err(error(S3ErrorCode::AccessDenied, message));
             }
+            let Some(bytes) = self.receive().await? else {
+                return Ok(None);
+            };
             match &mut self.chunks {
                 Some(chunks) => chunks.take(bytes, &mut self.ready)?,
                 None => self.ready.push_back(bytes),

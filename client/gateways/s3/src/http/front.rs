@@ -92,6 +92,16 @@ fn complete(visit: &Visit, request_id: &str, response: &mut Response<Body>) {
     }
     if status == StatusCode::NOT_MODIFIED {
         *response.body_mut() = Body::empty();
+    } else if status == StatusCode::OK
+        && visit
+            .operation
+            .get()
+            .is_some_and(|it| it == "GetObjectAttributes")
+    {
+        // This is the only answer of S3 whose ETag has no quotes, and `s3s` always writes them.
+        let text = response.body().bytes().unwrap_or_default();
+        let text = String::from_utf8_lossy(&text).replace("<ETag>\"", "<ETag>");
+        *response.body_mut() = text.replace("\"</ETag>", "</ETag>").into();
     } else if status.is_client_error() || status.is_server_error() {
         let text = response.body().bytes().unwrap_or_default();
         let end = format!("<RequestId>{request_id}</RequestId></Error>");

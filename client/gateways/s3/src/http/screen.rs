@@ -131,8 +131,11 @@ fn check_signature(headers: &HeaderMap, query: &Query) -> S3Result {
         (None, None) => return Ok(()),
         (Some(_), Some(_)) => return Err(invalid("A request can have only one signature.")),
         (Some(header), None) => {
-            let rest = header.split_once("SignedHeaders=").map(|it| it.1);
-            rest.and_then(|rest| rest.split(',').next())
+            // `s3s` ignores the name of the algorithm, so a second list could hide in it, unseen by the signature.
+            let mut lists = header.split("SignedHeaders=").skip(1);
+            let rest = lists.next().filter(|_| lists.next().is_none());
+            rest.filter(|_| header.starts_with("AWS4-HMAC-SHA256 "))
+                .and_then(|rest| rest.split(',').next())
         }
         (None, Some(_)) => {
             let seconds = parameter(query, "X-Amz-Expires").and_then(|it| it.parse::<u64>().ok());
@@ -322,6 +325,17 @@ mod tests {
             code("GET", &format!("{LINK}&X-Amz-Security-Token=t"), &[]),
             "InvalidToken"
         );
+        let wider = "SignedHeaders=host;x-amz-copy-source,";
+        for header in [
+            SIGNED.replace("AWS4-HMAC-SHA256", wider),
+            SIGNED.replace("Credential=c,", wider),
+        ] {
+            let headers = [("authorization", header.as_str()), copy[0]];
+            assert_eq!(
+                code("PUT", "/b/k", &headers),
+                "AuthorizationHeaderMalformed"
+            );
+        }
         let long = LINK.replace("=60", "=604801");
         assert_eq!(code("GET", &long, &[]), "AuthorizationQueryParametersError");
     }
