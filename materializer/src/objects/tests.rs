@@ -373,6 +373,51 @@ fn the_directory_of_a_key_decides_wherever_the_object_is() {
 }
 
 #[test]
+fn what_a_directory_has_kept_private_stays_so_without_it() {
+    let (mut rig, gate) = (Rig::new(), gate(dfs_env::Env::real()));
+    rig.set_versioning(objects::ENABLED);
+    for command in ["chmod /b 1777", "mkdir /b/own 700", "chown /b/own 1001"] {
+        rig.alone.act(change(command)).unwrap();
+    }
+    rig.alone.caller = user(&gate, "alice");
+    let [private, shared] = ["own/k", "open/k"].map(|key| rig.put(key, "1"));
+    rig.put("own//odd", "2");
+    for key in ["own/k", "own/", "open/k"] {
+        rig.delete(key, None);
+    }
+    assert!(!rig.tree("/b").contains(&"/b/own".to_owned()));
+    assert_eq!(rig.etag("own/k", Some(private)).unwrap().unwrap(), "e1");
+
+    rig.alone.caller = user(&gate, "carol");
+    assert_eq!(rig.etag("own/k", Some(private)), Err(Code::Denied));
+    assert_eq!(rig.etag("own//odd", None), Err(Code::Denied));
+    assert_eq!(rig.etag("open/k", Some(shared)).unwrap().unwrap(), "e1");
+}
+
+#[test]
+fn a_write_of_the_file_costs_no_earlier_version() {
+    let mut rig = Rig::new();
+    rig.put("k", "1");
+    rig.set_versioning(objects::ENABLED);
+    rig.put("k", "2");
+    rig.alone.act(put("/b/k", inline(b"333"))).unwrap();
+    let written = rig.alone.stat("/b/k").unwrap().inode;
+    let last = rig.put("k", "4");
+    assert_eq!(rig.etag("k", Some(0)).unwrap().unwrap(), "e1");
+    assert!(rig.etag("k", Some(written)).unwrap().is_some());
+    rig.delete("k", Some(last));
+    assert_eq!(rig.alone.stat("/b/k").unwrap().size, 3);
+}
+
+#[test]
+fn an_etag_cannot_break_a_listing() {
+    let mut rig = Rig::new();
+    for text in ["</ETag>".to_owned(), "0".repeat(64)] {
+        assert_eq!(rig.change(putting("k", &text)), Err(Code::Invalid));
+    }
+}
+
+#[test]
 fn an_older_format_has_no_objects() {
     let mut rig = Rig {
         alone: Alone::in_format(format::USERS),

@@ -18,6 +18,9 @@ use prost::Message;
 use std::collections::BTreeMap;
 
 const SET_GID: u32 = 0o2000;
+const GROUP_BITS: u32 = 0o070;
+const OTHER_BITS: u32 = 0o007;
+const SEARCH_BITS: u32 = 0o111;
 /// Users reach the hidden directory only through requests for objects, which check the place of the key.
 pub(super) const HIDDEN_MODE: u32 = 0o700;
 
@@ -25,6 +28,18 @@ pub(super) const HIDDEN_MODE: u32 = 0o700;
 pub(super) struct Target {
     pub(super) directory: u64,
     pub(super) name: Bytes,
+    /// It is in the hidden directory, where the directories of its key do not protect it.
+    pub(super) is_exposed: bool,
+}
+
+impl Target {
+    pub(super) fn new(directory: u64, name: Bytes) -> Target {
+        Target {
+            directory,
+            name,
+            is_exposed: false,
+        }
+    }
 }
 
 /// Directories that an entry has left.
@@ -97,6 +112,29 @@ impl<'e, 'p> Edit<'e, 'p> {
         }
     }
 
+    /// FOLD-O5: returns the mode for a file in the hidden directory. It admits no class of users that the directories of
+    /// the key keep out, because they may be removed or renamed while the file stays.
+    fn closed_mode(&self, file: v1::Attr, has_acl: bool) -> u32 {
+        let mut mode = file.mode;
+        for directory in &self.above {
+            let attr = directory.attr();
+            let may_search = attr.mode & SEARCH_BITS;
+            if may_search & OTHER_BITS != 0 {
+                continue;
+            }
+            // With an ACL, the bits of the group are its mask.
+            let has_same_group = match directory.entry().acl {
+                Some(_) => has_acl,
+                None => attr.gid == file.gid,
+            };
+            mode &= !OTHER_BITS;
+            if may_search & GROUP_BITS == 0 || !has_same_group {
+                mode &= !GROUP_BITS;
+            }
+        }
+        mode
+    }
+
     /// Returns a free place. A new entry inherits this default ACL there.
     fn vacant(&self, target: &Target, default_acl: Option<v1::Acl>) -> Located {
         let above = EntryValue {
@@ -155,7 +193,10 @@ impl<'e, 'p> Edit<'e, 'p> {
     ) -> Result<(), Unplanned> {
         self.clear(&target)?;
         let like = self.bucket.deepest(&self.above);
-        let attr = self.attr_in(like, FILE_MODE);
+        let mut attr = self.attr_in(like, FILE_MODE);
+        if target.is_exposed {
+            attr.mode = self.closed_mode(attr, false);
+        }
         let at = self.vacant(&target, like.entry().default_acl.clone());
         let operation = self.bucket.operation;
         commit::put(
@@ -256,6 +297,18 @@ impl<'e, 'p> Edit<'e, 'p> {
         self.clear(&to)?;
         place::check(self.plan, self.bucket.operation, &self.vacant(&to, None))?;
         let (tree, now_ns) = (self.bucket.tree(), self.plan.context.now_ns);
+        let mode = self.closed_mode(spot.attr(), spot.entry().acl.is_some());
+        // The other names of a file must keep their mode.
+        if to.is_exposed && mode != spot.attr().mode && spot.entry().links <= 1 {
+            self.draft.push(Kind::AttrSet(v1::AttrSet {
+                tree,
+                parent: spot.parent,
+                name: spot.name.clone(),
+                inode: spot.inode(),
+                mode: Some(mode),
+                ..v1::AttrSet::default()
+            }));
+        }
         self.draft.push(Kind::Moved(v1::Moved {
             tree,
             from_parent: spot.parent,
@@ -293,13 +346,17 @@ impl<'e, 'p> Edit<'e, 'p> {
             let next = match self.get(directory, &name)? {
                 Some(next) if next.is_directory() => next,
                 Some(other) => return Err(self.in_the_way(&other)),
-                None => self.make_directory(Target { directory, name }, attr, None)?,
+                None => self.make_directory(Target::new(directory, name), attr, None)?,
             };
             self.bucket.check_hidden(&next)?;
             directory = next.inode();
         }
         let name = ending.after(&path.stem);
-        Ok(Target { directory, name })
+        Ok(Target {
+            directory,
+            name,
+            is_exposed: true,
+        })
     }
 
     /// Makes the missing directories among these first names of the key, and returns the last. Returns `None` if an entry
@@ -317,10 +374,7 @@ impl<'e, 'p> Edit<'e, 'p> {
                 }
                 _ => {}
             }
-            let target = Target {
-                directory: at.inode(),
-                name: Bytes::copy_from_slice(name.as_bytes()),
-            };
+            let target = Target::new(at.inode(), Bytes::copy_from_slice(name.as_bytes()));
             // Users who may write in its parent may also write in it.
             let attr = self.attr_in(&at, at.attr().mode | DIRECTORY_MODE);
             at = self.make_directory(target, attr, at.entry().default_acl.clone())?;
@@ -349,10 +403,8 @@ impl<'e, 'p> Edit<'e, 'p> {
             && let Some(directory) = self.directories(&path.directories)?
             && self.get(directory.inode(), name.as_bytes())?.is_none()
         {
-            return Ok(Target {
-                directory: directory.inode(),
-                name: Bytes::copy_from_slice(name.as_bytes()),
-            });
+            let name = Bytes::copy_from_slice(name.as_bytes());
+            return Ok(Target::new(directory.inode(), name));
         }
         self.hidden_target(Area::Keys, path.key, Ending::Plain)
     }

@@ -41,6 +41,32 @@ impl Entries for Planning<'_> {
     }
 }
 
+const ETAG_BYTES_MAX: usize = 64;
+/// The details of a part are its checksum. One answer has those of all parts.
+const PART_DETAILS_BYTES_MAX: usize = 256;
+
+/// Any client can send a change, and gateways put its ETag into the listings of other users without escaping it.
+fn check_request(op: &v1::ChangeObject, change: &Change) -> Result<(), Refusal> {
+    let (etag, part_details) = match change {
+        Change::Put(put) => (put.etag.as_str(), 0),
+        Change::PutPart(part) => (part.etag.as_str(), part.details.len()),
+        _ => ("", 0),
+    };
+    let is_plain = etag
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    let why = if op.bucket.as_ref().is_some_and(|bucket| bucket.tree != 0) {
+        "objects can be changed only in the main tree".to_owned()
+    } else if !is_plain || etag.len() > ETAG_BYTES_MAX {
+        format!("an ETag has at most {ETAG_BYTES_MAX} letters, digits and dashes")
+    } else if part_details > PART_DETAILS_BYTES_MAX {
+        format!("the details of a part have at most {PART_DETAILS_BYTES_MAX} bytes")
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::new(Code::Invalid, "the change of an object", why))
+}
+
 pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::ChangeObject) -> Result<Planned, Unplanned> {
     placing::require_format("writing objects", OBJECTS, plan.planning.format()?)?;
     let is_key = (1..=KEY_BYTES_MAX).contains(&op.key.len());
@@ -48,6 +74,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::ChangeObject) -> Result<Planned
         let why = "the key is empty or too long, or this build does not know the change";
         return Err(Refusal::new(Code::Invalid, "the change of an object", why).into());
     };
+    check_request(op, change)?;
     let verb = match change {
         Change::Put(_) => "put",
         Change::Delete(_) => "remove",

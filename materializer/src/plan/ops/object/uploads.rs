@@ -49,10 +49,7 @@ pub(super) fn put_part(
         let why = format!("a part needs a number from 1 to {PARTS_MAX}, and its bytes in extents");
         return Err(edit.refuse(Code::Invalid, why));
     }
-    let target = Target {
-        directory: upload.spot.inode(),
-        name: names::part(part.number),
-    };
+    let target = Target::new(upload.spot.inode(), names::part(part.number));
     let info = v1::ObjectInfo {
         etag: part.etag.clone(),
         details: part.details.clone(),

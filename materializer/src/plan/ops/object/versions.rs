@@ -65,7 +65,12 @@ impl Standing {
 /// Makes a current version an earlier one.
 fn keep(edit: &mut Edit<'_, '_>, version: &Version) -> Result<(), Unplanned> {
     let (key, ending) = (edit.path.key, Ending::of_version(version.info.version));
-    let target = edit.hidden_target(Area::Versions, key, ending)?;
+    let mut target = edit.hidden_target(Area::Versions, key, ending)?;
+    // Each write through another interface makes a version "null". It must not replace the one that is already kept.
+    if ending == Ending::Null && edit.get(target.directory, &target.name)?.is_some() {
+        let numbered = Ending::of_version(version.spot.inode());
+        target = edit.hidden_target(Area::Versions, key, numbered)?;
+    }
     if !version.spot.is_directory() {
         return edit.move_version(version, target);
     }
