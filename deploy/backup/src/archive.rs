@@ -100,6 +100,7 @@ impl Archive {
             return Err(Refusal::new(Code::Mismatch, what, why).advice(advice));
         }
         archive.complete_labels().await?;
+        archive.store.check_creates_once(LABELS[1]).await?;
         Ok(Archive {
             lineage: part,
             ..archive
@@ -194,7 +195,7 @@ impl Archive {
         self.store.damaged(name, "it is missing")
     }
 
-    /// Returns the refusal for a random name that is taken. A repeated request can cause this.
+    /// Returns the refusal for a random name that is taken.
     pub(crate) fn taken(&self, name: &str) -> Refusal {
         let what = format!("cannot write {}", self.store.shown(name));
         Refusal::new(Code::Unavailable, what, "the store says that it exists")

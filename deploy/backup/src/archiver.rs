@@ -202,33 +202,40 @@ impl Archiver {
     }
 
     async fn logs(&self) {
-        let mut chain = None;
+        let (mut chain, mut is_settled) = (None, false);
         loop {
-            let outcome = Box::pin(self.archive_log(&mut chain)).await;
+            let outcome = Box::pin(self.archive_log(&mut chain, is_settled)).await;
             match &outcome {
                 // Another archiver was faster. The next turn continues after its chunk.
                 Err(refusal) if refusal.code() == Code::Conflict => {}
                 _ => self.note(Job::Log, &outcome),
             }
-            if outcome.is_err() {
-                chain = None;
-            }
+            is_settled = outcome.is_ok();
             self.env.sleep(CHUNK_EVERY).await;
         }
     }
 
-    async fn archive_log(&self, chain: &mut Option<Box<Chain>>) -> Result<(), Refusal> {
+    /// `is_settled`: the last turn has succeeded. The chain outlives most failures, because it knows the packs that
+    /// were written before them.
+    async fn archive_log(
+        &self,
+        chain: &mut Option<Box<Chain>>,
+        is_settled: bool,
+    ) -> Result<(), Refusal> {
         let asked_us = self.env.wall_us();
         let head = self.cluster.fs.resolve(When::Head).await?.lsn;
         let wanted = self.progress.lock().wanted;
         if chain
             .as_ref()
-            .is_some_and(|it| it.end.lsn >= head && it.backup.number >= wanted)
+            .is_some_and(|it| is_settled && it.end.lsn >= head && it.backup.number >= wanted)
         {
             self.progress.lock().report.current_us = asked_us;
             return Ok(());
         }
-        self.archive.check_present().await?;
+        if let Err(refusal) = self.archive.check_present().await {
+            *chain = None;
+            return Err(refusal);
+        }
         let number = match chain.as_ref().map(|it| it.backup.number) {
             Some(own) if self.is_newest(own).await? => own,
             _ => Catalog::read(&self.archive).await?.newest,
@@ -238,7 +245,14 @@ impl Archiver {
             return Ok(());
         }
         match Box::pin(self.continue_backup(chain, number)).await {
-            Err(refusal) if refusal.code() == Code::Trimmed => {
+            Err(refusal) if matches!(refusal.code(), Code::Conflict | Code::Mismatch) => {
+                // No base is due until this log is known to continue the backup.
+                self.progress.lock().following = None;
+                *chain = None;
+                Err(refusal)
+            }
+            Err(refusal) if matches!(refusal.code(), Code::Trimmed | Code::Lost) => {
+                *chain = None;
                 tracing::warn!(%refusal, "backup {number} ends here, and a new one begins");
                 let mut progress = self.progress.lock();
                 (progress.broken, progress.following) = (Some(number), None);
@@ -299,6 +313,7 @@ impl Archiver {
         let wanted = {
             let mut progress = self.progress.lock();
             progress.report.backup = chain.backup.number;
+            progress.report.lost_extents = end.lost_extents;
             (progress.report.lsn, progress.report.log_time_us) = (end.lsn, end.time_us);
             progress.wanted
         };
@@ -452,7 +467,7 @@ impl Archiver {
         let (progress, every_us) = (self.progress.lock(), self.schedule.verify_every_us);
         let number = progress.following?.number;
         let is_due = progress.check.as_ref().is_none_or(|check| {
-            let is_old = self.env.wall_us().saturating_sub(check.time_us) >= every_us;
+            let is_old = self.env.wall_us().abs_diff(check.time_us) >= every_us;
             is_old || !check.damage.is_empty() && check.backup < number
         });
         (every_us > 0 && is_due).then_some(number)

@@ -8,15 +8,17 @@ use bytes::Bytes;
 use dfs_fs::When;
 use dfs_materializer::replay::{ExtentSource, Replay, stored_snapshot};
 use dfs_wire::{Code, Refusal, v1};
-use futures::TryStreamExt;
+use futures::StreamExt;
 use parking_lot::Mutex;
 
 use crate::archive::Archive;
-use crate::catalog::{Backup, base_name, directories, index_name, last_check};
+use crate::catalog::{Backup, base_name, directories, index_name, last_check, mark_name};
+use crate::chain::check_same_log;
 use crate::envelope::Header;
 use crate::messages::{Base, Index, Place};
-use crate::packing::{Packer, Places};
+use crate::packing::{Loaded, Packer, Places};
 use crate::replaying::check_digest;
+use crate::source::Packs;
 
 /// An index has at most this many places. New packs get one after this many bytes: an interrupted backup copies no
 /// more than these again.
@@ -48,8 +50,9 @@ pub(crate) async fn make(
     sharing: Sharing,
     work_dir: Option<PathBuf>,
 ) -> Result<Made, Refusal> {
-    let (archive, fs) = (&packer.archive, &packer.fs);
-    let lineage = fs.lineage().await?;
+    let (lineage, mut packer) = (packer.fs.lineage().await?, packer.clone());
+    packer.archive.lineage = lineage.id_at(u64::MAX);
+    let (packer, archive, fs) = (&packer, &packer.archive, &packer.fs);
     let known = Box::pin(known_places(packer, &lineage, sharing)).await?;
     let head = fs.resolve(When::Head).await?;
     let snapshot = Box::pin(fs.snapshot_at_least(head.lsn)).await?;
@@ -69,17 +72,14 @@ pub(crate) async fn make(
         .sum();
     let (shared, lacking) = divide(state.extents, &known);
     indexes.pending.extend(shared);
-    let (mut lacks_some, mut order) = (false, lacking.clone().into_iter());
-    let mut packs = packer.copy(lacking, snapshot.lsn);
-    while let Some(mut places) = packs.try_next().await? {
-        for (place, extent) in places.iter_mut().zip(order.by_ref()) {
-            if place.is_absent() {
-                *place = known.stored(&extent).unwrap_or(*place);
-                lacks_some |= place.is_absent();
-            }
-        }
-        indexes.add_new(places).await?;
+    let mut absent = Box::pin(copy_lacking(packer, lacking, snapshot.lsn, &mut indexes)).await?;
+    for (extent, place) in &mut absent {
+        *place = known.stored(extent).unwrap_or(*place);
     }
+    let places = Box::pin(rescue(packer, &lineage, absent)).await?;
+    let lost_extents = places.iter().filter(|place| place.is_lost).count() as u64;
+    let lacks_some = places.iter().any(Place::is_absent);
+    indexes.pending.extend(places);
     indexes.flush().await?;
     if lacks_some {
         packer.check_kept(snapshot.lsn).await?;
@@ -91,26 +91,87 @@ pub(crate) async fn make(
         created_us: archive.store.env.wall_us(),
         indexes: indexes.ids,
         bytes,
+        lost_extents,
     };
-    archive.check_present().await?;
-    if archive
-        .create(&base_name(packer.backup), &base)
-        .await?
-        .is_none()
-    {
-        let what = format!(
-            "cannot make backup {} in {}",
-            packer.backup, archive.store.target
-        );
-        let advice = "dfsctl backup list shows it; run this again for a newer one";
-        return Err(
-            Refusal::new(Code::Conflict, what, "another writer has just made it").advice(advice),
-        );
-    }
+    Box::pin(publish(packer, &base)).await?;
     Ok(Made {
         base,
         copied_bytes: indexes.copied_bytes,
     })
+}
+
+async fn publish(packer: &Packer, base: &Base) -> Result<(), Refusal> {
+    let (archive, number) = (&packer.archive, packer.backup);
+    let what = format!("cannot make backup {number} in {}", archive.store.target);
+    if packer.fs.lineage().await? != base.lineage {
+        let why = "the log was promoted meanwhile";
+        return Err(Refusal::new(Code::Unavailable, what, why).advice("Try again"));
+    }
+    archive.check_present().await?;
+    let is_created = archive.create(&base_name(number), base).await?.is_some();
+    // The name is also free if another writer has made this backup, and a prune has deleted it since.
+    if is_created && archive.store.size(&mark_name(number)).await?.is_none() {
+        return Ok(());
+    }
+    let advice = "dfsctl backup list shows the backups; run this again for a newer one";
+    Err(Refusal::new(Code::Conflict, what, "another writer has made it first").advice(advice))
+}
+
+/// Copies extents, and returns those that the cluster does not have.
+async fn copy_lacking(
+    packer: &Packer,
+    extents: Vec<v1::ExtentRef>,
+    named_lsn: u64,
+    indexes: &mut Indexes<'_>,
+) -> Result<Vec<(v1::ExtentRef, Place)>, Refusal> {
+    let mut packs = packer.copy(extents.clone(), named_lsn);
+    let (mut absent, mut failure) = (Places::default(), None);
+    while let Some(outcome) = packs.next().await {
+        match outcome {
+            Ok(places) => {
+                let (gone, stored): (Vec<Place>, Vec<Place>) =
+                    places.into_iter().partition(Place::is_absent);
+                absent.add(&gone);
+                indexes.add_new(stored).await?;
+            }
+            Err(refusal) => failure = failure.or(Some(refusal)),
+        }
+    }
+    if let Some(refusal) = failure {
+        // With this index, the next attempt uses the packs. Without it, it writes them again.
+        let _ = indexes.flush().await;
+        return Err(refusal);
+    }
+    let with_place = |extent: v1::ExtentRef| Some((extent, absent.get(&extent)?));
+    Ok(extents.into_iter().filter_map(with_place).collect())
+}
+
+/// Copies lost extents from the backup before this one, which may have the last copy. Returns the places of all.
+async fn rescue(
+    packer: &Packer,
+    lineage: &v1::LogLineage,
+    absent: Vec<(v1::ExtentRef, Place)>,
+) -> Result<Vec<Place>, Refusal> {
+    let mut earlier = Vec::new();
+    if absent.iter().any(|(_, place)| place.is_lost) {
+        earlier = Box::pin(earlier_places(packer, lineage)).await?;
+    }
+    let packs = Packs::new(&packer.archive, packer.backup - 1, &earlier);
+    let mut places = Vec::new();
+    for (extent, place) in absent {
+        let mut found = None;
+        if place.is_lost && !packs.lacks(&extent) {
+            found = unless_damaged(packs.load(&extent).await)?;
+        }
+        match found {
+            Some(bytes) => {
+                let loaded = vec![Loaded::Bytes(bytes)];
+                places.extend(packer.write(&[extent], loaded).await?);
+            }
+            None => places.push(place),
+        }
+    }
+    Ok(places)
 }
 
 /// Returns what the backup before this one has, and what interrupted attempts have copied.
@@ -135,9 +196,8 @@ async fn known_places(
     let is_sound = last_check(archive)
         .await?
         .is_none_or(|check| check.damage.is_empty());
-    if sharing == Sharing::Allowed && is_sound && packer.backup > 1 {
-        let earlier = places_of(archive, packer.backup - 1, lineage).await;
-        known.add(&unless_damaged(earlier)?.unwrap_or_default());
+    if sharing == Sharing::Allowed && is_sound {
+        known.add(&Box::pin(earlier_places(packer, lineage)).await?);
     }
     Ok(known)
 }
@@ -149,14 +209,25 @@ fn unless_damaged<T>(read: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
     }
 }
 
-async fn places_of(
-    archive: &Archive,
-    number: u64,
-    lineage: &v1::LogLineage,
-) -> Result<Vec<Place>, Refusal> {
-    let backup = Backup::read(archive, number).await?;
+/// Returns the places of the backup before this one, unless it is damaged or has another log.
+async fn earlier_places(packer: &Packer, lineage: &v1::LogLineage) -> Result<Vec<Place>, Refusal> {
+    if packer.backup == 1 {
+        return Ok(Vec::new());
+    }
+    let places = Box::pin(places_before(packer, lineage)).await;
+    Ok(unless_damaged(places)?.unwrap_or_default())
+}
+
+async fn places_before(packer: &Packer, lineage: &v1::LogLineage) -> Result<Vec<Place>, Refusal> {
+    let backup = Backup::read(&packer.archive, packer.backup - 1).await?;
     if backup.base.lineage != *lineage {
         return Ok(Vec::new());
+    }
+    let end = backup.end().await?;
+    match Box::pin(check_same_log(&backup, &end, &packer.fs)).await {
+        Err(refusal) if refusal.code() == Code::Mismatch => return Ok(Vec::new()),
+        Err(refusal) if refusal.code() != Code::Trimmed => return Err(refusal),
+        _ => {}
     }
     let mut places = backup.places().await?;
     let mut chunks = backup.chunks().await?;
@@ -234,7 +305,7 @@ impl ExtentSource for Copying {
         // The block map has these extents only since the record that follows the snapshot.
         let named_lsn = self.packer.fs.resolve(When::Head).await?.lsn.max(self.lsn);
         let bytes = Box::pin(self.packer.fs.load_extent(extent, named_lsn)).await?;
-        let loaded = vec![Some(bytes.clone())];
+        let loaded = vec![Loaded::Bytes(bytes.clone())];
         let places = self
             .packer
             .write(std::slice::from_ref(extent), loaded)

@@ -110,12 +110,13 @@ pub(crate) async fn last_check(archive: &Archive) -> Result<Option<Check>, Refus
 }
 
 /// The last moment of a backup so far.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct End {
     pub(crate) lsn: u64,
     pub(crate) time_us: u64,
     /// As in [`Chunk`].
     pub(crate) changed_lsn: u64,
+    pub(crate) lost_extents: u64,
     /// The hash that the next chunk names.
     pub(crate) hash: Bytes,
 }
@@ -126,6 +127,7 @@ impl End {
             lsn: chunk.last_lsn,
             time_us: chunk.last_time_us,
             changed_lsn: chunk.changed_lsn,
+            lost_extents: chunk.lost_extents,
             hash,
         }
     }
@@ -156,6 +158,7 @@ impl Backup {
             lsn: self.base.snapshot.lsn,
             time_us: self.base.log_time_us,
             changed_lsn: 0,
+            lost_extents: self.base.lost_extents,
             hash: self.hash.clone(),
         }
     }

@@ -2,12 +2,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dfs_fs::{Digest, Fs};
+use dfs_fs::{Digest, Fs, When};
 use dfs_log::{Event, Follow, Follower, FrameAt, SharedLog};
 use dfs_materializer::replay::extents_of;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, Tag, v1};
-use futures::TryStreamExt;
+use futures::StreamExt;
 use prost::Message;
 
 use crate::archive::Archive;
@@ -78,29 +78,21 @@ impl Chain {
     /// Finds the end of a backup.
     ///
     /// # Errors
-    /// TRIMMED if this log does not continue it, or if its base or its last chunk is damaged.
+    /// TRIMMED if its base or its last chunk is damaged, and those of [`check_same_log`].
     pub(crate) async fn resume(
         archive: &Archive,
         number: u64,
         fs: &Fs,
         pin: &v1::PinId,
     ) -> Result<Chain, Refusal> {
-        let ended = |why: String| {
-            Refusal::new(
-                Code::Trimmed,
-                format!("cannot continue backup {number}"),
-                why,
-            )
-        };
         let unread = |refusal: Refusal| match refusal.code() {
-            Code::Corrupt => ended(refusal.to_string()),
+            Code::Corrupt => ended(number, refusal.to_string()),
             _ => refusal,
         };
-        let backup = Backup::read(archive, number).await.map_err(unread)?;
-        if backup.base.lineage != fs.lineage().await? {
-            return Err(ended("the log was promoted since".to_owned()));
-        }
+        let mut backup = Backup::read(archive, number).await.map_err(unread)?;
+        backup.archive.lineage = backup.base.lineage.id_at(u64::MAX);
         let (end, mut known) = (backup.end().await.map_err(unread)?, Places::default());
+        Box::pin(check_same_log(&backup, &end, fs)).await?;
         known.add(&backup.places().await.map_err(unread)?);
         let packer = Packer {
             archive: backup.archive.clone(),
@@ -127,7 +119,8 @@ impl Chain {
     /// Archives one chunk on the way to `until`, which is a later state of the cluster.
     ///
     /// # Errors
-    /// CONFLICT if another archiver has written this chunk. TRIMMED if the cluster no longer has the log or its files.
+    /// CONFLICT if another archiver has written this chunk, or the log was promoted. TRIMMED or LOST if the cluster no
+    /// longer has the log, and TRIMMED if it has deleted its files. After other errors, the call can be repeated.
     pub(crate) async fn extend(
         &mut self,
         reader: &mut Reader,
@@ -138,21 +131,22 @@ impl Chain {
         while last_lsn < until.lsn && !draft.is_full() {
             let at = reader.frame(&self.packer.fs).await?;
             if at.first_lsn != last_lsn + 1 {
-                let what = format!("cannot continue backup {}", self.backup.number);
                 let why = format!("no frame of the log begins after LSN {last_lsn}");
-                return Err(Refusal::new(Code::Trimmed, what, why));
+                return Err(ended(self.backup.number, why));
             }
             (last_lsn, last_time_us) = (at.last_lsn(), at.log_time_us);
             draft.push(at, &self.known)?;
         }
-        let mut packs = self.packer.copy(draft.lacking, last_lsn);
-        while let Some(places) = packs.try_next().await? {
-            self.known.add(&places);
-            draft.places.extend(places);
-        }
+        let copied = Box::pin(self.copy(draft.lacking, last_lsn)).await?;
+        draft.places.extend(copied);
         if draft.places.iter().any(Place::is_absent) {
             self.packer.check_kept(self.end.lsn).await?;
         }
+        if self.packer.fs.lineage().await? != self.backup.base.lineage {
+            let what = format!("cannot continue backup {}", self.backup.number);
+            return Err(Refusal::new(Code::Conflict, what, "the log was promoted"));
+        }
+        let lost = draft.places.iter().filter(|place| place.is_lost).count();
         let changed_lsn = draft
             .frames
             .iter()
@@ -164,6 +158,7 @@ impl Chain {
             previous: self.end.hash.clone(),
             digest: (last_lsn == until.lsn).then_some(until.digest),
             changed_lsn: changed_lsn.unwrap_or(self.end.changed_lsn),
+            lost_extents: self.end.lost_extents + lost as u64,
             places: draft.places,
             frames: draft.frames.iter().map(stored).collect(),
         };
@@ -182,6 +177,61 @@ impl Chain {
         self.end = End::after(&chunk, hash);
         Ok(())
     }
+
+    /// Remembers each pack that is written, also if another one fails.
+    async fn copy(
+        &mut self,
+        extents: Vec<v1::ExtentRef>,
+        named_lsn: u64,
+    ) -> Result<Vec<Place>, Refusal> {
+        let mut packs = self.packer.copy(extents, named_lsn);
+        let (mut copied, mut failure) = (Vec::new(), None);
+        while let Some(outcome) = packs.next().await {
+            match outcome {
+                Ok(places) => {
+                    self.known.add(&places);
+                    copied.extend(places);
+                }
+                Err(refusal) => failure = failure.or(Some(refusal)),
+            }
+        }
+        failure.map_or(Ok(copied), Err)
+    }
+}
+
+fn ended(backup: u64, why: String) -> Refusal {
+    let what = format!("cannot continue backup {backup}");
+    Refusal::new(Code::Trimmed, what, why)
+}
+
+/// Checks that the log of the cluster has the last record of a backup. A copy of a cluster's disks has its id and its
+/// lineage, so only the log time tells them apart.
+///
+/// # Errors
+/// TRIMMED if the log was promoted since, or that moment is no longer kept. MISMATCH if the backup has another log.
+pub(crate) async fn check_same_log(backup: &Backup, end: &End, fs: &Fs) -> Result<(), Refusal> {
+    let lineage = fs.lineage().await?;
+    if promoted_us(&lineage) > promoted_us(&backup.base.lineage) {
+        return Err(ended(backup.number, "the log was promoted since".into()));
+    }
+    if lineage == backup.base.lineage && end.lsn <= fs.resolve(When::Head).await?.lsn {
+        let time_us = fs.resolve(When::Lsn(end.lsn)).await?.log_time_us;
+        if time_us == end.time_us || time_us == 0 {
+            return Ok(());
+        }
+    }
+    let target = &backup.archive.store.target;
+    let what = format!("cannot continue backup {} in {target}", backup.number);
+    let why = format!(
+        "it has records up to LSN {} that this cluster does not have, as if the cluster ran from a copy of its disks",
+        end.lsn
+    );
+    let advice = "Give this cluster an archive of its own: dfsctl backup schedule NEW_TARGET";
+    Err(Refusal::new(Code::Mismatch, what, why).advice(advice))
+}
+
+fn promoted_us(lineage: &v1::LogLineage) -> u64 {
+    lineage.parts.last().map_or(0, |part| part.log_time_us)
 }
 
 /// Returns the frames of the log one by one.
@@ -221,13 +271,17 @@ fn stored(at: &FrameAt) -> StoredFrame {
     }
 }
 
+/// Returns the mutations of a frame that this build knows.
+pub(crate) fn kinds(at: &FrameAt) -> impl Iterator<Item = Kind> {
+    let records = at.frame.records().unwrap_or_default().into_iter();
+    let records = records.filter_map(|record| v1::Record::decode(record).ok());
+    records.flat_map(|it| it.mutations).filter_map(|it| it.kind)
+}
+
 /// Returns whether a frame has more than the cluster's own bookkeeping. Only such frames make the archiver write a
 /// record or a base, so neither causes the next one.
 fn has_change(at: &FrameAt) -> bool {
-    let records = at.frame.records().unwrap_or_default().into_iter();
-    let records = records.filter_map(|record| v1::Record::decode(record).ok());
-    let mut kinds = records.flat_map(|it| it.mutations).filter_map(|it| it.kind);
-    kinds.any(|kind| match kind {
+    kinds(at).any(|kind| match kind {
         Kind::PinSet(pin) => pin.kind().is_point(),
         Kind::PinRemoved(id) => id.kind().is_point(),
         // The cluster keeps its clock for expiries as a setting that people cannot name.

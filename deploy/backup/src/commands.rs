@@ -7,22 +7,26 @@ mod restore;
 mod schedule;
 mod verify;
 
+use std::ffi::OsStr;
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use dfs_cli::address::Address;
+use dfs_cli::connections::remote::MAIN_TREE_NAME;
 use dfs_cli::moment::Moment;
 use dfs_cli::options::local_path;
 use dfs_cli::{Call, Doing, Exit, Failure, Outcome};
 use dfs_keys::MasterKeys;
 use dfs_materializer::replay::Replay;
 use dfs_node::config::EncryptionConfig;
-use dfs_wire::v1;
+use dfs_wire::{Code, Refusal};
 use futures::future::LocalBoxFuture;
 use serde_json::{Value, json};
 
 use crate::archive::Archive;
-use crate::catalog::Backup;
+use crate::catalog::{Backup, Catalog};
 use crate::lease::Lease;
+use crate::losses::Top;
 use crate::replaying::{self, Replayed, Wanted};
 use crate::store::{IfMissing, Store, Target};
 
@@ -137,89 +141,179 @@ struct Reached {
     replayed: Replayed,
 }
 
+/// The part of a moment that a command reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    /// A snapshot has it, even if it is older than all backups.
+    Tree,
+    State,
+}
+
 impl Reading {
     /// Computes the state at the moment of `--at`, and calls `using` with it. A lease keeps the backup until then.
     async fn with_state(
         &self,
         call: &Call,
+        need: Need,
         using: impl AsyncFnOnce(&Reached) -> Outcome,
     ) -> Outcome {
-        let (wanted, archive) = (wanted(call)?, self.location.open(call).await?);
-        let backup = Box::pin(replaying::choose(&archive, wanted, self.backup)).await?;
-        let lease = match call.options.dry_run {
-            true => None,
-            false => Some(Lease::take(&archive, backup.number).await?),
-        };
-        if let Some(refusal) = lease.as_ref().and_then(|lease| lease.refused.as_ref()) {
-            let number = backup.number;
-            call.messages.note(&format!(
-                "a prune could delete backup {number} while it is read: {refusal}"
-            ));
-        }
-        let replayed = Box::pin(replaying::replay(
-            &backup,
-            wanted,
-            self.work.work_dir.clone(),
-        ))
-        .await;
-        let outcome = match replayed {
-            Ok(replayed) => Box::pin(using(&Reached { backup, replayed })).await,
+        let (archive, mut leases) = (self.location.open(call).await?, Vec::new());
+        let reached = Box::pin(self.reach(call, &archive, need, &mut leases)).await;
+        let outcome = match reached {
+            Ok(reached) => Box::pin(using(&reached)).await,
             Err(refusal) => Err(refusal.into()),
         };
-        if let Some(lease) = lease {
+        for lease in leases {
             lease.release().await;
         }
         self.work.end(outcome)
     }
+
+    async fn reach(
+        &self,
+        call: &Call,
+        archive: &Archive,
+        need: Need,
+        leases: &mut Vec<Lease>,
+    ) -> Result<Reached, Refusal> {
+        let wanted = wanted(call);
+        if !matches!(wanted, Wanted::Snapshot(_)) {
+            let backup = Box::pin(replaying::choose(archive, wanted, self.backup)).await?;
+            return Box::pin(self.replay(call, backup, wanted, leases)).await;
+        }
+        let mut numbers = Catalog::read(archive).await?.select(archive, self.backup)?;
+        let lsn = loop {
+            let number = *numbers.last().ok_or_else(|| wanted.no_snapshot())?;
+            let backup = Backup::read(archive, number).await?;
+            match Box::pin(self.replay(call, backup, wanted, leases)).await {
+                Ok(reached) if need == Need::Tree => return Ok(reached),
+                Ok(reached) => break reached.replayed.moment.lsn,
+                Err(refusal) if refusal.code() == Code::NotFound => _ = numbers.pop(),
+                Err(refusal) => return Err(refusal),
+            }
+        };
+        let chosen = Box::pin(replaying::choose_from(archive, Wanted::Lsn(lsn), numbers)).await;
+        let backup = chosen.map_err(|refusal| match refusal.code() {
+            Code::Trimmed => {
+                let why = format!("it has the tree of this snapshot, but no backup has the whole state at lsn {lsn}");
+                let advice = "Name a path, such as /, or restore a later moment, which has the snapshot";
+                wanted.refuse(Code::Trimmed, why, advice.to_owned())
+            }
+            _ => refusal,
+        })?;
+        Box::pin(self.replay(call, backup, Wanted::Lsn(lsn), leases)).await
+    }
+
+    async fn replay(
+        &self,
+        call: &Call,
+        backup: Backup,
+        wanted: Wanted,
+        leases: &mut Vec<Lease>,
+    ) -> Result<Reached, Refusal> {
+        if !call.options.dry_run {
+            let lease = Lease::take(&backup.archive, backup.number).await?;
+            if let Some(refusal) = &lease.refused {
+                let number = backup.number;
+                call.messages.note(&format!(
+                    "a prune could delete backup {number} while it is read: {refusal}"
+                ));
+            }
+            leases.push(lease);
+        }
+        let work_dir = self.work.work_dir.clone();
+        let replayed = Box::pin(replaying::replay(&backup, wanted, work_dir)).await?;
+        Ok(Reached { backup, replayed })
+    }
 }
 
 impl Reached {
+    /// Returns the digest at the moment. It is not known for the tree of a snapshot in a later state.
+    fn digest(&self) -> Option<String> {
+        let stamp = self.replayed.state.stamp();
+        (stamp.lsn == self.replayed.moment.lsn).then(|| format!("{:016x}", stamp.digest))
+    }
+
     /// Returns `lsn 12 of 2026-11-19T10:00:00Z, digest 0123456789abcdef`.
     fn shown(&self) -> String {
-        let stamp = self.replayed.state.stamp();
-        let moment = replaying::shown(stamp.lsn, stamp.log_time_us);
+        let moment = self.replayed.moment;
         let unconfirmed = match self.replayed.confirmed_lsn {
-            lsn if lsn < stamp.lsn => {
+            lsn if lsn < moment.lsn => {
                 format!(" (compared with the cluster's only up to lsn {lsn})")
             }
             _ => String::new(),
         };
-        format!("{moment}, digest {:016x}{unconfirmed}", stamp.digest)
+        let digest = self
+            .digest()
+            .map(|it| format!(", digest {it}{unconfirmed}"));
+        let shown = replaying::shown(moment.lsn, moment.log_time_us);
+        format!("{shown}{}", digest.unwrap_or_default())
     }
 
     fn fields(&self) -> Value {
-        let stamp = self.replayed.state.stamp();
+        let moment = self.replayed.moment;
         json!({
-            "backup": self.backup.number, "archived_lsn": stamp.lsn, "log_time_us": stamp.log_time_us,
-            "digest": format!("{:016x}", stamp.digest), "confirmed_lsn": self.replayed.confirmed_lsn,
+            "backup": self.backup.number, "archived_lsn": moment.lsn, "log_time_us": moment.log_time_us,
+            "digest": self.digest(), "confirmed_lsn": self.replayed.confirmed_lsn,
         })
     }
-}
 
-fn wanted(call: &Call) -> Outcome<Wanted> {
-    match call.options.at.unwrap_or(Moment::Head) {
-        Moment::Head => Ok(Wanted::Newest),
-        Moment::Lsn(lsn) => Ok(Wanted::Lsn(lsn)),
-        Moment::TimeUs(us) => Ok(Wanted::TimeUs(us.max(0) as u64)),
-        Moment::AgoUs(us) => Ok(Wanted::TimeUs(call.env.wall_us().saturating_sub(us))),
-        moment @ Moment::Snapshot(_) => {
-            let why = "an archive is read by LSN or by time";
-            let advice = "Use the LSN that dfsctl snapshot list shows; a restored cluster has its snapshots again";
-            Err(Failure::usage(
-                format!("cannot read {moment} from an archive"),
+    /// Returns the entry of an archived address.
+    fn top(&self, address: &Address) -> Outcome<Top> {
+        let branch = branch_of(address).unwrap_or_default();
+        let mut roots = Top::roots(&self.replayed.state)?.into_iter();
+        let Some(mut top) = roots.find(|root| root.branch == branch) else {
+            let (what, why) = (
+                format!("no branch `{branch}`"),
+                "it did not exist at that moment",
+            );
+            return Err(Failure::new(
+                Exit::NotFound,
+                what,
                 why,
-                advice,
-            ))
-        }
+                "Name another moment with --at",
+            ));
+        };
+        top.path.path = address.path.clone().into();
+        Ok(top)
     }
 }
 
-/// Returns a path in the archived tree.
-fn archived_path(typed: &std::ffi::OsStr) -> Outcome<v1::Path> {
-    let address = dfs_fs::Address::new(typed.as_encoded_bytes())?;
-    Ok(v1::Path {
-        tree: address.tree(),
-        base_inode: 0,
-        path: bytes::Bytes::copy_from_slice(address.path()),
-    })
+fn wanted(call: &Call) -> Wanted {
+    match call.options.at.unwrap_or(Moment::Head) {
+        Moment::Head => Wanted::Newest,
+        Moment::Lsn(lsn) => Wanted::Lsn(lsn),
+        Moment::TimeUs(us) => Wanted::TimeUs(us.max(0) as u64),
+        Moment::AgoUs(us) => Wanted::TimeUs(call.env.wall_us().saturating_sub(us)),
+        Moment::Snapshot(name) => Wanted::Snapshot(name),
+    }
+}
+
+/// Parses an address in the archive: `/path`, or `branch:/path`.
+fn archived_address(call: &Call, typed: &OsStr) -> Outcome<Address> {
+    let address = Address::parse(typed).map_err(|bad| Failure::address(typed, bad))?;
+    let is_snapshot = matches!(wanted(call), Wanted::Snapshot(_));
+    let (why, advice) = if address.moment.is_some() || address.prefixes.len() > 1 {
+        (
+            "an address in an archive has no moment and no profile",
+            "Name the moment with --at; if the @ is part of the name, write @@",
+        )
+    } else if is_snapshot && branch_of(&address).is_some() {
+        (
+            "a snapshot has only the main tree",
+            "Give an LSN or a time with --at",
+        )
+    } else {
+        return Ok(address);
+    };
+    Err(Failure::usage(
+        format!("cannot read {address}"),
+        why,
+        advice,
+    ))
+}
+
+fn branch_of(address: &Address) -> Option<&str> {
+    let tree = address.prefixes.first().map(String::as_str);
+    tree.filter(|tree| *tree != MAIN_TREE_NAME)
 }

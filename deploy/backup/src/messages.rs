@@ -32,6 +32,9 @@ pub(crate) struct Base {
     /// The stored bytes of the extents of the state.
     #[prost(uint64, tag = "6")]
     pub(crate) bytes: u64,
+    /// The number of those that the cluster had lost.
+    #[prost(uint64, tag = "7")]
+    pub(crate) lost_extents: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -61,6 +64,9 @@ pub(crate) struct Place {
     /// With the length and the checksum of the block.
     #[prost(uint32, tag = "8")]
     pub(crate) bytes: u32,
+    /// Only without a pack: the cluster still needed the extent, and had no intact copy.
+    #[prost(bool, tag = "9")]
+    pub(crate) is_lost: bool,
 }
 
 /// Consecutive frames of the log.
@@ -84,6 +90,9 @@ pub(crate) struct Chunk {
     pub(crate) places: Vec<Place>,
     #[prost(message, repeated, tag = "7")]
     pub(crate) frames: Vec<StoredFrame>,
+    /// The number of lost extents in the base, and in the chunks up to this one.
+    #[prost(uint64, tag = "8")]
+    pub(crate) lost_extents: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -182,8 +191,9 @@ mod tests {
             pack_bytes: 6,
             offset: 7,
             bytes: 8,
+            is_lost: true,
         };
-        let places = "0a1a 0801 1002 1d03000000 2004 290500000000000000 3006 3807 4008";
+        let places = "0a1c 0801 1002 1d03000000 2004 290500000000000000 3006 3807 4008 4801";
         golden(
             &Index {
                 places: vec![place],
@@ -200,8 +210,12 @@ mod tests {
             created_us: 4,
             indexes: vec![5],
             bytes: 6,
+            lost_extents: 7,
         };
-        golden(&base, "0a021001 1002 1a00 2004 2a080500000000000000 3006");
+        golden(
+            &base,
+            "0a021001 1002 1a00 2004 2a080500000000000000 3006 3807",
+        );
     }
 
     #[test]
@@ -219,10 +233,11 @@ mod tests {
                 cut_seq: 2,
                 bytes: a.clone(),
             }],
+            lost_extents: 8,
         };
         golden(
             &chunk,
-            "0801 1002 1a0161 210400000000000000 2805 3200 3a07080110021a0161",
+            "0801 1002 1a0161 210400000000000000 2805 3200 3a07080110021a0161 4008",
         );
         golden(
             &Check {

@@ -1,5 +1,7 @@
 //! Copies extents from a cluster into packs.
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use dfs_fs::Fs;
@@ -29,7 +31,7 @@ impl Places {
                 .0
                 .entry((place.session, place.counter))
                 .or_insert(*place);
-            if known.is_absent() {
+            if known.is_absent() && (place.is_lost || !place.is_absent()) {
                 *known = *place;
             }
         }
@@ -46,9 +48,22 @@ impl Places {
         self.get(extent).filter(|place| !place.is_absent())
     }
 
+    pub(crate) fn is_lost(&self, extent: &v1::ExtentRef) -> bool {
+        self.get(extent).is_some_and(|place| place.is_lost)
+    }
+
     pub(crate) fn all(&self) -> impl Iterator<Item = &Place> {
         self.0.values()
     }
+}
+
+/// What the cluster has of an extent.
+pub(crate) enum Loaded {
+    Bytes(Bytes),
+    /// Nothing needs it any more.
+    Deleted,
+    /// It is needed, but all its copies are damaged or on dead units.
+    Lost,
 }
 
 /// Writes the packs of one backup.
@@ -62,7 +77,9 @@ pub(crate) struct Packer {
 }
 
 impl Packer {
-    /// Returns a place for each extent, in order, as the packs become durable. `named_lsn` names the extents.
+    /// Returns a place for each extent as the packs become durable. `named_lsn` names the extents.
+    ///
+    /// After an error, only the packs that were begun follow. Keep their places, or each attempt leaves more packs.
     pub(crate) fn copy(
         &self,
         extents: Vec<v1::ExtentRef>,
@@ -80,9 +97,15 @@ impl Packer {
                 }
             }
         }
-        let packer = self.clone();
+        let (packer, failed) = (self.clone(), Arc::new(AtomicBool::new(false)));
+        let has_failed = failed.clone();
+        let packs = packs.into_iter();
+        let packs = packs.take_while(move |_| !has_failed.load(Ordering::Relaxed));
         let packs = stream::iter(packs).map(move |pack| packer.clone().fill(pack, named_lsn));
-        packs.buffered(PACKS_AT_ONCE).boxed()
+        let written = packs.buffered(PACKS_AT_ONCE);
+        written
+            .inspect_err(move |_| failed.store(true, Ordering::Relaxed))
+            .boxed()
     }
 
     async fn fill(
@@ -95,21 +118,27 @@ impl Packer {
             loads.push(load(self.fs.clone(), *extent, named_lsn));
         }
         let loads = stream::iter(loads).buffered(LOADS_AT_ONCE);
-        let loaded: Vec<Option<Bytes>> = loads.try_collect().await?;
+        let loaded: Vec<Loaded> = loads.try_collect().await?;
         self.write(&extents, loaded).await
     }
 
-    /// Writes one pack. `loaded` has the bytes of each extent, unless the cluster no longer has them.
+    /// Writes one pack.
     pub(crate) async fn write(
         &self,
         extents: &[v1::ExtentRef],
-        loaded: Vec<Option<Bytes>>,
+        loaded: Vec<Loaded>,
     ) -> Result<Vec<Place>, Refusal> {
         let mut places: Vec<Place> = extents.iter().map(Place::absent).collect();
         let (mut present, mut blocks) = (Vec::new(), Vec::new());
-        for (index, bytes) in loaded.into_iter().enumerate() {
-            present.extend(bytes.is_some().then_some(index));
-            blocks.extend(bytes);
+        for (index, loaded) in loaded.into_iter().enumerate() {
+            match loaded {
+                Loaded::Bytes(bytes) => {
+                    present.push(index);
+                    blocks.push(bytes);
+                }
+                Loaded::Deleted => {}
+                Loaded::Lost => places[index].is_lost = true,
+            }
         }
         if blocks.is_empty() {
             return Ok(places);
@@ -159,9 +188,13 @@ impl Packer {
     }
 }
 
-async fn load(fs: Fs, extent: v1::ExtentRef, named_lsn: u64) -> Result<Option<Bytes>, Refusal> {
+async fn load(fs: Fs, extent: v1::ExtentRef, named_lsn: u64) -> Result<Loaded, Refusal> {
     match Box::pin(fs.load_extent(&extent, named_lsn)).await {
-        Err(refusal) if refusal.code() == Code::Reaped => Ok(None),
-        loaded => loaded.map(Some),
+        Err(refusal) if refusal.code() == Code::Reaped => Ok(Loaded::Deleted),
+        Err(refusal) if matches!(refusal.code(), Code::Lost | Code::Corrupt) => {
+            tracing::warn!(%refusal, "the cluster has lost an extent, and archiving goes on");
+            Ok(Loaded::Lost)
+        }
+        loaded => loaded.map(Loaded::Bytes),
     }
 }

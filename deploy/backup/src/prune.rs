@@ -63,9 +63,9 @@ impl Prune {
     /// Also finishes the work of interrupted prunes. Returns the bytes that it has freed.
     pub(crate) async fn run(&self) -> Result<u64, Refusal> {
         let (archive, store) = (&self.archive, &self.archive.store);
-        // No backup is marked unless the bases of the other backups can be read.
-        for number in self.kept() {
-            Backup::read(archive, number).await?;
+        // A mark is for ever, so the bases and indexes of the other backups must be readable first.
+        if !self.deleted.is_empty() {
+            named_packs(archive, self.kept()).await?;
         }
         for number in &self.deleted {
             archive.create(&mark_name(*number), &()).await?;

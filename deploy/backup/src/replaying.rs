@@ -4,14 +4,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use dfs_cli::calendar;
+use dfs_cli::moment::SnapshotName;
 use dfs_log::FrameAt;
+use dfs_materializer::read::{Moment, moment_of};
 use dfs_materializer::replay::{Replay, State, extents_of, stored_snapshot};
 use dfs_materializer::view::Stamp;
 use dfs_wire::frame::Frame;
-use dfs_wire::{Code, Refusal};
+use dfs_wire::v1::mutation::Kind;
+use dfs_wire::{Code, Refusal, v1};
 
 use crate::archive::Archive;
 use crate::catalog::{Backup, Catalog, End};
+use crate::chain::kinds;
 use crate::messages::Chunk;
 use crate::source::Packs;
 
@@ -24,29 +28,45 @@ pub(crate) enum Wanted {
     Lsn(u64),
     /// The last record with at most this log time.
     TimeUs(u64),
+    /// The last state of the backup that has this snapshot.
+    Snapshot(SnapshotName),
 }
 
 impl Wanted {
     fn compared_with(self, moment: &End) -> std::cmp::Ordering {
         match self {
-            Wanted::Newest | Wanted::Everything => std::cmp::Ordering::Greater,
+            Wanted::Newest | Wanted::Everything | Wanted::Snapshot(_) => {
+                std::cmp::Ordering::Greater
+            }
             Wanted::Lsn(lsn) => lsn.cmp(&moment.lsn),
             Wanted::TimeUs(us) => us.cmp(&moment.time_us),
         }
     }
 
-    fn refuse(self, code: Code, why: String, advice: String) -> Refusal {
+    pub(crate) fn refuse(self, code: Code, why: String, advice: String) -> Refusal {
         let moment = match self {
             Wanted::Newest | Wanted::Everything => "the newest moment".to_owned(),
             Wanted::Lsn(lsn) => format!("lsn {lsn}"),
             Wanted::TimeUs(us) => calendar::format(us),
+            Wanted::Snapshot(name) => format!("snap/{}", name.as_str()),
         };
         Refusal::new(code, format!("the archive does not have {moment}"), why).advice(advice)
     }
 
     fn beyond(self, lsn: u64, time_us: u64) -> Refusal {
-        let why = format!("its log ends before that, at {}", shown(lsn, time_us));
-        self.refuse(Code::Invalid, why, format!("Use that moment: --at {lsn}"))
+        let why = format!(
+            "its last record is {}, and it cannot show that nothing has changed since",
+            shown(lsn, time_us)
+        );
+        let advice = format!("To use the newest moment that it has, omit --at or give --at {lsn}");
+        self.refuse(Code::Invalid, why, advice)
+    }
+
+    pub(crate) fn no_snapshot(self) -> Refusal {
+        let why = "none of its moments has a snapshot of this name";
+        let advice =
+            "Check the name, or give an LSN or a time; dfsctl backup list shows the moments";
+        self.refuse(Code::NotFound, why.to_owned(), advice.to_owned())
     }
 }
 
@@ -61,10 +81,26 @@ pub(crate) async fn choose(
     wanted: Wanted,
     only: Option<u64>,
 ) -> Result<Backup, Refusal> {
-    let mut numbers = Catalog::read(archive).await?.select(archive, only)?;
-    let (mut later, mut before) = (None::<End>, None::<End>);
+    let numbers = Catalog::read(archive).await?.select(archive, only)?;
+    Box::pin(choose_from(archive, wanted, numbers)).await
+}
+
+/// Returns the last of these backups that has the moment.
+pub(crate) async fn choose_from(
+    archive: &Archive,
+    wanted: Wanted,
+    mut numbers: Vec<u64>,
+) -> Result<Backup, Refusal> {
+    let (mut later, mut before, mut damage) = (None::<End>, None::<End>, None::<Refusal>);
     while let Some(number) = numbers.pop() {
-        let backup = Backup::read(archive, number).await?;
+        let backup = match Backup::read(archive, number).await {
+            // Backups overlap, and an earlier one needs no later base.
+            Err(refusal) if refusal.code() == Code::Corrupt && wanted != Wanted::Newest => {
+                damage = Some(refusal);
+                continue;
+            }
+            read => read?,
+        };
         if wanted == Wanted::Newest {
             return Ok(further(backup, numbers.pop()).await);
         }
@@ -81,12 +117,10 @@ pub(crate) async fn choose(
             _ => return Ok(backup),
         }
     }
-    let next = later.unwrap_or(End {
-        lsn: 0,
-        time_us: 0,
-        changed_lsn: 0,
-        hash: Default::default(),
-    });
+    if let Some(refusal) = damage {
+        return Err(refusal);
+    }
+    let next = later.unwrap_or_default();
     let (begins, advice) = (
         shown(next.lsn, next.time_us),
         format!("Use that moment: --at {}", next.lsn),
@@ -97,6 +131,10 @@ pub(crate) async fn choose(
             let why = format!(
                 "one backup ends at {}, and the next begins at {begins}",
                 shown(end.lsn, end.time_us)
+            );
+            let advice = format!(
+                "Use the moment before it, --at {}, or the one after it, --at {}",
+                end.lsn, next.lsn
             );
             wanted.refuse(Code::Trimmed, why, advice)
         }
@@ -116,17 +154,20 @@ async fn further(newest: Backup, before: Option<u64>) -> Backup {
     let Ok(older) = Backup::read(&newest.archive, number).await else {
         return newest;
     };
+    // A cluster that was set back to a copy of its disks has lower LSNs, but later times.
+    let is_same = older.base.lineage == newest.base.lineage;
     match (older.end().await, newest.end().await) {
-        (Ok(old), Ok(new)) if old.lsn > new.lsn && older.base.lineage == newest.base.lineage => {
-            older
-        }
+        (Ok(old), Ok(new)) if is_same && old.lsn > new.lsn && old.time_us >= new.time_us => older,
         _ => newest,
     }
 }
 
 /// A state, with the source of its extents.
+#[derive(Clone)]
 pub(crate) struct Replayed {
     pub(crate) state: State,
+    /// The moment of the tree that was asked for: that of the state, or of one of its snapshots.
+    pub(crate) moment: Moment,
     pub(crate) packs: Arc<Packs>,
     /// The highest LSN at which the replay had the digest of the cluster. A digest covers all records before it.
     pub(crate) confirmed_lsn: u64,
@@ -150,6 +191,7 @@ pub(crate) async fn replay(
         replay,
         wanted,
         state,
+        with_snapshot: None,
         confirmed_lsn: row.lsn,
         differs: None,
     };
@@ -173,9 +215,10 @@ pub(crate) async fn replay(
         })?;
     }
     let confirmed_lsn = folding.confirmed_lsn;
-    let state = store.env.blocking(move || folding.finish()).await?;
+    let (state, moment) = store.env.blocking(move || folding.finish()).await?;
     Ok(Replayed {
         state,
+        moment,
         packs,
         confirmed_lsn,
     })
@@ -200,6 +243,8 @@ struct Folding {
     wanted: Wanted,
     /// The state at the wanted moment, once the replay has reached it.
     state: Option<State>,
+    /// The last state before a removal of the wanted snapshot, and the LSN of that snapshot.
+    with_snapshot: Option<(State, u64)>,
     confirmed_lsn: u64,
     /// The last digest was another one. If a later one is equal, a replica was wrong, and the replay is right.
     differs: Option<Refusal>,
@@ -237,6 +282,7 @@ impl Folding {
                         return Err(wrong("it names an extent that was not archived".to_owned()));
                     }
                 }
+                Wanted::Snapshot(name) if removes(&at, name) => self.look_for(name)?,
                 _ => {}
             }
             self.replay.fold(&at)?;
@@ -250,19 +296,47 @@ impl Folding {
         Ok(self)
     }
 
-    fn finish(mut self) -> Result<State, Refusal> {
-        if let Some(refusal) = self.differs {
+    /// Notes the present state if it has this snapshot.
+    fn look_for(&mut self, name: SnapshotName) -> Result<(), Refusal> {
+        let (state, id) = (self.replay.state()?, snapshot_id(name));
+        if let Some(pin) = state.point_pins()?.into_iter().find(|pin| pin.id() == id) {
+            self.with_snapshot = Some((state, pin.lsn));
+        }
+        Ok(())
+    }
+
+    fn finish(mut self) -> Result<(State, Moment), Refusal> {
+        if let Some(refusal) = self.differs.take() {
             let lsn = self.confirmed_lsn;
             return Err(refusal.advice(format!(
                 "Use the last moment with equal digests: --at {lsn}. Report this as a bug"
             )));
         }
-        let stamp = self.replay.stamp();
-        match (self.state, self.wanted) {
-            (Some(state), _) => Ok(state),
-            (None, Wanted::Newest | Wanted::Everything) => self.replay.state(),
-            (None, Wanted::TimeUs(us)) if us == stamp.log_time_us => self.replay.state(),
-            (None, wanted) => Err(wanted.beyond(stamp.lsn, stamp.log_time_us)),
-        }
+        let (stamp, wanted) = (self.replay.stamp(), self.wanted);
+        let state = match (self.state.take(), wanted) {
+            (Some(state), _) => state,
+            (None, Wanted::Newest | Wanted::Everything) => self.replay.state()?,
+            (None, Wanted::TimeUs(us)) if us == stamp.log_time_us => self.replay.state()?,
+            (None, Wanted::Snapshot(name)) => {
+                self.look_for(name)?;
+                let (state, lsn) = self.with_snapshot.ok_or_else(|| wanted.no_snapshot())?;
+                let moment = moment_of(state.snapshot(), lsn)?;
+                return Ok((state, moment));
+            }
+            (None, _) => return Err(wanted.beyond(stamp.lsn, stamp.log_time_us)),
+        };
+        let moment = Moment {
+            lsn: state.stamp().lsn,
+            log_time_us: state.stamp().log_time_us,
+        };
+        Ok((state, moment))
     }
+}
+
+fn snapshot_id(name: SnapshotName) -> v1::PinId {
+    v1::PinId::new(v1::NamedPinKind::Snapshot, name.as_str())
+}
+
+fn removes(at: &FrameAt, name: SnapshotName) -> bool {
+    kinds(at).any(|kind| matches!(kind, Kind::PinRemoved(id) if id == snapshot_id(name)))
 }

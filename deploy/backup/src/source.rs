@@ -64,6 +64,25 @@ impl Packs {
         })
     }
 
+    /// Returns whether no pack has an extent. Holes and patches need none.
+    pub(crate) fn lacks(&self, extent: &v1::ExtentRef) -> bool {
+        extent.extent.is_some() && self.places.read().stored(extent).is_none()
+    }
+
+    /// Returns whether the cluster had deleted or lost any extent before it was archived.
+    pub(crate) fn lacks_some(&self) -> bool {
+        self.places.read().all().any(Place::is_absent)
+    }
+
+    /// Returns whether a failed load can never succeed. Packs also seem to be missing while their disk is away.
+    pub(crate) async fn is_final(&self, refusal: &Refusal) -> bool {
+        match refusal.code() {
+            Code::Lost | Code::Reaped => true,
+            Code::Corrupt => self.archive.check_present().await.is_ok(),
+            _ => false,
+        }
+    }
+
     fn window(&self, place: Place) -> (u32, Fetching) {
         let offset = place.offset - place.offset % WINDOW_BYTES;
         let mut windows = self.windows.lock();
@@ -163,9 +182,13 @@ impl Packs {
 
 #[async_trait]
 impl ExtentSource for Packs {
-    /// Refuses with REAPED if the cluster no longer had the extent, and with CORRUPT if the archive has lost it.
+    /// Refuses with REAPED or LOST if the cluster no longer had the extent, and with CORRUPT if the archive has lost it.
     async fn load(&self, extent: &v1::ExtentRef) -> Result<Bytes, Refusal> {
         let place = self.place(extent)?;
+        if place.is_lost {
+            let why = "the cluster had lost it before it could be archived";
+            return Err(Refusal::new(Code::Lost, name_of(extent), why));
+        }
         if place.is_absent() {
             let why = "the cluster had deleted it before it could be archived";
             return Err(

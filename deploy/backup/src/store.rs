@@ -3,7 +3,7 @@ use std::error::Error as _;
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path as LocalPath, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
@@ -174,18 +174,42 @@ impl Store {
         }
     }
 
-    /// Creates a file as a whole and durably. Returns false if the name is taken.
+    /// Creates a file as a whole and durably. Returns false if another file has the name.
     pub(crate) async fn create(&self, name: &str, parts: Vec<Bytes>) -> Result<bool, Refusal> {
-        let (path, payload) = (Path::from(name), PutPayload::from_iter(parts));
-        match self
-            .objects
-            .put_opts(&path, payload, PutMode::Create.into())
-            .await
-        {
-            Ok(_) => Ok(true),
-            Err(Error::AlreadyExists { .. }) => Ok(false),
-            Err(error) => Err(self.failed("write", name, &error)),
+        let error = match self.put(name, parts.clone()).await {
+            Ok(()) => return Ok(true),
+            Err(error @ Error::AlreadyExists { .. }) => error,
+            Err(error) => return Err(self.failed("write", name, &error)),
+        };
+        // A repeated request finds its own file. S3 also refuses while another request writes the name, which may fail.
+        match self.get(name, None).await? {
+            Some(found) => Ok(found == parts.concat()),
+            None => Err(self.failed("write", name, &error)),
         }
+    }
+
+    async fn put(&self, name: &str, parts: Vec<Bytes>) -> Result<(), Error> {
+        let (path, payload) = (Path::from(name), PutPayload::from_iter(parts));
+        let put = self
+            .objects
+            .put_opts(&path, payload, PutMode::Create.into());
+        put.await.map(drop)
+    }
+
+    /// Refuses a store that replaces files, as some servers with the protocol of S3 do. It tries to create an existing
+    /// file again with the same bytes, so nothing changes in either case.
+    pub(crate) async fn check_creates_once(&self, name: &str) -> Result<(), Refusal> {
+        let Some(bytes) = self.get(name, None).await? else {
+            return Ok(());
+        };
+        if self.put(name, vec![bytes]).await.is_err() {
+            return Ok(());
+        }
+        let what = format!("cannot write to {}", self.target);
+        let why =
+            "the store ignores If-None-Match, so two archivers could replace each other's files";
+        let advice = "Use a server that supports conditional writes, or a directory";
+        Err(Refusal::new(Code::State, what, why).advice(advice))
     }
 
     /// Returns all files below a directory, sorted by name.
@@ -270,7 +294,17 @@ fn directory(path: &LocalPath, if_missing: IfMissing) -> Result<Arc<dyn ObjectSt
         let made = made.and_then(|()| File::open(path.join(".."))?.sync_all());
         made.map_err(|error| failed_locally(what.clone(), error.to_string(), &error))?;
     }
-    fs::read_dir(path).map_err(|error| failed_locally(what.clone(), error.to_string(), &error))?;
+    let listed = fs::read_dir(path);
+    let mut entries =
+        listed.map_err(|error| failed_locally(what.clone(), error.to_string(), &error))?;
+    if if_missing == IfMissing::Create
+        && entries.next().is_none()
+        && let Ok(found) = fs::metadata(path)
+    {
+        // Its group keeps the access that it was given. Only the owner can change a mode, and not on every disk.
+        let closed = fs::Permissions::from_mode(found.permissions().mode() & 0o7770);
+        let _ = fs::set_permissions(path, closed);
+    }
     let local = LocalFileSystem::new_with_prefix(path).map_err(|error| failed(what, &error))?;
     Ok(Arc::new(local.with_fsync(true)))
 }
@@ -306,7 +340,11 @@ fn connect(scheme: &str, bucket: &str) -> Result<Arc<dyn ObjectStore>, Error> {
 }
 
 fn failed(what: String, error: &Error) -> Refusal {
-    let why = error.to_string();
+    let mut why = error.to_string();
+    // After its message, a server may repeat the request with its credentials.
+    if let Some(end) = why.find("</Message>") {
+        why.truncate(end);
+    }
     let mut cause = error.source();
     while let Some(next) = cause {
         if let Some(local) = next.downcast_ref::<io::Error>()
@@ -388,5 +426,24 @@ mod tests {
             source: "403".into(),
         };
         assert_eq!(failed(String::new(), &denied).code(), Code::Denied);
+    }
+
+    #[test]
+    fn credentials_that_a_server_repeats_are_not_shown() {
+        let expired = Error::Generic {
+            store: "S3",
+            source: "<Error><Message>expired</Message><Token-0>secret</Token-0></Error>".into(),
+        };
+        let shown = failed(String::new(), &expired).to_string();
+        assert!(shown.ends_with("expired"), "{shown}");
+    }
+
+    #[test]
+    fn an_empty_directory_is_closed_to_other_users() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
+        directory(dir.path(), IfMissing::Create).unwrap();
+        let mode = fs::metadata(dir.path()).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o750);
     }
 }

@@ -14,9 +14,11 @@ use object_store::memory::InMemory;
 
 use crate::archive::Archive;
 use crate::base::{self, Sharing};
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, chunk_name};
 use crate::chain::Chain;
 use crate::lease::Lease;
+use crate::losses::{IfLost, Top};
+use crate::messages::Chunk;
 use crate::packing::Packer;
 use crate::prune::{Prune, Surplus};
 use crate::replaying::{Replayed, Wanted, choose, replay};
@@ -130,18 +132,29 @@ impl World {
         from: &'static str,
         to: &str,
     ) -> Result<(), Refusal> {
-        let from = v1::Path {
-            path: Bytes::from_static(from.as_bytes()),
-            ..v1::Path::default()
-        };
+        let restored = self.restore_with(replayed, from, to, IfLost::Refuse);
+        restored.await.map(drop)
+    }
+
+    /// Returns the files that were given up.
+    async fn restore_with(
+        &self,
+        replayed: &Replayed,
+        from: &'static str,
+        to: &str,
+        if_lost: IfLost,
+    ) -> Result<Vec<String>, Refusal> {
+        let mut top = Top::default();
+        top.path.path = Bytes::from_static(from.as_bytes());
         let restore = TreeRestore {
             replayed,
             archive: 1,
-            from,
+            from: top,
             fs: &self.fs,
             to: &at(to),
+            if_lost,
         };
-        Box::pin(restore.run()).await.map(drop)
+        Ok(Box::pin(restore.run()).await?.lost.named)
     }
 
     async fn read(&self, path: &str) -> Bytes {
@@ -431,5 +444,96 @@ async fn a_restore_that_has_failed_shows_nothing_and_continues() {
             .code(),
         Code::Exists
     );
+    world.node.stop().await;
+}
+
+#[tokio::test]
+async fn the_files_of_a_missing_pack_are_given_up_with_all_their_names() {
+    let world = Box::pin(World::new(None)).await;
+    world.write("/a", "first").await;
+    world.base(1).await;
+    let before = world.names("packs").await;
+    world.write("/b", "second").await;
+    world.fs.link(&at("/b"), &at("/same")).await.unwrap();
+    world.extend(&mut world.chain(1).await).await.unwrap();
+    let mut packs = world.names("packs").await;
+    packs.retain(|it| !before.contains(it));
+    world.replace(&packs[0], None).await;
+
+    let replayed = world.replayed(Wanted::Newest).await.unwrap();
+    let refusal = world.restore(&replayed, "", "/back").await.unwrap_err();
+    assert!(refusal.get().advice.contains("--give-up-lost"));
+    let lost = world.restore_with(&replayed, "", "/back", IfLost::GiveUp);
+    assert_eq!(lost.await.unwrap(), ["/b", "/same"]);
+    assert_eq!(world.read("/back/a").await, content("first"));
+    let back = world.fs.stat(&at("/back"), When::Head).await.unwrap();
+    assert_eq!(back.children, 1);
+    world.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_backup_with_records_of_another_copy_of_the_cluster_is_not_continued() {
+    let world = Box::pin(World::new(None)).await;
+    world.write("/a", "first").await;
+    world.base(1).await;
+    let end = world.chain(1).await.end;
+    let head = world.write("/b", "second").await.lsn;
+    let name = chunk_name(1, end.lsn + 1);
+    for last_lsn in [head, head + 1_000] {
+        let chunk = Chunk {
+            last_lsn,
+            last_time_us: 1,
+            previous: end.hash.clone(),
+            ..Chunk::default()
+        };
+        world.replace(&name, None).await;
+        world.archive.create(&name, &chunk).await.unwrap();
+        let resumed = Box::pin(Chain::resume(&world.archive, 1, &world.fs, &world.pin)).await;
+        assert_eq!(resumed.err().map(|it| it.code()), Some(Code::Mismatch));
+    }
+    assert!(world.base(2).await > 2 * BYTES as u64, "nothing is shared");
+    let newest = Box::pin(choose(&world.archive, Wanted::Newest, None)).await;
+    assert_eq!(newest.unwrap().number, 2);
+    world.node.stop().await;
+}
+
+#[tokio::test]
+async fn damage_in_a_later_backup_neither_hides_nor_prunes_an_earlier_one() {
+    let world = Box::pin(World::new(None)).await;
+    world.base(1).await;
+    let first = world.write("/a", "first").await;
+    world.extend(&mut world.chain(1).await).await.unwrap();
+    world.base(2).await;
+    let indexes = world.names("index/00000002").await;
+    world.replace(&indexes[0], None).await;
+    assert!(world.prune(Surplus::Beyond(1)).await.is_err());
+    assert!(world.names("pruned").await.is_empty());
+    world.replace("bases/00000002", Some("other".into())).await;
+    let replayed = world.replayed(Wanted::Lsn(first.lsn)).await.unwrap();
+    assert_eq!(replayed.state.stamp().digest, first.digest);
+
+    // A repeated request finds its own file, and only another file takes the name.
+    let store = &world.archive.store;
+    for (bytes, is_own) in [("other", true), ("third", false)] {
+        let created = store.create("bases/00000002", vec![bytes.into()]).await;
+        assert_eq!(created.unwrap(), is_own);
+    }
+    world.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_slow_writer_does_not_report_a_backup_that_is_pruned() {
+    let world = Box::pin(World::new(None)).await;
+    world.base(1).await;
+    world.base(2).await;
+    world.prune(Surplus::Beyond(1)).await.unwrap();
+    let packer = Packer {
+        archive: world.archive.clone(),
+        backup: 1,
+        fs: world.fs.clone(),
+        pin: world.pin.clone(),
+    };
+    let made = Box::pin(base::make(&packer, Sharing::Allowed, None)).await;
+    assert_eq!(made.err().map(|it| it.code()), Some(Code::Conflict));
     world.node.stop().await;
 }

@@ -2,16 +2,18 @@
 //!
 //! It is built in a private directory beside its destination, and renamed when it is complete. The name of that
 //! directory follows from the archive and both paths, so the same restore finds it again.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use dfs_env::Env;
 use dfs_fs::{Address, AttrChange, Entry, Fs, Kind, When, WriteOptions};
-use dfs_materializer::replay::{State, Walk, Walked};
+use dfs_materializer::replay::{Walk, Walked};
 use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{self, StreamExt, TryStreamExt};
+use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::losses::{GIVE_UP, IfLost, LostFiles, Top};
 use crate::replaying::Replayed;
 
 /// A page ends after this many entries or extents.
@@ -32,8 +34,8 @@ pub(crate) struct Pages {
 }
 
 impl Pages {
-    pub(crate) fn new(env: &Env, state: &State, top: &v1::Path) -> Result<Pages, Refusal> {
-        let walk = Box::new(state.walk(top, state.stamp().lsn)?);
+    pub(crate) fn new(env: &Env, replayed: &Replayed, top: &v1::Path) -> Result<Pages, Refusal> {
+        let walk = Box::new(replayed.state.walk(top, replayed.moment.lsn)?);
         Ok(Pages {
             env: env.clone(),
             walk: Some(walk),
@@ -66,24 +68,39 @@ pub(crate) struct TreeRestore<'a> {
     pub(crate) replayed: &'a Replayed,
     /// The id of the archive.
     pub(crate) archive: u128,
-    pub(crate) from: v1::Path,
+    pub(crate) from: Top,
     pub(crate) fs: &'a Fs,
     /// It must not exist.
     pub(crate) to: &'a Address,
+    pub(crate) if_lost: IfLost,
 }
 
 /// The size of a restored tree.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Written {
     pub(crate) entries: u64,
     pub(crate) bytes: u64,
     /// The record that has made it visible; 0 if there is none.
     pub(crate) lsn: u64,
+    /// The files that are left out. They count in `entries` and `bytes`.
+    pub(crate) lost: LostFiles,
 }
 
 impl TreeRestore<'_> {
     fn pages(&self) -> Result<Pages, Refusal> {
-        Pages::new(self.fs.env(), &self.replayed.state, &self.from)
+        Pages::new(self.fs.env(), self.replayed, &self.from.path)
+    }
+
+    /// Returns the files that are known to be lost, or refuses because of them.
+    async fn unarchived(&self) -> Result<LostFiles, Refusal> {
+        let (replayed, tops) = (self.replayed.clone(), [self.from.clone()]);
+        let finding = self
+            .fs
+            .env()
+            .blocking(move || LostFiles::unarchived(&replayed, &tops));
+        let lost = finding.await?;
+        lost.check(self.if_lost)?;
+        Ok(lost)
     }
 
     fn stage(&self, to: &Address) -> Result<Address, Refusal> {
@@ -96,14 +113,17 @@ impl TreeRestore<'_> {
             )
             .advice(advice));
         };
-        let (archive, tree) = (self.archive.to_le_bytes(), self.from.tree.to_le_bytes());
+        let (archive, tree) = (
+            self.archive.to_le_bytes(),
+            self.from.path.tree.to_le_bytes(),
+        );
         let id = xxh3_64(
             &[
                 &archive[..],
                 &tree[..],
                 name,
                 &b"/"[..],
-                &self.from.path[..],
+                &self.from.path.path[..],
             ]
             .concat(),
         );
@@ -129,19 +149,27 @@ impl TreeRestore<'_> {
         if self.exists(self.to).await? {
             return Err(self.occupied());
         }
+        self.size().await
+    }
+
+    async fn size(&self) -> Result<Written, Refusal> {
         let (mut pages, mut written) = (self.pages()?, Written::default());
         while let Some(page) = pages.read_next().await? {
             written.add(&page);
         }
+        written.lost = self.unarchived().await?;
         Ok(written)
     }
 
     pub(crate) async fn run(&self) -> Result<Written, Refusal> {
         let (fs, pages) = (self.fs, self.pages()?);
         self.stage(self.to)?;
+        self.unarchived().await?;
         let (to, _) = Box::pin(fs.make_parent(self.to)).await?;
         let stage = self.stage(&to)?;
-        let top = stage.join(self.replayed.state.stamp().lsn.to_string())?;
+        // After a promotion, an archive may have an LSN twice.
+        let moment = self.replayed.moment;
+        let top = stage.join(format!("{}-{}", moment.lsn, moment.log_time_us))?;
         let (complete, is_resumed) = (stage.join(COMPLETE)?, self.exists(&top).await?);
         if self.exists(&to).await? {
             if is_resumed || !self.exists(&complete).await? {
@@ -157,11 +185,34 @@ impl TreeRestore<'_> {
         if !is_resumed && self.exists(&stage).await? {
             fs.remove(&stage, true).await?; // it has another moment
         }
-        fs.mkdir(&stage, Some(0o700), true).await?;
-        let own = fs.stat(&stage, When::Head).await?.value;
+        let owner_differs = Box::pin(self.make_stage(&stage)).await?;
+        let writer = Writer {
+            restore: self,
+            top: &top,
+            is_resumed,
+            owner_differs,
+            given_up: Mutex::default(),
+        };
+        let written = Box::pin(writer.entries(pages)).await?;
+        Box::pin(writer.finish_directories()).await?;
+        fs.mkdir(&complete, None, true).await?;
+        let lsn = match self.exists(&top).await? {
+            true => fs.rename(&top, &to, true).await?.lsn,
+            false => 0, // the path is a single file, which was given up
+        };
+        fs.remove(&stage, true).await?;
+        Ok(Written { lsn, ..written })
+    }
+
+    /// Makes a private directory whose entries inherit nothing. Returns whether the cluster gives it another owner than
+    /// the one that this client claims to be.
+    async fn make_stage(&self, stage: &Address) -> Result<bool, Refusal> {
+        let fs = self.fs;
+        fs.mkdir(stage, Some(0o700), true).await?;
+        let own = fs.stat(stage, When::Head).await?.value;
         if own.default_acl.is_some() {
             fs.set_acl(
-                &stage,
+                stage,
                 v1::SetAcl {
                     remove_default: true,
                     ..v1::SetAcl::default()
@@ -172,7 +223,7 @@ impl TreeRestore<'_> {
         if own.mode != 0o700 {
             // With the bit setgid, new entries would get its group.
             fs.set_attr(
-                &stage,
+                stage,
                 AttrChange {
                     mode: Some(0o700),
                     ..AttrChange::default()
@@ -180,19 +231,7 @@ impl TreeRestore<'_> {
             )
             .await?;
         }
-        let owner_differs = (own.uid, own.gid) != (fs.config().uid, fs.config().gid);
-        let writer = Writer {
-            restore: self,
-            top: &top,
-            is_resumed,
-            owner_differs,
-        };
-        let written = Box::pin(writer.entries(pages)).await?;
-        Box::pin(writer.finish_directories()).await?;
-        fs.mkdir(&complete, None, true).await?;
-        let lsn = fs.rename(&top, &to, true).await?.lsn;
-        fs.remove(&stage, true).await?;
-        Ok(Written { lsn, ..written })
+        Ok((own.uid, own.gid) != (fs.config().uid, fs.config().gid))
     }
 }
 
@@ -211,6 +250,8 @@ struct Writer<'a> {
     is_resumed: bool,
     /// The cluster gives new entries another owner than the one that this client claims to be.
     owner_differs: bool,
+    /// The archived inodes of the files that are left out.
+    given_up: Mutex<BTreeSet<u64>>,
 }
 
 /// Runs these steps, `at_once` at a time.
@@ -230,6 +271,7 @@ impl Writer<'_> {
             written.add(&page);
             let mut by_depth = BTreeMap::<usize, Vec<_>>::new();
             let (mut small, mut large, mut links) = (Vec::new(), Vec::new(), Vec::new());
+            let mut files = Vec::new();
             for walked in page {
                 let (at, entry) = (
                     self.top.join(&walked.path)?,
@@ -243,8 +285,9 @@ impl Writer<'_> {
                         .push(Box::pin(self.directory(at, entry)));
                     continue;
                 }
+                files.push((entry.inode, walked.path));
                 if let Some(first) = first_names.get(&entry.inode) {
-                    links.push(Box::pin(self.link(first.clone(), at)));
+                    links.push(Box::pin(self.link(entry.inode, first.clone(), at)));
                     continue;
                 }
                 if entry.links > 1 {
@@ -262,8 +305,29 @@ impl Writer<'_> {
             }
             futures::try_join!(all(small, AT_ONCE), all(large, LARGE_AT_ONCE))?;
             all(links, AT_ONCE).await?;
+            for (inode, path) in files {
+                if self.is_given_up(inode) {
+                    written.lost.add(&self.restore.from, &path);
+                }
+            }
         }
         Ok(written)
+    }
+
+    fn is_given_up(&self, inode: u64) -> bool {
+        self.given_up.lock().contains(&inode)
+    }
+
+    /// Leaves out a file that could not be written, if the archive will never return it and the user allows this.
+    async fn give_up(&self, inode: u64, refusal: Refusal) -> Result<(), Refusal> {
+        if !self.restore.replayed.packs.is_final(&refusal).await {
+            return Err(refusal);
+        }
+        if self.restore.if_lost == IfLost::Refuse {
+            return Err(refusal.advice(GIVE_UP));
+        }
+        self.given_up.lock().insert(inode);
+        Ok(())
     }
 
     async fn is_written(&self, at: &Address) -> Result<bool, Refusal> {
@@ -276,8 +340,8 @@ impl Writer<'_> {
         self.xattrs(&at, entry.xattrs).await
     }
 
-    async fn link(&self, first: Address, at: Address) -> Result<(), Refusal> {
-        if !self.is_written(&at).await? {
+    async fn link(&self, inode: u64, first: Address, at: Address) -> Result<(), Refusal> {
+        if !self.is_given_up(inode) && !self.is_written(&at).await? {
             self.restore.fs.link(&first, &at).await?;
         }
         Ok(())
@@ -287,7 +351,9 @@ impl Writer<'_> {
     async fn file(&self, at: Address, mut entry: Entry) -> Result<(), Refusal> {
         if !Box::pin(self.is_written(&at)).await? {
             let content = entry.content.take().unwrap_or_default();
-            Box::pin(self.create(&at, &entry, content)).await?;
+            if let Err(refusal) = Box::pin(self.create(&at, &entry, content)).await {
+                return Box::pin(self.give_up(entry.inode, refusal)).await;
+            }
         }
         let config = self.restore.fs.config();
         if self.owner_differs && (entry.uid == config.uid || entry.gid == config.gid) {

@@ -3,15 +3,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use dfs_cli::quote;
 use dfs_extents::crc32c;
 use dfs_materializer::replay::Walked;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Code, Refusal};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use crate::archive::{Archive, LABELS};
 use crate::catalog::{Backup, Catalog, base_name, check_name, directories};
 use crate::lease::Lease;
+use crate::losses::{LostFiles, Top, uses};
 use crate::messages::{Check, Place};
 use crate::replaying::{Replayed, Wanted, replay};
 use crate::source::Packs;
@@ -35,6 +35,8 @@ pub(crate) struct Verified {
     pub(crate) bytes: u64,
     /// The first finding in each damaged file.
     pub(crate) damage: Vec<Refusal>,
+    /// The files at `lsn` whose bytes the cluster had lost. The archive is not damaged by this.
+    pub(crate) lost: LostFiles,
     /// The newest backup of the archive was verified.
     pub(crate) has_newest: bool,
 }
@@ -68,7 +70,10 @@ impl Verified {
                 .map(ToString::to_string)
                 .unwrap_or_default(),
         };
-        archive.create(&check_name(check.time_us), &check).await?;
+        // The last name counts, so it must follow one from a machine whose clock is ahead.
+        let last = archive.store.numbers("checks").await?.pop().unwrap_or(0);
+        let name = check_name(check.time_us.max(last.saturating_add(1)));
+        archive.create(&name, &check).await?;
         Ok(check)
     }
 }
@@ -155,10 +160,12 @@ impl Verifier {
                     .try_for_each(|extent| packs.place(&extent?).map(drop))
             });
         placed.await?;
-        match reads_tree {
-            true => self.tree(&replayed).await,
-            false => Ok(()),
+        if reads_tree {
+            for root in Top::roots(&replayed.state)? {
+                self.tree(&replayed, &root).await?;
+            }
         }
+        Ok(())
     }
 
     /// Reads the files that were not read before. Those with places are packs, and must have these extents.
@@ -176,17 +183,24 @@ impl Verifier {
         Ok(())
     }
 
-    /// Reads every file as a restore does, and compares it with the size and the checksum of its record.
-    async fn tree(&mut self, replayed: &Replayed) -> Result<(), Refusal> {
-        let mut pages = Pages::new(
-            &self.archive.store.env,
-            &replayed.state,
-            &v1::Path::default(),
-        )?;
+    /// Reads every file as a restore does, and compares it with the size and the checksum of its record. The files that
+    /// a branch inherits are only looked up, because their packs were checked, and most of them were just read.
+    async fn tree(&mut self, replayed: &Replayed, root: &Top) -> Result<(), Refusal> {
+        let packs = &replayed.packs;
+        let mut pages = Pages::new(&self.archive.store.env, replayed, &root.path)?;
         while let Some(page) = pages.read_next().await? {
             let mut reads = Vec::new();
             for walked in page {
-                reads.push(read_entry(replayed.packs.clone(), walked));
+                let is_inherited = walked.entry.lsn <= root.fork_lsn && root.fork_lsn > 0;
+                let is_lost = match is_inherited {
+                    true => uses(&walked, |extent| packs.lacks(extent)),
+                    false => uses(&walked, |extent| packs.places.read().is_lost(extent)),
+                };
+                if is_lost {
+                    self.found.lost.add(root, &walked.path);
+                } else if !is_inherited {
+                    reads.push(read_entry(packs.clone(), root.shown(&walked.path), walked));
+                }
             }
             let mut reads = stream::iter(reads).buffered(AT_ONCE);
             while let Some(outcome) = reads.next().await {
@@ -240,17 +254,11 @@ async fn read_whole(archive: Archive, name: String, places: Vec<Place>) -> Resul
 }
 
 /// Returns the number of bytes that it has read.
-async fn read_entry(packs: Arc<Packs>, walked: Walked) -> Result<u64, Refusal> {
+async fn read_entry(packs: Arc<Packs>, shown: String, walked: Walked) -> Result<u64, Refusal> {
     let Some(content) = walked.entry.content else {
         return Ok(0);
     };
-    let wrong = |why: String| {
-        Refusal::new(
-            Code::Corrupt,
-            format!("/{}", quote::shown(&walked.path)),
-            why,
-        )
-    };
+    let wrong = |why: String| Refusal::new(Code::Corrupt, &shown, why);
     let (mut parts, mut bytes) = (packs.contents(content), 0);
     loop {
         match parts.try_next().await {

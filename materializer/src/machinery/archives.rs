@@ -67,7 +67,10 @@ pub(super) fn describe(reports: &[v1::ArchiveReport], samples: &mut Samples) {
     for (state, count) in [
         ("scheduled", reports.len()),
         ("failing", count(|it| !it.trouble.is_empty())),
-        ("damaged", count(|it| !it.damage.is_empty())),
+        (
+            "damaged",
+            count(|it| !it.damage.is_empty() || it.lost_extents > 0),
+        ),
         ("unverified", count(v1::ArchiveReport::is_unverified)),
     ] {
         samples.add(

@@ -42,6 +42,11 @@ impl State {
         Ok(table.security())
     }
 
+    /// Returns its snapshots and branches.
+    pub fn point_pins(&self) -> Result<Vec<v1::NamedPin>, Refusal> {
+        state::pins::of_kinds(&self.snapshot, v1::NamedPinKind::is_point).map_err(store_failed)
+    }
+
     /// Returns the entry at `top` and everything below it, as it was at `lsn`. This is any LSN from the floor to that
     /// of the state, or that of a point pin. No permissions are checked. An earlier version of a file in a directory
     /// without history may name extents that are gone (FOLD-K8).

@@ -49,6 +49,7 @@ pub(super) fn to_json(status: &Status) -> Value {
             "archived_log_time_us": report.log_time_us, "age_us": report.age_us(),
             "verified_us": (report.verified_us > 0).then_some(report.verified_us),
             "damage": unless_empty(&report.damage), "trouble": unless_empty(&report.trouble),
+            "lost_extents": report.lost_extents,
         })
     });
     Value::Array(all.collect())

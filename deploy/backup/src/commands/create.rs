@@ -1,6 +1,6 @@
 //! `dfsctl backup create`: makes one backup of the present state.
 use bytes::Bytes;
-use dfs_cli::{Call, Failure, Outcome, figures};
+use dfs_cli::{Call, Exit, Failure, Outcome, figures};
 use dfs_fs::{Address, Fs, When};
 use dfs_wire::{Code, Refusal, v1};
 use serde_json::json;
@@ -84,10 +84,17 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             packer.pin
         ));
     }
+    if made.base.lost_extents > 0 {
+        call.exit.add(Exit::Partial);
+        let extents = figures::count(made.base.lost_extents, "extent", "extents");
+        call.messages.note(&format!(
+            "the backup lacks {extents} that the cluster has lost; dfsctl backup verify names the files"
+        ));
+    }
     let (lsn, time_us) = (made.base.snapshot.lsn, made.base.log_time_us);
     let fields = json!({
         "target": target.to_string(), "backup": backup, "log_time_us": time_us, "bytes": made.base.bytes,
-        "copied_bytes": made.copied_bytes,
+        "copied_bytes": made.copied_bytes, "lost_extents": made.base.lost_extents,
     });
     let (moment, copied) = (shown(lsn, time_us), figures::bytes(made.copied_bytes));
     let line = format!("made backup {backup} in {target}: {moment}, {copied} copied");

@@ -32,7 +32,7 @@ pub struct Args {
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let archive = args.location.open(call).await?;
     let (mut list, mut last_lsn) = (call.output.list("BackupList", COLUMNS.to_vec()), 0);
-    let mut gaps = Vec::new();
+    let (mut gaps, mut incomplete) = (Vec::new(), Vec::new());
     for number in Catalog::read(&archive).await?.live {
         let (backup, end) = match Box::pin(read(&archive, number)).await {
             Ok(read) => read,
@@ -46,10 +46,14 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         if follows_gap {
             gaps.push(format!("{} to {}", last_lsn + 1, start.lsn - 1));
         }
+        if end.lost_extents > 0 {
+            incomplete.push(number);
+        }
         let item = Item {
             json: json!({
                 "backup": number, "first_lsn": start.lsn, "first_time_us": start.time_us, "last_lsn": end.lsn,
                 "last_time_us": end.time_us, "bytes": backup.base.bytes, "follows_gap": follows_gap,
+                "lost_extents": end.lost_extents,
             }),
             name: number.to_string().into_bytes(),
             cells: vec![
@@ -68,6 +72,11 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     if !gaps.is_empty() {
         call.messages
             .note(&format!("no backup has the LSNs {}", gaps.join(", ")));
+    }
+    for number in incomplete {
+        call.messages.note(&format!(
+            "backup {number} lacks bytes that the cluster had lost; dfsctl backup verify --backup {number} names the files"
+        ));
     }
     if let Some(check) = last_check(&archive).await? {
         let found = if check.damage.is_empty() {

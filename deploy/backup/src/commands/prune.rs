@@ -3,6 +3,7 @@ use dfs_cli::{Call, Exit, Outcome, ask, figures};
 use serde_json::json;
 
 use super::Location;
+use crate::catalog::last_check;
 use crate::prune::{Prune, Surplus};
 
 #[derive(clap::Args, Debug)]
@@ -46,6 +47,15 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let prune = Prune::plan(&archive, surplus).await?;
     let (deleted, dry_run) = (named(&prune.deleted), call.options.dry_run);
     if !dry_run && !prune.deleted.is_empty() {
+        if let Some(check) = last_check(&archive)
+            .await?
+            .filter(|it| !it.damage.is_empty())
+        {
+            call.messages.note(&format!(
+                "the last verification has found damage, so an older backup may be the only sound one: {}",
+                check.damage
+            ));
+        }
         let question =
             format!("delete {deleted} of {target}? Moments that no other backup has are then lost");
         ask::confirm(&question, call.options.yes)?;

@@ -4,9 +4,9 @@ use std::ffi::OsString;
 use dfs_cli::output::{Column, Item};
 use dfs_cli::{Call, Outcome, address, calendar, figures, json, quote};
 use dfs_fs::{Entry, Kind};
-use dfs_wire::v1;
 
-use super::{Reached, Reading, archived_path};
+use super::{Need, Reached, Reading, archived_address};
+use crate::losses::{Top, uses};
 use crate::tree::Pages;
 
 const COLUMNS: [Column; 4] = [
@@ -28,13 +28,19 @@ Examples:
 pub struct Args {
     #[command(flatten)]
     reading: Reading,
-    /// List this path and everything below it; without it, only the moment and its digest are shown
+    /// List this path, or BRANCH:/PATH, and everything below it; without it, only the moment and its digest are shown
     #[arg(value_name = "PATH")]
     path: Option<OsString>,
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
-    let top = args.path.as_deref().map(archived_path).transpose()?;
+    let top = args.path.as_deref().map(|it| archived_address(call, it));
+    let top = top.transpose()?;
+    let need = if top.is_some() {
+        Need::Tree
+    } else {
+        Need::State
+    };
     let using = async |reached: &Reached| -> Outcome {
         let Some(top) = &top else {
             let stamp = reached.replayed.state.stamp();
@@ -47,23 +53,25 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
                 &reached.shown(),
             );
         };
-        list(call, reached, top).await
+        list(call, reached, &reached.top(top)?).await
     };
-    args.reading.with_state(call, using).await
+    args.reading.with_state(call, need, using).await
 }
 
-async fn list(call: &Call, reached: &Reached, top: &v1::Path) -> Outcome {
-    let state = &reached.replayed.state;
-    let (mut pages, lsn) = (Pages::new(&call.env, state, top)?, state.stamp().lsn);
+async fn list(call: &Call, reached: &Reached, top: &Top) -> Outcome {
+    let (replayed, top) = (&reached.replayed, &top.path);
+    let (mut pages, lsn) = (Pages::new(&call.env, replayed, top)?, replayed.moment.lsn);
     let mut list = call.output.list("EntryList", COLUMNS.to_vec());
     while let Some(page) = pages.read_next().await? {
         for walked in page {
             let mut names = vec![&top.path[..], &walked.path[..]];
             names.retain(|name| !name.is_empty());
-            list.push(
-                lsn,
-                item(&names.join(&b'/'), &Entry::from_wire(walked.entry)?),
-            )?;
+            let is_lost = uses(&walked, |extent| replayed.packs.lacks(extent));
+            let mut item = item(&names.join(&b'/'), &Entry::from_wire(walked.entry)?);
+            if is_lost {
+                item.json["lost"] = true.into();
+            }
+            list.push(lsn, item)?;
         }
     }
     list.end(lsn, false)?;

@@ -1,4 +1,5 @@
 //! `dfsctl backup restore`: restores a moment as a new cluster, or one path into a running cluster.
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
@@ -6,6 +7,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use dfs_cli::address;
+use dfs_cli::moment::Moment;
 use dfs_cli::options::local_path;
 use dfs_cli::{Call, Failure, Outcome, figures, json, quote};
 use dfs_env::hex;
@@ -15,14 +18,17 @@ use dfs_node::config::{EncryptionConfig, NodeConfig};
 use dfs_node::restore::{Restore, Restored, into_directory};
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
+use serde_json::Value;
 
-use super::{Reached, Reading, archived_path};
+use super::{Need, Reached, Reading, archived_address, branch_of};
+use crate::losses::{GIVE_UP, IfLost, LostFiles, Top};
+use crate::replaying::Replayed;
 use crate::source::Packs;
 use crate::tree::TreeRestore;
 
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "--at names the moment: an LSN or a time; by default it is the newest one. The state is computed from \
+    after_help = "--at names the moment: an LSN, a time or snap/NAME; by default it is the newest one. The state is computed from \
         the archive alone, and compared with the digests of the cluster. Nothing can be used before it is complete, and \
         nothing is replaced. If the command is interrupted, run it again with the same LSN: it continues.
 
@@ -42,6 +48,9 @@ pub struct Args {
     /// New path for the entry of --path; default: its former path
     #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["to_dir", "into_cluster"])]
     to: Option<OsString>,
+    /// Restore everything else if the archive lacks the bytes of some files, and name these files
+    #[arg(long)]
+    give_up_lost: bool,
     /// Number of log units in the directory of --to-dir (1 to 64); default: 1
     #[arg(long, value_name = "N", conflicts_with_all = ["path", "into_cluster"], value_parser = clap::value_parser!(u32).range(1..=64))]
     to_units: Option<u32>,
@@ -59,60 +68,91 @@ struct Destination {
     /// Restore into the new cluster of the profile or of --sequencers, which runs with cluster.awaits_restore = true
     #[arg(long)]
     into_cluster: bool,
-    /// Restore only this path, with everything below it, into the running cluster; / is the whole tree
+    /// Restore only this path or BRANCH:/PATH, with everything below it, into the running cluster; / is the whole tree
     #[arg(long, value_name = "PATH")]
     path: Option<OsString>,
+}
+
+impl Args {
+    fn if_lost(&self) -> IfLost {
+        match self.give_up_lost {
+            true => IfLost::GiveUp,
+            false => IfLost::Refuse,
+        }
+    }
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let Some(path) = &args.destination.path else {
         let using = async |reached: &Reached| cluster(call, &args, reached).await;
-        return args.reading.with_state(call, using).await;
+        return args.reading.with_state(call, Need::State, using).await;
     };
-    super::wanted(call)?; // refuses a moment that only the cluster could resolve
-    let from = archived_path(path)?;
-    let (fs, to) = destination(call, &from, args.to.as_deref()).await?;
-    let using = async |reached: &Reached| {
+    let from = archived_address(call, path)?;
+    if branch_of(&from).is_some() && args.to.is_none() {
+        let (what, why) = (
+            format!("cannot restore {from}"),
+            "it is in a branch, and has no former path in the main tree",
+        );
+        return Err(Failure::usage(what, why, "Name the new path with --to"));
+    }
+    let (fs, to) = destination(call, &from.path, args.to.as_deref()).await?;
+    let using = async |reached: &Reached| -> Outcome {
         let restore = TreeRestore {
             replayed: &reached.replayed,
             archive: reached.backup.archive.envelope.archive,
-            from,
+            from: reached.top(&from)?,
             fs: &fs,
             to: &to,
+            if_lost: args.if_lost(),
         };
         tree(call, &restore, reached).await
     };
-    args.reading.with_state(call, using).await
+    args.reading.with_state(call, Need::Tree, using).await
 }
 
 /// Resolves `--to` as any address, so it may name a profile and a tree.
-async fn destination(call: &Call, from: &v1::Path, to: Option<&OsStr>) -> Outcome<(Fs, Address)> {
+async fn destination(call: &Call, from: &[u8], to: Option<&OsStr>) -> Outcome<(Fs, Address)> {
     call.options.one_record("a restore writes many entries")?;
-    let former = OsString::from_vec(dfs_cli::address::escape(&from.path));
-    let place = call
-        .place_unresolved(to.unwrap_or(former.as_os_str()))
-        .await?;
-    if place.typed.moment.is_some() {
-        let (what, why) = (
-            format!("cannot restore to {}", place.typed),
-            "only the present can be changed",
-        );
+    let former = OsString::from_vec(address::escape(from));
+    let typed = to.unwrap_or(former.as_os_str());
+    let mut to = address::Address::parse(typed).map_err(|bad| Failure::address(typed, bad))?;
+    if to.moment.is_some() {
         return Err(Failure::usage(
-            what,
-            why,
+            format!("cannot restore to {to}"),
+            "only the present can be changed",
             "Name the moment with --at; if the @ is part of the name, write @@",
         ));
     }
+    // --at is a moment of the archive, which this cluster need not know.
+    to.moment = Some(Moment::Head);
+    let place = call
+        .place_unresolved(OsString::from_vec(to.to_bytes()))
+        .await?;
     Ok((place.fs, place.at))
 }
 
 fn announce(call: &Call, reached: &Reached) {
-    let (number, lsn) = (reached.backup.number, reached.replayed.state.stamp().lsn);
+    let (number, at) = match call.options.at {
+        Some(moment @ Moment::Snapshot(_)) => (reached.backup.number, moment),
+        _ => (
+            reached.backup.number,
+            Moment::Lsn(reached.replayed.moment.lsn),
+        ),
+    };
     if !call.options.dry_run {
         call.messages.note(&format!(
-            "restoring from backup {number}; after an interruption, continue with --at {lsn}"
+            "restoring from backup {number}; after an interruption, continue with --at {at}"
         ));
     }
+}
+
+/// Adds the files that were given up to a result. They come first, so that the last line is the result itself.
+fn with_lost(lost: &LostFiles, fields: &mut Value, line: String) -> String {
+    fields["lost_files"] = lost.named.clone().into();
+    fields["lost_file_count"] = lost.count.into();
+    let mut lines = lost.lines();
+    lines.push(line);
+    lines.join("\n")
 }
 
 async fn tree(call: &Call, restore: &TreeRestore<'_>, reached: &Reached) -> Outcome {
@@ -136,52 +176,78 @@ async fn tree(call: &Call, restore: &TreeRestore<'_>, reached: &Reached) -> Outc
         true => format!("would have restored {what}"),
         false => format!("restored {what}  lsn {}", written.lsn),
     };
+    let line = with_lost(&written.lost, &mut fields, line);
     call.output.result(
         "PathRestored",
         written.lsn,
         fields,
-        &dfs_cli::address::escape(to.path()),
+        &address::escape(to.path()),
         &line,
     )
 }
 
-/// Lets a restore give up the extents that the cluster had deleted, and no extent that the archive has lost.
+/// Lets a restore give up the extents that the cluster had deleted, and others only if the user allows it.
 struct Strict {
     packs: Arc<Packs>,
+    if_lost: IfLost,
     failure: Mutex<Option<Refusal>>,
 }
 
 #[async_trait]
 impl ExtentSource for Strict {
     async fn load(&self, extent: &v1::ExtentRef) -> Result<Bytes, Refusal> {
-        self.packs.load(extent).await.map_err(|refusal| {
-            if refusal.code() == Code::Reaped {
-                return refusal;
+        let mut refusal = match self.packs.load(extent).await {
+            Err(refusal) if refusal.code() != Code::Reaped => refusal,
+            loaded => return loaded,
+        };
+        if self.packs.is_final(&refusal).await {
+            if self.if_lost == IfLost::GiveUp {
+                return Err(refusal);
             }
-            let stops = Refusal::new(Code::State, "cannot read the archive", refusal.to_string());
-            self.failure.lock().get_or_insert(refusal);
-            stops
-        })
+            refusal = refusal.advice(GIVE_UP);
+        }
+        let stops = Refusal::new(Code::State, "cannot read the archive", refusal.to_string());
+        self.failure.lock().get_or_insert(refusal);
+        Err(stops)
     }
 }
 
-async fn cluster(call: &Call, args: &Args, reached: &Reached) -> Outcome {
-    announce(call, reached);
-    let (state, mut fields) = (&reached.replayed.state, reached.fields());
-    let lsn = state.stamp().lsn;
-    fields["dry_run"] = call.options.dry_run.into();
-    if call.options.dry_run {
-        let line = format!("would have restored a cluster at {}", reached.shown());
-        return call
-            .output
-            .result("ClusterRestored", lsn, fields, b"", &line);
+/// Returns the files of all trees that are known to be lost, or refuses before anything is written. It may block.
+fn unarchived(replayed: &Replayed, if_lost: IfLost) -> Result<LostFiles, Refusal> {
+    let lost = LostFiles::unarchived(replayed, &Top::roots(&replayed.state)?)?;
+    lost.check(if_lost)?;
+    let places = replayed.packs.places.read();
+    if if_lost == IfLost::Refuse && places.all().any(|place| place.is_lost) {
+        for extent in replayed.state.extents()? {
+            if places.is_lost(&extent?) {
+                let what = "cannot restore this moment completely";
+                let why = "the cluster had lost bytes of snapshots or of earlier versions, but of no current file";
+                return Err(Refusal::new(Code::Lost, what, why).advice(GIVE_UP));
+            }
+        }
     }
+    Ok(lost)
+}
+
+/// Returns the files of all trees that need any of these extents. It may block.
+fn given_up(replayed: &Replayed, extents: &[v1::ExtentId]) -> Result<LostFiles, Refusal> {
+    let ids: BTreeSet<(u64, u64)> = extents.iter().map(|id| (id.session, id.counter)).collect();
+    let is_lost = |it: &v1::ExtentRef| {
+        it.extent
+            .is_some_and(|id| ids.contains(&(id.session, id.counter)))
+    };
+    LostFiles::find(replayed, &Top::roots(&replayed.state)?, is_lost)
+}
+
+/// Founds the new cluster.
+async fn found(call: &Call, args: &Args, reached: &Reached) -> Outcome<Restored> {
     let source = Arc::new(Strict {
         packs: reached.replayed.packs.clone(),
+        if_lost: args.if_lost(),
         failure: Mutex::default(),
     });
     let restore = Restore {
-        state: state.clone(),
+        state: reached.replayed.state.clone(),
         lineage: reached.backup.base.lineage.clone(),
         source: source.clone(),
         gives_up_extents: true,
@@ -202,16 +268,45 @@ async fn cluster(call: &Call, args: &Args, reached: &Reached) -> Outcome {
         }
     };
     let restored = restored.map_err(|refusal| source.failure.lock().take().unwrap_or(refusal))?;
+    Ok(restored)
+}
+
+async fn cluster(call: &Call, args: &Args, reached: &Reached) -> Outcome {
+    let (replayed, if_lost) = (reached.replayed.clone(), args.if_lost());
+    let mut lost = call
+        .env
+        .blocking(move || unarchived(&replayed, if_lost))
+        .await?;
+    announce(call, reached);
+    let (state, mut fields) = (&reached.replayed.state, reached.fields());
+    let lsn = state.stamp().lsn;
+    fields["dry_run"] = call.options.dry_run.into();
+    if call.options.dry_run {
+        let line = format!("would have restored a cluster at {}", reached.shown());
+        let line = with_lost(&lost, &mut fields, line);
+        return call
+            .output
+            .result("ClusterRestored", lsn, fields, b"", &line);
+    }
+    let restored = Box::pin(found(call, args, reached)).await?;
+    if args.give_up_lost && !restored.lost.is_empty() {
+        let (replayed, extents) = (reached.replayed.clone(), restored.lost.clone());
+        lost = call
+            .env
+            .blocking(move || given_up(&replayed, &extents))
+            .await?;
+    }
     let (id, outline) = (hex::encode(&restored.cluster_id), &restored.outline);
     fields["cluster_id"] = id.as_str().into();
     fields["units"] = outline.units.into();
     fields["bytes"] = outline.bytes.into();
-    fields["missing_old_extents"] = restored.lost.len().into();
+    fields["missing_extents"] = restored.lost.len().into();
     let line = format!(
         "restored cluster {id} at {}: {} of files",
         reached.shown(),
         figures::bytes(outline.bytes)
     );
+    let line = with_lost(&lost, &mut fields, line);
     call.output
         .result("ClusterRestored", lsn, fields, id.as_bytes(), &line)?;
     for note in notes(args, &restored, state.security()?) {
@@ -243,7 +338,7 @@ fn notes(args: &Args, restored: &Restored, security: v1::Security) -> Vec<String
     if !restored.lost.is_empty() {
         let extents = figures::count(restored.lost.len() as u64, "extent", "extents");
         notes.push(format!(
-            "{extents} of versions from before the backup had been deleted, and cannot be read"
+            "the archive lacks {extents}, so the versions of files that need them cannot be read; dfsctl fsck lists such files"
         ));
     }
     if let Some(dir) = &args.destination.to_dir {

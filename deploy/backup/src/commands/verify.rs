@@ -8,7 +8,7 @@ use crate::verify::verify;
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "Each backup is replayed and compared with the digests of the cluster, and every byte of the archive is \
-        checked. Then every file of the newest tree is read as a restore reads it. Damage is named with its file and \
+        checked. Then every file of the newest tree and its branches is read as a restore reads it. Damage is named with its file and \
         offset, and the exit code is then 13. No cluster is needed.
 
 Examples:
@@ -56,6 +56,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         ));
         damage.push(json!({ "file": refusal.get().what, "why": refusal.get().why }));
     }
+    lines.extend(verified.lost.lines());
     let backups = figures::count(verified.backups.len() as u64, "backup", "backups");
     let files = figures::count(verified.archive_files, "file", "files");
     lines.push(match damage.is_empty() {
@@ -74,6 +75,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let fields = json!({
         "target": target, "backups": verified.backups, "archive_files": verified.archive_files,
         "entries": verified.entries, "bytes": verified.bytes, "damage": damage,
+        "lost_files": verified.lost.named, "lost_file_count": verified.lost.count,
     });
     call.output.data(
         "BackupVerified",
@@ -82,6 +84,12 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         target.as_bytes(),
         &lines.join("\n"),
     )?;
+    if verified.lost.count > 0 {
+        call.exit.add(Exit::Violation);
+        call.messages.note(
+            "the cluster had lost bytes of these files before they were archived; write them again, or remove them",
+        );
+    }
     if !verified.damage.is_empty() {
         call.exit.add(Exit::Violation);
         let target = quote::for_shell(target.as_bytes());

@@ -144,3 +144,81 @@ fn a_backup_is_restored_as_a_path_and_as_a_cluster_without_its_source() {
     assert_eq!(damaged.code, 13, "{}", damaged.stderr);
     assert!(String::from_utf8_lossy(&damaged.stdout).contains("bases/00000002: at offset 0"));
 }
+
+/// Flips a bit in each stored copy of the extents that have this text.
+fn damage(dir: &std::path::Path, text: &str) {
+    for entry in std::fs::read_dir(dir).expect("listed") {
+        let path = entry.expect("read").path();
+        if path.is_dir() {
+            damage(&path, text);
+        } else if path.to_string_lossy().contains("extents") {
+            let mut bytes = std::fs::read(&path).expect("read");
+            let mut windows = bytes.windows(text.len());
+            if let Some(at) = windows.position(|it| it == text.as_bytes()) {
+                bytes[at] ^= 4;
+                std::fs::write(&path, bytes).expect("written");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_lost_extent_stops_no_backup_and_its_file_is_given_up_only_on_request() {
+    let system = System::up();
+    system.write("saved", "saved".repeat(20_000));
+    system.write("gone", "vanish".repeat(20_000));
+    ok(&system, "put saved /saved");
+    ok(&system, "backup create ./archive");
+    ok(&system, "put gone /gone");
+    ok(&system, "dev down");
+    damage(&system.path("dev"), "savedsaved");
+    damage(&system.path("dev"), "vanishvanish");
+    ok(&system, "dev up --port 0");
+
+    // The backup before it has the last intact copy of /saved.
+    let made = system.run("backup create ./archive --full".split(' '));
+    assert_eq!(made.code, 9, "{}", made.stderr);
+    assert!(made.stderr.contains("lacks 1 extent"), "{}", made.stderr);
+    ok(&system, "backup prune ./archive --keep 1 -y");
+    let verified = json(&system, "backup verify ./archive");
+    assert_eq!(verified["lost_files"], serde_json::json!(["/gone"]));
+    assert_eq!(verified["damage"], serde_json::json!([]));
+
+    for to in ["--to-dir ./restored", "--path / --to /back"] {
+        let restore = format!("backup restore ./archive {to}");
+        let refused = system.refused(8, restore.split(' '));
+        assert!(refused.contains("/gone") && refused.contains("--give-up-lost"));
+        let restored = ok(&system, &format!("{restore} --give-up-lost"));
+        assert!(restored.starts_with("lost: /gone\nrestored"), "{restored}");
+    }
+    assert_eq!(ok(&system, "cat /back/saved"), "saved".repeat(20_000));
+    system.refused(3, "stat /back/gone".split(' '));
+}
+
+#[test]
+fn a_snapshot_is_restored_by_its_name_also_if_it_is_deleted_or_older_than_the_archive() {
+    let system = System::up();
+    let snapshot = |name: &str| {
+        system.write("a", name);
+        ok(&system, "put --skip never a /a");
+        ok(&system, &format!("snapshot create / {name}"));
+    };
+    snapshot("early");
+    ok(&system, "rm -y /a");
+    ok(&system, "backup schedule ./archive");
+    archive(&system, |it| it["backup"] == 1);
+    snapshot("brief");
+    ok(&system, "snapshot delete brief -y");
+    archived(&system, lsn(&ok(&system, "rm -y /a")));
+
+    for name in ["early", "brief"] {
+        let restore = format!("backup restore ./archive --at snap/{name} --path /a --to /{name}");
+        ok(&system, &restore);
+        assert_eq!(ok(&system, &format!("cat /{name}")), name);
+    }
+    assert!(ok(&system, "replay ./archive --at snap/brief").contains("digest"));
+    system.refused(12, "replay ./archive --at snap/early".split(' '));
+    system.refused(3, "replay ./archive --at snap/never".split(' '));
+    let late = system.refused(2, "replay ./archive --at 2200-01-01".split(' '));
+    assert!(late.contains("omit --at"), "{late}");
+}

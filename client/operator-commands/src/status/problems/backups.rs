@@ -28,6 +28,14 @@ fn of_archive(report: &v1::ArchiveReport) -> Vec<Problem> {
             "if the age keeps growing, give the primary a faster way to the target".to_owned(),
         ));
     }
+    if report.lost_extents > 0 {
+        let what =
+            format!("{name} lacks bytes that the cluster had lost before they were archived");
+        let act = format!(
+            "write the files again or remove them; this names them: dfsctl backup verify {target}"
+        );
+        found.push(Problem::of(what).act(act));
+    }
     if !report.damage.is_empty() {
         let what = format!("{name} is damaged: {}", quote::one_line(&report.damage));
         let act = format!(
@@ -70,5 +78,6 @@ mod tests {
         assert!(judged(|it| it.current_us -= HOUR_US).contains("the last 1 h"));
         assert!(judged(|it| it.trouble = "full".into()).ends_with("fails: full"));
         assert!(judged(|it| it.damage = "x".into()).ends_with("is damaged: x"));
+        assert!(judged(|it| it.lost_extents = 1).contains("the cluster had lost"));
     }
 }
