@@ -30,7 +30,10 @@ impl Call {
         let (profile, branch) = self.prefixes_of(&typed)?;
         let mut at = dfs_fs::Address::new(&typed.path)?;
         let moment = typed.moment.or(self.options.at).unwrap_or(Moment::Head);
-        let fs = self.connections.cluster_of(profile.as_deref()).await?.fs;
+        let cluster = self.connections.cluster_of(profile.as_deref()).await;
+        let fs = cluster
+            .inspect_err(|_| self.note_no_profile(&typed, branch))?
+            .fs;
         if let Some(name) = branch {
             let tree = Box::pin(tree_of(&fs, &typed, name)).await?;
             at = dfs_fs::Address::in_tree(tree, &typed.path)?;
@@ -76,8 +79,19 @@ impl Call {
 
     /// Returns the cluster of an address, without reading the address.
     pub async fn cluster_with(&self, argument: &OsStr) -> Outcome<Cluster> {
-        let profile = self.prefixes_of(&parse(argument)?)?.0;
-        self.connections.cluster_of(profile.as_deref()).await
+        let typed = parse(argument)?;
+        let (profile, branch) = self.prefixes_of(&typed)?;
+        let cluster = self.connections.cluster_of(profile.as_deref()).await;
+        cluster.inspect_err(|_| self.note_no_profile(&typed, branch))
+    }
+
+    /// A mistyped profile leads to the cluster in use. Its failure must not seem to be that of the intended one.
+    fn note_no_profile(&self, typed: &Address, branch: Option<&str>) {
+        if let Some(name) = branch.filter(|_| typed.prefixes.len() == 1) {
+            self.messages.note(&format!(
+                "there is no profile `{name}`, so the cluster in use was asked for a branch of this name"
+            ));
+        }
     }
 
     /// Returns the profile that the prefixes of an address name, or the one in use, and the branch that they name. A single

@@ -1,8 +1,8 @@
 //! Lists the entries that differ between a branch and its fork. It reads only the keys that the branch has written
 //! (FOLD-J5).
-use super::At;
 use super::feed::changes::Spot;
 use super::feed::route::{Places, Route};
+use super::{At, Name, Version};
 use crate::state::rows::Row;
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Names, Operation, store_failed};
@@ -47,6 +47,7 @@ pub(crate) fn branch_changes(
         fork: fork_of(at, "compare", tree)?,
         tree,
         places: Places::default(),
+        extents: 0,
     };
     let mut from = [&tree.to_be_bytes()[..], &request.from[..]].concat();
     let (mut page, mut bytes) = (v1::BranchChanges::default(), 0);
@@ -65,7 +66,7 @@ pub(crate) fn branch_changes(
         bytes += change.as_ref().map_or(0, Message::encoded_len);
         page.changes.extend(change);
         from = [&key[..], keys::FIRST_NAME].concat();
-        if bytes >= PAGE_BYTES_MAX {
+        if bytes + comparing.extents >= PAGE_BYTES_MAX {
             break;
         }
     }
@@ -88,6 +89,8 @@ struct Comparing<'a> {
     fork: At<'a>,
     tree: u64,
     places: Places,
+    /// The extents in chunk rows that were compared. Each counts as a byte of the page.
+    extents: usize,
 }
 
 impl Comparing<'_> {
@@ -105,7 +108,7 @@ impl Comparing<'_> {
         let after = self.at.entry(tree, parent, name)?;
         let (is_written, is_same) = match (&before, &after) {
             (Some(old), Some(new)) if old.value.inode == new.value.inode => {
-                let is_written = is_written(old, new);
+                let is_written = self.is_written(&place, &old.value, &new.value)?;
                 let is_same = !is_written && has_same_attributes(&old.value, &new.value);
                 (is_written, is_same)
             }
@@ -114,7 +117,7 @@ impl Comparing<'_> {
         if is_same || after.as_ref().is_some_and(|row| row.value.is_unnamed) {
             return Ok(None);
         }
-        let route = Route::to(self.at, Some(Spot { tree, parent, name }), &mut self.places)?;
+        let route = Route::existing(self.at, Spot { tree, parent, name }, &mut self.places)?;
         if route.is_none() && !is_own {
             return Ok(None);
         }
@@ -128,6 +131,27 @@ impl Comparing<'_> {
         };
         self.add_origin(&mut change)?;
         Ok(Some(change))
+    }
+
+    /// Equal checksums do not show that chunk rows are equal (FOLD-U3).
+    fn is_written(
+        &mut self,
+        place: &v1::BranchPlace,
+        old: &EntryValue,
+        new: &EntryValue,
+    ) -> Result<bool, Refusal> {
+        let extents = old.chunked_extents.max(new.chunked_extents);
+        if old.content != new.content || extents == 0 {
+            return Ok(old.content != new.content);
+        }
+        self.extents += extents as usize;
+        let name_in = |tree: u64| Name {
+            tree,
+            parent: place.parent,
+            name: place.name.clone(),
+        };
+        let old = Version::read(self.fork, name_in(0))?;
+        Ok(!old.has_bytes_in(self.at, &name_in(self.tree))?)
     }
 
     /// Adds where a directory was at the fork, if it has come from another place.
@@ -145,7 +169,7 @@ impl Comparing<'_> {
             parent: place.parent,
             name: &place.name,
         };
-        let route = Route::to(self.fork, Some(spot), &mut self.places)?;
+        let route = Route::existing(self.fork, spot, &mut self.places)?;
         if let Some(route) = route.filter(|_| !place.detached) {
             change.origin_path = route.path();
             change.origin = Some(v1::BranchPlace {
@@ -165,15 +189,6 @@ fn summary(row: &Row<EntryValue>) -> v1::BranchEntry {
         kind: entry.kind,
         size: content.map_or(entry.link_target.len() as u64, |content| content.size),
     }
-}
-
-/// Without a checksum, any new version of a file with chunk rows may have other bytes.
-fn is_written(old: &Row<EntryValue>, new: &Row<EntryValue>) -> bool {
-    let (Some(before), Some(after)) = (&old.value.content, &new.value.content) else {
-        return false;
-    };
-    let is_unknown = before.crc32c == 0 && before.size > 0;
-    before != after || (is_unknown && old.value.chunked_extents > 0 && old.lsn != new.lsn)
 }
 
 /// Access times do not count, because readers set them.

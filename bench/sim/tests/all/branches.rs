@@ -206,3 +206,41 @@ fn a_merge_keeps_the_changes_of_the_main_tree() {
         assert_eq!(read_tree(&fs, MAIN_TREE).await, wanted);
     });
 }
+
+#[test]
+fn a_conflict_neither_loses_a_renamed_file_nor_mixes_permissions() {
+    quiet_with(4, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        let made = "put f x, put log x, put mode x, mkdir empty, mkdir d";
+        run_all(&fs, MAIN_TREE, made).await;
+        let trial = branch(&fs, "trial").await;
+        for commands in [
+            "mv f g, mv log old, put log yy, chmod mode, rm empty",
+            "mkdir secret, chmod secret, put secret/f x, rm d, put d x",
+        ] {
+            run_all(&fs, trial.tree, commands).await;
+        }
+        let changed =
+            "put g yy, put old yy, rm mode, put mode yy, chmod empty, mkdir secret, mv d e";
+        run_all(&fs, MAIN_TREE, changed).await;
+
+        let mut wanted = read_tree(&fs, MAIN_TREE).await;
+        wanted.insert("d".to_owned(), read_tree(&fs, trial.tree).await["d"]);
+        let mut conflicts = merge(&fs, &trial).await;
+        conflicts.retain(|it| it.1.is_conflict());
+        let outcomes = [
+            ("/d", MergeOutcome::Gone),
+            ("/empty", MergeOutcome::Changed),
+            ("/f", MergeOutcome::NotRenamed),
+            ("/g", MergeOutcome::NameTaken),
+            ("/log", MergeOutcome::NotRenamed),
+            ("/mode", MergeOutcome::Changed),
+            ("/old", MergeOutcome::NameTaken),
+            ("/secret", MergeOutcome::NameTaken),
+            ("/secret/f", MergeOutcome::NoDirectory),
+        ];
+        let outcomes = outcomes.map(|(path, outcome)| (path.to_owned(), outcome));
+        assert_eq!(conflicts, outcomes);
+        assert_eq!(read_tree(&fs, MAIN_TREE).await, wanted);
+    });
+}

@@ -350,3 +350,49 @@ fn users_work_only_in_shared_branches_and_only_as_their_permissions_allow() {
         assert_eq!(rig.refused(request), Code::Denied);
     }
 }
+
+/// Returns the path of each change, and whether its bytes differ.
+fn changes(rig: &Rig, tree: u64) -> Vec<(String, bool)> {
+    let mut request = v1::BranchChangesRequest {
+        tree,
+        ..v1::BranchChangesRequest::default()
+    };
+    let mut all = Vec::new();
+    loop {
+        let page = read::branch_changes(rig.alone.head(), &request).unwrap();
+        for it in page.changes {
+            all.push((
+                String::from_utf8_lossy(&it.path).into_owned(),
+                it.is_written,
+            ));
+        }
+        if page.next.is_empty() {
+            all.sort();
+            return all;
+        }
+        request.from = page.next;
+    }
+}
+
+#[test]
+fn no_changes_are_listed_below_a_directory_that_the_last_record_has_removed() {
+    let mut rig = Rig::new();
+    rig.act(make("d"));
+    let tree = rig.act(create("branch/a", 0));
+    rig.act(within(tree, change("put /d/new")));
+    rig.act(within(tree, remove("d")));
+    assert_eq!(changes(&rig, tree), [("/d".to_owned(), false)]);
+}
+
+#[test]
+fn the_chunk_rows_decide_whether_a_large_file_was_written() {
+    let mut rig = Rig::new();
+    rig.write("f", 130);
+    let tree = rig.act(create("branch/a", 0));
+    rig.act(within(tree, change("ln f g")));
+    let linked = ("/g".to_owned(), false);
+    assert_eq!(changes(&rig, tree), std::slice::from_ref(&linked));
+    let request = rig.file("f", 130);
+    rig.act(within(tree, request));
+    assert_eq!(changes(&rig, tree), [("/f".to_owned(), true), linked]);
+}

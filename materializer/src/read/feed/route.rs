@@ -46,6 +46,24 @@ impl Route {
         spot: Option<Spot<'_>>,
         places: &mut Places,
     ) -> Result<Option<Route>, Refusal> {
+        Route::find(at, spot, places, true)
+    }
+
+    /// Returns `None` unless all directories of the path exist in exactly this state.
+    pub(crate) fn existing(
+        at: At<'_>,
+        spot: Spot<'_>,
+        places: &mut Places,
+    ) -> Result<Option<Route>, Refusal> {
+        Route::find(at, Some(spot), places, false)
+    }
+
+    fn find(
+        at: At<'_>,
+        spot: Option<Spot<'_>>,
+        places: &mut Places,
+        with_just_removed: bool,
+    ) -> Result<Option<Route>, Refusal> {
         let Some(Spot {
             tree,
             mut parent,
@@ -67,6 +85,7 @@ impl Route {
             let mut place = places.of(at, tree, parent)?.filter(|place| !place.detached);
             // A record for an object also removes the directories that it leaves empty (FOLD-O2).
             if place.is_none()
+                && with_just_removed
                 && let Some(before) = at.before()
             {
                 place = before.place(tree, parent)?;

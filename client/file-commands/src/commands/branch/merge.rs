@@ -113,6 +113,10 @@ fn words_of(outcome: MergeOutcome) -> (&'static str, &'static str) {
         MergeOutcome::NoDirectory => ("no-directory", "the main tree lacks its directory"),
         MergeOutcome::NotEmpty => ("not-empty", "entries below it stay in the main tree"),
         MergeOutcome::IntoItself => ("into-itself", "its new place is below it in the main tree"),
+        MergeOutcome::NotRenamed => (
+            "not-renamed",
+            "it was renamed, and its new name was skipped",
+        ),
         MergeOutcome::Parked => (
             "parked",
             "neither its old place nor its new one is free, so it is named .dfs-merge-INODE now",

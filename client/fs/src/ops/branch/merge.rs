@@ -44,6 +44,8 @@ pub enum MergeOutcome {
     /// A directory had to make room, and then found neither its new place nor its old one. It has the name
     /// `.dfs-merge-INODE`, from which a repeated merge takes it.
     Parked,
+    /// The branch has renamed the file, and its new name has a conflict. So it keeps the old one.
+    NotRenamed,
 }
 
 impl MergeOutcome {
@@ -77,6 +79,8 @@ pub struct BranchMerge {
     parked: BTreeSet<usize>,
     /// The entries of which a step removes a name.
     unlinked: BTreeSet<u64>,
+    /// The files that did not get a new name.
+    not_renamed: BTreeSet<u64>,
     /// Only in a dry run: the names that would be free by now, by their directories.
     freed: BTreeMap<u64, BTreeSet<Bytes>>,
 }
@@ -124,6 +128,7 @@ impl Fs {
             branch_lsn: changes.lsn,
             last_lsn: 0,
             unlinked: unlinked.collect(),
+            not_renamed: BTreeSet::new(),
             order: Order::of(&steps.all),
             steps,
             made: BTreeMap::new(),
@@ -214,6 +219,8 @@ impl BranchMerge {
             _ => Made::Not,
         };
         self.made.extend(step.makes.map(|inode| (inode, made)));
+        self.not_renamed
+            .extend(step.names.filter(|_| outcome.is_conflict()));
         let leaves = matches!(entry.action, MergeAction::Move | MergeAction::Remove);
         if leaves && outcome == MergeOutcome::Merged {
             self.free(index);
@@ -244,6 +251,10 @@ impl BranchMerge {
     /// Makes the change at its place in the main tree.
     async fn arrive(&self, step: &Step) -> Result<Tried, Refusal> {
         let is_move = step.action == MergeAction::Move;
+        let unlinks = matches!(step.action, MergeAction::Remove | MergeAction::Replace);
+        if unlinks && self.not_renamed.contains(&step.old_inode) {
+            return Ok(Tried::without_record(MergeOutcome::NotRenamed));
+        }
         let parent = match self.made.get(&step.to.parent).copied() {
             _ if step.is_elsewhere => return Ok(Tried::without_record(MergeOutcome::Gone)),
             None => step.to.parent,

@@ -41,6 +41,8 @@ struct Index<'a> {
     leavers: BTreeMap<Slot, Wait>,
     /// Steps that take a name from an entry, by its inode.
     removers: BTreeMap<u64, Vec<usize>>,
+    /// Steps that give a file a new name, by its inode.
+    namers: BTreeMap<u64, Vec<(usize, MergeAction)>>,
 }
 
 impl<'a> Index<'a> {
@@ -50,6 +52,12 @@ impl<'a> Index<'a> {
             self.arrivals.insert(&step.path[..], index);
         }
         self.makers.extend(step.makes.map(|inode| (inode, index)));
+        if let Some(inode) = step.names {
+            self.namers
+                .entry(inode)
+                .or_default()
+                .push((index, step.action));
+        }
         let leaves = |from: &&Slot| match step.action {
             MergeAction::Move => **from != step.to,
             action => action == MergeAction::Remove,
@@ -69,6 +77,14 @@ impl<'a> Index<'a> {
         if step.action == MergeAction::Change {
             // Otherwise its other names would seem to lead to a file that the main tree has changed.
             first.extend(self.removers.get(&step.old_inode).into_iter().flatten());
+        }
+        // A renamed file gets its new name first. Other replacements do not wait, because they could form a circle.
+        let namers = self.namers.get(&step.old_inode).into_iter().flatten();
+        for (namer, action) in namers.copied() {
+            let replaces = step.action == MergeAction::Replace && step.makes.is_none();
+            if step.action == MergeAction::Remove || (replaces && action == MergeAction::Add) {
+                first.push(namer);
+            }
         }
         if step.action == MergeAction::Move {
             // Once all directories above have their places, it cannot get below itself.

@@ -61,6 +61,8 @@ pub(super) struct Step {
     pub(super) old_inode: u64,
     /// The directory that this step makes, with its inode in the branch.
     pub(super) makes: Option<u64>,
+    /// The file or symlink to which this step gives a name, with its inode in the branch. `None` if it replaces a directory.
+    pub(super) names: Option<u64>,
     /// The file is found by its inode, and not by a name.
     pub(super) is_by_inode: bool,
     /// The directory to remove has another place in the main tree, so it stays.
@@ -197,20 +199,33 @@ impl Builder<'_> {
             after: Some(place),
             to: to.clone(),
             makes: is_directory(new).then_some(new.inode),
+            names: (!is_directory(new)).then_some(new.inode),
             ..Step::default()
         };
         if change.origin.is_some() {
             (step.action, step.makes) = (MergeAction::Move, None);
             (step.before, step.old_inode) = (Some(Slot::of(change.origin.as_ref())), new.inode);
-        } else if let Some(old) = self.removed.remove(&to)
-            && self.remove_entries(&to, &old).await? == Found::InPlace
-        {
-            (step.action, step.old_inode) = (MergeAction::Replace, old.inode);
-            step.before = Some(to);
-            if old.is_directory && is_directory(new) {
-                (step.action, step.makes) = (MergeAction::Change, None);
-                self.remade.insert(new.inode, old.inode);
-                self.steps.parents.remove(&old.inode);
+        } else if let Some(old) = self.removed.remove(&to) {
+            match self.remove_entries(&to, &old).await? {
+                Found::InPlace => {
+                    (step.action, step.old_inode) = (MergeAction::Replace, old.inode);
+                    step.before = Some(to);
+                    step.names = step.names.filter(|_| !old.is_directory);
+                    if old.is_directory && is_directory(new) {
+                        (step.action, step.makes) = (MergeAction::Change, None);
+                        self.remade.insert(new.inode, old.inode);
+                        self.steps.parents.remove(&old.inode);
+                    }
+                }
+                Found::Elsewhere => self.steps.all.push(Step {
+                    action: MergeAction::Remove,
+                    path: old.path,
+                    to,
+                    old_inode: old.inode,
+                    is_elsewhere: true,
+                    ..Step::default()
+                }),
+                Found::Gone => {}
             }
         }
         self.steps.all.push(step);

@@ -1,7 +1,7 @@
 //! Makes one change of a branch in the main tree. It compares three versions of the entry: that of the fork, that of the
 //! branch, and the present one (FOLD-J6).
 use super::bring_back::Subject;
-use super::parts::Changed;
+use super::parts::{Changed, has_same_attributes};
 use super::{Stop, check_cluster, has_bytes_of, is_unchanged, with_own_time};
 use crate::plan::draft::RecordDraft;
 use crate::plan::ops::{Plan, is_regular, place};
@@ -82,11 +82,14 @@ fn is_same_sort(one: &EntryValue, other: &EntryValue) -> bool {
 }
 
 impl Merging<'_, '_> {
-    /// Any directory is like another one, because its entries are merged separately.
+    /// The entries of directories do not count, because they are merged separately.
     fn is_like(&self, present: &EntryValue, version: &Version) -> Result<bool, Unplanned> {
         let at = Name::of(&self.to);
         Ok(is_same_sort(present, &version.entry)
-            && (is_directory(present) || is_unchanged(self.plan, &at, present, version)?))
+            && match is_directory(present) {
+                true => has_same_attributes(present, &version.entry),
+                false => is_unchanged(self.plan, &at, present, version)?,
+            })
     }
 
     /// Adds no mutation if the change is skipped.
@@ -140,6 +143,10 @@ impl Merging<'_, '_> {
         }
         if wanted == present {
             return Err(UndoOutcome::Already.into());
+        }
+        // The permissions that were chosen for one file must not open another one that has taken its name.
+        if present.inode != old.entry.inode && !opposite.has_new_bytes {
+            return Err(UndoOutcome::Changed.into());
         }
         subject.set_attributes(&mut self.draft, &present, &wanted);
         Ok(())
