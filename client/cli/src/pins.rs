@@ -103,6 +103,9 @@ pub fn figures_json(report: &v1::PinReport) -> Value {
         NamedPinKind::Branch => {
             fields["tree"] = pin.created_lsn.into();
             fields["shared"] = pin.is_shared.into();
+            if pin.is_restoring() {
+                fields["restoring"] = true.into();
+            }
         }
         NamedPinKind::Schedule => {
             fields["every_seconds"] = pin.every_seconds.into();

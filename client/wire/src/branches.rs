@@ -1,10 +1,13 @@
 //! Says which tree a record changes, and names the places of a merge (FOLD-J1, FOLD-J6).
 use crate::v1::mutation::Kind;
-use crate::v1::{BranchPlace, Path, Record};
+use crate::v1::{BranchPlace, NamedPin, Path, Record};
 use bytes::Bytes;
 
 /// The name of tree 0 in addresses. No branch can have it.
 pub const MAIN_TREE_NAME: &str = "main";
+
+/// The settings of a branch begin with this while a restore from an archive fills it.
+pub const RESTORING: &str = "restoring ";
 
 /// Returns the name that a directory has during a merge, while another entry takes its place.
 pub fn interim_name(inode: u64) -> Bytes {
@@ -29,6 +32,13 @@ impl Kind {
             Kind::DirectoryEnded(m) => m.tree,
             _ => 0,
         }
+    }
+}
+
+impl NamedPin {
+    /// Returns whether a branch is incomplete. Clients then neither read nor merge it.
+    pub fn is_restoring(&self) -> bool {
+        self.settings.starts_with(RESTORING.as_bytes())
     }
 }
 

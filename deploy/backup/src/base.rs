@@ -104,7 +104,7 @@ async fn publish(packer: &Packer, base: &Base) -> Result<(), Refusal> {
     let (archive, number) = (&packer.archive, packer.backup);
     let what = format!("cannot make backup {number} in {}", archive.store.target);
     if packer.fs.lineage().await? != base.lineage {
-        let why = "the log was promoted meanwhile";
+        let why = "the log was promoted during the copy";
         return Err(Refusal::new(Code::Unavailable, what, why).advice("Try again"));
     }
     archive.check_present().await?;

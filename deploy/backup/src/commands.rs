@@ -49,7 +49,7 @@ pub enum Verb {
     List(list::Args),
     /// Replay the backups, and read and compare every file
     Verify(verify::Args),
-    /// Restore a moment as a new cluster, or one path into a running cluster
+    /// Restore a moment as a new cluster, or as a branch or a path in a running cluster
     Restore(restore::Args),
     /// Delete old backups
     Prune(prune::Args),

@@ -6,7 +6,8 @@
 //! - `archive.rs`: opens an archive, and reads and creates its files; `catalog.rs`: finds its backups
 //! - Writing: `base.rs` begins a backup, `chain.rs` continues it with the log, `packing.rs` copies extents for both
 //! - Reading: `source.rs` returns extents and contents, `replaying.rs` computes the state at a moment, `tree.rs` writes
-//!   a part of it into a running cluster, `verify.rs` checks everything, `losses.rs` names the files that lack extents
+//!   a part of it into a running cluster, or all as a branch; `verify.rs` checks everything,
+//!   `losses.rs` names the files that lack extents
 //! - `prune.rs`: deletes backups; `lease.rs`: keeps it from those that are being read
 //! - [`serve`] (`serving.rs`): runs an `archiver.rs` for each schedule while this process has the primary
 //! - [`Command`] (`commands.rs`): `dfsctl backup` and `dfsctl replay`

@@ -29,11 +29,11 @@ pub(crate) struct Top {
 }
 
 impl Top {
-    /// Returns the roots of the main tree and of all branches.
+    /// Returns the roots of the main tree and of all complete branches.
     pub(crate) fn roots(state: &State) -> Result<Vec<Top>, Refusal> {
         let mut roots = vec![Top::default()];
         for pin in state.point_pins()? {
-            if pin.kind() == v1::NamedPinKind::Branch {
+            if pin.kind() == v1::NamedPinKind::Branch && !pin.is_restoring() {
                 roots.push(Top {
                     path: v1::Path {
                         tree: pin.created_lsn,

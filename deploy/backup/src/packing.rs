@@ -57,10 +57,10 @@ impl Places {
     }
 }
 
-/// What the cluster has of an extent.
+/// The result of loading an extent from the cluster.
 pub(crate) enum Loaded {
     Bytes(Bytes),
-    /// Nothing needs it any more.
+    /// No file needs it.
     Deleted,
     /// It is needed, but all its copies are damaged or on dead units.
     Lost,
@@ -79,7 +79,7 @@ pub(crate) struct Packer {
 impl Packer {
     /// Returns a place for each extent as the packs become durable. `named_lsn` names the extents.
     ///
-    /// After an error, only the packs that were begun follow. Keep their places, or each attempt leaves more packs.
+    /// After an error, no further pack is started. Keep the places of the others, or each attempt leaves more packs.
     pub(crate) fn copy(
         &self,
         extents: Vec<v1::ExtentRef>,

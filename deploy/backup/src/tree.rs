@@ -2,6 +2,10 @@
 //!
 //! It is built in a private directory beside its destination, and renamed when it is complete. The name of that
 //! directory follows from the archive and both paths, so the same restore finds it again.
+mod branch;
+
+pub(crate) use branch::BranchRestore;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -70,7 +74,7 @@ pub(crate) struct TreeRestore<'a> {
     pub(crate) archive: u128,
     pub(crate) from: Top,
     pub(crate) fs: &'a Fs,
-    /// It must not exist.
+    /// It must not exist, unless it is the root of a [`BranchRestore`].
     pub(crate) to: &'a Address,
     pub(crate) if_lost: IfLost,
 }
@@ -336,7 +340,9 @@ impl Writer<'_> {
 
     /// Its policies are set at once, because they say how its files are stored.
     async fn directory(&self, at: Address, entry: Entry) -> Result<(), Refusal> {
-        self.restore.fs.mkdir(&at, Some(0o700), true).await?;
+        if !at.is_root() {
+            self.restore.fs.mkdir(&at, Some(0o700), true).await?;
+        }
         self.xattrs(&at, entry.xattrs).await
     }
 

@@ -132,7 +132,10 @@ fn item(report: &v1::PinReport, costs: &Costs) -> Item {
         json: pins::to_json(report, costs),
         name: pin.name.clone().into_bytes(),
         cells: vec![
-            pin.name.clone(),
+            match pin.is_restoring() {
+                true => format!("{} (restoring)", pin.name),
+                false => pin.name.clone(),
+            },
             pin.lsn.to_string(),
             calendar::format(report.log_time_us),
             pin.owner.clone(),

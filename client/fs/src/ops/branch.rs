@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
 use dfs_wire::v1::{NamedPinKind, PinId};
-use dfs_wire::{Refusal, v1};
+use dfs_wire::{Code, Refusal, v1};
 
 use crate::address::{Address, MAIN_TREE};
 use crate::entry::{Committed, Seen};
@@ -63,10 +63,17 @@ impl Fs {
         self.create_pin(&id, &root, when, options).await
     }
 
-    /// Returns a branch. `NotFound` if there is none that this user may see.
+    /// Returns a branch. `NotFound` if there is none that this user may see, and `State` while it is being restored.
     pub async fn branch(&self, name: &str) -> Result<Branch, Refusal> {
         let report = self.pin(&Branch::pin_id(name)).await?.value;
-        Ok(Branch::of(&report.pin.unwrap_or_default()))
+        let pin = report.pin.unwrap_or_default();
+        if pin.is_restoring() {
+            let what = format!("cannot use branch `{name}`");
+            let why = "its restore from an archive has not finished";
+            let advice = "Wait for it. If it was interrupted, run it again: it continues";
+            return Err(Refusal::new(Code::State, what, why).advice(advice));
+        }
+        Ok(Branch::of(&pin))
     }
 
     /// Deletes a branch with all its changes. The cluster frees its rows and extents in the background.

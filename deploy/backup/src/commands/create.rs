@@ -8,11 +8,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Location, Work};
 use crate::archive::Archive;
-use crate::base::{self, Sharing};
+use crate::base::{self, Made, Sharing};
 use crate::catalog::Catalog;
 use crate::packing::Packer;
 use crate::replaying::shown;
-use crate::store::{IfMissing, Store};
+use crate::store::{IfMissing, Store, Target};
 
 #[derive(clap::Args, Debug)]
 #[command(
@@ -84,6 +84,10 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             packer.pin
         ));
     }
+    report(call, target, backup, &made)
+}
+
+fn report(call: &Call, target: &Target, backup: u64, made: &Made) -> Outcome {
     if made.base.lost_extents > 0 {
         call.exit.add(Exit::Partial);
         let extents = figures::count(made.base.lost_extents, "extent", "extents");

@@ -1,4 +1,4 @@
-//! `dfsctl backup restore`: restores a moment as a new cluster, or one path into a running cluster.
+//! `dfsctl backup restore`: restores a moment as a new cluster, or as a branch or a path in a running cluster.
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStringExt;
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use dfs_cli::address;
 use dfs_cli::moment::Moment;
 use dfs_cli::options::local_path;
-use dfs_cli::{Call, Failure, Outcome, figures, json, quote};
+use dfs_cli::{Call, Failure, Outcome, figures, json, pins, quote};
 use dfs_env::hex;
 use dfs_fs::{Address, Fs};
 use dfs_materializer::replay::ExtentSource;
@@ -24,7 +24,7 @@ use super::{Need, Reached, Reading, archived_address, branch_of};
 use crate::losses::{GIVE_UP, IfLost, LostFiles, Top};
 use crate::replaying::Replayed;
 use crate::source::Packs;
-use crate::tree::TreeRestore;
+use crate::tree::{BranchRestore, TreeRestore, Written};
 
 #[derive(clap::Args, Debug)]
 #[command(
@@ -33,11 +33,12 @@ use crate::tree::TreeRestore;
         nothing is replaced. If the command is interrupted, run it again with the same LSN: it continues.
 
 A new cluster has everything that the former one had at that moment, also its history, snapshots, users and \
-        settings. A restored path has its attributes, links, extended attributes and ACLs.
+        settings. A restored branch or path has its attributes, links, extended attributes and ACLs.
 
 Examples:
   dfsctl backup restore ./archive --to-dir ./restored
   dfsctl backup restore ./archive --path /demo --to /demo-before
+  dfsctl backup restore ./archive --branch before
   dfsctl backup restore s3://backups/prod --at 2026-11-19T10:00Z --into-cluster --sequencers 10.0.1.1:9010"
 )]
 pub struct Args {
@@ -46,16 +47,16 @@ pub struct Args {
     #[command(flatten)]
     destination: Destination,
     /// New path for the entry of --path; default: its former path
-    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["to_dir", "into_cluster"])]
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["to_dir", "into_cluster", "branch"])]
     to: Option<OsString>,
     /// Restore everything else if the archive lacks the bytes of some files, and name these files
     #[arg(long)]
     give_up_lost: bool,
     /// Number of log units in the directory of --to-dir (1 to 64); default: 1
-    #[arg(long, value_name = "N", conflicts_with_all = ["path", "into_cluster"], value_parser = clap::value_parser!(u32).range(1..=64))]
+    #[arg(long, value_name = "N", conflicts_with_all = ["path", "into_cluster", "branch"], value_parser = clap::value_parser!(u32).range(1..=64))]
     to_units: Option<u32>,
     /// Encrypt the directory of --to-dir with the master key in this file; default: the source in DFS_ENCRYPTION__KEY_…
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["path", "into_cluster"], value_parser = local_path())]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["path", "into_cluster", "branch"], value_parser = local_path())]
     to_key_file: Option<PathBuf>,
 }
 
@@ -68,6 +69,9 @@ struct Destination {
     /// Restore into the new cluster of the profile or of --sequencers, which runs with cluster.awaits_restore = true
     #[arg(long)]
     into_cluster: bool,
+    /// Restore the whole tree as this new branch of the running cluster
+    #[arg(long, value_name = "NAME")]
+    branch: Option<String>,
     /// Restore only this path or BRANCH:/PATH, with everything below it, into the running cluster; / is the whole tree
     #[arg(long, value_name = "PATH")]
     path: Option<OsString>,
@@ -83,6 +87,9 @@ impl Args {
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
+    if let Some(name) = &args.destination.branch {
+        return Box::pin(branch(call, &args, name)).await;
+    }
     let Some(path) = &args.destination.path else {
         let using = async |reached: &Reached| cluster(call, &args, reached).await;
         return args.reading.with_state(call, Need::State, using).await;
@@ -106,6 +113,35 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             if_lost: args.if_lost(),
         };
         tree(call, &restore, reached).await
+    };
+    args.reading.with_state(call, Need::Tree, using).await
+}
+
+async fn branch(call: &Call, args: &Args, name: &str) -> Outcome {
+    call.options.one_record("a restore writes many entries")?;
+    let fs = pins::client(call).await?;
+    let using = async |reached: &Reached| -> Outcome {
+        let restore = BranchRestore {
+            replayed: &reached.replayed,
+            archive: reached.backup.archive.envelope.archive,
+            fs: &fs,
+            name,
+            if_lost: args.if_lost(),
+        };
+        announce(call, reached);
+        let written = match call.options.dry_run {
+            true => Box::pin(restore.measure()).await?,
+            false => Box::pin(restore.run()).await?,
+        };
+        let (mut fields, line) = described(call, reached, &format!("branch/{name}"), &written);
+        fields["branch"] = name.into();
+        call.output.result(
+            "BranchRestored",
+            written.lsn,
+            fields,
+            name.as_bytes(),
+            &line,
+        )
     };
     args.reading.with_state(call, Need::Tree, using).await
 }
@@ -162,8 +198,16 @@ async fn tree(call: &Call, restore: &TreeRestore<'_>, reached: &Reached) -> Outc
         true => Box::pin(restore.measure()).await?,
         false => Box::pin(restore.run()).await?,
     };
-    let mut fields = reached.fields();
+    let (mut fields, line) = described(call, reached, &to.to_string(), &written);
     json::put_bytes(&mut fields, "path", &[&b"/"[..], to.path()].concat());
+    let name = address::escape(to.path());
+    call.output
+        .result("PathRestored", written.lsn, fields, &name, &line)
+}
+
+/// Returns the fields and the text for a restored tree.
+fn described(call: &Call, reached: &Reached, to: &str, written: &Written) -> (Value, String) {
+    let (mut fields, dry_run) = (reached.fields(), call.options.dry_run);
     fields["entries"] = written.entries.into();
     fields["bytes"] = written.bytes.into();
     fields["dry_run"] = dry_run.into();
@@ -177,13 +221,7 @@ async fn tree(call: &Call, restore: &TreeRestore<'_>, reached: &Reached) -> Outc
         false => format!("restored {what}  lsn {}", written.lsn),
     };
     let line = with_lost(&written.lost, &mut fields, line);
-    call.output.result(
-        "PathRestored",
-        written.lsn,
-        fields,
-        &address::escape(to.path()),
-        &line,
-    )
+    (fields, line)
 }
 
 /// Lets a restore give up the extents that the cluster had deleted, and others only if the user allows it.

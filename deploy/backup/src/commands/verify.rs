@@ -3,7 +3,7 @@ use dfs_cli::{Call, Exit, Failure, Outcome, figures, quote};
 use serde_json::{Value, json};
 
 use super::{Location, Work};
-use crate::verify::verify;
+use crate::verify::{Verified, verify};
 
 #[derive(clap::Args, Debug)]
 #[command(
@@ -48,6 +48,10 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             "dfsctl status will not show this verification: {refusal}"
         ));
     }
+    report(call, &target, &verified)
+}
+
+fn report(call: &Call, target: &str, verified: &Verified) -> Outcome {
     let (mut lines, mut damage) = (Vec::new(), Vec::<Value>::new());
     for refusal in &verified.damage {
         lines.push(format!(

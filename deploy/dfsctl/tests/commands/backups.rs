@@ -186,8 +186,9 @@ fn a_lost_extent_stops_no_backup_and_its_file_is_given_up_only_on_request() {
 
     for to in ["--to-dir ./restored", "--path / --to /back"] {
         let restore = format!("backup restore ./archive {to}");
-        let refused = system.refused(8, restore.split(' '));
-        assert!(refused.contains("/gone") && refused.contains("--give-up-lost"));
+        let refused = system.run(restore.split(' '));
+        assert_eq!(refused.code, 8, "{}", refused.stderr);
+        assert!(refused.stderr.contains("/gone") && refused.stderr.contains("--give-up-lost"));
         let restored = ok(&system, &format!("{restore} --give-up-lost"));
         assert!(restored.starts_with("lost: /gone\nrestored"), "{restored}");
     }
@@ -221,4 +222,74 @@ fn a_snapshot_is_restored_by_its_name_also_if_it_is_deleted_or_older_than_the_ar
     system.refused(3, "replay ./archive --at snap/never".split(' '));
     let late = system.refused(2, "replay ./archive --at 2200-01-01".split(' '));
     assert!(late.contains("omit --at"), "{late}");
+}
+
+#[test]
+fn a_restored_branch_cannot_be_used_until_it_is_whole() {
+    let system = System::up();
+    fill(&system);
+    ok(&system, "backup create ./archive");
+    ok(&system, "rm -y /demo/large");
+    ok(&system, "mkdir /later");
+    ok(&system, "xattr set / user.later=yes");
+
+    // The restore stops at the damaged file.
+    let packs = std::fs::read_dir(system.path("archive/packs/00000001")).expect("listed");
+    let mut packs = packs.map(|entry| entry.expect("read").path());
+    let has_file = |bytes: Vec<u8>| bytes.windows(10).any(|it| it == b"largelarge");
+    let pack = packs.find(|path| has_file(std::fs::read(path).expect("read")));
+    let pack = pack.expect("a pack");
+    std::fs::rename(&pack, system.path("away")).expect("moved");
+    let restore = "backup restore ./archive --branch before";
+    assert_eq!(system.run(restore.split(' ')).code, 8);
+    assert!(ok(&system, "branch list").contains("before (restoring)"));
+    system.refused(11, "ls before:/".split(' '));
+    system.refused(11, "branch merge before".split(' '));
+
+    std::fs::rename(system.path("away"), &pack).expect("moved");
+    ok(&system, restore);
+    assert_eq!(
+        ok(&system, "cat before:/demo/large"),
+        "large".repeat(30_000)
+    );
+    system.refused(3, "stat before:/later".split(' '));
+    assert!(!ok(&system, "xattr list before:/").contains("later"));
+    system.refused(3, "stat /demo/large".split(' '));
+    assert_eq!(system.run(restore.split(' ')).code, 4);
+}
+
+#[test]
+fn branches_are_archived_with_their_own_and_their_inherited_files() {
+    let system = System::up();
+    let put = |word: &str, to: &str| {
+        system.write(word, word.repeat(20_000));
+        lsn(&ok(&system, &format!("put {word} {to}")))
+    };
+    put("inherited", "/inherited");
+    ok(&system, "branch create trial");
+    ok(&system, "rm -y /inherited");
+    put("based", "trial:/based");
+    ok(&system, "backup schedule ./archive");
+    archive(&system, |it| it["backup"] == 1);
+    archived(&system, put("logged", "trial:/logged"));
+    ok(&system, "backup verify ./archive");
+    ok(
+        &system,
+        "backup restore ./archive --path trial:/ --to trial:/back",
+    );
+    assert_eq!(
+        ok(&system, "cat trial:/back/logged"),
+        "logged".repeat(20_000)
+    );
+    ok(&system, "dev down");
+    std::fs::remove_dir_all(system.path("dev")).expect("removed");
+
+    ok(&system, "backup restore ./archive --to-dir ./dev");
+    ok(&system, "dev up --port 0");
+    for word in ["inherited", "based", "logged"] {
+        assert_eq!(
+            ok(&system, &format!("cat trial:/{word}")),
+            word.repeat(20_000)
+        );
+    }
 }

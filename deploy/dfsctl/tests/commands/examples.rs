@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The examples that no transcript can run, and the test that covers each.
-const ELSEWHERE: [(&str, &str); 90] = [
+const ELSEWHERE: [(&str, &str); 91] = [
     // These never end, or print a link that differs each time.
     ("dfsctl gateway s3", "s3"),
     (
@@ -75,6 +75,7 @@ const ELSEWHERE: [(&str, &str); 90] = [
         "dfsctl backup restore ./archive --path /demo --to /demo-before",
         "backups",
     ),
+    ("dfsctl backup restore ./archive --branch before", "backups"),
     ("dfsctl replay ./archive", "backups"),
     ("dfsctl replay ./archive /demo -o jsonl", "backups"),
     (
