@@ -495,6 +495,14 @@ fn contents_without_history_stay_only_for_pins() {
     assert_eq!(collect(&mut rig).len(), 202);
     let refused = rig.read("db/f", first).unwrap_err();
     assert_eq!(refused.state_cause(), v1::StateCause::HistoryOff);
+    let listing = v1::ListRequest {
+        path: path("db"),
+        with_content: true,
+        ..v1::ListRequest::default()
+    };
+    let listing = read::list(At::lsn(rig.alone.snapshot(), first).unwrap(), &listing).unwrap();
+    assert_eq!(listing.entries[0].name, "f");
+    assert_eq!(listing.entries[0].content, None);
     assert!(rig.read("db/f", pinned).is_ok() && rig.source("db/f", begun).is_ok());
 
     rig.act(unpin("consumer/c"));

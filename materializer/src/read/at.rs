@@ -106,7 +106,7 @@ impl<'a> At<'a> {
             true => content::current(self.snapshot, tree, entry)?,
             false => content::at(self.snapshot, tree, entry, self.lsn)?,
         };
-        extent_groups::add(self.snapshot, &mut content.extents)?;
+        self.add_groups(&mut content.extents)?;
         Ok(content)
     }
 
@@ -130,8 +130,17 @@ impl<'a> At<'a> {
                 content::part(self.snapshot, tree, entry, lsn, wanted)?
             }
         };
-        extent_groups::add(self.snapshot, &mut part.extents)?;
+        self.add_groups(&mut part.extents)?;
         Ok(part)
+    }
+
+    /// FOLD-K8: an extent without history has no group once it is collected. That is no fault of the store, so the
+    /// content is returned without groups, and `forgotten::check` refuses it with the true reason.
+    pub(super) fn add_groups(&self, extents: &mut [v1::ExtentRef]) -> Result<(), ViewError> {
+        match extent_groups::add(self.snapshot, extents) {
+            Err(ViewError::Format(_)) if super::forgotten::is_any_gone(*self, extents)? => Ok(()),
+            added => added,
+        }
     }
 }
 

@@ -25,12 +25,16 @@ fn lacks_any(at: At<'_>, kept: &Kept, extents: &[v1::ExtentRef]) -> Result<bool,
     Ok(false)
 }
 
+pub(super) fn is_any_gone(at: At<'_>, extents: &[v1::ExtentRef]) -> Result<bool, ViewError> {
+    kept_if_doubtful(at)?.map_or(Ok(false), |kept| lacks_any(at, &kept, extents))
+}
+
 /// Returns whether an answer names an extent that is no longer kept.
 pub(super) fn is_forgotten(at: At<'_>, entry: &v1::Entry) -> Result<bool, ViewError> {
     let Some(content) = entry.content.as_ref().filter(|it| !it.extents.is_empty()) else {
         return Ok(false);
     };
-    kept_if_doubtful(at)?.map_or(Ok(false), |kept| lacks_any(at, &kept, &content.extents))
+    is_any_gone(at, &content.extents)
 }
 
 /// Refuses such an answer.

@@ -3,11 +3,11 @@ use super::same_bytes::Compared;
 use super::undo::readable;
 use super::{At, forgotten};
 use crate::state::content::{self, EXTENTS_PER_RECORD, RELEASED_AT_ONCE, Wanted};
+use crate::state::copying;
 use crate::state::keys;
 use crate::state::rows::Versioned;
 use crate::state::values::{DirectoryValue, EntryValue, PlaceValue};
 use crate::state::walk::{self, Located, Names, Operation, store_failed};
-use crate::state::{copying, extent_groups};
 use crate::view::Snapshot;
 use bytes::Bytes;
 use dfs_wire::contents::{extents_in, patches_in};
@@ -188,7 +188,7 @@ impl Version {
             );
             let part = part.map_err(store_failed)?;
             extents = extents_in(&part.extents, offset - part.offset..range.end - part.offset);
-            extent_groups::add(state.snapshot, &mut extents).map_err(store_failed)?;
+            state.add_groups(&mut extents).map_err(store_failed)?;
         }
         if content::length(&extents) != size {
             return self.with_bytes(state);
