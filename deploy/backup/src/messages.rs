@@ -167,7 +167,7 @@ mod tests {
 
     /// Compares a message with its bytes in version 1 of the format.
     fn golden<M: Message + Default + PartialEq + std::fmt::Debug>(message: &M, hex: &str) {
-        let bytes = dfs_env::hex::decode(&hex.replace(' ', "")).unwrap();
+        let bytes = dfs_env::hex::decode(hex.replace(' ', "")).unwrap();
         assert_eq!(message.encode_to_vec(), bytes);
         assert_eq!(&M::decode(&bytes[..]).unwrap(), message);
     }

@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn commands_of_other_tools_get_the_command_that_does_the_same() {
         for (typed, advice) in [
-            ("undelete /demo", "dfsctl cp /demo@-1h /demo"),
+            ("undelete /demo", "dfsctl restore /demo --at -1h"),
             ("users", "dfsctl user list"),
             ("quota", "dfsctl du"),
             ("mirror", "dfsctl sync"),

@@ -15,9 +15,15 @@ enum Tried {
 use Tried::{By, Looks};
 
 const ADVICE: &[(&str, Tried)] = &[
+    (
+        "backup",
+        By("a_failing_schedule_is_ended_and_a_damaged_backup_replaced_by_the_advice"),
+    ),
     ("balance", Looks),
+    ("block", By("a_merge_moves_patches_to_extents")),
     ("branch", Looks),
     ("cert", By("security")),
+    ("chown", By("a_hidden_directory_is_mended_by_the_advice")),
     ("compress get", Looks),
     ("config history", Looks),
     ("config set", By("advice_about_members_works")),
@@ -49,6 +55,7 @@ const ADVICE: &[(&str, Tried)] = &[
         "log snapshot",
         By("a_part_of_the_log_is_given_up_by_its_name_and_the_tree_is_kept"),
     ),
+    ("mv", By("a_hidden_directory_is_mended_by_the_advice")),
     (
         "node add",
         By("a_group_grows_moves_its_leadership_and_shrinks"),

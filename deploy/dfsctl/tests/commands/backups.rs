@@ -1,4 +1,5 @@
 //! Archives a system into a local directory, and restores it with the commands of the help texts.
+use crate::host::problem;
 use crate::system::{System, assert_equal_trees, lsn, pause};
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -92,6 +93,34 @@ fn a_schedule_archives_every_change_through_an_outage_and_a_restart() {
     );
     system.refused(12, "backup restore ./archive --at 1 --to-dir x".split(' '));
     ok(&system, "backup schedule --off -y");
+}
+
+#[test]
+fn a_failing_schedule_is_ended_and_a_damaged_backup_replaced_by_the_advice() {
+    let system = System::up();
+    ok(&system, "backup schedule ./archive");
+    archive(&system, |it| it["verified_us"].is_u64());
+    ok(&system, "dev down");
+    std::fs::rename(system.path("archive"), system.path("away")).expect("moved");
+    ok(&system, "dev up");
+    ok(&system, "mkdir /demo");
+    archive(&system, |it| it["trouble"].is_string());
+    let status = json(&system, "status");
+    let advice = problem(&status, "and fails").expect("a problem")["do"].as_str();
+    let (_, command) = advice
+        .and_then(|it| it.rsplit_once("dfsctl "))
+        .expect("a command");
+    ok(&system, &format!("{command} -y"));
+    archive(&system, Value::is_null);
+
+    std::fs::rename(system.path("away"), system.path("archive")).expect("moved");
+    std::fs::write(system.path("archive/bases/00000001"), "other").expect("written");
+    assert_eq!(system.run("backup verify ./archive".split(' ')).code, 13);
+    let made = json(&system, "backup create ./archive --full");
+    ok(
+        &system,
+        &format!("backup verify ./archive --backup {}", made["backup"]),
+    );
 }
 
 #[test]

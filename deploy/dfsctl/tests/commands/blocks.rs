@@ -1,5 +1,8 @@
 //! Tests that the bytes of a file are where `dfsctl block locate` says.
+use crate::nodes::first;
 use crate::system::System;
+use dfs_env::Env;
+use dfs_fs::{Address, Fs, FsConfig, Part, When, Writes};
 use serde_json::Value;
 use std::path::Path;
 
@@ -48,4 +51,34 @@ fn a_small_file_stands_in_the_log() {
     let refused = system.run(["block", "locate", "/"]);
     assert!(refused.stderr.contains("it is a directory"), "{refused:?}");
     assert_ne!(refused.code, 0);
+}
+
+/// The advice for a file whose patches are full, or cannot be read by an older client (FOLD-W6).
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_merge_moves_patches_to_extents() {
+    let system = System::up();
+    let mut text = "x".repeat(BYTES as usize);
+    system.write("file", &text);
+    system.ok(["put", "file", "/file"]);
+    let (sequencers, config) = (vec![first(&system)], FsConfig::default());
+    let dialled = Box::pin(Fs::dial(
+        Env::real(),
+        sequencers,
+        Default::default(),
+        config,
+    ));
+    let fs = dialled.await.expect("a client");
+    let file = Address::new("/file").expect("a path");
+    let patch = Writes::at(1000, Part::Bytes("patch".into()));
+    Box::pin(fs.write_ranges(&file, patch))
+        .await
+        .expect("written");
+    let patched = Box::pin(fs.stat(&file, When::Head)).await.expect("there");
+    assert_eq!(patched.extents, 3);
+
+    system.ok(["block", "merge", "--wait", "/file"]);
+    let settled = Box::pin(fs.settle(&file)).await.expect("there");
+    assert!(settled.is_none(), "a patch was left");
+    text.replace_range(1000..1005, "patch");
+    assert!(system.ok(["cat", "/file"]) == text);
 }

@@ -63,7 +63,8 @@ fn filled_in(word: &str) -> String {
     match word {
         "ID" => "0af7651916cd43dd8448eb211c80319c".into(),
         "HOST:PORT" => "127.0.0.1:9010".into(),
-        "LSN" => "7".into(),
+        "LSN" | "WHEN" => "7".into(),
+        "OPERATION" => "1218-9f3a07c2".into(),
         word => word.replace("/N", "/3").replace("@LSN", "@7"),
     }
 }
@@ -73,7 +74,7 @@ fn every_command_of_the_manual_is_understood() {
     let system = System::new();
     let pages = ["", "deploy", "deploy/docs", ".github", "bench"];
     let pages = pages.iter().flat_map(|dir| texts(dir, "md"));
-    let mut count = 0;
+    let (mut count, mut faults) = (0, String::new());
     for (page, text) in pages {
         for command in commands(&text) {
             let command = command
@@ -85,16 +86,13 @@ fn every_command_of_the_manual_is_understood() {
                 .map(|word| filled_in(word.trim_matches('"')));
             let words: Vec<String> = words.collect();
             let ended = system.run(words.iter().map(String::as_str).chain(["--help"]));
-            assert_eq!(
-                ended.code,
-                0,
-                "{page}: dfsctl {}: {}",
-                words.join(" "),
-                ended.stderr
-            );
+            if ended.code != 0 {
+                faults += &format!("{page}: dfsctl {}: {}", words.join(" "), ended.stderr);
+            }
             count += 1;
         }
     }
+    assert!(faults.is_empty(), "{faults}");
     assert!(count > 50, "{count}");
 }
 

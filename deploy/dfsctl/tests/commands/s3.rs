@@ -103,6 +103,27 @@ fn keys_that_are_no_paths_are_listed_in_order() {
 }
 
 #[test]
+fn a_hidden_directory_is_mended_by_the_advice() {
+    let (system, s3) = Client::up();
+    let advises = |command: &str| {
+        let refused = s3.with("PUT /my-bucket/a//b", &[], "hidden");
+        assert!(refused.text().contains(command), "{}", refused.text());
+    };
+    system.write("file", "in the way");
+    system.ok(["put", "file", "/my-bucket/.s3"]);
+    advises("dfsctl mv");
+    system.ok(["mv", "/my-bucket/.s3", "/my-bucket/moved"]);
+    s3.ok("PUT /my-bucket/a//b", "first");
+
+    system.ok(["chmod", "1777", "/my-bucket"]);
+    system.ok(["chown", "43210", "/my-bucket"]);
+    advises("dfsctl chown -R");
+    system.ok(["chown", "-R", "43210", "/my-bucket/.s3"]);
+    assert_eq!(s3.ok("GET /my-bucket/a//b", "").text(), "first");
+    s3.ok("PUT /my-bucket/a//b", "second");
+}
+
+#[test]
 fn versions_stay_until_they_are_deleted() {
     let (system, s3) = Client::up();
     s3.ok("PUT /my-bucket/d/k", "first");
