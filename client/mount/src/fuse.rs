@@ -331,6 +331,8 @@ impl Filesystem for Kernel {
             bytes: Bytes::copy_from_slice(data),
             flags: if is_of_mapping { 0 } else { flags.0 },
             is_of_mapping,
+            clears_set_ids: how.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID)
+                && self.0.options.restricted.is_none(),
         };
         if self.0.write_at_once(&write) {
             self.0.metrics.count("write", 0, false);

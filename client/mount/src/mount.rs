@@ -31,6 +31,8 @@ pub(crate) struct Options {
     pub(crate) owners: Owners,
     /// The user, if permissions limit the mount. Otherwise the kernel checks them.
     pub(crate) restricted: Option<u32>,
+    /// The only user who may enter `.at`, if all users may use the mount.
+    pub(crate) past_owner: Option<u32>,
     pub(crate) inodes_max: usize,
     pub(crate) file_bytes_max: u64,
 }

@@ -453,7 +453,7 @@ def bounded(a, _):
 
 @promise
 def all_users(a, _):
-    """With `--allow-other`, each user of the machine has their own permissions, and owns the files that they make."""
+    """With `--allow-other`, each user of the machine has their own permissions, and owns the files that they make. Their writes clear set-uid, and they cannot enter `.at`."""
     def as_other():
         os.chdir(own)
         os.setgroups([])
@@ -461,13 +461,18 @@ def all_users(a, _):
         os.setuid(4321)
         assert error_of(opened, "private") == errno.EACCES and error_of(os.unlink, "private") == errno.EPERM
         opened("own")
+        os.write(os.open("program", os.O_WRONLY | os.O_APPEND), b"changed")
+        assert os.stat("program").st_mode & 0o7777 == 0o777 and error_of(os.stat, ".at/head") == errno.EACCES
 
     if os.geteuid() != 0:
         return print("skipped the users of one machine: it needs root", flush=True)
     a.chmod(0o1777)
     (a / "private").touch(0o600)
+    (a / "program").touch()
+    (a / "program").chmod(0o6777)
     own, _ = mount("all-users", "--allow-other", f"/{a.name}")
     assert code_of(start(as_other)) == 0 and (a / "own").stat().st_uid == 4321
+    assert (own / ".at" / "head" / "program").stat().st_mode & 0o7777 == 0o777
     return umount(own)
 
 

@@ -53,12 +53,14 @@ pub(super) async fn prepare(call: &Call, args: &Args) -> Outcome<Prepared> {
         return Err(cannot_mount(args, Exit::Denied, why, advice));
     }
     let single = user.as_ref().filter(|_| !args.allow_other);
+    let local_user = rustix::process::geteuid().as_raw();
     let options = Options {
         root: path,
         is_read_only,
         shares_locks,
         owners: single.map(owners_for).unwrap_or_default(),
         restricted: restricted.map(|user| user.uid),
+        past_owner: args.allow_other.then_some(local_user),
         inodes_max: args.inodes,
         file_bytes_max: file_bytes_max(&cluster.fs).await,
     };

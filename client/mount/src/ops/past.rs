@@ -50,7 +50,11 @@ impl Mount {
     }
 
     pub(super) async fn moments(&self, at: Name) -> Answered<Found> {
-        let entry = self.invented(Kind::Directory, 0o555).await?;
+        let mut entry = self.invented(Kind::Directory, 0o555).await?;
+        // The kernel checks only the permissions of that time, and not also those of today (FOLD-M5).
+        if let Some(uid) = self.options.past_owner {
+            (entry.uid, entry.mode) = (uid, 0o500);
+        }
         Ok(found(at, MOMENTS, entry))
     }
 

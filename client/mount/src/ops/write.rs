@@ -10,6 +10,7 @@ use super::open::Opened;
 use crate::errno::Answered;
 use crate::mount::{Mount, OpenFile, State};
 use crate::rules::invalidations::Invalidation;
+use crate::rules::unsaved::Pending;
 
 /// A store begins at this size: two whole extents.
 const BATCH_BYTES: u64 = 16 << 20;
@@ -25,6 +26,8 @@ pub(crate) struct Write {
     /// The flags of the descriptor; 0 for the pages of a mapping.
     pub(crate) flags: i32,
     pub(crate) is_of_mapping: bool,
+    /// The writer may not keep set-uid and set-gid, and the cluster does not know that.
+    pub(crate) clears_set_ids: bool,
 }
 
 impl Write {
@@ -62,6 +65,21 @@ fn needs_watch(state: &State, ino: u64) -> bool {
     state.table.has_stream() && node.is_some_and(|node| !node.is_watched())
 }
 
+/// Returns the mode after a write that changes it. The kernel clears these bits itself only for writes through its pages.
+fn mode_after(state: &State, write: &Write) -> Option<u32> {
+    if !(write.clears_set_ids && write.bypasses_pages()) {
+        return None;
+    }
+    let ino = write.opened.ino;
+    let pending = state.files.get(&ino)?.unsaved.pending();
+    let mode = pending.mode.unwrap_or(state.table.node(ino)?.entry.mode);
+    let cleared = match mode & libc::S_IXGRP {
+        0 => libc::S_ISUID,
+        _ => libc::S_ISUID | libc::S_ISGID,
+    };
+    (mode & cleared != 0).then_some(mode & !cleared)
+}
+
 impl Mount {
     /// Takes a write that need not wait for anything. Otherwise returns false, and [`Mount::write`] has to take it.
     pub(crate) fn write_at_once(self: &Arc<Self>, write: &Write) -> bool {
@@ -70,7 +88,8 @@ impl Mount {
                 !(write.needs_store(file) || write.outdates_page(file) || is_full(file))
             });
             let has_room = state.unsaved_bytes < UNSAVED_BYTES_MAX;
-            let is_plain = !(write.is_durable() || needs_watch(state, write.opened.ino));
+            let is_plain = !(write.is_durable() || needs_watch(state, write.opened.ino))
+                && mode_after(state, write).is_none();
             is_ready && has_room && is_plain && self.take(state, write).is_ok()
         })
     }
@@ -128,6 +147,7 @@ impl Mount {
     fn take(self: &Arc<Self>, state: &mut State, write: &Write) -> Answered<u64> {
         let (ino, bytes) = (write.opened.ino, write.bytes.clone());
         let (length, stored) = (bytes.len() as u64, state.node(ino)?.entry.size);
+        let mode = mode_after(state, write);
         let file = state.file(ino)?;
         let offset = match write.appends() {
             true => file.unsaved.size(stored),
@@ -151,13 +171,20 @@ impl Mount {
             true => unsaved.append(offset, bytes, self.now_ns()),
             false => unsaved.write(offset, bytes, self.now_ns()),
         });
+        if mode.is_some() {
+            let pending = Pending {
+                mode,
+                ..Pending::default()
+            };
+            state.edit(ino, |unsaved| unsaved.set(pending));
+        }
         let written = &self.metrics.written_bytes;
         written.fetch_add(length, Ordering::Relaxed);
         if offset != write.offset {
             // The kernel had an outdated size.
             state.table.invalidate(ino);
         }
-        if !outdates_page {
+        if !outdates_page && mode.is_none() {
             return Ok(0);
         }
         let from = offset.min(write.offset);
