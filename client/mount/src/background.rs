@@ -10,6 +10,8 @@ use dfs_fs::{News, Notices};
 use fuser::{INodeNo, Notifier};
 
 use crate::mount::{Lane, Mount, State};
+use crate::ops::locks::NO_HANDLE;
+use crate::ops::open::Opened;
 use crate::rules::invalidations::{Invalidation, Queue};
 
 const TICK: Duration = Duration::from_secs(1);
@@ -117,16 +119,54 @@ pub(crate) async fn tick(mount: Arc<Mount>) {
     }
 }
 
+/// Tries again to end the locks of closed handles, as the release of one more handle.
+fn end_left_locks(mount: &Arc<Mount>, state: &mut State, ino: u64) {
+    let Some(file) = state.files.get_mut(&ino) else {
+        return;
+    };
+    let handle = NO_HANDLE;
+    if !file.locks.values().any(|used| *used == handle) || *file.waits.closing.borrow() > 0 {
+        return;
+    }
+    file.handles += 1;
+    file.waits.closing.send_modify(|count| *count += 1);
+    let (own, opened) = (mount.clone(), Opened { ino, handle });
+    mount.spawn("unlock", async move { own.release(opened).await });
+}
+
+/// Keeps a held file writable. A hold ends with its session, and a rename can be followed only within the retention.
+fn keep_held(mount: &Arc<Mount>, state: &mut State, ino: u64) {
+    let (Some(file), Some(node)) = (state.files.get_mut(&ino), state.table.node(ino)) else {
+        return;
+    };
+    let Some(session) = file.held_in else {
+        return;
+    };
+    let own = mount.clone();
+    if mount.fs.has_session_ended(session) {
+        file.held_in = None;
+        mount.spawn("hold", async move { own.hold(ino).await });
+    } else if state.table.has_stream() && !(node.is_watched() || node.is_gone) {
+        mount.spawn("follow", async move { own.fetch(ino).await });
+    }
+}
+
 fn tend(mount: &Arc<Mount>, state: &mut State, ino: u64) {
+    end_left_locks(mount, state, ino);
     mount.check_session(state, ino);
+    keep_held(mount, state, ino);
     if !state.table.has_stream() && state.node(ino).is_ok_and(|node| node.past.is_none()) {
         state.table.invalidate(ino);
     }
     let Some(file) = state.files.get_mut(&ino) else {
         return;
     };
-    let is_old = mount.env.elapsed_us() >= file.since_us + UNSAVED_FOR_US;
-    if file.has_failed || is_old && file.unsaved.open_weight() > 0 {
+    let now_us = mount.env.elapsed_us();
+    let is_due = match file.has_failed {
+        true => now_us >= file.retry_us,
+        false => now_us >= file.since_us + UNSAVED_FOR_US && file.unsaved.open_weight() > 0,
+    };
+    if is_due {
         mount.store_later(ino, file);
     }
     if let Ok(mut slot) = file.waits.reader.try_lock()

@@ -254,7 +254,8 @@ impl Filesystem for Kernel {
     }
 
     fn unlink(&self, req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let (call, at) = (self.begin(req, "remove"), name_of(parent, name));
+        let (mut call, at) = (self.begin(req, "remove"), name_of(parent, name));
+        call.changes = vec![at.clone()];
         self.serve(call, reply, |m| async move { m.remove(at).await });
     }
 
@@ -274,7 +275,8 @@ impl Filesystem for Kernel {
         reply: ReplyEmpty,
     ) {
         let (from, to) = (name_of(parent, name), name_of(new_parent, new_name));
-        let call = self.begin(req, "rename");
+        let mut call = self.begin(req, "rename");
+        call.changes = vec![from.clone(), to.clone()];
         self.serve(
             call,
             reply,
@@ -339,7 +341,8 @@ impl Filesystem for Kernel {
             return reply.written(data.len() as u32);
         }
         let call = self.begin(req, "write");
-        self.serve(call, reply, |m| async move { m.write(write).await });
+        let signal = call.signal.clone();
+        self.serve(call, reply, |m| async move { m.write(write, signal).await });
     }
 
     fn flush(

@@ -77,10 +77,14 @@ pub(crate) struct OpenFile {
     pub(crate) since_us: u64,
     pub(crate) is_store_queued: bool,
     pub(crate) has_failed: bool,
+    /// When its stores began to fail, and when the next one may begin if no program asks for it.
+    pub(crate) failed_us: u64,
+    pub(crate) retry_us: u64,
     pub(crate) was_stored: bool,
     /// The kernel may have the page at the end of the file.
     pub(crate) was_read: bool,
-    pub(crate) is_held: bool,
+    /// The session that holds it.
+    pub(crate) held_in: Option<u64>,
     /// Handles up to this number have lost bytes or locks, and answer EIO.
     pub(crate) lost_until: u64,
     /// The owners of locks with the handles that they have used, and the session of these locks.

@@ -198,7 +198,7 @@ def unsaved(a, b):
 
 @promise
 def appends(a, b):
-    """A write of less than 1 MiB to a file that was opened with `O_APPEND` is added as a whole at the true end, also while other machines append."""
+    """A write of at most 1,000 KiB to a file that was opened with `O_APPEND` is added as a whole at the true end, also while other machines append."""
     def append(directory, letter):
         file = opened(directory / "f", os.O_APPEND)
         for _ in range(10):

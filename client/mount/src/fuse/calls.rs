@@ -12,6 +12,7 @@ use super::Kernel;
 use super::answers::Answer;
 use crate::errno::Answered;
 use crate::mount::Mount;
+use crate::rules::table::Name;
 
 /// The kernel reports only the first signal of a call, so a later one that kills has to be looked for.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -24,6 +25,11 @@ impl Signal {
     pub(crate) async fn arrives(mut self) {
         let _ = self.0.wait_for(|has_arrived| *has_arrived).await; // an error: the call has ended
     }
+
+    /// Returns whether the call was answered early, because its process was killed.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.0.has_changed().is_err()
+    }
 }
 
 pub(super) struct Call {
@@ -31,6 +37,8 @@ pub(super) struct Call {
     pid: u32,
     name: &'static str,
     pub(super) signal: Signal,
+    /// The names that it removes or replaces. After an early answer, the kernel may cache them before they change.
+    pub(super) changes: Vec<Name>,
 }
 
 impl Kernel {
@@ -43,6 +51,7 @@ impl Kernel {
             pid,
             name,
             signal: Signal(receiver),
+            changes: Vec::new(),
         }
     }
 
@@ -85,6 +94,9 @@ async fn run<T: Send + 'static, R: Answer<T>>(
             reply.fail(Errno::EINTR);
             if let Ok(value) = work.await {
                 R::undo(&mount, value);
+            }
+            for at in &call.changes {
+                mount.with(|state| state.table.distrust_name(at));
             }
         }
     }

@@ -9,6 +9,10 @@ use crate::errno::{Answered, errno};
 use crate::fuse::Signal;
 use crate::mount::Mount;
 
+/// Replaces the handle of locks that could not be ended at a `close`. The mount goes on trying, because its session would
+/// keep them for ever.
+pub(crate) const NO_HANDLE: u64 = 0;
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LockOwner {
     pub(crate) owner: u64,
@@ -138,14 +142,19 @@ impl Mount {
             let file = state.files.get(&ino)?;
             let ended = file.locks.iter().filter(|(it, used)| ends(**it, **used));
             let owners: Vec<LockOwner> = ended.map(|(owner, _)| *owner).collect();
-            if file.has_failed && !owners.is_empty() {
+            let is_in_use = |owner: &LockOwner| file.locks.get(owner) != Some(&NO_HANDLE);
+            if file.has_failed && owners.iter().any(is_in_use) {
                 self.lose(state, ino, "they cannot be stored, and its locks end");
             }
             Some(owners)
         });
+        let mut ended = Ok(());
         for owner in owners.unwrap_or_default() {
-            self.unlock(ino, owner.whole_file()).await?;
+            if let Err(errno) = self.unlock(ino, owner.whole_file()).await {
+                ended = Err(errno);
+                self.with(|state| state.file(ino).map(|it| it.locks.insert(owner, NO_HANDLE)))?;
+            }
         }
-        Ok(())
+        ended
     }
 }

@@ -124,7 +124,7 @@ impl Mount {
                 made => made?,
             };
             let opened = self.add_handle(found.entry.inode, flags);
-            self.with(|state| state.file(opened.ino).map(|file| file.is_held = true))?;
+            self.note_held(opened.ino).await?;
             return Ok(Created { found, opened });
         }
         Err(Errno::ESTALE)

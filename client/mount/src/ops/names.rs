@@ -64,16 +64,20 @@ impl Mount {
         self.found_after(to, &linked, done.lsn).await
     }
 
+    fn named(&self, at: &Name) -> Vec<u64> {
+        self.with(|state| state.table.candidates(at, state.files.keys().copied()))
+    }
+
     async fn store_named(&self, at: &Name) -> Answered {
-        match self.with(|state| state.table.child(at)) {
-            Some(ino) => self.store(ino).await,
-            None => Ok(()),
+        for ino in self.named(at) {
+            self.store(ino).await?;
         }
+        Ok(())
     }
 
     /// Readers do not hold a file, because that would cost two commits for each `open`. They do before it loses a name.
     async fn hold_if_open(&self, at: &Name) {
-        if let Some(ino) = self.with(|state| state.table.child(at)) {
+        for ino in self.named(at) {
             let _ = self.hold(ino).await; // without the hold, the retention keeps it readable
         }
     }

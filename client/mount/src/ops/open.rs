@@ -7,7 +7,7 @@ use dfs_wire::Code;
 use dfs_wire::limits::INLINE_BYTES_DEFAULT;
 use fuser::Errno;
 
-use super::locks::LockOwner;
+use super::locks::{LockOwner, NO_HANDLE};
 use crate::errno::{Answered, errno};
 use crate::mount::{Mount, OpenFile, State, Waits};
 
@@ -114,18 +114,24 @@ impl Mount {
     }
 
     /// Keeps a file even without a name, until it is closed.
-    pub(super) async fn hold(&self, ino: u64) -> Answered {
+    pub(crate) async fn hold(&self, ino: u64) -> Answered {
         let Some(waits) = self.waits(ino) else {
             return Ok(());
         };
         let _holding = waits.holding.lock().await;
-        let is_needed = |file: &mut OpenFile| file.handles > 0 && !file.is_held;
+        let is_needed = |file: &mut OpenFile| file.handles > 0 && file.held_in.is_none();
         if !self.with(|state| same(state, ino, &waits).is_some_and(is_needed)) {
             return Ok(());
         }
         let at = self.place(ino)?.at;
         Box::pin(self.fs.hold(&at)).await.map_err(errno)?;
-        self.with(|state| state.file(ino).map(|file| file.is_held = true))
+        self.note_held(ino).await
+    }
+
+    pub(super) async fn note_held(&self, ino: u64) -> Answered {
+        // No session has the id 0, so the file is held again once there is one.
+        let session = Box::pin(self.fs.session()).await.unwrap_or(0);
+        self.with(|state| state.file(ino).map(|file| file.held_in = Some(session)))
     }
 
     /// Returns whether [`Mount::flush`] would do nothing and succeed.
@@ -164,7 +170,9 @@ impl Mount {
         let Some(waits) = self.waits(ino) else {
             return;
         };
-        let _ = self.store(ino).await;
+        if opened.handle != NO_HANDLE {
+            let _ = self.store(ino).await;
+        }
         let _ = self.end_locks(ino, |_, used| used == opened.handle).await;
         waits.closing.send_modify(|count| *count -= 1);
         let left = self.with(|state| {
@@ -181,8 +189,8 @@ impl Mount {
         let _holding = waits.holding.lock().await;
         let ended = self.with(|state| {
             let file = same(state, ino, waits).filter(|file| file.handles == 0)?;
-            let ended = (file.is_held, file.was_stored);
-            (file.is_held, file.was_stored) = (false, false);
+            let ended = (file.held_in.is_some(), file.was_stored);
+            (file.held_in, file.was_stored) = (None, false);
             if file.unsaved.weight() > 0 {
                 self.lose(state, ino, "it was closed, and they cannot be stored");
             }
@@ -198,7 +206,7 @@ impl Mount {
             tracing::warn!(%refusal, "the file is held until the mount ends");
         }
         self.with(|state| {
-            if same(state, ino, waits).is_some_and(|file| file.handles == 0) {
+            if same(state, ino, waits).is_some_and(|it| it.handles == 0 && it.locks.is_empty()) {
                 state.files.remove(&ino);
             }
         });

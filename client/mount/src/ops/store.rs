@@ -13,6 +13,9 @@ use crate::errno::{Answered, errno_of_bytes};
 use crate::mount::{Mount, OpenFile, State};
 use crate::rules::unsaved::Unsaved;
 
+/// Each attempt may leave its bytes as garbage on the log units, so the pauses between attempts double, up to this.
+const RETRY_WITHIN_US: u64 = 60_000_000;
+
 struct Store {
     at: Address,
     writes: Writes,
@@ -158,6 +161,11 @@ impl Mount {
         written: Result<Written, Refusal>,
     ) -> Answered {
         if let Some(file) = state.files.get_mut(&ino) {
+            let now_us = self.env.elapsed_us();
+            if !file.has_failed {
+                file.failed_us = now_us;
+            }
+            file.retry_us = now_us + RETRY_WITHIN_US.min(now_us - file.failed_us);
             file.has_failed = written.is_err() && file.unsaved.has_sent();
             file.was_stored |= written.is_ok();
             file.waits.room.notify_waiters();

@@ -8,6 +8,7 @@ use fuser::Errno;
 
 use super::open::Opened;
 use crate::errno::Answered;
+use crate::fuse::Signal;
 use crate::mount::{Mount, OpenFile, State};
 use crate::rules::invalidations::Invalidation;
 use crate::rules::unsaved::Pending;
@@ -94,13 +95,17 @@ impl Mount {
         })
     }
 
-    pub(crate) async fn write(self: &Arc<Self>, write: Write) -> Answered<u32> {
+    pub(crate) async fn write(self: &Arc<Self>, write: Write, signal: Signal) -> Answered<u32> {
         let ino = write.opened.ino;
         self.wait_for_room(ino).await?;
         if self.with(|state| needs_watch(state, ino)) {
             self.fetch(ino).await?;
         }
         let ticket = loop {
+            // The kernel has let later writes pass, which these bytes must not replace.
+            if signal.is_abandoned() {
+                return Err(Errno::EINTR);
+            }
             let taken =
                 self.with(
                     |state| match write.needs_store(self.usable(state, write.opened)?) {
@@ -123,7 +128,7 @@ impl Mount {
     async fn wait_for_room(self: &Arc<Self>, ino: u64) -> Answered {
         if self.with(|state| state.unsaved_bytes >= UNSAVED_BYTES_MAX) {
             self.with(|state| {
-                for (ino, file) in &mut state.files {
+                for (ino, file) in state.files.iter_mut().filter(|(_, it)| !it.has_failed) {
                     self.store_later(*ino, file);
                 }
             });

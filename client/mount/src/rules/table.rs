@@ -219,6 +219,17 @@ impl Table {
         Some(self.node(at.parent)?.children.get(&at.name)?.ino)
     }
 
+    /// Returns the entry that has this name, or else the open files that had it last. The kernel uses a name that the table
+    /// has dropped until its invalidation is carried out.
+    pub(crate) fn candidates(&self, at: &Name, open: impl Iterator<Item = u64>) -> Vec<u64> {
+        if let Some(ino) = self.child(at) {
+            return vec![ino];
+        }
+        let was_there = |node: &Node| node.at.parent == at.parent && node.at.name == at.name;
+        open.filter(|ino| self.node(*ino).is_some_and(was_there))
+            .collect()
+    }
+
     /// Returns the number for the kernel.
     pub(crate) fn ino_of(&self, inode: u64, past: Option<Past>) -> u64 {
         if past.is_none_or(|past| past.view == 0) {
@@ -480,7 +491,8 @@ impl Table {
         }
     }
 
-    fn distrust_name(&mut self, at: &Name) {
+    /// Makes the kernel look a name up again.
+    pub(crate) fn distrust_name(&mut self, at: &Name) {
         let (parent, name) = (at.parent, at.name.clone());
         let invalidation = Invalidation::Name { parent, name };
         self.names.repeat(invalidation.clone());

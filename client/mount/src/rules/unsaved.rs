@@ -43,6 +43,7 @@ struct Batch {
     /// By their offsets, without overlaps.
     ranges: BTreeMap<u64, Bytes>,
     appended: Vec<Bytes>,
+    appended_bytes: u64,
     /// The file has at least this size afterwards.
     size: u64,
     /// The memory in use. A piece that was overwritten in part keeps all of its memory, so nothing is subtracted.
@@ -151,7 +152,9 @@ impl Unsaved {
     }
 
     pub(crate) fn size(&self, stored: u64) -> u64 {
-        self.batches().map(|it| it.size).fold(stored, u64::max)
+        // The stored file may have grown since these bytes were appended.
+        let least = stored + self.open.appended_bytes;
+        self.batches().map(|it| it.size).fold(least, u64::max)
     }
 
     pub(crate) fn pending(&self) -> Pending {
@@ -171,6 +174,7 @@ impl Unsaved {
     /// `size` is the result of [`Unsaved::size`].
     pub(crate) fn append(&mut self, size: u64, bytes: Bytes, now_ns: i64) {
         self.open.add(&bytes, end_of(size, &bytes), now_ns);
+        self.open.appended_bytes += bytes.len() as u64;
         self.open.appended.push(bytes);
     }
 
@@ -300,6 +304,13 @@ mod tests {
         ) {
             check(&steps);
         }
+    }
+
+    #[test]
+    fn appended_bytes_follow_a_file_that_has_grown() {
+        let mut unsaved = Unsaved::default();
+        unsaved.append(10, Bytes::from_static(b"abc"), 0);
+        assert_eq!((unsaved.size(10), unsaved.size(100)), (13, 103));
     }
 
     #[test]

@@ -96,6 +96,16 @@ fn a_rename_of_an_unexpected_entry_expires_the_new_name() {
 }
 
 #[test]
+fn an_open_file_is_found_by_its_name_while_the_name_waits_for_its_invalidation() {
+    let mut table = table();
+    table.enter(found(name(ROOT, "a"), FILE, 10));
+    table.enter(found(name(ROOT, "b"), FILE + 1, 10));
+    table.reset(true);
+    assert_eq!(table.child(&name(ROOT, "a")), None);
+    assert_eq!(table.candidates(&name(ROOT, "a"), FILE..FILE + 2), [FILE]);
+}
+
+#[test]
 fn nothing_is_cached_without_the_stream() {
     let mut table = table();
     table.enter(found(name(ROOT, "a"), FILE, 10));
