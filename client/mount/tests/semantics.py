@@ -434,6 +434,16 @@ def killed(a, b):
 
 
 @promise
+def terminated(a, b):
+    """At SIGTERM, a mount stores its unsaved bytes and is unmounted, even if programs still use it."""
+    own, pid = mount("terminated", f"/{a.name}")
+    os.write(opened(own / "f"), b"unsaved")
+    os.kill(pid, signal.SIGTERM)
+    until(lambda: f" {own} " not in pathlib.Path("/proc/self/mounts").read_text() and (b / "f").read_bytes() == b"unsaved")
+    own.with_suffix(".pid").unlink()
+
+
+@promise
 def bounded(a, _):
     """If the kernel knows more inodes than `--inodes`, the mount makes it forget files that are not open. A mount with open files is not unmounted."""
     with socket.create_server(("127.0.0.1", 0)) as free:

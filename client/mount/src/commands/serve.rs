@@ -1,6 +1,6 @@
 //! Serves a mount from its start to its end.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::mount::{Args, KernelOption, cannot_mount};
 use super::prepare::Prepared;
+use super::umount;
 use crate::fuse::Kernel;
 use crate::mount::Mount;
 use crate::rules::table::Table;
@@ -88,8 +89,9 @@ async fn serve(
     let (config, directory) = (kernel_config(args, &prepared), prepared.directory.clone());
     let mut signals = Signals::catch().map_err(failed)?;
     let mount = Box::pin(start(call, args, prepared)).await?;
-    let session = attach(&mount, directory, config).await;
+    let session = attach(&mount, directory.clone(), config).await;
     let mut session = session.map_err(failed)?;
+    let abort_file = umount::abort_file(&directory);
     let threads = background::start_invalidating(&mount, &session.notifier());
     let mut unmounter = session.unmount_callable();
     let serving = call.env.blocking(move || session.run());
@@ -101,7 +103,13 @@ async fn serve(
         served = &mut serving => served,
         () = signals.next() => {
             let unmounted = call.env.blocking(move || unmounter.unmount()).await;
-            call.env.timeout(CLOSES_WITHIN, serving).await.unwrap_or(unmounted)
+            match call.env.timeout(CLOSES_WITHIN, serving).await {
+                Ok(served) => served,
+                Err(_) => {
+                    let is_mounted = unmounted.is_err();
+                    call.env.blocking(move || cut_off(&directory, abort_file, is_mounted)).await
+                }
+            }
         }
     };
     // A thread that still waits for the kernel would keep the process from ending.
@@ -113,6 +121,15 @@ async fn serve(
         () = signals.next() => Err(unsaved(Exit::Interrupted, "a signal has ended the wait for the cluster")),
     };
     finished.and(served.map_err(|error| Failure::local("serve", &args.directory, &error)))
+}
+
+/// Ends a mount that programs still use. Otherwise it would accept writes after its last store.
+fn cut_off(directory: &Path, abort_file: Option<PathBuf>, is_mounted: bool) -> std::io::Result<()> {
+    umount::abort(abort_file);
+    match is_mounted {
+        true => umount::unmount(directory, true).map_err(std::io::Error::other),
+        false => Ok(()),
+    }
 }
 
 async fn attach(
@@ -169,6 +186,7 @@ async fn start(call: &Call, args: &Args, prepared: Prepared) -> Outcome<Arc<Moun
         // The cluster would replace an owner with these numbers by the user who has signed in.
         (config.uid, config.gid) = (u32::MAX, u32::MAX);
     }
+    // A new client has no operation, so an undo of this command cannot take back what programs have written.
     let connecting = Fs::connect(call.env.clone(), cluster.connector, config);
     let fs = Box::pin(connecting).await?;
     fs.will_run_for_long();

@@ -49,6 +49,9 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
                 Failure::new(Exit::State, &what, why, advice)
             })?,
         };
+        if args.force {
+            abort(abort_file(&directory));
+        }
         unmount(&directory, args.force).map_err(|why| {
             let advice = format!("End the programs that use it; fuser -vm {shown} lists them");
             Failure::new(Exit::State, &what, why, advice)
@@ -97,6 +100,25 @@ fn escaped(path: &Path) -> Vec<u8> {
     bytes.iter().flat_map(escape).collect()
 }
 
+/// Returns the file that aborts the connection of a mount, so that all its calls fail.
+pub(super) fn abort_file(directory: &Path) -> Option<PathBuf> {
+    let mounts = std::fs::read("/proc/self/mountinfo").ok()?;
+    let mut lines = mounts.split(|byte| *byte == b'\n').rev();
+    let device = lines.find_map(|line| {
+        let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
+        (fields.len() > 4 && fields[4] == escaped(directory)).then(|| fields[2])
+    })?;
+    let number = std::str::from_utf8(device).ok()?.strip_prefix("0:")?;
+    Some(format!("/sys/fs/fuse/connections/{number}/abort").into())
+}
+
+/// A process cannot end while its invalidation waits for a call that it will never answer. `fusermount3` ends no calls.
+pub(super) fn abort(file: Option<PathBuf>) {
+    if let Some(file) = file {
+        let _ = std::fs::write(file, "1"); // a container may not have this directory
+    }
+}
+
 /// Returns the process id of the mount. `None`: it has ended, or does not answer this user.
 fn store_all(directory: &Path) -> std::io::Result<Option<String>> {
     let mut pid = [0u8; 16];
@@ -108,7 +130,7 @@ fn store_all(directory: &Path) -> std::io::Result<Option<String>> {
 }
 
 /// Only root may unmount by itself. Returns the message of the program that has failed.
-fn unmount(directory: &Path, is_forced: bool) -> Result<(), String> {
+pub(super) fn unmount(directory: &Path, is_forced: bool) -> Result<(), String> {
     let (program, options): (&str, &[&str]) =
         match (rustix::process::geteuid().is_root(), is_forced) {
             (true, false) => ("umount", &["-c"]),
