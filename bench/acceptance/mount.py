@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
 """Runs ordinary programs on two mounts of a cluster of three nodes. Needs /dev/fuse, and root for `pjdfstest`.
 
-    bench/acceptance/mount.py [DFSCTL] [--parts exercise,programs,sharing,kills,rates] [--pjdfstest DIR]
+    bench/acceptance/mount.py [DFSCTL] [--parts exercise,programs,sharing,expiry,kills,rates] [--pjdfstest DIR]
 
 pjdfstest  runs the tests of a built pjdfstest in DIR, with `prove`.
 exercise   reads, writes, truncates, maps, appends and punches at random, and compares with a local file.
 programs   unpacks a tree, and uses git, SQLite and rsync from both mounts.
 sharing    appends to one file, renames over one name, and counts under locks, from both mounts.
+expiry     stops a mount that has a lock until its session has expired.
 kills      kills the primary, the leading sequencer or another node while files are fsynced. Each node also has a log unit.
 rates      measures the mount beside the local disk.
 """
@@ -14,6 +15,7 @@ import argparse
 import concurrent.futures
 import contextlib
 import ctypes
+import errno
 import fcntl
 import mmap
 import os
@@ -174,6 +176,43 @@ def sharing(a, b, _local, arguments, _cluster):
     assert [int((b / name).read_text()) for name in ["flock", "lockf"]] == [4 * arguments.rounds] * 2
 
 
+def error_of(call, *arguments):
+    try:
+        call(*arguments)
+    except OSError as error:
+        return error.errno
+    return 0
+
+
+def until(is_true):
+    deadline = time.monotonic() + PATIENCE
+    while not is_true():
+        assert time.monotonic() < deadline, "it does not happen"
+        time.sleep(0.2)
+
+
+def expiry(a, b, _local, _arguments, cluster):
+    """If a mount cannot reach the cluster until its session expires, its locks end. The unsaved bytes of locked files are dropped, and their descriptors answer EIO. Other open files stay writable."""
+    with Mount(cluster, "expiring") as mount:
+        own = mount.path / a.name
+        lost, kept, other = (os.open(path, os.O_RDWR | os.O_CREAT) for path in [own / "f", own / "g", b / "f"])
+        fcntl.flock(lost, fcntl.LOCK_EX)
+        os.write(lost, b"first")
+        os.fsync(lost)
+        os.kill(mount.pid, signal.SIGSTOP)
+        until(lambda: error_of(fcntl.flock, other, fcntl.LOCK_EX | fcntl.LOCK_NB) == 0)
+        os.kill(mount.pid, signal.SIGCONT)
+        assert error_of(os.pwrite, lost, b"later", 0) in (0, errno.EIO)
+        assert error_of(os.fsync, lost) == errno.EIO
+        until(lambda: error_of(os.pwrite, lost, b"later", 0) == errno.EIO)
+        assert error_of(os.close, lost) == errno.EIO and (own / "f").read_bytes() == b"first"
+        # Only a hold in the new session keeps this file.
+        os.unlink(own / "g")
+        os.write(kept, b"kept")
+        os.close(kept)
+        os.close(other)
+
+
 def content_of(name):
     chance = random.Random(name)
     return chance.randbytes(chance.choice([4096, 100_000, 1 << 20]))
@@ -274,7 +313,7 @@ def rates(a, b, local, arguments, _cluster):
 
 
 def main():
-    parts = {part.__name__: part for part in [pjdfstest, exercise, programs, sharing, kills, rates]}
+    parts = {part.__name__: part for part in [pjdfstest, exercise, programs, sharing, expiry, kills, rates]}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("dfsctl", nargs="?", default=DFSCTL)
     parser.add_argument("--parts", help="default: all, and pjdfstest only with --pjdfstest")

@@ -106,33 +106,19 @@ def code_of(pid):
     return os.waitstatus_to_exitcode(ended[1])
 
 
+def is_stopped(pid):
+    """A signal stops the threads of a process one after the other."""
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a thread has just ended
+        return all("State:\tT" in (thread / "status").read_text() for thread in pathlib.Path(f"/proc/{pid}/task").iterdir())
+    return False
+
+
 def opened(path, flags=0):
     return os.open(path, os.O_RDWR | os.O_CREAT | flags, 0o644)
 
 
 def try_flock(descriptor):
     return error_of(fcntl.flock, descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-
-
-@promise
-def expiry(a, b):
-    """If a mount cannot reach the cluster until its session expires, its locks end. The unsaved bytes of locked files are dropped, and their descriptors answer EIO."""
-    own, pid = mount("expiry", f"/{a.name}")
-    lost = opened(own / "f")
-    other = opened(b / "f")
-    assert try_flock(lost) == 0
-    os.write(lost, b"first")
-    os.fsync(lost)
-    os.kill(pid, signal.SIGSTOP)
-    (MOUNTS / "is-expiring").touch()
-    fcntl.flock(other, fcntl.LOCK_EX)
-    os.kill(pid, signal.SIGCONT)
-    assert error_of(os.pwrite, lost, b"later", 0) in (0, errno.EIO)
-    assert error_of(os.fsync, lost) == errno.EIO
-    until(lambda: error_of(os.pwrite, lost, b"later", 0) == errno.EIO)
-    assert error_of(os.close, lost) == errno.EIO
-    assert (own / "f").read_bytes() == b"first"
-    umount(own)
 
 
 @promise
@@ -409,6 +395,7 @@ def outage(a, b):
     soft, _ = mount("soft", "--soft", "--timeout", "5s", f"/{a.name}")
     os.kill(int(sys.argv[2]), signal.SIGSTOP)
     try:
+        until(lambda: is_stopped(sys.argv[2]))
         waiting, killed = start((a / "d").mkdir), start((b / "missing").exists)
         assert error_of(os.stat, soft / "missing") == errno.EIO
         os.kill(killed, signal.SIGTERM)
@@ -505,26 +492,22 @@ def one_user(a, _):
 
 
 def check_all(a, b):
-    """Returns the names of the promises that were broken. The lease for `expiry` passes while the others run."""
-    failed, expiring = [], None
+    """Returns the names of the promises that were broken."""
+    failed = []
     for check in [it for it in PROMISES if it.__name__ in sys.argv[3:] or len(sys.argv) == 3]:
         name = check.__name__
-        if check is one_user and expiring:
-            failed += ["expiry"] * (code_of(expiring) != 0)
-            expiring = None
         (a / name).mkdir()
-        pid = start(lambda: check(a / name, b / name))
-        if check is expiry:
-            expiring = pid
-            until((MOUNTS / "is-expiring").exists)
-        elif code_of(pid):
+        if code_of(start(lambda: check(a / name, b / name))):
             failed.append(name)
-    return failed + ["expiry"] * (expiring is not None and code_of(expiring) != 0)
+    return failed
 
 
 def main():
     text = (pathlib.Path(__file__).parent.parent / "SEMANTICS.md").read_text()
     written = {line[2:] for line in text.splitlines() if line.startswith("- ")}
+    # The acceptance script checks the promise that takes a whole lease.
+    longer = (pathlib.Path(__file__).parents[3] / "bench/acceptance/mount.py").read_text()
+    written = {line for line in written if f'"""{line}"""' not in longer}
     assert written == {check.__doc__ for check in PROMISES}, written ^ {check.__doc__ for check in PROMISES}
     if error_of(lambda: os.close(os.open("/dev/fuse", os.O_RDWR))):
         print("/dev/fuse cannot be opened")

@@ -119,7 +119,9 @@ impl Mount {
             return Ok(());
         };
         let _holding = waits.holding.lock().await;
-        let is_needed = |file: &mut OpenFile| file.handles > 0 && file.held_in.is_none();
+        let has_ended = |session: u64| self.fs.has_session_ended(session);
+        let is_needed =
+            |file: &mut OpenFile| file.handles > 0 && file.held_in.is_none_or(has_ended);
         if !self.with(|state| same(state, ino, &waits).is_some_and(is_needed)) {
             return Ok(());
         }

@@ -10,7 +10,7 @@ const SCRIPT: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../../client/mount/tests/semantics.py"
 );
-/// The script waits for a lease of 30 s.
+/// This leaves the script time to name a few checks that hang.
 const ENDS_WITHIN: Duration = Duration::from_secs(300);
 const NOT_ALLOWED: i32 = 77;
 
