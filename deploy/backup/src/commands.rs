@@ -12,9 +12,9 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use dfs_cli::address::Address;
-use dfs_cli::connections::remote::MAIN_TREE_NAME;
 use dfs_cli::moment::Moment;
 use dfs_cli::options::local_path;
+use dfs_cli::remote::MAIN_TREE_NAME;
 use dfs_cli::{Call, Doing, Exit, Failure, Outcome};
 use dfs_keys::MasterKeys;
 use dfs_materializer::replay::Replay;
