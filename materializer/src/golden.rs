@@ -5,6 +5,7 @@
 //! bytes.
 mod attributes;
 mod contents;
+mod format_12;
 mod posix;
 mod sessions;
 mod stored;
@@ -426,6 +427,9 @@ fn every_kind_of_record_is_what_it_always_was() {
         .chain(contents::records_of_groups())
         .chain(posix::records())
         .chain(sessions::records())
+        .chain(format_12::records_of_control())
+        .chain(format_12::records_of_files())
+        .chain(format_12::records_of_undo())
         .chain(namespace)
         .map(|(name, kind)| {
             let mutations = vec![v1::Mutation { kind: Some(kind) }];
@@ -449,6 +453,7 @@ fn every_kind_of_record_is_what_it_always_was() {
             },
         )
     });
+    let slots = slots.into_iter().chain(format_12::records_with_slots());
     let samples: Vec<_> = mutations.chain(slots).collect();
     check_messages(RECORDS, &samples);
 }
@@ -473,6 +478,7 @@ fn every_guard_is_what_it_always_was() {
             }),
         ),
         ("readable", Guard::ReadableLsn(8)),
+        ("kept_from", Guard::KeptFromLsn(8)),
     ];
     let samples = samples.map(|(name, guard)| {
         (

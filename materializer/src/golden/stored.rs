@@ -1,7 +1,7 @@
 //! Compares the keys and values of rows with their golden bytes.
 use super::{
-    Sample, attr, attributes, check, cluster, content, contents, done, extent, group, name, posix,
-    sessions,
+    Sample, attr, attributes, check, cluster, content, contents, done, extent, format_12, group,
+    name, posix, sessions,
 };
 use crate::alone::owner;
 use crate::state::{keys, linked, rows, values};
@@ -131,6 +131,7 @@ fn every_value_and_row_is_what_it_always_was() {
         .chain(contents::values())
         .chain(posix::values())
         .chain(sessions::values())
+        .chain(format_12::values())
         .chain(rows)
         .collect();
     check(VALUES, &samples);
@@ -155,5 +156,8 @@ fn every_key_is_what_it_always_was() {
         ("extent_groups", keys::extent_groups(id.session, id.counter)),
         ("setting", crate::state::setting_key(2)),
     ];
-    check(KEYS, &samples);
+    check(
+        KEYS,
+        &[samples.to_vec(), format_12::keys_of_rows()].concat(),
+    );
 }

@@ -60,7 +60,7 @@ impl Order {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::order::command::{Kind, OpenLane};
+    use crate::order::command::{Command, Kind, OpenLane};
 
     fn origin(lsn: u64) -> v1::RestoreOrigin {
         v1::RestoreOrigin {
@@ -89,6 +89,34 @@ mod tests {
             Outcome::Refused(refused) => Some(refused.code),
             _ => None,
         }
+    }
+
+    #[test]
+    fn both_commands_keep_their_bytes() {
+        let bytes = |kind: Kind| prost::Message::encode_to_vec(&Command::from(kind));
+        let begun = Kind::RestoreBegun(v1::RestoreOrigin {
+            cluster_id: "id".into(),
+            requires_certificates: true,
+            ..origin(40)
+        });
+        let golden = b"\x92\x08\x16\x0a\x02\x69\x64\x10\x28\x19\x63\x00\x00\x00\x00\x00\x00\x00\x20\x88\x27\x28\x1e\x30\x01";
+        assert_eq!(bytes(begun), golden);
+        let parts = vec![v1::LineagePart {
+            from_lsn: 1,
+            log_time_us: 2,
+            cluster_id: "id".into(),
+        }];
+        let finished = Kind::RestoreFinished(v1::RestoreFinished {
+            origin: Some(v1::RestoreOrigin {
+                lsn: 40,
+                ..v1::RestoreOrigin::default()
+            }),
+            snapshot_location: "at".into(),
+            lineage: Some(v1::LogLineage { parts }),
+            log_time_us: 4_000,
+        });
+        let golden = b"\x9a\x08\x17\x0a\x02\x10\x28\x12\x02\x61\x74\x1a\x0a\x0a\x08\x08\x01\x10\x02\x1a\x02\x69\x64\x20\xa0\x1f";
+        assert_eq!(bytes(finished), golden);
     }
 
     #[test]
