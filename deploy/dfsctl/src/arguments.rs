@@ -17,10 +17,12 @@ const GLOBAL_OPTIONS: &str =
     propagate_version = false,
     max_term_width = 100
 )]
-#[command(after_help = "Addresses are [profile:][tree:]/path[@when]:
+#[command(after_help = "Addresses are [profile:][branch:]/path[@when]:
   /demo/a.txt@-5m                  as it was five minutes ago
   /demo/a.txt@2026-11-19T10:00Z    as it was at this time
   /demo/a.txt@1219                 as it was after the record with this LSN
+  /demo/a.txt@snap/monday          as it is in this snapshot
+  trial:/demo/a.txt                in this branch
   /demo/me@@home                   a name that contains an @
 
 Addresses of existing entries may be patterns; quote them for the shell. * and ? match characters of a name, \
