@@ -1,4 +1,4 @@
-//! Parses addresses as people type them: `[profile:][tree:]/path[@when]`.
+//! Parses addresses as people type them: `[profile:][branch:]/path[@when]`.
 //!
 //! Paths are bytes. A literal `@` is written `@@`. The first single `@` begins the moment.
 use crate::moment::Moment;
@@ -24,7 +24,7 @@ pub struct BadAddress {
     pub advice: &'static str,
 }
 
-const FORM: &str = "Write [profile:][tree:]/path[@when], for example /demo/a.txt or /demo@-5m";
+const FORM: &str = "Write [profile:][branch:]/path[@when], for example /demo/a.txt or /demo@-5m";
 const MOMENT: &str =
     "Write @1219 (an LSN), @-5m, @2026-11-19T10:00Z or @head; write @@ for a literal @";
 /// An address may name a profile and a tree.

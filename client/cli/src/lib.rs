@@ -10,7 +10,7 @@
 //!   asks for confirmation
 //! - `operations.rs`: the id that the records of a command have
 //! - [`exit`]: the exit code; [`events`]: events and cursors of the change feed as text
-//! - [`address`], [`moment`], `calendar`: `[profile:][tree:]/path[@when]`
+//! - [`address`], [`moment`], `calendar`: `[profile:][branch:]/path[@when]`
 //! - `resolve.rs`: finds the [`place`] of an address; `expand.rs`, `glob.rs`: expand patterns in addresses; `walk.rs`:
 //!   reads directories page by page
 //! - `waiting.rs`: says what a command is waiting for; `trace.rs`: hands its trace to the cluster
