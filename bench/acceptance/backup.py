@@ -23,7 +23,7 @@ import tempfile
 import threading
 import time
 
-from cluster import PATIENCE, Cluster, digest
+from cluster import PATIENCE, Cluster, digest, until
 
 FIELDS = ["type", "inode", "mode", "uid", "gid", "mtime_ns", "size", "crc32c", "target", "version_lsn"]
 
@@ -40,14 +40,6 @@ def scheduled(options, *words, materializers=2):
                 cluster.run("backup", "schedule", cluster.archive, *words)
                 catch_up(cluster)
             yield cluster
-
-
-def until(what, look, patience=PATIENCE):
-    begun = time.monotonic()
-    while not (found := look()):
-        assert time.monotonic() - begun < patience, f"waited in vain until {what}"
-        time.sleep(0.3)
-    return found
 
 
 def report(cluster):

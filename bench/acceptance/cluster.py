@@ -19,6 +19,15 @@ from free_ports import free_ports
 PATIENCE = 120
 
 
+def until(what, look, patience=PATIENCE):
+    """Calls `look` until its result is true, and returns that result."""
+    begun = time.monotonic()
+    while not (found := look()):
+        assert time.monotonic() - begun < patience, f"waited in vain until {what}"
+        time.sleep(0.3)
+    return found
+
+
 class Process:
     """One `dfsctl serve`. Its directory may lie elsewhere, for example on a disk of limited size. In `command`, FILE stands
     for its configuration."""

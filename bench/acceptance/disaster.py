@@ -14,8 +14,8 @@ import tempfile
 import threading
 import time
 
-from backup import catch_up, contents, until
-from cluster import Cluster, digest
+from backup import catch_up, contents
+from cluster import Cluster, digest, until
 
 PAGE = (pathlib.Path(__file__).parent / "../../deploy/docs/backup.md").read_text()
 

@@ -27,7 +27,7 @@ import subprocess
 import tempfile
 import time
 
-from cluster import PATIENCE
+from cluster import PATIENCE, until
 from three_nodes import DFSCTL, ThreeNodes
 
 
@@ -184,13 +184,6 @@ def error_of(call, *arguments):
     return 0
 
 
-def until(is_true):
-    deadline = time.monotonic() + PATIENCE
-    while not is_true():
-        assert time.monotonic() < deadline, "it does not happen"
-        time.sleep(0.2)
-
-
 def expiry(a, b, _local, _arguments, cluster):
     """If a mount cannot reach the cluster until its session expires, its locks end. The unsaved bytes of locked files are dropped, and their descriptors answer EIO. Other open files stay writable."""
     with Mount(cluster, "expiring") as mount:
@@ -200,11 +193,11 @@ def expiry(a, b, _local, _arguments, cluster):
         os.write(lost, b"first")
         os.fsync(lost)
         os.kill(mount.pid, signal.SIGSTOP)
-        until(lambda: error_of(fcntl.flock, other, fcntl.LOCK_EX | fcntl.LOCK_NB) == 0)
+        until("the lock has ended", lambda: error_of(fcntl.flock, other, fcntl.LOCK_EX | fcntl.LOCK_NB) == 0)
         os.kill(mount.pid, signal.SIGCONT)
         assert error_of(os.pwrite, lost, b"later", 0) in (0, errno.EIO)
         assert error_of(os.fsync, lost) == errno.EIO
-        until(lambda: error_of(os.pwrite, lost, b"later", 0) == errno.EIO)
+        until("writes are refused", lambda: error_of(os.pwrite, lost, b"later", 0) == errno.EIO)
         assert error_of(os.close, lost) == errno.EIO and (own / "f").read_bytes() == b"first"
         # Only a hold in the new session keeps this file.
         os.unlink(own / "g")
