@@ -1,6 +1,6 @@
 //! Runs the bridges against receivers that the tests start on the loopback address.
 use crate::consumers::{rows, short, waiting};
-use crate::system::{System, lsn, pause, skipped};
+use crate::system::{PATIENCE, System, lsn, skipped, until};
 use async_nats::ConnectOptions;
 use async_nats::jetstream::{self, stream};
 use aws_lc_rs::hmac;
@@ -10,10 +10,8 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 const SECRET: &str = "not-for-messages";
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A process that is killed when it is dropped.
 struct Running(Child);
@@ -42,17 +40,6 @@ fn said(system: &System) -> String {
     let said = std::fs::read_to_string(system.path("said")).expect("text");
     assert!(!said.contains(SECRET), "{said}");
     said
-}
-
-fn until<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
-    loop {
-        if let Some(value) = found() {
-            return value;
-        }
-        assert!(begun.elapsed() < PATIENCE, "never {what}");
-        pause(begun);
-    }
 }
 
 /// Makes the consumer `c` with three events. Returns the LSN of the last one.

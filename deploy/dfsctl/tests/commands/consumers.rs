@@ -1,10 +1,9 @@
 //! Tests named consumers of the change feed, through commands and through the library.
 use crate::nodes::first;
-use crate::system::{System, lsn, pause};
+use crate::system::{System, lsn, until};
 use dfs_env::Env;
 use dfs_fs::{Address, Beginning, Code, Consumer, Fs, FsConfig};
 use serde_json::Value;
-use std::time::{Duration, Instant};
 
 pub(crate) fn rows(lines: &str) -> Vec<Value> {
     let parse = |line: &str| serde_json::from_str::<Value>(line).expect("JSON");
@@ -80,11 +79,10 @@ fn a_dropped_consumer_is_refused_until_the_advice_is_followed() {
     system.write("f", "y".repeat(100_001));
     system.ok(["put", "f", "/f"]);
     system.ok(["gc", "run", "--keep", "0s", "-y"]);
-    let begun = Instant::now();
-    while rows(&system.ok("feed consumer list -o jsonl".split(' ')))[0]["state"] != "dropped" {
-        assert!(begun.elapsed() < Duration::from_secs(60), "never dropped");
-        pause(begun);
-    }
+    until("dropped", || {
+        let listed = rows(&system.ok("feed consumer list -o jsonl".split(' ')));
+        (listed[0]["state"] == "dropped").then_some(())
+    });
     let said = system.refused(12, "feed tail --consumer c".split(' '));
     assert!(said.contains("has not kept the changes from LSN"), "{said}");
     system.ok("pin set consumer/c --budget 1GiB".split(' '));

@@ -2,13 +2,12 @@
 mod wire;
 
 use self::wire::{Client, UNSIGNED_CHUNKS, gateway, send};
-use crate::system::{System, pause};
+use crate::system::{System, until};
 use base64::Engine;
 use futures::TryStreamExt;
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::{ClientOptions, ObjectStore, ObjectStoreExt, PutMode, path::Path};
 use serde_json::Value;
-use std::time::{Duration, Instant};
 
 const MD5_OF_HELLO: &str = "\"5d41402abc4b2a76b9719d911017c592\"";
 const VERSIONS_ON: &str =
@@ -335,14 +334,9 @@ async fn another_client_uploads_in_parts_over_tls() {
 }
 
 fn until_the_key_is_unknown(s3: &Client) {
-    let began = Instant::now();
-    while s3.ask("GET /").error() != "403 InvalidAccessKeyId" {
-        assert!(
-            began.elapsed() < Duration::from_secs(30),
-            "the key still works"
-        );
-        pause(began);
-    }
+    until("refused the key", || {
+        (s3.ask("GET /").error() == "403 InvalidAccessKeyId").then_some(())
+    });
 }
 
 #[test]

@@ -8,6 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
+/// How long a test waits for something that must happen.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+
 pub(crate) struct System {
     scratch: TempDir,
 }
@@ -176,6 +179,18 @@ pub(crate) fn meanwhile<T>(
 /// loop without pauses would use a whole core.
 pub(crate) fn pause(begun: Instant) {
     dfs_env::hold_thread((begun.elapsed() / 8).min(Duration::from_millis(250)));
+}
+
+/// Calls `found` until it returns a value. Fails after [`PATIENCE`].
+pub(crate) fn until<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
+    let begun = Instant::now();
+    loop {
+        if let Some(value) = found() {
+            return value;
+        }
+        assert!(begun.elapsed() < PATIENCE, "never {what}");
+        pause(begun);
+    }
 }
 
 /// Reports that the current test does not run on this machine. Unlike the output of a test that passes, this is always
