@@ -15,6 +15,9 @@ pub const HISTORY_ATTRIBUTE: &[u8] = b"dfs.history";
 pub const HISTORY_ON: &[u8] = b"on";
 pub const HISTORY_OFF: &[u8] = b"off";
 
+/// Begins the name of the pin of a running backup. A user is unlikely to choose it.
+const BACKUP_PREFIX: &str = "dfsctl-backup-";
+
 /// A pin lags after this time. An idle cluster writes a record each hour, so a working consumer may be an hour behind.
 const LAG_US: u64 = 6 * 3_600_000_000;
 
@@ -78,6 +81,19 @@ impl PinId {
             kind: kind as i32,
             name: name.into(),
         }
+    }
+
+    /// Returns the pin that keeps the files while a single backup copies them. `archive` tells archives apart.
+    pub fn of_backup(archive: u32) -> PinId {
+        let name = format!("{BACKUP_PREFIX}{archive:08x}");
+        PinId::new(NamedPinKind::Consumer, name)
+    }
+
+    /// Returns whether [`PinId::of_backup`] gives this pin.
+    pub fn is_of_backup(&self) -> bool {
+        let digits = self.name.strip_prefix(BACKUP_PREFIX);
+        let archive = digits.and_then(|it| u32::from_str_radix(it, 16).ok());
+        archive.is_some_and(|it| *self == PinId::of_backup(it))
     }
 }
 

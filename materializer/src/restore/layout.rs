@@ -58,6 +58,13 @@ pub(super) struct Layout {
     loads: BTreeMap<u64, u64>,
 }
 
+/// A single backup archives its own pin. No program would remove it from the new cluster.
+fn pins_of_backups(read: &dyn Read) -> Result<Vec<v1::PinId>, Refusal> {
+    let pins = state::pins::of_kinds(read, v1::NamedPinKind::is_range).map_err(store_failed)?;
+    let ids = pins.iter().map(v1::NamedPin::id);
+    Ok(ids.filter(v1::PinId::is_of_backup).collect())
+}
+
 impl Layout {
     /// `units` is not empty.
     pub(super) fn new(
@@ -106,7 +113,7 @@ impl Layout {
             common_lsn: origin.lsn,
             common_digest: origin.digest,
         };
-        layout.plan(started, &census.of_snapshots)?;
+        layout.plan(started, &census.of_snapshots, pins_of_backups(read)?)?;
         Ok(layout)
     }
 
@@ -175,11 +182,13 @@ impl Layout {
         &mut self,
         started: v1::LineageStarted,
         of_snapshots: &BTreeSet<ExtentKey>,
+        ended_pins: Vec<v1::PinId>,
     ) -> Result<(), Refusal> {
         let mut kinds = vec![
             Kind::FormatRaised(v1::FormatRaised { format: LINEAGE }),
             Kind::LineageStarted(started),
         ];
+        kinds.extend(ended_pins.into_iter().map(Kind::PinRemoved));
         if !of_snapshots.is_empty() {
             kinds.push(Kind::ExtentsReaped(v1::ExtentsReaped {
                 extents: runs(of_snapshots),

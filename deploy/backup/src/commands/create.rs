@@ -58,11 +58,8 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let archive = Archive::open_for(store, keys.as_ref(), &lineage, IfMissing::Create).await?;
     let backup = Catalog::read(&archive).await?.newest + 1;
     // The same command finds the pin of an interrupted run.
-    let name = format!(
-        "backup-{:08x}",
-        xxh3_64(&archive.envelope.archive.to_le_bytes()) >> 32
-    );
-    let pin = v1::PinId::new(v1::NamedPinKind::Consumer, name);
+    let hash = xxh3_64(&archive.envelope.archive.to_le_bytes());
+    let pin = v1::PinId::of_backup((hash >> 32) as u32);
     keep_present(&fs, &pin).await?;
     let packer = Packer {
         archive,

@@ -115,7 +115,9 @@ fn a_failing_schedule_is_ended_and_a_damaged_backup_replaced_by_the_advice() {
 
     std::fs::rename(system.path("away"), system.path("archive")).expect("moved");
     std::fs::write(system.path("archive/bases/00000001"), "other").expect("written");
-    assert_eq!(system.run("backup verify ./archive".split(' ')).code, 13);
+    let damaged = system.run("backup verify ./archive".split(' '));
+    assert_eq!(damaged.code, 13);
+    assert!(damaged.stderr.contains("--keep 1"), "{}", damaged.stderr);
     let made = json(&system, "backup create ./archive --full");
     ok(
         &system,
@@ -129,6 +131,7 @@ fn a_backup_is_restored_as_a_path_and_as_a_cluster_without_its_source() {
     system.refused(3, "backup list ./archive".split(' '));
     fill(&system);
     system.refused(4, "backup create ./demo".split(' '));
+    ok(&system, "feed consumer create /demo backup-20261119");
     ok(&system, "backup create ./archive");
     let made = json(&system, "backup create ./archive");
     assert!(ok(&system, "backup prune ./archive --keep 1 -y").starts_with("deleted backup 1"));
@@ -162,6 +165,10 @@ fn a_backup_is_restored_as_a_path_and_as_a_cluster_without_its_source() {
     std::fs::rename(system.path("restored"), system.path("dev")).expect("moved");
     ok(&system, "dev up --port 0");
     assert_eq!(ok(&system, "cat /demo/large"), "large".repeat(30_000));
+    // The pin of the backup itself is gone, and that of the user stays.
+    let pins = json(&system, "pin list")["items"].clone();
+    assert_eq!(pins.as_array().map(Vec::len), Some(1), "{pins}");
+    ok(&system, "feed consumer delete backup-20261119 -y");
     let refused = system.refused(2, "backup create ./archive".split(' '));
     assert!(
         refused.contains("it is the archive of cluster"),
