@@ -13,13 +13,15 @@ use bytes::Bytes;
 use dfs_env::{Env, given};
 use dfs_wire::{Code, Refusal};
 use futures::{StreamExt, TryStreamExt, stream};
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{Error, GetOptions, ObjectStore, PutMode, PutPayload, RetryConfig};
+use object_store::{
+    ClientConfigKey, Error, GetOptions, ObjectStore, PutMode, PutPayload, RetryConfig,
+};
 
 /// No file of an archive is nearly as large. A larger one is not read into memory.
 const FILE_BYTES_MAX: u64 = 256 << 20;
@@ -121,6 +123,14 @@ impl Store {
         let own = target.clone();
         let opened = env.blocking(move || match &own {
             Target::Directory(path) => directory(path, if_missing),
+            Target::Bucket { scheme, .. }
+                if scheme == "s3" && forbids_endpoint(&AmazonS3Builder::from_env()) =>
+            {
+                let why = "the endpoint begins with http://, so it has no TLS";
+                let advice =
+                    "Use an endpoint with https://, or set AWS_ALLOW_HTTP=true for the process";
+                Err(Refusal::new(Code::Invalid, format!("cannot use {own}"), why).advice(advice))
+            }
             Target::Bucket {
                 scheme,
                 bucket,
@@ -309,6 +319,15 @@ fn directory(path: &LocalPath, if_missing: IfMissing) -> Result<Arc<dyn ObjectSt
     Ok(Arc::new(local.with_fsync(true)))
 }
 
+/// Returns whether the endpoint has no TLS although that is required. The library would only say "builder error".
+fn forbids_endpoint(s3: &AmazonS3Builder) -> bool {
+    let value = |key: AmazonS3ConfigKey| s3.get_config_value(&key);
+    let endpoint = value(AmazonS3ConfigKey::S3Endpoint).or(value(AmazonS3ConfigKey::Endpoint));
+    let allows_http = value(AmazonS3ConfigKey::Client(ClientConfigKey::AllowHttp));
+    endpoint.is_some_and(|it| it.starts_with("http://"))
+        && allows_http.is_some_and(|it| it == "false")
+}
+
 fn connect(scheme: &str, bucket: &str) -> Result<Arc<dyn ObjectStore>, Error> {
     let url = format!("{scheme}://{bucket}");
     let retry = RetryConfig {
@@ -426,6 +445,17 @@ mod tests {
             source: "403".into(),
         };
         assert_eq!(failed(String::new(), &denied).code(), Code::Denied);
+    }
+
+    #[test]
+    fn an_endpoint_without_tls_must_be_allowed() {
+        let at = |endpoint: &str| AmazonS3Builder::new().with_endpoint(endpoint);
+        assert!(forbids_endpoint(&at("http://127.0.0.1")));
+        assert!(!forbids_endpoint(
+            &at("http://127.0.0.1").with_allow_http(true)
+        ));
+        assert!(!forbids_endpoint(&at("https://127.0.0.1")));
+        assert!(!forbids_endpoint(&AmazonS3Builder::new()));
     }
 
     #[test]

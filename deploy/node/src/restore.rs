@@ -86,6 +86,7 @@ fn begin(dir: &Path) -> Result<(), Refusal> {
     if !is_empty(dir).map_err(|error| unreadable(&what, &error))? {
         let why = "it is not empty, and has no unfinished restore; nothing was changed";
         let advice = "Name a directory that is missing or empty";
+        let what = format!("cannot restore into {what}");
         return Err(Refusal::new(Code::Exists, what, why).advice(advice));
     }
     let mark = || -> io::Result<()> {

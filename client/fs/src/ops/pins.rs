@@ -90,6 +90,7 @@ impl Fs {
             return Err(refusal.advice(match id.kind() {
                 NamedPinKind::Snapshot => "dfsctl snapshot list shows all snapshots",
                 NamedPinKind::Branch => "dfsctl branch list shows all branches",
+                NamedPinKind::Consumer => "dfsctl feed consumer list shows all consumers",
                 _ => "dfsctl pin list shows all pins",
             }));
         };

@@ -98,7 +98,9 @@ fn report(call: &Call, target: &str, verified: &Verified) -> Outcome {
         call.exit.add(Exit::Violation);
         let target = quote::for_shell(target.as_bytes());
         call.messages.note(&format!(
-            "while the cluster runs, make a sound backup: dfsctl backup create {target} --full"
+            "while the cluster runs, make a sound backup: dfsctl backup create {target} --full\n\
+             check it alone: dfsctl backup verify {target} --backup N\n\
+             older backups stay damaged; if you no longer need any of their moments: dfsctl backup prune {target} --keep 1"
         ));
     }
     Ok(())

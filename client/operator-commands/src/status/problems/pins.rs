@@ -36,8 +36,14 @@ fn problem(report: &v1::PinReport) -> Option<Problem> {
             pin.state_word(),
             pins::loss(pin)?
         );
+        let again = match pin.kind() {
+            v1::NamedPinKind::Consumer if !id.is_of_backup() => {
+                format!(": dfsctl feed consumer seek {} --from-snapshot", id.name)
+            }
+            _ => String::new(),
+        };
         let act = format!(
-            "let its program begin again from the present tree; if it is no longer needed: dfsctl pin delete {id}"
+            "let its program begin again from the present tree{again}; if it is no longer needed: dfsctl pin delete {id}"
         );
         return Some(Problem::of(what).act(act));
     }
