@@ -15,12 +15,14 @@ import json
 import mmap
 import os
 import pathlib
+import select
 import signal
 import socket
 import stat
 import struct
 import subprocess
 import sys
+import termios
 import time
 import traceback
 import urllib.request
@@ -373,6 +375,17 @@ def errors(a, _):
     file = opened(a / "f")
     assert error_of(os.pwrite, file, b"x", 1 << 44) == error_of(os.ftruncate, file, (1 << 44) + 1) == errno.EFBIG
     assert error_of(os.rmdir, a) == errno.ENOTEMPTY and os.statvfs(a).f_bavail > 0
+
+
+@promise
+def probes(a, _):
+    """`ioctl` gets ENOTTY, `poll` finds every file ready, and `statx` works without a time of birth. The mount logs no warning for them."""
+    file = opened(a / "f")
+    assert error_of(fcntl.ioctl, file, termios.TCGETS, bytes(64)) == errno.ENOTTY
+    assert select.select([file], [file], [], 0) == ([file], [file], [])
+    at_cwd, birth, answer = -100, 0x800, ctypes.create_string_buffer(256)
+    assert libc("statx", at_cwd, bytes(a / "f"), 0, birth, answer) == 0 and not struct.unpack_from("I", answer)[0] & birth
+    assert "Not Implemented" not in pathlib.Path("mounts.log").read_text()
 
 
 @promise
