@@ -26,6 +26,8 @@ import time
 from cluster import PATIENCE, Cluster, digest, until
 
 FIELDS = ["type", "inode", "mode", "uid", "gid", "mtime_ns", "size", "crc32c", "target", "version_lsn"]
+# Each byte stays on three units and in the archive. Without this limit for each writer, a busy hour would fill the disk.
+LARGE_BYTES_PER_SECOND = 250_000
 
 
 @contextlib.contextmanager
@@ -84,14 +86,17 @@ class Writer(threading.Thread):
 
     def __init__(self, cluster, seed):
         super().__init__(daemon=True)
-        self.cluster, self.chance, self.over = cluster, random.Random(seed), threading.Event()
+        self.cluster, self.chance, self.over, self.puts = cluster, random.Random(seed), threading.Event(), 0
         self.start()
 
     def run(self):
-        chance, call = self.chance, self.cluster.call
+        chance, call, begun, written = self.chance, self.cluster.call, time.monotonic(), 0
         while not self.over.is_set():
             one, other = (f"/d/{chance.randrange(40)}" for _ in range(2))
-            call("put", "-q", "-y", "-", one, input=chance.randbytes(chance.choice([0, 900, 40_000, 400_000])))
+            may_be_large = written <= (time.monotonic() - begun) * LARGE_BYTES_PER_SECOND
+            size = chance.choice([0, 900, 40_000, 400_000] if may_be_large else [0, 900])
+            written += size
+            self.puts += not call("put", "-q", "-y", "-", one, input=chance.randbytes(size)).returncode
             call(*chance.choice([["cp", "-y", one, other], ["mv", "-y", one, other], ["rm", other], ["chmod", "600", one]]))
 
     def end(self):
@@ -106,6 +111,7 @@ def busy(cluster, seconds, seed, meanwhile=time.sleep):
     finally:
         for writer in writers:
             writer.end()
+    assert all(writer.puts for writer in writers), "a writer has stored nothing"
 
 
 def moments(options, chance):

@@ -47,7 +47,7 @@ def change_and_merge(cluster, before):
     assert all(cluster.run_bytes("cat", path) == content for path in paths), "a file was not merged"
     cluster.run("undo", merged["operation"])
     assert checksum(cluster, "/tree") == before, "the undo has left another tree"
-    cluster.run("verify", "digest")
+    cluster.run("verify", "digest", "--refold", "--timeout", "10m")
 
 
 def main():

@@ -22,7 +22,7 @@ import time
 import urllib.error
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import PATIENCE, Cluster
+from cluster import PATIENCE, Cluster, until
 from three_nodes import DFSCTL
 
 FILES_PER_DIRECTORY = 1000
@@ -139,6 +139,13 @@ def kill_primary(cluster):
     primary.start()
 
 
+def wait_for_progress(cluster, client):
+    """A repeated undo first passes what is already undone. A kill during that time would interrupt no change."""
+    last_lsn = lambda: cluster.json("stat", "/", "--timeout", "2m")["lsn"]
+    before = last_lsn()
+    until("the undo makes progress", lambda: client.poll() is not None or last_lsn() > before)
+
+
 def undo_with_kills(cluster, arguments, before):
     make_tree(cluster, "new", "/other", arguments.files)
     operation = cluster.json(*COPY, "/other", "/tree")["operation"]
@@ -148,6 +155,7 @@ def undo_with_kills(cluster, arguments, before):
     try:
         for _ in range(arguments.kills):
             client = client or subprocess.Popen([cluster.dfsctl, *words, "-q"], env=cluster.environment)
+            wait_for_progress(cluster, client)
             time.sleep(chance.uniform(0, 2 * arguments.pause))
             if client.poll() is not None:
                 assert client.returncode == 0, f"the undo has ended with {client.returncode}"
@@ -170,10 +178,11 @@ def undo_with_kills(cluster, arguments, before):
         f"{killed['client']} kills of the client and {killed['primary']} of the primary; {last['undone']:,} were left for the last run"
     )
     assert last["undone"] + last["already_undone"] >= arguments.files, last
+    assert any(killed.values()) and last["already_undone"], "no kill has interrupted the undo; use more files or a shorter pause"
     assert checksum(cluster, "/tree") == before, "the tree differs"
     assert_readable(cluster, "/tree/0")
     cluster.wait_until_healthy()
-    cluster.run("verify", "digest")
+    cluster.run("verify", "digest", "--refold", "--timeout", "10m")
 
 
 def main():
@@ -183,7 +192,7 @@ def main():
     arguments.add_argument("--overwritten", type=int, default=10_000, help="a multiple of 1000")
     arguments.add_argument("--seconds", type=float, default=1, help="the limit for the removal, and for its undo")
     arguments.add_argument("--kills", type=int, default=20, help="fewer if the undo ends before")
-    arguments.add_argument("--pause", type=float, default=3, help="the mean number of seconds between two kills")
+    arguments.add_argument("--pause", type=float, default=1, help="the mean number of seconds of progress before a kill")
     arguments.add_argument("--seed", type=int, default=1, help="chooses the moments of the kills")
     arguments.add_argument("--directory", help="the disk that stores everything while the script runs")
     arguments = arguments.parse_args()
