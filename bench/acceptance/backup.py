@@ -248,7 +248,8 @@ def kills(options, chance):
         busy(cluster, 0, options.seed, kill_primaries)
         cluster.store_files("/d/many", 200, 100_000, options.seed)
         last, files = catch_up(cluster), contents(cluster, "/d")
-        backups = cluster.json("backup", "list", cluster.archive)["items"]
+        # A base after the last archived LSN may be so new that the backup before it has not reached it yet.
+        backups = [it for it in cluster.json("backup", "list", cluster.archive)["items"] if it["first_lsn"] <= last]
         assert backups[0]["first_lsn"] <= first and not any(it["follows_gap"] for it in backups), backups
         restore, new = ["backup", "restore", cluster.archive, "--at", last], cluster.work / "new"
 

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use crate::archive::Archive;
 use crate::base::{self, Sharing};
 use crate::catalog::{Backup, Catalog, base_name, last_check, mark_name};
-use crate::chain::Chain;
+use crate::chain::{Chain, Handover};
 use crate::messages::{Check, Schedule};
 use crate::packing::Packer;
 use crate::prune::{Prune, Surplus};
@@ -280,6 +280,16 @@ impl Archiver {
         number: u64,
     ) -> Result<u64, Refusal> {
         let fs = &self.cluster.fs;
+        if slot.as_ref().is_none_or(|it| it.backup.number != number) {
+            let handover = Handover {
+                archive: &self.archive,
+                fs,
+                log: &*self.cluster.log,
+                pin: &self.pin,
+            };
+            let pinned_lsn = self.active_pin().await?.lsn;
+            Box::pin(handover.close_gaps(slot, number, pinned_lsn)).await?;
+        }
         let chain = match slot.take().filter(|it| it.backup.number == number) {
             Some(chain) => chain,
             None => Box::new(Box::pin(Chain::resume(&self.archive, number, fs, &self.pin)).await?),

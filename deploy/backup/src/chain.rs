@@ -11,7 +11,7 @@ use futures::StreamExt;
 use prost::Message;
 
 use crate::archive::Archive;
-use crate::catalog::{Backup, End, chunk_name};
+use crate::catalog::{Backup, End, chunk_name, mark_name};
 use crate::messages::{Chunk, Place, StoredFrame};
 use crate::packing::{Packer, Places};
 
@@ -85,10 +85,7 @@ impl Chain {
         fs: &Fs,
         pin: &v1::PinId,
     ) -> Result<Chain, Refusal> {
-        let unread = |refusal: Refusal| match refusal.code() {
-            Code::Corrupt => ended(number, refusal.to_string()),
-            _ => refusal,
-        };
+        let unread = |refusal: Refusal| ended_if_damaged(number, refusal);
         let mut backup = Backup::read(archive, number).await.map_err(unread)?;
         backup.archive.lineage = backup.base.lineage.id_at(u64::MAX);
         let (end, mut known) = (backup.end().await.map_err(unread)?, Places::default());
@@ -199,9 +196,87 @@ impl Chain {
     }
 }
 
+fn ended_if_damaged(backup: u64, refusal: Refusal) -> Refusal {
+    match refusal.code() {
+        Code::Corrupt => ended(backup, refusal.to_string()),
+        _ => refusal,
+    }
+}
+
 fn ended(backup: u64, why: String) -> Refusal {
     let what = format!("cannot continue backup {backup}");
     Refusal::new(Code::Trimmed, what, why)
+}
+
+/// Continues earlier backups up to the next base. Without this, no backup would have the moments between the last
+/// chunk of one and the base of the next.
+pub(crate) struct Handover<'a> {
+    pub(crate) archive: &'a Archive,
+    pub(crate) fs: &'a Fs,
+    pub(crate) log: &'a dyn SharedLog,
+    pub(crate) pin: &'a v1::PinId,
+}
+
+impl Handover<'_> {
+    /// Closes the gap before each base that the pin has not reached, up to that of `newest`. A gap stays if the cluster
+    /// no longer has its log or its files. After an error, `slot` has the chain that knows the written packs.
+    pub(crate) async fn close_gaps(
+        &self,
+        slot: &mut Option<Box<Chain>>,
+        newest: u64,
+        pinned_lsn: u64,
+    ) -> Result<(), Refusal> {
+        for number in (1..newest).rev() {
+            let outcome = Box::pin(self.close_gap(slot, number, pinned_lsn)).await;
+            match outcome {
+                Ok(true) => {}
+                Ok(false) => break,
+                Err(it) if matches!(it.code(), Code::Trimmed | Code::Lost | Code::Mismatch) => {
+                    tracing::warn!(refusal = %it, "backup {number} does not reach the next one");
+                    break;
+                }
+                Err(refusal) => return Err(refusal),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if the pin has reached the next base, or the backup is pruned.
+    async fn close_gap(
+        &self,
+        slot: &mut Option<Box<Chain>>,
+        number: u64,
+        pinned_lsn: u64,
+    ) -> Result<bool, Refusal> {
+        let next = Backup::read(self.archive, number + 1).await;
+        let next = next.map_err(|refusal| ended_if_damaged(number, refusal))?;
+        let until = Digest {
+            lsn: next.base.snapshot.lsn,
+            digest: next.base.snapshot.digest,
+            refolded: false,
+        };
+        let mark = mark_name(number);
+        if until.lsn <= pinned_lsn || self.archive.store.size(&mark).await?.is_some() {
+            return Ok(false);
+        }
+        let chain = match slot.take().filter(|it| it.backup.number == number) {
+            Some(chain) => chain,
+            None => {
+                Box::new(Box::pin(Chain::resume(self.archive, number, self.fs, self.pin)).await?)
+            }
+        };
+        let chain = slot.insert(chain);
+        if chain.backup.base.lineage != next.base.lineage {
+            return Err(ended(number, "the log was promoted since".into()));
+        }
+        if chain.end.lsn < until.lsn {
+            let mut reader = chain.reader(self.log).await?;
+            while chain.end.lsn < until.lsn {
+                Box::pin(chain.extend(&mut reader, until)).await?;
+            }
+        }
+        Ok(true)
+    }
 }
 
 /// Checks that the log of the cluster has the last record of a backup. A copy of a cluster's disks has its id and its

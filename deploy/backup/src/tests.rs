@@ -15,7 +15,7 @@ use object_store::memory::InMemory;
 use crate::archive::Archive;
 use crate::base::{self, Sharing};
 use crate::catalog::{Catalog, chunk_name};
-use crate::chain::Chain;
+use crate::chain::{Chain, Handover};
 use crate::lease::Lease;
 use crate::losses::{IfLost, Top};
 use crate::messages::Chunk;
@@ -210,6 +210,41 @@ impl World {
         Box::pin(prune.run()).await?;
         Ok(prune)
     }
+}
+
+#[tokio::test]
+async fn the_moments_between_the_last_chunk_and_the_next_base_are_archived() {
+    let world = Box::pin(World::new(None)).await;
+    let pinned = world.write("/a", "first").await;
+    world.base(1).await;
+    let second = world.write("/a", "second").await;
+    world.write("/a", "other").await;
+    world.base(2).await;
+    let third = world.write("/a", "third").await;
+    world.write("/a", "other").await;
+    world.base(3).await;
+    assert!(world.replayed(Wanted::Lsn(second.lsn)).await.is_err());
+
+    let handover = Handover {
+        archive: &world.archive,
+        fs: &world.fs,
+        log: &*world.log,
+        pin: &world.pin,
+    };
+    // The second time stands for an archiver that was killed before it moved the pin.
+    for _ in 0..2 {
+        let mut slot = None;
+        let closing = handover.close_gaps(&mut slot, 3, pinned.lsn);
+        Box::pin(closing).await.unwrap();
+    }
+    for (moment, word) in [(second, "second"), (third, "third")] {
+        let replayed = world.replayed(Wanted::Lsn(moment.lsn)).await.unwrap();
+        assert_eq!(replayed.state.stamp().digest, moment.digest);
+        let to = format!("/{word}");
+        world.restore(&replayed, "", &to).await.unwrap();
+        assert_eq!(world.read(&format!("{to}/a")).await, content(word));
+    }
+    assert_eq!(world.damage().await, "");
 }
 
 #[tokio::test]
