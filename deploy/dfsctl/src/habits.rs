@@ -65,7 +65,7 @@ const HABITS: &[Habit] = &[
     Habit {
         typed: &["s3", "bucket", "buckets", "mb"],
         why: "a bucket is a directory, which a gateway serves to clients of S3",
-        advice: "Make one with dfsctl mkdir /demo, and start a gateway with dfsctl gateway s3; dfsctl dev up has one",
+        advice: "Make one, and start a gateway: dfsctl mkdir /demo; dfsctl gateway s3",
     },
     Habit {
         typed: &["dfsadmin", "report", "health", "info"],

@@ -39,7 +39,7 @@ Examples:
   dfsctl backup restore ./archive --to-dir ./restored
   dfsctl backup restore ./archive --path /demo --to /demo-before
   dfsctl backup restore ./archive --branch before
-  dfsctl backup restore s3://backups/prod --at 2026-11-19T10:00Z --into-cluster --sequencers 10.0.1.1:9010"
+  dfsctl backup restore s3://backups/prod --into-cluster --sequencers 10.0.1.1:9010"
 )]
 pub struct Args {
     #[command(flatten)]

@@ -79,7 +79,7 @@ const ELSEWHERE: [(&str, &str); 91] = [
     ("dfsctl replay ./archive", "backups"),
     ("dfsctl replay ./archive /demo -o jsonl", "backups"),
     (
-        "dfsctl backup restore s3://backups/prod --at 2026-11-19T10:00Z --into-cluster --sequencers 10.0.1.1:9010",
+        "dfsctl backup restore s3://backups/prod --into-cluster --sequencers 10.0.1.1:9010",
         "disaster.py",
     ),
     // These need /dev/fuse.
