@@ -36,6 +36,12 @@ FEATURES = {
     "buckets": "bucket",
     "objects": "",
 }
+# These store many megabytes or a thousand keys, or wait.
+SLOW = (
+    "_[48]mb|_16m|key_limit|not_skip_special|multiple_sizes|resend_part|ranged_big|size_too_small|upload_contents|multipart_upload$"
+    "|multipart_copy_(versioned|without|special)|(versioning|overwrite|bucket)_multipart|cksum_helper_(sha|crc32c|crc64)"
+    "|get_(paginated_)?multipart|multipart_get_part|overwrite_existing|list_multipart_upload|abort_multipart_upload$"
+)
 SECTIONS = {"s3 main": "main", "s3 alt": "alt", "s3 tenant": "tenant", "iam": "iam", "iam root": "root", "iam alt root": "altroot"}
 
 
@@ -56,12 +62,21 @@ def configure(gateway):
     return text
 
 
+def feature_of(name):
+    return next(it for it, pattern in (LACKING | FEATURES).items() if re.search(pattern, name))
+
+
+def quick_cases(tests):
+    names = dict.fromkeys(re.findall(r"^def (test_\w+)", tests.read_text(), re.MULTILINE))
+    return [f"{tests}::{name}" for name in names if feature_of(name) in FEATURES and not re.search(SLOW, name)]
+
+
 def sum_up(report):
     """Prints the results, and returns the share of the cases for existing features that have passed."""
     counts, failures = collections.defaultdict(collections.Counter), []
     for case in xml.etree.ElementTree.parse(report).iter("testcase"):
         name = case.get("name")
-        feature = next(it for it, pattern in (LACKING | FEATURES).items() if re.search(pattern, name))
+        feature = feature_of(name)
         problem = next((it for it in case if it.tag in ("failure", "error")), None)
         if case.find("skipped") is None:
             counts[feature][problem is None] += 1
@@ -81,6 +96,8 @@ def main():
     parser.add_argument("suite", type=pathlib.Path, help="the directory of the suite")
     parser.add_argument("--dfsctl", default="target/release/dfsctl")
     parser.add_argument("-k", default="", help="runs only the tests that match, as in pytest")
+    parser.add_argument("--quick", action="store_true", help="leaves out slow cases, and features that the gateway lacks")
+    parser.add_argument("--report", type=pathlib.Path, help="keeps the results and the tracebacks in this file, as JUnit XML")
     parser.add_argument("--tools", default="target/s3-clients", help="where the requirements are installed and kept")
     parser.add_argument("--at-least", type=float, default=90, help="the percentage that must pass")
     args = parser.parse_args()
@@ -92,10 +109,11 @@ def main():
     if lack := pip_install(python, "-r", suite / "requirements.txt", "pytest", "pytest-timeout"):
         sys.exit(f"cannot install the requirements of the suite: {lack}")
     with tempfile.TemporaryDirectory() as work, Gateway(args.dfsctl, work) as gateway:
-        config, report = gateway.work / "s3tests.conf", gateway.work / "report.xml"
+        config, report = gateway.work / "s3tests.conf", (args.report or gateway.work / "report.xml").resolve()
         config.write_text(configure(gateway))
         # The suite marks the tests that S3 itself fails, because they are about extensions of Ceph.
-        command = [python, "-m", "pytest", tests, "-q", "--tb=no", "-p", "no:cacheprovider", "--timeout=120"]
+        command = [python, "-m", "pytest", *(quick_cases(tests) if args.quick else [tests])]
+        command += ["-q", "--tb=short", "-p", "no:cacheprovider", "--timeout=120"]
         command += ["-m", "not fails_on_aws and not lifecycle_expiration and not lifecycle_transition"]
         command += ["-k", args.k, f"--junitxml={report}"]
         done = subprocess.run(command, cwd=suite, env=environment(work) | {"S3TEST_CONF": str(config)}, capture_output=True)

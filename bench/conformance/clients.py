@@ -129,6 +129,8 @@ class Run:
         self.call("configure", "set", "default.s3.signature_version", "s3v4")
         s3 = ["--endpoint-url", self.gateway.endpoint, "s3"]
         self.call(*s3, "mb", self.url)
+        # The program hides a request that hangs by sending it again.
+        self.environment["AWS_MAX_ATTEMPTS"] = "1"
         self.call(*s3, "sync", self.tree, self.url)
         assert not self.call(*s3, "sync", self.tree, self.url), "the second sync has copied files"
         self.call(*s3, "sync", self.url, self.back)

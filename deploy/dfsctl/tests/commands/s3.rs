@@ -69,6 +69,21 @@ fn objects_and_files_are_one_tree() {
 }
 
 #[test]
+fn clients_with_their_default_settings_can_go_on() {
+    let (_system, s3) = Client::up();
+    let of_aws = [("connection", "keep-alive"), ("expect", "100-continue")];
+    let empty = s3.with("PUT /my-bucket/empty", &of_aws, "");
+    assert_eq!((empty.status, empty.header("connection")), (200, "close"));
+
+    let of_s3cmd = "AWS4-HMAC-SHA256 Credential=key/20260101/US/s3/aws4_request,SignedHeaders=host,Signature=0";
+    let url = format!("{}/my-bucket/", s3.endpoint);
+    let refused = send("PUT", &url, &[("authorization", of_s3cmd)], b"");
+    assert_eq!(refused.error(), "400 AuthorizationHeaderMalformed");
+    assert_eq!(refused.all("Region"), ["us-east-1"]);
+    assert!(s3.ask("GET /my-bucket/other").all("Region").is_empty());
+}
+
+#[test]
 fn keys_that_are_no_paths_are_listed_in_order() {
     let (_system, s3) = Client::up();
     for key in ["a/b", "a", "a-c", "a//d", ".."] {

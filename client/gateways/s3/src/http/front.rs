@@ -2,8 +2,9 @@
 use super::{body, cors, screen};
 use crate::errors::error;
 use crate::gateway::Gateway;
+use crate::presign::REGION;
 use crate::visit::{Handler, Visit, set_header};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
 use s3s::service::S3ServiceBuilder;
@@ -15,6 +16,9 @@ pub(super) async fn answer(gateway: Arc<Gateway>, request: Request<Incoming>) ->
     let trace = gateway.traces.begin(&gateway.env);
     let visit = Arc::new(Visit::new(gateway.clone()));
     let (head, incoming) = request.into_parts();
+    // `hyper` sends no "100 Continue" for an empty body. Many versions of boto3 and `aws` then misread the next answer on
+    // the connection, and wait for a minute.
+    let is_last = incoming.is_end_stream() && head.headers.contains_key("expect");
     let body = body::Guarded::new(visit.clone(), incoming);
     let origin = cors::Origin::of(&gateway, &head);
     let answered = match head.method == Method::OPTIONS {
@@ -30,6 +34,10 @@ pub(super) async fn answer(gateway: Arc<Gateway>, request: Request<Incoming>) ->
     };
     let mut response = answered.unwrap_or_else(response_of);
     complete(&visit, &format!("{:032x}", trace.id), &mut response);
+    // The rest of a body would be taken for the next request.
+    if is_last || !visit.is_body_read.load(Ordering::Relaxed) {
+        set_header(response.headers_mut(), "connection", "close");
+    }
     let operation = visit.operation.get().map_or("unknown", String::as_str);
     let took = gateway.env.now().saturating_duration_since(trace.began);
     gateway.metrics.answered(operation, response.status(), took);
@@ -104,7 +112,11 @@ fn complete(visit: &Visit, request_id: &str, response: &mut Response<Body>) {
         *response.body_mut() = text.replace("\"</ETag>", "</ETag>").into();
     } else if status.is_client_error() || status.is_server_error() {
         let text = response.body().bytes().unwrap_or_default();
-        let end = format!("<RequestId>{request_id}</RequestId></Error>");
+        let region = match response.headers().contains_key(screen::RIGHT_REGION) {
+            true => format!("<Region>{REGION}</Region>"),
+            false => String::new(),
+        };
+        let end = format!("{region}<RequestId>{request_id}</RequestId></Error>");
         let text = String::from_utf8_lossy(&text).replace("</Error>", &end);
         if status == StatusCode::INTERNAL_SERVER_ERROR {
             tracing::warn!(request_id, answer = text, "a request for S3 has failed");
@@ -117,9 +129,5 @@ fn complete(visit: &Visit, request_id: &str, response: &mut Response<Body>) {
     let lsn = visit.lsn.load(Ordering::Relaxed);
     if lsn > 0 {
         headers.insert("x-dfs-lsn", lsn.into());
-    }
-    // The rest of the body would be taken for the next request.
-    if !visit.is_body_read.load(Ordering::Relaxed) {
-        set_header(headers, "connection", "close");
     }
 }

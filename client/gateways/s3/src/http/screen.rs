@@ -1,19 +1,22 @@
 //! Refuses requests that `s3s` would accept although they are unsafe, or carry out as something else than they ask for.
 use crate::checksums::Algorithm;
 use crate::errors::{error, invalid, lacking};
-use crate::presign::LIFETIME_MAX;
+use crate::presign::{LIFETIME_MAX, REGION};
 use crate::visit::Reading;
 use dfs_cli::moment::Moment;
 use dfs_fs::Consistency;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method};
+use s3s::region::Region;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 /// The names and values of all headers. S3 allows half of this.
 const HEADER_BYTES_MAX: usize = 16 << 10;
 const AT: &str = "x-dfs-at";
 const AT_LEAST: &str = "x-dfs-at-least";
+/// An error with this header tells the client to sign again for that region.
+pub(super) const RIGHT_REGION: &str = "x-amz-bucket-region";
 /// The parameters that a signature in a URL consists of, after `x-amz-`.
 const OF_SIGNATURE: [&str; 7] = [
     "algorithm",
@@ -97,6 +100,7 @@ pub(crate) fn request(head: &mut Parts) -> S3Result<Reading> {
     }
     let query = parse(head.uri.query().unwrap_or_default());
     check_signature(&head.headers, &query)?;
+    check_region(&head.headers)?;
     let is_link = parameter(&query, "X-Amz-Signature").is_some();
     if is_form(head) && (is_link || head.headers.contains_key("authorization")) {
         return Err(invalid("The signature of a form must be in its fields."));
@@ -170,6 +174,23 @@ fn check_signature(headers: &HeaderMap, query: &Query) -> S3Result {
         }
     }
     Ok(())
+}
+
+/// `s3s` refuses a region such as "US", which is the default of s3cmd. That client tries again if the error names a region.
+fn check_region(headers: &HeaderMap) -> S3Result {
+    let region = headers.get("authorization").and_then(|header| {
+        let (_, rest) = header.to_str().ok()?.split_once("Credential=")?;
+        rest.split(',').next()?.rsplit('/').nth(2)
+    });
+    if region.is_none_or(|it| it.is_empty() || Region::new(it.into()).is_ok()) {
+        return Ok(());
+    }
+    let message = format!("A region can have only small letters, digits and dashes. Use {REGION}.");
+    let mut refused = error(S3ErrorCode::AuthorizationHeaderMalformed, message);
+    let mut advice = HeaderMap::new();
+    advice.insert(RIGHT_REGION, HeaderValue::from_static(REGION));
+    refused.set_headers(advice);
+    Err(refused)
 }
 
 /// SDKs put headers such as metadata into the query of a link, where they are signed too. Their checksum is that of an empty

@@ -80,8 +80,10 @@ pub(super) fn gateway(
 pub(super) fn send(method: &str, url: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
     let rest = url.strip_prefix("http://").expect("a URL");
     let (host, target) = rest.split_at(rest.find('/').expect("a path"));
-    let mut request =
-        format!("{method} {target} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n");
+    let mut request = format!("{method} {target} HTTP/1.1\r\nhost: {host}\r\n");
+    if headers.iter().all(|it| it.0 != "connection") {
+        request += "connection: close\r\n";
+    }
     let length = body.len().to_string();
     let own_length = headers
         .iter()
