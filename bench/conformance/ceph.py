@@ -16,7 +16,7 @@ from gateway import Gateway, environment, pip_install, python_in
 
 # The first pattern that the name of a test matches gives its feature. The gateway does not have those in LACKING.
 LACKING = {
-    "policies": "policy|public_block|block_public|ignore_public|ownership|bucket_owner|expected_bucket",
+    "policies": "policy|public_block|block_public|ignore_public|ownership|bucket_owner|object_writer|expected_bucket",
     "ACLs and anonymous access": "acl|grant|anon|access_bucket|raw_get$|raw_get_(bucket|object)|raw_put$|cors_origin|cors_header",
     "object lock": "object_lock",
     "lifecycle": "lifecycle|delete_marker_expiration|restore_|read_through",
@@ -24,6 +24,8 @@ LACKING = {
     "signatures of version 2": "aws2|_v2$|post_object",
     "logging, notifications and others": "logging|notification|torrent|website|usage|tenant|unordered|append|select",
 }
+# Some tests of other features set an ACL or a policy first, and end there.
+REFUSALS = {"(AccessControlListNotSupported)": "ACLs and anonymous access", "PutBucketPolicy is not implemented": "policies"}
 FEATURES = {
     "versions": "version|delete_marker",
     "checksums and attributes": "checksum|cksum|attributes",
@@ -78,10 +80,12 @@ def sum_up(report):
         name = case.get("name")
         feature = feature_of(name)
         problem = next((it for it in case if it.tag in ("failure", "error")), None)
+        message = "" if problem is None else problem.get("message") or "?"
+        feature = next((it for refusal, it in REFUSALS.items() if refusal in message), feature)
         if case.find("skipped") is None:
             counts[feature][problem is None] += 1
         if problem is not None and feature in FEATURES:
-            failures.append(f"{name}: {(problem.get('message') or '?').splitlines()[0][:160]}")
+            failures.append(f"{name}: {message.splitlines()[0][:160]}")
     print(*failures, "", sep="\n")
     for feature in FEATURES | LACKING:
         note = "  (the gateway lacks this)" if feature in LACKING else ""

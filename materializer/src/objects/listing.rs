@@ -176,6 +176,8 @@ impl<'a> Lister<'_, 'a> {
         let floor = &self.floor.key[..];
         floor
             .strip_prefix(prefix)
+            // No key has this byte: the floor is behind a common prefix that was shown.
+            .filter(|rest| !rest.starts_with(&[0xff]))
             .or((floor < prefix).then_some(&[][..]))
     }
 

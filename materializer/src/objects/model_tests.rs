@@ -74,7 +74,7 @@ impl Model {
 
 /// Lists with one line in each page, so that every position is also a beginning.
 fn listed(rig: &Rig, set: ObjectSet, prefix: &str, delimiter: &str) -> Vec<String> {
-    let (mut lines, mut from) = (Vec::new(), None);
+    let (mut lines, mut from) = (Vec::<String>::new(), None);
     loop {
         let asked = v1::ListObjects {
             set: set.into(),
@@ -83,6 +83,15 @@ fn listed(rig: &Rig, set: ObjectSet, prefix: &str, delimiter: &str) -> Vec<Strin
             limit: 1,
         };
         let page = rig.ask(prefix, Wanted::List(asked)).unwrap();
+        // A gateway goes on behind the last prefix that its client has seen. Every second page does so here.
+        let last = page
+            .prefixes
+            .last()
+            .filter(|_| lines.len().is_multiple_of(2));
+        let behind = last.map(|last| v1::ObjectPosition {
+            key: objects::behind(last.as_bytes()).into(),
+            order: 0,
+        });
         lines.extend(page.prefixes);
         for object in page.objects {
             let (info, key) = (object.info.unwrap(), object.key);
@@ -92,7 +101,7 @@ fn listed(rig: &Rig, set: ObjectSet, prefix: &str, delimiter: &str) -> Vec<Strin
                 info.version, object.is_latest
             ));
         }
-        from = page.next;
+        from = page.next.map(|next| behind.unwrap_or(next));
         if from.is_none() {
             return lines;
         }

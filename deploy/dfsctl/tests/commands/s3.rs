@@ -103,6 +103,8 @@ fn keys_that_are_no_paths_are_listed_in_order() {
         (rest.all("Prefix").concat(), rest.all("KeyCount").concat()),
         ("a/".into(), "1".into())
     );
+    let behind = s3.ok("GET /my-bucket?delimiter=%2F&marker=a%2F", "");
+    assert_eq!(behind.all("Prefix").concat(), "");
 
     assert_eq!(s3.ask("DELETE /my-bucket").error(), "409 BucketNotEmpty");
     let keys =
@@ -398,6 +400,12 @@ fn a_gateway_acts_for_the_user_of_each_key() {
     assert_eq!(bob.ask("GET /hers/d/k").error(), "403 AccessDenied");
     assert_eq!(bob.ask("PUT /hers").error(), "409 BucketAlreadyExists");
     assert!(bob.ok("GET /", "").all("Name").is_empty());
+    let endpoint = local.endpoint.clone();
+    let of_dev = Client {
+        endpoint,
+        ..bob.clone()
+    };
+    assert_eq!(of_dev.ok("GET /", "").all("Name"), ["buckets"]);
     system.ok(["chmod", "755", "/buckets/hers"]);
     assert_eq!(bob.ok("GET /hers", "").all("Key"), ["d/k"]);
     assert_eq!(bob.ask("DELETE /hers/d/k").error(), "403 AccessDenied");

@@ -67,8 +67,9 @@ impl Visit {
             }
             buckets.push(shown(name, entry.mtime_ns));
         }
+        // A user may be unable to make the promised bucket, or to read it if it exists.
         let promised = self.gateway.promised.lock().clone();
-        if let Some(name) = promised.filter(|name| is_asked(name))
+        if let Some(name) = promised.filter(|name| !fs.is_restricted() && is_asked(name))
             && let Err(at) = buckets.binary_search_by(|it| it.name.as_ref().cmp(&Some(&name)))
         {
             buckets.insert(at, shown(name, 0));
