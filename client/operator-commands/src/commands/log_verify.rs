@@ -37,7 +37,8 @@ const REPORT_EVERY: Duration = Duration::from_secs(10);
     after_help = "Each log unit reads its files from the device. A unit that finds damage fetches the records from other \
         units. With --from or --to, only the records of that range are read, and not the other bytes of the files.
 
-Exit code 0: no difference. 8: a copy is damaged, missing or altered. 9: something could not be read.
+Exit code 0: no difference. 8: a copy is damaged, missing or altered. 9: something could not be read, \
+        or --key was given and no checkpoint covers any of the records.
 
 Examples:
   dfsctl log verify
@@ -65,6 +66,8 @@ struct Verification<'a> {
     /// The records that the log had at the start.
     kept: Range<u64>,
     again_left: u32,
+    /// The user expects a check of signatures.
+    has_keys: bool,
     records: u64,
     signed_records: u64,
     checkpoints: u64,
@@ -87,6 +90,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         renewals: history.renewals,
         kept,
         again_left: AGAIN_MAX,
+        has_keys: !trusted.is_empty(),
         records: 0,
         signed_records: 0,
         checkpoints: 0,
@@ -126,6 +130,17 @@ fn chosen(args: &Args, kept: &Range<u64>) -> Outcome<Range<u64>> {
     }
     let end = args.to.map_or(u64::MAX, |to| to.saturating_add(1));
     Ok(args.from.unwrap_or(kept.start)..end.min(kept.end))
+}
+
+fn not_signed(first: u64, last: u64) -> Failure {
+    Failure::new(
+        Exit::Partial,
+        format!("cannot check lsn {first} to {last} with the key"),
+        "no checkpoint covers these records, so their copies were only compared with each other",
+        format!(
+            "If they are new, sign them with dfsctl log prove {last}, and run this command again"
+        ),
+    )
 }
 
 impl Verification<'_> {
@@ -200,11 +215,20 @@ impl Verification<'_> {
             figures::thousands(self.signed_records),
             figures::count(self.checkpoints, "checkpoint", "checkpoints"),
         );
-        let text = format!("{summary}\n{}", findings.text(units));
+        let mut text = format!("{summary}\n{}", findings.text(units));
+        let mut failures = findings.failures();
+        let unsigned = self.records.saturating_sub(self.signed_records);
+        if self.has_keys && unsigned > 0 && failures.is_empty() {
+            let records = figures::count(unsigned, "record", "records");
+            text.push_str(&format!(
+                "\nnot checked with the key: {records} that no checkpoint covers"
+            ));
+            failures.extend((self.signed_records == 0).then(|| not_signed(first, last)));
+        }
         let name = last.to_string();
         let output = &self.call.output;
         output.data("LogVerification", last, fields, name.as_bytes(), &text)?;
-        for failure in findings.failures() {
+        for failure in failures {
             self.call.failed(&failure);
         }
         Ok(())

@@ -70,6 +70,20 @@ fn assert_names(finding: &Value, problem: &str, file: &Path, lsn: u64) {
 }
 
 #[test]
+fn a_key_confirms_no_records_that_are_not_signed() {
+    let system = System::up();
+    system.write("cluster.key", system.ok(["log", "key"]));
+    let lsn = put(&system);
+    let line = format!("log verify --key cluster.key --from {lsn} --to {lsn}");
+    let ended = system.run(line.split(' '));
+    assert_eq!(ended.code, 9, "{}", ended.stderr);
+    let advised = format!("log prove {lsn}");
+    assert!(ended.stderr.contains(&advised), "{}", ended.stderr);
+    system.ok(advised.split(' '));
+    system.ok(line.split(' '));
+}
+
+#[test]
 fn a_record_that_is_altered_with_valid_checksums_is_refused_everywhere() {
     let system = System::up();
     let lsn = put(&system);
