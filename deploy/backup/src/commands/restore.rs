@@ -10,7 +10,7 @@ use bytes::Bytes;
 use dfs_cli::address;
 use dfs_cli::moment::Moment;
 use dfs_cli::options::local_path;
-use dfs_cli::{Call, Failure, Outcome, figures, json, pins, quote};
+use dfs_cli::{Call, Exit, Failure, Outcome, figures, json, pins, quote};
 use dfs_env::hex;
 use dfs_fs::{Address, Fs};
 use dfs_materializer::replay::ExtentSource;
@@ -49,7 +49,7 @@ pub struct Args {
     /// New path for the entry of --path; default: its former path
     #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["to_dir", "into_cluster", "branch"])]
     to: Option<OsString>,
-    /// Restore everything else if the archive lacks the bytes of some files, and name these files
+    /// Restore everything else if the archive lacks the bytes of some files, name these files, and exit with 9
     #[arg(long)]
     give_up_lost: bool,
     /// Number of log units in the directory of --to-dir (1 to 64); default: 1
@@ -183,7 +183,11 @@ fn announce(call: &Call, reached: &Reached) {
 }
 
 /// Adds the files that were given up to a result. They come first, so that the last line is the result itself.
-fn with_lost(lost: &LostFiles, fields: &mut Value, line: String) -> String {
+/// Such files also make the exit code that of a partial result.
+fn with_lost(call: &Call, lost: &LostFiles, fields: &mut Value, line: String) -> String {
+    if lost.count > 0 && !call.options.dry_run {
+        call.exit.add(Exit::Partial);
+    }
     fields["lost_files"] = lost.named.clone().into();
     fields["lost_file_count"] = lost.count.into();
     let mut lines = lost.lines();
@@ -220,7 +224,7 @@ fn described(call: &Call, reached: &Reached, to: &str, written: &Written) -> (Va
         true => format!("would have restored {what}"),
         false => format!("restored {what}  lsn {}", written.lsn),
     };
-    let line = with_lost(&written.lost, &mut fields, line);
+    let line = with_lost(call, &written.lost, &mut fields, line);
     (fields, line)
 }
 
@@ -321,7 +325,7 @@ async fn cluster(call: &Call, args: &Args, reached: &Reached) -> Outcome {
     fields["dry_run"] = call.options.dry_run.into();
     if call.options.dry_run {
         let line = format!("would have restored a cluster at {}", reached.shown());
-        let line = with_lost(&lost, &mut fields, line);
+        let line = with_lost(call, &lost, &mut fields, line);
         return call
             .output
             .result("ClusterRestored", lsn, fields, b"", &line);
@@ -344,7 +348,7 @@ async fn cluster(call: &Call, args: &Args, reached: &Reached) -> Outcome {
         reached.shown(),
         figures::bytes(outline.bytes)
     );
-    let line = with_lost(&lost, &mut fields, line);
+    let line = with_lost(call, &lost, &mut fields, line);
     call.output
         .result("ClusterRestored", lsn, fields, id.as_bytes(), &line)?;
     for note in notes(args, &restored, state.security()?) {

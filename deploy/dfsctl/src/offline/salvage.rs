@@ -3,7 +3,7 @@
 use super::Directories;
 use dfs_cli::json::put_bytes;
 use dfs_cli::options::local_path;
-use dfs_cli::{Call, Outcome, calendar, figures, quote};
+use dfs_cli::{Call, Exit, Outcome, calendar, figures, quote};
 use dfs_env::hex;
 use dfs_node::config::{EncryptionConfig, NodeConfig};
 use dfs_node::offline::{Inspection, Loss, LostFile, Salvage};
@@ -20,6 +20,8 @@ use std::path::PathBuf;
         the first of them. Stop the processes of the directories first. They are not changed, so you can try again, \
         for example with further directories and another target. If the command is interrupted, run it again: it \
         continues. --dry-run shows which records would be lost.
+
+Exit code 9: the new cluster was made, but records or bytes of current files are lost.
 
 Examples:
   dfsctl offline log salvage data --to salvaged
@@ -106,8 +108,11 @@ async fn salvage(
     let (fields, text) = (fields(&salvage, made), lines(&salvage, made).join("\n"));
     call.output
         .data("LogSalvaged", lsn, fields, id.as_bytes(), &text)?;
-    if made.is_none() {
+    let Some(made) = made else {
         return Ok(());
+    };
+    if !made.files.is_empty() || !salvage.loss.lsns.is_empty() {
+        call.exit.add(Exit::Partial);
     }
     if let Some(dir) = &dir {
         let dir = quote::for_shell(dir.as_os_str().as_encoded_bytes());

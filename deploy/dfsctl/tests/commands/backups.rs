@@ -225,7 +225,9 @@ fn a_lost_extent_stops_no_backup_and_its_file_is_given_up_only_on_request() {
         let refused = system.run(restore.split(' '));
         assert_eq!(refused.code, 8, "{}", refused.stderr);
         assert!(refused.stderr.contains("/gone") && refused.stderr.contains("--give-up-lost"));
-        let restored = ok(&system, &format!("{restore} --give-up-lost"));
+        let ended = system.run(restore.split(' ').chain(["--give-up-lost"]));
+        assert_eq!(ended.code, 9, "{}", ended.stderr);
+        let restored = String::from_utf8_lossy(&ended.stdout);
         assert!(restored.starts_with("lost: /gone\nrestored"), "{restored}");
     }
     assert_eq!(ok(&system, "cat /back/saved"), "saved".repeat(20_000));

@@ -74,10 +74,10 @@ fn the_records_before_a_hole_become_a_new_cluster_and_the_rest_is_named() {
     );
     assert_eq!(plan["unreadable"][0]["first"], last + 1, "{plan}");
     assert!(!system.path("dev").exists());
-    let said = salvage(
-        &system,
-        &["--to", "dev", "--to-units", "2", "--work-dir", "work"],
-    );
+    let to = ["--to", "dev", "--to-units", "2", "--work-dir", "work"];
+    let ended = system.run(SALVAGE.iter().chain(&to));
+    assert_eq!(ended.code, 9, "{}", ended.stderr);
+    let said = String::from_utf8_lossy(&ended.stdout);
     for part in [
         "on 2 log units",
         " of /harmed",
