@@ -28,6 +28,15 @@ const FILE_BYTES_MAX: u64 = 256 << 20;
 /// A request is repeated for at most this time, so that `status` soon shows a store that is away.
 const RETRY_WITHIN: Duration = Duration::from_secs(20);
 const RETRIES_MAX: usize = 5;
+/// The codes with which S3, GCS and Azure refuse credentials.
+const DENIALS: [&str; 6] = [
+    "AccessDenied",
+    "AuthenticationFailed",
+    "AuthorizationPermissionMismatch",
+    "ExpiredToken",
+    "InvalidAccessKeyId",
+    "SignatureDoesNotMatch",
+];
 const CREDENTIALS: &str = "Check the address, and the credentials in AWS_…, GOOGLE_… or AZURE_… of the process; then try again";
 
 /// The address of an archive. It never has credentials, because a schedule writes it into the log.
@@ -359,11 +368,8 @@ fn connect(scheme: &str, bucket: &str) -> Result<Arc<dyn ObjectStore>, Error> {
 }
 
 fn failed(what: String, error: &Error) -> Refusal {
-    let mut why = error.to_string();
-    // After its message, a server may repeat the request with its credentials.
-    if let Some(end) = why.find("</Message>") {
-        why.truncate(end);
-    }
+    let said = error.to_string();
+    let why = without_markup(&said);
     let mut cause = error.source();
     while let Some(next) = cause {
         if let Some(local) = next.downcast_ref::<io::Error>()
@@ -379,11 +385,46 @@ fn failed(what: String, error: &Error) -> Refusal {
         }
         cause = next.source();
     }
-    let code = match error {
-        Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => Code::Denied,
-        _ => Code::Unavailable,
+    // The library reports all failed listings alike, so the server's own code is needed.
+    let (code, advice) = match (element(&said, "Code"), error) {
+        (Some("NoSuchBucket" | "ContainerNotFound"), _) => (
+            Code::NotFound,
+            "Check the name of the bucket and the endpoint, or create the bucket first",
+        ),
+        (Some(code), _) if DENIALS.contains(&code) => (Code::Denied, CREDENTIALS),
+        (_, Error::PermissionDenied { .. } | Error::Unauthenticated { .. }) => {
+            (Code::Denied, CREDENTIALS)
+        }
+        _ => (Code::Unavailable, CREDENTIALS),
     };
-    Refusal::new(code, what, why).advice(CREDENTIALS)
+    Refusal::new(code, what, why).advice(advice)
+}
+
+/// Replaces the document at the end of an error by its code and its message. The rest of it may repeat the request
+/// with its credentials.
+fn without_markup(said: &str) -> String {
+    let starts = [
+        "<?xml",
+        "<Error",
+        "<Code>",
+        "<Message>",
+        "<!DOCTYPE",
+        "<html",
+    ];
+    let Some(start) = starts.into_iter().filter_map(|it| said.find(it)).min() else {
+        return said.to_owned();
+    };
+    // Azure begins its documents with a byte order mark.
+    let mut parts = vec![said[..start].trim_end_matches([' ', ':', '\n', '\u{feff}'])];
+    parts.extend(element(said, "Code"));
+    parts.extend(element(said, "Message"));
+    parts.join(": ")
+}
+
+/// Returns the text of the first XML element with this name.
+fn element<'a>(document: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = document.split_once(format!("<{name}>").as_str())?;
+    rest.split('<').next()
 }
 
 fn failed_locally(what: String, why: String, error: &io::Error) -> Refusal {
@@ -466,6 +507,26 @@ mod tests {
         };
         let shown = failed(String::new(), &expired).to_string();
         assert!(shown.ends_with("expired"), "{shown}");
+    }
+
+    #[test]
+    fn the_code_of_a_server_decides_and_its_xml_is_not_shown() {
+        for (name, code) in [
+            ("NoSuchBucket", Code::NotFound),
+            ("SignatureDoesNotMatch", Code::Denied),
+            ("SlowDown", Code::Unavailable),
+        ] {
+            let said =
+                format!("status: <?xml?><Error><Code>{name}</Code><Message>no</Message></Error>");
+            let error = Error::Generic {
+                store: "S3",
+                source: said.into(),
+            };
+            let refusal = failed(String::new(), &error);
+            assert_eq!(refusal.code(), code);
+            let end = format!("status: {name}: no");
+            assert!(refusal.get().why.ends_with(&end), "{refusal}");
+        }
     }
 
     #[test]

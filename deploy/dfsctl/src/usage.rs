@@ -69,6 +69,9 @@ fn failure(error: &Error) -> Failure {
             None => {}
         }
     }
+    if asks_put_to_replace(error) {
+        advice = vec!["Omit it: put replaces files by default".to_owned()];
+    }
     let why = why(error, &mut what);
     if advice.is_empty() {
         advice.push("Add --help to see the arguments of the command".into());
@@ -76,12 +79,33 @@ fn failure(error: &Error) -> Failure {
     Failure::usage(what, format!("{why}; nothing was done"), advice.join("; "))
 }
 
+/// Returns whether `put` got an option with which other tools replace a file.
+fn asks_put_to_replace(error: &Error) -> bool {
+    let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidArg) else {
+        return false;
+    };
+    let is_of_put = |block: &String| block.starts_with("Usage: dfsctl put ");
+    matches!(typed.as_str(), "-f" | "--force" | "--overwrite")
+        && blocks(error).iter().any(is_of_put)
+}
+
+/// Returns the bound that a number has passed. clap writes it as a range of Rust: `0 is not in 1..=64`.
+fn passed_bound(reason: &str) -> Option<String> {
+    let (value, range) = reason.split_once(" is not in ")?;
+    let (least, end) = range.split_once("..")?;
+    if value.parse::<i128>().ok()? < least.parse::<i128>().ok()? {
+        return Some(format!("the smallest value is {least}"));
+    }
+    let most = end.strip_prefix('=')?;
+    Some(format!("the largest value is {most}"))
+}
+
 /// Moves the reason, which clap puts after the mistake, to its own line.
 fn why(error: &Error, what: &mut String) -> String {
     if let Some(source) = error.source().map(ToString::to_string) {
         let short = what.strip_suffix(&format!(": {source}"));
         *what = short.unwrap_or(what).to_string();
-        return source;
+        return passed_bound(&source).unwrap_or(source);
     }
     match error.get(ContextKind::ValidValue) {
         Some(ContextValue::Strings(values)) if !values.is_empty() => {
@@ -144,6 +168,21 @@ mod tests {
             assert_eq!(what, format!("there is no command `{name}`"));
             assert!(advised.contains(advice), "{advised}");
         }
+    }
+
+    #[test]
+    fn put_needs_no_option_to_replace() {
+        for line in ["put -f a /a", "put --overwrite a /a"] {
+            assert_eq!(report(line).2, "Omit it: put replaces files by default");
+        }
+    }
+
+    #[test]
+    fn a_range_is_described_in_words() {
+        let (_, why, _) = report("log prove 0");
+        assert!(why.starts_with("the smallest value is 1;"), "{why}");
+        let (_, why, _) = report("backup restore a --to-dir b --to-units 65");
+        assert!(why.starts_with("the largest value is 64;"), "{why}");
     }
 
     #[test]

@@ -14,7 +14,7 @@ const COLUMNS: [Column; 6] = [
     Column::text("FROM"),
     Column::figure("TO LSN"),
     Column::text("TO"),
-    Column::figure("FILES AT FIRST"),
+    Column::figure("SIZE AT START"),
 ];
 
 #[derive(clap::Args, Debug)]
@@ -33,7 +33,11 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let archive = args.location.open(call).await?;
     let (mut list, mut last_lsn) = (call.output.list("BackupList", COLUMNS.to_vec()), 0);
     let (mut gaps, mut incomplete) = (Vec::new(), Vec::new());
-    for number in Catalog::read(&archive).await?.live {
+    let live = Catalog::read(&archive).await?.live;
+    if live.is_empty() {
+        call.messages.note("the archive has no finished backup");
+    }
+    for number in live {
         let (backup, end) = match Box::pin(read(&archive, number)).await {
             Ok(read) => read,
             Err(refusal) => {
