@@ -261,7 +261,9 @@ impl Filesystem for Kernel {
     }
 
     fn rmdir(&self, req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.unlink(req, parent, name, reply);
+        let (mut call, at) = (self.begin(req, "remove"), name_of(parent, name));
+        call.changes = vec![at.clone()];
+        self.serve(call, reply, |m| async move { m.remove_directory(at).await });
     }
 
     fn rename(

@@ -1,6 +1,7 @@
 //! Removes, moves and adds the names of existing entries.
 
-use dfs_fs::Address;
+use dfs_fs::{Address, Committed, Consistency, When};
+use dfs_wire::Code;
 use fuser::{Errno, RenameFlags};
 
 use super::look_up::address;
@@ -8,6 +9,9 @@ use super::past::is_moments;
 use crate::errno::{Answered, errno};
 use crate::mount::Mount;
 use crate::rules::table::{Found, Name};
+
+/// Each failed attempt to remove a directory shows that another client has changed it. After this many, it is busy.
+const TRIES_MAX: u32 = 100;
 
 impl Mount {
     pub(super) fn address_to_change(&self, at: &Name) -> Answered<Address> {
@@ -21,10 +25,39 @@ impl Mount {
         let address = self.address_to_change(&at)?;
         self.hold_if_open(&at).await;
         let done = Box::pin(self.fs.remove(&address, false)).await;
-        let done = done.map_err(errno)?;
-        self.with(|state| state.table.name_changed(&at, done.lsn));
-        self.changed(done.inode, done.lsn);
+        self.note_removal(&at, done.map_err(errno)?);
         Ok(())
+    }
+
+    /// Removes only the version that it has seen, because another machine may have put a file in the directory's place.
+    pub(crate) async fn remove_directory(&self, at: Name) -> Answered {
+        let address = self.address_to_change(&at)?;
+        self.hold_if_open(&at).await;
+        let newest = self.fs.with_consistency(Consistency::Linearizable);
+        for _ in 0..TRIES_MAX {
+            let seen = Box::pin(newest.stat(&address, When::Head)).await;
+            let entry = seen.map_err(errno)?.value;
+            if !entry.is_directory() {
+                return Err(Errno::ENOTDIR);
+            }
+            let fs = self.fs.with_if_lsn(Some(entry.lsn));
+            let removed = Box::pin(fs.remove(&address, false)).await;
+            match removed {
+                Ok(done) => {
+                    self.note_removal(&at, done);
+                    return Ok(());
+                }
+                Err(refusal) if refusal.code() != Code::Conflict => return Err(errno(refusal)),
+                Err(_) if entry.children > 0 => return Err(Errno::ENOTEMPTY),
+                Err(_) => {}
+            }
+        }
+        Err(Errno::EBUSY)
+    }
+
+    fn note_removal(&self, at: &Name, done: Committed) {
+        self.with(|state| state.table.name_changed(at, done.lsn));
+        self.changed(done.inode, done.lsn);
     }
 
     pub(crate) async fn rename(&self, from: Name, to: Name, flags: RenameFlags) -> Answered {
