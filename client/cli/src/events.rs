@@ -85,12 +85,6 @@ pub fn size(event: &v1::FeedEvent) -> Option<u64> {
 
 pub fn to_json(event: &v1::FeedEvent) -> Value {
     let crc32c = (event.crc32c != 0).then(|| format!("{:08x}", event.crc32c));
-    let kind = match event.kind() {
-        v1::Kind::File => "file",
-        v1::Kind::Directory => "directory",
-        v1::Kind::Symlink => "symlink",
-        v1::Kind::Unspecified => "thing",
-    };
     let mut json = json!({
         "id": id(event),
         "cursor": position_text(&Consumer::position_after(event)),
@@ -100,7 +94,7 @@ pub fn to_json(event: &v1::FeedEvent) -> Value {
         "lineage": (event.lineage != 0).then(|| format!("{:016x}", event.lineage)),
         "action": action_word(event.action()),
         "inode": event.inode,
-        "type": kind,
+        "type": event.kind().word(),
         "by": event.user,
         "verified": event.is_verified,
         "operation": event.operation.map(|id| id.to_string()),

@@ -513,12 +513,7 @@ fn place(tree: u64, parent: u64, name: &[u8]) -> String {
 }
 
 pub(crate) fn kind_word(kind: i32) -> &'static str {
-    match v1::Kind::try_from(kind) {
-        Ok(v1::Kind::File) => "file",
-        Ok(v1::Kind::Directory) => "directory",
-        Ok(v1::Kind::Symlink) => "symlink",
-        Ok(v1::Kind::Unspecified) | Err(_) => "thing",
-    }
+    v1::Kind::try_from(kind).unwrap_or_default().word()
 }
 
 fn digest_taken(taken: &v1::DigestTaken) -> String {

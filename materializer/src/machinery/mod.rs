@@ -32,8 +32,8 @@
 //!   extents for merges and snapshots
 //! - `reaping.rs`: removes garbage from the state; `agreement.rs`: up to which LSN the replicas have the same state
 //! - `checkpoints.rs`: signs the log; `checkpoint_key.rs`: finds the private key for that
-//! - `pins.rs`: carries out schedules, and compares pins with their budgets; `trim_pin.rs`: keeps the log for range pins
-//! - `floor_pin.rs`: keeps the log from the floor on
+//! - `pins.rs`: carries out schedules, and compares pins with their budgets
+//! - `range_pins_trim.rs`: keeps the log for range pins; `floor_pin.rs`: keeps the log from the floor on
 //! - `archives.rs`: serves the archivers of the process, and shows their reports
 //! - `promoted_log.rs`: replaces a state that was folded before the log was promoted
 //! - `lineage.rs`: writes the first record of a restored cluster, and knows the lineage of the log
@@ -96,6 +96,7 @@ mod pins;
 mod promoted_log;
 mod published;
 mod pushed;
+mod range_pins_trim;
 mod reads;
 mod reaping;
 mod records;
@@ -111,7 +112,6 @@ mod streams;
 mod suspect;
 mod sweep;
 mod traced;
-mod trim_pin;
 mod undo;
 mod unreadable;
 mod views;

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::hub::RoleHub;
 use super::inventory::is_primary;
 use super::open::view_failed;
-use super::trim_pin;
+use super::range_pins_trim;
 use crate::plan::pins::{Due, PinDuty, is_due};
 use crate::read;
 use crate::shard::Work;
@@ -31,7 +31,7 @@ const ASK_MAX: Duration = Duration::from_secs(10);
 pub(crate) async fn run(hub: Arc<RoleHub>) {
     loop {
         next_turn(&hub).await;
-        if let Ok(Some(_)) = trim_pin::needed(&hub).await {
+        if let Ok(Some(_)) = range_pins_trim::needed(&hub).await {
             break;
         }
     }
@@ -96,11 +96,11 @@ async fn trim(hub: &RoleHub) {
     let (mut done, mut again) = (None, hub.env.now());
     loop {
         next_turn(hub).await;
-        let Ok(needed) = trim_pin::needed(hub).await else {
+        let Ok(needed) = range_pins_trim::needed(hub).await else {
             continue;
         };
         if needed != done || hub.env.now() >= again {
-            let updated = trim_pin::update(hub).await;
+            let updated = range_pins_trim::update(hub).await;
             if updated.is_ok() {
                 (done, again) = (needed, hub.env.now() + TRIM_AGAIN);
             }

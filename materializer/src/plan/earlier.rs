@@ -1,7 +1,7 @@
 //! Plans the changes that bring back earlier states. A task has read these states before (FOLD-P5).
-use super::ops::undo;
-use super::ops::undo::merge_entry::{self, Versions};
-use super::ops::undo::restore::{self, Restored};
+use super::ops::earlier_versions;
+use super::ops::earlier_versions::merge_entry::{self, Versions};
+use super::ops::earlier_versions::restore_entry::{self, Restored};
 use super::{Context, CopySource, Ids, Planned, Planning, Unplanned, ops};
 use crate::permit::{self, Who};
 use crate::read::{self, At, Inverse, Name, UndoStep, Version, Window};
@@ -127,9 +127,9 @@ impl Earlier {
             operation_id: request.operation,
         };
         match (self, &request.op) {
-            (Earlier::Undo(steps), _) => undo::plan(plan, steps),
+            (Earlier::Undo(steps), _) => earlier_versions::plan_undo(plan, steps),
             (Earlier::Restore(restored), Some(Op::RestoreEntry(op))) => {
-                restore::plan(plan, op, request.if_lsn, restored)
+                restore_entry::plan(plan, op, request.if_lsn, restored)
             }
             (Earlier::Merge(versions), Some(Op::MergeEntry(op))) => {
                 merge_entry::plan(plan, op, versions)

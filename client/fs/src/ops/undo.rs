@@ -13,7 +13,7 @@ use dfs_wire::v1::request::Op;
 use dfs_wire::v1::{UndoOutcome, mutate};
 use dfs_wire::{Code, Refusal, v1};
 
-use super::restore::RestoreChange;
+use super::restore_path::RestoreChange;
 use super::unexpected_answer;
 use crate::address::Address;
 use crate::entry::Entry;

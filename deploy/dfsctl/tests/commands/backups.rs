@@ -8,16 +8,11 @@ fn ok(system: &System, line: &str) -> String {
     system.ok(line.split(' '))
 }
 
-fn json(system: &System, line: &str) -> Value {
-    let ended = system.run(line.split(' ').chain(["-o", "json"]));
-    serde_json::from_slice(&ended.stdout).expect(&ended.stderr)
-}
-
 /// Waits until the status of the archive is as expected, and returns it.
 fn archive(system: &System, is_reached: impl Fn(&Value) -> bool) -> Value {
     let begun = Instant::now();
     loop {
-        let report = json(system, "status")["history"]["archives"][0].clone();
+        let report = system.json_with_any_code("status")["history"]["archives"][0].clone();
         if is_reached(&report) {
             return report;
         }
@@ -51,7 +46,7 @@ fn a_schedule_archives_every_change_through_an_outage_and_a_restart() {
     archived(&system, filled);
 
     // The pin passes the last change once, and not its own record after it.
-    let pinned = |system: &System| json(system, "pin get archive/main");
+    let pinned = |system: &System| system.json_with_any_code("pin get archive/main");
     archive(&system, |it| {
         let pin = pinned(&system);
         pin["first_lsn"].as_u64() > Some(0)
@@ -70,7 +65,7 @@ fn a_schedule_archives_every_change_through_an_outage_and_a_restart() {
     std::fs::rename(system.path("away"), system.path("archive")).expect("moved");
     archived(&system, removed);
     assert_eq!(
-        json(&system, "backup list ./archive")["items"]
+        system.json_with_any_code("backup list ./archive")["items"]
             .as_array()
             .map(Vec::len),
         Some(1)
@@ -105,7 +100,7 @@ fn a_failing_schedule_is_ended_and_a_damaged_backup_replaced_by_the_advice() {
     ok(&system, "dev up");
     ok(&system, "mkdir /demo");
     archive(&system, |it| it["trouble"].is_string());
-    let status = json(&system, "status");
+    let status = system.json_with_any_code("status");
     let advice = problem(&status, "and fails").expect("a problem")["do"].as_str();
     let (_, command) = advice
         .and_then(|it| it.rsplit_once("dfsctl "))
@@ -118,7 +113,7 @@ fn a_failing_schedule_is_ended_and_a_damaged_backup_replaced_by_the_advice() {
     let damaged = system.run("backup verify ./archive".split(' '));
     assert_eq!(damaged.code, 13);
     assert!(damaged.stderr.contains("--keep 1"), "{}", damaged.stderr);
-    let made = json(&system, "backup create ./archive --full");
+    let made = system.json("backup create ./archive --full");
     ok(
         &system,
         &format!("backup verify ./archive --backup {}", made["backup"]),
@@ -133,10 +128,10 @@ fn a_backup_is_restored_as_a_path_and_as_a_cluster_without_its_source() {
     system.refused(4, "backup create ./demo".split(' '));
     ok(&system, "feed consumer create /demo backup-20261119");
     ok(&system, "backup create ./archive");
-    let made = json(&system, "backup create ./archive");
+    let made = system.json("backup create ./archive");
     assert!(ok(&system, "backup prune ./archive --keep 1 -y").starts_with("deleted backup 1"));
     assert!(ok(&system, "backup verify ./archive").starts_with("verified 1 backup"));
-    let digest = json(&system, &format!("verify digest --at {}", made["lsn"]))["digest"].clone();
+    let digest = system.json(&format!("verify digest --at {}", made["lsn"]))["digest"].clone();
     assert!(ok(&system, "replay ./archive").contains(digest.as_str().expect("a digest")));
     assert_eq!(
         ok(&system, "replay ./archive /demo -o jsonl")
@@ -166,7 +161,7 @@ fn a_backup_is_restored_as_a_path_and_as_a_cluster_without_its_source() {
     ok(&system, "dev up --port 0");
     assert_eq!(ok(&system, "cat /demo/large"), "large".repeat(30_000));
     // The pin of the backup itself is gone, and that of the user stays.
-    let pins = json(&system, "pin list")["items"].clone();
+    let pins = system.json_with_any_code("pin list")["items"].clone();
     assert_eq!(pins.as_array().map(Vec::len), Some(1), "{pins}");
     ok(&system, "feed consumer delete backup-20261119 -y");
     let refused = system.refused(2, "backup create ./archive".split(' '));
@@ -216,7 +211,7 @@ fn a_lost_extent_stops_no_backup_and_its_file_is_given_up_only_on_request() {
     assert_eq!(made.code, 9, "{}", made.stderr);
     assert!(made.stderr.contains("lacks 1 extent"), "{}", made.stderr);
     ok(&system, "backup prune ./archive --keep 1 -y");
-    let verified = json(&system, "backup verify ./archive");
+    let verified = system.json_with_any_code("backup verify ./archive");
     assert_eq!(verified["lost_files"], serde_json::json!(["/gone"]));
     assert_eq!(verified["damage"], serde_json::json!([]));
 

@@ -23,11 +23,6 @@ fn make(system: &System) -> u64 {
     5 + 100_000 + 5 + SPARSE
 }
 
-fn json(system: &System, line: &str) -> Value {
-    let printed = system.ok(line.split(' ').chain(["-o", "json"]));
-    serde_json::from_str(&printed).expect("JSON")
-}
-
 /// Returns the columns of a table. A missing field counts as 0.
 fn row<const N: usize>(printed: &Value, names: [&str; N]) -> [u64; N] {
     names.map(|name| printed[name].as_u64().unwrap_or_default())
@@ -49,7 +44,7 @@ fn transfers_report_what_they_moved() {
     let all = make(&system);
     let check = |rows: &[(&str, [u64; 7])]| {
         for (line, truth) in rows {
-            assert_eq!(row(&json(&system, line), MOVED), *truth, "{line}");
+            assert_eq!(row(&system.json(line), MOVED), *truth, "{line}");
         }
     };
     // files, symlinks, directories, bytes; skipped files with their bytes; removed
@@ -95,7 +90,7 @@ fn sums_of_a_tree_are_right() {
     let all = make(&system);
     system.ok(["put", "tree", "/t"]);
     let used = |line: &str| {
-        let printed = json(&system, line);
+        let printed = system.json(line);
         let items = printed["items"].as_array().expect("a list").clone();
         let names = ["files", "symlinks", "directories", "bytes"];
         items
@@ -117,7 +112,7 @@ fn sums_of_a_tree_are_right() {
         ("--dry-run rm -r /c", "entries", 5),
         ("rm -r /c", "entries", 5),
     ] {
-        assert_eq!(json(&system, line)[field], truth, "{line}");
+        assert_eq!(system.json(line)[field], truth, "{line}");
     }
 }
 
@@ -142,8 +137,8 @@ fn disks_and_members_are_as_they_say() {
     make(&system);
     let put = lsn(&system.ok(["put", "tree", "/t"]));
     let truth = disk(&system);
-    let all = json(&system, "df")["items"][0].clone();
-    let status = json(&system, "status");
+    let all = system.json("df")["items"][0].clone();
+    let status = system.json("status");
     let room = row(&all, ["used_bytes", "available_bytes"]);
     for (printed, truth) in room.into_iter().zip(truth) {
         assert!(

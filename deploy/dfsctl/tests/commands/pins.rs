@@ -14,11 +14,6 @@ fn put(system: &System, byte: u8, to: &str) -> u64 {
     lsn(&system.ok(["put", local.to_str().expect("text"), to]))
 }
 
-fn json(system: &System, words: &[&str]) -> Value {
-    let ended = system.run(words.iter().chain(&["-o", "json"]));
-    serde_json::from_slice(&ended.stdout).expect("JSON")
-}
-
 async fn until(what: &str, is: impl Fn() -> bool) {
     for _ in 0..300 {
         if is() {
@@ -60,11 +55,11 @@ async fn a_pin_beyond_its_budget_blocks_writers_until_the_advice_is_followed() {
         "a".repeat(BYTES)
     );
 
-    let state = || json(&system, &["pin", "get", "consumer/indexer"])["state"].clone();
+    let state = || system.json_with_any_code("pin get consumer/indexer")["state"].clone();
     until("blocking", || state() == "blocking").await;
     let said = system.refused(10, ["mkdir", "/d"]);
     assert!(said.contains("consumer/indexer"), "{said}");
-    let status = json(&system, &["status"]);
+    let status = system.json_with_any_code("status");
     assert_eq!(status["history"]["named_pins"][0]["state"], "blocking");
     let act = status["problems"][0]["do"].as_str().expect("advice");
     let (_, advised) = act.split_once("dfsctl ").expect("a command");
@@ -87,7 +82,7 @@ async fn a_pin_beyond_its_budget_blocks_writers_until_the_advice_is_followed() {
     assert_eq!(refused.code(), dfs_fs::Code::Trimmed);
     system.ok(["pin", "delete", "consumer/indexer", "-y"]);
     assert_eq!(
-        json(&system, &["status"])["history"]["named_pins"][0],
+        system.json_with_any_code("status")["history"]["named_pins"][0],
         Value::Null
     );
     fs.close().await.expect("closed");
@@ -106,9 +101,9 @@ fn a_directory_without_history_keeps_only_what_a_snapshot_needs() {
     let said = system.refused(12, ["cat", &format!("/db/f@{forgotten}")]);
     assert!(said.contains("history is off"), "{said}");
     assert_eq!(system.ok(["cat", "/db/f@snap/s"]), "b".repeat(BYTES));
-    let cost = json(&system, &["snapshot", "get", "s"])["kept_bytes"].as_u64();
+    let cost = system.json("snapshot get s")["kept_bytes"].as_u64();
     assert!(cost >= Some(BYTES as u64), "{cost:?}");
-    let retention = json(&system, &["retention", "get"]);
+    let retention = system.json_with_any_code("retention get");
     assert_eq!(retention["pinned_bytes"].as_u64(), cost);
     assert_eq!(retention["history_bytes"], 0);
     system.ok(["fsck", "/"]);

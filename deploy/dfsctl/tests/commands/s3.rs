@@ -13,10 +13,6 @@ const MD5_OF_HELLO: &str = "\"5d41402abc4b2a76b9719d911017c592\"";
 const VERSIONS_ON: &str =
     "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 
-fn json(system: &System, line: &str) -> Value {
-    serde_json::from_str(&system.ok(line.split(' ').chain(["-o", "json"]))).expect("JSON")
-}
-
 #[test]
 fn objects_and_files_are_one_tree() {
     let (system, s3) = Client::up();
@@ -367,7 +363,7 @@ fn a_gateway_acts_for_the_user_of_each_key() {
     }
     until_the_key_is_unknown(&local);
     let [alice, bob, own] =
-        ["alice", "bob", "s3"].map(|name| json(&system, &format!("key create {name}")));
+        ["alice", "bob", "s3"].map(|name| system.json(&format!("key create {name}")));
     let signed_in = |key: &Value| {
         let text = |name: &str| key[name].as_str().expect("a text").to_owned();
         [

@@ -1,4 +1,5 @@
 //! A system for one test, with its own directory, port and profile. It is removed at the end of the test.
+use serde_json::Value;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Write;
@@ -84,6 +85,17 @@ impl System {
         let ended = self.run(words);
         assert_eq!(ended.code, 0, "{}", ended.stderr);
         String::from_utf8(ended.stdout).expect("text")
+    }
+
+    /// Runs a command line that must succeed, with `-o json`.
+    pub(crate) fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.ok(line.split(' ').chain(["-o", "json"]))).expect("JSON")
+    }
+
+    /// Does the same for a command whose exit code may report a problem, such as `status`.
+    pub(crate) fn json_with_any_code(&self, line: &str) -> Value {
+        let ended = self.run(line.split(' ').chain(["-o", "json"]));
+        serde_json::from_slice(&ended.stdout).expect(&ended.stderr)
     }
 
     /// Runs a command that must be refused with this code, one error of three lines, and the line with its request

@@ -13,7 +13,7 @@ use crate::machinery::checkpoints;
 use crate::machinery::floor_pin;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::own_extents::{self, OwnSession, ask};
-use crate::machinery::trim_pin;
+use crate::machinery::range_pins_trim;
 use crate::shard::Work;
 use crate::snapshot::Encoder;
 use crate::view::Snapshot;
@@ -112,7 +112,7 @@ pub(super) async fn register(
     keeps_log: bool,
 ) -> Result<(), Refusal> {
     // The registration lets the log be trimmed, so the pins come first (FOLD-K4, FOLD-X9).
-    trim_pin::update(hub).await?;
+    range_pins_trim::update(hub).await?;
     floor_pin::before_registration(hub, keeps_log).await?;
     let location = taken.location.clone().unwrap_or_default();
     let row = v1::SnapshotRow {

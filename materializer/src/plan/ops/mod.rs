@@ -10,6 +10,7 @@ mod content;
 mod convert;
 mod copy;
 mod copy_range;
+pub(super) mod earlier_versions;
 mod exchange;
 mod hold;
 mod link;
@@ -31,7 +32,6 @@ mod set_times;
 mod set_xattr;
 mod splice;
 mod truncate;
-pub(super) mod undo;
 mod write_ranges;
 
 use self::content::Given;

@@ -81,10 +81,5 @@ fn item(change: &BranchChange) -> Option<Item> {
 }
 
 fn entry_json(entry: BranchEntry) -> Value {
-    let kind = match entry.kind() {
-        Kind::Directory => "directory",
-        Kind::Symlink => "symlink",
-        _ => "file",
-    };
-    json!({ "type": kind, "inode": entry.inode, "size": entry.size })
+    json!({ "type": entry.kind().word(), "inode": entry.inode, "size": entry.size })
 }

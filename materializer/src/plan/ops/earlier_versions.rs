@@ -1,15 +1,17 @@
-//! Checks the steps of an undo against the present state, and plans their inverses in one record (FOLD-U3).
+//! Gives entries versions that were read earlier: for an undo, a restore, or the merge of a branch.
+//!
+//! This file checks the steps of an undo against the present state, and plans their inverses in one record (FOLD-U3).
 //!
 //! - `batch.rs`: decides which steps may share a record
 //! - `parts.rs`: compares and merges versions of an entry
 //! - `bring_back.rs`: the mutations that give an entry an earlier version
-//! - `restore.rs`: does the same for one entry of a restore
+//! - `restore_entry.rs`: does the same for one entry of a restore
 //! - `merge_entry.rs`: gives an entry the version that it has in a branch
 mod batch;
 mod bring_back;
 pub(crate) mod merge_entry;
 mod parts;
-pub(crate) mod restore;
+pub(crate) mod restore_entry;
 
 use super::{Plan, safe_mode};
 use crate::control::placing;
@@ -54,7 +56,7 @@ impl From<ViewError> for Stop {
 }
 
 /// Plans the first steps, as far as they have the same outcome and may share a record.
-pub(crate) fn plan(plan: &mut Plan<'_>, steps: &[UndoStep]) -> Result<Planned, Unplanned> {
+pub(crate) fn plan_undo(plan: &mut Plan<'_>, steps: &[UndoStep]) -> Result<Planned, Unplanned> {
     const WHAT: &str = "cannot undo changes";
     check_cluster(plan, WHAT)?;
     let (mut batch, mut first, mut count) = (Batch::default(), None, 0);
@@ -143,7 +145,10 @@ fn is_unchanged(
     present: &EntryValue,
     version: &Version,
 ) -> Result<bool, Unplanned> {
-    Ok(parts::has_same_attributes(present, &version.entry) && has_bytes_of(plan, at, version)?)
+    Ok(
+        parts::has_no_conflicting_attributes(present, &version.entry)
+            && has_bytes_of(plan, at, version)?,
+    )
 }
 
 /// One step that is being planned.

@@ -75,7 +75,7 @@ fn sum_of(entry: &EntryValue) -> (u64, u32) {
 }
 
 /// Returns whether no attribute has changed that could be a conflict. The caller compares the bytes.
-pub(super) fn has_same_attributes(present: &EntryValue, earlier: &EntryValue) -> bool {
+pub(super) fn has_no_conflicting_attributes(present: &EntryValue, earlier: &EntryValue) -> bool {
     let mut parts = ALL.into_iter().filter(|part| part.can_conflict(present));
     parts.all(|part| part.is_same(present, earlier))
 }
@@ -117,7 +117,7 @@ impl Changed<'_> {
             part.copy(self.old, &mut wanted);
         }
         // Parts of two versions could form a program that runs with the rights of a user who has never chosen it.
-        let is_mixed = !(self.has_new_bytes && has_same_attributes(present, self.new));
+        let is_mixed = !(self.has_new_bytes && has_no_conflicting_attributes(present, self.new));
         let has_set_id = wanted.attr.is_some_and(|attr| attr.mode & SET_IDS != 0);
         if is_mixed && has_set_id && wanted.kind() == v1::Kind::File {
             return Err(UndoOutcome::Changed);

@@ -1,7 +1,7 @@
 //! Makes one change of a branch in the main tree. It compares three versions of the entry: that of the fork, that of the
 //! branch, and the present one (FOLD-J6).
 use super::bring_back::Subject;
-use super::parts::{Changed, has_same_attributes};
+use super::parts::{Changed, has_no_conflicting_attributes};
 use super::{Stop, check_cluster, has_bytes_of, is_unchanged, with_own_time};
 use crate::plan::draft::RecordDraft;
 use crate::plan::ops::{Plan, is_regular, place};
@@ -87,7 +87,7 @@ impl Merging<'_, '_> {
         let at = Name::of(&self.to);
         Ok(is_same_sort(present, &version.entry)
             && match is_directory(present) {
-                true => has_same_attributes(present, &version.entry),
+                true => has_no_conflicting_attributes(present, &version.entry),
                 false => is_unchanged(self.plan, &at, present, version)?,
             })
     }
