@@ -242,7 +242,7 @@ impl Consumer {
     /// Returns the next events, like [`Feed::next_page`]. The call can be dropped, or repeated after a refusal.
     ///
     /// # Errors
-    /// Those of [`Consumer::check`] and of [`Feed::next_page`].
+    /// The errors of [`Consumer::check`] and of [`Feed::next_page`].
     pub async fn next_page(&mut self) -> Result<Option<Vec<v1::FeedEvent>>, Refusal> {
         if self.pending.is_none() {
             let page = match &mut self.existing {

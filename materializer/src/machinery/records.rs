@@ -13,7 +13,7 @@ const RECORD_BYTES_MAX: usize = 4 << 20;
 
 /// The records of the beginning of a range.
 pub(super) struct Fetched {
-    /// Those that took effect, in order.
+    /// The records that took effect, in order.
     pub(super) records: Vec<Logged>,
     /// The first LSN that was not read.
     pub(super) end_lsn: u64,

@@ -11,7 +11,7 @@ use crate::entry::Entry;
 use crate::fs::Fs;
 use crate::when::When;
 
-/// One such page is kept for each level of the tree.
+/// The walk keeps one such page for each level of the tree.
 const LISTED_ENTRIES: u32 = 512;
 /// As in the feed, a page ends after this many bytes of paths.
 const PAGE_BYTES_MAX: usize = 512 << 10;
