@@ -2,7 +2,7 @@
 mod wire;
 
 use self::wire::{Client, UNSIGNED_CHUNKS, gateway, send};
-use crate::system::{System, until};
+use crate::system::until;
 use base64::Engine;
 use futures::TryStreamExt;
 use object_store::aws::{AmazonS3Builder, Checksum};
