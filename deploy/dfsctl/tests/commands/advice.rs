@@ -39,6 +39,10 @@ const ADVICE: &[(&str, Tried)] = &[
         "encrypt",
         By("disks_reveal_nothing_and_open_only_with_the_rotated_key"),
     ),
+    (
+        "feed",
+        By("a_dropped_consumer_is_refused_until_the_advice_is_followed"),
+    ),
     ("find", By("files_that_are_lost_are_named_by_the_advice")),
     ("fsck", By("files_that_are_lost_are_named_by_the_advice")),
     ("get", By("a_file_is_stored_again_as_it_is_or_not_at_all")),
