@@ -71,6 +71,8 @@ fn a_failover_in_between_keeps_it() {
     quiet_with(2, |processes, [first, second, _]| async move {
         put(&second, "/before").await;
         let lsn = set(&first, &[(InlineBytes, Some(100)), (Replication, Some(2))]).await;
+        // The second materializer must have joined the replicas, or it cannot take over.
+        processes.sleep(5 * SECOND).await;
         processes.crash_primary().await;
         processes.sleep(SECOND).await;
         put(&second, "/after").await;
