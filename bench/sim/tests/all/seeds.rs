@@ -142,7 +142,7 @@ fn records_that_are_let_go_of_too_early_are_missed() {
 /// SIM-M3, LOG.md §6: the check reads each stripe from every unit that the sequencer lists as its holder.
 #[test]
 fn a_copy_that_holds_nothing_is_caught() {
-    for faults in faults_of(Broken::HollowCopies, 14..17) {
+    for faults in faults_of(Broken::HollowCopies, 15..18) {
         let told = |fault: &String| fault.contains("is said to hold stripe");
         assert!(faults.iter().any(told), "{faults:?}");
     }
