@@ -9,6 +9,12 @@ pub const SETTINGS: &str = "dfs.bucket.";
 pub const VERSIONING: &str = "dfs.bucket.versioning";
 pub const ENABLED: &str = "Enabled";
 pub const SUSPENDED: &str = "Suspended";
+/// The setting that has the lifecycle rules of a bucket, as XML.
+pub const LIFECYCLE: &str = "dfs.bucket.lifecycle";
+/// The setting that contains a [`v1::BucketNotifications`].
+pub const NOTIFICATIONS: &str = "dfs.bucket.notifications";
+/// The settings of the pin of a consumer that buckets may name as the target of their notifications (FOLD-K7).
+pub const EVENT_TARGET: &[u8] = b"s3-events";
 /// The directory in a bucket for versions, uploads, and keys that have no path.
 pub const HIDDEN: &str = ".s3";
 
@@ -22,6 +28,10 @@ pub const PAGE_OBJECTS_MAX: u32 = 1000;
 pub const INFO_BYTES_MAX: usize = 160 << 10;
 /// The extents of an object that is made from parts. One record names all of them.
 pub const JOINED_EXTENTS_MAX: usize = 1 << 15;
+/// The newer versions that a lifecycle rule can keep, as in S3.
+pub const NEWER_VERSIONS_MAX: usize = 100;
+/// The notifications of a bucket. A bridge compares each event with all of them.
+pub const NOTIFICATIONS_MAX: usize = 100;
 /// The MD5 of no bytes.
 pub const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 
@@ -56,6 +66,13 @@ impl From<v1::Done> for ObjectDone {
             is_delete_marker: done.entries & IS_DELETE_MARKER != 0,
             is_versioned: done.entries & IS_VERSIONED != 0,
         }
+    }
+}
+
+impl v1::BucketNotification {
+    /// Returns the name of the consumer that gets the events.
+    pub fn target(&self) -> &str {
+        self.arn.rsplit(':').next().unwrap_or_default()
     }
 }
 

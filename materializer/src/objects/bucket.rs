@@ -7,7 +7,7 @@ use crate::state::rows::Row;
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Located, Names, Operation};
 use bytes::Bytes;
-use dfs_wire::objects::{EMPTY_ETAG, ENABLED, SUSPENDED, VERSIONING};
+use dfs_wire::objects::{EMPTY_ETAG, ENABLED, LIFECYCLE, SUSPENDED, VERSIONING};
 use dfs_wire::{Code, v1};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -119,6 +119,25 @@ impl Version {
         }
     }
 
+    /// A file that was written in another way may have brought an old time from its machine, so its entry counts too.
+    pub(crate) fn age(&self) -> v1::ObjectAge {
+        let stored = info_of(self.spot.entry()).unwrap_or_default();
+        let is_put =
+            !stored.etag.is_empty() || stored.is_delete_marker || self.area == Some(Area::Uploads);
+        let mtime_us = self.spot.attr().mtime_ns.max(0).cast_unsigned() / 1000;
+        let changed_us = self.spot.row.log_time_us;
+        v1::ObjectAge {
+            inode: self.spot.inode(),
+            created_us: if is_put {
+                mtime_us
+            } else {
+                mtime_us.max(changed_us)
+            },
+            changed_us,
+            is_exempt: !is_put && self.spot.is_directory(),
+        }
+    }
+
     pub(crate) fn describe(self, key: String, order: u64) -> v1::Object {
         let v1::Attr { uid, mtime_ns, .. } = self.spot.attr();
         v1::Object {
@@ -188,6 +207,21 @@ impl<'a, N: Entries> Bucket<'a, N> {
             Some(xattr) if xattr.value == SUSPENDED => v1::Versioning::Suspended,
             _ => v1::Versioning::Off,
         }
+    }
+
+    /// FOLD-O6: a gateway may list and expire only in a bucket that has lifecycle rules.
+    pub(crate) fn need_rules(&self) -> Result<(), N::Stop> {
+        if self
+            .root
+            .entry()
+            .xattrs
+            .iter()
+            .any(|it| it.name == LIFECYCLE)
+        {
+            return Ok(());
+        }
+        let why = "the bucket has no lifecycle rules";
+        Err(self.operation.refuse(Code::NotFound, why).into())
     }
 
     pub(crate) fn child(&self, parent: u64, name: &[u8]) -> Result<Option<Spot>, N::Stop> {

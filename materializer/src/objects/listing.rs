@@ -19,6 +19,8 @@ use std::collections::BTreeMap;
 
 /// A page ends after this many steps, even if they have found little.
 const STEPS_MAX: usize = 8192;
+/// A page for lifecycle rules ends after this many bytes of tags, so that it fits into a message.
+const TAG_BYTES_MAX: usize = 512 << 10;
 
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Position {
@@ -54,13 +56,17 @@ struct Lister<'l, 'a> {
     /// By position, then by kind, then by arrival.
     queue: BTreeMap<(Position, u8, usize), Waiting<'a>>,
     arrivals: usize,
+    with_ages: bool,
+    tag_bytes: usize,
     page: v1::ObjectPage,
 }
 
+/// `with_ages`: the page also has the ages and the tags of its objects.
 pub(super) fn page(
     bucket: &Bucket<'_, At<'_>>,
     prefix: &str,
     asked: &v1::ListObjects,
+    with_ages: bool,
 ) -> Result<v1::ObjectPage, Refusal> {
     let from = asked.from.clone().unwrap_or_default();
     let from = Position {
@@ -74,6 +80,8 @@ pub(super) fn page(
         floor: from.max(Position::before(prefix.into())),
         queue: BTreeMap::new(),
         arrivals: 0,
+        with_ages,
+        tag_bytes: 0,
         page: v1::ObjectPage::default(),
     };
     lister.begin()?;
@@ -169,6 +177,7 @@ impl<'a> Lister<'_, 'a> {
     fn is_full(&self) -> bool {
         let limit = self.asked.limit.min(PAGE_OBJECTS_MAX) as usize;
         self.page.objects.len() + self.page.prefixes.len() >= limit
+            || self.tag_bytes >= TAG_BYTES_MAX
     }
 
     /// Returns what follows the prefix in the floor. Returns `None` if all keys with this prefix are below the floor.
@@ -342,7 +351,13 @@ impl<'a> Lister<'_, 'a> {
         if version.spot.size() > 0 && if_allowed(bucket.need_read(&version.spot))? != Some(false) {
             version.info.etag.clear();
         }
-        (version.info.tags, version.info.details) = Default::default();
+        version.info.details = Bytes::new();
+        if self.with_ages {
+            self.page.ages.push(version.age());
+            self.tag_bytes += version.info.tags.len();
+        } else {
+            version.info.tags = Bytes::new();
+        }
         self.page.objects.push(v1::Object {
             is_latest,
             ..version.describe(key, position.order)

@@ -9,6 +9,8 @@ pub(crate) mod names;
 mod reads;
 
 #[cfg(test)]
+mod expiry_tests;
+#[cfg(test)]
 mod model_tests;
 #[cfg(test)]
 mod tests;

@@ -39,7 +39,10 @@ impl Entries for At<'_> {
 
 /// Returns true if the rows that the request needs are often in memory.
 pub(crate) fn reads_few_rows(request: &v1::ObjectRequest) -> bool {
-    !matches!(request.wanted, Some(Wanted::List(_) | Wanted::Parts(_)))
+    !matches!(
+        request.wanted,
+        Some(Wanted::List(_) | Wanted::Ages(_) | Wanted::Parts(_))
+    )
 }
 
 /// Returns the action and the path that the audit stream shows, if the request reads objects.
@@ -73,7 +76,7 @@ pub(crate) fn read_by(op: &Op) -> Option<(&'static str, v1::Path)> {
 fn verb_of(request: &v1::ObjectRequest) -> &'static str {
     match &request.wanted {
         Some(Wanted::Get(get)) if get.content_offset.is_some() => "read",
-        Some(Wanted::List(_) | Wanted::Parts(_)) => "list",
+        Some(Wanted::List(_) | Wanted::Ages(_) | Wanted::Parts(_)) => "list",
         _ => "stat",
     }
 }
@@ -97,6 +100,10 @@ pub(crate) fn read(
     };
     // A gateway needs the rules for CORS before it knows the user.
     let who = who.filter(|who| !(who.is_gateway() && matches!(wanted, Wanted::Settings(_))));
+    let who = match (who, wanted) {
+        (Some(who), Wanted::Ages(_)) => who.need_gateway(operation).map(|()| None)?,
+        _ => who,
+    };
     let head = At::head(at.snapshot);
     let rights = who.map(|who| match at.lsn < head.lsn {
         true => Rights::new(&at, who, operation).of_the_past(at.lsn, &head),
@@ -109,7 +116,12 @@ pub(crate) fn read(
     };
     match wanted {
         Wanted::Get(asked) => get(&bucket, key, asked, &mut read)?,
-        Wanted::List(asked) => read.page = listing::page(&bucket, key, asked)?,
+        Wanted::List(asked) => read.page = listing::page(&bucket, key, asked, false)?,
+        Wanted::Ages(asked) => {
+            bucket.need_rules()?;
+            read.page = listing::page(&bucket, key, asked, true)?;
+            read.page.file = Some(settings(&bucket)?);
+        }
         Wanted::Parts(asked) => read.page.objects = parts(&bucket, key, asked)?,
         Wanted::Settings(_) => read.page.file = Some(settings(&bucket)?),
         Wanted::Policy(_) => read.page.file = Some(policy(&bucket, key)?),

@@ -25,7 +25,7 @@ fn code(unplanned: Unplanned) -> Code {
     }
 }
 
-fn request(key: &str, change: Change) -> v1::ChangeObject {
+pub(super) fn request(key: &str, change: Change) -> v1::ChangeObject {
     v1::ChangeObject {
         bucket: path("/b"),
         key: key.to_owned(),
@@ -53,7 +53,7 @@ impl Rig {
         Rig { alone }
     }
 
-    fn change(&mut self, request: v1::ChangeObject) -> Result<ObjectDone, Code> {
+    pub(super) fn change(&mut self, request: v1::ChangeObject) -> Result<ObjectDone, Code> {
         let request = op(Op::ChangeObject(Box::new(request)));
         let planned = self.alone.plan(&request, None, None).map_err(code)?;
         let done = planned.done.into();

@@ -16,6 +16,14 @@ impl Who<'_> {
     pub(crate) fn is_gateway(self) -> bool {
         self.user.role() == v1::UserRole::Gateway
     }
+
+    /// FOLD-O6: refuses a user who may not apply the lifecycle rules of buckets.
+    pub(crate) fn need_gateway(self, operation: Operation<'_>) -> Result<(), Refusal> {
+        match self.is_gateway() {
+            true => Ok(()),
+            false => Err(self.refuse(operation, "may not apply lifecycle rules")),
+        }
+    }
 }
 
 impl<'a, N: Names> Rights<'a, N> {

@@ -6,6 +6,7 @@ use crate::state::pins;
 use crate::state::walk::{self, store_failed};
 use dfs_rpc::caller::Caller;
 use dfs_wire::Refusal;
+use dfs_wire::objects::EVENT_TARGET;
 use dfs_wire::v1::{self, NamedPinKind, UserRole};
 
 /// Returns the part of a pin that the user may see. `is_named`: the request has its name.
@@ -19,6 +20,10 @@ pub(crate) fn visible_pin(
         return Some(pin);
     };
     if pin.owner_uid == Some(who.user.uid) || who.user.role().includes(UserRole::Operate) {
+        return Some(pin);
+    }
+    // A gateway checks the targets that a bucket names.
+    if who.is_gateway() && pin.kind() == NamedPinKind::Consumer && pin.settings == EVENT_TARGET {
         return Some(pin);
     }
     let is_point = pin.kind().is_point();

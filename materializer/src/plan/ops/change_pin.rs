@@ -7,6 +7,7 @@ use crate::plan::{Planned, Unplanned};
 use crate::state;
 use crate::state::walk::{self, Operation};
 use dfs_wire::format::PINS;
+use dfs_wire::objects::EVENT_TARGET;
 use dfs_wire::pins::{
     NAME_BYTES_MAX, POSITION_BYTES_MAX, SETTINGS_BYTES_MAX, TARGET_BYTES_MAX, check_name,
 };
@@ -276,6 +277,9 @@ impl<'a> Changing<'a> {
                 caller.require(UserRole::Administer, "schedule backups")?;
             }
             NamedPinKind::Archive => self.need_operator("make or change an archive")?,
+            NamedPinKind::Consumer if options.settings.as_deref() == Some(EVENT_TARGET) => {
+                self.need_operator("define a target for the events of buckets")?;
+            }
             NamedPinKind::Schedule => self.check_schedule(&pin)?,
             NamedPinKind::Branch => {
                 let caller = self.plan.context.caller;

@@ -190,7 +190,10 @@ fn makes_room(request: &v1::Mutate) -> bool {
         return !matches!(op.change, Some(v1::change_pin::Change::Create(_)));
     }
     if let Some(Op::ChangeObject(op)) = &request.op {
-        return matches!(op.change, Some(Change::Delete(_) | Change::AbortUpload(_)));
+        return matches!(
+            op.change,
+            Some(Change::Delete(_) | Change::AbortUpload(_) | Change::Expire(_))
+        );
     }
     matches!(
         request.op,

@@ -57,6 +57,9 @@ pub(super) struct Edit<'e, 'p> {
     /// The directories on the path of the key that exist before the record.
     pub(super) above: Vec<Spot>,
     pub(super) draft: RecordDraft,
+    /// The owner and the group of new entries.
+    pub(super) uid: u32,
+    pub(super) gid: u32,
     /// The entries that the record has added or removed so far, by directory and name.
     changed: BTreeMap<(u64, Bytes), Option<Spot>>,
     left: Vec<Left>,
@@ -69,6 +72,8 @@ impl<'e, 'p> Edit<'e, 'p> {
         path: &'e KeyPath<'e>,
     ) -> Result<Edit<'e, 'p>, Unplanned> {
         Ok(Edit {
+            uid: plan.context.caller.uid(),
+            gid: plan.context.caller.gid(),
             plan,
             bucket,
             path,
@@ -102,12 +107,8 @@ impl<'e, 'p> Edit<'e, 'p> {
         let inherits = above.mode & SET_GID != 0;
         v1::Attr {
             mode,
-            uid: context.caller.uid(),
-            gid: if inherits {
-                above.gid
-            } else {
-                context.caller.gid()
-            },
+            uid: self.uid,
+            gid: if inherits { above.gid } else { self.gid },
             mtime_ns: context.now_ns,
         }
     }

@@ -2,7 +2,9 @@
 //!
 //! - `edit`: the mutations, with the directories that they need and those that they leave empty
 //! - `versions`: puts, deletions and tags; `sources`: the content of a copy or an upload; `uploads`: uploads and parts
+//! - `expire`: what a lifecycle rule has judged
 mod edit;
+mod expire;
 mod sources;
 mod uploads;
 mod versions;
@@ -77,7 +79,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::ChangeObject) -> Result<Planned
     check_request(op, change)?;
     let verb = match change {
         Change::Put(_) => "put",
-        Change::Delete(_) => "remove",
+        Change::Delete(_) | Change::Expire(_) => "remove",
         Change::Tag(_) => "set the tags of",
         Change::BeginUpload(_) | Change::PutPart(_) => "upload to",
         Change::AbortUpload(_) => "end an upload to",
@@ -85,7 +87,14 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::ChangeObject) -> Result<Planned
     let path = &objects::shown_path(op.bucket.as_ref(), &op.key);
     let (operation, planning) = (Operation { verb, path }, plan.planning);
     let rights = Who::of(plan.context.caller).map(|who| Rights::new(&planning, who, operation));
-    let bucket = Bucket::open(&planning, rights, operation, op.bucket.as_ref())?;
+    let owner;
+    let bucket = match change {
+        Change::Expire(_) => {
+            owner = expire::owner(plan, op, operation)?;
+            expire::open(&planning, owner.as_ref(), op, operation)?
+        }
+        _ => Bucket::open(&planning, rights, operation, op.bucket.as_ref())?,
+    };
     let key = KeyPath::of(&op.key);
     // Requests for objects have no mode.
     plan.mode_not_chosen = true;
@@ -97,6 +106,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::ChangeObject) -> Result<Planned
         Change::BeginUpload(begin) => uploads::begin(&mut edit, begin)?,
         Change::PutPart(part) => uploads::put_part(&mut edit, op, part)?,
         Change::AbortUpload(abort) => uploads::abort(&mut edit, abort.upload)?,
+        Change::Expire(expire) => expire::expire(&mut edit, op, expire)?,
     };
     edit.finish(ObjectDone {
         is_versioned: bucket.versioning() != v1::Versioning::Off,
