@@ -3,6 +3,7 @@
 //! # Map
 //! - `relay.rs`: reads, delivers, retries and acknowledges
 //! - `webhook.rs`, `nats.rs`: one kind of receiver each
+//! - `s3/`: makes the events of S3, for a consumer that is a target of buckets
 //! - `secret.rs`: reads passwords and keys
 //!
 //! # Invariants
@@ -11,6 +12,7 @@
 //! - B3 Messages name a receiver only by its scheme, host and port, because the rest of a URL may be a secret.
 mod nats;
 mod relay;
+mod s3;
 mod secret;
 mod webhook;
 

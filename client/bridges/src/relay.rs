@@ -1,4 +1,5 @@
 //! Takes pages from a consumer to a receiver, and retries for as long as either side is away (BRIDGES-B1, BRIDGES-B2).
+use crate::s3::Notifier;
 use bytes::Bytes;
 use dfs_cli::{Call, Exit, Outcome, events, pins, quote};
 use dfs_env::Backoff;
@@ -29,7 +30,7 @@ pub(crate) struct Source {
 pub(crate) struct Message {
     /// The lineage and the id of the event.
     pub(crate) id: String,
-    /// The line of `dfsctl feed tail -o jsonl`, without its line break.
+    /// The line of `dfsctl feed tail -o jsonl` without its line break, or an event of S3.
     pub(crate) json: Bytes,
 }
 
@@ -45,6 +46,9 @@ impl Message {
 pub(crate) trait Receiver {
     /// Returns its name in messages (BRIDGES-B3).
     fn shown(&self) -> String;
+
+    /// Says that each message is a document of its own, as receivers of the events of S3 expect.
+    fn send_singly(&mut self) {}
 
     /// Sends the first messages, and returns how many were accepted: at least one. An error is the reason, for people.
     async fn deliver(&mut self, messages: &[Message]) -> Result<usize, String>;
@@ -95,13 +99,23 @@ fn is_temporary(refusal: &Refusal) -> bool {
 pub(crate) async fn run(call: &Call, source: &Source, mut receiver: impl Receiver) -> Outcome {
     let fs = pins::client(call).await?;
     let mut retries = Retries { call, failures: 0 };
+    let id = Consumer::id(&source.consumer);
+    let pin = loop {
+        if let Some(report) = retries.answer(Box::pin(fs.pin(&id)).await).await? {
+            break report.value.pin.unwrap_or_default();
+        }
+    };
+    let mut notifier = Notifier::of(&fs, pin)?;
+    if notifier.is_some() {
+        receiver.send_singly();
+    }
     let consumer = loop {
         let opened = Box::pin(fs.open_consumer(&source.consumer)).await;
         if let Some(consumer) = retries.answer(opened).await? {
             break consumer;
         }
     };
-    let way = format!("{} to {}", Consumer::id(&source.consumer), receiver.shown());
+    let way = format!("{id} to {}", receiver.shown());
     if call.options.dry_run {
         call.messages.note(&format!("would send {way}"));
         return Ok(());
@@ -116,9 +130,14 @@ pub(crate) async fn run(call: &Call, source: &Source, mut receiver: impl Receive
             Some(None) => return Ok(()),
             None => continue,
         };
-        let messages: Vec<Message> = events.iter().map(|it| Message::of(call, it)).collect();
-        let delivered = deliver(&mut retries, &mut consumer, &mut receiver, &messages);
-        Box::pin(delivered).await?;
+        if let Some(notifier) = &mut notifier {
+            notifier.take(events);
+            Box::pin(notify(&mut retries, &mut consumer, &mut receiver, notifier)).await?;
+        } else {
+            let messages: Vec<Message> = events.iter().map(|it| Message::of(call, it)).collect();
+            let delivered = deliver(&mut retries, &mut consumer, &mut receiver, &messages);
+            Box::pin(delivered).await?;
+        }
         loop {
             let acknowledged = Box::pin(consumer.acknowledge()).await;
             if retries.answer(acknowledged).await?.is_some() {
@@ -126,6 +145,26 @@ pub(crate) async fn run(call: &Call, source: &Source, mut receiver: impl Receive
             }
         }
     }
+}
+
+/// Delivers the events of S3 for one page. The removal of a directory can have any number of them, so they come in parts.
+async fn notify(
+    retries: &mut Retries<'_>,
+    consumer: &mut Consumer,
+    receiver: &mut impl Receiver,
+    notifier: &mut Notifier,
+) -> Outcome {
+    while !notifier.is_done() {
+        let next = Box::pin(notifier.next_messages()).await;
+        // A consumer that has exceeded its budget has lost the states, and its own refusal says what to do.
+        if next.as_ref().is_err_and(|refusal| !is_temporary(refusal)) {
+            consumer.check().await?;
+        }
+        if let Some(messages) = retries.answer(next).await? {
+            Box::pin(deliver(retries, consumer, receiver, &messages)).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns when the receiver has accepted all messages, or when the consumer cannot continue.

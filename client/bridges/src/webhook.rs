@@ -29,6 +29,7 @@ struct Webhook {
     client: Client,
     url: Url,
     key: Option<hmac::Key>,
+    sends_singly: bool,
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
@@ -52,6 +53,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         client: client.map_err(|error| refused(reason(error), advice))?,
         url,
         key: secret.map(|secret| hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes())),
+        sends_singly: false,
     };
     Box::pin(relay::run(call, &args.source, webhook)).await
 }
@@ -107,14 +109,22 @@ impl Receiver for Webhook {
         self.url.origin().ascii_serialization()
     }
 
+    fn send_singly(&mut self) {
+        self.sends_singly = true;
+    }
+
     async fn deliver(&mut self, messages: &[Message]) -> Result<usize, String> {
+        let (messages, kind) = match self.sends_singly {
+            true => (&messages[..1], "application/json"),
+            false => (messages, "application/x-ndjson"),
+        };
         let mut body = Vec::new();
         for message in messages {
             body.extend_from_slice(&message.json);
             body.push(b'\n');
         }
         let request = self.client.post(self.url.clone());
-        let mut request = request.header("Content-Type", "application/x-ndjson");
+        let mut request = request.header("Content-Type", kind);
         if let Some(key) = &self.key {
             let seconds = self.env.wall_us() / 1_000_000;
             request = request

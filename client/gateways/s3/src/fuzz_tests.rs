@@ -3,6 +3,7 @@ use crate::details::{self, from_xml};
 use crate::http::chunks::Chunks;
 use crate::http::host::Domains;
 use crate::http::{cors, screen};
+use crate::lifecycle::Rules;
 use crate::{checksums, presign};
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -94,6 +95,33 @@ fn any_text_is_read_or_refused_with_a_code() {
                 .unwrap()
                 .take(one.into(), &mut VecDeque::new()),
         );
+    });
+}
+
+#[test]
+fn any_rule_is_accepted_or_refused_with_a_code() {
+    let parts = [
+        "<Prefix>#</Prefix>",
+        "<Filter><Tag><Key>#</Key></Tag></Filter>",
+        "<Filter><And><ObjectSizeLessThan>#</ObjectSizeLessThan></And></Filter>",
+        "<Expiration><Days>#</Days></Expiration>",
+        "<Expiration><Date>#</Date></Expiration>",
+        "<NoncurrentVersionExpiration><NoncurrentDays>#</NoncurrentDays></NoncurrentVersionExpiration>",
+    ];
+    let values = "|0|-1|5|2147483647|é|9999-12-31T23:59:59-23:00|0000-01-01T00:00:00Z";
+    let part = (
+        select(parts.to_vec()),
+        select(values.split('|').collect::<Vec<_>>()),
+    );
+    run(vec(part, 0..3), |parts| {
+        let parts: Vec<String> = parts
+            .iter()
+            .map(|(part, value)| part.replace('#', value))
+            .collect();
+        let rule = format!("<Rule><Status>Enabled</Status>{}</Rule>", parts.concat());
+        has_a_code(Rules::of(
+            format!("<LifecycleConfiguration>{rule}</LifecycleConfiguration>").into(),
+        ));
     });
 }
 

@@ -1,6 +1,7 @@
 //! The state that all requests of one gateway share.
 use crate::http::host::Domains;
 use crate::http::traces::Traces;
+use crate::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
 use crate::users::Users;
 use dfs_env::Env;
@@ -26,6 +27,7 @@ pub(crate) struct Gateway {
     pub(crate) domains: Domains,
     /// A bucket that is shown as empty, and made when a client first writes to it.
     pub(crate) promised: Mutex<Option<String>>,
+    pub(crate) lifecycle: Lifecycle,
     pub(crate) metrics: Metrics,
     pub(crate) traces: Traces,
     pub(crate) limits: Arc<dyn S3ConfigProvider>,
@@ -47,6 +49,7 @@ impl Gateway {
             root,
             domains: Domains(domains.into()),
             promised: Mutex::new(None),
+            lifecycle: Lifecycle::default(),
             metrics: Metrics::new(),
             limits: Arc::new(StaticConfigProvider::new(Arc::new(limits))),
             form_limits: Arc::new(StaticConfigProvider::new(Arc::new(form_limits))),

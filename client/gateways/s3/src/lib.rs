@@ -10,6 +10,7 @@
 //! 4. `authorize.rs` decides whether it may go on, and as which user. The cluster then checks the permissions of files.
 //! 5. `operations/` answers it, with the helpers of `visit.rs`.
 //!
+//! `lifecycle/` applies the lifecycle rules of the buckets in the background.
 //! `commands/` has `dfsctl gateway s3`, `dfsctl share`, and the gateway of `dfsctl dev up`.
 mod authorize;
 mod checksums;
@@ -19,6 +20,7 @@ mod errors;
 mod gateway;
 mod http;
 mod incoming;
+mod lifecycle;
 mod local;
 mod metrics;
 mod operations;

@@ -17,6 +17,7 @@ pub(crate) struct Metrics {
     pub(crate) received_bytes: IntCounter,
     pub(crate) sent_bytes: IntCounter,
     pub(crate) connections: IntGauge,
+    pub(crate) expiries: IntCounterVec,
 }
 
 fn registered<C: Collector + Clone + 'static>(
@@ -45,6 +46,11 @@ impl Metrics {
             "Bytes of objects that were sent.",
         );
         let connections = IntGauge::new("dfs_s3_connections", "Open connections of clients.");
+        let expiries = Opts::new(
+            "dfs_s3_expiries_total",
+            "Deletions that lifecycle rules have asked for.",
+        );
+        let expiries = IntCounterVec::new(expiries, &["outcome"]);
         Metrics {
             requests: registered(
                 &registry,
@@ -54,6 +60,7 @@ impl Metrics {
             received_bytes: registered(&registry, received),
             sent_bytes: registered(&registry, sent),
             connections: registered(&registry, connections),
+            expiries: registered(&registry, expiries),
             registry,
         }
     }

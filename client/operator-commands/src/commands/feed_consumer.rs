@@ -9,6 +9,7 @@ use dfs_cli::output::{Column, Item};
 use dfs_cli::pins::{self, Costs};
 use dfs_cli::{ask, parse_bytes};
 use dfs_fs::{Beginning, Consumer, Fs, When};
+use dfs_wire::objects::EVENT_TARGET;
 use dfs_wire::v1::{self, NamedPinKind, PinPolicy, PinState};
 use serde_json::json;
 use std::ffi::OsString;
@@ -74,6 +75,9 @@ pub struct CreateArgs {
     /// The action when it keeps more; default: drop
     #[arg(long, value_enum)]
     policy: Option<Policy>,
+    /// Let the buckets in PATH name it as a target of notifications; a bridge then sends events of S3
+    #[arg(long)]
+    s3_events: bool,
 }
 
 #[derive(clap::Args, Clone, Copy, Debug)]
@@ -127,6 +131,7 @@ async fn create(call: &Call, args: CreateArgs) -> Outcome {
     let (fs, top) = (&place.fs, &place.at);
     let beginning = args.start.beginning(fs, place.when).await?;
     let options = v1::PinOptions {
+        settings: args.s3_events.then(|| EVENT_TARGET.into()),
         budget_bytes: args.budget,
         policy: args.policy.map(|policy| PinPolicy::from(policy) as i32),
         ..v1::PinOptions::default()
@@ -149,6 +154,9 @@ fn item(report: &v1::PinReport, costs: &Costs) -> Item {
         pin::item(report, costs),
     );
     item.json["in_snapshot"] = is_in_snapshot(&pin).into();
+    if pin.settings == EVENT_TARGET {
+        item.json["s3_events"] = true.into();
+    }
     item.cells[0].clone_from(&pin.name);
     item.cells.push(pins::path(&pin));
     item.name = pin.name.into_bytes();
@@ -179,7 +187,12 @@ async fn get(call: &Call, name: &str) -> Outcome {
     let (mut columns, mut item) = (columns(), item(&seen.value, &costs));
     let pin = seen.value.pin.clone().unwrap_or_default();
     let snapshot = is_in_snapshot(&pin).then(|| "not fully acknowledged".to_owned());
-    for (title, cell) in [("SNAPSHOT", snapshot), ("LOST", pins::loss(&pin))] {
+    let events = (pin.settings == EVENT_TARGET).then(|| "S3".to_owned());
+    for (title, cell) in [
+        ("EVENTS", events),
+        ("SNAPSHOT", snapshot),
+        ("LOST", pins::loss(&pin)),
+    ] {
         if let Some(cell) = cell {
             columns.push(Column::text(title));
             item.cells.push(cell);

@@ -1,7 +1,8 @@
-//! The gateway of `dfsctl dev up`. Until a client uses it, it neither connects to the system nor changes it.
+//! The gateway of `dfsctl dev up`. It changes the system only for a client or for a lifecycle rule.
 use super::gateway::{listen, stored_profile};
 use crate::gateway::Gateway;
 use crate::http::listener::Listener;
+use crate::lifecycle;
 use crate::local::{LastGateway, LocalKey};
 use crate::users::Users;
 use dfs_cli::profile::Profile;
@@ -44,14 +45,19 @@ pub fn open(call: &Call, port: u16, profile: String, system: Profile) -> Outcome
         vec!["localhost".to_owned()],
     );
     *gateway.promised.lock() = Some(BUCKET.to_owned());
+    let gateway = Arc::new(gateway);
+    let own = gateway.clone();
+    // A system that runs only for some minutes gets no connection from its gateway.
+    call.env.spawn("s3 lifecycle", async move {
+        lifecycle::pause(&own).await;
+        lifecycle::run(own).await;
+    });
     let listener = Listener {
         socket,
         tls: None,
         connections_max: CONNECTIONS_MAX,
     };
-    call.env.spawn(
-        "s3",
-        listener.serve(Arc::new(gateway), std::future::pending()),
-    );
+    call.env
+        .spawn("s3", listener.serve(gateway, std::future::pending()));
     Ok(last.endpoint)
 }

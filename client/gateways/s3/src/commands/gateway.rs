@@ -1,6 +1,7 @@
 //! `dfsctl gateway s3`: runs a gateway in this process.
 use crate::gateway::Gateway;
 use crate::http::listener::Listener;
+use crate::lifecycle::{self, Calendar};
 use crate::local::{LastGateway, LocalKey};
 use crate::users::Users;
 use axum::routing::get;
@@ -68,6 +69,9 @@ pub struct S3Args {
     /// Serve /metrics for Prometheus at this address
     #[arg(long, value_name = "IP:PORT")]
     metrics: Option<SocketAddr>,
+    /// Only for test clusters: let a day of lifecycle rules last this long, so that objects are deleted far too early
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(100..=86_400_000))]
+    test_day_ms: Option<u64>,
 }
 
 pub(super) fn listen(address: SocketAddr) -> Outcome<(TcpListener, SocketAddr)> {
@@ -228,10 +232,16 @@ pub async fn run(call: &Call, args: Args, stop: impl Future<Output = ()>) -> Out
         cluster.fs.config().clone(),
         key.clone(),
     );
-    let gateway = Arc::new(Gateway::new(call.env.clone(), users, root, args.domain));
+    let mut gateway = Gateway::new(call.env.clone(), users, root, args.domain);
+    if let Some(day_ms) = args.test_day_ms {
+        gateway.lifecycle.calendar = Calendar::Short(day_ms * 1000);
+    }
+    let gateway = Arc::new(gateway);
     let metrics = args.metrics.map(|address| serve_metrics(&gateway, address));
     last.remember(&cluster_id);
     tell(call, &last, key.as_ref(), metrics.transpose()?)?;
+    call.env
+        .spawn("s3 lifecycle", lifecycle::run(gateway.clone()));
     let listener = Listener {
         socket,
         tls,

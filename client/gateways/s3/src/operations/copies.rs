@@ -147,6 +147,7 @@ impl Visit {
             headers: said.headers,
             metadata: said.metadata,
             upload: 0,
+            origin: v1::ObjectOrigin::Copy.into(),
             ..found.details
         };
         let mut put = v1::PutObject {

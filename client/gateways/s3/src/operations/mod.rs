@@ -1,7 +1,9 @@
 //! The operations of S3 that the gateway answers. `s3s` answers all others with `NotImplemented`.
 mod buckets;
 mod copies;
+mod lifecycle;
 mod listings;
+mod notifications;
 mod reads;
 mod settings;
 mod uploads;
@@ -47,6 +49,15 @@ operations! {
         get_bucket_cors(GetBucketCorsInput) -> GetBucketCorsOutput,
         put_bucket_cors(PutBucketCorsInput) -> PutBucketCorsOutput,
         delete_bucket_cors(DeleteBucketCorsInput) -> DeleteBucketCorsOutput,
+        get_bucket_lifecycle_configuration(GetBucketLifecycleConfigurationInput)
+            -> GetBucketLifecycleConfigurationOutput,
+        put_bucket_lifecycle_configuration(PutBucketLifecycleConfigurationInput)
+            -> PutBucketLifecycleConfigurationOutput,
+        delete_bucket_lifecycle(DeleteBucketLifecycleInput) -> DeleteBucketLifecycleOutput,
+        get_bucket_notification_configuration(GetBucketNotificationConfigurationInput)
+            -> GetBucketNotificationConfigurationOutput,
+        put_bucket_notification_configuration(PutBucketNotificationConfigurationInput)
+            -> PutBucketNotificationConfigurationOutput,
         get_bucket_tagging(GetBucketTaggingInput) -> GetBucketTaggingOutput,
         put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput,
         delete_bucket_tagging(DeleteBucketTaggingInput) -> DeleteBucketTaggingOutput,
@@ -79,8 +90,6 @@ operations! {
     absent {
         get_bucket_policy(GetBucketPolicyInput) -> GetBucketPolicyOutput = "NoSuchBucketPolicy",
         get_bucket_policy_status(GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput = "NoSuchBucketPolicy",
-        get_bucket_lifecycle_configuration(GetBucketLifecycleConfigurationInput)
-            -> GetBucketLifecycleConfigurationOutput = "NoSuchLifecycleConfiguration",
         get_bucket_encryption(GetBucketEncryptionInput)
             -> GetBucketEncryptionOutput = "ServerSideEncryptionConfigurationNotFoundError",
         get_bucket_website(GetBucketWebsiteInput) -> GetBucketWebsiteOutput = "NoSuchWebsiteConfiguration",
@@ -98,7 +107,5 @@ operations! {
         get_bucket_logging(GetBucketLoggingInput) -> GetBucketLoggingOutput,
         get_bucket_accelerate_configuration(GetBucketAccelerateConfigurationInput)
             -> GetBucketAccelerateConfigurationOutput,
-        get_bucket_notification_configuration(GetBucketNotificationConfigurationInput)
-            -> GetBucketNotificationConfigurationOutput,
     }
 }

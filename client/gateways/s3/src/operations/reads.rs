@@ -249,6 +249,7 @@ impl Visit {
             let found = self.find(&at, version, Some(offset)).await?;
             let ((range, headers), metadata) = (asked.answer(&found)?, metadata(&found));
             let length = range.end - range.start;
+            let expiration = self.expiration_of(&input.bucket, &found, version).await;
             let mut bytes = self.fs()?.object_bytes(&at, found.page, range);
             // After the headers, an error can only end the connection.
             let first = match bytes.try_next().await {
@@ -269,6 +270,7 @@ impl Visit {
             };
             let output = dto::GetObjectOutput {
                 body: Some(body.into()),
+                expiration,
                 metadata,
                 ..dto::GetObjectOutput::default()
             };
@@ -287,7 +289,9 @@ impl Visit {
         );
         let found = self.find(&at, version, None).await?;
         let (_, headers) = asked!(input).answer(&found)?;
+        let expiration = self.expiration_of(&input.bucket, &found, version).await;
         let output = dto::HeadObjectOutput {
+            expiration,
             metadata: metadata(&found),
             ..dto::HeadObjectOutput::default()
         };

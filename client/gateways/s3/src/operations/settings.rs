@@ -49,13 +49,17 @@ fn check_acl(policy: Option<dto::AccessControlPolicy>, uid: u32) -> S3Result {
 }
 
 impl Visit {
-    async fn setting(&self, bucket: &str, name: &'static str) -> S3Result<Option<Bytes>> {
+    pub(super) async fn setting(
+        &self,
+        bucket: &str,
+        name: &'static str,
+    ) -> S3Result<Option<Bytes>> {
         let mut settings = self.bucket(bucket).await?.xattrs.into_iter();
         Ok(settings.find(|it| it.name == name).map(|it| it.value))
     }
 
     /// `None` removes the setting.
-    async fn set<T: Default>(
+    pub(super) async fn set<T: Default>(
         &self,
         bucket: &str,
         name: &'static str,

@@ -4,6 +4,7 @@ use crate::details::{self, OBJECT_TAGS_MAX, etag, said, version_of, version_text
 use crate::errors::{Answer, error, no_such_bucket, no_such_key};
 use crate::http::screen;
 use crate::incoming::{Incoming, Purpose};
+use crate::lifecycle::Subject;
 use crate::visit::Visit;
 use bytes::Bytes;
 use dfs_wire::objects::{KEY_BYTES_MAX, ObjectDone};
@@ -82,6 +83,9 @@ impl Visit {
         }
         let at = self.address(&input.bucket, &input.key)?;
         let mut details = said!(input).checked()?;
+        if request.method == Method::POST {
+            details.set_origin(v1::ObjectOrigin::Form);
+        }
         let tags = details::tags_of_header(input.tagging.as_deref())?;
         let (body, fields) = (input.body.take(), take_fields!(input));
         let md5 = input.content_md5.as_deref();
@@ -91,9 +95,14 @@ impl Visit {
             .or(Algorithm::asked(input.checksum_algorithm.as_ref())?);
         let stored = Box::pin(incoming.store(self, &at, Purpose::Object)).await?;
         details.checksum = stored.checksum;
+        let subject = Subject {
+            key: &input.key,
+            size: stored.content.size,
+            tags: &tags,
+        };
         let put = v1::PutObject {
             etag: stored.etag.clone(),
-            tags,
+            tags: tags.clone(),
             details: details.encode_to_vec().into(),
             source: None,
         };
@@ -104,7 +113,11 @@ impl Visit {
         else {
             return Err(self.missing(&input.bucket, no_such_key()).await);
         };
+        let expiration = self
+            .expiration(&input.bucket, &subject, done.log_time_us)
+            .await;
         let output = dto::PutObjectOutput {
+            expiration,
             checksum_type: checksums::kind(details.checksum.as_ref()),
             e_tag: etag(&stored.etag),
             version_id: new_version(&done),
