@@ -19,7 +19,7 @@ LACKING = {
     "policies": "policy|public_block|block_public|ignore_public|ownership|bucket_owner|object_writer|expected_bucket",
     "ACLs and anonymous access": "acl|grant|anon|access_bucket|raw_get$|raw_get_(bucket|object)|raw_put$|cors_origin|cors_header",
     "object lock": "object_lock",
-    "lifecycle": "lifecycle|delete_marker_expiration|restore_|read_through",
+    "storage classes": "transition|restore_|read_through",
     "encryption": "sse_|encrypt|_enc\\b|_enc_",
     "signatures of version 2": "aws2|_v2$|post_object",
     "logging, notifications and others": "logging|notification|torrent|website|usage|tenant|unordered|append|select",
@@ -27,6 +27,7 @@ LACKING = {
 # Some tests of other features set an ACL or a policy first, and end there.
 REFUSALS = {"(AccessControlListNotSupported)": "ACLs and anonymous access", "PutBucketPolicy is not implemented": "policies"}
 FEATURES = {
+    "lifecycle": "lifecycle|delete_marker_expiration",
     "versions": "version|delete_marker",
     "checksums and attributes": "checksum|cksum|attributes",
     "conditions": "if_?(none?_?)?match|if(un)?modified|conditional",
@@ -43,16 +44,19 @@ SLOW = (
     "_[48]mb|_16m|key_limit|not_skip_special|multiple_sizes|resend_part|ranged_big|size_too_small|upload_contents|multipart_upload$"
     "|multipart_copy_(versioned|without|special)|(versioning|overwrite|bucket)_multipart|cksum_helper_(sha|crc32c|crc64)"
     "|get_(paginated_)?multipart|multipart_get_part|overwrite_existing|list_multipart_upload|abort_multipart_upload$"
+    "|expiration(?!_header|_days0)"
 )
 SECTIONS = {"s3 main": "main", "s3 alt": "alt", "s3 tenant": "tenant", "iam": "iam", "iam root": "root", "iam alt root": "altroot"}
 
 
-def configure(gateway):
+def configure(gateway, day_seconds):
     """Turns security on, adds the users, and returns the configuration of the suite."""
     for step in ["security on", "security require", "chmod 1777 /"]:
         gateway.dfsctl(*step.split())
+    gateway.start("--test-day-ms", 1000 * day_seconds)
     host, port = gateway.host.split(":")
     text = f"[DEFAULT]\nhost = {host}\nport = {port}\nis_secure = False\nssl_verify = False\n"
+    text += f"lc_debug_interval = {day_seconds}\n"
     text += "[fixtures]\nbucket prefix = test-{random}-\n"
     for uid, (section, name) in enumerate(SECTIONS.items(), 5000):
         gateway.dfsctl("user", "add", name, "--uid", uid)
@@ -103,6 +107,7 @@ def main():
     parser.add_argument("--quick", action="store_true", help="leaves out slow cases, and features that the gateway lacks")
     parser.add_argument("--report", type=pathlib.Path, help="keeps the results and the tracebacks in this file, as JUnit XML")
     parser.add_argument("--tools", default="target/s3-clients", help="where the requirements are installed and kept")
+    parser.add_argument("--day-seconds", type=int, default=4, help="the length of a day for lifecycle rules")
     parser.add_argument("--at-least", type=float, default=90, help="the percentage that must pass")
     args = parser.parse_args()
     suite = args.suite.resolve()
@@ -114,11 +119,12 @@ def main():
         sys.exit(f"cannot install the requirements of the suite: {lack}")
     with tempfile.TemporaryDirectory() as work, Gateway(args.dfsctl, work) as gateway:
         config, report = gateway.work / "s3tests.conf", (args.report or gateway.work / "report.xml").resolve()
-        config.write_text(configure(gateway))
-        # The suite marks the tests that S3 itself fails, because they are about extensions of Ceph.
+        config.write_text(configure(gateway, args.day_seconds))
+        # The suite marks the tests that S3 itself fails, because they are about extensions of Ceph. Those of expiry have
+        # this mark only because they need short days.
         command = [python, "-m", "pytest", *(quick_cases(tests) if args.quick else [tests])]
         command += ["-q", "--tb=short", "-p", "no:cacheprovider", "--timeout=120"]
-        command += ["-m", "not fails_on_aws and not lifecycle_expiration and not lifecycle_transition"]
+        command += ["-m", "(not fails_on_aws or lifecycle_expiration) and not lifecycle_transition"]
         command += ["-k", args.k, f"--junitxml={report}"]
         done = subprocess.run(command, cwd=suite, env=environment(work) | {"S3TEST_CONF": str(config)}, capture_output=True)
         if done.returncode > 1 or not report.exists():
