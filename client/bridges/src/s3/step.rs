@@ -22,7 +22,7 @@ pub(super) enum Side {
 #[derive(Clone)]
 pub(super) struct Step {
     pub(super) event: Arc<v1::FeedEvent>,
-    /// Those of the bucket for this bridge.
+    /// The notifications that the bucket has for this target.
     pub(super) notifications: Arc<Vec<v1::BucketNotification>>,
     pub(super) at: ObjectAddress,
     pub(super) version: Option<u64>,
@@ -175,7 +175,7 @@ impl Step {
         }
         let bucket = String::from_utf8_lossy(self.at.bucket.name().unwrap_or_default());
         let time = UNIX_EPOCH + Duration::from_micros(event.log_time_us);
-        // One event of the feed can have many messages.
+        // The hash tells the messages of one event of the feed apart.
         let which = format!("{name} {bucket} {key} {}", notification.id);
         let which = digest::digest(&digest::SHA256, which.as_bytes());
         let which = hex::encode(&which.as_ref()[..12]);

@@ -34,7 +34,7 @@ use tokio::time::Instant;
 /// The longest time between two looks at the rules of all buckets. Each gateway chooses its own times, so that the first
 /// one after midnight does most of the work.
 const LOOK_EVERY_US: u64 = 600_000_000;
-/// The clock of the primary may be this much behind, and must agree that a day has begun.
+/// A sweep waits this long after midnight, because the primary checks the time with its own clock.
 const SKEW_US: u64 = 60_000_000;
 /// An answer names an expiry by rules that are at most this old.
 const KNOWN_FOR: Duration = Duration::from_secs(1);
