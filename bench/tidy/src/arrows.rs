@@ -15,6 +15,7 @@ const BELOW_RPC: &[&str] = &["client/wire", "client/keys", "client/env"];
 const RPC: &[&str] = &["client/rpc"];
 const EXTENTS: &[&str] = &["client/extents"];
 const FS: &[&str] = &["client/fs"];
+const POLICY: &[&str] = &["client/policy"];
 const TRANSFER: &[&str] = &["client/transfer"];
 const SEGMENT: &[&str] = &["log-units/segment"];
 const SERVERS: &[&str] = &["sequencer", "log-units", "materializer"];
@@ -38,17 +39,21 @@ const MODEL: &[&str] = &["bench/model"];
 /// Each crate with the crates that its code may import. Only deploy/node imports all servers, because it combines them.
 /// deploy/backup folds archives with the materializer's rules. Nothing imports dfsctl. A crate that is not listed does
 /// not belong to the workspace.
-const ARROWS: [(&str, &[&[&str]]); 29] = [
+const ARROWS: [(&str, &[&[&str]]); 30] = [
     ("client/wire", &[]),
     ("client/env", &[]),
     ("client/keys", &[&["client/env"]]),
+    ("client/policy", &[&["client/wire"]]),
     ("client/rpc", &[BELOW_RPC]),
     ("client/log", &[RPC, BELOW_RPC]),
     ("client/extents", &[RPC, BELOW_RPC]),
     ("client/fs", &[BELOW_FS]),
     ("client/transfer", &[FS, BELOW_FS]),
     ("client/cli", &[FS, BELOW_FS]),
-    ("client/file-commands", &[CLI, TRANSFER, FS, BELOW_FS]),
+    (
+        "client/file-commands",
+        &[CLI, POLICY, TRANSFER, FS, BELOW_FS],
+    ),
     (
         "client/hdfs-shell",
         &[FILE_COMMANDS, CLI, TRANSFER, FS, BELOW_FS],
@@ -58,7 +63,7 @@ const ARROWS: [(&str, &[&[&str]]); 29] = [
         &[&["client/bridges"], CLI, FS, BELOW_FS],
     ),
     ("client/bridges", &[CLI, FS, BELOW_FS]),
-    ("client/gateways/s3", &[CLI, FS, BELOW_FS]),
+    ("client/gateways/s3", &[CLI, POLICY, FS, BELOW_FS]),
     ("client/mount", &[CLI, FS, BELOW_FS]),
     ("log-units/segment", &[&["client/keys", "client/env"]]),
     ("log-units", &[SEGMENT, EXTENTS, RPC, BELOW_RPC]),
