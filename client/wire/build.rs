@@ -79,6 +79,7 @@ fn builder() -> tonic_prost_build::Builder {
         .boxed(".dfs.v1.Answer.body.access")
         .boxed(".dfs.v1.Answer.body.access_done")
         .boxed(".dfs.v1.Mutation.kind.checkpoint")
+        .boxed(".dfs.v1.AccessRequest.wanted.borrow")
         .boxed(".dfs.v1.Beat.access")
         .boxed(".dfs.v1.Members.access_news")
         .boxed(".dfs.v1.Registered.access")

@@ -6,6 +6,7 @@
 mod attributes;
 mod contents;
 mod format_12;
+mod policies;
 mod posix;
 mod sessions;
 mod stored;
@@ -430,6 +431,7 @@ fn every_kind_of_record_is_what_it_always_was() {
         .chain(format_12::records_of_control())
         .chain(format_12::records_of_files())
         .chain(format_12::records_of_undo())
+        .chain(policies::records())
         .chain(namespace)
         .map(|(name, kind)| {
             let mutations = vec![v1::Mutation { kind: Some(kind) }];

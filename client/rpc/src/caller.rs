@@ -7,6 +7,7 @@ mod headers;
 mod verified;
 
 pub(crate) use headers::{Speaker, caller_of};
+pub(crate) use verified::LENT_TO;
 pub use verified::{Proof, Verified};
 
 use dfs_wire::{Code, Refusal, v1};
@@ -84,7 +85,10 @@ impl Caller {
     }
 
     /// A user whose credentials were verified.
-    pub fn of_user(verified: Verified, address: Option<SocketAddr>) -> Caller {
+    pub fn of_user(mut verified: Verified, address: Option<SocketAddr>) -> Caller {
+        if verified.proof.is_lent() {
+            verified.user.set_role(v1::UserRole::None);
+        }
         Caller {
             who: Arc::new(v1::Asserted {
                 name: verified.user.name.clone(),

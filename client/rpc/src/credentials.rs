@@ -12,7 +12,7 @@ mod verifier;
 
 pub use access_key::{new_access_key, secret_of_key};
 pub use discovery::may_fetch_keys_from;
-pub use token::{IssuedToken, is_token_id, issue_token};
+pub use token::{IssuedToken, is_token_id, issue_token, lend_token};
 pub(crate) use verifier::{Verifier, user_of_certificate};
 
 use dfs_wire::{Code, Refusal};

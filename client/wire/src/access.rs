@@ -14,6 +14,8 @@ pub const NAME_BYTES_MAX: usize = 64;
 pub const GROUPS_OF_USER_MAX: usize = 64;
 /// The keys of a user, so that one user cannot fill the table.
 pub const KEYS_OF_USER_MAX: usize = 16;
+/// The policy of a user, as in S3. It is part of the table.
+pub const USER_POLICY_BYTES_MAX: usize = 10 << 10;
 /// Revoked tokens that have not expired. Each check of a token looks at all of them.
 pub const REVOKED_TOKENS_MAX: usize = 1_000;
 /// Signing keys that are accepted. Every process derives keys from each, at every change of the table.

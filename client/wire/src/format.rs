@@ -18,7 +18,8 @@
 //! | 9 | the ninth release | nothing |
 //! | 10 | the tenth release | `ConversionBegun.merges` and `.modified_before_ns`, `ConversionEnded.is_cancelled`; the setting `repair_mib_per_s` |
 //! | 11 | the eleventh release | `AccessChanged`; `SessionOpened.uid`, `Done.rights`; `Record.verified` |
-//! | 12 | the twelfth release | the forms in the list below |
+//! | 12 | the twelfth release | the forms in the first list below |
+//! | 13 | not released | the forms in the second list below |
 //!
 //! Format 12 has added:
 //! - `Content.patches` and references to them, `Spliced.keeps_bytes`, `Locked`; `Refusal.state_cause` in slots
@@ -30,10 +31,13 @@
 //!   `ParentTouched.rewind`, `Done.undo_outcome` and `.has_operation`
 //! - the attributes `dfs.object`, which ends with its content, and `dfs.bucket.*`; the role `gateway` (FOLD-O rules)
 //! - branches: records for trees other than 0, `NamedPin.is_shared`, `BranchCleared` (FOLD-J1)
+//!
+//! Format 13 has added:
+//! - `User.policy` (FOLD-O7)
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
-pub const FORMAT: u32 = 12;
+pub const FORMAT: u32 = 13;
 /// The first format with signed checkpoints.
 pub const CHECKPOINTS: u32 = 12;
 /// The first format with named pins, and with directories without history (FOLD-K1, K8).
@@ -48,6 +52,8 @@ pub const PATCHES: u32 = 12;
 pub const LINEAGE: u32 = 12;
 /// The first format with objects, and with the role `gateway`.
 pub const OBJECTS: u32 = 12;
+/// The first format in which users can have policies for S3 (FOLD-O7).
+pub const USER_POLICIES: u32 = 13;
 /// The first format in which the cluster can refuse changes of files (FOLD-B6).
 pub const SAFE_MODE: u32 = 6;
 /// The first format in which all jobs can be paused.

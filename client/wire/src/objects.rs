@@ -15,6 +15,8 @@ pub const LIFECYCLE: &str = "dfs.bucket.lifecycle";
 pub const NOTIFICATIONS: &str = "dfs.bucket.notifications";
 /// The settings of the pin of a consumer that buckets may name as the target of their notifications (FOLD-K7).
 pub const EVENT_TARGET: &[u8] = b"s3-events";
+/// The setting that has the policy of a bucket, as JSON. Only gateways read it (FOLD-O7).
+pub const POLICY: &str = "dfs.bucket.policy";
 /// The directory in a bucket for versions, uploads, and keys that have no path.
 pub const HIDDEN: &str = ".s3";
 

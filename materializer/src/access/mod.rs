@@ -8,7 +8,7 @@ mod rights;
 mod tests;
 mod users;
 
-pub(crate) use rights::{holder, revealed, visible};
+pub(crate) use rights::{holder, lender, require_gateway, revealed, visible};
 
 use dfs_rpc::caller::Caller;
 use dfs_wire::access::{NAME_BYTES_MAX, TABLE_BYTES_MAX};
@@ -63,6 +63,7 @@ pub(crate) fn decide(
         Change::AuditReads(audits) => draft.facts.push(Fact::AuditsReads(*audits)),
         Change::AddUser(add) => draft.add_user(add)?,
         Change::SetUser(set) => draft.set_user(set)?,
+        Change::SetPolicy(set) => draft.set_policy(set)?,
         Change::RevokeUser(name) => draft.revoke_user(name)?,
         Change::RemoveUser(name) => draft.remove_user(name)?,
         Change::AddGroup(add) => draft.add_group(add)?,
@@ -92,6 +93,7 @@ fn action(change: &Change) -> String {
         Change::AuditReads(_) => "change the audit of reads".into(),
         Change::AddUser(add) => with("add the user", &add.name),
         Change::SetUser(set) => with("change the user", &set.name),
+        Change::SetPolicy(set) => with("change the policy of", &set.name),
         Change::RevokeUser(name) => with("revoke the user", name),
         Change::RemoveUser(name) => with("remove the user", name),
         Change::AddGroup(add) => with("add the group", &add.name),

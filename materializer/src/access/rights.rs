@@ -1,7 +1,8 @@
 //! Decides who may change the table of users, get credentials, and see which part of the table.
 use super::shown;
+use crate::state::values::EntryValue;
 use dfs_rpc::caller::{Caller, Proof};
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Code, Refusal, objects, v1};
 
 /// Returns the calling user if it is no administrator. `None`: the caller may do everything.
 ///
@@ -20,8 +21,10 @@ pub(super) fn limited<'a>(
         Proof::AccessKey { id } => table.keys.iter().any(|key| key.id == *id),
         _ => true,
     };
+    let is_limited =
+        |it: &&v1::User| it.role() != v1::UserRole::Administer || verified.proof.is_lent();
     match user.filter(is_valid) {
-        Some(user) if has_key => Ok((user.role() != v1::UserRole::Administer).then_some(user)),
+        Some(user) if has_key => Ok(Some(user).filter(is_limited)),
         _ => {
             let refusal = Refusal::new(Code::Denied, what, "the credentials were revoked");
             Err(refusal.advice("Ask an administrator of the cluster for new ones"))
@@ -109,6 +112,48 @@ pub(crate) fn holder<'a>(
     Ok(user)
 }
 
+/// Refuses callers who may not do the work of a gateway.
+pub(crate) fn require_gateway(
+    table: &v1::Access,
+    caller: &Caller,
+    what: &str,
+) -> Result<(), Refusal> {
+    let is_gateway = |user: &v1::User| user.role() == v1::UserRole::Gateway;
+    if caller.verified().is_none() || !limited(table, caller, what)?.is_none_or(is_gateway) {
+        let why = "only a user with the role `gateway` or `administer` may do that";
+        let advice = "Sign in as such a user; see deploy/docs/s3.md";
+        return Err(Refusal::new(Code::Denied, what, why).advice(advice));
+    }
+    require_lasting_proof(caller, what)
+}
+
+/// FOLD-O8: returns the owner of a bucket, if a policy can lend its permissions to the borrower.
+pub(crate) fn lender<'a>(
+    table: &'a v1::Access,
+    bucket: &EntryValue,
+    borrower: &str,
+    what: &str,
+) -> Result<&'a v1::User, Refusal> {
+    let has_own_policy = match borrower {
+        "" => false,
+        name => !user_named(table, name, what)?.policy.is_empty(),
+    };
+    let has_policy = bucket.xattrs.iter().any(|it| it.name == objects::POLICY);
+    if bucket.kind() != v1::Kind::Directory || !(has_policy || has_own_policy) {
+        let why = "it is no bucket, or neither it nor the user has a policy";
+        return Err(Refusal::new(Code::State, what, why));
+    }
+    let uid = bucket.attr.unwrap_or_default().uid;
+    let owner = table
+        .users
+        .iter()
+        .find(|it| it.uid == uid && !it.is_disabled);
+    owner.ok_or_else(|| {
+        let why = format!("its owner, the uid {uid}, is no enabled user");
+        Refusal::new(Code::State, what, why).advice("Give it to a user with `dfsctl chown -R`")
+    })
+}
+
 /// FOLD-O6: returns a key whose secret the caller may read, if the key can be used at this time.
 pub(crate) fn revealed<'a>(
     table: &'a v1::Access,
@@ -117,13 +162,7 @@ pub(crate) fn revealed<'a>(
     now_us: u64,
 ) -> Result<&'a v1::AccessKey, Refusal> {
     let what = "cannot read the secret of a key";
-    let is_gateway = |user: &v1::User| user.role() == v1::UserRole::Gateway;
-    if caller.verified().is_none() || !limited(table, caller, what)?.is_none_or(is_gateway) {
-        let why = "only a user with the role `gateway` or `administer` may do that";
-        let advice = "Sign in as such a user; see deploy/docs/s3.md";
-        return Err(Refusal::new(Code::Denied, what, why).advice(advice));
-    }
-    require_lasting_proof(caller, what)?;
+    require_gateway(table, caller, what)?;
     let is_usable = |key: &&v1::AccessKey| {
         let mut users = table.users.iter();
         (key.expires_us == 0 || now_us < key.expires_us)
@@ -135,12 +174,16 @@ pub(crate) fn revealed<'a>(
         .ok_or_else(|| Refusal::new(Code::NotFound, what, why))
 }
 
-/// Returns the table without sealed secrets and salts. Users who are no administrators see only their own keys.
+/// Returns the table without sealed secrets and salts. Users who are no administrators see only their own keys and
+/// their own policy.
 pub(crate) fn visible(table: &v1::Access, caller: &Caller) -> Result<v1::Access, Refusal> {
     let mut seen = table.clone();
     if let Some(own) = limited(table, caller, "cannot read the users")? {
         seen.keys.retain(|key| key.uid == own.uid);
         seen.revoked_tokens.clear();
+        for user in seen.users.iter_mut().filter(|user| user.uid != own.uid) {
+            user.policy.clear();
+        }
     }
     for key in &mut seen.keys {
         key.sealed_secret.clear();

@@ -1,15 +1,16 @@
 //! Tests the rules for users and keys from the request to the folded table.
 use super::keys::KEPT_US;
 use super::users::FIRST_ID;
-use super::visible;
+use super::{lender, require_gateway, visible};
 use crate::alone::{Alone, op};
 use crate::plan::Unplanned;
 use crate::state;
+use crate::state::values::EntryValue;
 use dfs_env::Env;
 use dfs_rpc::access::Gate;
 use dfs_rpc::caller::{Caller, Proof, Verified};
 use dfs_wire::access::SALT_BYTES;
-use dfs_wire::format::USERS;
+use dfs_wire::format::{USER_POLICIES, USERS};
 use dfs_wire::v1::UserRole;
 use dfs_wire::v1::access_change::Change;
 use dfs_wire::v1::access_changed::Fact;
@@ -273,4 +274,49 @@ fn a_record_and_its_row_are_what_they_always_were() {
     }));
     assert_eq!(v1::Mutation { kind }.encode_to_vec(), [0xba, 3, 2, 0x20, 5]);
     assert_eq!(state::access::AccessRow::User(5).key(), b"Uu\0\0\0\x05");
+}
+
+fn set_policy(name: &str, policy: &'static str) -> Change {
+    Change::SetPolicy(v1::SetUserPolicy {
+        name: name.into(),
+        policy: policy.into(),
+    })
+}
+
+#[tokio::test]
+async fn only_administrators_set_policies_and_a_lent_token_is_none() {
+    assert_eq!(
+        act(&mut with_users(), set_policy("ann", "{}")),
+        Err(Code::State)
+    );
+    let mut alone = Alone::in_format(USER_POLICIES);
+    for change in [
+        add("root", None),
+        add("ann", None),
+        set_policy("root", "{}"),
+    ] {
+        act(&mut alone, change).unwrap();
+    }
+    assert_eq!(act(&mut alone, set_policy("ann", "")), Err(Code::NotFound));
+    let bucket = EntryValue {
+        kind: v1::Kind::Directory as i32,
+        attr: Some(v1::Attr {
+            uid: user(&alone, "ann").uid,
+            ..v1::Attr::default()
+        }),
+        ..EntryValue::default()
+    };
+    let users = table(&alone);
+    let lends = |borrower: &str| lender(&users, &bucket, borrower, "").is_ok();
+    assert_eq!(["root", "ann", ""].map(lends), [true, false, false]);
+
+    sign_in(&mut alone, "ann", CERTIFICATE);
+    assert_eq!(act(&mut alone, set_policy("ann", "{}")), Err(Code::Denied));
+    let seen = visible(&users, &alone.caller).unwrap();
+    assert!(seen.users.iter().all(|user| user.policy.is_empty()));
+    let (id, expires_us) = ("s3:ann".to_owned(), 0);
+    sign_in(&mut alone, "root", Proof::Token { id, expires_us });
+    assert!(alone.caller.restricted().is_some());
+    assert_eq!(act(&mut alone, set_policy("root", "")), Err(Code::Denied));
+    assert!(require_gateway(&users, &alone.caller, "").is_err());
 }

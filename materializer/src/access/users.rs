@@ -1,7 +1,7 @@
 //! The rules for users, their groups and their roles.
 use super::rights::{require_added, user_named};
 use super::{Draft, shown};
-use dfs_wire::access::{GROUPS_OF_USER_MAX, NAME_BYTES_MAX, USERS_MAX};
+use dfs_wire::access::{GROUPS_OF_USER_MAX, NAME_BYTES_MAX, USER_POLICY_BYTES_MAX, USERS_MAX};
 use dfs_wire::v1::UserRole;
 use dfs_wire::v1::access_changed::Fact;
 use dfs_wire::{Code, Refusal, v1};
@@ -74,6 +74,26 @@ impl Draft<'_> {
             let refusal = self.refuse(Code::Invalid, "a user needs at least one group");
             return Err(refusal.advice(advice));
         }
+        self.facts.push(Fact::User(user));
+        Ok(())
+    }
+
+    /// The text is not parsed here. A gateway takes one that it cannot read for a denial of everything (FOLD-O7).
+    pub(super) fn set_policy(&mut self, set: &v1::SetUserPolicy) -> Result<(), Refusal> {
+        let mut user = user_named(&self.table, &set.name, &self.what)?.clone();
+        require_added(&user, &self.what)?;
+        if set.policy.len() > USER_POLICY_BYTES_MAX {
+            let why = format!("a policy can have at most {USER_POLICY_BYTES_MAX} bytes");
+            return Err(self.refuse(Code::Invalid, why));
+        }
+        if set.policy.is_empty() && user.policy.is_empty() {
+            let refusal = self.refuse(Code::NotFound, "the user has no policy");
+            return Err(refusal.advice("`dfsctl policy list` shows the users who have one"));
+        }
+        if set.policy.len() > user.policy.len() {
+            self.check_room()?;
+        }
+        user.policy = set.policy.clone();
         self.facts.push(Fact::User(user));
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dfs_rpc::access::{Access, Gate};
 use dfs_rpc::caller::Caller;
-use dfs_rpc::credentials::{issue_token, new_access_key, secret_of_key};
+use dfs_rpc::credentials::{issue_token, lend_token, new_access_key, secret_of_key};
 use dfs_wire::access::TOKEN_US_MAX;
 use dfs_wire::v1::access_request::Wanted;
 use dfs_wire::{Code, Refusal, v1};
@@ -13,8 +13,10 @@ use tokio::time::Instant;
 use super::hub::RoleHub;
 use super::open::view_failed;
 use super::streams::{Body, Reply};
-use crate::access::{holder, revealed, visible};
+use crate::access::{holder, lender, require_gateway, revealed, visible};
+use crate::read::At;
 use crate::state;
+use crate::state::walk::{self, Operation};
 use crate::view::{Snapshot, Stamp};
 
 /// Puts the table of this state in force, if it is newer than that of the gate.
@@ -70,6 +72,7 @@ async fn find(hub: &RoleHub, question: &Question, reply: &Reply) -> Result<(Stam
     let access = match &hub.gate {
         Some(gate) => gate.access(),
         None => {
+            let snapshot = snapshot.clone();
             let table = hub.on_store(move || state::access::table(&*snapshot));
             Arc::new(Access::new(table.await?.map_err(view_failed)?))
         }
@@ -92,7 +95,8 @@ async fn find(hub: &RoleHub, question: &Question, reply: &Reply) -> Result<(Stam
             }
         }
         Some(Wanted::IssueToken(issue)) => token(hub, table, caller, issue)?,
-        Some(Wanted::RevealKey(id)) => reveal(hub, table, caller, id)?,
+        Some(Wanted::RevealKey(id)) => reveal(hub, table, question, id)?,
+        Some(Wanted::Borrow(asked)) => lend(hub, table, caller, snapshot, asked).await?,
         None => {
             let why = "this build does not know it";
             return Err(Refusal::new(Code::Invalid, "the request is not valid", why));
@@ -132,12 +136,17 @@ fn token(
 fn reveal(
     hub: &RoleHub,
     table: &v1::Access,
-    caller: &Caller,
+    question: &Question,
     id: &str,
 ) -> Result<v1::AccessDone, Refusal> {
     let what = "cannot read the secret of a key";
     let gate = gate(hub, what)?;
-    let key = revealed(table, caller, id, gate.now_us())?;
+    let key = revealed(table, &question.caller, id, gate.now_us())?;
+    let user = table.users.iter().find(|user| user.uid == key.uid);
+    if user.is_some_and(|user| !user.policy.is_empty()) && !question.request.knows_policies {
+        let why = "its user has a policy, which the build of this gateway would ignore";
+        return Err(Refusal::new(Code::State, what, why).advice("Start a newer gateway"));
+    }
     let unreadable = || Refusal::new(Code::State, what, "it cannot be decrypted");
     Ok(v1::AccessDone {
         key_id: key.id.clone(),
@@ -147,6 +156,43 @@ fn reveal(
             sealed_secret: bytes::Bytes::new(),
             ..key.clone()
         }),
+        user: user.cloned(),
+        ..v1::AccessDone::default()
+    })
+}
+
+/// FOLD-O8: the records and the audited reads of the token name its borrower, so its issue is not audited.
+async fn lend(
+    hub: &RoleHub,
+    table: &v1::Access,
+    caller: &Caller,
+    snapshot: Arc<Snapshot>,
+    asked: &v1::Borrow,
+) -> Result<v1::AccessDone, Refusal> {
+    let what = "cannot act for the owner of the bucket";
+    require_gateway(table, caller, what)?;
+    let path = v1::Path {
+        path: asked.bucket.clone().unwrap_or_default().path,
+        ..v1::Path::default()
+    };
+    let located = hub.on_store(move || {
+        let (verb, path) = ("look at", &path);
+        walk::locate(&At::head(&snapshot), Operation { verb, path })
+    });
+    let missing = || Refusal::new(Code::NotFound, what, "there is no such bucket");
+    let bucket = located.await??.entry.ok_or_else(missing)?;
+    let owner = lender(table, &bucket.value, &asked.user, what)?;
+    let borrower = match asked.user.as_str() {
+        "" => "*",
+        name => name,
+    };
+    let lifetime = Duration::from_micros(TOKEN_US_MAX);
+    let token = lend_token(gate(hub, what)?, owner, borrower, lifetime)?;
+    Ok(v1::AccessDone {
+        key_id: token.id,
+        secret: token.text,
+        expires_us: token.expires_us,
+        user: Some(owner.clone()),
         ..v1::AccessDone::default()
     })
 }

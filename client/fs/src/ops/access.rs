@@ -9,6 +9,7 @@ use dfs_wire::v1::mutate;
 use dfs_wire::v1::request::Op;
 use dfs_wire::{Refusal, v1};
 
+use crate::address::Address;
 use crate::entry::Seen;
 use crate::fs::Fs;
 use crate::when::{Consistency, When};
@@ -63,6 +64,7 @@ impl Fs {
         let request = v1::AccessRequest {
             view: self.view(When::Head),
             wanted: Some(Wanted::Table(true)),
+            knows_policies: true,
         };
         let table = self.ask("users", Op::Access(request), |body| match body {
             Body::Access(table) => Some(*table),
@@ -91,16 +93,33 @@ impl Fs {
         self.credential(Wanted::IssueToken(issue)).await
     }
 
-    /// Returns the secret of an access key, and its row in `drawn`. It needs the role `gateway` or `administer`.
+    /// Returns the secret of an access key, its row in `drawn`, and its `user`, whose policy the caller must apply.
+    /// It needs the role `gateway` or `administer`.
     /// `NotFound`: there is no such key, it has expired, or its user is disabled.
     pub async fn reveal_key(&self, id: &str) -> Result<v1::AccessDone, Refusal> {
         self.credential(Wanted::RevealKey(id.to_owned())).await
+    }
+
+    /// FOLD-O8: returns a token in `secret` that has the file permissions of the owner of a bucket, and that owner as
+    /// `user`. It needs the same role. An empty `borrower` stands for requests without a signature. `State`: no policy
+    /// applies, or the owner is no enabled user.
+    pub async fn borrow_owner(
+        &self,
+        bucket: &Address,
+        borrower: &str,
+    ) -> Result<v1::AccessDone, Refusal> {
+        let borrow = v1::Borrow {
+            bucket: Some(bucket.to_wire()),
+            user: borrower.to_owned(),
+        };
+        self.credential(Wanted::Borrow(Box::new(borrow))).await
     }
 
     async fn credential(&self, wanted: Wanted) -> Result<v1::AccessDone, Refusal> {
         let request = v1::AccessRequest {
             view: None,
             wanted: Some(wanted),
+            knows_policies: true,
         };
         let done = self.ask("credentials", Op::Access(request), |body| match body {
             Body::AccessDone(done) => Some(*done),

@@ -17,8 +17,12 @@ pub(super) fn line(changed: &v1::AccessChanged) -> String {
         Fact::User(user) => {
             let (name, role) = (&user.name, user.role().word());
             let disabled = if user.is_disabled { ", disabled" } else { "" };
+            let policy = match user.policy.len() {
+                0 => String::new(),
+                bytes => format!(", a policy of {bytes} bytes"),
+            };
             format!(
-                "user {name}: uid {}, gids {:?}, role {role}, generation {}{disabled}",
+                "user {name}: uid {}, gids {:?}, role {role}, generation {}{disabled}{policy}",
                 user.uid, user.gids, user.generation
             )
         }

@@ -2,6 +2,9 @@
 use crate::access::Gate;
 use dfs_wire::{Code, Refusal, v1};
 
+/// The id of a lent token begins with this, and ends with the name of the borrower.
+pub(crate) const LENT_TO: &str = "s3:";
+
 /// How a user has proved who they are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proof {
@@ -21,6 +24,13 @@ pub enum Proof {
         url: String,
         expires_us: u64,
     },
+}
+
+impl Proof {
+    /// FOLD-O8: returns true for a token that a gateway has borrowed. It never has the role of its user.
+    pub fn is_lent(&self) -> bool {
+        matches!(self, Proof::Token { id, .. } if id.starts_with(LENT_TO))
+    }
 }
 
 /// A user as the table had it at one LSN.

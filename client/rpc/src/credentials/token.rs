@@ -1,7 +1,7 @@
 //! Issues and verifies the tokens of the cluster: JSON web tokens with HS256. No record lists them.
 use super::{no_secret, wrong};
 use crate::access::{Access, Gate, Purpose};
-use crate::caller::Proof;
+use crate::caller::{LENT_TO, Proof};
 use dfs_env::hex;
 use dfs_keys::Secret;
 use dfs_wire::{Refusal, v1};
@@ -38,9 +38,13 @@ pub fn is_token_id(text: &str) -> bool {
 
 #[derive(Serialize, Deserialize)]
 struct Claims {
-    /// The name of the user, for people. Only `uid` counts.
+    /// The name of the user, for people. Only the number counts.
     sub: String,
-    uid: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    uid: Option<u32>,
+    /// A lent token has this instead of `uid`. So an older build refuses it, and does not give it the role of its user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lender: Option<u32>,
     generation: u32,
     jti: String,
     /// In seconds since the epoch.
@@ -56,14 +60,39 @@ pub fn issue_token(
     user: &v1::User,
     lifetime: Duration,
 ) -> Result<IssuedToken, Refusal> {
+    let id = hex::encode(&Secret::random().expose()[..ID_RANDOM_BYTES]);
+    sign(gate, user, id, lifetime)
+}
+
+/// FOLD-O8: signs a token that has the file permissions of a user, but not the role. Its id names the borrower.
+///
+/// # Errors
+/// If this process has no signing key.
+pub fn lend_token(
+    gate: &Gate,
+    lender: &v1::User,
+    borrower: &str,
+    lifetime: Duration,
+) -> Result<IssuedToken, Refusal> {
+    sign(gate, lender, format!("{LENT_TO}{borrower}"), lifetime)
+}
+
+fn sign(
+    gate: &Gate,
+    user: &v1::User,
+    id: String,
+    lifetime: Duration,
+) -> Result<IssuedToken, Refusal> {
+    let is_lent = id.starts_with(LENT_TO);
     let no_key = || no_secret("cannot issue a token");
     let (key_id, key) = gate.newest_signing_key(Purpose::Token).ok_or_else(no_key)?;
     let lifetime_us = u64::try_from(lifetime.as_micros()).unwrap_or(u64::MAX);
     let claims = Claims {
         sub: user.name.clone(),
-        uid: user.uid,
+        uid: (!is_lent).then_some(user.uid),
+        lender: is_lent.then_some(user.uid),
         generation: user.generation,
-        jti: hex::encode(&Secret::random().expose()[..ID_RANDOM_BYTES]),
+        jti: id,
         exp: gate
             .now_us()
             .saturating_add(lifetime_us)
@@ -87,7 +116,8 @@ pub(super) fn verify<'a>(
     text: &str,
 ) -> Result<(&'a v1::User, Proof), Refusal> {
     let claims = signed_claims(gate, header, text).ok_or_else(wrong)?;
-    let user = access.user(claims.uid).ok_or_else(wrong)?;
+    let uid = claims.uid.or(claims.lender).ok_or_else(wrong)?;
+    let user = access.user(uid).ok_or_else(wrong)?;
     let revoked = &access.table().revoked_tokens;
     if user.generation != claims.generation || revoked.iter().any(|it| it.id == claims.jti) {
         return Err(wrong());

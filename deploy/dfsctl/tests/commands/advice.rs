@@ -84,6 +84,7 @@ const ADVICE: &[(&str, Tried)] = &[
         "pin",
         By("a_pin_beyond_its_budget_blocks_writers_until_the_advice_is_followed"),
     ),
+    ("policy", Looks),
     ("put", By("files_that_are_lost_are_named_by_the_advice")),
     ("rack set", By("racks")),
     (
