@@ -16,17 +16,19 @@ from gateway import Gateway, environment, pip_install, python_in
 
 # The first pattern that the name of a test matches gives its feature. The gateway does not have those in LACKING.
 LACKING = {
-    "policies": "policy|public_block|block_public|ignore_public|ownership|bucket_owner|object_writer|expected_bucket",
-    "ACLs and anonymous access": "acl|grant|anon|access_bucket|raw_get$|raw_get_(bucket|object)|raw_put$|cors_origin|cors_header",
+    "ACLs that grant, and accounts": "canned_(public|auth)|grant|access_bucket|raw_get$|raw_get_(bucket|object)|raw_put$"
+    "|cors_origin|cors_header|owner_preferred|object_writer|deny_self",
     "object lock": "object_lock",
     "storage classes": "transition|restore_|read_through",
-    "encryption": "sse_|encrypt|_enc\\b|_enc_",
+    "encryption": "sse_|encrypt|kms|noenc|_enc\\b|_enc_",
     "signatures of version 2": "aws2|_v2$|post_object",
     "logging, notifications and others": "logging|notification|torrent|website|usage|tenant|unordered|append|select",
 }
-# Some tests of other features set an ACL or a policy first, and end there.
-REFUSALS = {"(AccessControlListNotSupported)": "ACLs and anonymous access", "PutBucketPolicy is not implemented": "policies"}
+# Some tests of other features set such an ACL first, and end there.
+REFUSALS = {"(AccessControlListNotSupported)": "ACLs that grant, and accounts"}
 FEATURES = {
+    "policies": "policy|public_block|block_public|ignore_public|tags_(acl|obj)_public",
+    "ACLs, owners and anonymous access": "acl|anon|ownership|bucket_owner",
     "lifecycle": "lifecycle|delete_marker_expiration",
     "versions": "version|delete_marker",
     "checksums and attributes": "checksum|cksum|attributes",
@@ -44,7 +46,7 @@ SLOW = (
     "_[48]mb|_16m|key_limit|not_skip_special|multiple_sizes|resend_part|ranged_big|size_too_small|upload_contents|multipart_upload$"
     "|multipart_copy_(versioned|without|special)|(versioning|overwrite|bucket)_multipart|cksum_helper_(sha|crc32c|crc64)"
     "|get_(paginated_)?multipart|multipart_get_part|overwrite_existing|list_multipart_upload|abort_multipart_upload$"
-    "|expiration(?!_header|_days0)"
+    "|expiration(?!_header|_days0)|upload_on_a_bucket_with_policy"
 )
 SECTIONS = {"s3 main": "main", "s3 alt": "alt", "s3 tenant": "tenant", "iam": "iam", "iam root": "root", "iam alt root": "altroot"}
 

@@ -115,7 +115,7 @@ pub enum Command {
     Setfacl(setfacl::Args),
     /// Show access control lists
     Getfacl(getfacl::Args),
-    /// Explain what a user may do
+    /// Explain what a user may do, and set policies for S3
     #[command(subcommand)]
     Policy(policy::Args),
     /// Show and change extended attributes
@@ -197,7 +197,8 @@ impl Command {
             Command::Retention(args) => args.verb(),
             Command::Cat(_) | Command::Head(_) | Command::Tail(_) => "read",
             Command::Stat(_) | Command::Getfacl(_) => "look at",
-            Command::Test(_) | Command::Policy(_) => "look at",
+            Command::Test(_) => "look at",
+            Command::Policy(args) => args.verb(),
             Command::Df(_) => "read",
             Command::Block(args) => args.verb(),
         }

@@ -4,7 +4,8 @@ use crate::http::chunks::Chunks;
 use crate::http::host::Domains;
 use crate::http::{cors, screen};
 use crate::lifecycle::Rules;
-use crate::{checksums, presign};
+use crate::sessions::Token;
+use crate::{checksums, presign, sts};
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, any};
@@ -84,6 +85,11 @@ fn any_text_is_read_or_refused_with_a_code() {
             None,
             None,
         ]));
+        has_a_code(Token::parse(&format!("dfs1.{one}")));
+        has_a_code(sts::Form::parse(
+            format!("DurationSeconds={one}").as_bytes(),
+        ));
+        has_a_code(sts::Form::parse(format!("Policy={one}").as_bytes()));
         let _ = from_xml::<dto::CORSConfiguration>(one.as_bytes());
         let _ = Domains(vec![other.clone()].into()).bucket_in(&one);
         assert!(cors::is_like(

@@ -1,4 +1,5 @@
 //! The state that all requests of one gateway share.
+use crate::authorize::KnownRules;
 use crate::http::host::Domains;
 use crate::http::traces::Traces;
 use crate::lifecycle::Lifecycle;
@@ -22,6 +23,7 @@ const FORM_AGE_S_MAX: u32 = 7 * 24 * 3600;
 pub(crate) struct Gateway {
     pub(crate) env: Env,
     pub(crate) users: Users,
+    pub(crate) known_rules: KnownRules,
     /// The directory whose subdirectories are the buckets.
     pub(crate) root: Address,
     pub(crate) domains: Domains,
@@ -46,6 +48,7 @@ impl Gateway {
             traces: Traces::new(&env),
             env,
             users,
+            known_rules: KnownRules::default(),
             root,
             domains: Domains(domains.into()),
             promised: Mutex::new(None),

@@ -7,10 +7,12 @@
 //! 1. `http/listener.rs` accepts connections, and `http/front.rs` handles each request.
 //! 2. `http/screen.rs` refuses what `s3s` would accept or ignore, and `http/body.rs` bounds what `s3s` reads.
 //! 3. `s3s` parses the request, and checks its signature with a secret from `users.rs`.
-//! 4. `authorize.rs` decides whether it may go on, and as which user. The cluster then checks the permissions of files.
+//! 4. `authorize/` decides by policies whether it may go on, and as which user. The cluster then checks the permissions
+//!    of files.
 //! 5. `operations/` answers it, with the helpers of `visit.rs`.
 //!
 //! `lifecycle/` applies the lifecycle rules of the buckets in the background.
+//! `sts.rs` answers requests for temporary credentials, which `sessions.rs` derives.
 //! `commands/` has `dfsctl gateway s3`, `dfsctl share`, and the gateway of `dfsctl dev up`.
 mod authorize;
 mod checksums;
@@ -25,6 +27,8 @@ mod local;
 mod metrics;
 mod operations;
 mod presign;
+mod sessions;
+mod sts;
 mod users;
 mod visit;
 

@@ -1,11 +1,14 @@
 //! Finds the secrets of access keys, and signs in with each key, so that the cluster sees the real user (FOLD-O6).
+//! Also signs in for the owner of a bucket whose policy allows a request (FOLD-O8).
 use crate::errors::error;
 use crate::local::LocalKey;
 use dfs_cli::profile::Profile;
 use dfs_cli::{Failure, Outcome, remote};
 use dfs_env::Env;
-use dfs_fs::{Credentials, Fs, FsConfig};
+use dfs_fs::{Address, Credentials, Fs, FsConfig, ObjectAddress, When};
+use dfs_policy::{Holder, Policy, User};
 use dfs_rpc::connector::NodeConnector;
+use dfs_wire::v1::object_request::Wanted;
 use dfs_wire::{Code, Refusal, v1};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use std::collections::BTreeMap;
@@ -14,10 +17,12 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// The cluster is asked again after this time, so a key that was revoked stops within a second.
-const SECRET_FOR: Duration = Duration::from_millis(500);
+/// The cluster is asked again after this time, so a revocation or a new policy counts within a second.
+pub(crate) const KNOWN_FOR: Duration = Duration::from_millis(500);
 const IDLE_FOR: Duration = Duration::from_secs(300);
-/// Each key in use has its own connections to the cluster.
+/// A lent token lasts a day. After half of it, new requests get a new one, so that long downloads can end.
+const LENT_FOR: Duration = Duration::from_secs(12 * 3600);
+/// Each key in use has its own connections to the cluster, and so has each pair of an owner and a borrower.
 const KEYS_MAX: usize = 1024;
 const KEY_ID_BYTES: usize = 20;
 /// A large upload takes a whole extent of this while its bytes arrive.
@@ -32,9 +37,36 @@ pub(crate) struct Client {
     pub(crate) connector: Arc<NodeConnector>,
     pub(crate) name: String,
     pub(crate) uid: u32,
+    /// Also true if the cluster does not ask for credentials.
+    is_administrator: bool,
     /// Names the credentials that the cluster has verified. Empty if there are none.
     proof: String,
     profile: Profile,
+}
+
+impl Client {
+    pub(crate) fn user(&self) -> User<'_> {
+        User {
+            name: &self.name,
+            uid: self.uid,
+            is_administrator: self.is_administrator,
+        }
+    }
+}
+
+/// An access key that can be used, with the policy of its user.
+pub(crate) struct Revealed {
+    pub(crate) id: String,
+    pub(crate) secret: String,
+    pub(crate) policy: Option<Arc<Policy>>,
+}
+
+/// Describes the token of a client that acts for the owner of a bucket.
+#[derive(Clone, Copy)]
+struct Loan {
+    since: Instant,
+    /// The token ends when its user gets another one.
+    generation: u32,
 }
 
 /// Ends the tasks of a connection when its last request or download has ended.
@@ -48,10 +80,17 @@ impl Drop for Tasks {
 
 #[derive(Default)]
 struct Key {
-    secret: String,
-    /// When the question was sent that found the key valid.
+    revealed: Option<Arc<Revealed>>,
+    loan: Option<Loan>,
+    /// When the question was sent that found the key or the loan valid.
     checked: Option<Instant>,
     client: Option<Arc<Client>>,
+}
+
+impl Key {
+    fn is_known(&self, arrived: Instant) -> bool {
+        self.checked.is_some_and(|it| arrived < it + KNOWN_FOR)
+    }
 }
 
 pub(crate) struct Users {
@@ -66,6 +105,12 @@ pub(crate) struct Users {
 fn unknown_key() -> S3Error {
     let message = "The access key does not exist, has expired, or belongs to a disabled user.";
     error(S3ErrorCode::InvalidAccessKeyId, message)
+}
+
+fn no_lender() -> S3Error {
+    let message =
+        "A policy can only lend the permissions of the bucket's owner, who is not an enabled user.";
+    error(S3ErrorCode::AccessDenied, message)
 }
 
 /// The caller has not proved anything yet, so only the log has the reason.
@@ -108,6 +153,8 @@ impl Users {
         let identified = connector.identified().await?;
         let fs = Fs::connect(tasks.0.clone(), connector.clone(), self.config.clone()).await?;
         fs.will_run_for_long();
+        let is_administrator =
+            identified.name.is_empty() || identified.role() == v1::UserRole::Administer;
         let (name, uid, proof) = match identified.name.is_empty() {
             true => (self.config.actor.clone(), self.config.uid, String::new()),
             false => (identified.name, identified.uid, identified.proof),
@@ -117,13 +164,17 @@ impl Users {
             connector,
             name,
             uid,
+            is_administrator,
             proof,
             profile,
         }))
     }
 
     /// Limits the wait for a question, including the questions before it.
-    async fn in_time<T>(&self, asking: impl Future<Output = S3Result<T>>) -> S3Result<T> {
+    pub(crate) async fn in_time<T>(
+        &self,
+        asking: impl Future<Output = S3Result<T>>,
+    ) -> S3Result<T> {
         let answer = self.env.timeout(self.config.timeout, asking).await;
         let late = || Refusal::new(Code::Unavailable, "the cluster", "it does not answer");
         answer.unwrap_or_else(|_| Err(unreachable(late().into())))
@@ -147,33 +198,50 @@ impl Users {
         self.local.as_ref().filter(|local| local.id == id)
     }
 
-    async fn ask(&self, own: &Client, id: &str) -> Result<Option<String>, Refusal> {
-        if let Some(local) = self.local_key(id) {
-            let is_open = own.fs.access().await?.security() == v1::Security::Off;
-            return Ok(is_open.then(|| local.secret.clone()));
-        }
-        match own.fs.reveal_key(id).await {
-            Err(refusal) if refusal.code() == Code::NotFound => Ok(None),
-            revealed => revealed.map(|key| Some(key.secret)),
-        }
-    }
-
-    async fn look_up(&self, id: &str) -> S3Result<String> {
+    /// Asks with the credentials of the gateway itself.
+    async fn ask<T, F>(&self, question: impl Fn(Arc<Client>) -> F) -> S3Result<T>
+    where
+        F: Future<Output = Result<T, Refusal>>,
+    {
         let mut own = self.own_client().await?;
-        let mut found = Box::pin(self.ask(&own, id)).await;
+        let mut found = Box::pin(question(own.clone())).await;
         // The cluster may require credentials now, and the profile may have them.
         if found.is_err() && (self.profile)().is_ok_and(|now| now != own.profile) {
             *self.own.lock().await = None;
             own = self.own_client().await?;
-            found = Box::pin(self.ask(&own, id)).await;
+            found = Box::pin(question(own.clone())).await;
         }
-        match found {
-            Ok(secret) => secret.ok_or_else(unknown_key),
-            Err(refusal) if refusal.code() == Code::Denied && own.proof.is_empty() => {
-                Err(unknown_key())
-            }
-            Err(refusal) => Err(unreachable(refusal.into())),
+        found.map_err(|refusal| match refusal.code() {
+            Code::Denied if own.proof.is_empty() => unknown_key(),
+            _ => unreachable(refusal.into()),
+        })
+    }
+
+    async fn look_up(&self, own: Arc<Client>, id: &str) -> Result<Option<Revealed>, Refusal> {
+        let revealed = |secret: String, policy: &[u8]| Revealed {
+            id: id.to_owned(),
+            secret,
+            policy: (!policy.is_empty()).then(|| Arc::new(Policy::stored(policy, Holder::User))),
+        };
+        if let Some(local) = self.local_key(id) {
+            let is_open = own.fs.access().await?.security() == v1::Security::Off;
+            return Ok(is_open.then(|| revealed(local.secret.clone(), &[])));
         }
+        match own.fs.reveal_key(id).await {
+            Ok(key) => Ok(Some(revealed(
+                key.secret,
+                &key.user.unwrap_or_default().policy,
+            ))),
+            Err(refusal) if refusal.code() == Code::NotFound => Ok(None),
+            Err(refusal) => Err(refusal),
+        }
+    }
+
+    /// Returns the directory of a bucket with its settings; `None` if there is no such bucket.
+    pub(crate) async fn settings_of(&self, bucket: Address) -> S3Result<Option<v1::Entry>> {
+        let key = String::new();
+        let at = &ObjectAddress { bucket, key };
+        self.ask(move |own| settings(own, at)).await
     }
 
     fn key(&self, id: &str) -> S3Result<Arc<Mutex<Key>>> {
@@ -181,11 +249,8 @@ impl Users {
         if let Some(key) = keys.get(id) {
             return Ok(key.clone());
         }
-        if id.len() != KEY_ID_BYTES || !id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-            return Err(unknown_key());
-        }
         // Anybody can send ids that do not exist. They are forgotten first, so that real keys keep their connections.
-        for idle in [IDLE_FOR, SECRET_FOR] {
+        for idle in [IDLE_FOR, KNOWN_FOR] {
             if keys.len() >= KEYS_MAX {
                 forget(&mut keys, self.env.now(), idle);
             }
@@ -199,26 +264,86 @@ impl Users {
         Ok(keys.entry(id.to_owned()).or_default().clone())
     }
 
-    /// Returns the secret of a key that was valid half a second ago, or later.
-    pub(crate) async fn secret(&self, id: &str) -> S3Result<String> {
+    /// Returns a key that was valid half a second ago, or later.
+    pub(crate) async fn reveal(&self, id: &str) -> S3Result<Arc<Revealed>> {
+        if id.len() != KEY_ID_BYTES || !id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+            return Err(unknown_key());
+        }
         let (key, arrived) = (self.key(id)?, self.env.now());
         let finding = async {
             let mut key = key.lock().await;
-            if key
-                .checked
-                .is_none_or(|checked| checked + SECRET_FOR <= arrived)
-            {
+            if !key.is_known(arrived) {
                 let asked = self.env.now();
-                key.secret = Box::pin(self.look_up(id)).await?;
+                let found = Box::pin(self.ask(move |own| self.look_up(own, id))).await?;
+                key.revealed = Some(Arc::new(found.ok_or_else(unknown_key)?));
                 key.checked = Some(asked);
             }
-            Ok::<_, S3Error>(key.secret.clone())
+            key.revealed.clone().ok_or_else(unknown_key)
         };
         self.in_time(finding).await
     }
 
+    /// Returns true if the cluster has no security, so that the gateway itself may do everything.
+    async fn is_open(&self) -> bool {
+        match &self.local {
+            Some(local) => self.reveal(&local.id).await.is_ok(),
+            None => false,
+        }
+    }
+
+    /// Returns a client with the file permissions of `owner`, who owns the bucket. `borrower` is the user of the request,
+    /// or empty.
+    pub(crate) async fn borrowed(
+        &self,
+        bucket: Address,
+        owner: u32,
+        borrower: &str,
+    ) -> S3Result<Arc<Client>> {
+        // No access key has a space in its id.
+        let (key, arrived) = (self.key(&format!("{owner} {borrower}"))?, self.env.now());
+        let finding = async {
+            let mut key = key.lock().await;
+            if !key.is_known(arrived) {
+                if Box::pin(self.is_open()).await {
+                    return self.own_client().await;
+                }
+                Box::pin(self.renew_loan(&mut key, &bucket, owner, borrower)).await?;
+            }
+            key.client.clone().ok_or_else(no_lender)
+        };
+        self.in_time(finding).await
+    }
+
+    async fn renew_loan(
+        &self,
+        key: &mut Key,
+        bucket: &Address,
+        owner: u32,
+        borrower: &str,
+    ) -> S3Result {
+        let asked = self.env.now();
+        let lent = self.ask(move |own| borrow(own, bucket, borrower)).await?;
+        let lent = lent.ok_or_else(no_lender)?;
+        let user = lent.user.filter(|user| user.uid == owner);
+        let generation = user.ok_or_else(no_lender)?.generation;
+        let lasts = |loan: Loan| loan.generation == generation && asked < loan.since + LENT_FOR;
+        if !key.loan.is_some_and(lasts) {
+            let connecting = Box::pin(self.connect(Some(Credentials::Token(lent.secret))));
+            let client = connecting.await.map_err(unreachable)?;
+            // Otherwise the request would have the permissions of the gateway, or all permissions.
+            if !client.proof.contains(&lent.key_id) {
+                return Err(no_lender());
+            }
+            let since = asked;
+            (key.client, key.loan) = (Some(client), Some(Loan { since, generation }));
+        }
+        key.checked = Some(asked);
+        Ok(())
+    }
+
     /// Returns the client for a key whose signature was right.
-    pub(crate) async fn client(&self, id: &str, secret: &str) -> S3Result<Arc<Client>> {
+    pub(crate) async fn client(&self, revealed: &Revealed) -> S3Result<Arc<Client>> {
+        let (id, secret) = (revealed.id.as_str(), revealed.secret.as_str());
         if self.local_key(id).is_some() {
             return self.own().await;
         }
@@ -245,6 +370,25 @@ impl Users {
     /// Closes the connections that have not been needed for some minutes.
     pub(crate) fn forget_idle(&self) {
         forget(&mut self.keys.lock(), self.env.now(), IDLE_FOR);
+    }
+}
+
+async fn settings(own: Arc<Client>, at: &ObjectAddress) -> Result<Option<v1::Entry>, Refusal> {
+    match own.fs.objects(at, When::Head, Wanted::Settings(true)).await {
+        Err(refusal) if matches!(refusal.code(), Code::NotFound | Code::WrongKind) => Ok(None),
+        page => page.map(|page| page.value.file),
+    }
+}
+
+async fn borrow(
+    own: Arc<Client>,
+    bucket: &Address,
+    borrower: &str,
+) -> Result<Option<v1::AccessDone>, Refusal> {
+    let codes = [Code::NotFound, Code::WrongKind, Code::State];
+    match own.fs.borrow_owner(bucket, borrower).await {
+        Err(refusal) if codes.contains(&refusal.code()) => Ok(None),
+        lent => lent.map(Some),
     }
 }
 

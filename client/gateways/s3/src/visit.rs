@@ -1,8 +1,10 @@
 //! Keeps the state of one HTTP request, and has the calls to the cluster that several operations need.
+use crate::authorize::{Peer, Requester, Signer};
 use crate::details::version_text;
 use crate::errors::{error, no_such_bucket, no_such_key, refused, unmet_condition};
 use crate::gateway::Gateway;
 use crate::users::Client;
+use bytes::Bytes;
 use dfs_cli::moment::Moment;
 use dfs_fs::{Consistency, Fs, ObjectAddress, Seen, When};
 use dfs_wire::objects::ObjectDone;
@@ -28,13 +30,21 @@ pub(crate) struct Reading {
 
 pub(crate) struct Visit {
     pub(crate) gateway: Arc<Gateway>,
+    pub(crate) peer: Peer,
     pub(crate) reading: OnceLock<Reading>,
     /// The moment of `reading`. The name of a snapshot is looked up once the user is known.
     pub(crate) when: OnceLock<When>,
     pub(crate) operation: OnceLock<String>,
     /// The request names a valid key. Its signature is checked before more of its body is read.
     pub(crate) has_key: AtomicBool,
+    /// The session token, which is not checked yet.
+    pub(crate) token: OnceLock<String>,
+    pub(crate) signer: OnceLock<Signer>,
+    pub(crate) requester: OnceLock<Arc<Requester>>,
+    /// Acts for the user of the request, or for the owner of the bucket. It is set once the request is authorized.
     pub(crate) client: OnceLock<Arc<Client>>,
+    /// The tags of the object that a policy has seen.
+    pub(crate) judged_tags: OnceLock<Bytes>,
     /// Keeps the session of the stored bytes open until the change that names them is answered.
     upload: OnceLock<Fs>,
     /// `s3s` has called an operation, so the request was well-formed.
@@ -72,14 +82,19 @@ pub(crate) fn details_of(info: &v1::ObjectInfo) -> v1::ObjectDetails {
 }
 
 impl Visit {
-    pub(crate) fn new(gateway: Arc<Gateway>) -> Visit {
+    pub(crate) fn new(gateway: Arc<Gateway>, peer: Peer) -> Visit {
         Visit {
             gateway,
+            peer,
             reading: OnceLock::new(),
             when: OnceLock::new(),
             operation: OnceLock::new(),
             has_key: AtomicBool::new(false),
+            token: OnceLock::new(),
+            signer: OnceLock::new(),
+            requester: OnceLock::new(),
             client: OnceLock::new(),
+            judged_tags: OnceLock::new(),
             upload: OnceLock::new(),
             is_parsed: AtomicBool::new(false),
             is_body_read: AtomicBool::new(false),
@@ -87,6 +102,14 @@ impl Visit {
             file_name: OnceLock::new(),
             lsn: AtomicU64::new(0),
         }
+    }
+
+    /// Returns a visit for the same requester, without a client.
+    pub(crate) fn part(&self) -> Box<Visit> {
+        Box::new(Visit {
+            requester: self.requester.clone(),
+            ..Visit::new(self.gateway.clone(), self.peer)
+        })
     }
 
     pub(crate) fn client(&self) -> S3Result<&Client> {
@@ -140,10 +163,11 @@ impl Visit {
 
     /// Makes the directory of the promised bucket, if this is it.
     pub(crate) async fn keep_promise(&self, bucket: &str) -> S3Result {
-        let (at, fs) = (self.address(bucket, "")?.bucket, self.fs()?);
+        let at = self.address(bucket, "")?.bucket;
         if !self.gateway.is_promised(&at) {
             return Ok(());
         }
+        let fs = self.fs()?;
         match Box::pin(fs.mkdir(&at, Some(BUCKET_MODE), false)).await {
             Err(refusal) if refusal.code() != Code::Exists => return Err(refused(refusal)),
             _ => *self.gateway.promised.lock() = None,
@@ -217,6 +241,10 @@ impl Visit {
         };
         let info = object.info.take().unwrap_or_default();
         if !info.is_delete_marker {
+            if self.judged_tags.get().is_some_and(|it| *it != info.tags) {
+                let message = "The tags of the object are not those that the policy has seen.";
+                return Err(error(S3ErrorCode::AccessDenied, message));
+            }
             let details = details_of(&info);
             return Ok(Found {
                 page,

@@ -56,6 +56,7 @@ pub fn open(call: &Call, port: u16, profile: String, system: Profile) -> Outcome
         socket,
         tls: None,
         connections_max: CONNECTIONS_MAX,
+        is_behind_proxy: false,
     };
     call.env
         .spawn("s3", listener.serve(gateway, std::future::pending()));

@@ -60,6 +60,10 @@ pub struct S3Args {
     /// Serve HTTP without TLS although other machines can connect, such as a proxy that provides TLS
     #[arg(long, conflicts_with = "certificate")]
     plain_http: bool,
+    /// Take the client's address and protocol for policies from X-Forwarded-For and X-Forwarded-Proto; only the proxy
+    /// must be able to connect
+    #[arg(long)]
+    behind_proxy: bool,
     /// Also accept BUCKET.NAME as the host of a request; can be repeated
     #[arg(long, value_name = "NAME", default_value = "localhost")]
     domain: Vec<String>,
@@ -246,6 +250,7 @@ pub async fn run(call: &Call, args: Args, stop: impl Future<Output = ()>) -> Out
         socket,
         tls,
         connections_max: args.connections,
+        is_behind_proxy: args.behind_proxy,
     };
     Box::pin(listener.serve(gateway, stop)).await;
     Ok(())

@@ -2,6 +2,7 @@
 use super::chunks::Chunks;
 use super::listener::SILENCE_MAX;
 use crate::errors::error;
+use crate::sessions::TOKEN;
 use crate::visit::Visit;
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, TryStreamExt};
@@ -59,6 +60,9 @@ impl Guarded {
         }
         if let Some(name) = file_name(&String::from_utf8_lossy(&head)) {
             let _ = self.visit.file_name.set(name.to_owned());
+        }
+        if let Some(token) = token_in(&String::from_utf8_lossy(&head)) {
+            let _ = self.visit.token.set(token.to_owned());
         }
         self.ready.push_back(head.freeze());
         self.is_form = true;
@@ -140,4 +144,14 @@ impl Guarded {
 fn file_name(form: &str) -> Option<&str> {
     let (_, rest) = form.split_once("name=\"file\"; filename=\"")?;
     rest.split_once('"')?.0.rsplit(['/', '\\']).next()
+}
+
+/// Returns the session token in the fields before the file. `s3s` asks for the secret without it.
+fn token_in(form: &str) -> Option<&str> {
+    let fields = form.split("name=\"file\"").next()?;
+    let at = fields
+        .to_ascii_lowercase()
+        .find(&format!("name=\"{TOKEN}\""))?;
+    let (_, value) = fields[at..].split_once("\r\n\r\n")?;
+    value.lines().next()
 }

@@ -1,9 +1,11 @@
 //! Handles one request: checks it, passes it to `s3s`, and completes the answer.
 use super::{body, cors, screen};
+use crate::authorize::Peer;
 use crate::errors::error;
 use crate::gateway::Gateway;
 use crate::presign::REGION;
 use crate::visit::{Handler, Visit, set_header};
+use crate::{sessions, sts};
 use hyper::body::{Body as _, Incoming};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
@@ -12,9 +14,13 @@ use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-pub(super) async fn answer(gateway: Arc<Gateway>, request: Request<Incoming>) -> Response<Body> {
+pub(super) async fn answer(
+    gateway: Arc<Gateway>,
+    peer: Peer,
+    request: Request<Incoming>,
+) -> Response<Body> {
     let trace = gateway.traces.begin(&gateway.env);
-    let visit = Arc::new(Visit::new(gateway.clone()));
+    let visit = Arc::new(Visit::new(gateway.clone(), peer));
     let (head, incoming) = request.into_parts();
     // `hyper` sends no "100 Continue" for an empty body. Many versions of boto3 and `aws` then misread the next answer on
     // the connection, and wait for a minute.
@@ -53,8 +59,16 @@ async fn serve(
     body: body::Guarded,
 ) -> S3Result<Response<Body>> {
     let gateway = &visit.gateway;
+    if sts::is_asked(&head.method, &head.uri, &head.headers) {
+        let _ = visit.operation.set(sts::OPERATION.to_owned());
+    }
     let _ = visit.reading.set(screen::request(&mut head)?);
     let is_form = screen::is_form(&head);
+    if let Some(token) = head.headers.get(sessions::TOKEN) {
+        let _ = visit
+            .token
+            .set(token.to_str().unwrap_or_default().to_owned());
+    }
     let (body, _place) = match is_form {
         true => (body.of_form().await?, gateway.forms.acquire().await.ok()),
         false => (body.of_request(&head), None),
@@ -62,6 +76,7 @@ async fn serve(
     let handler = Handler(visit.clone());
     let mut service = S3ServiceBuilder::new(handler.clone());
     service.set_auth(handler.clone());
+    service.set_route(handler.clone());
     service.set_access(handler);
     service.set_host(gateway.domains.clone());
     service.set_config(match is_form {
@@ -117,7 +132,10 @@ fn complete(visit: &Visit, request_id: &str, response: &mut Response<Body>) {
             false => String::new(),
         };
         let end = format!("{region}<RequestId>{request_id}</RequestId></Error>");
-        let text = String::from_utf8_lossy(&text).replace("</Error>", &end);
+        let mut text = String::from_utf8_lossy(&text).replace("</Error>", &end);
+        if visit.operation.get().is_some_and(|it| it == sts::OPERATION) {
+            text = text.replace("<Error>", "<ErrorResponse><Error>") + "</ErrorResponse>";
+        }
         if status == StatusCode::INTERNAL_SERVER_ERROR {
             tracing::warn!(request_id, answer = text, "a request for S3 has failed");
         }

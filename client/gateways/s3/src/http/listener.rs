@@ -1,5 +1,6 @@
 //! Accepts connections, and serves HTTP/1.1 on them with limits for everything that a client can make wait or grow.
 use super::front;
+use crate::authorize::Peer;
 use crate::gateway::Gateway;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -32,6 +33,8 @@ pub(crate) struct Listener {
     pub(crate) tls: Option<TlsAcceptor>,
     /// Further connections wait in the queue of the operating system.
     pub(crate) connections_max: u32,
+    /// All connections come from a proxy.
+    pub(crate) is_behind_proxy: bool,
 }
 
 impl Listener {
@@ -64,8 +67,8 @@ impl Listener {
         stopped: watch::Receiver<bool>,
     ) {
         while let Ok(place) = places.clone().acquire_owned().await {
-            let stream = match self.socket.accept().await {
-                Ok((stream, _)) => stream,
+            let (stream, address) = match self.socket.accept().await {
+                Ok(accepted) => accepted,
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection for S3");
                     gateway.env.sleep(ACCEPT_AGAIN).await;
@@ -73,9 +76,14 @@ impl Listener {
                 }
             };
             let (own, tls, stopped) = (gateway.clone(), self.tls.clone(), stopped.clone());
+            let peer = Peer {
+                address: address.ip(),
+                is_encrypted: tls.is_some(),
+                is_proxy: self.is_behind_proxy,
+            };
             gateway.env.spawn("s3 connection", async move {
                 own.metrics.connections.inc();
-                Box::pin(connection(&own, stream, tls, stopped)).await;
+                Box::pin(connection(&own, peer, stream, tls, stopped)).await;
                 own.metrics.connections.dec();
                 drop(place);
             });
@@ -85,6 +93,7 @@ impl Listener {
 
 async fn connection(
     gateway: &Arc<Gateway>,
+    peer: Peer,
     stream: TcpStream,
     tls: Option<TlsAcceptor>,
     stopped: watch::Receiver<bool>,
@@ -94,23 +103,27 @@ async fn connection(
     #[cfg(target_os = "linux")]
     let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(SILENCE_MAX));
     let Some(tls) = tls else {
-        return Box::pin(requests(gateway, stream, stopped)).await;
+        return Box::pin(requests(gateway, peer, stream, stopped)).await;
     };
     let handshake = gateway
         .env
         .timeout(HANDSHAKE_WITHIN, Box::pin(tls.accept(stream)));
     if let Ok(Ok(stream)) = handshake.await {
-        Box::pin(requests(gateway, stream, stopped)).await;
+        Box::pin(requests(gateway, peer, stream, stopped)).await;
     }
 }
 
-async fn requests<S>(gateway: &Arc<Gateway>, mut stream: S, mut stopped: watch::Receiver<bool>)
-where
+async fn requests<S>(
+    gateway: &Arc<Gateway>,
+    peer: Peer,
+    mut stream: S,
+    mut stopped: watch::Receiver<bool>,
+) where
     S: AsyncRead + AsyncWrite + Unpin + Send,
 {
     let own = gateway.clone();
     let service = service_fn(move |request| {
-        let answer = Box::pin(front::answer(own.clone(), request));
+        let answer = Box::pin(front::answer(own.clone(), peer, request));
         async move { Ok::<_, Infallible>(answer.await) }
     });
     let mut builder = http1::Builder::new();

@@ -28,7 +28,7 @@ const OF_SIGNATURE: [&str; 7] = [
     "signedheaders",
 ];
 /// The beginnings of headers that ask for a feature which this gateway lacks.
-const LACKING: [(&str, &str); 9] = [
+const LACKING: [(&str, &str); 7] = [
     (
         "x-amz-server-side-encryption",
         "encryption that a request chooses",
@@ -40,14 +40,6 @@ const LACKING: [(&str, &str); 9] = [
     ("x-amz-object-lock-", "object lock"),
     ("x-amz-write-offset-bytes", "appending to an object"),
     ("x-amz-rename-source", "renaming an object"),
-    (
-        "x-amz-expected-bucket-owner",
-        "the check of a bucket's owner",
-    ),
-    (
-        "x-amz-source-expected-bucket-owner",
-        "the check of a bucket's owner",
-    ),
     (
         "x-amz-if-match-initiated-time",
         "conditions for the end of an upload",
@@ -109,7 +101,7 @@ pub(crate) fn request(head: &mut Parts) -> S3Result<Reading> {
         move_to_headers(&query, &mut head.headers)?;
     }
     for (name, value) in &head.headers {
-        if name.as_str().starts_with("x-amz-") {
+        if name.as_str().starts_with("x-amz-") && !is_acl(name.as_str()) {
             feature(name.as_str(), &String::from_utf8_lossy(value.as_bytes()))?;
         }
     }
@@ -217,8 +209,13 @@ fn move_to_headers(query: &Query, headers: &mut HeaderMap) -> S3Result {
     Ok(())
 }
 
+/// These headers are checked after the policies, whose denial comes first.
+pub(crate) fn is_acl(name: &str) -> bool {
+    name == "x-amz-acl" || name.starts_with("x-amz-grant-")
+}
+
 pub(crate) fn no_acls() -> S3Error {
-    let message = "This gateway does not support ACLs of S3. Use `dfsctl chmod` or `dfsctl acl`.";
+    let message = "This gateway does not support ACLs of S3. Use a policy for the bucket.";
     error(S3ErrorCode::AccessControlListNotSupported, message)
 }
 
@@ -229,10 +226,6 @@ pub(crate) fn feature(name: &str, value: &str) -> S3Result {
     }
     let is_checksum = || Algorithm::ALL.iter().any(|it| it.header() == name);
     match (name, value) {
-        ("x-amz-security-token", _) => {
-            let message = "This gateway issues no session tokens. Use an access key without one.";
-            Err(error(S3ErrorCode::InvalidToken, message))
-        }
         ("x-amz-acl", "private" | "bucket-owner-full-control") => Ok(()),
         ("x-amz-acl", _) => Err(no_acls()),
         _ if name.starts_with("x-amz-grant-") => Err(no_acls()),
@@ -342,10 +335,6 @@ mod tests {
             code("GET", "/b/k", &[("authorization", "AWS key:0")]),
             "InvalidRequest"
         );
-        assert_eq!(
-            code("GET", &format!("{LINK}&X-Amz-Security-Token=t"), &[]),
-            "InvalidToken"
-        );
         let wider = "SignedHeaders=host;x-amz-copy-source,";
         for header in [
             SIGNED.replace("AWS4-HMAC-SHA256", wider),
@@ -364,10 +353,7 @@ mod tests {
     #[test]
     fn what_would_have_no_effect_is_refused() {
         let signed = |header| [("authorization", SIGNED), header];
-        assert_eq!(
-            code("PUT", "/b/k", &signed(("x-amz-acl", "public-read"))),
-            "AccessControlListNotSupported"
-        );
+        assert!(feature("x-amz-acl", "public-read").is_err());
         assert_eq!(code("PUT", "/b/k", &signed((AT, "5"))), "InvalidArgument");
         assert_eq!(
             code(

@@ -1,4 +1,5 @@
 //! Lists, makes and deletes buckets. A bucket is a directory whose name S3 allows.
+use super::access::{ENFORCED, OWNERSHIP};
 use super::listings::Listing;
 use crate::details::timestamp;
 use crate::errors::{Answer, error, refused};
@@ -108,6 +109,12 @@ impl Visit {
             }
             Err(refusal) => return Err(refused(refusal)),
         }
+        self.gateway.known_rules.forget(&name);
+        let ownership = request.input.object_ownership;
+        if ownership.is_some_and(|it| it.as_str() == ENFORCED) {
+            self.set::<()>(&name, OWNERSHIP, Some(ENFORCED.into()))
+                .await?;
+        }
         let location = Some(format!("/{name}"));
         Ok(S3Response::new(dto::CreateBucketOutput { location }))
     }
@@ -156,6 +163,7 @@ impl Visit {
             }
             Err(refusal) => return Err(refused(refusal)),
         }
+        self.gateway.known_rules.forget(name);
         Ok(S3Response::new(dto::DeleteBucketOutput::default()))
     }
 }

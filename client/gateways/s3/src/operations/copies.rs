@@ -1,6 +1,8 @@
-//! Copies an object by reference. The bytes pass the gateway only for a new checksum, and for a part of an upload.
+//! Copies an object by reference. The bytes pass the gateway only for a new checksum, for a part of an upload, and if
+//! source and target are used with the permissions of different users.
 use super::reads::Conditions;
 use super::writes::new_version;
+use crate::authorize::{Asked, actions, check_owner};
 use crate::checksums::{self, Algorithm, with_fields};
 use crate::details::{self, etag, said, timestamp, version_of};
 use crate::errors::{Answer, error, invalid, lacking, no_such_key, unmet_condition};
@@ -20,6 +22,8 @@ use std::ops::Range;
 const ATTEMPTS_MAX: u32 = 4;
 
 struct Source {
+    /// Reads the source. Its bucket has its own policy.
+    visit: Box<Visit>,
     at: ObjectAddress,
     version: Option<u64>,
     conditions: Conditions,
@@ -107,7 +111,12 @@ fn source_range(text: Option<&str>, size: u64) -> S3Result<Range<u64>> {
 }
 
 impl Visit {
-    fn source(&self, source: &dto::CopySource, conditions: Conditions) -> S3Result<Source> {
+    async fn source(
+        &self,
+        source: &dto::CopySource,
+        owner: Option<&str>,
+        conditions: Conditions,
+    ) -> S3Result<Source> {
         let dto::CopySource::Bucket {
             bucket,
             key,
@@ -116,7 +125,18 @@ impl Visit {
         else {
             return Err(lacking("access points"));
         };
+        let asked = Asked {
+            action: actions::GET_OBJECT,
+            bucket,
+            key,
+            version: version_id.as_deref(),
+            ..Asked::default()
+        };
+        let visit = self.authorize_part(asked).await?;
+        let rules = self.gateway.rules_of(bucket).await?;
+        check_owner(&rules, owner.map(str::as_bytes))?;
         Ok(Source {
+            visit,
             at: self.address(bucket, key)?,
             version: version_of(version_id.as_deref())?,
             conditions,
@@ -124,7 +144,10 @@ impl Visit {
     }
 
     async fn find_source(&self, source: &Source, offset: Option<u64>) -> S3Result<Found> {
-        let found = self.find(&source.at, source.version, offset).await?;
+        let found = source
+            .visit
+            .find(&source.at, source.version, offset)
+            .await?;
         match source.conditions.is_wanted(&found)? {
             true => Ok(found),
             false => Err(unmet_condition()),
@@ -156,9 +179,9 @@ impl Visit {
             ..v1::PutObject::default()
         };
         let mut content = None;
-        if changes
-            .algorithm
-            .is_none_or(|it| Some(it) == Algorithm::of(details.checksum.as_ref()))
+        let (reader, algorithm) = (source.visit.fs()?, Algorithm::of(details.checksum.as_ref()));
+        if reader.is_same_client(&self.client()?.fs)
+            && changes.algorithm.is_none_or(|it| Some(it) == algorithm)
         {
             put.source = Some(v1::put_object::Source::CopyOf(v1::CopiedObject {
                 bucket: Bytes::copy_from_slice(source.at.bucket.path()),
@@ -168,11 +191,9 @@ impl Visit {
             }));
         } else {
             let size = found.object.size;
-            let mut incoming = Incoming::copied(
-                self.fs()?.object_bytes(&source.at, found.page, 0..size),
-                size,
-            );
-            incoming.algorithm = changes.algorithm;
+            let mut incoming =
+                Incoming::copied(reader.object_bytes(&source.at, found.page, 0..size), size);
+            incoming.algorithm = changes.algorithm.or(algorithm);
             let stored = Box::pin(incoming.store(self, to, Purpose::Object)).await?;
             (put.etag, details.checksum, content) =
                 (stored.etag, stored.checksum, Some(stored.content));
@@ -188,7 +209,8 @@ impl Visit {
     ) -> Answer<dto::CopyObjectOutput> {
         let (mut input, condition) = (request.input, condition_of(&request.headers)?);
         let (to, conditions) = (self.address(&input.bucket, &input.key)?, conditions!(input));
-        let source = self.source(&input.copy_source, conditions)?;
+        let owner = input.expected_source_bucket_owner.as_deref();
+        let source = Box::pin(self.source(&input.copy_source, owner, conditions)).await?;
         let changes = Changes::asked(&mut input)?;
         let is_same =
             source.at.bucket == to.bucket && source.at.key == to.key && source.version.is_none();
@@ -247,12 +269,16 @@ impl Visit {
     ) -> Answer<dto::UploadPartCopyOutput> {
         let mut input = request.input;
         let (to, conditions) = (self.address(&input.bucket, &input.key)?, conditions!(input));
-        let source = self.source(&input.copy_source, conditions)?;
+        let owner = input.expected_source_bucket_owner.as_deref();
+        let source = Box::pin(self.source(&input.copy_source, owner, conditions)).await?;
         let found = self.find_source(&source, Some(0)).await?;
         let range = source_range(input.copy_source_range.as_deref(), found.object.size)?;
         let (copy_source_version_id, length) = (found.version_id(), range.end - range.start);
         let incoming = Incoming::copied(
-            self.fs()?.object_bytes(&source.at, found.page, range),
+            source
+                .visit
+                .fs()?
+                .object_bytes(&source.at, found.page, range),
             length,
         );
         let (text, checksum) =

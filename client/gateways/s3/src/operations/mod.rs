@@ -1,4 +1,6 @@
 //! The operations of S3 that the gateway answers. `s3s` answers all others with `NotImplemented`.
+//! `authorize/actions.rs` names the action of each one for policies.
+mod access;
 mod buckets;
 mod copies;
 mod lifecycle;
@@ -62,6 +64,16 @@ operations! {
         put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput,
         delete_bucket_tagging(DeleteBucketTaggingInput) -> DeleteBucketTaggingOutput,
         get_bucket_request_payment(GetBucketRequestPaymentInput) -> GetBucketRequestPaymentOutput,
+        get_bucket_policy(GetBucketPolicyInput) -> GetBucketPolicyOutput,
+        put_bucket_policy(PutBucketPolicyInput) -> PutBucketPolicyOutput,
+        delete_bucket_policy(DeleteBucketPolicyInput) -> DeleteBucketPolicyOutput,
+        get_bucket_policy_status(GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput,
+        get_public_access_block(GetPublicAccessBlockInput) -> GetPublicAccessBlockOutput,
+        put_public_access_block(PutPublicAccessBlockInput) -> PutPublicAccessBlockOutput,
+        delete_public_access_block(DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput,
+        get_bucket_ownership_controls(GetBucketOwnershipControlsInput) -> GetBucketOwnershipControlsOutput,
+        put_bucket_ownership_controls(PutBucketOwnershipControlsInput) -> PutBucketOwnershipControlsOutput,
+        delete_bucket_ownership_controls(DeleteBucketOwnershipControlsInput) -> DeleteBucketOwnershipControlsOutput,
         get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput,
         put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput,
         get_object_acl(GetObjectAclInput) -> GetObjectAclOutput,
@@ -88,17 +100,11 @@ operations! {
         abort_multipart_upload(AbortMultipartUploadInput) -> AbortMultipartUploadOutput,
     }
     absent {
-        get_bucket_policy(GetBucketPolicyInput) -> GetBucketPolicyOutput = "NoSuchBucketPolicy",
-        get_bucket_policy_status(GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput = "NoSuchBucketPolicy",
         get_bucket_encryption(GetBucketEncryptionInput)
             -> GetBucketEncryptionOutput = "ServerSideEncryptionConfigurationNotFoundError",
         get_bucket_website(GetBucketWebsiteInput) -> GetBucketWebsiteOutput = "NoSuchWebsiteConfiguration",
         get_bucket_replication(GetBucketReplicationInput)
             -> GetBucketReplicationOutput = "ReplicationConfigurationNotFoundError",
-        get_bucket_ownership_controls(GetBucketOwnershipControlsInput)
-            -> GetBucketOwnershipControlsOutput = "OwnershipControlsNotFoundError",
-        get_public_access_block(GetPublicAccessBlockInput)
-            -> GetPublicAccessBlockOutput = "NoSuchPublicAccessBlockConfiguration",
         get_object_lock_configuration(GetObjectLockConfigurationInput)
             -> GetObjectLockConfigurationOutput = "ObjectLockConfigurationNotFoundError",
     }

@@ -73,6 +73,7 @@ impl Visit {
         };
         let (fs, at) = (self.fs()?, self.address(bucket, "")?.bucket);
         let changed = Box::pin(fs.set_xattrs(&at, set, remove)).await;
+        self.gateway.known_rules.forget(bucket);
         self.saw(changed.map_err(refused)?.lsn);
         Ok(S3Response::new(T::default()))
     }

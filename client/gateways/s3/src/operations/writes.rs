@@ -1,4 +1,5 @@
 //! Puts, deletes and tags objects. Each change of a key is one record.
+use crate::authorize::{Asked, actions};
 use crate::checksums::{self, Algorithm, take_fields, with_fields};
 use crate::details::{self, OBJECT_TAGS_MAX, etag, said, version_of, version_text};
 use crate::errors::{Answer, error, no_such_bucket, no_such_key};
@@ -14,6 +15,7 @@ use futures::stream::{self, StreamExt};
 use hyper::Method;
 use prost::Message;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, dto};
+use std::sync::atomic::Ordering;
 
 const DELETED_TOGETHER_MAX: usize = 1000;
 /// Half of the changes that one session can have in flight.
@@ -66,6 +68,19 @@ fn check_form(input: &dto::PutObjectInput) -> S3Result {
 }
 
 impl Visit {
+    async fn authorize_form(&self, input: &dto::PutObjectInput) -> S3Result {
+        let tags = details::tags_of_header(input.tagging.as_deref())?;
+        let asked = Asked {
+            action: actions::PUT_OBJECT,
+            bucket: &input.bucket,
+            key: &input.key,
+            version: None,
+            tags: Some(&tags),
+            acl: input.acl.as_ref().map(dto::ObjectCannedACL::as_str),
+        };
+        self.authorize(asked).await
+    }
+
     /// Also answers forms.
     pub(super) async fn put_object(
         &self,
@@ -74,10 +89,13 @@ impl Visit {
         let (mut input, mut headers) = (request.input, request.headers);
         if request.method == Method::POST {
             // Only a signature of version 4 has a region.
-            request.region.ok_or_else(screen::old_signature)?;
+            if request.credentials.is_some() && request.region.is_none() {
+                return Err(screen::old_signature());
+            }
             let file_name = self.file_name.get().map_or("", String::as_str);
             input.key = input.key.replace("${filename}", file_name);
             check_form(&input)?;
+            Box::pin(self.authorize_form(&input)).await?;
             // They describe the form, and not its file.
             headers.clear();
         }
@@ -180,6 +198,25 @@ impl Visit {
         }))
     }
 
+    /// Policies decide about each key of a request for many.
+    async fn delete_if_allowed(
+        &self,
+        bucket: &str,
+        object: &dto::ObjectIdentifier,
+    ) -> S3Result<dto::DeletedObject> {
+        let asked = Asked {
+            action: actions::DELETE_OBJECT,
+            bucket,
+            key: &object.key,
+            version: object.version_id.as_deref(),
+            ..Asked::default()
+        };
+        let part = self.authorize_part(asked).await?;
+        let deleted = part.delete(bucket, object).await;
+        self.saw(part.lsn.load(Ordering::Relaxed));
+        deleted
+    }
+
     pub(super) async fn delete_objects(
         &self,
         request: S3Request<dto::DeleteObjectsInput>,
@@ -191,7 +228,9 @@ impl Visit {
         }
         let mut deletions = Vec::new();
         for object in &asked.objects {
-            deletions.push(futures::FutureExt::boxed(self.delete(&bucket, object)));
+            deletions.push(futures::FutureExt::boxed(
+                self.delete_if_allowed(&bucket, object),
+            ));
         }
         let results: Vec<_> = stream::iter(deletions)
             .buffered(DELETED_AT_ONCE)
@@ -250,6 +289,15 @@ impl Visit {
     ) -> Answer<dto::PutObjectTaggingOutput> {
         let input = request.input;
         let tags = details::stored_tags(input.tagging.tag_set, OBJECT_TAGS_MAX)?;
+        let asked = Asked {
+            action: actions::PUT_TAGS,
+            bucket: &input.bucket,
+            key: &input.key,
+            version: input.version_id.as_deref(),
+            tags: Some(&tags),
+            acl: None,
+        };
+        Box::pin(self.authorize(asked)).await?;
         let version_id = self
             .tag(&input.bucket, &input.key, input.version_id.as_deref(), tags)
             .await?;
