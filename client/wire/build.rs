@@ -58,6 +58,7 @@ fn builder() -> tonic_prost_build::Builder {
             ".dfs.v1.Enrolment",
         ])
         // Every request and every answer is moved from task to task, and most of them are smaller than these.
+        .boxed(".dfs.v1.Request.acting_for")
         .boxed(".dfs.v1.Request.op.mutate")
         .boxed(".dfs.v1.Request.op.plan")
         .boxed(".dfs.v1.Request.op.objects")

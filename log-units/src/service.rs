@@ -216,7 +216,7 @@ impl LogUnit for UnitRole {
             self.check_running()?;
             check_unit(&self.ledger.config, request.unit_id)?;
             // FOLD-B20. Everything below reads only this extent, also if it asks other units.
-            if let Some(verified) = caller.restricted() {
+            if let Some(verified) = caller.confined() {
                 capability::check_load(verified, &request)?;
             }
             self.ledger.metrics.loads.add(request.late_unit_id);
@@ -367,7 +367,7 @@ impl UnitRole {
             ));
         };
         check_unit(&self.ledger.config, header.unit_id)?;
-        if let Some(verified) = caller.restricted() {
+        if let Some(verified) = caller.confined() {
             capability::check_store(verified, &header)?;
         }
         if let Some(refusal) = self.ledger.no_new_extents() {

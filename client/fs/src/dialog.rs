@@ -127,6 +127,7 @@ impl Dialog {
             gid: self.config.gid,
             slot,
             grants: self.grants.carried(&mut op),
+            acting_for: crate::acting::named_in(&op),
             op: Some(op),
             trace: current().map(TraceContext::to_wire),
         };

@@ -35,6 +35,7 @@
 //! - F7 A client does not go back in time: it ignores an answer that is older than an earlier one, unless the read
 //!   may be stale and no replica has a newer state.
 
+mod acting;
 mod address;
 mod config;
 mod consumer;
@@ -56,6 +57,7 @@ mod walk;
 mod watch;
 mod when;
 
+pub use acting::{act_for, acting_for};
 pub use address::{Address, MAIN_TREE};
 pub use config::FsConfig;
 pub use consumer::{Beginning, Consumer};

@@ -2,10 +2,12 @@
 //!
 //! The server's side of the transport makes the `Caller` of each call. If the call proves nothing, the `Caller`
 //! contains what the other process claims. A role decides by the `Caller` alone, never by fields of a request.
+mod acting;
 mod grants;
 mod headers;
 mod verified;
 
+pub use acting::Acting;
 pub(crate) use headers::{Speaker, caller_of};
 pub(crate) use verified::LENT_TO;
 pub use verified::{Proof, Verified};
@@ -38,6 +40,7 @@ pub struct Caller {
     verified: Option<Arc<Verified>>,
     /// The valid grants of one request.
     grants: Option<Arc<[v1::Grant]>>,
+    acting: Option<Arc<Acting>>,
 }
 
 static OWN_PROCESS: LazyLock<Caller> = LazyLock::new(|| Caller {
@@ -46,6 +49,7 @@ static OWN_PROCESS: LazyLock<Caller> = LazyLock::new(|| Caller {
     address: None,
     verified: None,
     grants: None,
+    acting: None,
 });
 
 impl Caller {
@@ -81,6 +85,7 @@ impl Caller {
             address: None,
             verified: None,
             grants: None,
+            acting: None,
         }
     }
 
@@ -100,6 +105,7 @@ impl Caller {
             address,
             verified: Some(Arc::new(verified)),
             grants: None,
+            acting: None,
         }
     }
 
@@ -122,8 +128,16 @@ impl Caller {
     }
 
     /// The user whom permissions of files limit. `None`: the caller may do everything with files. It is an
-    /// administrator or a member, or the transport has admitted it without credentials because none are required.
+    /// administrator, a machine or a member, or the transport has admitted it without credentials because none are
+    /// required.
     pub fn restricted(&self) -> Option<&Verified> {
+        let verified = self.verified()?;
+        (!verified.user.role().has_all_files()).then_some(verified)
+    }
+
+    /// The user who needs capabilities for extents, and may use only their own sessions: every verified user who is
+    /// no administrator.
+    pub fn confined(&self) -> Option<&Verified> {
         let verified = self.verified()?;
         (verified.user.role() != v1::UserRole::Administer).then_some(verified)
     }
@@ -171,14 +185,19 @@ impl Caller {
             authentication: Authentication::Asserted,
             verified: None,
             grants: None,
+            acting: None,
             ..self.clone()
         }
     }
 
     /// Returns the caller of one request in a stream. Each request names its own user, because a client may speak for
-    /// several. A verified user speaks for nobody else.
+    /// several. A verified user speaks for nobody else, unless it is a trusted machine.
     pub fn of_request(&self, request: &v1::Request) -> Caller {
         if let Some(verified) = self.verified() {
+            let asked = request.acting_for.as_deref();
+            if let Some(user) = asked.and_then(|asked| self.act_for(asked)) {
+                return user;
+            }
             let valid = || verified.valid_grants(&request.grants).into();
             return Caller {
                 grants: (!request.grants.is_empty()).then(valid),

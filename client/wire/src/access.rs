@@ -12,6 +12,8 @@ pub const TABLE_BYTES_MAX: usize = 800_000;
 pub const NAME_BYTES_MAX: usize = 64;
 /// The groups of a user. Each check of a permission may look at all of them.
 pub const GROUPS_OF_USER_MAX: usize = 64;
+/// The groups of a process for which a machine acts. Directory services give some users hundreds.
+pub const GROUPS_OF_PROCESS_MAX: usize = 1_024;
 /// The keys of a user, so that one user cannot fill the table.
 pub const KEYS_OF_USER_MAX: usize = 16;
 /// The policy of a user, as in S3. It is part of the table.
@@ -36,7 +38,13 @@ impl v1::UserRole {
             v1::UserRole::Operate => "operate",
             v1::UserRole::Administer => "administer",
             v1::UserRole::Gateway => "gateway",
+            v1::UserRole::Machine => "machine",
         }
+    }
+
+    /// Returns true if permissions of files do not limit this role.
+    pub fn has_all_files(self) -> bool {
+        matches!(self, v1::UserRole::Administer | v1::UserRole::Machine)
     }
 
     /// Returns true if this role allows everything that the other one does.
@@ -44,6 +52,7 @@ impl v1::UserRole {
         match (self, other) {
             (v1::UserRole::Administer, _) | (_, v1::UserRole::None) => true,
             (v1::UserRole::Gateway, _) | (_, v1::UserRole::Gateway) => self == other,
+            (v1::UserRole::Machine, _) | (_, v1::UserRole::Machine) => self == other,
             _ => self >= other,
         }
     }

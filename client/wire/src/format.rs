@@ -34,6 +34,7 @@
 //!
 //! Format 13 has added:
 //! - `User.policy` (FOLD-O7)
+//! - the role `machine` (FOLD-M8)
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
@@ -54,6 +55,8 @@ pub const LINEAGE: u32 = 12;
 pub const OBJECTS: u32 = 12;
 /// The first format in which users can have policies for S3 (FOLD-O7).
 pub const USER_POLICIES: u32 = 13;
+/// The first format with the role `machine` (FOLD-M8).
+pub const MACHINES: u32 = 13;
 /// The first format in which the cluster can refuse changes of files (FOLD-B6).
 pub const SAFE_MODE: u32 = 6;
 /// The first format in which all jobs can be paused.

@@ -10,7 +10,7 @@ use dfs_env::Env;
 use dfs_rpc::access::Gate;
 use dfs_rpc::caller::{Caller, Proof, Verified};
 use dfs_wire::access::SALT_BYTES;
-use dfs_wire::format::{USER_POLICIES, USERS};
+use dfs_wire::format::{MACHINES, USER_POLICIES, USERS};
 use dfs_wire::v1::UserRole;
 use dfs_wire::v1::access_change::Change;
 use dfs_wire::v1::access_changed::Fact;
@@ -281,6 +281,25 @@ fn set_policy(name: &str, policy: &'static str) -> Change {
         name: name.into(),
         policy: policy.into(),
     })
+}
+
+#[tokio::test]
+async fn the_role_machine_needs_its_format_and_manages_no_users() {
+    let trust = || {
+        Change::SetUser(v1::SetUser {
+            name: "ann".to_owned(),
+            role: Some(UserRole::Machine as i32),
+            ..v1::SetUser::default()
+        })
+    };
+    assert_eq!(act(&mut with_users(), trust()), Err(Code::State));
+    let mut alone = Alone::in_format(MACHINES);
+    for change in [add("root", None), add("ann", None), trust()] {
+        act(&mut alone, change).unwrap();
+    }
+    sign_in(&mut alone, "ann", CERTIFICATE);
+    assert_eq!(act(&mut alone, add("bob", None)), Err(Code::Denied));
+    assert!(alone.caller.require(UserRole::Observe, "look").is_err());
 }
 
 #[tokio::test]

@@ -45,6 +45,7 @@ impl Auditor {
         let own;
         let (action, path) = match request.op.as_ref()? {
             Op::Stat(stat) if stat.with_content => ("read", &stat.path),
+            Op::Stat(stat) if request.acting_for.is_some() => ("open", &stat.path),
             Op::Stat(stat) => ("stat", &stat.path),
             Op::List(list) if list.with_content => ("read entries", &list.path),
             Op::List(list) => ("list", &list.path),

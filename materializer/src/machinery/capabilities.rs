@@ -16,7 +16,7 @@ pub(crate) struct Recipient {
 impl Recipient {
     /// Returns `None` if units do not ask this caller for capabilities, or the answer names nothing on units.
     pub(crate) fn of(caller: &Caller, request: &v1::Request) -> Option<Box<Recipient>> {
-        let verified = caller.restricted()?;
+        let verified = caller.confined()?;
         let session = match request.op.as_ref()? {
             Op::Stat(stat) if stat.with_content => 0,
             Op::List(list) if list.with_content => 0,

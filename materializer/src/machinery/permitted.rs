@@ -21,9 +21,11 @@ pub(super) fn admit(caller: &Caller, request: &mut v1::Request, mut reply: Reply
     let Some(verified) = caller.verified() else {
         return Some(reply);
     };
-    reply.user = Some(Box::new(caller.of_request(request)));
+    let user = caller.of_request(request);
+    let of_machine = permit::check_machine(&user, request);
+    reply.user = Some(Box::new(user));
     if let Some(asked) = &request.op
-        && let Err(refusal) = permit::check_role(caller, asked)
+        && let Err(refusal) = of_machine.and_then(|()| permit::check_role(caller, asked))
     {
         reply.refuse(refusal);
         return None;
@@ -55,14 +57,17 @@ pub(super) fn end_stream(
 
 /// Adds the role of the user and the grant of a change to an answer, and signs all grants (FOLD-M4).
 pub(super) fn complete(user: &Caller, answer: &mut v1::Answer) {
-    answer.role = user.verified().map(|verified| verified.user.role);
+    answer.role = user.signed_in().verified().map(|it| it.user.role);
     let Some(verified) = user.restricted() else {
         return;
     };
     let carried = user.grants().iter();
     answer.grants = carried.filter_map(|it| verified.renew_grant(it)).collect();
+    // FOLD-M8: a machine needs no grants.
+    let gets_grants = user.acting().is_none();
     let sign = |entry: &mut v1::Entry| {
         let unsigned = std::mem::take(&mut entry.grants).into_iter();
+        let unsigned = unsigned.filter(|_| gets_grants);
         entry.grants = unsigned.filter_map(|it| verified.sign_grant(it)).collect();
     };
     let done = match &mut answer.body {
@@ -75,7 +80,7 @@ pub(super) fn complete(user: &Caller, answer: &mut v1::Answer) {
         Some(Body::Begun(begun)) => begun.done.unwrap_or_default(),
         _ => return,
     };
-    if done.rights != 0 {
+    if done.rights != 0 && gets_grants {
         let grant = verified.sign_grant(v1::Grant {
             inode: done.inode,
             rights: done.rights,

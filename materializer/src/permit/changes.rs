@@ -316,11 +316,12 @@ impl<'a> Check<'a> {
         content: &Option<v1::Content>,
     ) -> Result<(), Unplanned> {
         let (planning, operation) = (&self.planning, target.operation());
+        let signed_in = self.context.caller.signed_in().uid();
         let mut own = None;
         let extents = content.iter().flat_map(|content| &content.extents);
         for id in extents.filter_map(|extent| extent.extent) {
             let session = id.session;
-            if own == Some(session) || planning.session_user(session)? == Some(self.who.user.uid) {
+            if own == Some(session) || planning.session_user(session)? == Some(signed_in) {
                 own = Some(session);
                 continue;
             }

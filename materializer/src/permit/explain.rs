@@ -42,10 +42,14 @@ pub(crate) fn explain(
     if user.role() == v1::UserRole::Administer {
         return Ok(verdict(true, format!("{name} is an administrator"), ""));
     }
+    if user.role() == v1::UserRole::Machine {
+        return Ok(verdict(true, format!("{name} is a trusted machine"), ""));
+    }
     let who = Who {
         user,
         gate,
         grants: &[],
+        acting: None,
         past_lsn: None,
     };
     match allowed(at, who, request) {

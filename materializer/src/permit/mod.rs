@@ -13,12 +13,14 @@
 //! - `undo`: the changes that a user may undo, and the entries that a user may restore
 //! - `objects`: the permissions for keys of buckets
 //! - `requests`: the role that each request needs
+//! - `machines`: the requests that a trusted machine may send, for itself and for users
 //! - `explain`: answers `dfsctl policy can`
 mod bits;
 mod changes;
 mod explain;
 mod feed;
 mod history;
+mod machines;
 mod objects;
 mod pins;
 mod reads;
@@ -35,6 +37,7 @@ pub(crate) mod tests;
 
 pub(crate) use changes::{Permitted, change};
 pub(crate) use explain::explain;
+pub(crate) use machines::check_machine;
 pub(crate) use objects::Rights;
 pub(crate) use pins::{is_in_snapshot, visible_pin};
 pub(crate) use reads::{Looked, check_moved, check_test_lock, followed, list, stat};

@@ -149,6 +149,7 @@ pub(crate) fn stat(at: At<'_>, who: Who<'_>, request: &v1::StatRequest) -> Resul
     let row = row.filter(|row| request.inode == 0 || request.inode == row.value.inode);
     let row = row.ok_or_else(not_found)?;
     let node = Node::from(&row.value);
+    who.need_opening(reader.operation, node)?;
     let searched = located.above.is_some().then_some(located.parent);
     let readable = match node.kind {
         v1::Kind::Directory => Readable::Yes,
@@ -216,6 +217,7 @@ pub(crate) fn followed(
         }
     }
     let node = Node::from(&entry);
+    who.need_opening(reader.operation, node)?;
     let readable = match entry.links {
         0 if who.may_use(node, READ) => Readable::Yes,
         _ => reader.readable(entry.parent, &entry.name, node)?,

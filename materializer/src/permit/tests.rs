@@ -1,5 +1,6 @@
 //! Tests the rules of permissions (FOLD-M1 to FOLD-M6): a table of answers, and the effects that POSIX prescribes.
 pub(crate) mod commands;
+mod machines;
 
 use self::commands::{USERS, change, gate, user};
 use super::subtree::ENTRIES_MAX;

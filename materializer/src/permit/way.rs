@@ -124,8 +124,11 @@ impl<N: Names> Way<'_, N> {
     where
         N::Stop: MayWait,
     {
+        // FOLD-M8: the process may have come to the inode by another of its names.
+        let is_found =
+            self.who.acting.is_some() && !matches!(self.operation.path.base_inode, 0 | ROOT_INODE);
         let stop = match self.locate() {
-            Err(stop) if !self.who.grants.is_empty() => stop,
+            Err(stop) if is_found || !self.who.grants.is_empty() => stop,
             reached => return reached,
         };
         let is_granted = |located: &Located| {

@@ -1,8 +1,8 @@
 //! The user of one request with its grants. Also puts refusals into words.
-use super::bits::{self, Node, READ, SEARCH, WRITE};
-use crate::state::walk::Operation;
+use super::bits::{self, FOUND, Node, READ, SEARCH, WRITE};
+use crate::state::walk::{self, Operation};
 use dfs_rpc::access::Gate;
-use dfs_rpc::caller::Caller;
+use dfs_rpc::caller::{Acting, Caller};
 use dfs_wire::{Code, Refusal, v1};
 
 /// A user whom permissions limit.
@@ -13,6 +13,8 @@ pub(crate) struct Who<'a> {
     pub(super) gate: &'a Gate,
     /// Their signatures and expiries were checked.
     pub(super) grants: &'a [v1::Grant],
+    /// Present if a machine acts for the user. Its word replaces grants (FOLD-M8).
+    pub(super) acting: Option<&'a Acting>,
     /// The LSN that is read; `None`: the present.
     pub(super) past_lsn: Option<u64>,
 }
@@ -25,6 +27,7 @@ impl<'a> Who<'a> {
             user: &verified.user,
             gate: &verified.gate,
             grants: caller.grants(),
+            acting: caller.acting(),
             past_lsn: None,
         })
     }
@@ -49,6 +52,11 @@ impl<'a> Who<'a> {
 
     /// Returns the rights that grants give for an inode at this moment; 0 if there are none.
     pub(super) fn granted(self, inode: u64) -> u32 {
+        match self.acting.filter(|_| inode != 0) {
+            Some(acting) if acting.has_opened => return FOUND | READ | WRITE,
+            Some(_) => return FOUND,
+            None => {}
+        }
         let applies = |grant: &&v1::Grant| match (grant.is_of_past, self.past_lsn) {
             (true, lsn) => lsn == Some(grant.lsn),
             (false, lsn) => lsn.is_none_or(|lsn| lsn >= grant.lsn),
@@ -76,6 +84,19 @@ impl<'a> Who<'a> {
         self.granted(node.inode) & wanted == wanted || self.may(node, wanted)
     }
 
+    /// FOLD-M8: checks the permissions with which a process of a machine opens an inode.
+    pub(super) fn need_opening(
+        self,
+        operation: Operation<'_>,
+        node: Node<'_>,
+    ) -> Result<(), Refusal> {
+        let wanted = self.acting.map_or(0, |acting| acting.opens);
+        match wanted == 0 || self.may(node, wanted) {
+            true => Ok(()),
+            false => Err(self.lacks(operation, node, wanted, &walk::show(operation.path))),
+        }
+    }
+
     /// Refuses because of mode and ACL. `shown` is the path of the inode.
     pub(super) fn lacks(
         self,
@@ -87,6 +108,7 @@ impl<'a> Who<'a> {
         let verb = match wanted {
             _ if wanted & WRITE != 0 => "write to",
             READ => "read",
+            SEARCH if node.kind == v1::Kind::File && self.acting.is_some() => "run",
             SEARCH => "search",
             _ => "list",
         };

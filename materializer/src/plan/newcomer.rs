@@ -18,10 +18,11 @@ pub(crate) fn opening(
     if state::session(&seen, slot.session)?.is_some() {
         return Ok(None);
     }
+    let owner = context.caller.signed_in();
     Ok(Some(Kind::SessionOpened(v1::SessionOpened {
         session: slot.session,
-        actor: context.caller.name().to_owned(),
+        actor: owner.name().to_owned(),
         client_nonce: newcomer.client_nonce(),
-        uid: context.caller.verified().map(|verified| verified.user.uid),
+        uid: owner.verified().map(|verified| verified.user.uid),
     })))
 }

@@ -50,7 +50,7 @@ impl Fs {
     /// Returns whether permissions limit this client. It is known after the first answer of a materializer.
     pub fn is_restricted(&self) -> bool {
         let role = self.shared.dialog.grants.role();
-        role.is_some_and(|role| role != UserRole::Administer)
+        role.is_some_and(|role| !role.has_all_files())
     }
 
     /// Returns whether entries that this client makes get this owner and group if it asks for them. Otherwise they belong
@@ -58,7 +58,9 @@ impl Fs {
     pub fn keeps_owner(&self, uid: u32, gid: u32) -> bool {
         match self.shared.dialog.grants.role() {
             None => true,
-            Some(UserRole::Administer) => (uid, gid) != (self.config().uid, self.config().gid),
+            Some(UserRole::Administer | UserRole::Machine) => {
+                (uid, gid) != (self.config().uid, self.config().gid)
+            }
             Some(_) => false,
         }
     }

@@ -21,6 +21,8 @@ pub enum Role {
     Administer,
     /// Only files, and the secrets of access keys: for a gateway
     Gateway,
+    /// All files, and acting for users: for the mount of a trusted machine
+    Machine,
 }
 
 impl Role {
@@ -31,6 +33,7 @@ impl Role {
             Role::Operate => v1::UserRole::Operate,
             Role::Administer => v1::UserRole::Administer,
             Role::Gateway => v1::UserRole::Gateway,
+            Role::Machine => v1::UserRole::Machine,
         }
     }
 }

@@ -53,13 +53,14 @@ async fn list(call: &Call) -> Outcome {
         Role::Operate,
         Role::Observe,
         Role::Gateway,
+        Role::Machine,
     ]
     .map(Role::on_wire)
     {
         let users = seen.value.table().users.iter();
         let users = users.filter(|user| user.role() == role);
         let mut users: Vec<&str> = users.map(|user| user.name.as_str()).collect();
-        if users.is_empty() && role == v1::UserRole::Gateway {
+        if users.is_empty() && matches!(role, v1::UserRole::Gateway | v1::UserRole::Machine) {
             continue;
         }
         users.sort_unstable();

@@ -4,6 +4,8 @@ use dfs_wire::{Code, Refusal, v1};
 
 /// The id of a lent token begins with this, and ends with the name of the borrower.
 pub(crate) const LENT_TO: &str = "s3:";
+/// A request that a machine sends for a user counts as one with a lent token. Its id ends with the name of the machine.
+pub(super) const LENT_TO_MACHINE: &str = "machine:";
 
 /// How a user has proved who they are.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,9 +29,9 @@ pub enum Proof {
 }
 
 impl Proof {
-    /// FOLD-O8: returns true for a token that a gateway has borrowed. It never has the role of its user.
+    /// FOLD-O8, FOLD-M8: returns true if a gateway or a machine uses the permissions of the user. It never has their role.
     pub fn is_lent(&self) -> bool {
-        matches!(self, Proof::Token { id, .. } if id.starts_with(LENT_TO))
+        matches!(self, Proof::Token { id, .. } if id.starts_with(LENT_TO) || id.starts_with(LENT_TO_MACHINE))
     }
 }
 

@@ -29,7 +29,7 @@ impl Check<'_> {
         if !self.who.owns(file) {
             // Bytes may be stored long after they were written, so a time is ignored and not refused.
             (allowed.mtime_ns, allowed.atime_ns) = (None, None);
-            let kept = [file.attr.mode, file.attr.mode & !(SET_UID | SET_GID)];
+            let kept = [0, SET_UID, SET_UID | SET_GID].map(|cleared| file.attr.mode & !cleared);
             allowed.mode = op.mode.filter(|mode| !kept.contains(mode));
         }
         allowed.mode = target.need_attr(&v1::SetAttr {

@@ -41,7 +41,11 @@ pub(crate) fn gate(env: Env) -> Gate {
     gate
 }
 
+/// Also knows the machine `box`, and users for whom it acts: see [`super::machines::caller`].
 pub(crate) fn user(gate: &Gate, name: &str) -> Caller {
+    if name.starts_with("box") {
+        return super::machines::caller(gate, name);
+    }
     let verified = Verified {
         user: gate.access().user_named(name).unwrap().clone(),
         proof: Proof::Certificate { expires_us: 0 },

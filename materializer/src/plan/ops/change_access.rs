@@ -7,7 +7,7 @@ use crate::plan::{Planned, Unplanned};
 use crate::state;
 use crate::state::access::AccessRow;
 use crate::view::Keyspace;
-use dfs_wire::format::{OBJECTS, USER_POLICIES, USERS};
+use dfs_wire::format::{MACHINES, OBJECTS, USER_POLICIES, USERS};
 use dfs_wire::v1::access_changed::Fact;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
@@ -26,6 +26,9 @@ pub(crate) fn plan(plan: &Plan<'_>, op: &v1::ChangeAccess) -> Result<Planned, Un
     for fact in access::decide(table, op, asking)? {
         if matches!(&fact, Fact::User(user) if user.role() == v1::UserRole::Gateway) {
             placing::require_format("the role `gateway`", OBJECTS, plan.planning.format()?)?;
+        }
+        if matches!(&fact, Fact::User(user) if user.role() == v1::UserRole::Machine) {
+            placing::require_format("the role `machine`", MACHINES, plan.planning.format()?)?;
         }
         if matches!(&fact, Fact::User(user) if !user.policy.is_empty()) {
             placing::require_format(

@@ -183,7 +183,7 @@ impl<A> Shard<A> {
         caller: &Caller,
         session: u64,
     ) -> Result<Option<Refusal>, Failure> {
-        let Some(verified) = caller.restricted() else {
+        let Some(verified) = caller.signed_in().confined() else {
             return Ok(None);
         };
         Ok(match state::session_user(&self.folded, session)? {

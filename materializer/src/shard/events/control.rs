@@ -162,7 +162,7 @@ impl<A> Shard<A> {
             return Ok(());
         };
         // FOLD-B20: the answer gets a capability for this session.
-        if place.session != 0 && caller.restricted().is_some() {
+        if place.session != 0 && caller.confined().is_some() {
             let refusal = match self.control.leases.has(place.session) {
                 true => self.refuse_stranger(caller, place.session)?,
                 false => Some(session_gone(place.session)),
