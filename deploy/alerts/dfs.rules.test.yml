@@ -412,3 +412,28 @@ tests:
             exp_annotations:
               summary: 'the scrub of unit 1 is more than a week late'
               runbook: deploy/runbook/DfsScrubOverdue.md
+  # Mount a is cut off from the first minute on, and loses a file. Mount b is without its stream only for a moment.
+  - interval: 1m
+    input_series:
+      - series: 'dfs_mount_has_stream{instance="a"}'
+        values: '1 0x20'
+      - series: 'dfs_mount_has_stream{instance="b"}'
+        values: '1 1 1 1 1 0 1x15'
+      - series: 'dfs_mount_lost_files_total{instance="a"}'
+        values: '0 0 1x20'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: DfsMountCutOff
+        exp_alerts:
+          - exp_labels: {instance: "a", severity: "warning"}
+            exp_annotations:
+              summary: 'the mount a gets no changes from the cluster'
+              runbook: deploy/runbook/DfsMountCutOff.md
+      - eval_time: 5m
+        alertname: DfsMountLostWrites
+        exp_alerts:
+          - exp_labels: {instance: "a", severity: "critical"}
+            exp_annotations:
+              summary: 'the mount a has lost unsaved writes or locks'
+              runbook: deploy/runbook/DfsMountLostWrites.md
+      - {eval_time: 15m, alertname: DfsMountLostWrites, exp_alerts: []}

@@ -336,3 +336,20 @@ groups:
         annotations:
           summary: 'the clock of node {{ $labels.node }} is wrong'
           runbook: deploy/runbook/DfsClockWrong.md
+  - name: dfs-mounts
+    rules:
+      - alert: DfsMountLostWrites
+        expr: max by (instance) (increase(dfs_mount_lost_files_total[10m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: 'the mount {{ $labels.instance }} has lost unsaved writes or locks'
+          runbook: deploy/runbook/DfsMountLostWrites.md
+      - alert: DfsMountCutOff
+        expr: min by (instance) (dfs_mount_has_stream) == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the mount {{ $labels.instance }} gets no changes from the cluster'
+          runbook: deploy/runbook/DfsMountCutOff.md

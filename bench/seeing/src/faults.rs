@@ -50,7 +50,7 @@ pub const SCENARIOS: &[Scenario] = &[
         "DfsOpenFiles", "DfsMemoryLow", "DfsVersionsDiffer", "DfsMemberCutOff", "DfsFilesUnderReplicated",
         "DfsLogLastCopy", "DfsLogUnreadable", "DfsClockWrong", "DfsRepairPaused", "DfsJobStuck",
         "DfsJobPaused", "DfsScrubOverdue", "DfsPinBlocksWrites", "DfsPinLostChanges", "DfsPinNearBudget", "DfsPinLag",
-        "DfsBackupBehind", "DfsBackupFails", "DfsBackupUnverified",
+        "DfsBackupBehind", "DfsBackupFails", "DfsBackupUnverified", "DfsMountLostWrites", "DfsMountCutOff",
     ]),
     scenario(Fault::UnitPaused, "a unit stands still", &["DfsUnitAway", "DfsLogUnderReplicated"]),
     scenario(Fault::ReplicaPaused, "a materializer stands still", &["DfsReplicaLag"]),
@@ -122,6 +122,7 @@ pub const STAND_IN: (&[&str], &[(&str, f64)]) = (
         "dfs_materializer_archive_age_seconds{node=\"99\"} 3600",
         "dfs_materializer_archives{node=\"99\",state=\"failing\"} 1",
         "dfs_materializer_archives{node=\"99\",state=\"damaged\"} 1",
+        "dfs_mount_has_stream 0",
         "dfs_node_info{node=\"99\",version=\"0.0.9\",roles=\"unit\"} 1",
         "dfs_node_open_files{node=\"99\"} 900",
         "dfs_node_open_files_max{node=\"99\"} 1000",
@@ -131,6 +132,7 @@ pub const STAND_IN: (&[&str], &[(&str, f64)]) = (
     &[
         ("dfs_unit_fsync_seconds_sum{unit=\"99\",of=\"log\"}", 0.9),
         ("dfs_unit_fsync_seconds_count{unit=\"99\",of=\"log\"}", 3.0),
+        ("dfs_mount_lost_files_total", 1.0),
         ("dfs_materializer_digests_differ_total{node=\"99\"}", 1.0),
     ],
 );

@@ -207,7 +207,7 @@ fn panels_do_not_lie_upon_each_other() {
             }
         }
     }
-    assert_eq!(uids.len(), 5);
+    assert_eq!(uids.len(), 6);
 }
 
 /// Returns `None` if promtool is not installed.

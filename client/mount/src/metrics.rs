@@ -1,4 +1,5 @@
-//! Counts the calls of a mount, and serves its figures as Prometheus text.
+//! Counts the calls of a mount, and serves its figures as Prometheus text. deploy/METRICS.md describes them, from a table
+//! in deploy/node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::net::TcpListener;
 
 use crate::mount::Mount;
+use crate::rules::table::ROOT;
 
 #[derive(Clone, Copy, Default)]
 struct Calls {
@@ -66,6 +68,7 @@ fn text(mount: &Mount) -> String {
     let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     let waiting = mount.calls.lock().len() as u64;
     let figures = mount.with(|state| {
+        let is_past = state.node(ROOT).is_ok_and(|root| root.past.is_some());
         [
             ("read_bytes_total", load(&metrics.read_bytes)),
             ("written_bytes_total", load(&metrics.written_bytes)),
@@ -74,7 +77,7 @@ fn text(mount: &Mount) -> String {
             ("inodes", state.table.count() as u64),
             ("open_files", state.files.len() as u64),
             ("unsaved_bytes", state.unsaved_bytes),
-            ("has_stream", u64::from(state.table.has_stream())),
+            ("has_stream", u64::from(is_past || state.table.has_stream())),
         ]
     });
     for (name, figure) in figures {
