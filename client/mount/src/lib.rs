@@ -7,6 +7,7 @@
 //! - `mount.rs`: the state that all calls share; `ops/`: the calls
 //! - `rules/`: the table of inodes, unsaved bytes, and other rules without I/O
 //! - `background.rs`: receives notices, invalidates the caches of the kernel, and stores old writes
+//! - `accounts.rs`: pairs the users of a trusted machine with those of the cluster
 //! - `errno.rs`, `metrics.rs`: the errors for programs, and the figures for operators
 //!
 //! # Invariants
@@ -17,6 +18,7 @@
 //! - M4 A call runs to its end, even if its process was killed. So no change is left half done. Only a write
 //!   that has not been taken yet is dropped.
 
+mod accounts;
 mod background;
 mod commands;
 mod errno;

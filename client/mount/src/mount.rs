@@ -11,8 +11,10 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};
 
+use crate::accounts::Missed;
 use crate::errno::Answered;
 use crate::metrics::Metrics;
+use crate::ops::callers::Openers;
 use crate::ops::list::Listing;
 use crate::ops::locks::LockOwner;
 use crate::ops::read::{BLOCKS_AHEAD_MAX, Reader};
@@ -28,7 +30,8 @@ pub(crate) struct Options {
     pub(crate) is_read_only: bool,
     /// Otherwise the kernel keeps locks for this machine alone.
     pub(crate) shares_locks: bool,
-    pub(crate) owners: Owners,
+    /// The mount has the role `machine`, and acts for its callers.
+    pub(crate) is_machine: bool,
     /// The user, if permissions limit the mount. Otherwise the kernel checks them.
     pub(crate) restricted: Option<u32>,
     /// The only user who may enter `.at`, if all users may use the mount.
@@ -48,6 +51,7 @@ pub(crate) struct Mount {
     pub(crate) names: Lane,
     pub(crate) inodes: Lane,
     pub(crate) blocks_ahead: Arc<Semaphore>,
+    pub(crate) missed: Missed,
     runtime: Handle,
     state: Mutex<State>,
 }
@@ -61,6 +65,7 @@ pub(crate) struct State {
     pub(crate) handles: u64,
     /// The memory of the unsaved bytes of all files.
     pub(crate) unsaved_bytes: u64,
+    pub(crate) owners: Arc<Owners>,
     /// The groups of a restricted user, as they were last read.
     pub(crate) groups: Vec<u32>,
     /// The space of the cluster, and when it was read.
@@ -71,6 +76,7 @@ pub(crate) struct State {
 #[derive(Default)]
 pub(crate) struct OpenFile {
     pub(crate) handles: usize,
+    pub(crate) openers: Openers,
     /// Change it only with [`State::edit`].
     pub(crate) unsaved: Unsaved,
     /// When the oldest write arrived that no store has taken.
@@ -175,6 +181,7 @@ impl Mount {
             names: Lane::default(),
             inodes: Lane::default(),
             blocks_ahead: Arc::new(Semaphore::new(BLOCKS_AHEAD_MAX)),
+            missed: Missed::default(),
             runtime: Handle::current(),
             state: Mutex::new(State {
                 table,
@@ -183,6 +190,7 @@ impl Mount {
                 listings: HashMap::new(),
                 handles: 0,
                 unsaved_bytes: 0,
+                owners: Arc::default(),
                 groups: Vec::new(),
                 space: None,
             }),

@@ -1,6 +1,7 @@
 //! The calls of a mount, without the encoding of FUSE.
 
 pub(crate) mod attributes;
+pub(crate) mod callers;
 pub(crate) mod list;
 pub(crate) mod locks;
 mod look_up;

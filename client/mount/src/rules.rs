@@ -3,6 +3,7 @@
 pub(crate) mod acl;
 pub(crate) mod invalidations;
 pub(crate) mod owners;
+pub(crate) mod processes;
 pub(crate) mod retries;
 pub(crate) mod table;
 pub(crate) mod unsaved;

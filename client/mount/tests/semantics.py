@@ -11,10 +11,12 @@ import contextlib
 import ctypes
 import errno
 import fcntl
+import grp
 import json
 import mmap
 import os
 import pathlib
+import pwd
 import select
 import signal
 import socket
@@ -455,6 +457,9 @@ def bounded(a, _):
     assert len(os.listdir(own)) == 13
     scrape = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
     until(lambda: int(scrape(f"http://{address}/metrics").read().split(b"\ndfs_mount_inodes ")[1].split()[0]) <= 4)
+    exported = {line.split()[2] for line in scrape(f"http://{address}/metrics").read().decode().splitlines() if line.startswith("# TYPE")}
+    described = (pathlib.Path(__file__).parents[3] / "deploy/METRICS.md").read_text()
+    assert exported == {line.split()[1] for line in described.splitlines() if line.startswith("| dfs_mount_")}
     dfsctl("umount", own, code=11)
     os.close(file)
     umount(own)
@@ -502,6 +507,56 @@ def one_user(a, _):
     assert "alice" in dfsctl("ls", "-l", f"/{a.name}/f")
     dfsctl("mount", "--allow-other", MOUNTS, code=5, DFSCTL_TOKEN=token)
     umount(own)
+
+
+@promise
+def trusted_machine(a, _):
+    """With the key of a trusted machine, the cluster checks each `open` and each change for the calling user, with the groups of the process, and records that user. Owners are shown by the numbers that their names have on the machine."""
+    def passes(uid, groups, check):
+        def as_user():
+            os.chdir(own)
+            os.setgroups(groups)
+            os.setgid(4321)
+            os.setuid(uid)
+            check()
+        return code_of(start(as_user)) == 0
+
+    def member():
+        file = os.open("own", os.O_WRONLY | os.O_CREAT, 0o444)
+        os.write(file, b"read-only")
+        os.close(file)
+        file = opened("shared")
+        os.write(file, b"of the group")
+        os.close(file)
+        assert pathlib.Path("own").read_bytes() == b"read-only"
+
+    def refused():
+        assert error_of(os.open, "own", os.O_RDONLY) == error_of(os.mkdir, "new") == errno.EACCES
+
+    if os.geteuid() != 0 or 1 not in [it.pw_uid for it in pwd.getpwall()] or 2 not in [it.gr_gid for it in grp.getgrall()]:
+        return print("skipped the trusted machine: it needs root, the user 1 and the group 2", flush=True)
+    name, team = pwd.getpwuid(1).pw_name, grp.getgrgid(2).gr_name
+    # An earlier check may have done this.
+    subprocess.run([sys.argv[1], "security", "on"], capture_output=True, check=False)
+    for command in [f"user add {name}", f"user group add {team}", "user add box --role machine"]:
+        dfsctl(*command.split())
+    key = json.loads(dfsctl("key", "create", "box", "-o", "json"))
+    signed_in = {"DFSCTL_ACCESS_KEY": key["access_key"], "DFSCTL_SECRET_KEY": key["secret_key"]}
+    own, _ = mount("machine", "--allow-other", f"/{a.name}", **signed_in)
+    own.chmod(0o777)
+    (own / "shared").touch()
+    os.chown(own / "shared", 0, 2)
+    (own / "shared").chmod(0o660)
+    assert passes(1, [2], member)
+    assert (own / "own").stat().st_uid == 1 and (own / "shared").stat().st_gid == 2
+    assert (a / "own").stat().st_uid != 1 and name in dfsctl("ls", "-l", f"/{a.name}/own")
+    assert (a / "shared").read_bytes() == b"of the group" and name in dfsctl("history", f"/{a.name}/shared")
+    # The kernel would allow these calls.
+    assert passes(4321, [], refused)
+    dfsctl("user", "disable", name)
+    assert passes(1, [2], refused)
+    dfsctl("user", "add", "other", code=5, **signed_in)
+    return umount(own)
 
 
 def check_all(a, b):

@@ -9,8 +9,9 @@ use dfs_wire::limits::FILE_BYTES_MAX;
 use dfs_wire::{Code, format, v1};
 
 use super::mount::{Args, cannot_mount};
+use crate::accounts;
 use crate::mount::Options;
-use crate::rules::owners::{Owners, Swap};
+use crate::rules::owners::{Numbers, Owners};
 use crate::rules::table::Past;
 
 pub(super) struct Prepared {
@@ -21,6 +22,7 @@ pub(super) struct Prepared {
     pub(super) root: Entry,
     pub(super) past: Option<Past>,
     pub(super) user: Option<v1::User>,
+    pub(super) owners: Owners,
     pub(super) options: Options,
 }
 
@@ -49,16 +51,23 @@ pub(super) async fn prepare(call: &Call, args: &Args) -> Outcome<Prepared> {
     let restricted = user.as_ref().filter(|_| cluster.fs.is_restricted());
     if let Some(user) = restricted.filter(|_| args.allow_other) {
         let why = format!("{} cannot act for other users", user.name);
-        let advice = "Omit --allow-other, or sign in as an administrator";
+        let advice = "Omit --allow-other, or sign in as a user with the role `machine`";
         return Err(cannot_mount(args, Exit::Denied, why, advice));
     }
-    let single = user.as_ref().filter(|_| !args.allow_other);
+    let is_machine = user
+        .as_ref()
+        .is_some_and(|it| it.role() == v1::UserRole::Machine);
+    let owners = match &user {
+        Some(_) if is_machine => accounts::read(&cluster.fs).await?,
+        Some(user) if !args.allow_other => owners_for(user),
+        _ => Owners::default(),
+    };
     let local_user = rustix::process::geteuid().as_raw();
     let options = Options {
         root: path,
         is_read_only,
         shares_locks,
-        owners: single.map(owners_for).unwrap_or_default(),
+        is_machine,
         restricted: restricted.map(|user| user.uid),
         past_owner: args.allow_other.then_some(local_user),
         inodes_max: args.inodes,
@@ -71,6 +80,7 @@ pub(super) async fn prepare(call: &Call, args: &Args) -> Outcome<Prepared> {
         root: root.value,
         past,
         user,
+        owners,
         options,
     })
 }
@@ -122,14 +132,8 @@ async fn signed_in(cluster: &Cluster) -> Outcome<Option<v1::User>> {
 fn owners_for(user: &v1::User) -> Owners {
     let gid = rustix::process::getegid().as_raw();
     Owners {
-        user: Swap {
-            local: rustix::process::geteuid().as_raw(),
-            cluster: user.uid,
-        },
-        group: Swap {
-            local: gid,
-            cluster: user.gids.first().copied().unwrap_or(gid),
-        },
+        user: Numbers::exchanging(rustix::process::geteuid().as_raw(), user.uid),
+        group: Numbers::exchanging(gid, user.gids.first().copied().unwrap_or(gid)),
     }
 }
 

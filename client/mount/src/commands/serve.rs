@@ -17,7 +17,7 @@ use super::umount;
 use crate::fuse::Kernel;
 use crate::mount::Mount;
 use crate::rules::table::Table;
-use crate::{background, metrics};
+use crate::{accounts, background, metrics};
 
 /// The time limit of a mount that is not soft. Timers cannot wait for ever.
 const WITHOUT_LIMIT: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -197,6 +197,10 @@ async fn start(call: &Call, args: &Args, prepared: Prepared) -> Outcome<Arc<Moun
     }
     let mount = Arc::new(Mount::new(fs, watcher, table, prepared.options));
     mount.with(|state| state.groups = user.map(|user| user.gids).unwrap_or_default());
+    mount.with(|state| state.owners = Arc::new(prepared.owners));
+    if mount.options.is_machine {
+        mount.spawn("accounts", accounts::keep_reading(mount.clone()));
+    }
     if let Some(address) = args.metrics {
         let listener = TcpListener::bind(address).await.map_err(|error| {
             let why = format!("metrics cannot be served at {address}: {error}");

@@ -12,6 +12,7 @@ use super::Kernel;
 use super::answers::Answer;
 use crate::errno::Answered;
 use crate::mount::Mount;
+use crate::rules::processes::Process;
 use crate::rules::table::Name;
 
 /// The kernel reports only the first signal of a call, so a later one that kills has to be looked for.
@@ -35,6 +36,8 @@ impl Signal {
 pub(super) struct Call {
     id: u64,
     pid: u32,
+    uid: u32,
+    gid: u32,
     name: &'static str,
     pub(super) signal: Signal,
     /// The names that it removes or replaces. After an early answer, the kernel may cache them before they change.
@@ -49,6 +52,9 @@ impl Kernel {
         Call {
             id,
             pid,
+            // Without a number, the cluster finds no user.
+            uid: request.uid().unwrap_or(u32::MAX),
+            gid: request.gid().unwrap_or(u32::MAX),
             name,
             signal: Signal(receiver),
             changes: Vec::new(),
@@ -65,6 +71,10 @@ impl Kernel {
         F: Future<Output = Answered<T>> + Send + 'static,
     {
         let work = work(self.0.clone()).boxed();
+        let (pid, uid, gid) = (call.pid, call.uid, call.gid);
+        let work = self
+            .0
+            .for_caller(call.name, Process { pid, uid, gid }, work);
         self.0.spawn("call", run(self.0.clone(), call, reply, work));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dfs_fs::{AttrChange, Entry, Kind, When};
+use dfs_fs::{AttrChange, Entry, Kind, When, act_for};
 use dfs_wire::Code;
 use dfs_wire::limits::{EXTENT_BYTES_MAX, INLINE_BYTES_MAX};
 use dfs_wire::v1::{Special, SpecialKind};
@@ -86,8 +86,8 @@ impl Mount {
             kind: kind_of(entry),
             perm: pending.mode.unwrap_or(entry.mode) as u16,
             nlink: if node.is_gone { 0 } else { links as u32 },
-            uid: self.options.owners.user.of(entry.uid),
-            gid: self.options.owners.group.of(entry.gid),
+            uid: state.owners.user.shown(entry.uid),
+            gid: state.owners.group.shown(entry.gid),
             rdev: (minor & 0xff) | (major << 8) | ((minor & !0xff) << 12),
             blksize: BLOCK_BYTES,
             flags: 0,
@@ -123,12 +123,21 @@ impl Mount {
 
     pub(crate) async fn set_attributes(&self, ino: u64, change: Change) -> Answered<Shown> {
         self.changeable(ino)?;
-        if let Some(size) = change.size {
-            if let Some(opened) = change.opened {
+        let is_chown = change.uid.or(change.gid).is_some();
+        let changer = self.changer_of_mode(ino, change.pending.mode.filter(|_| !is_chown));
+        match (change.size, change.opened) {
+            (Some(size), Some(opened)) => {
                 self.with(|state| self.usable(state, opened).map(drop))?;
+                let cut = Box::pin(self.truncate(ino, size));
+                self.for_opener(opened, cut).await?;
             }
-            self.truncate(ino, size).await?;
+            (Some(size), None) => self.truncate(ino, size).await?,
+            (None, _) => {}
         }
+        act_for(changer, Box::pin(self.set_all_but_size(ino, change))).await
+    }
+
+    async fn set_all_but_size(&self, ino: u64, change: Change) -> Answered<Shown> {
         let Change {
             uid, gid, pending, ..
         } = change;
@@ -138,12 +147,18 @@ impl Mount {
             return self.attributes(ino).await;
         }
         self.store(ino).await?;
-        let (at, owners) = (self.place(ino)?.at, self.options.owners);
+        let owners = self.owners_with(uid, gid).await;
+        if uid.is_some_and(|uid| owners.user.is_taken(uid))
+            || gid.is_some_and(|gid| owners.group.is_taken(gid))
+        {
+            return Err(Errno::EINVAL);
+        }
+        let at = self.place(ino)?.at;
         if has_more {
             let change = AttrChange {
                 mode: pending.mode,
-                uid: uid.map(|uid| owners.user.of(uid)),
-                gid: gid.map(|gid| owners.group.of(gid)),
+                uid: uid.map(|uid| owners.user.meant(uid)),
+                gid: gid.map(|gid| owners.group.meant(gid)),
                 mtime_ns: None,
             };
             let done = Box::pin(self.fs.set_attr(&at, change)).await;
@@ -164,7 +179,10 @@ impl Mount {
     fn defer(&self, ino: u64, pending: Pending) -> bool {
         self.with(|state| {
             let owner = state.table.node(ino).map(|node| node.entry.uid);
-            let is_allowed = self.options.restricted.is_none_or(|it| Some(it) == owner);
+            let is_allowed = self.options.restricted.is_none_or(|it| Some(it) == owner)
+                && state
+                    .file(ino)
+                    .is_ok_and(|file| file.openers.may_add_attributes(owner));
             is_allowed && state.edit(ino, |unsaved| unsaved.set(pending)) == Some(true)
         })
     }

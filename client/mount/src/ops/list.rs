@@ -52,6 +52,7 @@ impl Mount {
             self.check_path(pid, ino).await?;
         }
         self.check_access(ino, 4).await?;
+        self.check_opening(ino, 4).await?;
         Ok(self.with(|state| {
             let handle = state.new_handle();
             state.listings.insert(handle, Arc::default());

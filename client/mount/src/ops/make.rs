@@ -39,12 +39,12 @@ pub(crate) struct Created {
 impl Mount {
     pub(crate) async fn make(&self, making: &Making, new: New) -> Answered<Found> {
         let (at, address) = (making.at.clone(), self.address_to_change(&making.at)?);
-        let (parent, owners) = (self.entry(at.parent).await?, self.options.owners);
+        let (parent, owners) = (self.entry(at.parent).await?, self.owners());
         let is_directory = matches!(new, New::Directory);
         let mut attr = v1::Attr {
             mode: making.mode & 0o7777,
-            uid: owners.user.of(making.owner.uid),
-            gid: owners.group.of(making.owner.gid),
+            uid: owners.user.meant(making.owner.uid),
+            gid: owners.group.meant(making.owner.gid),
             mtime_ns: self.now_ns(),
         };
         if parent.default_acl.is_none() {
@@ -132,10 +132,10 @@ impl Mount {
 
     /// The kernel takes the file for a new one, and checks no permission. So unclear cases get ESTALE, and it begins again.
     async fn hold_existing(&self, making: &Making, flags: i32) -> Answered<Found> {
-        let (at, owners) = (making.at.clone(), self.options.owners);
+        let (at, owners) = (making.at.clone(), self.owners());
         let address = self.address_to_change(&at)?;
         let entry = self.fs.stat(&address, When::Head).await.map_err(errno)?;
-        let uid = owners.user.of(making.owner.uid);
+        let uid = owners.user.meant(making.owner.uid);
         let is_root = making.owner.uid == 0 && self.options.restricted.is_none();
         let is_own = uid == entry.uid && permits(&entry, uid, &[], wanted_by(flags));
         if !(entry.is_file() && (is_root || is_own)) {

@@ -11,6 +11,9 @@ use super::locks::{LockOwner, NO_HANDLE};
 use crate::errno::{Answered, errno};
 use crate::mount::{Mount, OpenFile, State, Waits};
 
+/// The kernel adds this flag when it opens a program for `execve`.
+const OPENS_TO_RUN: i32 = 0x20;
+
 #[derive(Clone, Copy)]
 pub(crate) struct Opened {
     pub(crate) ino: u64,
@@ -49,6 +52,7 @@ impl Mount {
             // Pages may be left from an earlier `open`.
             (file.handles, file.was_read) = (file.handles + 1, true);
             let handle = state.new_handle() | u64::from(appends);
+            state.files.entry(ino).or_default().openers.add(handle);
             Opened { ino, handle }
         })
     }
@@ -64,6 +68,9 @@ impl Mount {
             // If the file was removed, the path is looked up again.
             self.refresh(ino, Some(pid)).await?;
             self.check_access(ino, wanted_by(flags)).await?;
+            let runs = flags & OPENS_TO_RUN != 0;
+            let opens = if runs { 1 } else { wanted_by(flags) };
+            self.check_opening(ino, opens).await?;
             held.or_else(|it| if it == Errno::ENOENT { Ok(()) } else { Err(it) })
         };
         if let Err(errno) = ready.await {
@@ -180,6 +187,7 @@ impl Mount {
         let left = self.with(|state| {
             let file = state.files.get_mut(&ino)?;
             file.handles -= 1;
+            file.openers.remove(opened.handle);
             Some(file.handles)
         });
         if left == Some(0) {

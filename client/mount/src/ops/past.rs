@@ -53,7 +53,7 @@ impl Mount {
         let mut entry = self.invented(Kind::Directory, 0o555).await?;
         // The kernel checks only the permissions of that time, and not also those of today (FOLD-M5).
         if let Some(uid) = self.options.past_owner {
-            (entry.uid, entry.mode) = (uid, 0o500);
+            (entry.uid, entry.mode) = (self.owners().user.meant(uid), 0o500);
         }
         Ok(found(at, MOMENTS, entry))
     }

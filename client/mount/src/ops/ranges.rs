@@ -72,7 +72,8 @@ impl Mount {
             self.bound_to_locks(opened.ino),
             self.changeable(opened.ino)?.at,
         );
-        let written = Box::pin(fs.write_ranges(&at, writes)).await;
+        let written = Box::pin(fs.write_ranges(&at, writes));
+        let written = self.for_opener(opened, written).await;
         self.changed(opened.ino, written.map_err(errno_of_bytes)?.lsn);
         Ok(())
     }
@@ -93,8 +94,8 @@ impl Mount {
         range.length = range.length.min(COPIED_BYTES_MAX);
         let (source, target) = (self.place(from.ino)?.at, self.changeable(to.ino)?.at);
         let fs = self.bound_to_locks(to.ino);
-        let copied = Box::pin(fs.copy_range(&source, &target, range)).await;
-        let copied = copied.map_err(errno_of_bytes)?;
+        let copied = Box::pin(fs.copy_range(&source, &target, range));
+        let copied = self.for_opener(to, copied).await.map_err(errno_of_bytes)?;
         self.changed(to.ino, copied.lsn);
         Ok(copied.bytes as u32)
     }

@@ -28,7 +28,7 @@ impl Mount {
             }
         };
         let disks = match disks.total {
-            0 if self.options.restricted.is_some() => Disks {
+            0 if self.options.restricted.is_some() || self.options.is_machine => Disks {
                 count: 0,
                 total: UNKNOWN_BYTES,
                 available: UNKNOWN_BYTES,

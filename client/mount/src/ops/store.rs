@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use dfs_fs::{Address, Writes, Written};
+use dfs_fs::{Address, Writes, Written, act_for};
+use dfs_wire::v1::ActingFor;
 use dfs_wire::{Code, Refusal};
 use fuser::Errno;
 use futures::future::join_all;
@@ -19,6 +20,7 @@ const RETRY_WITHIN_US: u64 = 60_000_000;
 struct Store {
     at: Address,
     writes: Writes,
+    writer: Option<Arc<ActingFor>>,
     /// The session of the locks of the file, if it has some.
     session: Option<u64>,
     /// It repeats a store that has failed, so further bytes may wait.
@@ -116,7 +118,7 @@ impl Mount {
 
     async fn store_in_turn(&self, ino: u64) -> Answered {
         while let Some(store) = self.with(|state| self.begin_store(state, ino)) {
-            let written = Box::pin(self.send(&store)).await;
+            let written = act_for(store.writer.clone(), Box::pin(self.send(&store))).await;
             self.with(|state| self.end_store(state, ino, &store, written))?;
             if !store.is_repeated {
                 break;
@@ -133,6 +135,7 @@ impl Mount {
             at: self.place_of(node).at,
             // The total weight stays the same.
             writes: file.unsaved.begin_store()?,
+            writer: file.openers.writer.clone(),
             session: (!file.locks.is_empty()).then_some(file.session),
             is_repeated,
         };

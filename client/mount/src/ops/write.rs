@@ -40,9 +40,10 @@ impl Write {
         self.flags & libc::O_DSYNC != 0
     }
 
-    /// A store that has failed is repeated first, so that the writer gets its error.
+    /// A store that has failed is repeated first, so that the writer gets its error. A record names only one user.
     fn needs_store(&self, file: &OpenFile) -> bool {
-        file.has_failed || !(self.appends() || file.unsaved.takes_ranges())
+        let is_of_other = !file.openers.is_writer(self.opened.handle) && file.unsaved.weight() > 0;
+        file.has_failed || is_of_other || !(self.appends() || file.unsaved.takes_ranges())
     }
 
     /// Only such a write may wait for an invalidation, because the kernel holds no page for it (MOUNT-M3).
@@ -167,6 +168,7 @@ impl Mount {
         if file.unsaved.open_weight() == 0 {
             file.since_us = self.env.elapsed_us();
         }
+        file.openers.writer = file.openers.of(write.opened.handle);
         let outdates_page = write.outdates_page(file);
         file.was_read = !write.bypasses_pages();
         if file.unsaved.open_weight() + length >= BATCH_BYTES {

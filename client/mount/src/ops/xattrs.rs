@@ -51,7 +51,7 @@ impl Mount {
             _ => None,
         };
         let entries = entries.ok_or(Errno::ENODATA)?;
-        Ok(acl::encode(&entries, self.options.owners))
+        Ok(acl::encode(&entries, &self.owners()))
     }
 
     /// Returns the names, each followed by a NUL byte.
@@ -105,7 +105,7 @@ impl Mount {
 
     async fn set_acl(&self, ino: u64, name: &[u8], value: Option<Bytes>) -> Answered {
         let entries = match value.filter(|value| !value.is_empty()) {
-            Some(value) => acl::decode(&value, self.options.owners).ok_or(Errno::EINVAL)?,
+            Some(value) => acl::decode(&value, &self.owners()).ok_or(Errno::EINVAL)?,
             None => Vec::new(),
         };
         let change = match name {

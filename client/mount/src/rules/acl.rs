@@ -3,7 +3,7 @@
 use dfs_fs::Entry;
 use dfs_wire::v1::{AclEntry, AclTag};
 
-use super::owners::Owners;
+use super::owners::{Numbers, Owners};
 
 const VERSION: [u8; 4] = 2u32.to_le_bytes();
 /// A tag and permissions of two bytes each, and an id of four.
@@ -18,19 +18,19 @@ const TAGS: [AclTag; 6] = [
     AclTag::Other,
 ];
 
-fn translated(tag: AclTag, id: u32, owners: Owners) -> Option<u32> {
+fn numbers_of(tag: AclTag, owners: &Owners) -> Option<&Numbers> {
     match tag {
-        AclTag::User => Some(owners.user.of(id)),
-        AclTag::Group => Some(owners.group.of(id)),
+        AclTag::User => Some(&owners.user),
+        AclTag::Group => Some(&owners.group),
         _ => None,
     }
 }
 
-pub(crate) fn encode(entries: &[AclEntry], owners: Owners) -> Vec<u8> {
+pub(crate) fn encode(entries: &[AclEntry], owners: &Owners) -> Vec<u8> {
     let mut bytes = VERSION.to_vec();
     for (bit, tag) in TAGS.into_iter().enumerate() {
         for entry in entries.iter().filter(|entry| entry.tag() == tag) {
-            let id = translated(tag, entry.id, owners).unwrap_or(u32::MAX);
+            let id = numbers_of(tag, owners).map_or(u32::MAX, |it| it.shown(entry.id));
             bytes.extend((1u16 << bit).to_le_bytes());
             bytes.extend((entry.perms as u16).to_le_bytes());
             bytes.extend(id.to_le_bytes());
@@ -40,7 +40,7 @@ pub(crate) fn encode(entries: &[AclEntry], owners: Owners) -> Vec<u8> {
 }
 
 /// Returns `None` if the bytes are no ACL.
-pub(crate) fn decode(bytes: &[u8], owners: Owners) -> Option<Vec<AclEntry>> {
+pub(crate) fn decode(bytes: &[u8], owners: &Owners) -> Option<Vec<AclEntry>> {
     let (entries, rest) = bytes.strip_prefix(&VERSION)?.as_chunks::<ENTRY_BYTES>();
     let entry = |it: &[u8; ENTRY_BYTES]| {
         let bit = u16::from_le_bytes([it[0], it[1]]).trailing_zeros();
@@ -48,7 +48,7 @@ pub(crate) fn decode(bytes: &[u8], owners: Owners) -> Option<Vec<AclEntry>> {
         let id = u32::from_le_bytes([it[4], it[5], it[6], it[7]]);
         Some(AclEntry {
             tag: tag as i32,
-            id: translated(tag, id, owners).unwrap_or(0),
+            id: numbers_of(tag, owners).map_or(0, |numbers| numbers.meant(id)),
             perms: it[2].into(),
         })
     };
@@ -87,7 +87,6 @@ mod tests {
     use dfs_wire::v1;
 
     use super::*;
-    use crate::rules::owners::Swap;
 
     fn named(tag: AclTag, id: u32, perms: u32) -> AclEntry {
         let tag = tag as i32;
@@ -116,9 +115,10 @@ mod tests {
 
     #[test]
     fn linux_gets_its_own_tags_and_the_local_numbers() {
-        let mut owners = Owners::default();
-        let (local, cluster) = (9, 7);
-        owners.user = Swap { local, cluster };
+        let owners = &Owners {
+            user: Numbers::exchanging(9, 7),
+            ..Owners::default()
+        };
         let bytes = encode(&file().access_acl(), owners);
         assert_eq!(bytes[4..12], [1, 0, 6, 0, 255, 255, 255, 255]);
         assert_eq!(bytes[12..20], [2, 0, 7, 0, 9, 0, 0, 0]);

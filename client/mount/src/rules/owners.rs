@@ -1,25 +1,106 @@
-//! Translates between the numbers of the local user and those of the user who has signed in.
+//! Translates between the numbers that users and groups have on this machine and in the cluster.
 
-/// Exchanges two numbers, so the same function translates in both directions.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Swap {
-    pub(crate) local: u32,
+use std::collections::BTreeMap;
+
+/// Stands for an owner who has no number on the other side.
+pub(crate) const NOBODY: u32 = 65_534;
+
+/// A name of the cluster.
+#[derive(Clone, Copy)]
+pub(crate) struct Named {
     pub(crate) cluster: u32,
+    /// `None`: the machine lacks the name, and has given its number to another one.
+    pub(crate) local: Option<u32>,
 }
 
-impl Swap {
-    pub(crate) fn of(self, id: u32) -> u32 {
-        match id {
-            id if id == self.local => self.cluster,
-            id if id == self.cluster => self.local,
-            id => id,
+/// The numbers of users, or of groups. A number that is not listed stays the same.
+#[derive(Default)]
+pub(crate) struct Numbers {
+    shown: BTreeMap<u32, u32>,
+    meant: BTreeMap<u32, u32>,
+}
+
+impl Numbers {
+    pub(crate) fn exchanging(local: u32, cluster: u32) -> Numbers {
+        let both = BTreeMap::from([(local, cluster), (cluster, local)]);
+        Numbers {
+            shown: both.clone(),
+            meant: both,
         }
+    }
+
+    /// The same number with different meanings on both sides becomes [`NOBODY`]. 0 always stays the same.
+    pub(crate) fn by_names(names: &[Named]) -> Numbers {
+        let (mut shown, mut meant) = (BTreeMap::new(), BTreeMap::new());
+        let is_not_root = |it: &&Named| it.cluster != 0 && it.local != Some(0);
+        for named in names.iter().filter(is_not_root) {
+            shown.insert(named.cluster, named.local.unwrap_or(NOBODY));
+            if let Some(local) = named.local {
+                meant.entry(local).or_insert(named.cluster);
+            }
+        }
+        for named in names.iter().filter(is_not_root) {
+            meant.entry(named.cluster).or_insert(NOBODY);
+            if let Some(local) = named.local {
+                shown.entry(local).or_insert(NOBODY);
+            }
+        }
+        shown.retain(|cluster, local| *cluster != *local);
+        Numbers { shown, meant }
+    }
+
+    /// Returns the number of this machine for one of the cluster.
+    pub(crate) fn shown(&self, cluster: u32) -> u32 {
+        self.shown.get(&cluster).copied().unwrap_or(cluster)
+    }
+
+    /// Returns the number of the cluster for one of this machine.
+    pub(crate) fn meant(&self, local: u32) -> u32 {
+        self.meant.get(&local).copied().unwrap_or(local)
+    }
+
+    /// Returns whether a number of this machine is 0, or stands for a name of the cluster.
+    pub(crate) fn has_name(&self, local: u32) -> bool {
+        local == 0 || self.meant.get(&local).is_some_and(|it| *it != NOBODY)
+    }
+
+    /// Returns whether the cluster uses a number of this machine for somebody else.
+    pub(crate) fn is_taken(&self, local: u32) -> bool {
+        local != NOBODY && self.meant(local) == NOBODY
     }
 }
 
 /// The default changes no number.
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 pub(crate) struct Owners {
-    pub(crate) user: Swap,
-    pub(crate) group: Swap,
+    pub(crate) user: Numbers,
+    pub(crate) group: Numbers,
+}
+
+impl Owners {
+    pub(crate) fn shows_same(&self, other: &Owners) -> bool {
+        self.user.shown == other.user.shown && self.group.shown == other.group.shown
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_decide_and_a_number_never_stands_for_two_people() {
+        let names = [
+            (2001, Some(1000)),
+            (2002, Some(2002)),
+            (1005, None),
+            (2003, Some(0)),
+        ];
+        let numbers = Numbers::by_names(&names.map(|(cluster, local)| Named { cluster, local }));
+        let shown = [2001, 2002, 1005, 1000, 2003, 0, 7].map(|id| numbers.shown(id));
+        assert_eq!(shown, [1000, 2002, NOBODY, NOBODY, 2003, 0, 7]);
+        let meant = [1000, 2002, 1005, 2001, 0, 7].map(|id| numbers.meant(id));
+        assert_eq!(meant, [2001, 2002, NOBODY, NOBODY, 0, 7]);
+        assert!(numbers.has_name(2002) && !numbers.has_name(1005) && !numbers.has_name(7));
+        assert!(numbers.is_taken(1005) && !numbers.is_taken(7));
+    }
 }

@@ -1,0 +1,47 @@
+//! Finds the groups of a calling process in the text of `/proc/PID/status`.
+
+/// The numbers that the kernel sends with a request.
+#[derive(Clone, Copy)]
+pub(crate) struct Process {
+    pub(crate) pid: u32,
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
+}
+
+fn numbers(status: &str, label: &str) -> Option<Vec<u32>> {
+    let line = status.lines().find_map(|line| line.strip_prefix(label))?;
+    line.split_whitespace().map(|it| it.parse().ok()).collect()
+}
+
+impl Process {
+    /// Returns its groups, the primary one first. `None`: it runs in a container, where groups have other meanings, or the
+    /// text is about a process of another user.
+    pub(crate) fn groups(self, status: &str) -> Option<Vec<u32>> {
+        let is_in_container = numbers(status, "NSpid:").is_some_and(|pids| pids.len() > 1);
+        // The last of the four numbers is the one for files.
+        if is_in_container || numbers(status, "Uid:")?.last() != Some(&self.uid) {
+            return None;
+        }
+        let mut groups = numbers(status, "Groups:")?;
+        groups.retain(|gid| *gid != self.gid);
+        groups.insert(0, self.gid);
+        Some(groups)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_process_of_the_same_user_outside_of_containers_has_groups() {
+        let (pid, uid, gid) = (9, 1000, 27);
+        let groups = |status: &str| Process { pid, uid, gid }.groups(status);
+        let status = "Name:\tGroups: 1\nUid:\t0\t0\t0\t1000\nGroups:\t4 27 100 \nNSpid:\t9\n";
+        assert_eq!(groups(status), Some(vec![27, 4, 100]));
+        assert_eq!(groups(&status.replace("4 27 100", "")), Some(vec![27]));
+        assert_eq!(groups(&status.replace("\t9", "\t9\t1")), None);
+        assert_eq!(groups(&status.replace("1000", "1001")), None);
+        assert_eq!(groups(""), None);
+    }
+}
