@@ -162,6 +162,36 @@ impl Entry {
         all
     }
 
+    /// Reverses [`Entry::from_wire`], without the content, the capabilities and the extended attributes.
+    pub fn to_wire(&self) -> v1::Entry {
+        v1::Entry {
+            inode: self.inode,
+            parent: self.parent,
+            name: self.name.clone(),
+            kind: v1::Kind::from(self.kind) as i32,
+            attr: Some(v1::Attr {
+                mode: self.mode,
+                uid: self.uid,
+                gid: self.gid,
+                mtime_ns: self.mtime_ns,
+            }),
+            atime_ns: Some(self.atime_ns),
+            size: self.size,
+            lsn: self.lsn,
+            log_time_us: self.log_time_us,
+            crc32c: self.crc32c,
+            extents: self.extents,
+            links: self.links,
+            children: self.children,
+            subdirectories: self.subdirectories,
+            link_target: self.link_target.clone(),
+            acl: self.acl.clone(),
+            default_acl: self.default_acl.clone(),
+            special: self.special,
+            ..v1::Entry::default()
+        }
+    }
+
     /// Converts an entry of an answer. A kind that this build does not know is refused.
     pub fn from_wire(wire: v1::Entry) -> Result<Entry, Refusal> {
         let kind = match wire.kind() {

@@ -17,7 +17,7 @@ use crate::operation::Operation;
 use crate::ops::kept_storage::KnownGroups;
 use crate::ops::policy::KnownPolicies;
 use crate::placing::Placing;
-use crate::session::Session;
+use crate::session::{Session, Succession};
 use crate::uploads::{UploadSession, Uploads};
 use crate::when::Consistency;
 
@@ -68,6 +68,17 @@ impl Fs {
         connector: Arc<dyn Connector>,
         config: FsConfig,
     ) -> Result<Fs, Refusal> {
+        Fs::connect_after(env, connector, config, None).await
+    }
+
+    /// Does the same for a client that notes its changes in a journal, and continues the session of earlier ones. Call
+    /// [`Fs::fate_of`] for each change that they have left unanswered, before the first change.
+    pub async fn connect_after(
+        env: Env,
+        connector: Arc<dyn Connector>,
+        config: FsConfig,
+        succession: Option<Succession>,
+    ) -> Result<Fs, Refusal> {
         let env = env.group("fs");
         let consistency = config.consistency;
         let extents = ExtentsConfig {
@@ -77,7 +88,7 @@ impl Fs {
             ..ExtentsConfig::default()
         };
         let dialog = Arc::new(Dialog::new(env.clone(), connector.clone(), config));
-        let session = Arc::new(Session::new(dialog.clone()));
+        let session = Arc::new(Session::after_others(dialog.clone(), succession));
         let placing = Placing::new(dialog.clone(), session.clone());
         let uploads = Uploads::new(connector.clone(), extents.clone(), env.now());
         let extents = Extents::new(env.clone(), connector, Arc::new(placing), extents);

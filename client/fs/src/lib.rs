@@ -34,6 +34,8 @@
 //! - F6 All reads of a tree are at one LSN.
 //! - F7 A client does not go back in time: it ignores an answer that is older than an earlier one, unless the read
 //!   may be stale and no replica has a newer state.
+//! - F8 A client with a [`Journal`] notes each change before it sends it. So a later process can continue its session, and
+//!   learn the outcome from the slot instead of repeating the change.
 
 mod acting;
 mod address;
@@ -96,6 +98,7 @@ pub use ops::status::Status;
 pub use ops::undo::{Undo, UndoFilter, UndoTarget, UndoneSteps};
 pub use ops::write::{Source, WriteOptions, source_of};
 pub use ops::write_ranges::{Writes, Written};
+pub use session::{Fate, Journal, Sent, Succession};
 pub use unfinished::{UNFINISHED_PREFIX, is_unfinished};
 pub use walk::Walked;
 pub use watch::{News, Notice, Notices, Watcher};

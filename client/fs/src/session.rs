@@ -1,6 +1,7 @@
 //! The session of this process. The first mutation opens it, the keeper renews it, and `close` ends it (FOLD-S1).
 
 mod fresh;
+mod journal;
 mod keeper;
 mod mutation;
 mod slots;
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 
 use crate::dialog::Dialog;
 pub(crate) use fresh::Fresh;
+pub use journal::{Fate, Journal, Sent, Succession};
 pub(crate) use slots::Slots;
 pub(crate) use unopened::Unopened;
 
@@ -81,28 +83,42 @@ pub(crate) struct Session {
     wanted: watch::Sender<Wanted>,
     keeper: dfs_env::Task<()>,
     fresh: Arc<Fresh>,
+    journal: Option<Arc<dyn Journal>>,
 }
 
 impl Session {
     pub(crate) fn new(dialog: Arc<Dialog>) -> Session {
-        let unopened = Unopened::new(&dialog.env);
+        Session::after_others(dialog, None)
+    }
+
+    pub(crate) fn after_others(dialog: Arc<Dialog>, succession: Option<Succession>) -> Session {
+        let mut unopened = Unopened::new(&dialog.env);
+        let continued = succession.as_ref().filter(|it| it.session != 0).map(|it| {
+            unopened.slots = Slots::above(it.floor());
+            Grant {
+                session: it.session,
+                extents: Arc::new(AtomicU64::new(it.floor())),
+                ..unopened.grant(0, String::new(), 0)
+            }
+        });
         let (publish, state) = watch::channel(State {
             generation: 0,
             unopened: unopened.clone(),
             granted: None,
-            open: 0,
+            open: continued.as_ref().map_or(0, |grant| grant.session),
             trouble: None,
         });
         let (wanted, demand) = watch::channel(Wanted::default());
         let fresh = Arc::<Fresh>::default();
         let keep = keeper::Keeper::new(dialog.clone(), publish, demand, unopened, fresh.clone());
-        let keeper = dialog.env.spawn("session", keep.run());
+        let keeper = dialog.env.spawn("session", keep.run(continued));
         Session {
             dialog,
             state,
             wanted,
             keeper,
             fresh,
+            journal: succession.map(|it| it.journal),
         }
     }
 

@@ -118,6 +118,12 @@ impl Grants {
         carried
     }
 
+    pub(crate) fn adopt(&self, grants: Vec<v1::Grant>, is_held: bool) {
+        for grant in grants {
+            self.kept.lock().add(grant, is_held);
+        }
+    }
+
     /// Takes the grants out of an answer.
     pub(super) fn hear(&self, answer: &mut v1::Answer, holding: Holding) {
         let Some(role) = answer.role else {

@@ -1,8 +1,9 @@
 //! Binds changes to one session, and reports its end. Locks and held files last as long as their session (FOLD-N8).
 
-use dfs_wire::Refusal;
+use dfs_wire::{Refusal, v1};
 
 use crate::fs::Fs;
+use crate::session::{Fate, Sent};
 
 impl Fs {
     /// Returns the id of the session of this client, and opens one if there is none. A client whose session has ended
@@ -34,5 +35,21 @@ impl Fs {
     /// Waits until [`Fs::has_session_ended`] returns true.
     pub async fn session_ended(&self, session: u64) {
         self.shared.session.ended(session).await;
+    }
+
+    /// Returns the outcome of a change that an earlier client has sent ([`Fs::connect_after`]). The change cannot take effect
+    /// afterwards. Its outcome is unknown if its session has ended.
+    pub async fn fate_of(&self, sent: Sent) -> Result<Fate, Refusal> {
+        self.shared.session.fate_of(sent).await
+    }
+
+    /// Returns the grants that this client has for an inode (FOLD-M4), for a later client.
+    pub fn grants_of(&self, inode: u64) -> Vec<v1::Grant> {
+        self.shared.dialog.grants.of_inodes(&[inode])
+    }
+
+    /// Takes over grants from [`Fs::grants_of`]. Those of a held file stay until it is released.
+    pub fn adopt_grants(&self, grants: Vec<v1::Grant>, is_held: bool) {
+        self.shared.dialog.grants.adopt(grants, is_held);
     }
 }

@@ -46,7 +46,9 @@ impl Keeper {
         }
     }
 
-    pub(super) async fn run(mut self) {
+    /// `continued` names the session of an earlier process, which is renewed instead of opening one.
+    pub(super) async fn run(mut self, continued: Option<Grant>) {
+        self.granted = continued;
         loop {
             let generation = self.generation;
             let renewal = self.granted.as_ref().map(|grant| grant.lease_us / RENEW_AT);

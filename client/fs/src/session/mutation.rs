@@ -10,13 +10,16 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 
+use super::journal::step_of;
 use super::slots::Slot;
-use super::{Fresh, Grant, Opened, Session};
-use crate::dialog::{Dialog, Failed, Pauses, Retried, asks_again, kind_of};
+use super::{Fate, Fresh, Grant, Opened, Sent, Session, Slots};
+use crate::dialog::{Dialog, Failed, Pauses, Retried, asks_again, kind_of, silent};
 use crate::entry::Committed;
 
 /// The number of attempts whose answers are still accepted: as many as a long fail-over needs.
 const ATTEMPTS_HEARD_MAX: usize = 16;
+/// The attempts of the process that began a mutation stay below this number.
+const ATTEMPTS_OF_SUCCESSOR: u32 = 1 << 30;
 
 impl Session {
     /// `what` names the object in refusals made here. With `only`, the mutation is never sent in another session.
@@ -43,7 +46,15 @@ impl Session {
         only: Option<u64>,
     ) -> Result<Committed, Refusal> {
         let deadline = self.dialog.deadline();
-        let mut grant = match self.unopened_grant().filter(|_| only.is_none()) {
+        let noted = self.journal.as_ref().map(|it| (it, step_of(&op)));
+        match noted.as_ref().map(|(journal, step)| journal.recall(step)) {
+            Some(Fate::Made(committed)) => return Ok(committed),
+            Some(Fate::Unknown) => return Err(unknown(what, &silent("the primary"))),
+            Some(Fate::NotMade) | None => {}
+        }
+        // A journal needs the id of the session before the change is sent.
+        let may_open = only.is_none() && noted.is_none();
+        let mut grant = match self.unopened_grant().filter(|_| may_open) {
             Some(grant) => grant,
             None => self.grant(deadline).await?,
         };
@@ -52,7 +63,14 @@ impl Session {
                 return Err(ended(what, session));
             }
             let mut mutation = self.begin(&grant, op, deadline).await?;
+            let (session, slot, seq) = (grant.session, mutation.slot.slot, mutation.slot.seq);
+            if let Some((journal, step)) = &noted {
+                journal.sending(Sent { session, slot, seq }, step);
+            }
             let outcome = mutation.run(self, grant).await;
+            if let Some((journal, _)) = &noted {
+                journal.answered(Sent { session, slot, seq }, outcome.fate());
+            }
             if mutation.unopened.is_some() && matches!(outcome, Outcome::Committed(_)) {
                 self.opened(mutation.opened.take());
             }
@@ -71,6 +89,28 @@ impl Session {
                     op = mutation.op;
                 }
             }
+        }
+    }
+
+    /// Sends one more attempt of a mutation, without an operation. It gets the result of an earlier attempt if there is
+    /// one. Otherwise its refusal is recorded in the slot, so that earlier attempts can no longer take effect (FOLD-S3).
+    pub(crate) async fn fate_of(&self, sent: Sent) -> Result<Fate, Refusal> {
+        let deadline = self.dialog.deadline();
+        let mut grant = match self.grant(deadline).await {
+            Ok(grant) if grant.session == sent.session => grant,
+            Err(refusal) if !self.has_ended(sent.session) => return Err(refusal),
+            _ => return Ok(Fate::Unknown),
+        };
+        grant.slots = Slots::of(sent.slot..sent.slot + 1, sent.seq.saturating_sub(1));
+        let empty = Op::Mutate(Box::default());
+        let mut mutation = self.begin(&grant, empty, deadline).await?;
+        mutation.attempt = ATTEMPTS_OF_SUCCESSOR;
+        match mutation.run(self, grant).await {
+            Outcome::Refused(refusal) if asks_again(refusal.code()) => Err(refusal),
+            // These answers may not come from the slot.
+            Outcome::Refused(refusal) if is_of_connection(refusal.code()) => Ok(Fate::Unknown),
+            Outcome::SessionGone(..) => Ok(Fate::Unknown),
+            outcome => Ok(outcome.fate()),
         }
     }
 
@@ -106,6 +146,16 @@ enum Outcome {
     Unknown(Refusal),
     /// The session of this grant is gone, and no attempt can have been accepted.
     SessionGone(u64, Refusal),
+}
+
+impl Outcome {
+    fn fate(&self) -> Fate {
+        match self {
+            Outcome::Committed(committed) => Fate::Made(*committed),
+            Outcome::Unknown(_) => Fate::Unknown,
+            Outcome::Refused(_) | Outcome::SessionGone(..) => Fate::NotMade,
+        }
+    }
 }
 
 /// An attempt that was answered or has failed.

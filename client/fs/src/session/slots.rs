@@ -1,5 +1,6 @@
 //! The slots of a session limit the number of mutations in flight. Each slot has its own sequence.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use dfs_wire::{Code, Refusal, limits};
@@ -26,11 +27,19 @@ pub(crate) struct Slot {
 
 impl Slots {
     pub(crate) fn new(granted: u32) -> Arc<Slots> {
-        let count = granted.clamp(1, limits::SESSION_SLOTS);
-        let free = (0..count).rev().map(|slot| Free { slot, last_seq: 0 });
+        Slots::of(0..granted.clamp(1, limits::SESSION_SLOTS), 0)
+    }
+
+    /// Returns all slots of a session in which other processes have used numbers up to `last_seq`.
+    pub(crate) fn above(last_seq: u64) -> Arc<Slots> {
+        Slots::of(0..limits::SESSION_SLOTS, last_seq)
+    }
+
+    pub(crate) fn of(slots: Range<u32>, last_seq: u64) -> Arc<Slots> {
+        let free: Vec<Free> = slots.rev().map(|slot| Free { slot, last_seq }).collect();
         Arc::new(Slots {
-            free: Mutex::new(free.collect()),
-            permits: Arc::new(Semaphore::new(count as usize)),
+            permits: Arc::new(Semaphore::new(free.len())),
+            free: Mutex::new(free),
         })
     }
 

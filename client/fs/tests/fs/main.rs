@@ -5,6 +5,7 @@ mod capabilities;
 mod extensions;
 #[allow(dead_code, reason = "the tests of dfs-transfer use the rest")]
 mod fake;
+mod journal;
 mod newest;
 mod operations;
 mod pending_retries;

@@ -194,7 +194,9 @@ impl Namespace {
     }
 
     pub(crate) fn mutate(&mut self, mutate: v1::Mutate) -> Result<v1::Done, Refusal> {
-        let op = mutate.op.expect("an operation");
+        let op = mutate
+            .op
+            .ok_or_else(|| refuse(Code::Invalid, b"a mutation"))?;
         self.check_version(&op, mutate.if_lsn)?;
         let done = match op {
             Op::MakeDirectory(make) => self.make_directory(make)?,
