@@ -226,7 +226,7 @@ impl Connections {
     }
 
     /// Asks the clusters that have answered for a problem that stops them.
-    pub(crate) async fn stop(&self) -> Option<Stop> {
+    pub async fn stop(&self) -> Option<Stop> {
         for connector in self.connectors() {
             let stop = (self.diagnose)(&self.env, &connector).await;
             if stop.is_some() {

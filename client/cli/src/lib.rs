@@ -15,7 +15,7 @@
 //!   reads directories page by page
 //! - `waiting.rs`: says what a command is waiting for; `trace.rs`: hands its trace to the cluster
 //! - `owner.rs`: names of users and groups; `disks.rs`: space on the disks of log units; [`pins`]: shows and
-//!   deletes named pins
+//!   deletes named pins; [`mounts`]: finds the mounts of this machine, and asks their keepers
 //!
 //! # Invariants
 //! - C1 Standard output has only data and results. Everything else goes to standard error.
@@ -42,6 +42,7 @@ pub mod glob;
 pub mod json;
 pub mod messages;
 pub mod moment;
+pub mod mounts;
 mod operations;
 pub mod options;
 pub mod output;

@@ -14,6 +14,10 @@ use crate::ops::locks::NO_HANDLE;
 use crate::ops::open::Opened;
 use crate::rules::invalidations::{Invalidation, Queue};
 
+/// The name of the threads that invalidate. The keeper of any build recognizes them by it (MOUNT-M6).
+pub(crate) const INVALIDATING: &str = "invalidate";
+/// Grants are renewed by their use, and expire after hours. Requests that the kernel sends again arrive at once.
+const TIDY_NOTES_EVERY: Duration = Duration::from_secs(600);
 const TICK: Duration = Duration::from_secs(1);
 /// A store begins within a tick after this, which leaves it a second of the five that are promised.
 const UNSAVED_FOR_US: u64 = 3_000_000;
@@ -63,7 +67,7 @@ impl Cache {
 pub(crate) fn start_invalidating(mount: &Arc<Mount>, kernel: &Notifier) -> [Task<()>; 2] {
     [Cache::Names, Cache::Inodes].map(|cache| {
         let task = invalidate(mount.clone(), kernel.clone(), cache);
-        mount.env.spawn_thread("invalidate", task)
+        mount.env.spawn_thread(INVALIDATING, task)
     })
 }
 
@@ -116,6 +120,15 @@ pub(crate) async fn tick(mount: Arc<Mount>) {
                 tend(&mount, state, ino);
             }
         });
+    }
+}
+
+pub(crate) async fn tidy_notes(mount: Arc<Mount>) {
+    loop {
+        mount.env.sleep(TIDY_NOTES_EVERY).await;
+        let running: Vec<u64> = mount.calls.lock().keys().copied().collect();
+        mount.noting.end_earlier_requests(&running);
+        mount.with(|state| state.unnoted.extend(state.files.keys()));
     }
 }
 

@@ -1,10 +1,14 @@
 //! The commands `mount` and `umount`.
 
 mod detach;
+mod keep;
 mod mount;
 mod prepare;
+mod replace;
 mod serve;
 mod umount;
+
+use std::ffi::OsString;
 
 use dfs_cli::{Call, Exit};
 use futures::future::LocalBoxFuture;
@@ -16,6 +20,14 @@ pub enum Command {
     /// Store all unsaved bytes of a mount, and end it
     #[command(alias = "unmount")]
     Umount(umount::Args),
+}
+
+/// Returns the arguments of this process with one more flag, for a process that does a part of its work.
+pub(crate) fn words_with(flag: &str) -> Vec<OsString> {
+    let mut words: Vec<OsString> = std::env::args_os().skip(1).collect();
+    let options_end = words.iter().position(|word| word == "--");
+    words.insert(options_end.unwrap_or(words.len()), flag.into());
+    words
 }
 
 /// Runs a command, and returns its exit code. A mount in the foreground handles signals itself.

@@ -3,6 +3,7 @@
 mod answers;
 mod arguments;
 mod calls;
+mod greeting;
 
 use std::ffi::OsStr;
 use std::io;
@@ -15,15 +16,18 @@ use bytes::Bytes;
 use dfs_fs::CopiedRange;
 use fuser::{
     AccessFlags, BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, Filesystem, INodeNo,
-    InitFlags, IoctlFlags, KernelConfig, LockOwner, OpenFlags, Owner, PollEvents, PollFlags,
-    PollNotifier, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectoryPlus, ReplyEmpty,
-    ReplyEntry, ReplyIoctl, ReplyLock, ReplyLseek, ReplyOpen, ReplyPoll, ReplyStatfs, ReplyStatx,
-    ReplyWrite, ReplyXattr, Request, RequestId, StatxMask, TimeOrNow, WriteFlags,
+    IoctlFlags, KernelConfig, LockOwner, OpenFlags, Owner, PollEvents, PollFlags, PollNotifier,
+    RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry,
+    ReplyIoctl, ReplyLock, ReplyLseek, ReplyOpen, ReplyPoll, ReplyStatfs, ReplyStatx, ReplyWrite,
+    ReplyXattr, Request, RequestId, StatxMask, TimeOrNow, WriteFlags,
 };
 
-pub(crate) use calls::Signal;
+pub(crate) use calls::{Begun, Running, Signal};
+pub(crate) use greeting::{Device, Greeter};
 
+use crate::keeper::records::Greeting;
 use crate::mount::{Mount, State};
+use crate::noting::first_id;
 use crate::ops::attributes::Change;
 use crate::ops::list::Wanted;
 use crate::ops::locks::Locked;
@@ -35,19 +39,15 @@ use crate::rules::unsaved::Pending;
 use answers::{Fitted, LAST_BYTE};
 use arguments::{bytes_of, lock_of, making_of, name_of, new_of, ns_of, opened_of};
 
-/// The default limit of Linux for one request.
-const WRITE_BYTES_MAX: u32 = 1 << 20;
-/// Reads ahead and releases that the kernel has in flight. Its default of 12 would leave the network idle.
-const BACKGROUND_MAX: u16 = 128;
 /// The least space that an entry takes in the answer to a listing.
 const ENTRY_BYTES: usize = 160;
 
-pub(crate) struct Kernel(pub(crate) Arc<Mount>);
+pub(crate) struct Kernel(pub(crate) Arc<Mount>, pub(crate) Greeting);
 
 impl Kernel {
     fn lock(&self, req: &Request, asked: Locked, sleep: bool, reply: ReplyEmpty) {
-        let call = self.begin(req, "lock");
-        let signal = sleep.then(|| call.signal.clone());
+        let call = self.begin(req, INodeNo(asked.opened.ino), "lock");
+        let signal = sleep.then(|| self.await_lock(&call));
         self.serve(
             call,
             reply,
@@ -58,34 +58,22 @@ impl Kernel {
 
 impl Filesystem for Kernel {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
-        let mut needed = InitFlags::FUSE_DO_READDIRPLUS | InitFlags::FUSE_DONT_MASK;
-        let mut wanted = InitFlags::FUSE_PARALLEL_DIROPS
-            | InitFlags::FUSE_CACHE_SYMLINKS
-            | InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP;
-        if self.0.options.shares_locks {
-            needed |= InitFlags::FUSE_POSIX_LOCKS | InitFlags::FUSE_FLOCK_LOCKS;
-        }
-        // The kernel does not know the groups of a restricted user.
-        if self.0.options.restricted.is_none() {
-            wanted |= InitFlags::FUSE_POSIX_ACL;
-        }
-        // Both values are within the bounds that these methods check.
-        let _ = config.set_max_write(WRITE_BYTES_MAX);
-        let _ = config.set_max_background(BACKGROUND_MAX);
-        let flags = needed | (wanted & config.capabilities());
-        let added = config.add_capabilities(flags);
-        added.map_err(|missing| io::Error::other(format!("the kernel lacks {missing:?}")))
+        greeting::choose(config, self.1)
     }
 
     fn interrupt(&self, _: &Request, id: RequestId) -> Result<(), Errno> {
         if let Some(call) = self.0.calls.lock().get(&id.0) {
-            call.send_replace(true);
+            call.signal.send_replace(true);
         }
         Ok(())
     }
 
     fn lookup(&self, req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let (call, pid, at) = (self.begin(req, "lookup"), req.pid(), name_of(parent, name));
+        let (call, pid, at) = (
+            self.begin(req, parent, "lookup"),
+            req.pid(),
+            name_of(parent, name),
+        );
         self.serve(call, reply, |m| async move { m.look_up(pid, at).await });
     }
 
@@ -100,7 +88,7 @@ impl Filesystem for Kernel {
                 reply.attr(&shown.ttl, &shown.attr);
             }
             _ => {
-                let call = self.begin(req, "getattr");
+                let call = self.begin(req, ino, "getattr");
                 self.serve(call, reply, |m| async move { m.attributes(ino.0).await });
             }
         }
@@ -141,14 +129,14 @@ impl Filesystem for Kernel {
             gid,
             pending,
         };
-        let call = self.begin(req, "setattr");
+        let call = self.begin(req, ino, "setattr");
         self.serve(call, reply, |m| async move {
             m.set_attributes(ino.0, change).await
         });
     }
 
     fn access(&self, req: &Request, ino: INodeNo, mask: AccessFlags, reply: ReplyEmpty) {
-        let (call, wanted) = (self.begin(req, "access"), mask.bits() as u32);
+        let (call, wanted) = (self.begin(req, ino, "access"), mask.bits() as u32);
         self.serve(call, reply, |m| async move {
             m.check_access(ino.0, wanted).await
         });
@@ -174,7 +162,7 @@ impl Filesystem for Kernel {
         reply: ReplyEntry,
     ) {
         let making = making_of(name_of(parent, name), mode, umask, owner);
-        let (call, new) = (self.begin(req, "mknod"), new_of(mode, device));
+        let (call, new) = (self.begin(req, parent, "mknod"), new_of(mode, device));
         self.serve(call, reply, |m| async move { m.make(&making, new).await });
     }
 
@@ -189,7 +177,7 @@ impl Filesystem for Kernel {
         reply: ReplyEntry,
     ) {
         let making = making_of(name_of(parent, name), mode, umask, owner);
-        let (call, new) = (self.begin(req, "mkdir"), New::Directory);
+        let (call, new) = (self.begin(req, parent, "mkdir"), New::Directory);
         self.serve(call, reply, |m| async move { m.make(&making, new).await });
     }
 
@@ -204,7 +192,7 @@ impl Filesystem for Kernel {
     ) {
         let making = making_of(name_of(parent, name), 0o777, 0, owner);
         let new = New::Symlink(bytes_of(target.as_os_str()));
-        let call = self.begin(req, "symlink");
+        let call = self.begin(req, parent, "symlink");
         self.serve(call, reply, |m| async move { m.make(&making, new).await });
     }
 
@@ -221,7 +209,7 @@ impl Filesystem for Kernel {
         reply: ReplyCreate,
     ) {
         let making = making_of(name_of(parent, name), mode, umask, owner);
-        let call = self.begin(req, "create");
+        let call = self.begin(req, parent, "create");
         self.serve(
             call,
             reply,
@@ -255,13 +243,13 @@ impl Filesystem for Kernel {
     }
 
     fn unlink(&self, req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let (mut call, at) = (self.begin(req, "remove"), name_of(parent, name));
+        let (mut call, at) = (self.begin(req, parent, "remove"), name_of(parent, name));
         call.changes = vec![at.clone()];
         self.serve(call, reply, |m| async move { m.remove(at).await });
     }
 
     fn rmdir(&self, req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let (mut call, at) = (self.begin(req, "remove"), name_of(parent, name));
+        let (mut call, at) = (self.begin(req, parent, "remove"), name_of(parent, name));
         call.changes = vec![at.clone()];
         self.serve(call, reply, |m| async move { m.remove_directory(at).await });
     }
@@ -278,7 +266,7 @@ impl Filesystem for Kernel {
         reply: ReplyEmpty,
     ) {
         let (from, to) = (name_of(parent, name), name_of(new_parent, new_name));
-        let mut call = self.begin(req, "rename");
+        let mut call = self.begin(req, parent, "rename");
         call.changes = vec![from.clone(), to.clone()];
         self.serve(
             call,
@@ -288,12 +276,12 @@ impl Filesystem for Kernel {
     }
 
     fn link(&self, req: &Request, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let (call, to) = (self.begin(req, "link"), name_of(parent, name));
+        let (call, to) = (self.begin(req, ino, "link"), name_of(parent, name));
         self.serve(call, reply, |m| async move { m.link(ino.0, to).await });
     }
 
     fn open(&self, req: &Request, ino: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
-        let (call, pid) = (self.begin(req, "open"), req.pid());
+        let (call, pid) = (self.begin(req, ino, "open"), req.pid());
         self.serve(
             call,
             reply,
@@ -312,7 +300,7 @@ impl Filesystem for Kernel {
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        let (call, opened) = (self.begin(req, "read"), opened_of(ino, handle));
+        let (call, opened) = (self.begin(req, ino, "read"), opened_of(ino, handle));
         let range = offset..offset + u64::from(size);
         self.serve(call, reply, |m| async move { m.read(opened, range).await });
     }
@@ -331,6 +319,7 @@ impl Filesystem for Kernel {
     ) {
         let is_of_mapping = how.contains(WriteFlags::FUSE_WRITE_CACHE);
         let write = Write {
+            request: first_id(req.request_id().0),
             opened: opened_of(ino, handle),
             offset,
             bytes: Bytes::copy_from_slice(data),
@@ -343,7 +332,7 @@ impl Filesystem for Kernel {
             self.0.metrics.count("write", 0, false);
             return reply.written(data.len() as u32);
         }
-        let call = self.begin(req, "write");
+        let call = self.begin(req, ino, "write");
         let signal = call.signal.clone();
         self.serve(call, reply, |m| async move { m.write(write, signal).await });
     }
@@ -361,7 +350,7 @@ impl Filesystem for Kernel {
             self.0.metrics.count("flush", 0, false);
             return reply.ok();
         }
-        let call = self.begin(req, "flush");
+        let call = self.begin(req, ino, "flush");
         self.serve(
             call,
             reply,
@@ -379,7 +368,11 @@ impl Filesystem for Kernel {
         _flush: bool,
         reply: ReplyEmpty,
     ) {
-        let (call, opened) = (self.begin(req, "release"), opened_of(ino, handle));
+        let opened = opened_of(ino, handle);
+        if self.0.was_released(opened) {
+            return reply.ok();
+        }
+        let call = self.begin(req, ino, "release");
         self.0.announce_release(opened);
         self.serve(call, reply, |m| async move {
             m.release(opened).await;
@@ -388,12 +381,12 @@ impl Filesystem for Kernel {
     }
 
     fn fsync(&self, req: &Request, ino: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        let (call, opened) = (self.begin(req, "fsync"), opened_of(ino, handle));
+        let (call, opened) = (self.begin(req, ino, "fsync"), opened_of(ino, handle));
         self.serve(call, reply, |m| async move { m.sync(opened).await });
     }
 
     fn opendir(&self, req: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        let (call, pid) = (self.begin(req, "opendir"), req.pid());
+        let (call, pid) = (self.begin(req, ino, "opendir"), req.pid());
         self.serve(call, reply, |m| async move {
             m.open_directory(pid, ino.0).await
         });
@@ -413,7 +406,7 @@ impl Filesystem for Kernel {
             position,
             count: reply.remaining_capacity() / ENTRY_BYTES,
         };
-        let call = self.begin(req, "readdir");
+        let call = self.begin(req, ino, "readdir");
         self.serve(call, reply, |m| async move { m.list(wanted).await });
     }
 
@@ -434,8 +427,8 @@ impl Filesystem for Kernel {
         reply.ok();
     }
 
-    fn statfs(&self, req: &Request, _: INodeNo, reply: ReplyStatfs) {
-        let call = self.begin(req, "statfs");
+    fn statfs(&self, req: &Request, ino: INodeNo, reply: ReplyStatfs) {
+        let call = self.begin(req, ino, "statfs");
         self.serve(call, reply, |m| async move { m.space().await });
     }
 
@@ -443,7 +436,7 @@ impl Filesystem for Kernel {
         if !is_supported(name.as_bytes()) {
             return reply.error(Errno::ENODATA);
         }
-        let (call, name) = (self.begin(req, "getxattr"), bytes_of(name));
+        let (call, name) = (self.begin(req, ino, "getxattr"), bytes_of(name));
         self.serve(call, reply, |m| async move {
             let value = m.xattr(ino.0, &name).await;
             value.map(|bytes| Fitted { bytes, room })
@@ -451,7 +444,7 @@ impl Filesystem for Kernel {
     }
 
     fn listxattr(&self, req: &Request, ino: INodeNo, room: u32, reply: ReplyXattr) {
-        let call = self.begin(req, "listxattr");
+        let call = self.begin(req, ino, "listxattr");
         self.serve(call, reply, |m| async move {
             let names = m.xattr_names(ino.0).await;
             names.map(|bytes| Fitted { bytes, room })
@@ -469,14 +462,14 @@ impl Filesystem for Kernel {
         reply: ReplyEmpty,
     ) {
         let (name, value) = (bytes_of(name), Some(Bytes::copy_from_slice(value)));
-        let call = self.begin(req, "setxattr");
+        let call = self.begin(req, ino, "setxattr");
         self.serve(call, reply, |m| async move {
             m.set_xattr(ino.0, name, value, flags).await
         });
     }
 
     fn removexattr(&self, req: &Request, ino: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let (call, name) = (self.begin(req, "setxattr"), bytes_of(name));
+        let (call, name) = (self.begin(req, ino, "setxattr"), bytes_of(name));
         self.serve(call, reply, |m| async move {
             m.set_xattr(ino.0, name, None, 0).await
         });
@@ -495,7 +488,7 @@ impl Filesystem for Kernel {
         reply: ReplyLock,
     ) {
         let (call, lock) = (
-            self.begin(req, "getlk"),
+            self.begin(req, ino, "getlk"),
             lock_of(owner, start, last, kind, pid),
         );
         self.serve(
@@ -554,7 +547,7 @@ impl Filesystem for Kernel {
         mode: i32,
         reply: ReplyEmpty,
     ) {
-        let (call, opened) = (self.begin(req, "fallocate"), opened_of(ino, handle));
+        let (call, opened) = (self.begin(req, ino, "fallocate"), opened_of(ino, handle));
         let range = offset..offset.saturating_add(length);
         self.serve(call, reply, |m| async move {
             m.allocate(opened, range, mode).await
@@ -570,7 +563,7 @@ impl Filesystem for Kernel {
         whence: i32,
         reply: ReplyLseek,
     ) {
-        let (call, opened) = (self.begin(req, "lseek"), opened_of(ino, handle));
+        let (call, opened) = (self.begin(req, ino, "lseek"), opened_of(ino, handle));
         self.serve(call, reply, |m| async move {
             m.seek(opened, offset, whence).await
         });
@@ -598,7 +591,7 @@ impl Filesystem for Kernel {
                 length,
             },
         };
-        let call = self.begin(req, "copy_file_range");
+        let call = self.begin(req, to, "copy_file_range");
         self.serve(call, reply, |m| async move { m.copy(copying).await });
     }
 

@@ -1,7 +1,10 @@
 //! The mount makes the tree a local directory, through FUSE. SEMANTICS.md has its promises.
 //!
 //! # Map
-//! - `commands/`: `dfsctl mount` and `dfsctl umount`
+//! - `commands/`: `dfsctl mount` and `dfsctl umount`. A mount has two processes: `keep.rs` runs the keeper, and `serve.rs` the
+//!   mount process.
+//! - `keeper.rs`: holds the connection to the kernel and the notes of the mount process, and starts that process again
+//! - `noting.rs`: writes these notes, and continues from them; `report.rs`: notes which calls wait
 //! - `fuse.rs`: translates the requests of the kernel. In its directory, `calls.rs` runs each as a task, and `answers.rs`
 //!   sends the results.
 //! - `mount.rs`: the state that all calls share; `ops/`: the calls
@@ -17,15 +20,24 @@
 //!   or a page, so a call never waits for them while the kernel holds such a lock for it.
 //! - M4 A call runs to its end, even if its process was killed. So no change is left half done. Only a write
 //!   that has not been taken yet is dropped.
+//! - M5 Before the kernel gets an answer, the keeper has the inodes, handles, holds and locks that it depends on, and knows
+//!   which files have unsaved bytes.
+//! - M6 One mount process runs at a time. A process counts as ended when only its threads that invalidate are left, because
+//!   these may wait for a call that only the next process can answer.
+//! - M7 A request that the kernel sends again gets the outcomes of the changes that an earlier process has made for it (FS-F8).
+//!   A change is sent as a new request only if it was not made, and can no longer be made. Holds and locks may be repeated.
 
 mod accounts;
 mod background;
 mod commands;
 mod errno;
 mod fuse;
+mod keeper;
 mod metrics;
 mod mount;
+mod noting;
 mod ops;
+mod report;
 mod rules;
 
 pub use commands::{Command, run};

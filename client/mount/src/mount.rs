@@ -13,7 +13,9 @@ use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::accounts::Missed;
 use crate::errno::Answered;
+use crate::fuse::Running;
 use crate::metrics::Metrics;
+use crate::noting::Noting;
 use crate::ops::callers::Openers;
 use crate::ops::list::Listing;
 use crate::ops::locks::LockOwner;
@@ -46,8 +48,9 @@ pub(crate) struct Mount {
     pub(crate) watcher: Watcher,
     pub(crate) options: Options,
     pub(crate) metrics: Metrics,
-    /// The calls that run, by the ids of their requests. The value becomes true when the process gets a signal.
-    pub(crate) calls: Mutex<HashMap<u64, watch::Sender<bool>>>,
+    pub(crate) noting: Arc<Noting>,
+    /// The calls that run, by the ids of their requests.
+    pub(crate) calls: Mutex<HashMap<u64, Running>>,
     pub(crate) names: Lane,
     pub(crate) inodes: Lane,
     pub(crate) blocks_ahead: Arc<Semaphore>,
@@ -63,6 +66,12 @@ pub(crate) struct State {
     pub(crate) listings: HashMap<u64, Arc<tokio::sync::Mutex<Listing>>>,
     /// No handle so far is above this number.
     pub(crate) handles: u64,
+    /// Handles up to this number were opened by earlier processes.
+    pub(crate) adopted_until: u64,
+    /// The files that the keeper has to get again (MOUNT-M5).
+    pub(crate) unnoted: Vec<u64>,
+    /// Writes wait, because this process is about to leave them to the next one.
+    pub(crate) is_leaving: bool,
     /// The memory of the unsaved bytes of all files.
     pub(crate) unsaved_bytes: u64,
     pub(crate) owners: Arc<Owners>,
@@ -77,6 +86,10 @@ pub(crate) struct State {
 pub(crate) struct OpenFile {
     pub(crate) handles: usize,
     pub(crate) openers: Openers,
+    /// The handles from earlier processes, with the requests that have opened them.
+    pub(crate) adopted: BTreeMap<u64, u64>,
+    /// The request of the last write that was taken.
+    pub(crate) last_write: u64,
     /// Change it only with [`State::edit`].
     pub(crate) unsaved: Unsaved,
     /// When the oldest write arrived that no store has taken.
@@ -91,11 +104,14 @@ pub(crate) struct OpenFile {
     pub(crate) was_read: bool,
     /// The session that holds it.
     pub(crate) held_in: Option<u64>,
+    pub(crate) is_releasing: bool,
     /// Handles up to this number have lost bytes or locks, and answer EIO.
     pub(crate) lost_until: u64,
     /// The owners of locks with the handles that they have used, and the session of these locks.
     pub(crate) locks: BTreeMap<LockOwner, u64>,
     pub(crate) session: u64,
+    /// The owners whose lock or unlock is in flight, so that the next process can end their locks too.
+    pub(crate) changing_locks: BTreeMap<LockOwner, u64>,
     pub(crate) waits: Arc<Waits>,
 }
 
@@ -152,12 +168,21 @@ impl State {
         self.files.get_mut(&ino).ok_or(Errno::EBADF)
     }
 
+    /// Returns a file for a change that the keeper has to know.
+    pub(crate) fn noted_file(&mut self, ino: u64) -> Answered<&mut OpenFile> {
+        self.unnoted.push(ino);
+        self.file(ino)
+    }
+
     /// Changes the unsaved bytes of a file, if it is open.
     pub(crate) fn edit<T>(&mut self, ino: u64, edit: impl FnOnce(&mut Unsaved) -> T) -> Option<T> {
         let unsaved = &mut self.files.get_mut(&ino)?.unsaved;
-        self.unsaved_bytes -= unsaved.weight();
+        let before = unsaved.weight();
         let value = edit(unsaved);
-        self.unsaved_bytes += unsaved.weight();
+        self.unsaved_bytes = self.unsaved_bytes - before + unsaved.weight();
+        if (before == 0) != (unsaved.weight() == 0) {
+            self.unnoted.push(ino);
+        }
         Some(value)
     }
 
@@ -170,13 +195,20 @@ impl State {
 
 impl Mount {
     /// Call it on the runtime that will serve the mount.
-    pub(crate) fn new(fs: Fs, watcher: Watcher, table: Table, options: Options) -> Mount {
+    pub(crate) fn new(
+        fs: Fs,
+        watcher: Watcher,
+        table: Table,
+        options: Options,
+        noting: Arc<Noting>,
+    ) -> Mount {
         Mount {
             env: fs.env().group("mount"),
             fs,
             watcher,
             options,
             metrics: Metrics::default(),
+            noting,
             calls: Mutex::default(),
             names: Lane::default(),
             inodes: Lane::default(),
@@ -189,6 +221,9 @@ impl Mount {
                 files: HashMap::new(),
                 listings: HashMap::new(),
                 handles: 0,
+                adopted_until: 0,
+                unnoted: Vec::new(),
+                is_leaving: false,
                 unsaved_bytes: 0,
                 owners: Arc::default(),
                 groups: Vec::new(),
@@ -201,6 +236,9 @@ impl Mount {
     pub(crate) fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state.lock();
         let value = act(&mut state);
+        if !(state.unnoted.is_empty() && state.table.unnoted.is_empty()) {
+            self.note_changed(&mut state);
+        }
         for step in state.table.steps.drain(..) {
             match step {
                 Step::Inode {

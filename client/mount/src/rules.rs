@@ -2,6 +2,7 @@
 
 pub(crate) mod acl;
 pub(crate) mod invalidations;
+pub(crate) mod notes;
 pub(crate) mod owners;
 pub(crate) mod processes;
 pub(crate) mod retries;

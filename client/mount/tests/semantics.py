@@ -18,6 +18,7 @@ import os
 import pathlib
 import pwd
 import select
+import shutil
 import signal
 import socket
 import stat
@@ -115,6 +116,15 @@ def is_stopped(pid):
     with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a thread has just ended
         return all("State:\tT" in (thread / "status").read_text() for thread in pathlib.Path(f"/proc/{pid}/task").iterdir())
     return False
+
+
+def state_of(directory):
+    """The exit code is 6 while calls wait for the cluster."""
+    return json.loads(subprocess.run([sys.argv[1], "why", "--mount", directory, "-o", "json"], capture_output=True, check=False).stdout)
+
+
+def can_restart(directory):
+    return state_of(directory)["can_restart"] or print("skipped a restart of the mount process: it needs Linux 6.9", flush=True)
 
 
 def opened(path, flags=0):
@@ -252,6 +262,27 @@ def names(a, b):
         assert (hard.st_nlink, hard.st_atime_ns, hard.st_mtime_ns) == (2, -7, 1_234_567_890_123_456_789)
         assert (seen / "soft").read_text() == "g" and os.path.samefile(seen / "g", seen / "hard")
         assert (seen / "fifo").is_fifo() and (seen / "socket").is_socket()
+
+
+@promise
+def kinds(a, b):
+    """`unlink` removes no directory, and `rmdir` no file, even if another machine has just given it the name."""
+    (a / "f").touch()
+    (a / "d").mkdir()
+    assert (b / "f").is_file() and (b / "d").is_dir()
+    # While the mount process is stopped, the kernel decides by the names that it has cached.
+    process = state_of(b.parent)["process"]
+    os.kill(process, signal.SIGSTOP)
+    try:
+        until(lambda: is_stopped(process))
+        at_cwd, exchange = -100, 2
+        assert libc("renameat2", at_cwd, bytes(a / "f"), at_cwd, bytes(a / "d"), exchange) == 0
+        unlinking = start(lambda: os._exit(error_of(os.unlink, b / "f")))
+        until(lambda: pathlib.Path(f"/proc/{unlinking}/stat").read_text().rsplit(") ")[-1][0] in "SD")
+    finally:
+        os.kill(process, signal.SIGCONT)
+    assert code_of(unlinking) == errno.EISDIR and error_of(os.rmdir, b / "d") == errno.ENOTDIR
+    assert sorted(os.listdir(a)) == ["d", "f"]
 
 
 @promise
@@ -422,8 +453,113 @@ def outage(a, b):
 
 
 @promise
+def restarted(a, b):
+    """If the mount process is killed, the keeper starts another one. Open files, working directories, positions in directories and locks stay. Descriptors of a file that had unsaved bytes answer EIO, also to `fsync` and `close`."""
+    if not can_restart(a.parent):
+        return
+    for name in ["d", "d/1", "d/2"]:
+        (a / name).mkdir()
+    own, _ = mount("restarted", f"/{a.name}")
+    saved, lost, nameless = (opened(own / name) for name in ["saved", "lost", "nameless"])
+    directory, buffer = os.open(own / "d", os.O_RDONLY), ctypes.create_string_buffer(72)
+    assert LIBC.getdents64(directory, buffer, len(buffer)) == 72  # the dots, and "1"
+    os.rmdir(a / "d/1")
+    os.unlink(own / "nameless")
+    assert try_flock(saved) == 0
+    for file in [saved, lost, nameless]:
+        os.write(file, b"safe")
+        os.fsync(file)
+    process = state_of(own)["process"]
+    dfsctl("safemode", "enter", "-y")  # so that the next bytes stay unsaved
+    try:
+        os.write(lost, b"unsaved")
+        os.kill(process, signal.SIGKILL)
+        assert error_of(os.fsync, lost) == errno.EIO
+    finally:
+        dfsctl("safemode", "leave", "-y")
+    assert error_of(os.close, lost) == errno.EIO and (own / "lost").read_bytes() == b"safe"
+    assert LIBC.getdents64(directory, buffer, len(buffer)) == 24 and buffer.raw[19:21] == b"2\0"
+    os.mkdir("3", dir_fd=directory)
+    other = opened(b / "saved")
+    assert try_flock(other) == errno.EAGAIN and (b / "d/3").is_dir()
+    for file in [saved, nameless]:
+        os.write(file, b" and more")
+        os.fsync(file)
+        assert os.pread(file, 99, 0) == b"safe and more"
+        os.close(file)
+    fcntl.flock(other, fcntl.LOCK_EX)
+    os.close(directory)
+    umount(own)
+
+
+@promise
+def resent(a, b):
+    """Calls that run when the mount process is killed are answered by the next one, and each of their changes is made once. `dfsctl why --mount` shows the calls that wait for the cluster or for a lock."""
+    def waits(call, awaited):
+        return any((it["call"], it["waits_for"]) == (call, awaited) for it in state_of(own).get("calls", []))
+
+    if not can_restart(a.parent):
+        return
+    own, _ = mount("resent", f"/{a.name}")
+    holder = opened(b / "locked")
+    assert try_flock(holder) == 0
+    locking = start(lambda: fcntl.flock(opened(own / "locked"), fcntl.LOCK_EX))
+    until(lambda: waits("lock", "a lock"))
+    assert f"lock {own}/locked" in dfsctl("why", "--mount", own)
+    (own / "f").touch()
+    os.stat(own / "f")
+    os.kill(int(sys.argv[2]), signal.SIGSTOP)
+    try:
+        until(lambda: is_stopped(sys.argv[2]))
+        removing = start((own / "f").unlink)
+        until(lambda: state_of(own)["waiting_for_cluster"] > 0)
+        assert "for the cluster" in dfsctl("why", "--mount", own, code=6)
+        process = state_of(own)["process"]
+        os.kill(process, signal.SIGSTOP)
+        until(lambda: is_stopped(process))
+    finally:
+        os.kill(int(sys.argv[2]), signal.SIGCONT)
+    os.listdir(b)  # the cluster answers again, but the mount process cannot pass the answer on
+    os.kill(process, signal.SIGKILL)
+    assert code_of(removing) == 0 and os.listdir(b) == ["locked"]
+    fcntl.flock(holder, fcntl.LOCK_UN)
+    assert code_of(locking) == 0
+    umount(own)
+
+
+@promise
+def replaced(a, b):
+    """`dfsctl mount --replace` passes a mount to the program that is installed now, and loses no unsaved byte. If that program does not start, the build of the keeper goes on serving."""
+    def install(script):
+        pathlib.Path("next").write_text(f"#!/bin/sh\n{script}\n")
+        os.chmod("next", 0o755)
+        os.rename("next", installed)
+
+    if not can_restart(a.parent):
+        return
+    built, installed = os.path.abspath(sys.argv[1]), os.path.abspath("installed")
+    if error_of(os.link, built, installed):
+        shutil.copy(built, installed)
+    sys.argv[1] = installed
+    own, _ = mount("replaced", f"/{a.name}")
+    sys.argv[1] = built
+    for script, code in [("exit 1", 1), (f'touch newer; exec "{built}" "$@"', 0)]:
+        install(script)
+        # A process that had inherited the file would store its bytes by closing it.
+        is_written, tell = os.pipe()
+        replacing = start(lambda: (os.read(is_written, 1), dfsctl("mount", "--replace", own, code=code)))
+        file = opened(own / "f", os.O_APPEND)
+        os.write(file, b"unsaved ")
+        os.write(tell, b"!")
+        assert code_of(replacing) == 0
+        os.close(file)
+    assert os.path.exists("newer") and (b / "f").read_bytes() == b"unsaved unsaved "
+    umount(own)
+
+
+@promise
 def killed(a, b):
-    """If the process of a mount is killed, all that was fsynced is in the cluster. Calls fail with ENOTCONN until the directory is unmounted."""
+    """If the keeper of a mount is killed, all that was fsynced is in the cluster. Calls fail with ENOTCONN until the directory is unmounted."""
     own, pid = mount("killed", f"/{a.name}")
     file = opened(own / "f")
     os.write(file, b"safe")

@@ -1,4 +1,4 @@
-//! Starts the process that serves a mount in the background. It answers with one line on its standard output.
+//! Starts the keeper of a mount in the background. It answers with one line on its standard output.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
@@ -35,9 +35,7 @@ pub(super) async fn start(call: &Call, args: &Args) -> Outcome<u32> {
 
 #[allow(clippy::zombie_processes, reason = "it outlives this process")]
 fn spawn(log: Stdio) -> io::Result<(u32, String)> {
-    let mut words: Vec<_> = std::env::args_os().skip(1).collect();
-    let options_end = words.iter().position(|word| word == "--");
-    words.insert(options_end.unwrap_or(words.len()), "--detached".into());
+    let words = super::words_with("--detached");
     let mut command = Command::new(std::env::current_exe()?);
     command.args(words).stdin(Stdio::null()).stderr(log);
     let mut child = command.stdout(Stdio::piped()).spawn()?;

@@ -9,7 +9,7 @@ use dfs_cli::{Call, Exit, Failure, Outcome};
 use serde_json::json;
 
 use super::prepare::prepare;
-use super::{detach, serve};
+use super::{detach, keep, replace, serve};
 
 #[derive(clap::Args, Debug)]
 #[command(
@@ -49,12 +49,18 @@ pub struct Args {
     /// Append the log of the background process to this file
     #[arg(long, value_name = "FILE", value_parser = local_path(), conflicts_with = "foreground")]
     pub(super) log: Option<PathBuf>,
-    /// Serve in this process until it is unmounted, or gets SIGINT or SIGTERM
+    /// Keep running until the directory is unmounted, or this process gets SIGINT or SIGTERM
     #[arg(long)]
     foreground: bool,
     /// This is the background process of another `dfsctl mount`
     #[arg(long, hide = true)]
     detached: bool,
+    /// Let the dfsctl that is installed now serve the mount at DIR, without unmounting it; its options stay
+    #[arg(long, conflicts_with_all = ["address", "read_only", "soft", "allow_other", "with", "inodes", "metrics", "log", "foreground"])]
+    replace: bool,
+    /// This is the mount process of a keeper
+    #[arg(long, hide = true)]
+    kept: bool,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -76,10 +82,16 @@ pub(super) fn cannot_mount(
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
+    if args.replace {
+        return Box::pin(replace::run(call, &args.directory)).await;
+    }
+    if args.kept {
+        return Box::pin(serve::run(call, &args)).await;
+    }
     if args.detached {
         return Box::pin(serve_detached(call, &args)).await;
     }
-    let prepared = Box::pin(prepare(call, &args)).await?;
+    let prepared = Box::pin(prepare(call, &args, None)).await?;
     let (source, directory) = (prepared.source.clone(), prepared.directory.clone());
     let report = |pid: Option<u32>| report(call, &source, &directory, pid);
     if call.options.dry_run {
@@ -87,17 +99,17 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     }
     if args.foreground {
         let ready = || report(Some(std::process::id()));
-        return Box::pin(serve::run(call, &args, prepared, ready)).await;
+        return Box::pin(keep::run(call, &args, prepared, ready)).await;
     }
     report(Some(detach::start(call, &args).await?))
 }
 
 async fn serve_detached(call: &Call, args: &Args) -> Outcome {
     let served = async {
-        let prepared = Box::pin(prepare(call, args)).await?;
+        let prepared = Box::pin(prepare(call, args, None)).await?;
         detach::leave_terminal();
         let ready = || detach::tell(call, None);
-        Box::pin(serve::run(call, args, prepared, ready)).await
+        Box::pin(keep::run(call, args, prepared, ready)).await
     };
     let served = served.await;
     if let Err(failure) = &served {

@@ -1,15 +1,18 @@
 //! Checks that a directory can be mounted, and finds the properties of the mount.
 
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
 use dfs_cli::remote::Cluster;
 use dfs_cli::{Call, Exit, Failure, Outcome};
-use dfs_fs::{Entry, Fs, MAIN_TREE, When};
+use dfs_fs::{Address, Entry, Fs, MAIN_TREE, When};
 use dfs_wire::limits::FILE_BYTES_MAX;
 use dfs_wire::{Code, format, v1};
 
 use super::mount::{Args, cannot_mount};
 use crate::accounts;
+use crate::keeper::records::Origin;
 use crate::mount::Options;
 use crate::rules::owners::{Numbers, Owners};
 use crate::rules::table::Past;
@@ -19,6 +22,7 @@ pub(super) struct Prepared {
     /// The address as it was typed, and the absolute path of the local directory.
     pub(super) source: String,
     pub(super) directory: PathBuf,
+    pub(super) working_directory: PathBuf,
     pub(super) root: Entry,
     pub(super) past: Option<Past>,
     pub(super) user: Option<v1::User>,
@@ -26,9 +30,23 @@ pub(super) struct Prepared {
     pub(super) options: Options,
 }
 
-pub(super) async fn prepare(call: &Call, args: &Args) -> Outcome<Prepared> {
-    let directory = local_directory(args)?;
-    let address = args.address.clone().unwrap_or_else(|| "/".into());
+/// The properties that stay the same for all processes of a mount.
+struct Target {
+    cluster: Cluster,
+    source: String,
+    directory: PathBuf,
+    path: Address,
+    root: Entry,
+    past: Option<Past>,
+    shares_locks: bool,
+}
+
+fn address_of(args: &Args) -> OsString {
+    args.address.clone().unwrap_or_else(|| "/".into())
+}
+
+async fn find(call: &Call, args: &Args) -> Outcome<Target> {
+    let (directory, address) = (local_directory(args)?, address_of(args));
     let place = Box::pin(call.place(&address)).await?;
     let cluster = Box::pin(call.cluster_with(&address)).await?;
     let (path, root) = Box::pin(cluster.fs.follow_links(&place.at, place.when)).await?;
@@ -39,8 +57,71 @@ pub(super) async fn prepare(call: &Call, args: &Args) -> Outcome<Prepared> {
     }
     let (lsn, view) = (root.lsn, 0);
     let past = (place.when != When::Head).then_some(Past { lsn, view });
-    let is_read_only = args.read_only || past.is_some();
     let shares_locks = past.is_none() && has_format(&cluster.fs).await?;
+    Ok(Target {
+        cluster,
+        source,
+        directory,
+        path,
+        root: root.value,
+        past,
+        shares_locks,
+    })
+}
+
+/// Looks nothing up, because the address may have another meaning by now.
+async fn find_again(call: &Call, args: &Args, origin: Origin) -> Outcome<Target> {
+    let cluster = Box::pin(call.cluster_with(&address_of(args))).await?;
+    if cluster.id().await? != origin.cluster_id {
+        let why = "its profile now leads to another cluster";
+        let advice = "Change the profile back, or unmount the directory with --force";
+        return Err(cannot_mount(args, Exit::State, why, advice));
+    }
+    Ok(Target {
+        cluster,
+        source: origin.source,
+        directory: OsString::from_vec(origin.directory).into(),
+        path: Address::in_tree(origin.tree, &origin.path)?,
+        root: Entry::from_wire(origin.root)?,
+        past: origin.past_lsn.map(|lsn| Past { lsn, view: 0 }),
+        shares_locks: origin.shares_locks,
+    })
+}
+
+/// Returns the note for [`find_again`], without the greeting of the kernel.
+pub(super) async fn origin_of(prepared: &Prepared) -> Outcome<Origin> {
+    Ok(Origin {
+        cluster_id: prepared.cluster.id().await?,
+        source: prepared.source.clone(),
+        directory: prepared.directory.clone().into_os_string().into_vec(),
+        tree: prepared.options.root.tree(),
+        path: prepared.options.root.path().to_vec(),
+        root: prepared.root.to_wire(),
+        past_lsn: prepared.past.map(|past| past.lsn),
+        shares_locks: prepared.options.shares_locks,
+        ..Origin::default()
+    })
+}
+
+/// A mount process has the `origin` from its keeper.
+pub(super) async fn prepare(
+    call: &Call,
+    args: &Args,
+    origin: Option<&Origin>,
+) -> Outcome<Prepared> {
+    let Target {
+        cluster,
+        source,
+        directory,
+        path,
+        root,
+        past,
+        shares_locks,
+    } = match origin {
+        Some(origin) => Box::pin(find_again(call, args, origin.clone())).await?,
+        None => Box::pin(find(call, args)).await?,
+    };
+    let is_read_only = args.read_only || past.is_some();
     if !(is_read_only || shares_locks) {
         let needed = format::PATCHES;
         let why = format!("writing needs data format {needed}, and the cluster uses an older one");
@@ -77,7 +158,8 @@ pub(super) async fn prepare(call: &Call, args: &Args) -> Outcome<Prepared> {
         cluster,
         source,
         directory,
-        root: root.value,
+        working_directory: std::env::current_dir().unwrap_or_default(),
+        root,
         past,
         user,
         owners,

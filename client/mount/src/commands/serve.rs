@@ -1,148 +1,127 @@
-//! Serves a mount from its start to its end.
+//! Runs the mount process, which serves the calls of programs from its start to its end.
 
-use std::path::{Path, PathBuf};
+use std::convert::Infallible;
+use std::fs::File;
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_cli::{Call, Exit, Failure, Outcome};
-use dfs_fs::{Consistency, Fs, FsConfig, News, When};
-use dfs_wire::v1::{NamedPinKind, PinId, PinOptions};
-use fuser::{Config, MountOption, Session, SessionACL};
+use dfs_fs::{Consistency, Fs, FsConfig, News, Succession};
+use fuser::{Config, MountOption, SessionACL};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::mount::{Args, KernelOption, cannot_mount};
-use super::prepare::Prepared;
-use super::umount;
-use crate::fuse::Kernel;
+use super::prepare::{Prepared, prepare};
+use crate::fuse::{Device, Kernel};
+use crate::keeper::records::{End, Origin, Record};
 use crate::mount::Mount;
+use crate::noting::{Noting, adopt_nodes};
+use crate::rules::notes::Notes;
 use crate::rules::table::Table;
-use crate::{accounts, background, metrics};
+use crate::{accounts, background, metrics, report};
 
 /// The time limit of a mount that is not soft. Timers cannot wait for ever.
 const WITHOUT_LIMIT: Duration = Duration::from_secs(365 * 24 * 3600);
-/// After a signal, programs have this long to close their files.
-const CLOSES_WITHIN: Duration = Duration::from_secs(2);
+/// A process that is being replaced has this long to store its unsaved bytes, while writers wait.
+const LEAVES_WITHIN: Duration = Duration::from_secs(10);
+const BIND_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-struct Signals([Signal; 2]);
-
-impl Signals {
-    fn catch() -> std::io::Result<Signals> {
-        let terminate = signal(SignalKind::terminate())?;
-        Ok(Signals([terminate, signal(SignalKind::interrupt())?]))
-    }
-
-    async fn next(&mut self) {
-        let [terminate, interrupt] = &mut self.0;
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-    }
+/// The descriptors and the notes that the process gets from its keeper.
+struct Inherited {
+    device: Device,
+    noting: Arc<Noting>,
+    notes: Notes,
+    origin: Origin,
 }
 
-/// Calls `ready` once programs can use the directory.
-pub(super) async fn run(
-    call: &Call,
-    args: &Args,
-    prepared: Prepared,
-    ready: impl FnOnce() -> Outcome,
-) -> Outcome {
-    let fs = prepared.cluster.fs.clone();
-    let pin = Box::pin(pin_moment(&prepared)).await;
-    let served = Box::pin(serve(call, args, prepared, ready)).await;
-    if let Some(pin) = pin
-        && let Err(refusal) = Box::pin(fs.remove_pin(&pin)).await
-    {
-        tracing::warn!(%refusal, snapshot = %pin.name, "the snapshot was not deleted");
-    }
-    served
+fn inherit() -> io::Result<Inherited> {
+    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
+    let channel = io::stdout().as_fd().try_clone_to_owned()?;
+    nix::unistd::dup2_stdout(File::create("/dev/null")?)?;
+    let (noting, notes) = Noting::open(channel.into())?;
+    Ok(Inherited {
+        device: Device::take()?,
+        noting: Arc::new(noting),
+        origin: Origin::only(&notes).ok_or(io::ErrorKind::InvalidData)?,
+        notes,
+    })
 }
 
-/// Keeps the moment of a mount beyond the retention, if the user and the cluster can.
-async fn pin_moment(prepared: &Prepared) -> Option<PinId> {
-    let (fs, lsn) = (&prepared.cluster.fs, prepared.past?.lsn);
-    let name = format!("mount-{:016x}", fs.env().random_u64());
-    let (pin, root) = (
-        PinId::new(NamedPinKind::Snapshot, name),
-        &prepared.options.root,
-    );
-    let made = fs
-        .create_pin(&pin, root, When::Lsn(lsn), PinOptions::default())
-        .await;
-    if let Err(refusal) = &made {
-        tracing::warn!(%refusal, "the moment can be read only until the retention has passed");
-    }
-    made.is_ok().then_some(pin)
-}
-
-async fn serve(
-    call: &Call,
-    args: &Args,
-    prepared: Prepared,
-    ready: impl FnOnce() -> Outcome,
-) -> Outcome {
-    let failed = |error: std::io::Error| {
-        let advice = "Check that /dev/fuse can be opened, and that fusermount3 is installed unless you are root";
-        cannot_mount(args, Exit::Other, error.to_string(), advice)
+/// Leaves it to the keeper to report a failure.
+pub(super) async fn run(call: &Call, args: &Args) -> Outcome {
+    let inherited = inherit().map_err(|error| Failure::local("serve", &args.directory, &error))?;
+    let noting = inherited.noting.clone();
+    let end = match Box::pin(serve(call, args, inherited)).await {
+        Ok(()) => End::default(),
+        Err(failure) => End {
+            is_replaced: false,
+            is_of_cluster: matches!(failure.exit, Exit::Unavailable | Exit::TimedOut),
+            what: failure.what,
+            why: failure.why,
+            advice: failure.advice,
+        },
     };
+    noting.put(0, &end);
+    noting.flush();
+    Ok(())
+}
+
+async fn serve(call: &Call, args: &Args, inherited: Inherited) -> Outcome {
+    let failed = |error: io::Error| Failure::local("serve", &args.directory, &error);
+    let prepared = Box::pin(prepare(call, args, Some(&inherited.origin))).await?;
+    let _ = std::env::set_current_dir("/"); // otherwise it only keeps a directory busy
     let (config, directory) = (kernel_config(args, &prepared), prepared.directory.clone());
-    let mut signals = Signals::catch().map_err(failed)?;
-    let mount = Box::pin(start(call, args, prepared)).await?;
-    let session = attach(&mount, directory.clone(), config).await;
-    let mut session = session.map_err(failed)?;
-    let abort_file = umount::abort_file(&directory);
+    let mount = Box::pin(start(call, args, prepared, &inherited)).await?;
+    drop(inherited.notes);
+    let terminate = signal(SignalKind::terminate()).map_err(failed)?;
+    let kernel = Kernel(mount.clone(), inherited.origin.greeting);
+    let session = inherited.device.join(kernel, config).map_err(failed)?;
     let threads = background::start_invalidating(&mount, &session.notifier());
-    let mut unmounter = session.unmount_callable();
-    let serving = call.env.blocking(move || session.run());
-    let mut serving = std::pin::pin!(serving);
-    if let Err(failure) = ready() {
-        tracing::warn!(why = %failure.why, "the start cannot be reported");
-    }
     let served = tokio::select! {
-        served = &mut serving => served,
-        () = signals.next() => {
-            let unmounted = call.env.blocking(move || unmounter.unmount()).await;
-            match call.env.timeout(CLOSES_WITHIN, serving).await {
-                Ok(served) => served,
-                Err(_) => {
-                    let is_mounted = unmounted.is_err();
-                    call.env.blocking(move || cut_off(&directory, abort_file, is_mounted)).await
-                }
-            }
-        }
+        biased;
+        never = Box::pin(report::run(call, &mount, &directory)) => match never {},
+        served = call.env.blocking(move || session.run()) => served,
+        never = Box::pin(leave_at_signal(&mount, terminate)) => match never {},
     };
+    if let Err(error) = served {
+        tracing::error!(%error, "the requests of the kernel cannot be read");
+        std::process::exit(1); // the next process continues
+    }
     // A thread that still waits for the kernel would keep the process from ending.
     for thread in threads {
         thread.abort();
     }
-    let finished = tokio::select! {
-        finished = Box::pin(finish(&mount)) => finished,
-        () = signals.next() => Err(unsaved(Exit::Interrupted, "a signal has ended the wait for the cluster")),
-    };
-    finished.and(served.map_err(|error| Failure::local("serve", &args.directory, &error)))
+    Box::pin(finish(&mount)).await
 }
 
-/// Ends a mount that programs still use. Otherwise it would accept writes after its last store.
-fn cut_off(directory: &Path, abort_file: Option<PathBuf>, is_mounted: bool) -> std::io::Result<()> {
-    umount::abort(abort_file);
-    match is_mounted {
-        true => umount::unmount(directory, true).map_err(std::io::Error::other),
-        false => Ok(()),
+/// Ends the process without losing bytes. The next one answers the calls that still run, as after a kill.
+async fn leave_at_signal(mount: &Arc<Mount>, mut terminate: Signal) -> Infallible {
+    loop {
+        terminate.recv().await;
+        mount.with(|state| state.is_leaving = true);
+        // A store must not be dropped halfway, so it has its own task.
+        let own = mount.clone();
+        let storing = mount.spawn("store", async move { own.store_all().await });
+        let _ = mount.env.timeout(LEAVES_WITHIN, storing).await; // the bytes that are left show a failure
+        if mount.with(|state| state.unsaved_bytes == 0) {
+            let end = End {
+                is_replaced: true,
+                ..End::default()
+            };
+            mount.noting.put(0, &end);
+            mount.noting.flush();
+            std::process::exit(0); // a task that is dropped would answer its call with EIO
+        }
+        mount.with(|state| state.is_leaving = false);
+        tracing::warn!("the mount process stays, because its unsaved bytes cannot be stored");
     }
 }
 
-async fn attach(
-    mount: &Arc<Mount>,
-    directory: PathBuf,
-    config: Config,
-) -> std::io::Result<Session<Kernel>> {
-    let kernel = Kernel(mount.clone());
-    let attach = move || Session::new(kernel, directory, &config);
-    mount.env.blocking(attach).await
-}
-
-fn kernel_config(args: &Args, prepared: &Prepared) -> Config {
+pub(super) fn kernel_config(args: &Args, prepared: &Prepared) -> Config {
     let source = prepared.source.clone();
     let mut config = Config::default();
     let options = &mut config.mount_options;
@@ -168,7 +147,14 @@ fn kernel_config(args: &Args, prepared: &Prepared) -> Config {
 }
 
 /// Connects the clients of the mount, and starts its tasks.
-async fn start(call: &Call, args: &Args, prepared: Prepared) -> Outcome<Arc<Mount>> {
+async fn start(
+    call: &Call,
+    args: &Args,
+    prepared: Prepared,
+    inherited: &Inherited,
+) -> Outcome<Arc<Mount>> {
+    let (noting, notes) = (inherited.noting.clone(), &inherited.notes);
+    let generation = inherited.origin.generation;
     let Prepared {
         cluster,
         past,
@@ -186,41 +172,65 @@ async fn start(call: &Call, args: &Args, prepared: Prepared) -> Outcome<Arc<Moun
         // The cluster would replace an owner with these numbers by the user who has signed in.
         (config.uid, config.gid) = (u32::MAX, u32::MAX);
     }
+    let succession = Some(Succession {
+        journal: noting.clone(),
+        session: noting.session(),
+        generation,
+    });
     // A new client has no operation, so an undo of this command cannot take back what programs have written.
-    let connecting = Fs::connect(call.env.clone(), cluster.connector, config);
+    let connecting = Fs::connect_after(call.env.clone(), cluster.connector, config, succession);
     let fs = Box::pin(connecting).await?;
     fs.will_run_for_long();
+    Box::pin(noting.continue_session(&fs)).await?;
     let (watcher, mut notices) = fs.watch(prepared.options.root.tree());
     let mut table = Table::new(prepared.root, past);
+    adopt_nodes(&mut table, &fs, notes)?;
     if past.is_none() {
         table.reset(notices.next().await == News::Reset);
     }
-    let mount = Arc::new(Mount::new(fs, watcher, table, prepared.options));
+    let mount = Arc::new(Mount::new(fs, watcher, table, prepared.options, noting));
     mount.with(|state| state.groups = user.map(|user| user.gids).unwrap_or_default());
     mount.with(|state| state.owners = Arc::new(prepared.owners));
     if mount.options.is_machine {
         mount.spawn("accounts", accounts::keep_reading(mount.clone()));
     }
-    if let Some(address) = args.metrics {
-        let listener = TcpListener::bind(address).await.map_err(|error| {
-            let why = format!("metrics cannot be served at {address}: {error}");
-            cannot_mount(
-                args,
-                Exit::Other,
-                why,
-                "Choose another address for --metrics",
-            )
-        })?;
-        mount.spawn("metrics", metrics::serve(mount.clone(), listener));
+    mount.adopt_files(notes, generation);
+    match args.metrics {
+        Some(address) if generation > 0 => {
+            mount.spawn("metrics", serve_metrics_later(mount.clone(), address));
+        }
+        Some(address) => serve_metrics(args, &mount, address).await?,
+        None => {}
     }
     mount.spawn("tick", background::tick(mount.clone()));
+    mount.spawn("notes", background::tidy_notes(mount.clone()));
     if past.is_none() {
         mount.spawn("listen", background::listen(mount.clone(), notices));
     }
     Ok(mount)
 }
 
-fn unsaved(exit: Exit, why: impl Into<String>) -> Failure {
+async fn serve_metrics(args: &Args, mount: &Arc<Mount>, address: SocketAddr) -> Outcome {
+    let listener = TcpListener::bind(address).await.map_err(|error| {
+        let why = format!("metrics cannot be served at {address}: {error}");
+        let advice = "Choose another address for --metrics";
+        cannot_mount(args, Exit::Other, why, advice)
+    })?;
+    mount.spawn("metrics", metrics::serve(mount.clone(), listener));
+    Ok(())
+}
+
+/// The earlier process has the address until its last thread has ended (MOUNT-M6).
+async fn serve_metrics_later(mount: Arc<Mount>, address: SocketAddr) {
+    loop {
+        match TcpListener::bind(address).await {
+            Ok(listener) => return metrics::serve(mount, listener).await,
+            Err(_) => mount.env.sleep(BIND_AGAIN_AFTER).await,
+        }
+    }
+}
+
+pub(super) fn unsaved(exit: Exit, why: impl Into<String>) -> Failure {
     let advice = "Check the files that were open; all that was fsynced or closed is stored";
     Failure::new(exit, "cannot store the last writes", why, advice)
 }
@@ -232,7 +242,7 @@ async fn finish(mount: &Mount) -> Outcome {
         tracing::debug!(%refusal, "the session ends with its lease");
     }
     stored.map_err(|errno| {
-        let error = std::io::Error::from_raw_os_error(errno.code());
+        let error = io::Error::from_raw_os_error(errno.code());
         unsaved(Exit::Other, error.to_string())
     })
 }

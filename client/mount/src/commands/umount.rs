@@ -1,10 +1,10 @@
 //! `dfsctl umount`: stores the unsaved bytes of a mount, unmounts it, and waits for its process.
 
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use dfs_cli::mounts::{self, Connection};
 use dfs_cli::options::local_path;
 use dfs_cli::{Call, Exit, Failure, Outcome};
 use rustix::io::Errno;
@@ -29,15 +29,7 @@ pub struct Args {
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let what = format!("cannot unmount {}", args.directory.display());
-    let Some(directory) = find(&args.directory) else {
-        let advice = "findmnt -t fuse.dfs lists all mounts";
-        return Err(Failure::new(
-            Exit::NotFound,
-            what,
-            "it is no mount of dfs",
-            advice,
-        ));
-    };
+    let directory = mounts::find(&args.directory, &what)?;
     let shown = directory.display().to_string();
     let mut line = format!("would unmount {shown}");
     if !call.options.dry_run {
@@ -72,43 +64,9 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         .result("Unmounted", 0, fields, shown.as_bytes(), &line)
 }
 
-/// Returns the absolute path if it is a mount of dfs. The directory itself is not touched first, because its process may hang.
-fn find(directory: &Path) -> Option<PathBuf> {
-    let mounts = std::fs::read("/proc/self/mounts").ok()?;
-    let is_mount = |path: &PathBuf| {
-        let mut lines = mounts.split(|byte| *byte == b'\n').rev();
-        let top = lines.find_map(|line| {
-            let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
-            (fields.len() > 2 && fields[1] == escaped(path)).then(|| fields[2] == b"fuse.dfs")
-        });
-        top == Some(true)
-    };
-    let absolute = std::path::absolute(directory).ok()?;
-    let in_parent = absolute.parent().zip(absolute.file_name());
-    let in_parent = in_parent.and_then(|(above, name)| Some(above.canonicalize().ok()?.join(name)));
-    let followed = || absolute.canonicalize().ok().filter(is_mount);
-    in_parent.filter(is_mount).or_else(followed)
-}
-
-/// Writes a path as the kernel does in its table of mounts.
-fn escaped(path: &Path) -> Vec<u8> {
-    let escape = |byte: &u8| match byte {
-        b' ' | b'\t' | b'\n' | b'\\' => format!("\\{byte:03o}").into_bytes(),
-        _ => vec![*byte],
-    };
-    let bytes = path.as_os_str().as_bytes();
-    bytes.iter().flat_map(escape).collect()
-}
-
 /// Returns the file that aborts the connection of a mount, so that all its calls fail.
 pub(super) fn abort_file(directory: &Path) -> Option<PathBuf> {
-    let mounts = std::fs::read("/proc/self/mountinfo").ok()?;
-    let mut lines = mounts.split(|byte| *byte == b'\n').rev();
-    let device = lines.find_map(|line| {
-        let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
-        (fields.len() > 4 && fields[4] == escaped(directory)).then(|| fields[2])
-    })?;
-    let number = std::str::from_utf8(device).ok()?.strip_prefix("0:")?;
+    let number = Connection::of(directory)?.number;
     Some(format!("/sys/fs/fuse/connections/{number}/abort").into())
 }
 
@@ -119,7 +77,7 @@ pub(super) fn abort(file: Option<PathBuf>) {
     }
 }
 
-/// Returns the process id of the mount. `None`: it has ended, or does not answer this user.
+/// Returns the process id of the keeper. `None`: it has ended, or does not answer this user.
 fn store_all(directory: &Path) -> std::io::Result<Option<String>> {
     let mut pid = [0u8; 16];
     match rustix::fs::getxattr(directory, STORE_ALL, &mut pid[..]) {

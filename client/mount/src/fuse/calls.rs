@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fuser::{Errno, Request};
+use fuser::{Errno, INodeNo, Request};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -12,6 +12,7 @@ use super::Kernel;
 use super::answers::Answer;
 use crate::errno::Answered;
 use crate::mount::Mount;
+use crate::noting::for_request;
 use crate::rules::processes::Process;
 use crate::rules::table::Name;
 
@@ -33,6 +34,23 @@ impl Signal {
     }
 }
 
+/// A call that is not answered yet.
+pub(crate) struct Running {
+    /// Becomes true when its process gets a signal.
+    pub(super) signal: watch::Sender<bool>,
+    pub(crate) begun: Begun,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Begun {
+    pub(crate) name: &'static str,
+    pub(crate) pid: u32,
+    /// The inode, or the directory if the call is about a name.
+    pub(crate) ino: u64,
+    pub(crate) at_us: u64,
+    pub(crate) awaits_lock: bool,
+}
+
 pub(super) struct Call {
     id: u64,
     pid: u32,
@@ -45,10 +63,21 @@ pub(super) struct Call {
 }
 
 impl Kernel {
-    pub(super) fn begin(&self, request: &Request, name: &'static str) -> Call {
+    pub(super) fn begin(&self, request: &Request, ino: INodeNo, name: &'static str) -> Call {
         let (sender, receiver) = watch::channel(false);
         let (id, pid) = (request.request_id().0, request.pid());
-        self.0.calls.lock().insert(id, sender);
+        let begun = Begun {
+            name,
+            pid,
+            ino: ino.0,
+            at_us: self.0.env.elapsed_us(),
+            awaits_lock: false,
+        };
+        let running = Running {
+            signal: sender,
+            begun,
+        };
+        self.0.calls.lock().insert(id, running);
         Call {
             id,
             pid,
@@ -61,6 +90,14 @@ impl Kernel {
         }
     }
 
+    /// Notes that a call may wait for a lock, and returns the signal that ends this wait.
+    pub(super) fn await_lock(&self, call: &Call) -> Signal {
+        if let Some(running) = self.0.calls.lock().get_mut(&call.id) {
+            running.begun.awaits_lock = true;
+        }
+        call.signal.clone()
+    }
+
     pub(super) fn serve<T, F>(
         &self,
         call: Call,
@@ -70,7 +107,7 @@ impl Kernel {
         T: Send + 'static,
         F: Future<Output = Answered<T>> + Send + 'static,
     {
-        let work = work(self.0.clone()).boxed();
+        let work = for_request(call.id, work(self.0.clone())).boxed();
         let (pid, uid, gid) = (call.pid, call.uid, call.gid);
         let work = self
             .0
@@ -110,6 +147,7 @@ async fn run<T: Send + 'static, R: Answer<T>>(
             }
         }
     }
+    mount.noting.end_request(call.id);
 }
 
 /// Waits until the process of a call is being killed. Other signals do not end a call, because programs do not expect EINTR

@@ -41,6 +41,12 @@ impl Openers {
         }
     }
 
+    /// Takes over the user of a handle from an earlier process.
+    pub(crate) fn adopt(&mut self, handle: u64, opener: Option<ActingFor>) {
+        self.by_handle
+            .extend(opener.map(|user| (handle, Arc::new(user))));
+    }
+
     pub(super) fn remove(&mut self, handle: u64) {
         self.by_handle.remove(&handle);
     }

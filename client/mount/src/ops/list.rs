@@ -1,14 +1,12 @@
 //! Lists a directory as it was at one LSN. A position is the number of entries before it, so it stays valid.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use dfs_fs::{Entry, Seen, When};
 use dfs_wire::Code;
-use fuser::Errno;
 
 use super::past::{MOMENTS, is_moments};
 use crate::errno::{Answered, errno};
+use crate::keeper::records;
 use crate::mount::{Mount, Place};
 use crate::rules::table::{Found, Name};
 
@@ -26,6 +24,16 @@ pub(crate) struct Listing {
     before: u64,
     last: Bytes,
     is_complete: bool,
+}
+
+impl Listing {
+    /// Continues a listing of an earlier process.
+    pub(crate) fn at(lsn: u64) -> Listing {
+        Listing {
+            lsn: Some(lsn),
+            ..Listing::default()
+        }
+    }
 }
 
 pub(crate) struct OpenedDirectory(pub(crate) u64);
@@ -53,15 +61,12 @@ impl Mount {
         }
         self.check_access(ino, 4).await?;
         self.check_opening(ino, 4).await?;
-        Ok(self.with(|state| {
-            let handle = state.new_handle();
-            state.listings.insert(handle, Arc::default());
-            OpenedDirectory(handle)
-        }))
+        Ok(OpenedDirectory(self.with(|state| state.new_handle())))
     }
 
     pub(crate) fn close_directory(&self, handle: u64) {
         self.with(|state| state.listings.remove(&handle));
+        self.noting.delete::<records::Listing>(handle);
     }
 
     pub(crate) async fn list(&self, wanted: Wanted) -> Answered<Listed> {
@@ -70,11 +75,12 @@ impl Mount {
             position,
             ..
         } = wanted;
-        let listing = self.with(|state| state.listings.get(&wanted.handle).cloned());
-        let (listing, place) = (listing.ok_or(Errno::EBADF)?, self.place(directory)?);
+        let place = self.place(directory)?;
+        let listing = self.with(|state| state.listings.entry(wanted.handle).or_default().clone());
         let mut listing = listing.lock().await;
+        let noted = listing.lsn;
         let index = position.saturating_sub(DOTS);
-        if position == 0 || index < listing.before {
+        if position == 0 || index < listing.before || noted.is_none() {
             *listing = Listing {
                 lsn: listing.lsn.filter(|_| position > 0),
                 is_complete: place.past == Some(MOMENTS),
@@ -85,6 +91,10 @@ impl Mount {
             Box::pin(self.next_page(directory, &place, &mut listing)).await?;
         }
         let lsn = listing.lsn.unwrap_or(0);
+        if listing.lsn != noted {
+            // The entries of the answer flush it, and a listing without entries has no positions.
+            self.noting.put(wanted.handle, &records::Listing { lsn });
+        }
         let found = |entry: &Entry| Found {
             at: name_of(directory, entry),
             lsn,

@@ -65,9 +65,30 @@ impl Mount {
             return self.unlock(opened.ino, lock).await.map(|()| asked);
         }
         self.wait_for_closed_handles(opened.ino).await;
-        Box::pin(self.take_lock(opened, lock, signal)).await?;
+        let taken = Box::pin(self.take_lock(opened, lock, signal)).await;
+        self.note_lock_answered(opened.ino, LockOwner::of(&lock));
+        taken?;
         self.refresh(opened.ino, None).await?;
         Ok(asked)
+    }
+
+    fn note_lock_sent(&self, opened: Opened, owner: LockOwner, session: u64) -> Answered {
+        self.with(|state| {
+            let file = state.noted_file(opened.ino)?;
+            file.changing_locks.insert(owner, opened.handle);
+            if file.locks.is_empty() {
+                file.session = session;
+            }
+            Ok(())
+        })
+    }
+
+    fn note_lock_answered(&self, ino: u64, owner: LockOwner) {
+        self.with(|state| {
+            if let Ok(file) = state.noted_file(ino) {
+                file.changing_locks.remove(&owner);
+            }
+        });
     }
 
     async fn wait_for_closed_handles(&self, ino: u64) {
@@ -82,6 +103,7 @@ impl Mount {
         let mut may_repeat = true;
         let (session, taken) = loop {
             let session = self.fs.session().await.map_err(errno)?;
+            self.note_lock_sent(opened, LockOwner::of(&lock), session)?;
             let fs = self.fs.in_session(session);
             let taken = match signal.clone() {
                 Some(signal) => Box::pin(fs.lock(&at, lock, signal.arrives())).await,
@@ -116,11 +138,13 @@ impl Mount {
         );
         // The owner is removed first, because another of its threads may take a lock in the meantime.
         let handle = self.with(|state| {
-            let locks = &mut state.files.get_mut(&ino)?.locks;
-            match is_whole {
-                true => locks.remove(&owner),
-                false => locks.get(&owner).copied(),
-            }
+            let file = state.files.get_mut(&ino)?;
+            let handle = match is_whole {
+                true => file.locks.remove(&owner),
+                false => file.locks.get(&owner).copied(),
+            }?;
+            file.changing_locks.insert(owner, handle);
+            Some(handle)
         });
         let Some(handle) = handle else {
             return Ok(());
@@ -129,6 +153,7 @@ impl Mount {
         if unlocked.is_err() {
             self.with(|state| state.file(ino).map(|file| file.locks.insert(owner, handle)))?;
         }
+        self.note_lock_answered(ino, owner);
         unlocked.map_err(errno)
     }
 

@@ -1,6 +1,6 @@
 //! Removes, moves and adds the names of existing entries.
 
-use dfs_fs::{Address, Committed, Consistency, When};
+use dfs_fs::{Address, Committed, Consistency, Entry, When};
 use dfs_wire::Code;
 use fuser::{Errno, RenameFlags};
 
@@ -10,8 +10,8 @@ use crate::errno::{Answered, errno};
 use crate::mount::Mount;
 use crate::rules::table::{Found, Name};
 
-/// Each failed attempt to remove a directory shows that another client has changed it. After this many, it is busy.
-const TRIES_MAX: u32 = 100;
+/// Each failed attempt to remove an entry shows that another client has changed it. After this many, it is busy.
+const TRIES_MAX: u32 = 1_000;
 
 impl Mount {
     pub(super) fn address_to_change(&self, at: &Name) -> Answered<Address> {
@@ -22,23 +22,37 @@ impl Mount {
     }
 
     pub(crate) async fn remove(&self, at: Name) -> Answered {
-        let address = self.address_to_change(&at)?;
-        self.hold_if_open(&at).await;
-        let done = Box::pin(self.fs.remove(&address, false)).await;
-        self.note_removal(&at, done.map_err(errno)?);
-        Ok(())
+        self.remove_checked(at, false).await
     }
 
-    /// Removes only the version that it has seen, because another machine may have put a file in the directory's place.
     pub(crate) async fn remove_directory(&self, at: Name) -> Answered {
+        self.remove_checked(at, true).await
+    }
+
+    /// Removes only a version that it has seen, because another machine may have put an entry of the other kind in its place.
+    async fn remove_checked(&self, at: Name, is_directory: bool) -> Answered {
         let address = self.address_to_change(&at)?;
         self.hold_if_open(&at).await;
+        if self.noting.has_earlier() {
+            // This sends nothing, and returns the outcome of the earlier process (MOUNT-M7).
+            let done = Box::pin(self.fs.remove(&address, false)).await;
+            self.note_removal(&at, done.map_err(errno)?);
+            return Ok(());
+        }
         let newest = self.fs.with_consistency(Consistency::Linearizable);
+        let mut cached = self.cached_file(&at).filter(|_| !is_directory);
         for _ in 0..TRIES_MAX {
-            let seen = Box::pin(newest.stat(&address, When::Head)).await;
-            let entry = seen.map_err(errno)?.value;
-            if !entry.is_directory() {
-                return Err(Errno::ENOTDIR);
+            let entry = match cached.take() {
+                Some(entry) => entry,
+                None => {
+                    let seen = Box::pin(newest.stat(&address, When::Head)).await;
+                    seen.map_err(errno)?.value
+                }
+            };
+            match (entry.is_directory(), is_directory) {
+                (true, false) => return Err(Errno::EISDIR),
+                (false, true) => return Err(Errno::ENOTDIR),
+                _ => {}
             }
             let fs = self.fs.with_if_lsn(Some(entry.lsn));
             let removed = Box::pin(fs.remove(&address, false)).await;
@@ -53,6 +67,17 @@ impl Mount {
             }
         }
         Err(Errno::EBUSY)
+    }
+
+    /// Returns the version that a file has under this name, if the table knows it. This saves a round trip.
+    fn cached_file(&self, at: &Name) -> Option<Entry> {
+        self.with(|state| {
+            let table = &state.table;
+            let (node, parent) = (table.node(table.child(at)?)?, table.node(at.parent)?);
+            // An exchange gives the same version to two entries.
+            let is_here = node.entry.parent == parent.entry.inode && node.entry.name == at.name;
+            (is_here && node.is_valid() && !node.entry.is_directory()).then(|| node.entry.clone())
+        })
     }
 
     fn note_removal(&self, at: &Name, done: Committed) {

@@ -9,7 +9,9 @@ use fuser::Errno;
 
 use super::locks::{LockOwner, NO_HANDLE};
 use crate::errno::{Answered, errno};
+use crate::keeper::records::Handle;
 use crate::mount::{Mount, OpenFile, State, Waits};
+use crate::noting;
 
 /// The kernel adds this flag when it opens a program for `execve`.
 const OPENS_TO_RUN: i32 = 0x20;
@@ -48,11 +50,30 @@ impl Mount {
     pub(super) fn add_handle(&self, ino: u64, flags: i32) -> Opened {
         let appends = flags & libc::O_APPEND != 0 && flags & libc::O_ACCMODE != libc::O_RDONLY;
         self.with(|state| {
-            let file = state.files.entry(ino).or_default();
+            let (file, request) = (state.files.entry(ino).or_default(), noting::request());
+            // An earlier process has opened the file for this request, but the kernel has not got that handle.
+            let unanswered = file.adopted.iter().find(|(_, by)| **by == request);
+            if let Some(handle) = unanswered.map(|(handle, _)| *handle) {
+                file.adopted.remove(&handle);
+                file.openers.remove(handle);
+                file.handles -= 1;
+                self.noting.delete::<Handle>(handle);
+            }
             // Pages may be left from an earlier `open`.
             (file.handles, file.was_read) = (file.handles + 1, true);
             let handle = state.new_handle() | u64::from(appends);
-            state.files.entry(ino).or_default().openers.add(handle);
+            let openers = &mut state.files.entry(ino).or_default().openers;
+            openers.add(handle);
+            let opener = openers.of(handle).as_deref().cloned();
+            self.noting.put(
+                handle,
+                &Handle {
+                    ino,
+                    request,
+                    opener,
+                },
+            );
+            state.unnoted.push(ino);
             Opened { ino, handle }
         })
     }
@@ -140,7 +161,11 @@ impl Mount {
     pub(super) async fn note_held(&self, ino: u64) -> Answered {
         // No session has the id 0, so the file is held again once there is one.
         let session = Box::pin(self.fs.session()).await.unwrap_or(0);
-        self.with(|state| state.file(ino).map(|file| file.held_in = Some(session)))
+        self.with(|state| {
+            state
+                .noted_file(ino)
+                .map(|file| file.held_in = Some(session))
+        })
     }
 
     /// Returns whether [`Mount::flush`] would do nothing and succeed.
@@ -158,6 +183,15 @@ impl Mount {
         let closer = LockOwner { owner, is_flock };
         let unlocked = self.end_locks(opened.ino, |it, _| it == closer).await;
         stored.and(unlocked)
+    }
+
+    /// Returns whether an earlier process has ended this handle, and was killed before its answer.
+    pub(crate) fn was_released(&self, opened: Opened) -> bool {
+        self.with(|state| {
+            let is_open = |file: &OpenFile| file.adopted.contains_key(&opened.handle);
+            opened.handle <= state.adopted_until
+                && !state.files.get(&opened.ino).is_some_and(is_open)
+        })
     }
 
     /// Makes new locks wait for the end of a handle, because the kernel does not. Call [`Mount::release`] next.
@@ -185,9 +219,11 @@ impl Mount {
         let _ = self.end_locks(ino, |_, used| used == opened.handle).await;
         waits.closing.send_modify(|count| *count -= 1);
         let left = self.with(|state| {
-            let file = state.files.get_mut(&ino)?;
+            let file = state.noted_file(ino).ok()?;
             file.handles -= 1;
             file.openers.remove(opened.handle);
+            file.adopted.remove(&opened.handle);
+            self.noting.delete::<Handle>(opened.handle);
             Some(file.handles)
         });
         if left == Some(0) {
@@ -200,7 +236,7 @@ impl Mount {
         let ended = self.with(|state| {
             let file = same(state, ino, waits).filter(|file| file.handles == 0)?;
             let ended = (file.held_in.is_some(), file.was_stored);
-            (file.held_in, file.was_stored) = (None, false);
+            (file.held_in, file.was_stored, file.is_releasing) = (None, false, ended.0);
             if file.unsaved.weight() > 0 {
                 self.lose(state, ino, "it was closed, and they cannot be stored");
             }
@@ -216,7 +252,12 @@ impl Mount {
             tracing::warn!(%refusal, "the file is held until the mount ends");
         }
         self.with(|state| {
-            if same(state, ino, waits).is_some_and(|it| it.handles == 0 && it.locks.is_empty()) {
+            state.unnoted.push(ino);
+            let Some(file) = same(state, ino, waits) else {
+                return;
+            };
+            file.is_releasing = false;
+            if file.handles == 0 && file.locks.is_empty() {
                 state.files.remove(&ino);
             }
         });

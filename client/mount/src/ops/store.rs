@@ -12,6 +12,7 @@ use futures::future::join_all;
 use super::open::Opened;
 use crate::errno::{Answered, errno_of_bytes};
 use crate::mount::{Mount, OpenFile, State};
+use crate::noting::for_request;
 use crate::rules::unsaved::Unsaved;
 
 /// Each attempt may leave its bytes as garbage on the log units, so the pauses between attempts double, up to this.
@@ -54,13 +55,14 @@ impl Mount {
     }
 
     /// Drops the unsaved bytes of a file. All handles that are open now answer EIO.
-    pub(super) fn lose(&self, state: &mut State, ino: u64, why: &str) {
+    pub(crate) fn lose(&self, state: &mut State, ino: u64, why: &str) {
         let Some(file) = state.files.get_mut(&ino) else {
             return;
         };
         (file.lost_until, file.has_failed) = (state.handles, false);
         file.waits.room.notify_waiters();
         state.edit(ino, |unsaved| *unsaved = Unsaved::default());
+        state.unnoted.push(ino);
         state.table.invalidate(ino);
         self.metrics.lost_files.fetch_add(1, Ordering::Relaxed);
         let name = state.table.node(ino).map(|node| &node.at.name);
@@ -118,7 +120,9 @@ impl Mount {
 
     async fn store_in_turn(&self, ino: u64) -> Answered {
         while let Some(store) = self.with(|state| self.begin_store(state, ino)) {
-            let written = act_for(store.writer.clone(), Box::pin(self.send(&store))).await;
+            let sending = act_for(store.writer.clone(), Box::pin(self.send(&store)));
+            // An earlier process cannot have stored these bytes.
+            let written = for_request(0, sending).await;
             self.with(|state| self.end_store(state, ino, &store, written))?;
             if !store.is_repeated {
                 break;

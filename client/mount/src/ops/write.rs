@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use fuser::Errno;
@@ -19,8 +20,12 @@ const BATCH_BYTES: u64 = 16 << 20;
 const OPEN_BYTES_MAX: u64 = 2 * BATCH_BYTES;
 /// The unsaved bytes of all files. Each waiting writer can exceed it by one write.
 const UNSAVED_BYTES_MAX: u64 = 256 << 20;
+/// While the process is leaving, writers look this often whether it has given that up.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 pub(crate) struct Write {
+    /// The first id of its request.
+    pub(crate) request: u64,
     pub(crate) opened: Opened,
     pub(crate) offset: u64,
     pub(crate) bytes: Bytes,
@@ -89,7 +94,7 @@ impl Mount {
             let is_ready = self.usable(state, write.opened).is_ok_and(|file| {
                 !(write.needs_store(file) || write.outdates_page(file) || is_full(file))
             });
-            let has_room = state.unsaved_bytes < UNSAVED_BYTES_MAX;
+            let has_room = state.unsaved_bytes < UNSAVED_BYTES_MAX && !state.is_leaving;
             let is_plain = !(write.is_durable() || needs_watch(state, write.opened.ino))
                 && mode_after(state, write).is_none();
             is_ready && has_room && is_plain && self.take(state, write).is_ok()
@@ -107,15 +112,15 @@ impl Mount {
             if signal.is_abandoned() {
                 return Err(Errno::EINTR);
             }
-            let taken =
-                self.with(
-                    |state| match write.needs_store(self.usable(state, write.opened)?) {
-                        true => Ok(None),
-                        false => self.take(state, &write).map(Some),
-                    },
-                );
+            let taken = self.with(|state| {
+                match write.needs_store(self.usable(state, write.opened)?) || state.is_leaving {
+                    true => Ok(None),
+                    false => self.take(state, &write).map(Some),
+                }
+            });
             match taken? {
                 Some(ticket) => break ticket,
+                None if self.with(|state| state.is_leaving) => self.env.sleep(LOOK_EVERY).await,
                 None => self.store(ino).await?,
             }
         };
@@ -159,7 +164,8 @@ impl Mount {
             true => file.unsaved.size(stored),
             false => write.offset,
         };
-        if length == 0 {
+        // An earlier process may have stored this write, and was then killed before its answer.
+        if length == 0 || file.last_write == write.request {
             return Ok(0);
         }
         if offset.saturating_add(length) > self.options.file_bytes_max {
@@ -169,6 +175,7 @@ impl Mount {
             file.since_us = self.env.elapsed_us();
         }
         file.openers.writer = file.openers.of(write.opened.handle);
+        file.last_write = write.request;
         let outdates_page = write.outdates_page(file);
         file.was_read = !write.bypasses_pages();
         if file.unsaved.open_weight() + length >= BATCH_BYTES {

@@ -13,7 +13,7 @@ use crate::rules::table::ROOT;
 const USER: &[u8] = b"user.";
 const ACCESS: &[u8] = b"system.posix_acl_access";
 const DEFAULT: &[u8] = b"system.posix_acl_default";
-/// Reading this attribute of the root stores all unsaved bytes. Its value is the process id of the mount.
+/// Reading this attribute of the root stores all unsaved bytes. Its value is the process id of the keeper.
 pub(crate) const STORE_ALL: &str = "dfs.store_all";
 
 /// Returns false for attributes that no file has. The kernel asks for one of them before each write.
@@ -35,7 +35,7 @@ impl Mount {
     pub(crate) async fn xattr(&self, ino: u64, name: &[u8]) -> Answered<Vec<u8>> {
         if ino == ROOT && name == STORE_ALL.as_bytes() {
             self.store_all().await?;
-            return Ok(std::process::id().to_string().into_bytes());
+            return Ok(std::os::unix::process::parent_id().to_string().into_bytes());
         }
         if name.starts_with(USER) {
             let all = self.entry_with_xattrs(ino).await?.xattrs;
@@ -80,7 +80,7 @@ impl Mount {
         if !name.starts_with(USER) {
             return Err(Errno::EOPNOTSUPP);
         }
-        if flags != 0 {
+        if flags != 0 && !self.noting.has_earlier() {
             let all = self.entry_with_xattrs(ino).await?.xattrs;
             match all.iter().any(|xattr| xattr.name == name) {
                 true if flags & libc::XATTR_CREATE != 0 => return Err(Errno::EEXIST),

@@ -3,6 +3,7 @@
 //! An `ino` is the number that the kernel uses, and an `inode` that of the cluster. They differ for the root and for
 //! entries below `.at`.
 
+mod handover;
 #[cfg(test)]
 mod tests;
 
@@ -11,6 +12,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
 use dfs_fs::{Committed, Entry, Notice, Seen, Written};
+
+pub(crate) use handover::Passed;
 
 use super::invalidations::{Invalidation, Queue};
 use super::unsaved::Pending;
@@ -30,7 +33,7 @@ pub(crate) struct Past {
 }
 
 /// A name in a directory.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Name {
     pub(crate) parent: u64,
     pub(crate) name: Bytes,
@@ -73,6 +76,8 @@ pub(crate) struct Node {
     pub(crate) past: Option<Past>,
     /// The name under which the kernel has last found it.
     pub(crate) at: Name,
+    /// The earlier such names of a file with several.
+    other_names: Vec<Name>,
     /// The cluster no longer has it.
     pub(crate) is_gone: bool,
     /// The ticket of its last invalidation.
@@ -104,6 +109,7 @@ impl Node {
             entry: slim(entry),
             past,
             at,
+            other_names: Vec::new(),
             is_gone: false,
             invalidated: 0,
             lookups: 0,
@@ -181,6 +187,8 @@ pub(crate) struct Table {
     watches: u64,
     /// The caller sends these to the stream, in order.
     pub(crate) steps: Vec<Step>,
+    /// The caller passes these inodes to the keeper again (MOUNT-M5).
+    pub(crate) unnoted: Vec<u64>,
     /// Invalidations for the kernel. Names wait for the locks of directories, so they have a queue of their own.
     pub(crate) names: Queue,
     pub(crate) inodes: Queue,
@@ -198,6 +206,7 @@ impl Table {
             has_stream: false,
             watches: 0,
             steps: Vec::new(),
+            unnoted: Vec::new(),
             names: Queue::default(),
             inodes: Queue::default(),
         }
@@ -259,8 +268,9 @@ impl Table {
         let new = || Node::new(found.entry.value.clone(), past, at.clone());
         let node = self.nodes.entry(ino).or_insert_with(new);
         node.lookups += 1;
+        self.unnoted.push(ino);
         if is_current || lsn >= node.seen {
-            node.at = at;
+            node.found_at(at, found.entry.links);
             // Until then, the kernel may also reach it by the outdated name.
             if node.doubt <= self.names.done {
                 node.doubt = 0;
@@ -297,6 +307,9 @@ impl Table {
             return;
         };
         if answer.lsn >= node.seen {
+            if (answer.parent, &answer.name) != (node.entry.parent, &node.entry.name) {
+                self.unnoted.push(ino);
+            }
             (node.seen, node.is_exact, node.is_gone) = (answer.lsn, true, false);
             node.entry = slim(answer.value);
         }
@@ -335,6 +348,7 @@ impl Table {
             return;
         };
         node.lookups = node.lookups.saturating_sub(lookups);
+        self.unnoted.push(ino);
         if node.lookups > 0 {
             return;
         }
@@ -392,6 +406,7 @@ impl Table {
     fn move_to(&mut self, ino: u64, at: &Name, lsn: u64) -> bool {
         if let Some(node) = self.nodes.get_mut(&ino) {
             node.at = at.clone();
+            self.unnoted.push(ino);
         }
         self.add_name(at, Child { ino, lsn })
     }
@@ -522,11 +537,16 @@ impl Table {
         }
     }
 
+    /// Returns an inode and the directories above it, without the root.
+    fn way_up(&self, ino: u64) -> impl Iterator<Item = &Node> {
+        let below_root = move |ino: u64| self.node(ino).filter(|_| ino != ROOT);
+        let way = std::iter::successors(below_root(ino), move |node| below_root(node.at.parent));
+        way.take(DEPTH_MAX)
+    }
+
     /// Returns the changes of names on the way to an inode that the kernel may have missed.
     pub(crate) fn doubts(&self, ino: u64) -> Vec<u64> {
-        let below_root = |ino: u64| self.node(ino).filter(|_| ino != ROOT);
-        let way = std::iter::successors(below_root(ino), |node| below_root(node.at.parent));
-        let doubts = way.take(DEPTH_MAX).map(|node| node.doubt);
+        let doubts = self.way_up(ino).map(|node| node.doubt);
         doubts.filter(|doubt| *doubt != 0).collect()
     }
 

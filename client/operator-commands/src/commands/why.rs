@@ -2,6 +2,7 @@
 mod bytes;
 mod folding;
 mod lsn;
+mod mount;
 mod path;
 mod request;
 mod spans;
@@ -11,6 +12,7 @@ use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::quote;
 use std::ffi::OsString;
+use std::path::Path;
 use std::slice;
 
 #[derive(clap::Args, Debug)]
@@ -32,12 +34,18 @@ pub struct Args {
     /// A request id, an LSN, or the address of a file or directory
     #[arg(value_name = "REQUEST|PATH|LSN")]
     what: OsString,
+    /// The path is a mount on this machine: show which calls of programs wait, and for what
+    #[arg(long)]
+    mount: bool,
 }
 
 /// The number of digits in a printed request id.
 const ID_DIGITS: usize = 32;
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    if args.mount {
+        return Box::pin(mount::why(call, Path::new(&args.what))).await;
+    }
     let text = args.what.to_str().unwrap_or_default();
     if text.len() == ID_DIGITS
         && let Ok(trace_id) = u128::from_str_radix(text, 16)

@@ -230,3 +230,26 @@ proptest! {
         check(&kinds);
     }
 }
+
+#[test]
+fn the_next_process_counts_the_same_look_ups_and_doubts_every_name() {
+    let (mut old, mut new) = (table(), table());
+    for linked in ["f", "g", "f"] {
+        let mut found = found(name(ROOT, linked), FILE, 10);
+        found.entry.value.links = 2;
+        old.enter(found);
+    }
+    assert!(old.unnoted.contains(&FILE) && old.passed(ROOT).is_none());
+    new.adopt(FILE, old.passed(FILE).unwrap());
+    new.reset(true);
+    for linked in ["g", "f"] {
+        let Name { parent, name } = name(ROOT, linked);
+        assert_eq!(new.names.pop(), Some(Invalidation::Name { parent, name }));
+    }
+    assert!(!new.node(FILE).unwrap().is_valid() && new.doubts(FILE) == [2]);
+    assert_eq!(new.path_of(FILE), b"f");
+    new.forget(FILE, 2);
+    assert!(new.passed(FILE).is_some());
+    new.forget(FILE, 1);
+    assert!(new.passed(FILE).is_none() && new.unnoted.contains(&FILE));
+}

@@ -1,0 +1,88 @@
+//! Tells the keeper which calls wait, and why. `dfsctl why --mount` shows this.
+
+use std::cell::RefCell;
+use std::convert::Infallible;
+use std::path::Path;
+use std::time::Duration;
+
+use dfs_cli::{Call, Stop};
+use serde_json::{Value, json};
+
+use crate::fuse::Begun;
+use crate::keeper::records::Report;
+use crate::mount::Mount;
+
+const REPORT_EVERY: Duration = Duration::from_secs(1);
+/// Younger calls are not listed.
+const WAITS_AFTER_US: u64 = 1_000_000;
+const LISTED_MAX: usize = 64;
+/// Each search for the cause costs a call to every member.
+const DIAGNOSE_EVERY: Duration = Duration::from_secs(10);
+
+/// The first report tells the keeper that this process serves.
+pub(crate) async fn run(call: &Call, mount: &Mount, directory: &Path) -> Infallible {
+    let cause = RefCell::new(None);
+    tokio::select! {
+        never = report(mount, directory, &cause) => never,
+        never = diagnose(call, mount, &cause) => never,
+    }
+}
+
+async fn report(mount: &Mount, directory: &Path, cause: &RefCell<Option<Stop>>) -> Infallible {
+    loop {
+        let report = Report {
+            wall_us: mount.env.wall_us(),
+            fields: fields(mount, directory, cause.borrow().as_ref()).to_string(),
+        };
+        mount.noting.put(0, &report);
+        mount.noting.flush();
+        mount.env.sleep(REPORT_EVERY).await;
+    }
+}
+
+async fn diagnose(call: &Call, mount: &Mount, cause: &RefCell<Option<Stop>>) -> Infallible {
+    loop {
+        let is_stuck = waiting(mount).iter().any(|it| !it.awaits_lock);
+        let (found, pause) = match is_stuck {
+            true => (Box::pin(call.connections.stop()).await, DIAGNOSE_EVERY),
+            false => (None, REPORT_EVERY),
+        };
+        *cause.borrow_mut() = found;
+        mount.env.sleep(pause).await;
+    }
+}
+
+/// Returns the calls that wait for the cluster first, and then the oldest.
+fn waiting(mount: &Mount) -> Vec<Begun> {
+    let now_us = mount.env.elapsed_us();
+    let mut calls: Vec<Begun> = mount.calls.lock().values().map(|it| it.begun).collect();
+    calls.retain(|it| now_us >= it.at_us + WAITS_AFTER_US);
+    calls.sort_by_key(|it| (it.awaits_lock, it.at_us));
+    calls
+}
+
+fn fields(mount: &Mount, directory: &Path, cause: Option<&Stop>) -> Value {
+    let calls = waiting(mount);
+    let describe = |call: &Begun| {
+        let path = mount.with(|state| state.table.path_of(call.ino));
+        let path = directory.join(&*String::from_utf8_lossy(&path));
+        let awaited = match call.awaits_lock {
+            true => "a lock",
+            false => "the cluster",
+        };
+        json!({
+            "call": call.name, "path": path.display().to_string(), "pid": call.pid,
+            "waited_us": mount.env.elapsed_us() - call.at_us, "waits_for": awaited,
+        })
+    };
+    let listed: Vec<Value> = calls.iter().take(LISTED_MAX).map(describe).collect();
+    let stuck = calls.iter().filter(|it| !it.awaits_lock).count();
+    let cause = cause.filter(|_| stuck > 0);
+    let refused = || mount.fs.held_up().map(|refusal| refusal.to_string());
+    let why = cause.map(|it| it.what.clone()).or_else(refused);
+    let (act, unsaved) = (cause.map(|it| &it.act), mount.with(|it| it.unsaved_bytes));
+    json!({
+        "calls": listed, "waiting": calls.len(), "waiting_for_cluster": stuck,
+        "why": why, "do": act, "unsaved_bytes": unsaved,
+    })
+}
