@@ -1,14 +1,16 @@
 #!/usr/bin/env python3
 """Runs ordinary programs on two mounts of a cluster of three nodes. Needs /dev/fuse, and root for `pjdfstest`.
 
-    bench/acceptance/mount.py [DFSCTL] [--parts exercise,programs,sharing,expiry,kills,rates] [--pjdfstest DIR]
+    bench/acceptance/mount.py [DFSCTL] [--parts exercise,programs,sharing,expiry,kills,memory,rates] [--pjdfstest DIR]
 
 pjdfstest  runs the tests of a built pjdfstest in DIR, with `prove`.
 exercise   reads, writes, truncates, maps, appends and punches at random, and compares with a local file.
 programs   unpacks a tree, and uses git, SQLite and rsync from both mounts.
 sharing    appends to one file, renames over one name, and counts under locks, from both mounts.
 expiry     stops a mount that has a lock until its session has expired.
-kills      kills the primary, the leading sequencer or another node while files are fsynced. Each node also has a log unit.
+kills      kills the primary, the leading sequencer, another node or a mount process, or replaces one, while files are fsynced and
+           names are changed. Each node also has a log unit. Needs Linux 6.9.
+memory     looks at a million files and copies a large sparse file, and shows the memory of the mount process and of its keeper.
 rates      measures the mount beside the local disk.
 """
 import argparse
@@ -17,22 +19,34 @@ import contextlib
 import ctypes
 import errno
 import fcntl
+import json
 import mmap
 import os
 import pathlib
 import random
 import signal
+import socket
 import sqlite3
 import subprocess
 import tempfile
 import time
+import urllib.request
 
 from cluster import PATIENCE, until
 from three_nodes import DFSCTL, ThreeNodes
 
 
+def state_of(cluster, directory):
+    """The exit code is 6 while calls wait."""
+    return json.loads(cluster.call("why", "--mount", directory, "-o", "json").stdout)
+
+
+def peak_mib(pid):
+    return int(pathlib.Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
+
+
 class Mount:
-    """One `dfsctl mount`, which is ended at the end of a `with` block in any case."""
+    """One `dfsctl mount`, which is ended at the end of a `with` block in any case. `pid` is its keeper."""
 
     def __init__(self, cluster, name, *options):
         self.cluster, self.path = cluster, cluster.work / name
@@ -51,10 +65,13 @@ class Mount:
         self.cluster.call("umount", "--force", self.path)
         assert failure, f"{self.path} could not be unmounted"
 
+    def process(self):
+        return state_of(self.cluster, self.path)["process"]
+
     def usage(self):
-        status = pathlib.Path(f"/proc/{self.pid}/status").read_text()
-        seconds = time.clock_gettime(~self.pid << 3 | 2)  # the clock of clock_getcpuclockid(3)
-        return f"{seconds:.1f} s of CPU, at most {int(status.split('VmHWM:')[1].split()[0]) >> 10} MiB"
+        process = self.process()
+        seconds = time.clock_gettime(~process << 3 | 2)  # the clock of clock_getcpuclockid(3)
+        return f"{seconds:.1f} s of CPU and at most {peak_mib(process)} MiB in its last process, and {peak_mib(self.pid)} MiB in its keeper"
 
 
 def run(*words, cwd=None):
@@ -192,9 +209,10 @@ def expiry(a, b, _local, _arguments, cluster):
         fcntl.flock(lost, fcntl.LOCK_EX)
         os.write(lost, b"first")
         os.fsync(lost)
-        os.kill(mount.pid, signal.SIGSTOP)
+        process = mount.process()
+        os.kill(process, signal.SIGSTOP)
         until("the lock has ended", lambda: error_of(fcntl.flock, other, fcntl.LOCK_EX | fcntl.LOCK_NB) == 0)
-        os.kill(mount.pid, signal.SIGCONT)
+        os.kill(process, signal.SIGCONT)
         assert error_of(os.pwrite, lost, b"later", 0) in (0, errno.EIO)
         assert error_of(os.fsync, lost) == errno.EIO
         until("writes are refused", lambda: error_of(os.pwrite, lost, b"later", 0) == errno.EIO)
@@ -211,21 +229,52 @@ def content_of(name):
     return chance.randbytes(chance.choice([4096, 100_000, 1 << 20]))
 
 
+def is_saved(path, flags, content):
+    """Returns False after EIO, which a descriptor with unsaved bytes may get. Any other error ends the script."""
+    file = os.open(path, os.O_WRONLY | flags, 0o644)
+    errors = [error_of(os.write, file, content), error_of(os.fsync, file), error_of(os.close, file)]
+    assert errors in ([0, 0, 0], [0, errno.EIO, errno.EIO], [errno.EIO] * 3), (path, errors)
+    return not errors[1]
+
+
 def write_until(directory, name, stop):
-    """Returns the number of files. Any error ends the script."""
-    count = 0
-    with open(directory / f"{name}.log", "ab", buffering=0) as log:
-        fcntl.flock(log, fcntl.LOCK_EX)
-        while not stop.exists():
-            with open(directory / f"{name}-{count}", "wb") as file:
-                file.write(content_of(f"{name}-{count}"))
-                file.flush()
-                os.fsync(file.fileno())
-            log.write(b"%d\n" % count)
-            os.fsync(log.fileno())
-            count += 1
-            time.sleep(0.05)  # so that the disk does not fill
-    return count
+    """Returns the numbers of the files and of the lines that were fsynced, and the number of rounds."""
+    files, lines, count = [], [], 0
+    while not stop.exists():
+        if is_saved(directory / f"{name}-{count}", os.O_CREAT | os.O_EXCL, content_of(f"{name}-{count}")):
+            files.append(count)
+        if is_saved(directory / f"{name}.log", os.O_CREAT | os.O_APPEND, b"%d\n" % count):
+            lines.append(count)
+        count += 1
+        time.sleep(0.05)  # so that the disk does not fill
+    return files, lines, count
+
+
+def rename_until(directory, stop):
+    """Each of these calls would fail if its change were made twice."""
+    directory.mkdir()
+    os.chdir(directory)
+    while not stop.exists():
+        os.mkdir("d")
+        os.close(os.open("d/f", os.O_WRONLY | os.O_CREAT | os.O_EXCL))
+        os.link("d/f", "d/g")
+        os.symlink("f", "d/s")
+        os.rename("d", "e")
+        for name in os.listdir("e"):
+            os.unlink(f"e/{name}")
+        os.rmdir("e")
+    os.chdir("/")
+
+
+def restart_process(cluster, directory, is_killed):
+    until("the mount is served", lambda: state_of(cluster, directory)["is_serving"])
+    before = state_of(cluster, directory)
+    assert before["can_restart"], "this part needs Linux 6.9"
+    if is_killed:
+        os.kill(before["process"], signal.SIGKILL)
+    else:
+        cluster.json("mount", "--replace", directory)
+    until("the next process serves", lambda: (now := state_of(cluster, directory))["is_serving"] and now["restarts"] > before["restarts"])
 
 
 def victim(cluster, number, chance):
@@ -237,12 +286,22 @@ def victim(cluster, number, chance):
 
 
 def kills(a, b, local, arguments, cluster):
-    chance, stop = random.Random(arguments.seed), local / "stop"
-    with concurrent.futures.ProcessPoolExecutor(2) as pool:
+    chance, stop, killed = random.Random(arguments.seed), local / "stop", {a: 0, b: 0}
+    locks = {it: os.open(it / f"{name}.lock", os.O_RDWR | os.O_CREAT) for it, name in [(a, "a"), (b, "b")]}
+    for file in locks.values():
+        fcntl.flock(file, fcntl.LOCK_EX)
+    with concurrent.futures.ProcessPoolExecutor(4) as pool:
         writers = [pool.submit(write_until, directory, name, stop) for directory, name in [(a, "a"), (b, "b")]]
+        renamers = [pool.submit(rename_until, directory / f"{name}.names", stop) for directory, name in [(a, "a"), (b, "b")]]
         try:
             for number in range(arguments.kills):
                 time.sleep(chance.uniform(0.2, 2))
+                # Of six turns, the first two kill a mount process, and the third replaces one.
+                if number % 6 < 3:
+                    directory = chance.choice([a, b])
+                    killed[directory] += number % 6 < 2
+                    restart_process(cluster, directory.parent, number % 6 < 2)
+                    continue
                 node = victim(cluster, number, chance)
                 node.stop(signal.SIGKILL)
                 time.sleep(chance.uniform(0, 3))
@@ -250,12 +309,59 @@ def kills(a, b, local, arguments, cluster):
                 cluster.wait_until_healthy()
         finally:
             stop.touch()
-        counts = [writer.result() for writer in writers]
-    for directory, name, count in zip([b, a], "ab", counts):
-        assert (directory / f"{name}.log").read_text().split() == [str(number) for number in range(count)]
-        for file in [f"{name}-{number}" for number in range(count)]:
-            assert (directory / file).read_bytes() == content_of(file), file
-    print(f"{sum(counts)} files were fsynced during {arguments.kills} kills")
+        written = [writer.result() for writer in writers]
+        for renamer in renamers:
+            renamer.result()
+    failed = 0
+    for own, other, name, (files, lines, count) in zip([a, b], [b, a], "ab", written):
+        found = [int(line) for line in (other / f"{name}.log").read_text().split()]
+        assert found == sorted(set(found)) and set(lines) <= set(found), "a line is lost or doubled"
+        for file in [f"{name}-{number}" for number in files]:
+            assert (other / file).read_bytes() == content_of(file), file
+        errors = 2 * count - len(files) - len(lines)
+        assert errors <= killed[own], f"{errors} files got EIO after {killed[own]} kills of their mount process"
+        failed += errors
+        with open(other / f"{name}.lock") as lock:
+            assert error_of(fcntl.flock, lock, fcntl.LOCK_EX | fcntl.LOCK_NB) == errno.EAGAIN, "a lock is lost"
+        os.close(locks[own])
+    saved = sum(len(files) for files, _, _ in written)
+    print(f"{saved} files were fsynced during {arguments.kills} turns; {failed} got EIO from {sum(killed.values())} kills of a mount process")
+
+
+def make_nodes(directory, numbers):
+    for number in numbers:
+        (directory / str(number // 1000)).mkdir(exist_ok=True)
+        os.mknod(directory / str(number // 1000) / str(number))
+
+
+def memory(a, _b, _local, arguments, cluster):
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+
+    def inodes():
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}/metrics") as answer:
+            return int(answer.read().split(b"\ndfs_mount_inodes ")[1].split()[0])
+
+    count, size = arguments.cached_files, arguments.sparse_gib << 30
+    together([(make_nodes, a, range(count * part // 8, count * (part + 1) // 8)) for part in range(8)])
+    places = [size * part // 16 for part in range(16)] + [size - (1 << 20)]
+    with open(a / "sparse", "wb") as file:
+        for offset in places:
+            file.seek(offset)
+            file.write(random.Random(offset).randbytes(1 << 20))
+    with Mount(cluster, "measured", "--inodes", str(arguments.inodes), "--metrics", address) as mount:
+        own, process = mount.path / a.name, mount.process()
+        directories = [it for it in own.iterdir() if it.is_dir()]
+        assert sum(path.is_file() for directory in directories for path in directory.iterdir()) == count
+        until("the kernel has forgotten files", lambda: inodes() <= max(arguments.inodes, len(directories) + 3))
+        print(f"after {count} files, of which {inodes()} are cached, the mount has used {mount.usage()}")
+        run("dd", f"if={own / 'sparse'}", f"of={own / 'copy'}", "bs=1M", "conv=sparse,fsync")  # it reads every byte
+        print(f"after a copy of {arguments.sparse_gib} GiB, it has used {mount.usage()}")
+        assert mount.process() == process and peak_mib(process) + peak_mib(mount.pid) <= arguments.memory_mib
+    with open(a / "copy", "rb") as file:
+        assert os.fstat(file.fileno()).st_size == size
+        for offset in places:
+            assert os.pread(file.fileno(), 1 << 20, offset) == random.Random(offset).randbytes(1 << 20), offset
 
 
 def make_files(directory, count, size):
@@ -306,12 +412,13 @@ def rates(a, b, local, arguments, _cluster):
 
 
 def main():
-    parts = {part.__name__: part for part in [pjdfstest, exercise, programs, sharing, expiry, kills, rates]}
+    parts = {part.__name__: part for part in [pjdfstest, exercise, programs, sharing, expiry, kills, memory, rates]}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("dfsctl", nargs="?", default=DFSCTL)
     parser.add_argument("--parts", help="default: all, and pjdfstest only with --pjdfstest")
     parser.add_argument("--pjdfstest", type=pathlib.Path, metavar="DIR")
     sizes = {"steps": 20_000, "file-bytes": 4 << 20, "files": 50_000, "rounds": 500, "kills": 50, "large-mib": 1024, "seed": 1}
+    sizes |= {"cached-files": 1_000_000, "inodes": 250_000, "sparse-gib": 100, "memory-mib": 1536}
     for name, default in sizes.items():
         parser.add_argument(f"--{name}", type=int, default=default, help=f"default: {default}")
     arguments = parser.parse_args()
