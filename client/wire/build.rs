@@ -18,6 +18,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "proofs",
         "unit",
         "undo",
+        "quotas",
         "record",
         "object",
         "branches",
@@ -70,6 +71,8 @@ fn builder() -> tonic_prost_build::Builder {
         .boxed(".dfs.v1.Mutate.op.write_ranges")
         .boxed(".dfs.v1.Content.patches")
         .boxed(".dfs.v1.Mutate.op.change_pin")
+        .boxed(".dfs.v1.Mutate.op.change_rules")
+        .boxed(".dfs.v1.Entry.ruled")
         .boxed(".dfs.v1.Mutate.op.merge_entry")
         .boxed(".dfs.v1.Mutation.kind.pin_set")
         .boxed(".dfs.v1.Answer.body.space")

@@ -3,6 +3,7 @@
 mod contents;
 mod moves;
 mod posix;
+mod quotas;
 mod ranges;
 mod reaping;
 mod state;
@@ -513,8 +514,13 @@ impl Run {
     }
 
     fn ask(&mut self, asked: &Asked, if_version: Option<bool>) -> Result<(), TestCaseError> {
+        let request = self.request(asked);
+        self.send(request, if_version)
+    }
+
+    fn send(&mut self, request: Op, if_version: Option<bool>) -> Result<(), TestCaseError> {
         self.alone.now_ns += 1_000_000;
-        let mut request = op(self.request(asked));
+        let mut request = op(request);
         if posix::is_too_new(self, &request) {
             return posix::refused(self, &request);
         }
@@ -543,8 +549,10 @@ impl Run {
                 self.alone.land_all();
                 let again = self.alone.plan(&request, source.as_ref(), slot);
                 match again {
-                    // The second refusal may name a later version.
-                    Err(Unplanned::Refused(again)) if again.code() == Code::Conflict => {
+                    // The second refusal may name a later version, or another quota.
+                    Err(Unplanned::Refused(again))
+                        if matches!(again.code(), Code::Conflict | Code::NoSpace) =>
+                    {
                         proptest::prop_assert_eq!(again.code(), refusal.code());
                     }
                     again => proptest::prop_assert_eq!(again, Err(Unplanned::Refused(refusal))),

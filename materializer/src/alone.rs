@@ -152,6 +152,7 @@ impl Alone {
             term: self.term,
             caller: &self.caller,
             now_ns: self.now_ns,
+            expiry_us: self.now_ns.unsigned_abs() / 1000,
             slot: None,
             settings: &self.settings,
         }
@@ -225,10 +226,16 @@ impl Alone {
 
     /// Plans, appends and folds one request.
     pub(crate) fn act(&mut self, request: v1::mutate::Op) -> Result<u64, Unplanned> {
-        let planned = self.plan(&op(request), None, None)?;
-        let lsn = self.fly(planned);
-        self.land_all();
-        Ok(lsn)
+        let request = op(request);
+        loop {
+            let planned = self.plan(&request, None, None)?;
+            let prepares = planned.prepares;
+            let lsn = self.fly(planned);
+            self.land_all();
+            if !prepares {
+                return Ok(lsn);
+            }
+        }
     }
 
     /// Does the same for a request of the session.

@@ -8,6 +8,7 @@ mod contents;
 mod format_12;
 mod policies;
 mod posix;
+mod quotas;
 mod sessions;
 mod stored;
 
@@ -432,6 +433,7 @@ fn every_kind_of_record_is_what_it_always_was() {
         .chain(format_12::records_of_files())
         .chain(format_12::records_of_undo())
         .chain(policies::records())
+        .chain(quotas::records())
         .chain(namespace)
         .map(|(name, kind)| {
             let mutations = vec![v1::Mutation { kind: Some(kind) }];

@@ -4,7 +4,7 @@
 //! - `tree.rs`: one state, a map from complete paths to nodes, without inodes, rows or deltas
 //! - `acl.rs`: POSIX.1e ACLs
 //! - `operations.rs`: changes a state as a request asks, or refuses the request; `operations/posix.rs`: the same for
-//!   requests that only mounts send; `operations/ranges.rs`: ranges of files
+//!   requests that only mounts send; `operations/ranges.rs`: ranges of files; `operations/quotas.rs`: quotas
 //!
 //! It shares only the protobuf messages with the code that it judges.
 mod acl;
@@ -15,4 +15,4 @@ mod tree;
 pub use acl::Acl;
 pub use model::{Model, Who};
 pub use operations::{Byte, bytes_of, judged};
-pub use tree::{Node, Tree};
+pub use tree::{Node, Quota, Tree};

@@ -1,12 +1,13 @@
 //! Applies each kind of request to a state, or refuses it.
 mod posix;
+mod quotas;
 mod ranges;
 
 pub use self::ranges::{Byte, bytes_of};
 use self::ranges::{longer, part, without_patches};
 use crate::acl::Acl;
 use crate::model::{Model, Who};
-use crate::tree::{Names, Node, Tree, names};
+use crate::tree::{Names, Node, Quota, Tree, names};
 use dfs_wire::limits::{FILE_BYTES_MAX, PATH_BYTES_MAX, XATTR_BYTES_MAX, XATTR_NAME_BYTES_MAX};
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::{Code, settings, v1};
@@ -57,6 +58,7 @@ pub(crate) fn apply(model: &Model, request: &v1::Mutate, lsn: u64, who: Who) -> 
         Op::SetSettings(op) => doing.set_settings(op)?,
         Op::SetXattr(op) => doing.set_xattr(op)?,
         Op::SetAcl(op) => doing.set_acl(op)?,
+        Op::ChangeRules(op) => doing.change_rules(op)?,
         // The model has no users, and keeps all states without pins.
         Op::ChangeAccess(_) | Op::ChangePin(_) => {}
         // Their tests compare the tree with its own past.
@@ -66,6 +68,7 @@ pub(crate) fn apply(model: &Model, request: &v1::Mutate, lsn: u64, who: Who) -> 
         // The model does not know where bytes are stored.
         Op::Convert(_) | Op::ConvertCold(_) | Op::Merge(_) | Op::CancelJob(_) => {}
     }
+    doing.check_quotas()?;
     Ok(doing.tree)
 }
 
@@ -97,6 +100,7 @@ pub fn judged(op: &Op) -> v1::Path {
         Op::ChangeObject(op) => &op.bucket,
         Op::SetXattr(op) => &op.path,
         Op::SetAcl(op) => &op.path,
+        Op::ChangeRules(op) => &op.path,
         Op::Convert(op) => &op.path,
         Op::ConvertCold(op) => op.convert.as_ref().map_or(&None, |op| &op.path),
         Op::Merge(op) => &op.path,
@@ -289,6 +293,7 @@ impl Doing<'_> {
                 special: None,
                 atime_ns: None,
                 is_held: false,
+                quota: Quota::default(),
                 link: 0,
                 links: 1,
                 lsn: self.lsn,

@@ -29,6 +29,7 @@ pub struct Node {
     pub atime_ns: Option<i64>,
     /// True if a session that does not end holds the file, so that its content remains after its last name was removed.
     pub is_held: bool,
+    pub quota: Quota,
     /// The LSN at which the file got its second name. It identifies all names of the file. 0: it has always had only
     /// one name.
     pub link: u64,
@@ -36,6 +37,15 @@ pub struct Node {
     pub links: u64,
     /// The LSN of the last change of the node. For a directory, adding or removing an entry counts, too.
     pub lsn: u64,
+}
+
+/// The limits of a directory.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Quota {
+    pub bytes_max: Option<u64>,
+    pub entries_max: Option<u64>,
+    /// With a limit: the totals after the last request, so that the next one can be seen to add to them.
+    pub(crate) used: v1::Totals,
 }
 
 /// All nodes at an LSN.
@@ -126,6 +136,18 @@ impl Tree {
             .collect()
     }
 
+    /// Returns the bytes and the entries below a directory. Each name of a file counts.
+    pub fn used(&self, names: &[Vec<u8>]) -> v1::Totals {
+        let mut totals = v1::Totals::default();
+        for (path, node) in self.all() {
+            if path.len() > names.len() && path.starts_with(names) {
+                totals.bytes += node.content.size;
+                totals.entries += 1;
+            }
+        }
+        totals
+    }
+
     /// Returns every path with its node.
     pub fn all(&self) -> impl Iterator<Item = (&[Vec<u8>], &Node)> {
         self.nodes.iter().map(|(path, node)| (&path[..], node))
@@ -188,6 +210,7 @@ impl Node {
             special: None,
             atime_ns: None,
             is_held: false,
+            quota: Quota::default(),
             link: 0,
             links: 1,
             lsn,
@@ -210,6 +233,7 @@ impl Node {
             special: None,
             atime_ns: None,
             is_held: false,
+            quota: Quota::default(),
             link: 0,
             links: 1,
             lsn,

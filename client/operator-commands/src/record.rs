@@ -72,6 +72,9 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::AclSet(m) => acl_set(m),
         Kind::ParentTouched(m) => parent_touched(m),
         Kind::Undone(m) => undone(m),
+        Kind::TotalsCounted(m) => format!("TotalsCounted below {}", m.directory),
+        Kind::RulesSet(m) => rules_set(m),
+        Kind::Reserved(m) => reserved(*m),
     }
 }
 
@@ -87,6 +90,42 @@ fn undone(undone: &v1::Undone) -> String {
     let (first, last) = (lsns.clone().min().unwrap_or(0), lsns.max().unwrap_or(0));
     let changes = figures::count(undone.changes.len() as u64, "change", "changes");
     format!("Undone: {changes} of lsn {first} to lsn {last}")
+}
+
+fn rules_set(set: &v1::RulesSet) -> String {
+    let rules = set.rules.unwrap_or_default();
+    let lock = rules
+        .object_lock
+        .map(|rule| match (rule.mode(), rule.days) {
+            (v1::RetentionMode::None, _) => "object lock".to_owned(),
+            (mode, 0) => format!("object lock, {} for {}y", mode_word(mode), rule.years),
+            (mode, days) => format!("object lock, {} for {days}d", mode_word(mode)),
+        });
+    let bytes = rules.bytes_max.map(figures::bytes);
+    let entries = (rules.entries_max).map(|max| figures::count(max, "entry", "entries"));
+    let limits = bytes.into_iter().chain(entries);
+    let parts: Vec<String> = limits
+        .map(|max| format!("at most {max}"))
+        .chain(lock)
+        .collect();
+    let path = quote::shown(set.path.as_bytes());
+    match parts.is_empty() {
+        true => format!("RulesSet of {path}: none"),
+        false => format!("RulesSet of {path}: {}", parts.join(", ")),
+    }
+}
+
+fn mode_word(mode: v1::RetentionMode) -> &'static str {
+    match mode {
+        v1::RetentionMode::Compliance => "compliance",
+        v1::RetentionMode::Governance | v1::RetentionMode::None => "governance",
+    }
+}
+
+fn reserved(m: v1::Reserved) -> String {
+    let (session, directory, bytes) = (m.session, m.directory, figures::bytes(m.bytes));
+    let less = if m.is_spent { " less" } else { "" };
+    format!("Reserved by session {session} below {directory}: {bytes}{less}")
 }
 
 fn moved(moved: &v1::Moved) -> String {
@@ -233,6 +272,9 @@ fn kind_name(kind: &Kind) -> &'static str {
         Kind::AclSet(_) => "AclSet",
         Kind::ParentTouched(_) => "ParentTouched",
         Kind::Undone(_) => "Undone",
+        Kind::TotalsCounted(_) => "TotalsCounted",
+        Kind::RulesSet(_) => "RulesSet",
+        Kind::Reserved(_) => "Reserved",
     }
 }
 

@@ -35,10 +35,13 @@
 //! Format 13 has added:
 //! - `User.policy` (FOLD-O7)
 //! - the role `machine` (FOLD-M8)
+//! - quotas and object lock: `TotalsCounted`, `RulesSet`, `Reserved`, `ObjectInfo.lock`, their causes of refusals (FOLD-Q1)
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
 pub const FORMAT: u32 = 13;
+/// The first format with quotas and object lock (FOLD-Q1).
+pub const QUOTAS: u32 = 13;
 /// The first format with signed checkpoints.
 pub const CHECKPOINTS: u32 = 12;
 /// The first format with named pins, and with directories without history (FOLD-K1, K8).

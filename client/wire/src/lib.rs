@@ -10,7 +10,7 @@
 //! - [`jobs`]: names of the long work that a cluster does, and the settings that pause it
 //! - [`lsns`]: ranges of the log; [`roles`]: roles of a process
 //! - [`access`]: bounds of the table of users; [`pins`]: names and bounds of named pins
-//! - [`objects`]: names and bounds of objects
+//! - [`objects`]: names and bounds of objects; [`quotas`]: quotas and object lock
 pub mod access;
 mod archives;
 pub mod branches;
@@ -29,6 +29,7 @@ mod newcomer;
 pub mod objects;
 mod operation;
 pub mod pins;
+pub mod quotas;
 pub mod redundancy;
 pub mod refusal;
 mod restore_entry;

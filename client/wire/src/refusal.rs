@@ -59,6 +59,12 @@ impl Refusal {
         self
     }
 
+    /// Says that trying again does not help, although it usually does for this code.
+    pub fn lasting(mut self) -> Refusal {
+        self.0.sent.retryable = false;
+        self
+    }
+
     /// Sets the address of the process that is responsible.
     pub fn primary(mut self, address: impl Into<String>) -> Refusal {
         self.0.sent.primary = address.into();

@@ -377,6 +377,7 @@ fn has_change(at: &FrameAt) -> bool {
                 | Kind::AttrSet(_)
                 | Kind::XattrSet(_)
                 | Kind::AclSet(_)
+                | Kind::RulesSet(_)
                 | Kind::AccessChanged(_)
         ),
     })

@@ -171,6 +171,7 @@ pub(crate) fn context(seq: u64, settings: &v1::Settings) -> Context<'_> {
         term: 1,
         caller: Caller::own(),
         now_ns: seq as i64,
+        expiry_us: 0,
         slot: Some(slot),
         settings,
     }

@@ -71,6 +71,12 @@ pub(super) fn plan(
         proptest::prop_assert!(run.alone.release(), "{}", refusal);
         planned = run.alone.plan(request, source, slot);
     }
+    // FOLD-Q2: a directory is counted first.
+    while planned.as_ref().is_ok_and(|planned| planned.prepares) {
+        run.alone.fly(planned.unwrap());
+        run.alone.land_all();
+        planned = run.alone.plan(request, source, slot);
+    }
     Ok(planned)
 }
 

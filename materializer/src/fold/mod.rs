@@ -77,6 +77,8 @@ pub struct Folder {
     voids_from: u64,
     /// The number of LSNs between two recorded digests. This is a setting of the cluster (FOLD-X4).
     digest_every: u64,
+    /// As in [`Stage`].
+    has_totals: bool,
     records: usize,
     /// The changes of the open batch, if somebody has asked for them.
     changed: Option<Vec<Changed>>,
@@ -89,6 +91,7 @@ impl Folder {
         let (stamp, log_bytes) = (base.stamp, state::log_bytes(&base)?);
         let digest_every = state::digest_every(&base)?;
         let voids_from = void::noted_from(&base, stamp)?;
+        let has_totals = state::totals::are_used(&base)?;
         Ok(Folder {
             view,
             base,
@@ -97,6 +100,7 @@ impl Folder {
             log_bytes,
             voids_from,
             digest_every,
+            has_totals,
             records: 0,
             changed: None,
         })
@@ -209,9 +213,11 @@ impl Folder {
             digest,
         );
         stage.changed = self.changed.as_mut();
+        stage.has_totals = self.has_totals;
         if let Some(record) = record {
             report(&stage, record, folded)?;
             kinds::apply(&mut stage, record)?;
+            self.has_totals = stage.has_totals;
             if kinds::is_genesis(record) {
                 self.digest_every = state::digest_every(&stage.read())?;
             }

@@ -2,7 +2,7 @@
 //! (FOLD-X4).
 use super::changed::{self, Changed};
 use super::effect;
-use super::kinds::Releasing;
+use super::kinds::{Difference, Releasing, before_row};
 use crate::state::inherited::Inheriting;
 use crate::state::rows::{self, Row, Versioned};
 use crate::state::values::CountsValue;
@@ -28,6 +28,10 @@ pub(crate) struct Stage<'a> {
     pub(crate) releasing: Releasing,
     /// The present mutation changes a branch, whose entries are not counted.
     pub(crate) is_in_branch: bool,
+    /// A directory has had totals. Until then, no row is read for them (FOLD-Q1).
+    pub(crate) has_totals: bool,
+    /// Only in an overlay: the changes of rows with sums, by their keys.
+    pub(crate) differences: Vec<(Vec<u8>, Difference)>,
     /// The row that was read last. It is usually the row that is written next.
     fetched: Option<Fetched>,
 }
@@ -55,6 +59,8 @@ impl<'a> Stage<'a> {
             changed: None,
             releasing: Releasing::Kept,
             is_in_branch: false,
+            has_totals: false,
+            differences: Vec::new(),
             fetched: None,
         }
     }
@@ -122,6 +128,9 @@ impl<'a> Stage<'a> {
         value: Option<&V>,
     ) -> Result<(), ViewError> {
         let new = value.map(Message::encode_to_vec);
+        if self.has_totals {
+            before_row(self, kind, key, new.as_deref())?;
+        }
         if !self.is_overlay() {
             self.supersede(kind, key, new.as_deref())?;
         }

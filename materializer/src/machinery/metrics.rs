@@ -57,6 +57,7 @@ const KINDS: &[&str] = &[
     "link",
     "set_settings",
     "change_access",
+    "change_rules",
     "set_xattr",
     "set_acl",
     "convert",
@@ -233,6 +234,7 @@ fn kind_of_change(mutate: &v1::Mutate) -> usize {
         Some(Op::RestoreEntry(_)) => const { place_of(KINDS, "restore_entry") },
         Some(Op::MergeEntry(_)) => const { place_of(KINDS, "merge_entry") },
         Some(Op::CancelJob(_)) => const { place_of(KINDS, "cancel_job") },
+        Some(Op::ChangeRules(_)) => const { place_of(KINDS, "change_rules") },
         Some(Op::ChangePin(_)) => const { place_of(KINDS, "change_pin") },
         _ => const { place_of(KINDS, "other") },
     }

@@ -11,6 +11,8 @@ mod reads;
 #[cfg(test)]
 mod expiry_tests;
 #[cfg(test)]
+mod lock_tests;
+#[cfg(test)]
 mod model_tests;
 #[cfg(test)]
 mod tests;
@@ -18,6 +20,7 @@ mod tests;
 pub(crate) use bucket::{Bucket, Entries, Spot, Version};
 pub(crate) use reads::{read, read_by, reads_few_rows};
 
+use crate::state::totals::lock_in;
 use crate::state::values::EntryValue;
 use dfs_wire::objects::INFO;
 use dfs_wire::v1;
@@ -44,4 +47,16 @@ pub(crate) fn keep_directory(entry: &mut EntryValue) {
     if is_implied(entry) {
         end_info(entry);
     }
+}
+
+/// FOLD-Q8: returns the attributes with which an earlier version comes back. It keeps a lock only if the entry has it now.
+pub(crate) fn without_other_lock(wanted: &[v1::Xattr], present: &[v1::Xattr]) -> Vec<v1::Xattr> {
+    let mut xattrs = wanted.to_vec();
+    if lock_in(wanted).is_some_and(|lock| Some(lock) != lock_in(present)) {
+        for xattr in xattrs.iter_mut().filter(|xattr| xattr.name == INFO) {
+            let info = v1::ObjectInfo::decode(xattr.value.clone()).unwrap_or_default();
+            xattr.value = v1::ObjectInfo { lock: None, ..info }.encode_to_vec().into();
+        }
+    }
+    xattrs
 }

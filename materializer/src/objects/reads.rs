@@ -198,7 +198,11 @@ fn parts(
 }
 
 fn settings(bucket: &Bucket<'_, At<'_>>) -> Result<v1::Entry, Refusal> {
-    let mut entry = entry(bucket, &bucket.root, v1::StatRequest::default())?;
+    let request = v1::StatRequest {
+        with_rules: true,
+        ..v1::StatRequest::default()
+    };
+    let mut entry = entry(bucket, &bucket.root, request)?;
     let xattrs = bucket.root.entry().xattrs.iter();
     let settings = xattrs.filter(|xattr| xattr.name.starts_with(objects::SETTINGS.as_bytes()));
     entry.xattrs = settings.cloned().collect();

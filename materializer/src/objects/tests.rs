@@ -67,7 +67,10 @@ impl Rig {
     }
 
     pub(super) fn delete(&mut self, key: &str, version: Option<u64>) -> ObjectDone {
-        let delete = Change::Delete(v1::DeleteObject { version });
+        let delete = Change::Delete(v1::DeleteObject {
+            version,
+            bypasses_governance: false,
+        });
         self.change(request(key, delete)).unwrap()
     }
 

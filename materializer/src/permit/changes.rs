@@ -128,6 +128,7 @@ impl<'a> Check<'a> {
             Op::WriteRanges(op) => self.write_ranges(op),
             Op::CopyRange(op) => self.copy_range(op),
             Op::SetLock(op) => self.set_lock(op),
+            Op::ChangeRules(op) => self.change_rules(op),
             // Its plan checks the rest while it follows the key (FOLD-O5).
             Op::ChangeObject(op) => {
                 let bucket = self.file("change an object in", &op.bucket)?;

@@ -129,6 +129,12 @@ impl<'a, N: Names> Rights<'a, N> {
         }
     }
 
+    /// Refuses an action unless the user owns the bucket.
+    pub(crate) fn need_bucket(&self, bucket: &EntryValue, action: &str) -> Result<(), Refusal> {
+        let (who, operation) = (self.way.who, self.way.operation);
+        who.need_owner(operation, Node::from(bucket), action)
+    }
+
     /// Only its owner uses an upload, and the owner of the bucket.
     pub(crate) fn need_upload(
         &self,

@@ -27,6 +27,21 @@ pub(crate) struct RecordDraft {
     pub(crate) readable_lsns: BTreeSet<u64>,
     /// The buckets of the block map that contain extents which the plan refers to or releases.
     pub(crate) buckets: BTreeSet<Tag>,
+    pub(crate) exempt: Exempt,
+}
+
+/// The parts of the rules of directories that do not apply to a plan (FOLD-Q3).
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Exempt {
+    /// It moves locked files only between the places for versions in their bucket.
+    pub(crate) moves_versions: bool,
+    pub(crate) bypasses_governance: bool,
+    /// It has checked the change of a lock itself.
+    pub(crate) sets_lock: bool,
+    /// Its splices store the same bytes in another place.
+    pub(crate) keeps_bytes: bool,
+    /// It deletes a version, for which it may have to make directories.
+    pub(crate) frees_room: bool,
 }
 
 impl RecordDraft {
@@ -160,10 +175,14 @@ fn done_in(slot: v1::SlotUse, outcome: Outcome) -> v1::SlotDone {
 /// Plans a record that changes only the slot (FOLD-S3).
 pub(crate) fn refused(slot: v1::SlotUse, term: u64, actor: &str, refusal: &Refusal) -> Planned {
     let shard = slot.shard;
-    // These causes exist only from format 12 on, so every replica stores them.
+    // These causes exist only from format 12 or 13 on, so every replica stores them.
     let is_recorded = matches!(
         refusal.state_cause(),
-        v1::StateCause::PatchesFull | v1::StateCause::TooManyExtents | v1::StateCause::TooManyLocks
+        v1::StateCause::PatchesFull
+            | v1::StateCause::TooManyExtents
+            | v1::StateCause::TooManyLocks
+            | v1::StateCause::QuotaExceeded
+            | v1::StateCause::ObjectLocked
     );
     let recorded = v1::Refusal {
         found_kind: 0,
@@ -226,6 +245,7 @@ pub(crate) fn planned(
         guards,
         ordered,
         foreign: false,
+        prepares: false,
         done: v1::Done::default(),
     }
 }

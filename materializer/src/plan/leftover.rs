@@ -1,7 +1,7 @@
 //! Records that the primary appends in the background, one after the other. Each has a limited fold step. They copy
 //! extents of large contents, and release extents of contents that were removed or replaced (FOLD-W4, FOLD-W5). They
 //! count directories of older formats (FOLD-N4), and release files and locks whose session has ended (FOLD-N5, FOLD-N8).
-//! They also remove the rows of deleted branches (FOLD-J3).
+//! They also remove the rows of deleted branches (FOLD-J3), and the reservations of sessions that have ended (FOLD-Q6).
 use super::draft::{buckets, planned, record, term_guard};
 use super::{Context, Planned};
 use crate::state::keys::letter;
@@ -34,6 +34,8 @@ pub enum Leftover {
     Holder { session: u64 },
     /// Removes the locks that this session had.
     Locker { session: u64 },
+    /// Ends the reservations that this session had.
+    Reserver { session: u64 },
     /// Removes rows of this deleted branch.
     Branch { tree: u64 },
 }
@@ -48,6 +50,9 @@ pub fn leftover(folded: &dyn Read) -> Result<Option<Leftover>, ViewError> {
     }
     if let Some(session) = held::gone_holder(folded, letter::LOCKER)? {
         return Ok(Some(Leftover::Locker { session }));
+    }
+    if let Some(session) = held::gone_holder(folded, letter::RESERVED)? {
+        return Ok(Some(Leftover::Reserver { session }));
     }
     // This comes after all contents, because a copy may still read the branch.
     if let Some(tree) = branches::deleted(folded)? {
@@ -70,6 +75,7 @@ pub fn do_leftover(folded: &dyn Read, context: &Context<'_>) -> Result<Option<Pl
         }
         Some(Leftover::Holder { session }) => let_go(folded, session, &mut tags)?,
         Some(Leftover::Locker { session }) => end_locks(folded, session)?,
+        Some(Leftover::Reserver { session }) => end_reservations(folded, session)?,
         Some(Leftover::Branch { tree }) => {
             let holds = branches::next_holds(folded, tree)?;
             let extents = holds.iter().filter_map(|hold| keys::held_extent(hold));
@@ -118,6 +124,18 @@ fn end_locks(folded: &dyn Read, session: u64) -> Result<Vec<Kind>, ViewError> {
             inode,
             lock,
             ends_all: true,
+        })
+    });
+    Ok(ended.collect())
+}
+
+fn end_reservations(folded: &dyn Read, session: u64) -> Result<Vec<Kind>, ViewError> {
+    let directories = held::held_by(folded, letter::RESERVED, session, LET_GO_AT_ONCE)?;
+    let ended = directories.into_iter().map(|(_, directory)| {
+        Kind::Reserved(v1::Reserved {
+            session,
+            directory,
+            ..v1::Reserved::default()
         })
     });
     Ok(ended.collect())

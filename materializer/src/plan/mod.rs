@@ -6,6 +6,7 @@ mod ids;
 mod ops;
 mod overlay;
 mod seen;
+mod totals;
 
 #[cfg(test)]
 mod attributes_tests;
@@ -23,6 +24,8 @@ mod merge_tests;
 mod pins_tests;
 #[cfg(test)]
 mod posix_tests;
+#[cfg(test)]
+mod quota_tests;
 #[cfg(test)]
 mod ranges_tests;
 #[cfg(test)]
@@ -78,6 +81,8 @@ pub struct Context<'a> {
     /// The time of the planner's clock in ns since the epoch. It is used only for times that the request does not
     /// specify.
     pub now_ns: i64,
+    /// Retentions of objects end by this time, in µs since the epoch. It does not follow a jump of clocks (FOLD-C3).
+    pub expiry_us: u64,
     /// The slot whose result the record contains. `None` if no client requested the record.
     pub slot: Option<v1::SlotUse>,
     pub settings: &'a v1::Settings,
@@ -102,6 +107,8 @@ pub struct Planned {
     /// True if there are guards in addition to the planner's own term. Then the keys are locked, and the overlay does
     /// not show the changes (FOLD-P1).
     pub foreign: bool,
+    /// True if the record only prepares the request, which must be planned again when it is folded (FOLD-Q2).
+    pub prepares: bool,
     pub done: v1::Done,
 }
 

@@ -1,8 +1,10 @@
 //! The planner's own frames in flight, as if they were folded, and locks for the frames that may still become void
 //! (FOLD-P1).
+use super::totals::{Bound, Bounded, Changes, TotalsInFlight};
 use super::{PlanId, Planned};
 use crate::fold::{PROVISIONAL_LSN, Stage, kinds};
 use crate::state::keys::{self, letter};
+use crate::state::totals::{Summed, linked_inode};
 use crate::view::{Keyspace, Layer, Layered, Read, ViewError};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -19,6 +21,8 @@ pub struct Overlay {
     locks: BTreeMap<Key, PlanId>,
     /// The rows that each plan in flight wrote or locked.
     in_flight: BTreeMap<PlanId, Vec<Key>>,
+    /// Rows with sums are here, and not in `rows`.
+    pub(super) totals: TotalsInFlight,
 }
 
 impl Overlay {
@@ -32,19 +36,26 @@ impl Overlay {
     ) -> Result<(), ViewError> {
         debug_assert!(self.newest() < Some(ticket), "tickets rise");
         let mut written = Layer::default();
-        let under = Layered {
-            over: &self.rows,
-            under: folded,
-        };
+        let under = self.bounded(folded, Bound::Most);
         let mut no_digest = 0;
         let mut stage = Stage::new(&mut written, &under, PROVISIONAL_LSN, 0, &mut no_digest);
+        stage.has_totals = self.totals.are_used(folded)?;
         kinds::apply(&mut stage, &planned.record)?;
+        let mut changes = Changes::of(std::mem::take(&mut stage.differences));
         let foreign = planned.foreign;
         #[cfg(test)]
         let foreign = foreign && !crate::mutants::on(crate::mutants::Mutant::OverlayOverForeign);
         let mut touched = Vec::new();
         for (space, key, value) in written.into_writes() {
-            let at = (space, key);
+            if Summed::of(space, &key).is_some() {
+                changes.note(&self.bounded(folded, Bound::Most), key, value)?;
+                continue;
+            }
+            let at = match linked_inode(space, &key) {
+                // A write through another name would not find this one.
+                Some(inode) if foreign => (Keyspace::Head, keys::own(0, inode)),
+                _ => (space, key),
+            };
             if foreign {
                 if !lockable(at.0, &at.1) {
                     continue;
@@ -57,11 +68,13 @@ impl Overlay {
             touched.push(at);
         }
         self.in_flight.insert(ticket, touched);
+        self.totals.add(ticket, &planned.record, changes);
         Ok(())
     }
 
     /// Removes a plan. Its frame is folded, even if it was void, and the state for new plans contains it.
     pub fn folded(&mut self, ticket: PlanId) {
+        self.totals.folded(ticket);
         for at in self.in_flight.remove(&ticket).unwrap_or_default() {
             if self.locks.get(&at) == Some(&ticket) {
                 self.locks.remove(&at);
@@ -90,6 +103,11 @@ impl Overlay {
             over: &self.rows,
             under: folded,
         }
+    }
+
+    /// Does the same with bounds of the totals of directories.
+    pub(super) fn bounded<'a>(&'a self, folded: &'a dyn Read, bound: Bound) -> Bounded<'a> {
+        self.totals.over(self.over(folded), bound)
     }
 
     /// Returns the plan that has locked this row.

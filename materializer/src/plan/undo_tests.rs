@@ -1,5 +1,6 @@
 //! Tests undo and restore with a real fold (FOLD-U1 to U9).
 use super::pins_tests::create;
+use super::quota_tests::quota;
 use super::reap::{self, ENTRIES_PER_RECORD, Reaping};
 use super::{Earlier, Planned, Planning, Unplanned, control};
 use crate::alone::{Alone, inline, op, path, put};
@@ -11,6 +12,7 @@ use crate::state::swept::Sweep;
 use crate::state::{Kept, undone};
 use dfs_wire::contents::patched;
 use dfs_wire::format::{FORMAT, UNDO};
+use dfs_wire::objects::{ENABLED, VERSIONING};
 use dfs_wire::pins::{HISTORY_ATTRIBUTE, HISTORY_OFF};
 use dfs_wire::v1::UndoOutcome::{self, Already, Changed, Denied, Undone};
 use dfs_wire::v1::mutate::Op;
@@ -604,4 +606,55 @@ fn an_entry_is_restored_by_reference() {
     assert_eq!((&copy.0.xattrs, &copy.1), (&large.0.xattrs, &large.1));
     let refused = rig.restore("/g", lsn, "/g");
     assert!(matches!(refused, Err(Unplanned::Refused(it)) if it.code() == Code::Exists));
+}
+
+/// FOLD-Q2: a removed directory is counted before it comes back below a quota.
+#[test]
+fn a_tree_comes_back_only_if_it_fits_the_quota() {
+    let mut rig = Rig::new("mkdir-p /d/e, put /d/a, put /d/e/b");
+    let lsns = rig.run("rm-r /d");
+    let steps = rig.steps(lsns);
+    rig.alone.act(quota("", 7, 10)).unwrap();
+    let refusal = loop {
+        match rig.plan_undo(&steps) {
+            Ok(count) if count.prepares => rig.land(count),
+            Err(Unplanned::Refused(refusal)) => break refusal,
+            other => panic!("{other:?}"),
+        };
+    };
+    assert_eq!(refusal.state_cause(), v1::StateCause::QuotaExceeded);
+    rig.alone.act(quota("", 8, 10)).unwrap();
+    assert_eq!(rig.send(&steps), [Undone]);
+}
+
+/// FOLD-Q8
+#[test]
+fn a_locked_object_is_not_removed_by_an_undo() {
+    let mut rig = Rig::new("mkdir /b");
+    let (name, value) = (VERSIONING.into(), ENABLED.into());
+    let versions = v1::SetXattr {
+        path: path("/b"),
+        set: vec![v1::Xattr { name, value }],
+        remove: Vec::new(),
+    };
+    let rule = v1::LockRule {
+        mode: v1::RetentionMode::Governance.into(),
+        days: 1,
+        years: 0,
+    };
+    let rules = v1::ChangeRules {
+        path: path("/b"),
+        change: Some(v1::change_rules::Change::LockRule(rule)),
+    };
+    let object = v1::ChangeObject {
+        bucket: path("/b"),
+        key: "k".to_owned(),
+        change: Some(v1::change_object::Change::Put(v1::PutObject::default())),
+        ..v1::ChangeObject::default()
+    };
+    rig.act(Op::SetXattr(versions)).unwrap();
+    rig.alone.act(Op::ChangeRules(Box::new(rules))).unwrap();
+    let lsn = rig.alone.act(Op::ChangeObject(Box::new(object))).unwrap();
+    assert_eq!(rig.undo(lsn..lsn + 1), [Denied]);
+    assert!(rig.alone.stat("/b/k").is_ok());
 }

@@ -79,6 +79,7 @@ pub(crate) fn entry(
         policy: None,
         compression: None,
         history: None,
+        ruled: None,
     };
     match (value.kind(), wanted) {
         (v1::Kind::Directory, _) => add_own(at, tree, &mut entry)?,

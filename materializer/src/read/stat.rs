@@ -6,7 +6,7 @@ use crate::state;
 use crate::state::rows::Row;
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Located, Operation, store_failed};
-use crate::state::{content, copying};
+use crate::state::{content, copying, totals};
 use dfs_wire::format::COMPRESSED;
 use dfs_wire::limits::WHOLE_EXTENTS_MAX;
 use dfs_wire::pins::{HISTORY_ATTRIBUTE, HISTORY_OFF};
@@ -46,6 +46,15 @@ pub(crate) fn stat_located(
     for_client(&mut entry, request.codecs);
     if request.with_policy && entry.kind() == v1::Kind::Directory {
         add_policies(at, path.tree, &mut entry)?;
+    }
+    if request.with_rules && path.tree == 0 {
+        let ruled = match entry.kind() {
+            v1::Kind::Directory => totals::ruled(at.snapshot, entry.inode, 0),
+            _ => totals::ruled(at.snapshot, entry.parent, 1),
+        };
+        let directories = ruled.map_err(store_failed)?;
+        entry.ruled =
+            (!directories.is_empty()).then(|| Box::new(v1::RuledDirectories { directories }));
     }
     Ok(entry)
 }

@@ -21,6 +21,8 @@ pub(crate) enum PendingAnswer {
     Session(u64),
     /// The request is planned again.
     Again,
+    /// The same after all other requests, because it may need many such records (FOLD-Q2).
+    Prepared,
 }
 
 #[derive(Debug)]

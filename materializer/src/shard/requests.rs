@@ -226,6 +226,14 @@ impl<A> Requests<A> {
         self.queue.push_front(id);
     }
 
+    /// Puts a request whose record is folded at the end of the queue.
+    pub(crate) fn queue_again(&mut self, id: OpId) {
+        if let Some(op) = self.by_id.get_mut(&id) {
+            op.appended = false;
+            self.queue.push_back(id);
+        }
+    }
+
     pub(crate) fn block(&mut self, id: OpId, ticket: PlanId) {
         self.blocked.entry(ticket).or_default().push(id);
     }

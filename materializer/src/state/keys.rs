@@ -46,6 +46,7 @@ pub(crate) mod letter {
     pub(crate) const LOCKS: u8 = b'm';
     pub(crate) const LOCKER: u8 = b'M';
     pub(crate) const NONCE: u8 = b'n';
+    pub(crate) const RESERVED: u8 = b'N';
     pub(crate) const ORDER: u8 = b'o';
     pub(crate) const PIN: u8 = b'p';
     pub(crate) const POINTS: u8 = b'P';
@@ -62,6 +63,7 @@ pub(crate) mod letter {
     pub(crate) const ACCESS: u8 = b'U';
     pub(crate) const VOID: u8 = b'v';
     pub(crate) const VOIDS_NOTED: u8 = b'V';
+    pub(crate) const TOTALS: u8 = b'W';
     pub(crate) const ENDED: u8 = b'x';
     pub(crate) const FORGOTTEN: u8 = b'X';
     pub(crate) const CONVERSION: u8 = b'y';
@@ -132,6 +134,15 @@ pub(crate) fn names_from(tree: u64, parent: u64, name: &[u8]) -> (Vec<u8>, Vec<u
 /// Returns the name in a key of head.
 pub(crate) fn name_of(key: &[u8]) -> &[u8] {
     key.get(16..).unwrap_or_default()
+}
+
+/// Returns the directory in the key of an entry.
+pub(crate) fn parent_of(key: &[u8]) -> u64 {
+    last_number(key.get(..16).unwrap_or_default())
+}
+
+pub(crate) fn is_of_main_tree(key: &[u8]) -> bool {
+    key.starts_with(&[0; 8])
 }
 
 /// Returns whether a key of head belongs to an entry, and not to a directory's own row or a chunk.

@@ -1,6 +1,6 @@
 //! `Made`: adds an entry.
 use super::directories_counted::{self, Subdirectory};
-use super::{file_content, inode};
+use super::{file_content, inode, totals};
 use crate::fold::Stage;
 use crate::state::keys::{self, letter};
 use crate::state::linked;
@@ -40,6 +40,7 @@ pub(crate) fn apply(stage: &mut Stage<'_>, made: &v1::Made) -> Result<(), ViewEr
         stage.put_row(Versioned::Namespace, &own, Some(&entry))?;
         entry = linked::name(&entry);
     }
+    totals::directory_made(stage, made)?;
     stage.put_row(Versioned::Namespace, &key, Some(&entry))?;
     if made.kind() == v1::Kind::Directory {
         make_directory(stage, made)?;

@@ -34,17 +34,20 @@ mod parent_touched;
 mod pins;
 mod removed;
 mod replicas;
+mod rules;
 mod sessions;
 mod setting_changed;
 mod slot_done;
 mod snapshot_taken;
 mod spliced;
 mod term_started;
+mod totals;
 mod undone;
 mod xattr_set;
 
 pub(crate) use history_off::Releasing;
 pub(crate) use setting_changed::KEPT as KEPT_SETTINGS;
+pub(crate) use totals::{Difference, before_row};
 
 pub(crate) use xattr_set::after as xattrs_after;
 
@@ -60,18 +63,22 @@ pub(crate) fn apply(stage: &mut Stage<'_>, record: &v1::Record) -> Result<(), Vi
         .iter()
         .filter_map(|mutation| mutation.kind.as_ref())
     {
-        let branch = kind.branch();
-        if branches::is_deleted(stage, branch)? {
-            continue;
-        }
-        stage.is_in_branch = branch != 0;
-        stage.releasing = Releasing::of(kind);
-        one(stage, kind, &record.actor)?;
+        apply_one(stage, kind, &record.actor)?;
     }
     match &record.slot {
         Some(done) if !stage.is_overlay() => slot_done::apply(stage, done),
         _ => Ok(()),
     }
+}
+
+pub(crate) fn apply_one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError> {
+    let branch = kind.branch();
+    if branches::is_deleted(stage, branch)? {
+        return Ok(());
+    }
+    stage.is_in_branch = branch != 0;
+    stage.releasing = Releasing::of(kind);
+    one(stage, kind, actor)
 }
 
 fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError> {
@@ -126,6 +133,9 @@ fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError>
         Kind::AclSet(m) => acl_set::apply(stage, m),
         Kind::ParentTouched(m) => parent_touched::apply(stage, m),
         Kind::Undone(m) => undone::apply(stage, m),
+        Kind::TotalsCounted(m) => rules::count(stage, *m),
+        Kind::RulesSet(m) => rules::set(stage, m),
+        Kind::Reserved(m) => rules::reserve(stage, *m),
     }
 }
 
@@ -180,6 +190,9 @@ pub(crate) fn is_control(kind: &Kind) -> bool {
         | Kind::XattrSet(_)
         | Kind::AclSet(_)
         | Kind::Undone(_)
+        | Kind::TotalsCounted(_)
+        | Kind::RulesSet(_)
+        | Kind::Reserved(_)
         | Kind::ParentTouched(_) => false,
     }
 }

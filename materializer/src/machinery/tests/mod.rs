@@ -16,6 +16,7 @@ mod past;
 mod permissions;
 mod pins;
 mod pushed;
+mod quotas;
 mod remains;
 mod repairs;
 mod replicas;

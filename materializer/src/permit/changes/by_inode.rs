@@ -1,10 +1,11 @@
-//! Checks the changes that name a file by its place and its inode: writes and copies of ranges, and locks. If another entry is
-//! at that place, the plan refuses the change.
+//! Checks the changes that name a file by its place and its inode: writes and copies of ranges, locks and reservations. If
+//! another entry is at that place, the plan refuses the change.
 use super::{Check, Checked, Permitted};
 use crate::permit::bits::{Node, READ, SET_GID, SET_UID, WRITE};
 use crate::permit::target::{Target, is_regular};
 use crate::state::values::EntryValue;
 use dfs_wire::v1;
+use dfs_wire::v1::change_rules::Change;
 use dfs_wire::v1::mutate::Op;
 
 /// Returns the entry if it is the file that the request means.
@@ -58,6 +59,27 @@ impl Check<'_> {
             also,
             ..Permitted::at(to).with_source(from)
         })
+    }
+
+    /// FOLD-Q5: users must not raise their own quotas, but the owner of a bucket decides on its locks.
+    pub(super) fn change_rules(&self, op: &v1::ChangeRules) -> Checked {
+        // It ends only a reservation of the session of the request.
+        if op.is_release() {
+            return Ok(Permitted::default());
+        }
+        if let Some(Change::Quota(_)) = op.change {
+            let caller = self.context.caller;
+            caller.require(v1::UserRole::Operate, "change a quota")?;
+        }
+        let target = self.file(op.verb(), &op.path)?;
+        match op.change {
+            Some(Change::LockRule(_)) => target.need_owner(op.verb())?,
+            Some(Change::Reserve(asked)) if meant(&target, asked.inode).is_some() => {
+                target.need(WRITE)?;
+            }
+            _ => {}
+        }
+        Ok(Permitted::at(target))
     }
 
     /// As in Linux, `flock` needs the permission to read or to write, and `fcntl` the one that fits the mode.

@@ -96,6 +96,7 @@ pub(super) fn judged(op: &Op) -> (&'static str, &Option<v1::Path>) {
         Op::SetTimes(op) => ("set times of", &op.path),
         Op::SetXattr(op) => ("set attributes of", &op.path),
         Op::SetAcl(op) => ("set the ACL of", &op.path),
+        Op::ChangeRules(op) => (op.verb(), &op.path),
         Op::Convert(op) => ("convert", &op.path),
         Op::ConvertCold(op) => ("convert", op.convert.as_ref().map_or(&None, |op| &op.path)),
         Op::Merge(op) => ("merge the extents of", &op.path),

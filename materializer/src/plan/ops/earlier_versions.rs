@@ -13,7 +13,7 @@ pub(crate) mod merge_entry;
 mod parts;
 pub(crate) mod restore_entry;
 
-use super::{Plan, safe_mode};
+use super::{Plan, rules, safe_mode};
 use crate::control::placing;
 use crate::permit::Who;
 use crate::plan::draft::RecordDraft;
@@ -70,7 +70,7 @@ pub(crate) fn plan_undo(plan: &mut Plan<'_>, steps: &[UndoStep]) -> Result<Plann
             step,
             draft: RecordDraft::default(),
         };
-        let outcome = match inverting.run() {
+        let outcome = match inverting.run().and_then(|()| inverting.check_locks()) {
             Ok(()) => UndoOutcome::Undone,
             Err(Stop::Skipped(outcome)) => outcome,
             Err(Stop::Unplanned(unplanned)) if count == 0 => return Err(unplanned),
@@ -189,6 +189,14 @@ impl Inverting<'_, '_> {
                 other_inode,
             } => self.exchange(from, to, *other_inode),
             Inverse::Revert { old, new, writes } => self.revert(old, new, *writes),
+        }
+    }
+
+    /// FOLD-Q8: skips a step that would change a locked object.
+    fn check_locks(&self) -> Result<(), Stop> {
+        match rules::is_locked(self.plan, &self.draft)? {
+            true => Err(UndoOutcome::Denied.into()),
+            false => Ok(()),
         }
     }
 

@@ -1,5 +1,6 @@
 //! A session holds files, as processes hold open files. A held file continues to exist after its last name is removed
 //! (FOLD-N5).
+use super::rules::change::reserving_directory;
 use super::{FILE_MODE, Plan, commit, kind_in_words, path_of};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
@@ -17,13 +18,14 @@ pub(crate) fn hold(plan: &mut Plan<'_>, op: &v1::Hold) -> Result<Planned, Unplan
     };
     plan.check_posix(operation)?;
     let located = plan.locate(operation)?;
+    let directory = reserving_directory(plan, &located)?;
     let entry = located.entry.ok_or_else(|| operation.not_found())?.value;
     if entry.kind() == v1::Kind::Directory {
         let why = "it is a directory, and only files can stay open after they are removed";
         return Err(operation.refuse(Code::WrongKind, why).into());
     }
     let mut draft = RecordDraft::default();
-    draft.done.inode = entry.inode;
+    (draft.done.inode, draft.done.entries) = (entry.inode, directory);
     draft.push(held(plan, path.tree, entry.inode));
     plan.finish(operation, draft)
 }
@@ -59,6 +61,7 @@ pub(crate) fn make_held(plan: &mut Plan<'_>, op: &v1::MakeHeld) -> Result<Planne
     let (mut draft, empty) = (RecordDraft::default(), v1::Content::default());
     commit::put(plan, operation, &located, &mut draft, op.attr, empty.into())?;
     let inode = draft.done.inode;
+    draft.done.entries = reserving_directory(plan, &located)?;
     draft.push(held(plan, path.tree, inode));
     plan.finish(operation, draft)
 }

@@ -78,7 +78,13 @@ pub(crate) fn replace_extents(
         let why = "the merged bytes differ from those of the file";
         return Err(operation.refuse(Code::Invalid, why).into());
     }
+    // Without a checksum, the fold could not tell this from a write, which ends the lock (FOLD-O3).
+    if crc32c == 0 && state::totals::lock_in(&entry.xattrs).is_some() {
+        let why = "it is a locked object whose checksum is not known";
+        return Err(operation.refuse(Code::Conflict, why).into());
+    }
     let mut draft = RecordDraft::default();
+    draft.exempt.keeps_bytes = true;
     content::take(plan, operation, content, &mut draft)?;
     let change = Change {
         offset: run.offset,

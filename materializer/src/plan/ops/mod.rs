@@ -23,6 +23,7 @@ mod place;
 mod ranges;
 mod remove;
 mod rename;
+mod rules;
 pub(crate) mod safe_mode;
 mod set_acl;
 mod set_attr;
@@ -102,6 +103,7 @@ pub(crate) fn plan(
         Some(Op::SetSettings(op)) => set_settings::plan(plan, op),
         Some(Op::ChangeAccess(op)) => change_access::plan(plan, op),
         Some(Op::ChangePin(op)) => change_pin::plan(plan, op),
+        Some(Op::ChangeRules(op)) => rules::change::plan(plan, op),
         Some(Op::ChangeObject(op)) => object::plan(plan, op),
         Some(Op::SetTimes(op)) => set_times::plan(plan, op),
         Some(Op::SetXattr(op)) => set_xattr::plan(plan, op),
@@ -151,6 +153,9 @@ impl Plan<'_> {
                 .extend(permitted.also.clone().map(Kind::AttrSet));
             // A dry run gets no grant: another file will have the inode that it names.
             draft.done.rights = self.context.slot.map_or(0, |_| permitted.rights);
+        }
+        if let Some(directory) = rules::check(self, || what.to_string(), &draft)? {
+            return rules::count(self, directory, draft.done);
         }
         draft
             .mutations

@@ -22,6 +22,9 @@ pub(crate) fn check(settings: &v1::Settings, op: &Op) -> Result<(), Refusal> {
 /// Returns whether an operation changes files. Readers hold and lock files that they have open, and settings, jobs, users
 /// and pins are no files.
 pub(crate) fn changes_files(op: &Op) -> bool {
+    if let Op::ChangeRules(op) = op {
+        return !op.is_release();
+    }
     !matches!(
         op,
         Op::SetSettings(_)

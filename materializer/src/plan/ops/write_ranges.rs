@@ -1,6 +1,6 @@
 //! Writes ranges anywhere in a file, and sets its times and its mode, in one record (FOLD-W7).
 use super::ranges::{File, Piece, Pieces};
-use super::{Plan, check_mode, content, path_of, place};
+use super::{Plan, check_mode, content, path_of, place, rules, splice};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::content::EXTENTS_PER_RECORD;
@@ -46,6 +46,8 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::WriteRanges) -> Result<Planned,
         ..v1::AttrSet::default()
     };
     draft.done.entries = pieces.size;
+    let added = pieces.size - splice::size_of(&file.entry);
+    rules::change::spend(plan, &file.at, added, &mut draft)?;
     let mtime_ns = op.mtime_ns.unwrap_or(plan.context.now_ns);
     file.write(plan, &mut draft, pieces, mtime_ns)?;
     if attr.mode.is_some() || attr.atime_ns.or(attr.mtime_ns).is_some() {

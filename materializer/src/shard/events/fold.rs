@@ -91,6 +91,12 @@ impl<A> Shard<A> {
                 }
                 return self.requests.put_back(op);
             }
+            PendingAnswer::Prepared
+                if !self.is_primary() || self.node_role.lane() != Some(lane) =>
+            {
+                Err(self.moved())
+            }
+            PendingAnswer::Prepared => return self.requests.queue_again(op),
             PendingAnswer::Refusal(refusal) => Err(refusal.at(lsn)),
             PendingAnswer::Session(session) => Ok(Body::Session(self.granted(session))),
             PendingAnswer::Done(done) => Ok(self.done(op, done)),

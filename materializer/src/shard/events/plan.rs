@@ -4,7 +4,7 @@ use crate::plan::{self, Context, Planned, Planning, Unplanned};
 use crate::shard::input::Clocks;
 use crate::shard::node_role::{NodeRole, Primary};
 use crate::shard::records::PendingAnswer;
-use crate::shard::requests::{Op, OpId, Work};
+use crate::shard::requests::{Op, OpId, Work, too_late};
 use crate::shard::{Answered, Own, Shard};
 use dfs_wire::v1;
 use dfs_wire::v1::answer::Body;
@@ -89,9 +89,10 @@ impl<A> Shard<A> {
         };
         let context = Context {
             now_ns: i64::try_from(time_us(self.clocks, request) * 1000).unwrap_or(i64::MAX),
+            expiry_us: self.external.expiry.by_clocks_us,
             ..context(op, &self.own, primary.term, &self.control.settings)
         };
-        let is_asked_only = slot.is_none();
+        let (is_asked_only, is_awaited) = (slot.is_none(), !op.waiters.is_empty());
         let is_privileged = makes_room(request);
         let mut ids = primary.ids.clone();
         let planned = match source {
@@ -110,8 +111,13 @@ impl<A> Shard<A> {
                 }
                 Ok(())
             }
+            // The next attempt continues where this one ends.
+            Ok(planned) if planned.prepares && !is_awaited => {
+                self.finish(id, Err(too_late(false)));
+                Ok(())
+            }
             Ok(planned) => {
-                let pending_answer = PendingAnswer::Done(planned.done);
+                let pending_answer = answer_after(&planned);
                 self.append(id, planned, pending_answer, is_privileged);
                 Ok(())
             }
@@ -157,12 +163,20 @@ impl<A> Shard<A> {
     }
 }
 
+fn answer_after(planned: &Planned) -> PendingAnswer {
+    match planned.prepares {
+        true => PendingAnswer::Prepared,
+        false => PendingAnswer::Done(planned.done),
+    }
+}
+
 fn context<'a, A>(op: &'a Op<A>, own: &Own, term: u64, settings: &'a v1::Settings) -> Context<'a> {
     Context {
         shard: own.shard,
         term,
         caller: &op.caller,
         now_ns: 0,
+        expiry_us: 0,
         slot: op.work.slot(),
         settings,
     }
@@ -185,6 +199,9 @@ fn makes_room(request: &v1::Mutate) -> bool {
     if let Some(Op::SetLock(op)) = &request.op {
         // Others may need the lock before they can delete anything.
         return op.lock.unwrap_or_default().mode() == v1::LockMode::None;
+    }
+    if let Some(Op::ChangeRules(op)) = &request.op {
+        return op.is_release();
     }
     if let Some(Op::ChangePin(op)) = &request.op {
         return !matches!(op.change, Some(v1::change_pin::Change::Create(_)));

@@ -26,6 +26,7 @@ pub(super) fn of(mutation: &v1::Mutation, record: &v1::Record) -> Option<Change>
         Kind::FloorMoved(_) => "delete history",
         Kind::LineageStarted(_) => "restore cluster",
         Kind::PinSet(_) => "pin",
+        Kind::RulesSet(_) => "set rules",
         Kind::PinRemoved(_) => "unpin",
         Kind::ConversionEnded(ended) if ended.is_cancelled => "cancel",
         // Every write of a whole file sets its time.

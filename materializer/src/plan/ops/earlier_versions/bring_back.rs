@@ -269,7 +269,7 @@ impl Subject<'_> {
                 parent,
                 name: name.clone(),
                 inode,
-                set: wanted.xattrs.clone(),
+                set: objects::without_other_lock(&wanted.xattrs, &present.xattrs),
                 removed: unwanted.map(|xattr| xattr.name.clone()).collect(),
             }));
         }

@@ -3,8 +3,10 @@
 //! - `edit`: the mutations, with the directories that they need and those that they leave empty
 //! - `versions`: puts, deletions and tags; `sources`: the content of a copy or an upload; `uploads`: uploads and parts
 //! - `expire`: what a lifecycle rule has judged
+//! - `locks`: retentions and legal holds
 mod edit;
 mod expire;
+mod locks;
 mod sources;
 mod uploads;
 mod versions;
@@ -81,6 +83,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::ChangeObject) -> Result<Planned
         Change::Put(_) => "put",
         Change::Delete(_) | Change::Expire(_) => "remove",
         Change::Tag(_) => "set the tags of",
+        Change::Lock(_) => "change the lock of",
         Change::BeginUpload(_) | Change::PutPart(_) => "upload to",
         Change::AbortUpload(_) => "end an upload to",
     };
@@ -99,10 +102,18 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::ChangeObject) -> Result<Planned
     // Requests for objects have no mode.
     plan.mode_not_chosen = true;
     let mut edit = Edit::new(plan, &bucket, &key)?;
+    edit.draft.exempt.moves_versions = locks::rule(&edit)?.is_some();
+    if let Change::Delete(delete) = change {
+        // The owner of another directory above the object must not count.
+        edit.draft.exempt.bypasses_governance = delete.bypasses_governance
+            && edit.draft.exempt.moves_versions
+            && locks::need_bucket(&edit, "bypass").is_ok();
+    }
     let done = match change {
         Change::Put(put) => versions::put(&mut edit, op, put)?,
         Change::Delete(delete) => versions::delete(&mut edit, op, delete.version)?,
         Change::Tag(tag) => versions::tag(&mut edit, tag)?,
+        Change::Lock(lock) => locks::change(&mut edit, lock)?,
         Change::BeginUpload(begin) => uploads::begin(&mut edit, begin)?,
         Change::PutPart(part) => uploads::put_part(&mut edit, op, part)?,
         Change::AbortUpload(abort) => uploads::abort(&mut edit, abort.upload)?,

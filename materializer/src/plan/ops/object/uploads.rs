@@ -1,6 +1,6 @@
 //! Begins and ends uploads. An upload is a hidden directory, and each part is a file in it (FOLD-O4).
 use super::edit::{Edit, HIDDEN_MODE, Target};
-use super::sources;
+use super::{locks, sources};
 use crate::objects::Version;
 use crate::objects::names::{self, Area, Ending};
 use crate::plan::Unplanned;
@@ -17,6 +17,9 @@ pub(super) fn begin(
     begin: &v1::BeginUpload,
 ) -> Result<ObjectDone, Unplanned> {
     edit.bucket.need_change(&edit.above, None)?;
+    if let Some(asked) = begin.lock {
+        locks::check(edit, asked)?;
+    }
     // The record makes an inode after this, so the number is never assigned again.
     let (number, key) = (edit.plan.ids.allocate(), edit.path.key);
     let target = edit.hidden_target(Area::Uploads, key, Ending::Order(number))?;
@@ -28,6 +31,7 @@ pub(super) fn begin(
     let info = v1::ObjectInfo {
         tags: begin.tags.clone(),
         details: begin.details.clone(),
+        lock: begin.lock,
         ..v1::ObjectInfo::default()
     };
     edit.set_info(&directory, &info)?;

@@ -1,11 +1,12 @@
 //! Puts, deletes and tags objects, and keeps their earlier versions (FOLD-O4).
 use super::edit::Edit;
-use super::sources;
+use super::{locks, sources, uploads};
 use crate::objects::names::{Area, Ending};
 use crate::objects::{self, Version};
 use crate::plan::Unplanned;
 use dfs_wire::objects::ObjectDone;
 use dfs_wire::v1::Versioning;
+use dfs_wire::v1::put_object::Source;
 use dfs_wire::{Code, v1};
 
 /// The entries that a new version of a key ends.
@@ -136,6 +137,11 @@ pub(super) fn put(
         }
         None => {}
     }
+    let asked = match &put.source {
+        Some(Source::PartsOf(from)) => put.lock.or(uploads::find(edit, from.upload)?.info.lock),
+        _ => put.lock,
+    };
+    let lock = locks::of_new(edit, asked)?;
     let given = sources::content(edit, op, put)?;
     let path = edit.path;
     // A directory cannot have bytes or earlier versions.
@@ -150,6 +156,7 @@ pub(super) fn put(
         version: standing.end(edit)?,
         tags: put.tags.clone(),
         details: put.details.clone(),
+        lock,
         ..v1::ObjectInfo::default()
     };
     if let Some(name) = directory
@@ -210,6 +217,7 @@ fn delete_version(
     let is_found = |other: &Version| other.spot.inode() == found.spot.inode();
     let latest = bucket.version(path, &edit.above, None)?;
     let hidden = bucket.in_area(Area::Keys, path.key, Ending::Plain)?;
+    edit.draft.exempt.frees_room = true;
     remove(edit, &found)?;
     if latest.as_ref().is_some_and(is_found) && hidden.as_ref().is_none_or(is_found) {
         let mut earlier = bucket.newest_earlier(path.key)?.into_iter();
