@@ -18,7 +18,6 @@ from gateway import Gateway, environment, pip_install, python_in
 LACKING = {
     "ACLs that grant, and accounts": "canned_(public|auth)|grant|access_bucket|raw_get$|raw_get_(bucket|object)|raw_put$"
     "|cors_origin|cors_header|owner_preferred|object_writer|deny_self",
-    "object lock": "object_lock",
     "storage classes": "transition|restore_|read_through",
     "encryption": "sse_|encrypt|kms|noenc|_enc\\b|_enc_",
     "signatures of version 2": "aws2|_v2$|post_object",
@@ -27,6 +26,7 @@ LACKING = {
 # Some tests of other features set such an ACL first, and end there.
 REFUSALS = {"(AccessControlListNotSupported)": "ACLs that grant, and accounts"}
 FEATURES = {
+    "object lock": "object_lock",
     "policies": "policy|public_block|block_public|ignore_public|tags_(acl|obj)_public",
     "ACLs, owners and anonymous access": "acl|anon|ownership|bucket_owner",
     "lifecycle": "lifecycle|delete_marker_expiration",

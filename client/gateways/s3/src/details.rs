@@ -1,6 +1,7 @@
 //! Converts between the forms of S3 and those that are stored: ids, times, ETags, conditions, metadata and tags.
 use crate::errors::{error, invalid};
 use bytes::Bytes;
+use dfs_wire::quotas::RETAINED_UNTIL_US_MAX;
 use dfs_wire::v1;
 use hyper::header::{HeaderName, HeaderValue};
 use prost::Message;
@@ -66,6 +67,20 @@ pub(crate) fn http_date(time: &Timestamp) -> String {
 pub(crate) fn seconds_of(time: &Timestamp) -> i64 {
     let seconds = formatted(time, TimestampFormat::EpochSeconds).parse::<f64>();
     seconds.map_or(-1, |seconds| seconds.floor() as i64)
+}
+
+pub(crate) fn iso_date(time: &Timestamp) -> String {
+    formatted(time, TimestampFormat::DateTime)
+}
+
+/// Rounds to whole milliseconds, because answers show no more.
+pub(crate) fn microseconds_of(time: &Timestamp) -> u64 {
+    let seconds = formatted(time, TimestampFormat::EpochSeconds).parse::<f64>();
+    seconds.map_or(0, |seconds| (seconds * 1000.0).round() as u64 * 1000)
+}
+
+pub(crate) fn time_of_microseconds(time_us: u64) -> Timestamp {
+    (UNIX_EPOCH + Duration::from_micros(time_us.min(RETAINED_UNTIL_US_MAX))).into()
 }
 
 /// A listing has no ETag for an object that the user may not read.

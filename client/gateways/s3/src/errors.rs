@@ -50,6 +50,9 @@ pub(crate) fn refused(refusal: Refusal) -> S3Error {
     let code = match refusal.code() {
         Code::Denied => S3ErrorCode::AccessDenied,
         Code::NotFound => return no_such_bucket(),
+        Code::NoSpace if refusal.state_cause() == v1::StateCause::QuotaExceeded => {
+            return named(StatusCode::FORBIDDEN, "QuotaExceeded", &message);
+        }
         Code::NoSpace => {
             return named(
                 StatusCode::INSUFFICIENT_STORAGE,

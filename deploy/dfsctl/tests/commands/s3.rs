@@ -1,5 +1,6 @@
 //! Uses gateways for S3 over HTTP: that of `dfsctl dev up`, and those of `dfsctl gateway s3`.
 mod lifecycle;
+mod locks;
 mod policies;
 mod wire;
 

@@ -28,7 +28,7 @@ const OF_SIGNATURE: [&str; 7] = [
     "signedheaders",
 ];
 /// The beginnings of headers that ask for a feature which this gateway lacks.
-const LACKING: [(&str, &str); 7] = [
+const LACKING: [(&str, &str); 6] = [
     (
         "x-amz-server-side-encryption",
         "encryption that a request chooses",
@@ -37,7 +37,6 @@ const LACKING: [(&str, &str); 7] = [
         "x-amz-copy-source-server-side-encryption",
         "encryption that a request chooses",
     ),
-    ("x-amz-object-lock-", "object lock"),
     ("x-amz-write-offset-bytes", "appending to an object"),
     ("x-amz-rename-source", "renaming an object"),
     (
@@ -234,9 +233,6 @@ pub(crate) fn feature(name: &str, value: &str) -> S3Result {
             let message = "The only storage class is STANDARD. `dfsctl ec set` chooses how a bucket is stored.";
             Err(error(S3ErrorCode::InvalidStorageClass, message))
         }
-        ("x-amz-bucket-object-lock-enabled", _) if !value.eq_ignore_ascii_case("false") => {
-            Err(lacking("object lock"))
-        }
         ("x-amz-checksum-mode" | "x-amz-checksum-type" | "x-amz-checksum-algorithm", _) => Ok(()),
         _ if name.starts_with("x-amz-checksum-") && !is_checksum() => {
             Err(lacking("this checksum algorithm"))
@@ -356,11 +352,7 @@ mod tests {
         assert!(feature("x-amz-acl", "public-read").is_err());
         assert_eq!(code("PUT", "/b/k", &signed((AT, "5"))), "InvalidArgument");
         assert_eq!(
-            code(
-                "PUT",
-                &format!("{LINK}&x-amz-object-lock-mode=COMPLIANCE"),
-                &[]
-            ),
+            code("PUT", &format!("{LINK}&x-amz-write-offset-bytes=0"), &[]),
             "NotImplemented"
         );
         assert!(sub_resources("DeleteBucket", "something").is_err());

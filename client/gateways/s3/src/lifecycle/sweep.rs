@@ -33,6 +33,9 @@ struct Refused {
 
 /// Returns true if the cluster would refuse the other keys too.
 fn ends_sweep(refusal: &Refusal) -> bool {
+    if refusal.state_cause() == v1::StateCause::QuotaExceeded {
+        return false;
+    }
     let exit = Exit::of(refusal.code());
     matches!(exit, Exit::Unavailable | Exit::TimedOut | Exit::NoSpace)
         || refusal.code() == Code::Mismatch
@@ -120,6 +123,8 @@ impl Sweep<'_> {
                 Err(refusal) if matches!(refusal.code(), Code::Conflict | Code::NotFound) => {
                     "changed"
                 }
+                // A later sweep deletes it, so it is no reason for a warning.
+                Err(refusal) if refusal.state_cause() == v1::StateCause::ObjectLocked => "refused",
                 Err(refusal) => {
                     refused.count += 1;
                     refused.first.get_or_insert(refusal);

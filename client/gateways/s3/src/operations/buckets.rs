@@ -115,6 +115,9 @@ impl Visit {
             self.set::<()>(&name, OWNERSHIP, Some(ENFORCED.into()))
                 .await?;
         }
+        if request.input.object_lock_enabled_for_bucket == Some(true) {
+            Box::pin(self.enable_lock(&name)).await?;
+        }
         let location = Some(format!("/{name}"));
         Ok(S3Response::new(dto::CreateBucketOutput { location }))
     }

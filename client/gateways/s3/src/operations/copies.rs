@@ -1,5 +1,6 @@
 //! Copies an object by reference. The bytes pass the gateway only for a new checksum, for a part of an upload, and if
 //! source and target are used with the permissions of different users.
+use super::locks::lock_headers;
 use super::reads::Conditions;
 use super::writes::new_version;
 use crate::authorize::{Asked, actions, check_owner};
@@ -212,12 +213,15 @@ impl Visit {
         let owner = input.expected_source_bucket_owner.as_deref();
         let source = Box::pin(self.source(&input.copy_source, owner, conditions)).await?;
         let changes = Changes::asked(&mut input)?;
+        let lock = lock_headers!(input);
+        let lock = self.new_lock(&input.bucket, lock).await?;
         let is_same =
             source.at.bucket == to.bucket && source.at.key == to.key && source.version.is_none();
         if is_same
             && changes.details.is_none()
             && changes.algorithm.is_none()
             && input.storage_class.is_none()
+            && lock.is_none()
         {
             let message =
                 "A copy of an object to itself must replace its metadata or its checksum.";
@@ -234,6 +238,7 @@ impl Visit {
             let copy_source_version_id = found.version_id();
             let (put, content, details) =
                 Box::pin(self.copy_of(&source, found, &to, &changes)).await?;
+            let put = v1::PutObject { lock, ..put };
             let (e_tag, checksum) = (etag(&put.etag), details.checksum.as_ref());
             let Some(done) = self
                 .change(&to, Change::Put(put), condition.clone(), content)

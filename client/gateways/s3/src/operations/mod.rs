@@ -5,6 +5,7 @@ mod buckets;
 mod copies;
 mod lifecycle;
 mod listings;
+mod locks;
 mod notifications;
 mod reads;
 mod settings;
@@ -88,6 +89,12 @@ operations! {
         delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput,
         put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput,
         delete_object_tagging(DeleteObjectTaggingInput) -> DeleteObjectTaggingOutput,
+        get_object_lock_configuration(GetObjectLockConfigurationInput) -> GetObjectLockConfigurationOutput,
+        put_object_lock_configuration(PutObjectLockConfigurationInput) -> PutObjectLockConfigurationOutput,
+        get_object_retention(GetObjectRetentionInput) -> GetObjectRetentionOutput,
+        put_object_retention(PutObjectRetentionInput) -> PutObjectRetentionOutput,
+        get_object_legal_hold(GetObjectLegalHoldInput) -> GetObjectLegalHoldOutput,
+        put_object_legal_hold(PutObjectLegalHoldInput) -> PutObjectLegalHoldOutput,
         list_objects(ListObjectsInput) -> ListObjectsOutput,
         list_objects_v2(ListObjectsV2Input) -> ListObjectsV2Output,
         list_object_versions(ListObjectVersionsInput) -> ListObjectVersionsOutput,
@@ -105,8 +112,6 @@ operations! {
         get_bucket_website(GetBucketWebsiteInput) -> GetBucketWebsiteOutput = "NoSuchWebsiteConfiguration",
         get_bucket_replication(GetBucketReplicationInput)
             -> GetBucketReplicationOutput = "ReplicationConfigurationNotFoundError",
-        get_object_lock_configuration(GetObjectLockConfigurationInput)
-            -> GetObjectLockConfigurationOutput = "ObjectLockConfigurationNotFoundError",
     }
     empty {
         get_bucket_location(GetBucketLocationInput) -> GetBucketLocationOutput,

@@ -1,4 +1,5 @@
 //! Reads an object, its attributes and its tags.
+use super::locks;
 use crate::checksums::{self, Algorithm, with_fields};
 use crate::details::{condition_text, etag, http_date, tags_of, version_of, whole_seconds};
 use crate::errors::{Answer, error, invalid, refused, unmet_condition};
@@ -169,6 +170,9 @@ impl Asked {
         let tags = tags_of(&found.info.tags).len();
         if tags > 0 {
             headers.insert("x-amz-tagging-count", tags.into());
+        }
+        if let Some(lock) = found.info.lock {
+            locks::add_headers(lock, headers);
         }
         let part = self.part.filter(|_| parts > 0);
         if part.is_some() {

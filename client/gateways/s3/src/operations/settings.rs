@@ -1,4 +1,5 @@
 //! The settings of a bucket, which are attributes of its directory, and the answers about ACLs.
+use super::locks::wrong_state;
 use crate::details::{BUCKET_TAGS_MAX, from_xml, stored_tags, tags_of, version_of};
 use crate::errors::{Answer, error, lacking, named, refused};
 use crate::http::{cors, screen};
@@ -110,6 +111,11 @@ impl Visit {
                 "The status must be Enabled or Suspended.",
             ));
         };
+        if status == SUSPENDED && self.lock_rule(&request.input.bucket).await?.is_some() {
+            return Err(wrong_state(
+                "A bucket with object lock always keeps versions.",
+            ));
+        }
         self.set(&request.input.bucket, VERSIONING, Some(status.into()))
             .await
     }

@@ -1,4 +1,5 @@
 //! Uploads in parts. Each part is committed before it is acknowledged, so any gateway can complete the upload.
+use super::locks::lock_headers;
 use super::writes::new_version;
 use crate::checksums::{self, Algorithm, take_fields, with_fields};
 use crate::details::{self, etag, id_of, id_text, said, timestamp};
@@ -188,8 +189,11 @@ impl Visit {
         let mut input = request.input;
         let mut details = said!(input).checked()?;
         details.checksum = wanted_checksum(&input)?;
+        let lock = lock_headers!(input);
+        let lock = self.new_lock(&input.bucket, lock).await?;
         let begin = Change::BeginUpload(v1::BeginUpload {
             tags: details::tags_of_header(input.tagging.as_deref())?,
+            lock,
             details: details.encode_to_vec().into(),
         });
         let done = self
@@ -366,6 +370,8 @@ impl Visit {
                 upload: number,
                 parts,
             })),
+            // The lock of the upload applies.
+            lock: None,
         });
         let condition = details::condition(input.if_match.as_ref(), input.if_none_match.as_ref());
         let done = self.change(at, put, condition, None).await?;

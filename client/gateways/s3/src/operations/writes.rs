@@ -1,8 +1,9 @@
 //! Puts, deletes and tags objects. Each change of a key is one record.
+use super::locks::lock_headers;
 use crate::authorize::{Asked, actions};
 use crate::checksums::{self, Algorithm, take_fields, with_fields};
 use crate::details::{self, OBJECT_TAGS_MAX, etag, said, version_of, version_text};
-use crate::errors::{Answer, error, no_such_bucket, no_such_key};
+use crate::errors::{Answer, error, lacking, no_such_bucket, no_such_key};
 use crate::http::screen;
 use crate::incoming::{Incoming, Purpose};
 use crate::lifecycle::Subject;
@@ -36,8 +37,9 @@ fn check_form(input: &dto::PutObjectInput) -> S3Result {
     ];
     let is_encrypted =
         input.server_side_encryption.is_some() || input.sse_customer_algorithm.is_some();
-    let is_locked =
-        input.object_lock_mode.is_some() || input.object_lock_legal_hold_status.is_some();
+    if input.object_lock_mode.is_some() || input.object_lock_legal_hold_status.is_some() {
+        return Err(lacking("fields for object lock in a form"));
+    }
     let fields = [
         (
             "x-amz-acl",
@@ -52,7 +54,6 @@ fn check_form(input: &dto::PutObjectInput) -> S3Result {
             grants.into_iter().find_map(Option::as_deref),
         ),
         ("x-amz-server-side-encryption", is_encrypted.then_some("")),
-        ("x-amz-object-lock-", is_locked.then_some("")),
     ];
     let mut given = fields
         .into_iter()
@@ -105,6 +106,8 @@ impl Visit {
             details.set_origin(v1::ObjectOrigin::Form);
         }
         let tags = details::tags_of_header(input.tagging.as_deref())?;
+        let lock = lock_headers!(input);
+        let lock = self.new_lock(&input.bucket, lock).await?;
         let (body, fields) = (input.body.take(), take_fields!(input));
         let md5 = input.content_md5.as_deref();
         let mut incoming = Incoming::sent(body, &headers, request.trailing_headers, md5, fields)?;
@@ -123,6 +126,7 @@ impl Visit {
             tags: tags.clone(),
             details: details.encode_to_vec().into(),
             source: None,
+            lock,
         };
         let condition = details::condition(input.if_match.as_ref(), input.if_none_match.as_ref());
         let Some(done) = self
@@ -151,6 +155,7 @@ impl Visit {
         &self,
         bucket: &str,
         object: &dto::ObjectIdentifier,
+        bypasses_governance: bool,
     ) -> S3Result<dto::DeletedObject> {
         let version = version_of(object.version_id.as_deref())?;
         let condition = v1::ObjectCondition {
@@ -162,7 +167,10 @@ impl Visit {
         let condition = Some(condition).filter(|it| *it != v1::ObjectCondition::default());
         let (at, delete) = (
             self.address(bucket, &object.key)?,
-            Change::Delete(v1::DeleteObject { version }),
+            Change::Delete(v1::DeleteObject {
+                version,
+                bypasses_governance,
+            }),
         );
         let done = self
             .change(&at, delete, condition, None)
@@ -190,7 +198,8 @@ impl Visit {
             size: input.if_match_size,
             version_id: input.version_id,
         };
-        let deleted = self.delete(&input.bucket, &object).await?;
+        let bypasses = input.bypass_governance_retention == Some(true);
+        let deleted = self.delete(&input.bucket, &object, bypasses).await?;
         Ok(S3Response::new(dto::DeleteObjectOutput {
             delete_marker: deleted.delete_marker,
             version_id: deleted.version_id.or(deleted.delete_marker_version_id),
@@ -203,6 +212,7 @@ impl Visit {
         &self,
         bucket: &str,
         object: &dto::ObjectIdentifier,
+        bypasses_governance: bool,
     ) -> S3Result<dto::DeletedObject> {
         let asked = Asked {
             action: actions::DELETE_OBJECT,
@@ -212,7 +222,7 @@ impl Visit {
             ..Asked::default()
         };
         let part = self.authorize_part(asked).await?;
-        let deleted = part.delete(bucket, object).await;
+        let deleted = part.delete(bucket, object, bypasses_governance).await;
         self.saw(part.lsn.load(Ordering::Relaxed));
         deleted
     }
@@ -222,6 +232,7 @@ impl Visit {
         request: S3Request<dto::DeleteObjectsInput>,
     ) -> Answer<dto::DeleteObjectsOutput> {
         let (bucket, asked) = (request.input.bucket, request.input.delete);
+        let bypasses = request.input.bypass_governance_retention == Some(true);
         if asked.objects.len() > DELETED_TOGETHER_MAX {
             let message = format!("A request can delete {DELETED_TOGETHER_MAX} objects.");
             return Err(error(S3ErrorCode::MalformedXML, message));
@@ -229,7 +240,7 @@ impl Visit {
         let mut deletions = Vec::new();
         for object in &asked.objects {
             deletions.push(futures::FutureExt::boxed(
-                self.delete_if_allowed(&bucket, object),
+                self.delete_if_allowed(&bucket, object, bypasses),
             ));
         }
         let results: Vec<_> = stream::iter(deletions)
