@@ -298,6 +298,7 @@ pub(crate) fn places(op: &mut Op) -> Vec<(&mut v1::Path, Option<When>)> {
         Op::ChangeObject(op) => (&mut op.bucket, None, None),
         Op::SetXattr(op) => (&mut op.path, None, None),
         Op::SetAcl(op) => (&mut op.path, None, None),
+        Op::ChangeRules(op) => (&mut op.path, None, None),
         Op::Convert(op) => (&mut op.path, None, None),
         Op::ConvertCold(op) => (&mut op.convert.get_or_insert_default().path, None, None),
         Op::Merge(op) => (&mut op.path, None, None),

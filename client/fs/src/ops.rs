@@ -41,6 +41,7 @@ mod rename;
 pub(crate) mod resolve;
 pub(crate) mod restore_path;
 mod resumed;
+mod rules;
 pub(crate) mod search;
 mod set_acl;
 pub(crate) mod set_attr;

@@ -1,11 +1,12 @@
 //! `-count`: directories, files, bytes and quotas, in the columns of HDFS.
 //!
-//! There are no quotas, and snapshots are not counted, so these columns have the values that HDFS prints if none is set.
+//! Storage types have no quotas, and snapshots are not counted, so these columns have the values that HDFS prints if none
+//! is set.
 use super::copies::{Copies, REPLICATED};
 use super::list::number;
 use super::location::Location;
 use super::words::Words;
-use super::{Complaint, ShellResult, print, resolve};
+use super::{Complaint, ShellResult, print, quota, resolve};
 use dfs_cli::call::Call;
 
 /// The storage types for which HDFS has quotas. Memory has none, but may be named.
@@ -113,7 +114,8 @@ impl Columns {
             row.push_str(&of_type("none", "inf"));
         }
         if self.quotas {
-            row.push_str(&of_quotas(["none", "inf", "none", "inf"]));
+            let columns = quota::columns(location, self.for_people).await?;
+            row.push_str(&of_quotas(columns.each_ref().map(String::as_str)));
         }
         if self.sums {
             let sums = [usage.directories, usage.files + usage.symlinks, usage.bytes];

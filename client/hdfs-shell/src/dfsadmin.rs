@@ -1,11 +1,14 @@
-//! `hdfs dfsadmin -safemode get|enter|leave|wait`.
+//! `hdfs dfsadmin -safemode get|enter|leave|wait`. `quota.rs` has its other commands.
 use crate::words::Words;
-use crate::{Complaint, ShellResult, print};
+use crate::{Complaint, ShellResult, print, quota};
 use dfs_cli::call::Call;
 
-const USAGE: &str = "only -safemode get|enter|leave|wait is known; for a report use dfsctl status";
+const USAGE: &str = "only -safemode get|enter|leave|wait, -setQuota, -clrQuota, -setSpaceQuota and -clrSpaceQuota are known; for a report use dfsctl status";
 
 pub(crate) async fn run(call: &Call, words: Words) -> ShellResult {
+    if words.first_is(|word| quota::COMMANDS.contains(&word)) {
+        return quota::change(call, words).await;
+    }
     let words = words.all();
     let words: Vec<&str> = words.iter().filter_map(|word| word.to_str()).collect();
     let ["-safemode", what] = words[..] else {

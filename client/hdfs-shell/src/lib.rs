@@ -23,6 +23,7 @@ mod location;
 mod look;
 mod move_from_local;
 mod names;
+mod quota;
 mod resolve;
 mod setrep;
 mod summary;
@@ -63,7 +64,8 @@ Removed files stay readable at earlier moments, so there is no trash. Directorie
         ones, and existing files are replaced only with -f. Times are in UTC. --dry-run before hdfs shows \
         what would be done.
 
-Besides dfs there is dfsctl hdfs dfsadmin -safemode get|enter|leave|wait.
+Besides dfs there is dfsctl hdfs dfsadmin with -safemode get|enter|leave|wait, -setQuota, -clrQuota, \
+        -setSpaceQuota and -clrSpaceQuota. A quota of space counts the sizes of files, without their copies.
 
 Exit code 0: done. 1: at least one part failed. 255: unknown command.
 

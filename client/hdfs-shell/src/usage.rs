@@ -58,7 +58,7 @@ const COMMANDS: &[Usage] = &[
         name: "count",
         words: "[-q] [-h] [-v] [-t <storage types>] [-u] [-x] [-e] [-s] [<path> ...]",
         does: "Counts directories, files and bytes: DIR_COUNT FILE_COUNT CONTENT_SIZE PATHNAME\n\
-         -q  Also shows quotas; there are none yet\n-u  Shows only quotas\n-t  With -q or -u: shows quotas of storage types\n\
+         -q  Also shows quotas\n-u  Shows only quotas\n-t  With -q or -u: shows quotas of storage types\n\
          -e  Shows the erasure coding policy\n-s  Also shows the columns of snapshots, which are always 0\n\
          -h  Prints 1.5 K instead of 1536\n-v  Prints a heading",
     },

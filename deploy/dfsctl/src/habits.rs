@@ -28,9 +28,9 @@ const HABITS: &[Habit] = &[
         advice: "Run dfsctl user list; add one with dfsctl user add alice",
     },
     Habit {
-        typed: &["quota", "quotas"],
-        why: "there are no quotas yet",
-        advice: "See which directories are large: dfsctl du -d 1 /",
+        typed: &["quotas", "setquota", "repquota"],
+        why: "quotas are managed with another command",
+        advice: "Run dfsctl quota get /demo; set one with dfsctl quota set /demo --bytes 1GiB",
     },
     Habit {
         typed: &["mirror", "distcp", "replicate"],

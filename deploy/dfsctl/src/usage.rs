@@ -156,7 +156,7 @@ mod tests {
         for (typed, advice) in [
             ("undelete /demo", "dfsctl restore /demo --at -1h"),
             ("users", "dfsctl user list"),
-            ("quota", "dfsctl du"),
+            ("quotas", "dfsctl quota get"),
             ("mirror", "dfsctl sync"),
             ("check /", "dfsctl fsck"),
             ("cluster read-only", "dfsctl safemode enter"),

@@ -23,6 +23,7 @@ mod mkdir;
 mod mv;
 mod policy;
 mod put;
+mod quota;
 mod restore;
 mod retention;
 mod rm;
@@ -103,6 +104,9 @@ pub enum Command {
     Tree(tree::Args),
     /// Show the total size of directories
     Du(du::Args),
+    /// Limit the bytes and entries below a directory
+    #[command(subcommand)]
+    Quota(quota::Args),
     /// Show checksums, or verify stored bytes
     Checksum(checksum::Args),
     /// Test whether a path exists, and of which type it is
@@ -195,6 +199,7 @@ impl Command {
             Command::Compress(args) => args.verb(),
             Command::Snapshot(_) => "read",
             Command::Retention(args) => args.verb(),
+            Command::Quota(args) => args.verb(),
             Command::Cat(_) | Command::Head(_) | Command::Tail(_) => "read",
             Command::Stat(_) | Command::Getfacl(_) => "look at",
             Command::Test(_) => "look at",
@@ -244,6 +249,7 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Find(args) => Box::pin(find::run(call, *args)).await,
         Command::Tree(args) => Box::pin(tree::run(call, args)).await,
         Command::Du(args) => Box::pin(du::run(call, args)).await,
+        Command::Quota(args) => Box::pin(quota::run(call, args)).await,
         Command::Checksum(args) => Box::pin(checksum::run(call, args)).await,
         Command::Test(args) => Box::pin(test::run(call, args)).await,
         Command::Chmod(args) => Box::pin(chmod::run(call, args)).await,

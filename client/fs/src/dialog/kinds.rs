@@ -58,6 +58,7 @@ fn mutation_of(op: &mutate::Op) -> &'static str {
         Op::SetSettings(_) => "set_settings",
         Op::ChangeAccess(_) => "change_access",
         Op::ChangePin(_) => "change_pin",
+        Op::ChangeRules(_) => "change_rules",
         Op::ChangeObject(_) => "change_object",
         Op::SetXattr(_) => "set_xattr",
         Op::SetAcl(_) => "set_acl",

@@ -38,6 +38,8 @@ struct Wanted {
     xattrs: bool,
     /// The policy for files below a directory.
     policy: bool,
+    /// The directories with quotas or object lock.
+    rules: bool,
 }
 
 /// How new files below a directory are stored.
@@ -113,6 +115,19 @@ impl Fs {
         let why = format!("it is a {}", answered.entry.kind_name());
         let refusal = Refusal::new(Code::WrongKind, at.to_string(), why).at(answered.lsn);
         Err(refusal.found(answered.entry.kind.into()))
+    }
+
+    /// Returns the directories with a quota or object lock at and above an entry, the nearest one first.
+    pub async fn ruled_directories(
+        &self,
+        at: &Address,
+    ) -> Result<Seen<Vec<v1::RuledDirectory>>, Refusal> {
+        let wanted = Wanted {
+            rules: true,
+            ..Wanted::default()
+        };
+        let seen = self.stat_with(at, When::Head, wanted).await?;
+        Ok(seen.map(|answered| answered.ruled.unwrap_or_default().directories))
     }
 
     /// Returns the entry with its bytes, or with the extents that hold this range of them. A file may have millions
@@ -238,6 +253,7 @@ impl Fs {
             part,
             xattrs,
             policy,
+            rules,
         }: Wanted,
     ) -> Result<Seen<Answered>, Refusal> {
         let known = at.known();
@@ -247,6 +263,7 @@ impl Fs {
             with_content: part.is_some(),
             with_xattrs: xattrs,
             with_policy: policy,
+            with_rules: rules,
             part,
             codecs: if part.is_some() { KNOWN } else { 0 },
             reads_patches: part.is_some(),
@@ -260,9 +277,10 @@ impl Fs {
         let Seen {
             lsn,
             log_time_us,
-            value,
+            mut value,
         } = answer.await.map_err(|refusal| of_path(refusal, at))?;
         let (content_offset, policies) = (value.content_offset, Policies::of(&value));
+        let ruled = value.ruled.take();
         let entry = Entry::from_wire(*value)?;
         // Released materializers look only at the name.
         if known.is_some_and(|known| known.inode != entry.inode) {
@@ -272,6 +290,7 @@ impl Fs {
             entry,
             content_offset,
             policies,
+            ruled,
         };
         Ok(Seen {
             lsn,
@@ -320,6 +339,7 @@ struct Answered {
     /// The offset in the file at which the first extent of the content begins.
     content_offset: u64,
     policies: Policies,
+    ruled: Option<Box<v1::RuledDirectories>>,
 }
 
 fn entry(answered: Answered) -> Entry {

@@ -86,6 +86,7 @@ const ADVICE: &[(&str, Tried)] = &[
     ),
     ("policy", Looks),
     ("put", By("files_that_are_lost_are_named_by_the_advice")),
+    ("quota", Looks),
     ("rack set", By("racks")),
     (
         "restore",

@@ -56,6 +56,11 @@ fn compress() {
 }
 
 #[test]
+fn quotas() {
+    replay("quotas");
+}
+
+#[test]
 fn branches() {
     replay("branches");
 }
