@@ -10,7 +10,7 @@ tokio::task_local! {
 }
 
 /// Runs steps whose changes are checked and recorded as those of a user; `None`: as those of the machine. The client needs
-/// the role `machine`. Holds, locks and reads remain those of the machine, except for stats if `opens` is set.
+/// the role `machine`. Holds, locks, reservations and reads remain those of the machine, except for stats if `opens` is set.
 pub fn act_for<F: Future>(
     user: Option<Arc<ActingFor>>,
     steps: F,
@@ -28,10 +28,11 @@ pub(crate) fn named_in(op: &Op) -> Option<Box<ActingFor>> {
     let user = acting_for()?;
     let is_of_user = match op {
         Op::Stat(_) => user.opens != 0,
-        Op::Mutate(change) | Op::Plan(change) => !matches!(
-            change.op,
-            Some(mutate::Op::Hold(_) | mutate::Op::Release(_) | mutate::Op::SetLock(_))
-        ),
+        Op::Mutate(change) | Op::Plan(change) => match &change.op {
+            Some(mutate::Op::Hold(_) | mutate::Op::Release(_) | mutate::Op::SetLock(_)) => false,
+            Some(mutate::Op::ChangeRules(rules)) => !rules.is_reservation(),
+            _ => true,
+        },
         _ => false,
     };
     is_of_user.then(|| Box::new(ActingFor::clone(&user)))

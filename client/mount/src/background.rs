@@ -119,6 +119,7 @@ pub(crate) async fn tick(mount: Arc<Mount>) {
             for ino in state.files.keys().copied().collect::<Vec<u64>>() {
                 tend(&mount, state, ino);
             }
+            mount.release_idle(state);
         });
     }
 }

@@ -12,11 +12,15 @@ pub(crate) fn errno(refusal: Refusal) -> Errno {
         Code::NotFound => return Errno::ENOENT,
         Code::Exists => return Errno::EEXIST,
         Code::NotEmpty => return Errno::ENOTEMPTY,
+        Code::Denied if refusal.state_cause() == StateCause::ObjectLocked => Errno::EPERM,
         Code::Denied => return Errno::EACCES,
         Code::WrongKind if refusal.found_kind() == Kind::Directory => return Errno::EISDIR,
         Code::WrongKind => return Errno::ENOTDIR,
         Code::Invalid => Errno::EINVAL,
         Code::Conflict => Errno::EBUSY,
+        Code::NoSpace if refusal.state_cause() == StateCause::QuotaExceeded => {
+            return Errno::EDQUOT;
+        }
         Code::NoSpace => Errno::ENOSPC,
         Code::State if refusal.state_cause() == StateCause::SafeMode => Errno::EROFS,
         Code::State if refusal.state_cause() == StateCause::TooManyLocks => Errno::ENOLCK,

@@ -429,7 +429,7 @@ impl Filesystem for Kernel {
 
     fn statfs(&self, req: &Request, ino: INodeNo, reply: ReplyStatfs) {
         let call = self.begin(req, ino, "statfs");
-        self.serve(call, reply, |m| async move { m.space().await });
+        self.serve(call, reply, |m| async move { m.space(ino.0).await });
     }
 
     fn getxattr(&self, req: &Request, ino: INodeNo, name: &OsStr, room: u32, reply: ReplyXattr) {

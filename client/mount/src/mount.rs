@@ -19,6 +19,7 @@ use crate::noting::Noting;
 use crate::ops::callers::Openers;
 use crate::ops::list::Listing;
 use crate::ops::locks::LockOwner;
+use crate::ops::quota::Reservation;
 use crate::ops::read::{BLOCKS_AHEAD_MAX, Reader};
 use crate::rules::owners::Owners;
 use crate::rules::retries::Retries;
@@ -55,6 +56,8 @@ pub(crate) struct Mount {
     pub(crate) inodes: Lane,
     pub(crate) blocks_ahead: Arc<Semaphore>,
     pub(crate) missed: Missed,
+    /// Orders the requests that replace reservations.
+    pub(crate) reserving: tokio::sync::Mutex<()>,
     runtime: Handle,
     state: Mutex<State>,
 }
@@ -79,6 +82,8 @@ pub(crate) struct State {
     pub(crate) groups: Vec<u32>,
     /// The space of the cluster, and when it was read.
     pub(crate) space: Option<(u64, Disks)>,
+    /// By the inodes of their directories.
+    pub(crate) reservations: HashMap<u64, Reservation>,
 }
 
 /// The state that all handles of one file share.
@@ -105,6 +110,8 @@ pub(crate) struct OpenFile {
     /// The session that holds it.
     pub(crate) held_in: Option<u64>,
     pub(crate) is_releasing: bool,
+    /// The nearest directory above it that has a quota of bytes; 0: there is none.
+    pub(crate) quota: u64,
     /// Handles up to this number have lost bytes or locks, and answer EIO.
     pub(crate) lost_until: u64,
     /// The owners of locks with the handles that they have used, and the session of these locks.
@@ -214,6 +221,7 @@ impl Mount {
             inodes: Lane::default(),
             blocks_ahead: Arc::new(Semaphore::new(BLOCKS_AHEAD_MAX)),
             missed: Missed::default(),
+            reserving: tokio::sync::Mutex::default(),
             runtime: Handle::current(),
             state: Mutex::new(State {
                 table,
@@ -228,6 +236,7 @@ impl Mount {
                 owners: Arc::default(),
                 groups: Vec::new(),
                 space: None,
+                reservations: HashMap::new(),
             }),
         }
     }

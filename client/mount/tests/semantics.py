@@ -411,6 +411,23 @@ def errors(a, _):
 
 
 @promise
+def quota(a, b):
+    """A write that would exceed a quota gets EDQUOT at once, all earlier writes are stored, and `statfs` shows the quota."""
+    dfsctl("quota", "set", f"/{a.name}", "--bytes", "64KiB", "--entries", 2)
+    file = opened(a / "f")
+    for _ in range(16):
+        os.write(file, b"x" * 4096)
+    assert error_of(os.write, file, b"x") == errno.EDQUOT
+    os.pwrite(file, b"y", 0)
+    os.close(file)
+    assert (b / "f").read_bytes() == b"y" + b"x" * 65535
+    space = os.statvfs(a)
+    assert (space.f_blocks * space.f_frsize, space.f_bavail, space.f_files, space.f_ffree) == (65536, 0, 2, 1)
+    os.mkdir(a / "d")
+    assert error_of(os.mkdir, a / "e") == errno.EDQUOT
+
+
+@promise
 def probes(a, _):
     """`ioctl` gets ENOTTY, `poll` finds every file ready, and `statx` works without a time of birth. The mount logs no warning for them."""
     file = opened(a / "f")

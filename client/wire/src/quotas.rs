@@ -23,6 +23,11 @@ impl v1::ChangeRules {
         }
     }
 
+    /// Returns whether it makes or ends a reservation, which belongs to a session as a hold does.
+    pub fn is_reservation(&self) -> bool {
+        matches!(self.change, Some(Change::Reserve(_) | Change::Release(_)))
+    }
+
     pub fn is_release(&self) -> bool {
         matches!(self.change, Some(Change::Release(_)))
     }

@@ -39,6 +39,9 @@ pub(crate) fn check_machine(user: &Caller, request: &v1::Request) -> Result<(), 
 }
 
 fn is_about_files(op: &Op) -> bool {
+    if let Op::ChangeRules(rules) = op {
+        return rules.is_reservation();
+    }
     matches!(
         op,
         Op::MakeDirectory(_)

@@ -32,7 +32,7 @@ pub enum Fate {
 /// Keeps the changes of a client in a place that outlives its process. The task that makes a change calls the methods.
 ///
 /// A `step` distinguishes the changes that one piece of work makes, and is the same when the work runs again. It is empty for
-/// holds and locks, which may be repeated.
+/// holds, locks and reservations, which may be repeated.
 pub trait Journal: Send + Sync {
     /// Returns the outcome that this step had in an earlier process. The change is sent only after [`Fate::NotMade`].
     fn recall(&self, step: &str) -> Fate;
@@ -66,6 +66,7 @@ pub(super) fn step_of(op: &Op) -> String {
             Some(mutate::Op::Hold(_) | mutate::Op::Release(_) | mutate::Op::SetLock(_)) => {
                 step.clear();
             }
+            Some(mutate::Op::ChangeRules(rules)) if rules.is_reservation() => step.clear(),
             // A large write is divided into several changes.
             Some(mutate::Op::WriteRanges(write)) => {
                 if let Some(first) = write.ranges.first() {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dfs_cli::disks::Disks;
 use dfs_wire::limits::NAME_BYTES_MAX;
 use dfs_wire::v1::{FileLock, LockMode};
 use fuser::{
@@ -22,6 +21,7 @@ use crate::ops::list::{DOTS, Listed, OpenedDirectory};
 use crate::ops::locks::Locked;
 use crate::ops::make::Created;
 use crate::ops::open::Opened;
+use crate::ops::space::Space;
 use crate::rules::table::Found;
 
 /// Numbers of inodes are never used again.
@@ -222,9 +222,10 @@ impl Answer<Fitted> for ReplyXattr {
     }
 }
 
-impl Answer<Disks> for ReplyStatfs {
-    fn send(self, _: &Arc<Mount>, disks: Disks) {
+impl Answer<Space> for ReplyStatfs {
+    fn send(self, _: &Arc<Mount>, space: Space) {
         const BLOCK_BYTES: u32 = 4096;
+        let disks = space.disks;
         let bytes = [disks.total, disks.available, disks.usable];
         let [total, free, usable] = bytes.map(|bytes| bytes / u64::from(BLOCK_BYTES));
         let name_bytes = NAME_BYTES_MAX as u32;
@@ -232,8 +233,8 @@ impl Answer<Disks> for ReplyStatfs {
             total,
             free,
             usable,
-            0,
-            0,
+            space.entries,
+            space.free_entries,
             BLOCK_BYTES,
             name_bytes,
             BLOCK_BYTES,

@@ -36,6 +36,7 @@ macro_rules! kinds {
 
 kinds!(Origin = 1, Report = 2, End = 3, Session = 4, Change = 5);
 kinds!(Outcomes = 6, Node = 7, File = 8, Handle = 9, Listing = 10);
+kinds!(Reserved = 11);
 
 /// The properties that the mount got at its start. The keeper writes this note, and the mount process all others.
 #[derive(Clone, PartialEq, Message)]
@@ -189,7 +190,14 @@ pub(crate) struct File {
     pub(crate) session: u64,
     #[prost(message, repeated, tag = "7")]
     pub(crate) grants: Vec<v1::Grant>,
+    /// The directory at which its writers reserve bytes; 0: none.
+    #[prost(uint64, tag = "8")]
+    pub(crate) quota: u64,
 }
+
+/// The session may have a reservation at the directory whose inode is the id (FOLD-Q6).
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Reserved {}
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Lock {

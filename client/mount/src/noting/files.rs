@@ -5,7 +5,7 @@ use std::sync::Arc;
 use dfs_fs::{Entry, Fs};
 use dfs_wire::Refusal;
 
-use crate::keeper::records::{self, File, Handle, Lock, Node, Record};
+use crate::keeper::records::{self, File, Handle, Lock, Node, Record, Reserved};
 use crate::mount::{Mount, OpenFile, State};
 use crate::ops::list::Listing;
 use crate::ops::locks::{LockOwner, NO_HANDLE};
@@ -85,6 +85,7 @@ impl Mount {
             locks: locks.collect(),
             session: file.session,
             grants: self.fs.grants_of(ino),
+            quota: file.quota,
         }
     }
 
@@ -106,6 +107,10 @@ impl Mount {
             for (ino, note) in File::all(notes) {
                 self.adopt_file(state, ino, note);
             }
+            // The next write replaces such a reservation, or it is given back.
+            for (directory, _) in Reserved::all(notes) {
+                state.set_credit(directory, 0, self.env.elapsed_us());
+            }
         });
     }
 
@@ -114,7 +119,7 @@ impl Mount {
         let file = state.files.entry(ino).or_default();
         (file.held_in, file.session) = (note.held_in, note.session);
         (file.last_write, file.lost_until) = (note.last_write, note.lost_until);
-        file.was_stored = note.last_write != 0;
+        (file.was_stored, file.quota) = (note.last_write != 0, note.quota);
         for lock in note.locks {
             let (owner, is_flock) = (lock.owner, lock.is_flock);
             let is_open = file.adopted.contains_key(&lock.handle);

@@ -38,6 +38,11 @@ pub(crate) struct Created {
 
 impl Mount {
     pub(crate) async fn make(&self, making: &Making, new: New) -> Answered<Found> {
+        Ok(self.make_with_quota(making, new).await?.0)
+    }
+
+    /// For a held file, this also returns the directory at which its writers reserve bytes.
+    async fn make_with_quota(&self, making: &Making, new: New) -> Answered<(Found, u64)> {
         let (at, address) = (making.at.clone(), self.address_to_change(&making.at)?);
         let (parent, owners) = (self.entry(at.parent).await?, self.owners());
         let is_directory = matches!(new, New::Directory);
@@ -70,7 +75,10 @@ impl Mount {
         };
         // The cluster decides about the owner and the ACL.
         let address = address.map_err(errno)?;
-        self.found_after(at, &address, made.lsn).await
+        Ok((
+            self.found_after(at, &address, made.lsn).await?,
+            made.entries,
+        ))
     }
 
     /// Reads the entry to which this mount has just given a name.
@@ -114,7 +122,7 @@ impl Mount {
     /// Makes and opens a file. Without `O_EXCL`, opens the one that another machine has made since the look-up.
     pub(crate) async fn create(&self, making: &Making, flags: i32) -> Answered<Created> {
         for _ in 0..ATTEMPTS_MAX {
-            let found = match self.make(making, New::HeldFile).await {
+            let (found, quota) = match self.make_with_quota(making, New::HeldFile).await {
                 Err(it) if it == Errno::EEXIST && flags & libc::O_EXCL == 0 => {
                     match Box::pin(self.hold_existing(making, flags)).await {
                         Err(it) if it == Errno::ENOENT => continue,
@@ -124,14 +132,14 @@ impl Mount {
                 made => made?,
             };
             let opened = self.add_handle(found.entry.inode, flags);
-            self.note_held(opened.ino).await?;
+            self.note_held(opened.ino, quota).await?;
             return Ok(Created { found, opened });
         }
         Err(Errno::ESTALE)
     }
 
     /// The kernel takes the file for a new one, and checks no permission. So unclear cases get ESTALE, and it begins again.
-    async fn hold_existing(&self, making: &Making, flags: i32) -> Answered<Found> {
+    async fn hold_existing(&self, making: &Making, flags: i32) -> Answered<(Found, u64)> {
         let (at, owners) = (making.at.clone(), self.owners());
         let address = self.address_to_change(&at)?;
         let entry = self.fs.stat(&address, When::Head).await.map_err(errno)?;
@@ -142,16 +150,15 @@ impl Mount {
             return Err(Errno::ESTALE);
         }
         let file = Address::of_entry(self.tree(), &entry);
-        let mut lsn = Box::pin(self.fs.hold(&file)).await.map_err(errno)?.lsn;
+        let held = Box::pin(self.fs.hold(&file)).await.map_err(errno)?;
+        let mut lsn = held.lsn;
         if flags & libc::O_TRUNC != 0 {
             let cut = Box::pin(self.fs.truncate(&file, 0)).await;
             lsn = cut.map_err(errno_of_bytes)?.lsn;
         }
         self.changed(entry.inode, lsn);
         let found = self.found_after(at, &file, lsn).await?;
-        Ok(Found {
-            lsn: entry.lsn,
-            ..found
-        })
+        let lsn = entry.lsn;
+        Ok((Found { lsn, ..found }, held.entries))
     }
 }

@@ -154,17 +154,18 @@ impl Mount {
             return Ok(());
         }
         let at = self.place(ino)?.at;
-        Box::pin(self.fs.hold(&at)).await.map_err(errno)?;
-        self.note_held(ino).await
+        let held = Box::pin(self.fs.hold(&at)).await.map_err(errno)?;
+        self.note_held(ino, held.entries).await
     }
 
-    pub(super) async fn note_held(&self, ino: u64) -> Answered {
+    /// `quota` is the directory that the cluster has named in its answer.
+    pub(super) async fn note_held(&self, ino: u64, quota: u64) -> Answered {
         // No session has the id 0, so the file is held again once there is one.
         let session = Box::pin(self.fs.session()).await.unwrap_or(0);
         self.with(|state| {
             state
                 .noted_file(ino)
-                .map(|file| file.held_in = Some(session))
+                .map(|file| (file.held_in, file.quota) = (Some(session), quota))
         })
     }
 

@@ -1,4 +1,4 @@
-//! Reports the space of the cluster.
+//! Reports the space of the cluster, as far as quotas allow its use.
 
 use dfs_cli::disks::Disks;
 use dfs_wire::Code;
@@ -11,8 +11,40 @@ const KEPT_FOR_US: u64 = 5_000_000;
 /// Shown to a user who may not see the disks. Programs refuse to write if they see no free space.
 const UNKNOWN_BYTES: u64 = 1 << 50;
 
+/// The answer to `statfs`.
+pub(crate) struct Space {
+    pub(crate) disks: Disks,
+    /// Both are 0 without a quota of entries.
+    pub(crate) entries: u64,
+    pub(crate) free_entries: u64,
+}
+
 impl Mount {
-    pub(crate) async fn space(&self) -> Answered<Disks> {
+    /// If an inode is below several quotas, the one with the least room is shown.
+    pub(crate) async fn space(&self, ino: u64) -> Answered<Space> {
+        let (mut disks, mut ruled) = (self.disks().await?, Vec::new());
+        // A directory that was removed still has a file system.
+        if let Ok(place) = self.place(ino)
+            && let Ok(seen) = Box::pin(place.fs.ruled_directories(&place.at)).await
+        {
+            ruled = seen.value;
+        }
+        let bytes = (ruled.iter()).filter_map(|it| it.bytes_left().zip(it.rules?.bytes_max));
+        if let Some((left, max)) = bytes.min() {
+            disks.total = max;
+            disks.available = disks.available.min(left);
+            disks.usable = disks.usable.min(left);
+        }
+        let entries = (ruled.iter()).filter_map(|it| it.entries_left().zip(it.rules?.entries_max));
+        let (free_entries, entries) = entries.min().unwrap_or_default();
+        Ok(Space {
+            disks,
+            entries,
+            free_entries,
+        })
+    }
+
+    async fn disks(&self) -> Answered<Disks> {
         let now_us = self.env.elapsed_us();
         if let Some((read_us, disks)) = self.with(|state| state.space)
             && now_us < read_us + KEPT_FOR_US

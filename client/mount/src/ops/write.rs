@@ -62,6 +62,29 @@ impl Write {
     }
 }
 
+/// The next step for a write that has had to wait.
+enum Next {
+    /// The process is leaving.
+    Wait,
+    Store,
+    Reserve(u64),
+    /// It is taken, and waits for this invalidation.
+    Reach(u64),
+}
+
+/// Returns the bytes that a write adds to a file below a quota, or 0 for other files.
+fn growth(state: &State, write: &Write) -> u64 {
+    let ino = write.opened.ino;
+    let counts = |file: &&OpenFile| file.quota != 0 && file.last_write != write.request;
+    let file = state.files.get(&ino).filter(counts);
+    let size = file.and_then(|file| Some(file.unsaved.size(state.table.node(ino)?.entry.size)));
+    match (size, write.bytes.len() as u64) {
+        (None, _) | (_, 0) => 0,
+        (Some(_), length) if write.appends() => length,
+        (Some(size), length) => write.offset.saturating_add(length).saturating_sub(size),
+    }
+}
+
 fn is_full(file: &OpenFile) -> bool {
     file.unsaved.open_weight() >= OPEN_BYTES_MAX && !file.has_failed
 }
@@ -94,7 +117,9 @@ impl Mount {
             let is_ready = self.usable(state, write.opened).is_ok_and(|file| {
                 !(write.needs_store(file) || write.outdates_page(file) || is_full(file))
             });
-            let has_room = state.unsaved_bytes < UNSAVED_BYTES_MAX && !state.is_leaving;
+            let has_room = state.unsaved_bytes < UNSAVED_BYTES_MAX
+                && !state.is_leaving
+                && state.has_credit(write.opened.ino, growth(state, write));
             let is_plain = !(write.is_durable() || needs_watch(state, write.opened.ino))
                 && mode_after(state, write).is_none();
             is_ready && has_room && is_plain && self.take(state, write).is_ok()
@@ -112,16 +137,11 @@ impl Mount {
             if signal.is_abandoned() {
                 return Err(Errno::EINTR);
             }
-            let taken = self.with(|state| {
-                match write.needs_store(self.usable(state, write.opened)?) || state.is_leaving {
-                    true => Ok(None),
-                    false => self.take(state, &write).map(Some),
-                }
-            });
-            match taken? {
-                Some(ticket) => break ticket,
-                None if self.with(|state| state.is_leaving) => self.env.sleep(LOOK_EVERY).await,
-                None => self.store(ino).await?,
+            match self.with(|state| self.next_step(state, &write))? {
+                Next::Wait => self.env.sleep(LOOK_EVERY).await,
+                Next::Store => self.store(ino).await?,
+                Next::Reserve(bytes) => Box::pin(self.reserve(ino, bytes)).await?,
+                Next::Reach(ticket) => break ticket,
             }
         };
         self.inodes.reach(ticket).await;
@@ -129,6 +149,21 @@ impl Mount {
             self.sync(write.opened).await?;
         }
         Ok(write.bytes.len() as u32)
+    }
+
+    fn next_step(self: &Arc<Self>, state: &mut State, write: &Write) -> Answered<Next> {
+        let needs_store = write.needs_store(self.usable(state, write.opened)?);
+        if state.is_leaving {
+            return Ok(Next::Wait);
+        }
+        if needs_store {
+            return Ok(Next::Store);
+        }
+        let bytes = growth(state, write);
+        match state.has_credit(write.opened.ino, bytes) {
+            true => self.take(state, write).map(Next::Reach),
+            false => Ok(Next::Reserve(bytes)),
+        }
     }
 
     async fn wait_for_room(self: &Arc<Self>, ino: u64) -> Answered {
@@ -158,7 +193,7 @@ impl Mount {
     fn take(self: &Arc<Self>, state: &mut State, write: &Write) -> Answered<u64> {
         let (ino, bytes) = (write.opened.ino, write.bytes.clone());
         let (length, stored) = (bytes.len() as u64, state.node(ino)?.entry.size);
-        let mode = mode_after(state, write);
+        let (mode, added) = (mode_after(state, write), growth(state, write));
         let file = state.file(ino)?;
         let offset = match write.appends() {
             true => file.unsaved.size(stored),
@@ -185,6 +220,9 @@ impl Mount {
             true => unsaved.append(offset, bytes, self.now_ns()),
             false => unsaved.write(offset, bytes, self.now_ns()),
         });
+        if added > 0 {
+            state.use_credit(ino, added, self.env.elapsed_us());
+        }
         if mode.is_some() {
             let pending = Pending {
                 mode,
