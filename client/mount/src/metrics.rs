@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use axum::Router;
 use axum::routing::get;
 use parking_lot::Mutex;
+use prometheus::{CounterVec, Gauge, IntCounter, Opts, Registry, TextEncoder};
 use tokio::net::TcpListener;
 
 use crate::mount::Mount;
@@ -44,41 +45,88 @@ pub(crate) async fn serve(mount: Arc<Mount>, listener: TcpListener) {
     }
 }
 
-fn heading(name: &str) -> String {
-    let is_counter = name.ends_with("_total");
-    let kind = if is_counter { "counter" } else { "gauge" };
-    format!("# TYPE dfs_mount_{name} {kind}\n")
+fn described(name: &str, help: &str) -> Opts {
+    Opts::new(name, help).namespace("dfs_mount")
 }
 
 fn text(mount: &Mount) -> String {
-    let (metrics, mut text) = (&mount.metrics, String::new());
+    let encoded = collect(mount).and_then(|all| TextEncoder::new().encode_to_string(&all.gather()));
+    encoded.expect("each metric has its own valid name")
+}
+
+fn collect(mount: &Mount) -> prometheus::Result<Registry> {
+    let (metrics, registry) = (&mount.metrics, Registry::new());
     let calls = metrics.calls.lock().clone();
-    let mut by_call = |name: &str, figure: fn(&Calls) -> f64| {
-        text.push_str(&heading(name));
+    let by_call = |name: &str, help: &str, figure: fn(&Calls) -> f64| -> prometheus::Result<()> {
+        let counters = CounterVec::new(described(name, help), &["call"])?;
         for (call, calls) in &calls {
-            let line = format!("dfs_mount_{name}{{call=\"{call}\"}} {}\n", figure(calls));
-            text.push_str(&line);
+            counters.with_label_values(&[*call]).inc_by(figure(calls));
         }
+        registry.register(Box::new(counters))
     };
-    by_call("calls_total", |calls| calls.count as f64);
-    by_call("call_errors_total", |calls| calls.errors as f64);
-    by_call("call_seconds_total", |calls| calls.us as f64 / 1e6);
-    let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+    by_call("calls_total", "Requests of the kernel.", |it| {
+        it.count as f64
+    })?;
+    by_call("call_errors_total", "Requests that failed.", |it| {
+        it.errors as f64
+    })?;
+    by_call("call_seconds_total", "The time of requests.", |it| {
+        it.us as f64 / 1e6
+    })?;
+    for (name, help, total) in [
+        (
+            "read_bytes_total",
+            "Bytes that were read.",
+            &metrics.read_bytes,
+        ),
+        (
+            "written_bytes_total",
+            "Bytes that were written.",
+            &metrics.written_bytes,
+        ),
+        (
+            "lost_files_total",
+            "Files that lost bytes or locks.",
+            &metrics.lost_files,
+        ),
+    ] {
+        let counter = IntCounter::with_opts(described(name, help))?;
+        counter.inc_by(total.load(Ordering::Relaxed));
+        registry.register(Box::new(counter))?;
+    }
+    add_levels(mount, &registry)?;
+    Ok(registry)
+}
+
+fn add_levels(mount: &Mount, registry: &Registry) -> prometheus::Result<()> {
     let waiting = mount.calls.lock().len() as u64;
-    let figures = mount.with(|state| {
+    let levels = mount.with(|state| {
+        let (inodes, files) = (state.table.count() as u64, state.files.len() as u64);
+        let has_stream = u64::from(state.table.has_stream());
         [
-            ("read_bytes_total", load(&metrics.read_bytes)),
-            ("written_bytes_total", load(&metrics.written_bytes)),
-            ("lost_files_total", load(&metrics.lost_files)),
-            ("waiting_calls", waiting),
-            ("inodes", state.table.count() as u64),
-            ("open_files", state.files.len() as u64),
-            ("unsaved_bytes", state.unsaved_bytes),
-            ("has_stream", u64::from(state.table.has_stream())),
+            (
+                "waiting_calls",
+                "Requests that are not answered yet.",
+                waiting,
+            ),
+            ("inodes", "Inodes that the kernel knows.", inodes),
+            ("open_files", "Files that are open.", files),
+            (
+                "unsaved_bytes",
+                "Bytes that are not stored yet.",
+                state.unsaved_bytes,
+            ),
+            (
+                "has_stream",
+                "1 while the stream of changes works.",
+                has_stream,
+            ),
         ]
     });
-    for (name, figure) in figures {
-        text.push_str(&format!("{}dfs_mount_{name} {figure}\n", heading(name)));
+    for (name, help, level) in levels {
+        let gauge = Gauge::with_opts(described(name, help))?;
+        gauge.set(level as f64);
+        registry.register(Box::new(gauge))?;
     }
-    text
+    Ok(())
 }
