@@ -1,5 +1,5 @@
 //! Leases of sessions: how long a session lives if its client sends nothing (FOLD-S1). Leases are kept only in
-//! memory.
+//! memory. Their length is `dfs_wire::limits::SESSION_LEASE_US`.
 use std::collections::BTreeMap;
 
 /// FOLD-C1: the minimum time between two ticks of an idle log that has sessions to expire.
