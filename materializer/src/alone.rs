@@ -102,7 +102,7 @@ impl Alone {
             folder: Folder::new(view.clone()).unwrap(),
             view,
             overlay: Overlay::default(),
-            ids: Ids::resume(&MemoryView::new().snapshot()).unwrap(),
+            ids: Ids::resume(&MemoryView::new().snapshot(), 0).unwrap(),
             settings: v1::Settings {
                 inline_bytes_max: 4096,
                 ..v1::Settings::default()

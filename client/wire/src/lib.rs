@@ -10,7 +10,7 @@
 //! - [`jobs`]: names of the long work that a cluster does, and the settings that pause it
 //! - [`lsns`]: ranges of the log; [`roles`]: roles of a process
 //! - [`access`]: bounds of the table of users; [`pins`]: names and bounds of named pins
-//! - [`objects`]: names and bounds of objects
+//! - [`objects`]: names and bounds of objects; [`shards`]: the shard of a request, and the ids of a shard
 pub mod access;
 mod archives;
 pub mod branches;
@@ -34,6 +34,7 @@ pub mod refusal;
 mod restore_entry;
 pub mod roles;
 pub mod settings;
+pub mod shards;
 pub mod tags;
 
 pub use refusal::{Code, Refusal, Subject};

@@ -29,7 +29,7 @@ impl Bench {
     /// Begins the log of a new cluster.
     pub(crate) fn begin(view: Arc<dyn View>, format: u32) -> Result<Bench, Box<dyn Error>> {
         let folder = Folder::new(view)?;
-        let ids = Ids::resume(folder.snapshot())?;
+        let ids = Ids::resume(folder.snapshot(), dfs_wire::CONTROL_SHARD)?;
         let (overlay, settings) = (Overlay::default(), v1::Settings::default());
         let spent = Default::default();
         let mut bench = Bench {

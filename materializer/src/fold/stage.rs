@@ -6,9 +6,11 @@ use super::kinds::Releasing;
 use crate::state::inherited::Inheriting;
 use crate::state::rows::{self, Row, Versioned};
 use crate::state::values::CountsValue;
-use crate::state::{counts, keys};
+use crate::state::{self, counts, keys};
 use crate::view::{Keyspace, Layer, Layered, Read, ViewError};
 use bytes::Bytes;
+use dfs_wire::CONTROL_SHARD;
+use dfs_wire::shards::shard_of_id;
 use prost::Message;
 
 /// The LSN of rows in a planner's overlay, which have no LSN yet.
@@ -241,11 +243,28 @@ impl<'a> Stage<'a> {
             entries: before,
         } = counts(&self.read())?;
         let entries = if self.is_in_branch { 0 } else { entries };
+        let largest_id = match shard_of_id(id) {
+            CONTROL_SHARD => largest_id.max(id),
+            shard => {
+                self.count_id_of(shard, id)?;
+                largest_id
+            }
+        };
         let counted = CountsValue {
-            largest_id: largest_id.max(id),
+            largest_id,
             entries: before.saturating_add_signed(entries),
         };
         self.put_derived(&[keys::letter::COUNTS], &counted);
+        Ok(())
+    }
+
+    /// Notes an id of a shard without CONTROL.
+    fn count_id_of(&mut self, shard: u64, id: u64) -> Result<(), ViewError> {
+        let counted = CountsValue {
+            largest_id: state::largest_id(&self.read(), shard)?.max(id),
+            entries: 0,
+        };
+        self.put_derived(&keys::control(keys::letter::COUNTS, &[shard]), &counted);
         Ok(())
     }
 }

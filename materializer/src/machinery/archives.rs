@@ -13,6 +13,7 @@ use super::role::MaterializerRole;
 use crate::{read, state};
 
 impl MaterializerRole {
+    /// Returns whether this is the primary of the shard with CONTROL.
     pub fn is_primary(&self) -> bool {
         is_primary(&self.hub)
     }

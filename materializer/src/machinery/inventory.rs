@@ -61,7 +61,7 @@ use std::time::Duration;
 
 use dfs_env::Env;
 use dfs_rpc::roles::Connector;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use tokio::time::Instant;
 
 use super::config::TURN;
@@ -147,8 +147,10 @@ async fn note_closed(hub: &RoleHub, repairing: &mut Repairing) {
     }
 }
 
+/// FOLD-L4: returns whether this node is the primary of the shard with CONTROL. Only that node runs the tasks for the
+/// whole cluster.
 pub(crate) fn is_primary(hub: &RoleHub) -> bool {
-    hub.standing.load().is_serving_primary()
+    hub.shard == CONTROL_SHARD && hub.standing.load().is_serving_primary()
 }
 
 struct Inventory {

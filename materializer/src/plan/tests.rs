@@ -455,7 +455,7 @@ fn a_new_owner_repeats_no_id() {
     let mut alone = Alone::new();
     alone.act(make("a/b")).unwrap();
     let largest = alone.stat("a/b").unwrap().inode;
-    let resumed = super::Ids::resume(alone.snapshot()).unwrap();
+    let resumed = super::Ids::resume(alone.snapshot(), 0).unwrap();
     assert_eq!(resumed, alone.ids);
     assert_eq!(resumed.clone().allocate(), largest + 1);
 }

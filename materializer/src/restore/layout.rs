@@ -11,7 +11,7 @@ use dfs_wire::format::LINEAGE;
 use dfs_wire::limits::RECORD_BYTES_MAX;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::v1::redundancy::Rule;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use prost::Message;
 
 use crate::plan::Ids;
@@ -74,7 +74,7 @@ impl Layout {
         cluster_id: Bytes,
         units: &[v1::UnitRef],
     ) -> Result<Layout, Refusal> {
-        let mut ids = Ids::resume(read).map_err(store_failed)?;
+        let mut ids = Ids::resume(read, CONTROL_SHARD).map_err(store_failed)?;
         let mut layout = Layout {
             outline: Outline {
                 units: units.len(),

@@ -297,7 +297,7 @@ impl<A> Shard<A> {
         self.digests.doubted.is_some()
     }
 
-    /// Returns whether this shard plans for the whole cluster. Only this function decides that (FOLD-L4).
+    /// Returns whether this shard plans for the whole cluster. Only this function decides that for the rules (FOLD-L4).
     fn has_control(&self) -> bool {
         self.own.shard == CONTROL_SHARD
     }

@@ -57,6 +57,28 @@ impl Work {
             _ => None,
         }
     }
+
+    /// FOLD-L4: returns whether only the shard with CONTROL may do this work.
+    pub(crate) fn is_for_control(&self) -> bool {
+        match self {
+            // The change of a new client opens its session.
+            Work::Mutate { request, slot, .. } => {
+                request.is_for_control() || slot.is_some_and(|slot| slot.newcomer.is_some())
+            }
+            Work::Control(Duty::Tick) | Work::TakeSnapshot(_) | Work::SnapshotTaken(..) => false,
+            Work::OpenSession(_)
+            | Work::KeepSession(_)
+            | Work::CloseSession(_)
+            | Work::Place(_)
+            | Work::ConfirmTime
+            | Work::Control(_)
+            | Work::ReleaseContent
+            | Work::Reap(_)
+            | Work::Pin(_)
+            | Work::Move(_)
+            | Work::Merge(_) => true,
+        }
+    }
 }
 
 /// A true answer, with the LSN and the log time that it applies to.

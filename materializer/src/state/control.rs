@@ -8,7 +8,7 @@ use super::values::{
 use super::{Session, Slot, Term};
 use crate::view::{Keyspace, Read, ViewError};
 use dfs_wire::format::FIRST_FORMAT;
-use dfs_wire::v1;
+use dfs_wire::{CONTROL_SHARD, v1};
 use prost::Message;
 use std::collections::BTreeSet;
 
@@ -280,6 +280,15 @@ pub fn digest(read: &dyn Read, lsn: u64) -> Result<Option<u64>, ViewError> {
 
 pub(crate) fn counts(read: &dyn Read) -> Result<CountsValue, ViewError> {
     Ok(value(read, &[letter::COUNTS])?.unwrap_or_default())
+}
+
+/// Returns the largest id of a shard that took effect, or 0 if there is none.
+pub(crate) fn largest_id(read: &dyn Read, shard: u64) -> Result<u64, ViewError> {
+    let counted: CountsValue = match shard {
+        CONTROL_SHARD => counts(read)?,
+        _ => value(read, &keys::control(letter::COUNTS, &[shard]))?.unwrap_or_default(),
+    };
+    Ok(counted.largest_id)
 }
 
 /// Returns the number of entries in the namespace, including those below detached directories.

@@ -33,8 +33,8 @@ pub(crate) mod walk;
 
 pub(crate) use checksums::checksums;
 pub(crate) use control::{
-    agreed, bytes_before, counting, counts, ended_until, forgotten_lsn, is_replica, log_bytes,
-    log_bytes_before, old_snapshots, session_user, value, voids_noted,
+    agreed, bytes_before, counting, counts, ended_until, forgotten_lsn, is_replica, largest_id,
+    log_bytes, log_bytes_before, old_snapshots, session_user, value, voids_noted,
 };
 pub use control::{
     cluster, digest, digest_every, digests_told, entries, floor, format, group, groups, replicas,

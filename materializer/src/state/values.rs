@@ -369,7 +369,7 @@ pub(crate) struct SettingValue {
 /// Numbers that are derived from other rows. They are not an effect.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct CountsValue {
-    /// The largest id of an inode, session or group.
+    /// The largest id of an inode, session or group. Each shard without CONTROL has a row of its own for this.
     #[prost(uint64, tag = "1")]
     pub(crate) largest_id: u64,
     /// The number of entries in the namespace, including those below detached directories.

@@ -228,7 +228,7 @@ mod tests {
             read: Cell::default(),
         };
         let (planning, folding) = (counted(), counted());
-        let mut ids = Ids::resume(alone.snapshot()).unwrap();
+        let mut ids = Ids::resume(alone.snapshot(), 0).unwrap();
         let seen = Planning {
             overlay: &alone.overlay,
             folded: &planning,

@@ -11,11 +11,12 @@ use bytes::Bytes;
 use dfs_rpc::caller::Caller;
 use dfs_wire::format::ONE_COMMIT;
 use dfs_wire::limits::SESSION_SLOTS;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 
 impl<A> Shard<A> {
     pub(crate) fn admit(&mut self, arrival: Arrival<A>) -> Result<(), Failure> {
         let away = match &self.node_role {
+            _ if !self.has_control() && arrival.work.is_for_control() => self.moved_to_control()?,
             _ if self.log.is_unreadable => self.away(),
             _ if self.is_stopping => stopped(),
             NodeRole::Primary(_) if self.is_in_doubt() => self.doubted_why(),
@@ -271,6 +272,15 @@ impl<A> Shard<A> {
                 None => Refusal::new(Code::Unavailable, self.name(), "it has no primary yet"),
             },
         }
+    }
+
+    /// FOLD-L4: returns a refusal that names the primary of the shard with CONTROL.
+    fn moved_to_control(&self) -> Result<Refusal, Failure> {
+        let term = state::term(&self.folded, CONTROL_SHARD)?;
+        let primary = term.map_or_else(String::new, |term| self.address_of(term.owner.node_id));
+        let why = format!("only the primary of shard {CONTROL_SHARD} answers this request");
+        let moved = Refusal::new(Code::Moved, self.name(), why);
+        Ok(moved.primary(primary).at(self.folded.stamp.lsn))
     }
 
     /// Returns the address of a node, or an empty text if the node has not registered one.

@@ -119,7 +119,7 @@ impl<A> Shard<A> {
             term,
             lane,
             overlay: Overlay::default(),
-            ids: Ids::resume(&self.folded)?,
+            ids: Ids::resume(&self.folded, self.own.shard)?,
         }));
         self.say(Note::Owns { term });
         Ok(())

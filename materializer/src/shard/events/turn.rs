@@ -48,7 +48,7 @@ impl<A> Shard<A> {
                 self.suspect_own_lane()?;
                 self.look_after_cluster()?;
                 self.look_for_snapshots()?;
-                if self.release.look(&self.folded, now_us)? {
+                if self.has_control() && self.release.look(&self.folded, now_us)? {
                     self.submit(Work::ReleaseContent);
                 }
             }

@@ -247,6 +247,11 @@ impl World {
                 let session = self.sessions[who].session;
                 self.ask(GOODBYE, Work::CloseSession(session));
             }
+            [who, "asks", "for", "groups"] => self.ask(who, Work::Place(v1::Place::default())),
+            [who, slot, "changes", "settings"] => {
+                let slot = self.slot(who, slot);
+                self.mutate(who, slot, Op::SetSettings(v1::SetSettings::default()));
+            }
             [who, slot, "makes", name] => {
                 let slot = self.slot(who, slot);
                 self.mutate(who, slot, make(name));
