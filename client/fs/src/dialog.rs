@@ -16,6 +16,7 @@ use std::time::Duration;
 use dfs_env::Env;
 use dfs_rpc::roles::Connector;
 use dfs_rpc::trace::{Span, TraceContext, Who, current, is_decided, waits_for};
+use dfs_wire::shards::ShardMap;
 use dfs_wire::v1::request::Op;
 use dfs_wire::{Refusal, v1};
 use parking_lot::Mutex;
@@ -42,6 +43,7 @@ pub(crate) struct Dialog {
     pub(crate) env: Env,
     pub(crate) connector: Arc<dyn Connector>,
     pub(crate) config: FsConfig,
+    pub(crate) shards: ShardMap,
     pub(crate) places: Places,
     pub(crate) newest: Newest,
     pub(crate) grants: Grants,
@@ -53,6 +55,7 @@ pub(crate) struct Dialog {
 impl Dialog {
     pub(crate) fn new(env: Env, connector: Arc<dyn Connector>, config: FsConfig) -> Dialog {
         Dialog {
+            shards: ShardMap::SINGLE,
             places: Places::new(env.random_u64()),
             newest: Newest::default(),
             grants: Grants::new(),

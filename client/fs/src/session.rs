@@ -214,7 +214,7 @@ impl Session {
         if grant.session == 0 {
             let places = self
                 .dialog
-                .look_elsewhere(&grant.primary, refusal, deadline);
+                .look_elsewhere(grant.shard, &grant.primary, refusal, deadline);
             places.await;
             if let Some(grant) = self.unopened_grant() {
                 return Ok(grant);

@@ -1,5 +1,6 @@
-//! The addresses of materializers: the list from the sequencer, and the current primary if it is known.
+//! The addresses of materializers: the list from the sequencer, and the primary of each shard if it is known.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dfs_rpc::trace::waits_for;
@@ -19,10 +20,10 @@ pub(crate) struct Places {
 struct State {
     /// The addresses, live members first.
     addresses: Vec<String>,
-    /// The member that has granted the session, or that another one has named. It gets all requests.
-    primary: Option<String>,
-    /// The primary according to the list of members. It gets changes, and reads go to any member.
-    listed_primary: Option<String>,
+    /// By shard: the member that has granted the session, or that another one has named. It gets all requests.
+    primaries: BTreeMap<u64, String>,
+    /// By shard: the primary according to the list of members. It gets changes, and reads go to any member.
+    listed_primaries: BTreeMap<u64, String>,
     /// Selects an address. It moves to the next one whenever the current one failed.
     turn: usize,
     asked: Option<Instant>,
@@ -49,21 +50,21 @@ impl Places {
 
     /// Returns the address to ask now. This is the primary if it is known, because one stream then carries
     /// everything.
-    pub(crate) fn known(&self) -> Option<String> {
+    pub(crate) fn known(&self, shard: u64) -> Option<String> {
         let state = self.state.lock();
         let turn = state
             .addresses
             .get(state.turn % state.addresses.len().max(1));
-        state.primary.as_ref().or(turn).cloned()
+        state.primaries.get(&shard).or(turn).cloned()
     }
 
     /// Returns the address to send a change to now.
-    pub(crate) fn known_for_changes(&self) -> Option<String> {
+    pub(crate) fn known_for_changes(&self, shard: u64) -> Option<String> {
         let state = self.state.lock();
-        let primary = state.primary.as_ref().or(state.listed_primary.as_ref());
-        let primary = primary.cloned();
+        let listed = state.listed_primaries.get(&shard);
+        let primary = state.primaries.get(&shard).or(listed).cloned();
         drop(state);
-        primary.or_else(|| self.known())
+        primary.or_else(|| self.known(shard))
     }
 
     /// Returns how many materializers could be asked.
@@ -71,19 +72,20 @@ impl Places {
         self.state.lock().addresses.len()
     }
 
-    pub(crate) fn set_primary(&self, address: &str) {
-        self.state.lock().primary = Some(address.to_owned());
+    pub(crate) fn set_primary(&self, shard: u64, address: &str) {
+        self.state
+            .lock()
+            .primaries
+            .insert(shard, address.to_owned());
     }
 
     /// Notes that this address did not serve a request, so that another one is asked next.
     pub(crate) fn failed(&self, address: &str) {
         let mut state = self.state.lock();
-        if state.primary.as_deref() == Some(address) {
-            state.primary = None;
-        }
-        if state.listed_primary.as_deref() == Some(address) {
-            state.listed_primary = None;
-        }
+        state.primaries.retain(|_, it| it.as_str() != address);
+        state
+            .listed_primaries
+            .retain(|_, it| it.as_str() != address);
         state.turn = state.turn.wrapping_add(1);
     }
 
@@ -109,7 +111,7 @@ impl Places {
     /// `None`: this cluster requires an open session before the first change. `answered_lsn`: the newest LSN of all
     /// answers.
     pub(crate) fn for_unopened_session(&self, answered_lsn: u64) -> Option<(String, u64)> {
-        let address = self.known_for_changes()?;
+        let address = self.known_for_changes(CONTROL_SHARD)?;
         let state = self.state.lock();
         let last_lsn = state.last_lsn.max(answered_lsn);
         let takes = state.format >= ONE_COMMIT && last_lsn > 0;
@@ -127,9 +129,15 @@ impl Places {
         listed.truncate(live.max(1)); // if all members are gone, the list may be out of date
         let mut state = self.state.lock();
         state.addresses = listed.iter().map(|member| member.address.clone()).collect();
-        let leads = |member: &&&v1::Member| member.primary_of.contains(&CONTROL_SHARD);
-        let primary = listed.iter().take(live).find(leads);
-        state.listed_primary = primary.map(|member| member.address.clone());
+        state.listed_primaries.clear();
+        // If two members claim a shard, the first one in the list stays.
+        for member in listed.iter().take(live).rev() {
+            for shard in &member.primary_of {
+                state
+                    .listed_primaries
+                    .insert(*shard, member.address.clone());
+            }
+        }
         state.format = members.format;
     }
 }
@@ -162,21 +170,21 @@ impl Dialog {
     }
 
     /// Returns the address to ask now. Asks the sequencer if no address is known.
-    pub(crate) async fn place(&self) -> Result<String, Refusal> {
-        if let Some(address) = self.places.known() {
+    pub(crate) async fn place(&self, shard: u64) -> Result<String, Refusal> {
+        if let Some(address) = self.places.known(shard) {
             return Ok(address);
         }
         self.learn_places().await?;
-        self.places.known().ok_or_else(no_place)
+        self.places.known(shard).ok_or_else(no_place)
     }
 
     /// Does the same for a change.
-    pub(crate) async fn place_for_changes(&self) -> Result<String, Refusal> {
-        if let Some(address) = self.places.known_for_changes() {
+    pub(crate) async fn place_for_changes(&self, shard: u64) -> Result<String, Refusal> {
+        if let Some(address) = self.places.known_for_changes(shard) {
             return Ok(address);
         }
         self.learn_places().await?;
-        self.places.known_for_changes().ok_or_else(no_place)
+        self.places.known_for_changes(shard).ok_or_else(no_place)
     }
 
     async fn learn_places(&self) -> Result<(), Refusal> {
@@ -209,5 +217,33 @@ impl Dialog {
                 return Err(refusal);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Places;
+    use dfs_wire::v1;
+
+    #[test]
+    fn each_shard_has_its_own_primary() {
+        let primary_of = |shard: u64| v1::Member {
+            node_id: shard + 1,
+            address: format!("primary-{shard}"),
+            roles: vec!["materializer".into()],
+            primary_of: vec![shard],
+            ..v1::Member::default()
+        };
+        let places = Places::new(0);
+        places.learn(&v1::Members {
+            members: vec![primary_of(0), primary_of(1)],
+            ..v1::Members::default()
+        });
+        let address = |shard| places.known_for_changes(shard).unwrap();
+        assert_eq!([address(0), address(1)], ["primary-0", "primary-1"]);
+        places.set_primary(1, "another");
+        assert_eq!([address(0), address(1)], ["primary-0", "another"]);
+        places.failed("another");
+        assert_eq!([address(0), address(1)], ["primary-0", "primary-1"]);
     }
 }

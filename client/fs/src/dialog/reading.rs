@@ -25,6 +25,7 @@ enum Patience {
 
 /// A read that may be sent several times.
 struct Reading {
+    shard: u64,
     patience: Patience,
     deadline: Instant,
     floor: Floor,
@@ -60,6 +61,7 @@ impl Dialog {
     async fn read_with(&self, op: Op, patience: Patience) -> Result<v1::Answer, Refusal> {
         let mut pauses = Pauses::default();
         let mut reading = Reading {
+            shard: self.shards.shard_of(&op),
             patience,
             deadline: self.deadline(),
             floor: self.newest.floor(&op, self.places.count()),
@@ -96,23 +98,23 @@ impl Dialog {
         else {
             return false;
         };
-        self.look_elsewhere(&address, refusal, reading.deadline)
+        self.look_elsewhere(reading.shard, &address, refusal, reading.deadline)
             .await;
         reading.lost_at.insert(address);
-        let next = self.places.known();
+        let next = self.places.known(reading.shard);
         next.is_some_and(|next| !reading.lost_at.contains(&next))
     }
 
     async fn read_once(&self, op: Op, reading: &mut Reading) -> Result<v1::Answer, Unanswered> {
-        let (patience, deadline) = (reading.patience, reading.deadline);
+        let (shard, patience, deadline) = (reading.shard, reading.patience, reading.deadline);
         let attempt = self.config.attempt_timeout.min(self.left(deadline));
         let limit = || match patience {
             Patience::OneAttempt => attempt,
             Patience::WholeRequest => self.left(deadline),
         };
-        let address = match self.places.known() {
+        let address = match self.places.known(shard) {
             Some(address) => address,
-            None => Box::pin(self.place_within(limit(), patience)).await?,
+            None => Box::pin(self.place_within(shard, limit(), patience)).await?,
         };
         let asked = self.ask_at(&address, op, None, deadline);
         let refusal = match self.env.timeout(limit(), asked).await {
@@ -132,7 +134,7 @@ impl Dialog {
             },
         };
         if asks_again(refusal.code()) {
-            Box::pin(self.look_elsewhere(&address, &refusal, deadline)).await;
+            Box::pin(self.look_elsewhere(shard, &address, &refusal, deadline)).await;
         }
         Err(Unanswered::Refused(refusal, Some(address)))
     }
@@ -140,10 +142,11 @@ impl Dialog {
     /// Asks the sequencer for the materializers, and returns the address of one.
     async fn place_within(
         &self,
+        shard: u64,
         limit: Duration,
         patience: Patience,
     ) -> Result<String, Unanswered> {
-        match (self.env.timeout(limit, self.place()).await, patience) {
+        match (self.env.timeout(limit, self.place(shard)).await, patience) {
             (Ok(placed), _) => placed.map_err(|refusal| Unanswered::Refused(refusal, None)),
             (Err(_), Patience::OneAttempt) => {
                 Err(Unanswered::Refused(silent("the sequencer"), None))
@@ -173,7 +176,13 @@ impl Dialog {
     }
 
     /// Chooses another member after a refusal that the other might not give.
-    pub(crate) async fn look_elsewhere(&self, address: &str, refusal: &Refusal, deadline: Instant) {
+    pub(crate) async fn look_elsewhere(
+        &self,
+        shard: u64,
+        address: &str,
+        refusal: &Refusal,
+        deadline: Instant,
+    ) {
         if refusal.code() == Code::Busy || refusal.code() == Code::Void {
             return; // this member is the right one
         }
@@ -181,7 +190,7 @@ impl Dialog {
         self.places.heard_of(refusal.get().lsn);
         let primary = &refusal.get().primary;
         if refusal.code() == Code::Moved && !primary.is_empty() {
-            self.places.set_primary(primary);
+            self.places.set_primary(shard, primary);
             return;
         }
         let patience = self.config.attempt_timeout.min(self.left(deadline));

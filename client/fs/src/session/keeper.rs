@@ -114,7 +114,7 @@ impl Keeper {
             ..grant
         });
         if let Ok(grant) = &granted {
-            self.dialog.places.set_primary(&grant.primary);
+            self.dialog.places.set_primary(grant.shard, &grant.primary);
             self.granted = Some(grant.clone());
         }
         let state = State {
@@ -131,13 +131,15 @@ impl Keeper {
         let dialog = self.dialog.clone();
         let patience = dialog.config.attempt_timeout;
         let deadline = dialog.env.now() + patience;
+        let request = self.request();
+        let shard = dialog.shards.shard_of(&request);
         let placed = dialog
             .env
-            .timeout(patience, dialog.place_for_changes())
+            .timeout(patience, dialog.place_for_changes(shard))
             .await;
         let address = placed.map_err(|_| silent("the sequencer"))??;
         let sent = dialog.env.now();
-        let asked = dialog.ask_at(&address, self.request(), None, deadline);
+        let asked = dialog.ask_at(&address, request, None, deadline);
         let answered = match dialog.env.timeout(patience, asked).await {
             Ok(Ok(answer)) => match answer.body {
                 Some(Body::Session(session)) => {
@@ -155,7 +157,9 @@ impl Keeper {
             Err(refusal) => {
                 if asks_again(refusal.code()) {
                     let deadline = dialog.env.now() + patience;
-                    dialog.look_elsewhere(&address, &refusal, deadline).await;
+                    dialog
+                        .look_elsewhere(shard, &address, &refusal, deadline)
+                        .await;
                 }
                 Err(refusal)
             }

@@ -198,7 +198,7 @@ impl Mutation {
                 Some(_) => 0,
                 None => grant.session,
             },
-            shard: grant.shard,
+            shard: self.dialog.shards.shard_of(&self.op),
             slot: self.slot.slot,
             seq: self.slot.seq,
             attempt,

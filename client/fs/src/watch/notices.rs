@@ -137,17 +137,18 @@ impl Notices {
     async fn open(&mut self) -> Result<News, Refusal> {
         let dialog = self.fs.shared.dialog.clone();
         let env = &dialog.env;
+        let shard = dialog.shards.of_namespace();
         if let Some(why) = self.failed.take() {
             env.sleep(BACKOFF.random_pause(self.failures - 1, env))
                 .await;
             // The choice of a replica also applies to requests, so it changes only if this one has failed.
             if !matches!(why.code(), Code::Mismatch | Code::Denied | Code::Invalid) {
                 dialog
-                    .look_elsewhere(&self.address, &why, dialog.deadline())
+                    .look_elsewhere(shard, &self.address, &why, dialog.deadline())
                     .await;
             }
         }
-        let place = env.timeout(SILENCE_MAX, dialog.place()).await;
+        let place = env.timeout(SILENCE_MAX, dialog.place(shard)).await;
         self.address = place.unwrap_or_else(|_| Err(silent("the sequencer")))?;
         let (queue, queued) = mpsc::channel(QUEUE_MAX);
         let (address, requests) = (self.address.as_str(), requests(self.tree, queued));
