@@ -49,7 +49,7 @@ pub fn note_denial(caller: &Caller, action: &str, refusal: &Refusal) {
     }
 }
 
-/// Adds a change of members or an issued proof to the stream, unless security is off. `object` must have no secret.
+/// Adds a change of members, an issued proof or a rotation to the stream, unless security is off. `object` must have no secret.
 pub fn done(gate: &Gate, caller: &Caller, action: &str, object: &str) {
     if gate.access().security() != v1::Security::Off {
         let event = event::of_done(caller, action, object);

@@ -60,7 +60,7 @@ pub struct Args {
     /// Show reads, and not changes; `dfsctl audit reads on` lets the cluster record them
     #[arg(long)]
     reads: bool,
-    /// Show changes of members, and the tokens and certificates that were issued
+    /// Show changes of members, issued tokens and certificates, and rotations
     #[arg(long, conflicts_with_all = ["refused", "reads", "address", "path"])]
     cluster: bool,
 }

@@ -45,9 +45,13 @@ pub(super) fn of_done(caller: &Caller, action: &str, object: &str) -> AuditEvent
 }
 
 fn of_caller(caller: &Caller, action: &str) -> AuditEvent {
+    let is_member = matches!(
+        caller.authentication(),
+        Authentication::Member | Authentication::OwnProcess
+    );
     let (proof, key_id) = match verified_actor(caller) {
         Some(actor) => (proof_name(actor.proof()), actor.key_id),
-        None if caller.authentication() == Authentication::Member => ("member", String::new()),
+        None if is_member => ("member", String::new()),
         None => (CLAIMED, String::new()),
     };
     let address = caller.address().map(|address| address.to_string());

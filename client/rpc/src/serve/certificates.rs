@@ -25,7 +25,7 @@ impl Front {
         keyring.ok_or_else(|| absent("certificates"))
     }
 
-    fn audit_done(&self, caller: &Caller, action: &str, object: &str) {
+    pub(super) fn audit_done(&self, caller: &Caller, action: &str, object: &str) {
         if let Some(gate) = self.gate() {
             audit::done(&gate, caller, action, object);
         }
@@ -63,9 +63,9 @@ impl Certificates for Front {
     }
 
     async fn rotate_certificate(&self, request: Query) -> State {
-        self.admit(request, OPERATE, "rotate certificates")?;
+        let (call, _) = self.admit(request, OPERATE, "rotate certificates")?;
         let keyring = self.keyring()?;
-        answer(keyring.rotate().await.map(|()| keyring.state()))
+        answer(keyring.rotate(&call.caller).await.map(|()| keyring.state()))
     }
 
     async fn issue_join_token(

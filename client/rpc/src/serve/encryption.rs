@@ -29,7 +29,11 @@ impl encryption_server::Encryption for Front {
         request: Request<v1::EncryptionRequest>,
     ) -> Result<Response<v1::EncryptionState>, Status> {
         let needs = Needs::Role(UserRole::Administer);
-        self.admit(request, needs, "rotate the master key")?;
-        answer(self.encryption()?.rotate().await)
+        let (call, _) = self.admit(request, needs, "rotate the master key")?;
+        let rotated = self.encryption()?.rotate().await;
+        if let Some(current) = rotated.iter().flat_map(|it| &it.master_keys).next() {
+            self.audit_done(&call.caller, "rotate master key", current);
+        }
+        answer(rotated)
     }
 }

@@ -1,6 +1,8 @@
 //! Replaces the certificate of a member in time, and closes connections without TLS when they are no longer wanted.
 use super::Keyring;
 use super::enrolling::{own_text, secret_of};
+use crate::audit;
+use crate::caller::Caller;
 use crate::connector::NodeConnector;
 use crate::tls::described::Described;
 use crate::tls::directory::Held;
@@ -36,7 +38,7 @@ impl Keyring {
     async fn look(&self) -> Result<(), Refusal> {
         let held = self.held();
         if self.config.external.is_some() {
-            self.rotate().await?;
+            self.rotate(Caller::own()).await?;
             if held.secret.is_none() && self.gate.lsn() > 0 {
                 let sequencers = self.connector()?.sequencer_addresses();
                 let _changing = self.changing.lock().await;
@@ -50,13 +52,13 @@ impl Keyring {
         // The process may have become a sequencer after it has joined.
         let lacks_key = self.config.is_sequencer && held.ca_key.is_empty();
         match lacks_key || own.renews_us() <= self.env.wall_us() {
-            true => self.rotate().await,
+            true => self.rotate(Caller::own()).await,
             false => Ok(()),
         }
     }
 
     /// Gets a new key and a new certificate. With an external CA, reads its files again.
-    pub(crate) async fn rotate(&self) -> Result<(), Refusal> {
+    pub(crate) async fn rotate(&self, caller: &Caller) -> Result<(), Refusal> {
         let _changing = self.changing.lock().await;
         let held = self.held();
         if let Some(files) = &self.config.external {
@@ -76,6 +78,12 @@ impl Keyring {
             self.renew(held).await?;
         }
         tracing::info!("this process has a new certificate");
+        audit::done(
+            &self.gate,
+            caller,
+            "rotate certificate",
+            &self.config.address,
+        );
         Ok(())
     }
 
