@@ -486,11 +486,60 @@ def all_users(a, _):
     return umount(own)
 
 
+def locked(file, flags, mode):
+    with open(file, flags) as it:
+        fcntl.lockf(it, mode | fcntl.LOCK_NB)
+
+
+# The answers for alice, who owns the tree, and for bob: + done, D denied. The calls run in this order.
+ANSWERS = [
+    ("+ +", "read", lambda top: (top / "f").read_bytes()),
+    ("+ D", "read a private file", lambda top: (top / "private").read_bytes()),
+    ("+ +", "stat a private file", lambda top: (top / "private").stat()),
+    ("+ D", "list a closed directory", lambda top: os.listdir(top / "closed")),
+    ("+ D", "stat in a closed directory", lambda top: (top / "closed/f").stat()),
+    ("+ D", "write", lambda top: (top / "f").write_bytes(b"other")),
+    ("+ +", "write a shared file", lambda top: (top / "tmp/f").write_bytes(b"other")),
+    ("+ D", "truncate", lambda top: os.truncate(top / "f", 1)),
+    ("+ D", "create", lambda top: (top / "new").touch()),
+    ("+ +", "create in a sticky directory", lambda top: (top / "tmp/new").touch()),
+    ("+ D", "mkdir", lambda top: (top / "d").mkdir()),
+    ("+ D", "symlink", lambda top: (top / "s").symlink_to("f")),
+    ("+ D", "link", lambda top: os.link(top / "f", top / "tmp/link")),
+    ("+ D", "chmod", lambda top: (top / "f").chmod(0o664)),
+    ("D D", "chown", lambda top: os.chown(top / "f", 4321, -1)),
+    ("+ D", "set a time", lambda top: os.utime(top / "tmp/f", (1, 1))),
+    ("+ D", "set an attribute", lambda top: os.setxattr(top / "f", "user.a", b"1")),
+    ("+ D", "list private attributes", lambda top: os.listxattr(top / "private")),
+    ("+ +", "lock for reading", lambda top: locked(top / "f", "rb", fcntl.LOCK_SH)),
+    ("+ D", "lock for writing", lambda top: locked(top / "f", "ab", fcntl.LOCK_EX)),
+    ("+ D", "read a private file of the past", lambda top: (top.parent / ".at/head" / top.name / "private").read_bytes()),
+    ("+ D", "rename", lambda top: (top / "f").rename(top / "tmp/moved")),
+    ("+ D", "remove from a sticky directory", lambda top: (top / "tmp/f").unlink()),
+]
+
+
+def wrong_answers(a, user, column):
+    """Makes a tree of alice through the mount `a`, and returns the calls for which the user's mount gives a wrong answer."""
+    for name, mode in [(".", 0o755), ("closed", 0o700), ("tmp", 0o1777)]:
+        (a / user / name).mkdir()
+        (a / user / name).chmod(mode)
+    for name, mode in [("f", 0o644), ("private", 0o600), ("closed/f", 0o644), ("tmp/f", 0o666)]:
+        (a / user / name).write_bytes(b"bytes")
+        (a / user / name).chmod(mode)
+    dfsctl("chown", "-R", "alice", f"/{a.name}/{user}")
+    mounted, _ = mount(user, f"/{a.name}", DFSCTL_TOKEN=dfsctl("token", "issue", user).strip())
+    letters = {0: "+", errno.EACCES: "D", errno.EPERM: "D"}
+    answers = [(expected.split()[column], name, error_of(call, mounted / user)) for expected, name, call in ANSWERS]
+    umount(mounted)
+    return [(user, name, error) for expected, name, error in answers if letters.get(error) != expected]
+
+
 @promise
 def one_user(a, _):
     """A mount of a user who has signed in has the permissions of that user, and shows their files as those of the local user."""
     (a / "private").touch(0o600)
-    for command in ["security on", "user add alice", f"chown alice /{a.name}"]:
+    for command in ["security on", "user add alice", "user add bob", f"chown alice /{a.name}"]:
         dfsctl(*command.split())
     token = dfsctl("token", "issue", "alice").strip()
     own, _ = mount("one-user", f"/{a.name}", DFSCTL_TOKEN=token)
@@ -502,6 +551,8 @@ def one_user(a, _):
     assert "alice" in dfsctl("ls", "-l", f"/{a.name}/f")
     dfsctl("mount", "--allow-other", MOUNTS, code=5, DFSCTL_TOKEN=token)
     umount(own)
+    wrong = wrong_answers(a, "alice", 0) + wrong_answers(a, "bob", 1)
+    assert not wrong, wrong
 
 
 def check_all(a, b):

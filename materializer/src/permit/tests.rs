@@ -1,7 +1,7 @@
 //! Tests the rules of permissions (FOLD-M1 to FOLD-M6): a table of answers, and the effects that POSIX prescribes.
 pub(crate) mod commands;
 
-use self::commands::{USERS, change, gate, user};
+use self::commands::{USERS, by_inode, change, gate, user};
 use super::subtree::ENTRIES_MAX;
 use super::{Who, explain, list, stat};
 use crate::alone::{Alone, op, path, put};
@@ -41,7 +41,7 @@ fn refusal(unplanned: Unplanned) -> Refusal {
 impl Rig {
     fn new() -> Rig {
         let mut rig = Rig {
-            alone: Alone::in_format(format::USERS),
+            alone: Alone::in_format(format::PATCHES),
             gate: gate(dfs_env::Env::real()),
         };
         for entry in TREE.split(',') {
@@ -70,7 +70,11 @@ impl Rig {
             return self.look(name, verb, path(at), self.alone.head());
         }
         self.alone.caller = user(&self.gate, name);
-        let planned = self.alone.plan(&op(change(command)), None, None);
+        let (request, slot) = match by_inode(&self.alone, command) {
+            Some(request) => (request, Some(self.alone.slot())),
+            None => (change(command), None),
+        };
+        let planned = self.alone.plan(&op(request), None, slot);
         planned.map(drop).map_err(refusal)
     }
 

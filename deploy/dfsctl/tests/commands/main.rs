@@ -4,6 +4,7 @@
     reason = "its threads read and write beside real processes"
 )]
 mod advice;
+mod allowed;
 mod audit;
 mod backups;
 mod bench;

@@ -1,5 +1,5 @@
 //! Uses gateways for S3 over HTTP: that of `dfsctl dev up`, and those of `dfsctl gateway s3`.
-mod wire;
+pub(crate) mod wire;
 
 use self::wire::{Client, UNSIGNED_CHUNKS, gateway, send};
 use crate::system::until;

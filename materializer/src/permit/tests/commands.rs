@@ -1,5 +1,5 @@
 //! Users for tests, and requests that are written like commands.
-use crate::alone::{inline, path};
+use crate::alone::{Alone, inline, path};
 use dfs_env::Env;
 use dfs_keys::Secret;
 use dfs_rpc::access::Gate;
@@ -115,6 +115,52 @@ pub(crate) fn change(command: &str) -> Op {
         "chmod" | "chown" | "chgrp" | "touch" | "xattr" | "acl" => of_attributes(&words),
         _ => rare(&words),
     }
+}
+
+/// Parses a command that only a mount sends, such as `lock-shared /a`. Returns `None` for all others.
+pub(crate) fn by_inode(alone: &Alone, command: &str) -> Option<Op> {
+    let words: Vec<&str> = command.split_whitespace().collect();
+    let inode = |place: usize| alone.stat(words[place]).unwrap().inode;
+    Some(match words[0] {
+        "make-held" => Op::MakeHeld(v1::MakeHeld {
+            path: path(words[1]),
+            attr: attr("644"),
+        }),
+        "write-range" => Op::WriteRanges(Box::new(v1::WriteRanges {
+            path: path(words[1]),
+            inode: inode(1),
+            content: Some(inline(b"x")),
+            ranges: vec![v1::WrittenRange {
+                offset: Some(1),
+                length: 1,
+                position: Some(0),
+                crc32c: inline(b"x").crc32c,
+            }],
+            ..v1::WriteRanges::default()
+        })),
+        "copy-range" => Op::CopyRange(v1::CopyRange {
+            from: path(words[1]),
+            from_inode: inode(1),
+            to: path(words[2]),
+            to_inode: inode(2),
+            length: 1,
+            ..v1::CopyRange::default()
+        }),
+        "lock-shared" | "lock-exclusive" | "flock" => Op::SetLock(v1::SetLock {
+            path: path(words[1]),
+            inode: inode(1),
+            lock: Some(v1::FileLock {
+                is_flock: words[0] == "flock",
+                mode: match words[0] {
+                    "lock-shared" => v1::LockMode::Shared,
+                    _ => v1::LockMode::Exclusive,
+                } as i32,
+                end: u64::MAX,
+                ..v1::FileLock::default()
+            }),
+        }),
+        _ => return None,
+    })
 }
 
 fn of_attributes(words: &[&str]) -> Op {

@@ -9,36 +9,36 @@ use std::net::TcpStream;
 use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
-pub(super) const UNSIGNED_CHUNKS: &str = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
+pub(crate) const UNSIGNED_CHUNKS: &str = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
 
 /// A gateway with a key for it.
 #[derive(Clone)]
-pub(super) struct Client {
-    pub(super) endpoint: String,
-    pub(super) key: String,
-    pub(super) secret: String,
+pub(crate) struct Client {
+    pub(crate) endpoint: String,
+    pub(crate) key: String,
+    pub(crate) secret: String,
 }
 
 #[derive(Debug)]
-pub(super) struct Answer {
-    pub(super) status: u16,
+pub(crate) struct Answer {
+    pub(crate) status: u16,
     head: String,
-    pub(super) body: Vec<u8>,
+    pub(crate) body: Vec<u8>,
 }
 
 impl Answer {
-    pub(super) fn header(&self, name: &str) -> &str {
+    pub(crate) fn header(&self, name: &str) -> &str {
         let mut lines = self.head.lines();
         let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
         value.unwrap_or_default()
     }
 
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
     /// Returns the texts of all XML elements with this name.
-    pub(super) fn all(&self, name: &str) -> Vec<String> {
+    pub(crate) fn all(&self, name: &str) -> Vec<String> {
         let (text, begin, end) = (self.text(), format!("<{name}>"), format!("</{name}>"));
         let elements = text.split(&begin).skip(1);
         elements
@@ -47,7 +47,7 @@ impl Answer {
     }
 
     /// Returns the status and the code of an error.
-    pub(super) fn error(&self) -> String {
+    pub(crate) fn error(&self) -> String {
         format!("{} {}", self.status, self.all("Code").concat())
     }
 }
@@ -57,7 +57,7 @@ fn sha256(bytes: &[u8]) -> String {
 }
 
 /// Starts `dfsctl gateway s3` on a free port, and returns what it has printed.
-pub(super) fn gateway(
+pub(crate) fn gateway(
     system: &System,
     more: &[&str],
     variables: &[(&str, &str)],
@@ -77,7 +77,7 @@ pub(super) fn gateway(
 }
 
 /// Sends a request to a URL of a gateway, without signing it.
-pub(super) fn send(method: &str, url: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+pub(crate) fn send(method: &str, url: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
     let rest = url.strip_prefix("http://").expect("a URL");
     let (host, target) = rest.split_at(rest.find('/').expect("a path"));
     let mut request = format!("{method} {target} HTTP/1.1\r\nhost: {host}\r\n");
@@ -120,7 +120,7 @@ pub(super) fn send(method: &str, url: &str, headers: &[(&str, &str)], body: &[u8
 
 impl Client {
     /// Takes the gateway and the key from the JSON of a command.
-    pub(super) fn of(gateway: &Value, key: &Value) -> Client {
+    pub(crate) fn of(gateway: &Value, key: &Value) -> Client {
         let text = |value: &Value| value.as_str().expect("a text").to_owned();
         Client {
             endpoint: text(&gateway["endpoint"]),
@@ -130,7 +130,7 @@ impl Client {
     }
 
     /// Starts a development system, and returns the client of its gateway.
-    pub(super) fn up() -> (System, Client) {
+    pub(crate) fn up() -> (System, Client) {
         let system = System::new();
         let printed = system.ok("dev up --port 0 -o json".split(' '));
         let printed: Value = serde_json::from_str(&printed).expect("JSON");
@@ -139,14 +139,14 @@ impl Client {
     }
 
     /// Returns the time of a signature, and its credential.
-    pub(super) fn credential(&self) -> (String, String) {
+    pub(crate) fn credential(&self) -> (String, String) {
         let now = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
         let now = now.replace(['-', ':'], "");
         let credential = format!("{}/{}/us-east-1/s3/aws4_request", self.key, &now[..8]);
         (now, credential)
     }
 
-    pub(super) fn signature(&self, credential: &str, text: &str) -> String {
+    pub(crate) fn signature(&self, credential: &str, text: &str) -> String {
         let mut key = format!("AWS4{}", self.secret).into_bytes();
         for step in credential.split('/').skip(1).chain([text]) {
             let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), step.as_bytes());
@@ -156,7 +156,7 @@ impl Client {
     }
 
     /// `line` is the method and the target, which is encoded and has its parameters in order.
-    pub(super) fn with(&self, line: &str, more: &[(&str, &str)], body: impl AsRef<[u8]>) -> Answer {
+    pub(crate) fn with(&self, line: &str, more: &[(&str, &str)], body: impl AsRef<[u8]>) -> Answer {
         let (method, target) = line.split_once(' ').expect("a method");
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let ((now, credential), hash) = (self.credential(), sha256(body.as_ref()));
@@ -200,12 +200,12 @@ impl Client {
         )
     }
 
-    pub(super) fn ask(&self, line: &str) -> Answer {
+    pub(crate) fn ask(&self, line: &str) -> Answer {
         self.with(line, &[], "")
     }
 
     /// Sends a request that must succeed.
-    pub(super) fn ok(&self, line: &str, body: &str) -> Answer {
+    pub(crate) fn ok(&self, line: &str, body: &str) -> Answer {
         let answer = self.with(line, &[], body);
         assert_eq!(answer.status / 100, 2, "{line}: {}", answer.text());
         answer
