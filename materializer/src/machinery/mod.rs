@@ -33,7 +33,7 @@
 //! - `reaping.rs`: removes garbage from the state; `agreement.rs`: up to which LSN the replicas have the same state
 //! - `checkpoints.rs`: signs the log; `checkpoint_key.rs`: finds the private key for that
 //! - `pins.rs`: carries out schedules, and compares pins with their budgets
-//! - `range_pins_trim.rs`: keeps the log for range pins; `floor_pin.rs`: keeps the log from the floor on
+//! - `trim_pins.rs`: keeps the log for range pins, and from the floor on
 //! - `archives.rs`: serves the archivers of the process, and shows their reports
 //! - `promoted_log.rs`: replaces a state that was folded before the log was promoted
 //! - `lineage.rs`: writes the first record of a restored cluster, and knows the lineage of the log
@@ -73,7 +73,6 @@ mod expiry;
 mod feed;
 mod feed_stream;
 mod file_jobs;
-mod floor_pin;
 mod formats;
 mod gathered;
 mod handover;
@@ -96,7 +95,7 @@ mod pins;
 mod promoted_log;
 mod published;
 mod pushed;
-mod range_pins_trim;
+mod trim_pins;
 mod reads;
 mod reaping;
 mod records;

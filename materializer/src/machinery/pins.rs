@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::hub::RoleHub;
 use super::inventory::is_primary;
 use super::open::view_failed;
-use super::range_pins_trim;
+use super::trim_pins;
 use crate::plan::pins::{Due, PinDuty, is_due};
 use crate::read;
 use crate::shard::Work;
@@ -31,7 +31,7 @@ const ASK_MAX: Duration = Duration::from_secs(10);
 pub(crate) async fn run(hub: Arc<RoleHub>) {
     loop {
         next_turn(&hub).await;
-        if let Ok(Some(_)) = range_pins_trim::needed(&hub).await {
+        if let Ok(Some(_)) = trim_pins::needed_by_range_pins(&hub).await {
             break;
         }
     }
@@ -96,11 +96,11 @@ async fn trim(hub: &RoleHub) {
     let (mut done, mut again) = (None, hub.env.now());
     loop {
         next_turn(hub).await;
-        let Ok(needed) = range_pins_trim::needed(hub).await else {
+        let Ok(needed) = trim_pins::needed_by_range_pins(hub).await else {
             continue;
         };
         if needed != done || hub.env.now() >= again {
-            let updated = range_pins_trim::update(hub).await;
+            let updated = trim_pins::follow_range_pins(hub).await;
             if updated.is_ok() {
                 (done, again) = (needed, hub.env.now() + TRIM_AGAIN);
             }

@@ -265,7 +265,7 @@ fn spawn_tasks(hub: &Arc<RoleHub>, view: &Arc<dyn View>, disk: Option<Arc<dyn Di
     env.spawn("reaping", reaping::run(hub.clone()));
     env.spawn("checkpoints", checkpoints::run(hub.clone()));
     env.spawn("pins", super::pins::run(hub.clone()));
-    env.spawn("floor pin", super::floor_pin::run(hub.clone()));
+    env.spawn("floor pin", super::trim_pins::run(hub.clone()));
     env.spawn("converting", converting::run(hub.clone()));
     env.spawn("merging", merging::run(hub.clone()));
 }

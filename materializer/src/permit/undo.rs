@@ -73,7 +73,7 @@ impl Who<'_> {
     }
 
     /// Returns whether the user may bring back a removed entry with its owner. Devices and programs that run with the
-    /// rights of others may have been removed for good reasons.
+    /// rights of others may have been removed because they were dangerous.
     pub(crate) fn may_revive(self, entry: &EntryValue) -> bool {
         let node = Node::from(entry);
         let kind = entry.special.unwrap_or_default().kind();

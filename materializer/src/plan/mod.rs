@@ -12,6 +12,8 @@ mod attributes_tests;
 #[cfg(test)]
 mod audit_tests;
 #[cfg(test)]
+mod branches_tests;
+#[cfg(test)]
 mod compressed_tests;
 #[cfg(test)]
 mod held_tests;

@@ -1,5 +1,4 @@
 //! Tests the rules of named pins, and of directories without history (FOLD-K1 to FOLD-K9).
-mod branches;
 mod limits;
 mod random;
 
@@ -23,9 +22,9 @@ use dfs_wire::{Code, Refusal, v1};
 const LENGTH: u32 = 10;
 
 /// A shard, with the work that its machinery would do.
-struct Rig {
-    alone: Alone,
-    extents: u64,
+pub(super) struct Rig {
+    pub(super) alone: Alone,
+    pub(super) extents: u64,
     sessions: u8,
 }
 
@@ -38,7 +37,7 @@ fn pin_op(pin: &str, change: Change) -> Op {
     Op::ChangePin(Box::new(v1::ChangePin { id, change }))
 }
 
-fn create_with(pin: &str, at: &str, lsn: u64, options: v1::PinOptions) -> Op {
+pub(super) fn create_with(pin: &str, at: &str, lsn: u64, options: v1::PinOptions) -> Op {
     let create = v1::CreatePin {
         path: at.as_bytes().to_vec().into(),
         lsn,
@@ -57,11 +56,11 @@ fn to(lsn: u64) -> v1::MovePin {
     v1::MovePin { lsn, position }
 }
 
-fn unpin(pin: &str) -> Op {
+pub(super) fn unpin(pin: &str) -> Op {
     pin_op(pin, Change::Remove(true))
 }
 
-fn remove(at: &str) -> Op {
+pub(super) fn remove(at: &str) -> Op {
     let (path, recursive) = (path(at), true);
     Op::Remove(v1::Remove { path, recursive })
 }
@@ -75,7 +74,7 @@ fn history(at: &str, value: &'static str) -> Op {
     })
 }
 
-fn copy(from: &str, to: &str) -> Op {
+pub(super) fn copy(from: &str, to: &str) -> Op {
     Op::Copy(v1::Copy {
         from: path(from),
         to: path(to),
@@ -92,7 +91,7 @@ fn refusal(unplanned: Unplanned) -> Refusal {
 }
 
 impl Rig {
-    fn new() -> Rig {
+    pub(super) fn new() -> Rig {
         let mut alone = Alone::in_format(FORMAT);
         while alone.release() {}
         Rig {
@@ -102,25 +101,25 @@ impl Rig {
         }
     }
 
-    fn act(&mut self, request: Op) -> u64 {
+    pub(super) fn act(&mut self, request: Op) -> u64 {
         self.alone.act(request).unwrap()
     }
 
-    fn refused(&mut self, request: Op) -> Code {
+    pub(super) fn refused(&mut self, request: Op) -> Code {
         refusal(self.alone.act(request).unwrap_err()).code()
     }
 
     /// Returns whether the record took effect.
-    fn apply(&mut self, planned: Planned) -> bool {
+    pub(super) fn apply(&mut self, planned: Planned) -> bool {
         self.alone.fly(planned);
         self.alone.land_all().iter().all(|it| it.void.is_none())
     }
 
-    fn last(&self) -> u64 {
+    pub(super) fn last(&self) -> u64 {
         self.alone.snapshot().stamp.lsn
     }
 
-    fn file(&mut self, at: &str, extents: u64) -> Op {
+    pub(super) fn file(&mut self, at: &str, extents: u64) -> Op {
         let first = self.extents;
         self.extents += extents;
         let all = (first..self.extents).map(|n| self.alone.extent(n, LENGTH));
@@ -132,7 +131,7 @@ impl Rig {
         put(at, content)
     }
 
-    fn write(&mut self, at: &str, extents: u64) -> u64 {
+    pub(super) fn write(&mut self, at: &str, extents: u64) -> u64 {
         let request = self.file(at, extents);
         self.act(request)
     }
@@ -155,11 +154,11 @@ impl Rig {
             .unwrap()
     }
 
-    fn move_floor(&mut self, lsn: u64) {
+    pub(super) fn move_floor(&mut self, lsn: u64) {
         self.apply(control::floor_moved(&self.alone.context(), lsn));
     }
 
-    fn floor(&self) -> u64 {
+    pub(super) fn floor(&self) -> u64 {
         state::floor(self.alone.snapshot()).unwrap()
     }
 
@@ -169,7 +168,7 @@ impl Rig {
     }
 
     /// Ends the session, reaps and sweeps. Large contents are neither copied nor released.
-    fn collect(&mut self) {
+    pub(super) fn collect(&mut self) {
         let ended = vec![self.alone.session];
         self.apply(control::end_sessions(&self.alone.context(), ended));
         self.sessions += 1;
@@ -197,13 +196,13 @@ impl Rig {
         self.apply(control::tick(&self.alone.context()));
     }
 
-    fn forget_all(&mut self) {
+    pub(super) fn forget_all(&mut self) {
         self.move_floor(self.last());
         self.collect();
     }
 
     /// Returns the counters of the extents in the block map.
-    fn stored(&self) -> Vec<u64> {
+    pub(super) fn stored(&self) -> Vec<u64> {
         let (extents, _) = state::extents(self.alone.snapshot(), (0, 0), usize::MAX).unwrap();
         extents.iter().map(|extent| extent.id.1).collect()
     }

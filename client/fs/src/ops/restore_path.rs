@@ -35,7 +35,7 @@ pub enum RestoreChange {
     Restored,
     /// It did not exist then. A directory is removed with everything below it.
     Removed,
-    /// The user may not restore it, its contents were not kept, or somebody has changed it meanwhile.
+    /// The user may not restore it, its contents were not kept, or it was changed during the restore.
     Skipped(Refusal),
 }
 

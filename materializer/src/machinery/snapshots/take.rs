@@ -10,10 +10,9 @@ use prost::Message;
 use super::parts::next_part;
 use super::reserve;
 use crate::machinery::checkpoints;
-use crate::machinery::floor_pin;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::own_extents::{self, OwnSession, ask};
-use crate::machinery::range_pins_trim;
+use crate::machinery::trim_pins;
 use crate::shard::Work;
 use crate::snapshot::Encoder;
 use crate::view::Snapshot;
@@ -112,8 +111,7 @@ pub(super) async fn register(
     keeps_log: bool,
 ) -> Result<(), Refusal> {
     // The registration lets the log be trimmed, so the pins come first (FOLD-K4, FOLD-X9).
-    range_pins_trim::update(hub).await?;
-    floor_pin::before_registration(hub, keeps_log).await?;
+    trim_pins::before_registration(hub, keeps_log).await?;
     let location = taken.location.clone().unwrap_or_default();
     let row = v1::SnapshotRow {
         shard: taken.shard,

@@ -151,7 +151,7 @@ fn is_unchanged(
     )
 }
 
-/// One step that is being planned.
+/// The state of planning a single step of an undo.
 struct Inverting<'a, 'p> {
     plan: &'a mut Plan<'p>,
     /// The steps before it in the record.

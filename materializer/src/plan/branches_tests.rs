@@ -1,6 +1,6 @@
 //! Compares the main tree and its branches with plain copies in memory, while history is collected and branches are
 //! deleted. Also tests who may use a branch (FOLD-J1 to FOLD-J4).
-use super::{Rig, copy, create, create_with, remove, unpin};
+use super::pins_tests::{Rig, copy, create, create_with, remove, unpin};
 use crate::alone::{make, op, path, refold};
 use crate::permit::tests::commands::{change, gate, user};
 use crate::plan::{CopySource, Unplanned};
