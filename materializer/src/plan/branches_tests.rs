@@ -4,7 +4,8 @@ use super::pins_tests::{Rig, copy, create, create_with, remove, unpin};
 use crate::alone::{make, op, path, refold};
 use crate::permit::tests::commands::{change, gate, user};
 use crate::plan::{CopySource, Unplanned};
-use crate::read::{self, At};
+use crate::read::{self, At, Name, Version};
+use crate::state::walk::Names;
 use crate::state::keys::{self, letter};
 use crate::view::{Keyspace, MemoryView, Read, STAMP_KEY};
 use dfs_wire::v1::mutate::Op;
@@ -395,4 +396,26 @@ fn the_chunk_rows_decide_whether_a_large_file_was_written() {
     let request = rig.file("f", 130);
     rig.act(within(tree, request));
     assert_eq!(changes(&rig, tree), [("/f".to_owned(), true), linked]);
+}
+
+#[test]
+fn a_merge_recognizes_the_copy_of_a_large_file_with_another_time() {
+    let mut rig = Rig::new();
+    let tree = rig.act(create("branch/a", 0));
+    let request = rig.file("f", 130);
+    rig.act(within(tree, request));
+    let is_copy = |rig: &Rig| {
+        let head = rig.alone.head();
+        let mut version = Version::of_path(head, &path_in(tree, "f")).unwrap();
+        version.entry.attr.get_or_insert_default().mtime_ns += 1;
+        let at = Name { tree: 0, ..version.at.clone() };
+        let present = head.entry(0, at.parent, &at.name).unwrap().unwrap();
+        let version = version.compared_with_copy(head, &at).unwrap();
+        version.has_bytes_of(0, &present)
+    };
+    rig.write("f", 130);
+    assert_eq!(is_copy(&rig), Some(false));
+    copy_between(&mut rig, &path_in(tree, "f"), 0, "f").unwrap();
+    while rig.alone.release() {}
+    assert_eq!(is_copy(&rig), Some(true));
 }

@@ -95,7 +95,11 @@ impl Earlier {
         };
         let before = op.before.as_ref().map(|it| read(fork, it.path_in(0)));
         let after = op.after.as_ref().map(|it| read(at, it.path_in(op.tree)));
-        let (before, after) = (before.transpose()?, after.transpose()?);
+        let before = before.transpose()?;
+        let after = match (after.transpose()?, &present) {
+            (Some(after), Some(present)) => Some(after.compared_with_copy(head, &Name::of(present))?),
+            (after, _) => after,
+        };
         let is_written = match (&before, &after) {
             (Some(before), Some(after)) => !before.has_bytes_in(at, &after.at)?,
             _ => false,

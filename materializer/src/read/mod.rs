@@ -43,6 +43,7 @@ pub(crate) use pins::{pins, range_pins};
 pub(crate) use references::references;
 pub(crate) use search::{Sought, StoredIn, search};
 pub use settings::{setting_history, settings};
+pub(crate) use same_bytes::sum_of;
 pub use space::space;
 pub(crate) use standing::{Passage, Sight};
 pub use stat::{answer_stat, stat, stat_with_xattrs};

@@ -27,8 +27,7 @@ impl Version {
     /// and it has changed since [`Version::compared_with`].
     pub(crate) fn has_bytes_of(&self, tree: u64, present: &Row<EntryValue>) -> Option<bool> {
         let (one, other) = (&self.entry, &present.value);
-        let sum = |it: &EntryValue| it.content.as_ref().map(|it| (it.size, it.crc32c));
-        if sum(one).unwrap_or_default() != sum(other).unwrap_or_default() {
+        if sum_of(one) != sum_of(other) {
             return Some(false);
         }
         if (self.at.tree, one.inode) == (tree, other.inode) && present.lsn <= self.lsn {
@@ -46,12 +45,27 @@ impl Version {
         if one.chunked_extents == 0 && other.chunked_extents == 0 {
             return Some(origins(&first.extents) == origins(&second.extents));
         }
+        let is_current = |it: &Compared| (it.inode, it.row_lsn) == (other.inode, present.lsn);
+        let is_same = self.compared.filter(is_current).map(|it| it.is_same);
         // A file that is written all the time must get an answer too.
         if one.attr.map(|it| it.mtime_ns) != other.attr.map(|it| it.mtime_ns) {
-            return Some(false);
+            return is_same.or(Some(false));
         }
-        let is_current = |it: &Compared| (it.inode, it.row_lsn) == (other.inode, present.lsn);
-        self.compared.filter(is_current).map(|it| it.is_same)
+        is_same
+    }
+
+    /// Compares the chunk rows with those of the entry at this name, if that may be a copy with another time (FOLD-J6).
+    pub(crate) fn compared_with_copy(mut self, head: At<'_>, at: &Name) -> Result<Version, Refusal> {
+        if self.entry.chunked_extents > 0
+            && self.compared.is_none()
+            && let Some(present) = head.entry(at.tree, at.parent, &at.name)?
+            && is_in_extents(&present.value)
+            && sum_of(&self.entry) == sum_of(&present.value)
+        {
+            let compared = self.compare(head, at.tree, &present);
+            self.compared = Some(compared.map_err(store_failed)?);
+        }
+        Ok(self)
     }
 
     /// Compares the chunk rows with those of the entry at this name, if nothing else shows whether the bytes are the same.
@@ -110,6 +124,12 @@ impl Version {
             extents,
         })
     }
+}
+
+/// Returns the size and the checksum of a file.
+pub(crate) fn sum_of(entry: &EntryValue) -> (u64, u32) {
+    let content = entry.content.as_ref();
+    content.map_or((0, 0), |content| (content.size, content.crc32c))
 }
 
 fn extents_from(

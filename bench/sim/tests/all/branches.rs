@@ -244,3 +244,33 @@ fn a_conflict_neither_loses_a_renamed_file_nor_mixes_permissions() {
         assert_eq!(read_tree(&fs, MAIN_TREE).await, wanted);
     });
 }
+
+#[test]
+fn a_conflict_ends_when_a_copy_makes_both_sides_equal() {
+    quiet_with(5, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        run_all(&fs, MAIN_TREE, "mkdir d, put gone x, put ours x, put theirs x").await;
+        let trial = branch(&fs, "trial").await;
+        let changed = "put d/f yy, put gone yy, put new yy, put ours yy, put theirs in-extents";
+        run_all(&fs, trial.tree, changed).await;
+        let changed = "rm d, rm gone, put new zzz, put ours zzz, put theirs zzz";
+        run_all(&fs, MAIN_TREE, changed).await;
+        run_all(&fs, MAIN_TREE, "mkdir d, put d/f zzz").await;
+        let paths = ["/d/f", "/gone", "/new", "/ours", "/theirs"];
+        for (settled, path) in paths.into_iter().enumerate() {
+            let outcomes = merge(&fs, &trial).await;
+            let conflicts = outcomes.iter().filter(|it| it.1.is_conflict());
+            let conflicts: Vec<&str> = conflicts.map(|it| it.0.as_str()).collect();
+            assert_eq!(conflicts, paths[settled..]);
+            let trees = match path {
+                "/ours" => [MAIN_TREE, trial.tree],
+                _ => [trial.tree, MAIN_TREE],
+            };
+            let [from, to] = trees.map(|tree| Address::in_tree(tree, path).unwrap());
+            Box::pin(fs.copy(&from, When::Head, &to, false)).await.unwrap();
+        }
+        let all = paths.map(|path| (path.to_owned(), MergeOutcome::Already));
+        assert_eq!(merge(&fs, &trial).await, all);
+        assert_eq!(read_tree(&fs, MAIN_TREE).await, read_tree(&fs, trial.tree).await);
+    });
+}

@@ -49,8 +49,8 @@ pub(super) async fn run(call: &Call, name: &str) -> Outcome {
         );
         let why = "changes of the main tree would be lost, or are in the way";
         let advice = format!(
-            "Compare both with dfsctl diff /PATH {name}:/PATH, and copy what you want with dfsctl cp. \
-             A later merge may still list a conflict that you have settled"
+            "Compare both with dfsctl diff /PATH {name}:/PATH, and make them equal with dfsctl cp or dfsctl rm. \
+             Then merge again"
         );
         call.failed(&Failure::new(Exit::Conflict, what, why, advice));
     }

@@ -10,12 +10,13 @@ use dfs_wire::branches::interim_name;
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
 use dfs_wire::v1::{UndoOutcome, mutate};
-use dfs_wire::{Refusal, v1};
+use dfs_wire::{Code, Refusal, v1};
 use futures::future::join_all;
 
 use super::Branch;
 use super::order::Order;
 use super::steps::{MergeAction, Slot, Step, Steps};
+use crate::address::{Address, MAIN_TREE};
 use crate::entry::Committed;
 use crate::fs::Fs;
 use crate::when::When;
@@ -232,6 +233,11 @@ impl BranchMerge {
     async fn run(&self, index: usize) -> Result<Tried, Refusal> {
         let step = &self.steps.all[index];
         let tried = self.arrive(step).await?;
+        if matches!(tried.outcome, MergeOutcome::Gone | MergeOutcome::NoDirectory)
+            && let Some(settled) = Box::pin(self.find_copy(step)).await?
+        {
+            return Ok(settled);
+        }
         let is_there = tried.inode == step.old_inode || !tried.outcome.is_conflict();
         let origin = step
             .before
@@ -246,6 +252,34 @@ impl BranchMerge {
             false => MergeOutcome::Parked,
         };
         Ok(Tried { outcome, ..back })
+    }
+
+    /// Looks for the entry by its path, because a user may have settled the conflict by copying its directory to the main
+    /// tree. Writes nothing.
+    async fn find_copy(&self, step: &Step) -> Result<Option<Tried>, Refusal> {
+        if step.after.is_none() || step.action == MergeAction::Move || step.path.is_empty() {
+            return Ok(None);
+        }
+        let Ok(at) = Address::in_tree(MAIN_TREE, &step.path) else {
+            return Ok(None);
+        };
+        let found = match self.fs.find(&at, When::Head).await {
+            Err(refusal) if matches!(refusal.code(), Code::WrongKind | Code::Invalid) => None,
+            found => found?,
+        };
+        let Some(found) = found.filter(|it| it.name == step.to.name) else {
+            return Ok(None);
+        };
+        let to = Slot {
+            parent: found.parent,
+            name: found.name.clone(),
+        };
+        let done = self.plan(self.op_of(step, &to)).await?;
+        Ok((self.judge(step, &done) == MergeOutcome::Already).then_some(Tried {
+            outcome: MergeOutcome::Already,
+            inode: done.inode,
+            lsn: 0,
+        }))
     }
 
     /// Makes the change at its place in the main tree.
@@ -285,14 +319,18 @@ impl BranchMerge {
         })
     }
 
-    async fn send(&self, step: &Step, to: &Slot) -> Result<Tried, Refusal> {
-        let op = mutate::Op::MergeEntry(Box::new(v1::MergeEntry {
+    fn op_of(&self, step: &Step, to: &Slot) -> mutate::Op {
+        mutate::Op::MergeEntry(Box::new(v1::MergeEntry {
             tree: self.tree,
             lsn: self.branch_lsn,
             before: step.before.as_ref().map(Slot::to_wire),
             after: step.after.as_ref().map(Slot::to_wire),
             to: Some(to.to_wire()),
-        }));
+        }))
+    }
+
+    async fn send(&self, step: &Step, to: &Slot) -> Result<Tried, Refusal> {
+        let op = self.op_of(step, to);
         let done = match self.fs.dry_run {
             true => Box::pin(self.plan(op)).await?,
             false => Box::pin(self.fs.mutate_there(&WHAT, op)).await?,

@@ -1,7 +1,7 @@
 //! Makes one change of a branch in the main tree. It compares three versions of the entry: that of the fork, that of the
 //! branch, and the present one (FOLD-J6).
 use super::bring_back::Subject;
-use super::parts::{Changed, has_no_conflicting_attributes};
+use super::parts::{Changed, has_no_conflicting_attributes, with_time_of};
 use super::{Stop, check_cluster, has_bytes_of, is_unchanged, with_own_time};
 use crate::plan::draft::RecordDraft;
 use crate::plan::ops::{Plan, is_regular, place};
@@ -92,6 +92,16 @@ impl Merging<'_, '_> {
             })
     }
 
+    /// Returns whether a user has settled a conflict: the entry is a copy of that in the branch, with another time.
+    fn is_settled(&self, present: &EntryValue, before: Option<&Version>, after: &Version) -> Result<bool, Unplanned> {
+        if let Some(before) = before
+            && self.is_like(present, before)?
+        {
+            return Ok(false);
+        }
+        self.is_like(&with_time_of(present, &after.entry), after)
+    }
+
     /// Adds no mutation if the change is skipped.
     fn run(&mut self, versions: &Versions) -> Result<(), Stop> {
         let present = self.to.entry.clone().map(|row| row.value);
@@ -136,7 +146,15 @@ impl Merging<'_, '_> {
             has_old_bytes: writes && has_bytes_of(self.plan, at, new)?,
             has_new_bytes: has_bytes_of(self.plan, at, old)?,
         };
-        let wanted = opposite.reverted(&present)?;
+        let wanted = opposite.reverted(&present);
+        // A user has settled the conflict with a copy, which has the time of copying.
+        if wanted == Err(UndoOutcome::Changed)
+            && opposite.reverted(&with_time_of(&present, &new.entry)) == Err(UndoOutcome::Already)
+            && has_bytes_of(self.plan, at, new)?
+        {
+            return Err(UndoOutcome::Already.into());
+        }
+        let wanted = wanted?;
         let subject = Subject { at, old: new };
         if writes {
             return subject.write(self.plan, &mut self.draft, &present, &wanted);
@@ -160,7 +178,7 @@ impl Merging<'_, '_> {
         after: Option<&Version>,
     ) -> Result<(), Stop> {
         let is_merged = match (present, after) {
-            (Some(present), Some(after)) => self.is_like(present, after)?,
+            (Some(present), Some(after)) => self.is_like(present, after)? || self.is_settled(present, before, after)?,
             (present, after) => present.is_none() && after.is_none(),
         };
         if is_merged {

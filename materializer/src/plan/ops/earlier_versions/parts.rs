@@ -1,4 +1,5 @@
 //! The parts of an entry that an undo compares and sets separately, so that it keeps later changes of other parts.
+use crate::read::sum_of;
 use crate::state::values::EntryValue;
 use dfs_wire::v1::{self, UndoOutcome};
 
@@ -69,11 +70,6 @@ impl Part {
     }
 }
 
-fn sum_of(entry: &EntryValue) -> (u64, u32) {
-    let content = entry.content.as_ref();
-    content.map_or((0, 0), |content| (content.size, content.crc32c))
-}
-
 /// Returns whether no attribute has changed that could be a conflict. The caller compares the bytes.
 pub(super) fn has_no_conflicting_attributes(present: &EntryValue, earlier: &EntryValue) -> bool {
     let mut parts = ALL.into_iter().filter(|part| part.can_conflict(present));
@@ -133,4 +129,11 @@ pub(super) fn with_attributes_of(present: &EntryValue, old: &EntryValue) -> Entr
         part.copy(old, &mut wanted);
     }
     wanted
+}
+
+/// Returns the present entry with the modification time of a version.
+pub(super) fn with_time_of(present: &EntryValue, version: &EntryValue) -> EntryValue {
+    let mut timed = present.clone();
+    Part::Mtime.copy(version, &mut timed);
+    timed
 }
