@@ -201,6 +201,14 @@ groups:
         annotations:
           summary: 'a consumer is six hours behind'
           runbook: deploy/runbook/DfsPinLag.md
+      - alert: DfsSnapshotsFillDisks
+        expr: max by (pin) (dfs_materializer_filling_pin_bytes) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'disks are filling, and {{ $labels.pin }} keeps {{ $value | humanize1024 }}B of old files'
+          runbook: deploy/runbook/DfsSnapshotsFillDisks.md
       - alert: DfsBackupBehind
         expr: max(dfs_materializer_archive_age_seconds) > 900
         for: 5m

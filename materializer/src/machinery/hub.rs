@@ -114,6 +114,8 @@ pub(crate) struct RoleHub {
     pub(crate) is_reaping: AtomicBool,
     /// The bytes of files that range pins keep, by `KIND/NAME`. Only the primary measures them.
     pub(crate) pinned_bytes: ArcSwap<BTreeMap<String, u64>>,
+    /// The shares of point pins while they fill the disks, the largest first. Only the primary measures them.
+    pub(crate) filling_pins: ArcSwap<Vec<v1::PinCost>>,
     /// The latest reports of the archivers of this process.
     pub(crate) archives: ArcSwap<Vec<v1::ArchiveReport>>,
     pub(crate) converting: Conversions,
@@ -212,6 +214,7 @@ impl RoleHub {
             unneeded_copies: ArcSwap::default(),
             is_reaping: AtomicBool::new(false),
             pinned_bytes: ArcSwap::default(),
+            filling_pins: ArcSwap::default(),
             archives: ArcSwap::default(),
             converting: Conversions::default(),
             merging: ArcSwap::default(),

@@ -352,6 +352,7 @@ pub const METRICS: &[Metric] = &[
     Metric::of("dfs_materializer_pins", Gauge, &["node", "state"], "Pins of consumers and archives by state: active, blocking, dropped, restarted."),
     Metric::of("dfs_materializer_pin_lag_seconds", Gauge, NODE, "Log time by which the slowest consumer is behind."),
     Metric::of("dfs_materializer_pin_budget_used_ratio", Gauge, NODE, "The largest share of its budget that a consumer or an archive uses. Only the primary counts files."),
+    Metric::of("dfs_materializer_filling_pin_bytes", Gauge, &["node", "pin"], "Bytes that the snapshot or branch with the largest share keeps while they fill the disks; otherwise 0, without a pin."),
     Metric::of("dfs_materializer_archives", Gauge, &["node", "state"], "Scheduled backups by state: scheduled (all), failing, damaged, unverified; 0 unless this is the primary."),
     Metric::of("dfs_materializer_archive_age_seconds", Gauge, NODE, "Age of the newest restorable moment of the archive that is furthest behind; 0 unless this is the primary."),
     Metric::of("dfs_materializer_archive_unverified_seconds", Gauge, NODE, "Longest time since the last verification of an archive; 0 unless this is the primary."),
@@ -409,10 +410,19 @@ fn describe_pins(reports: &[v1::PinReport], samples: &mut Samples) {
     samples.add("dfs_materializer_pin_budget_used_ratio", &[], share);
 }
 
+/// Names only the largest of the point pins that fill the disks, so that there is one series at a time.
+fn describe_filling(costs: &[v1::PinCost], samples: &mut Samples) {
+    let largest = costs.first().cloned().unwrap_or_default();
+    let pin = largest.id.map(|id| id.to_string()).unwrap_or_default();
+    let bytes = Figure::Level(largest.stored_bytes as f64);
+    samples.add("dfs_materializer_filling_pin_bytes", &[("pin", pin.as_str())], bytes);
+}
+
 /// Adds the figures of a status.
 pub(crate) fn describe(status: &v1::MaterializerStatusAnswer, samples: &mut Samples) {
     describe_jobs(status, samples);
     describe_pins(&status.pins, samples);
+    describe_filling(&status.filling_pins, samples);
     super::archives::describe(&status.archives, samples);
     for role in ShardRole::ALL {
         let is = f64::from(u8::from(status.shard_role() == Some(role)));

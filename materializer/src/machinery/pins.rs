@@ -1,9 +1,11 @@
-//! The primary's work for pins: it carries out schedules (FOLD-K6), compares range pins with their budgets (FOLD-K5), and lets
-//! the trim of the log follow them (FOLD-K4).
+//! The primary's work for pins: it carries out schedules (FOLD-K6), compares range pins with their budgets and point pins
+//! with the free space (FOLD-K5), and lets the trim of the log follow range pins (FOLD-K4).
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dfs_env::Space;
 use dfs_wire::v1::NamedPinKind;
 use dfs_wire::{Refusal, v1};
 use tokio::time::Instant;
@@ -16,18 +18,20 @@ use crate::plan::pins::{Due, PinDuty, is_due};
 use crate::read;
 use crate::shard::Work;
 use crate::state::{self, Kept};
-use crate::view::{Snapshot, ViewError};
+use crate::view::{Read, Snapshot, ViewError};
 
 const EVERY: Duration = Duration::from_secs(1);
 /// The sequencer's pin is also checked after this time, because a late message of an earlier primary may have set it.
 const TRIM_AGAIN: Duration = Duration::from_secs(60);
 /// After a search through the block map, the next one waits for this many times as long as it took.
 const REST: u32 = 20;
+/// Point pins are measured only while a unit has less than one part in so many of its disk left for files.
+const FILLING_PARTS: u64 = 5;
 const PAUSE: Duration = Duration::from_millis(2);
 /// A record that is not folded within this time is tried again in the next turn.
 const ASK_MAX: Duration = Duration::from_secs(10);
 
-/// Runs until the role ends. The three kinds of work do not wait for each other, because a search may take minutes.
+/// Runs until the role ends. The kinds of work do not wait for each other, because a search may take minutes.
 pub(crate) async fn run(hub: Arc<RoleHub>) {
     loop {
         next_turn(&hub).await;
@@ -35,7 +39,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
             break;
         }
     }
-    futures::join!(schedules(&hub), budgets(&hub), trim(&hub));
+    futures::join!(schedules(&hub), budgets(&hub), filling(&hub), trim(&hub));
 }
 
 /// Waits for the next turn as the primary. Returns false if this node was not the primary in between.
@@ -47,6 +51,7 @@ async fn next_turn(hub: &RoleHub) -> bool {
             return has_stayed;
         }
         hub.pinned_bytes.store(Arc::default());
+        hub.filling_pins.store(Arc::default());
         has_stayed = false;
     }
 }
@@ -142,7 +147,7 @@ async fn compare_budgets(hub: &RoleHub, next_search: &mut Instant) -> Result<(),
     let begun = hub.env.now();
     let searches = !behind.is_empty() && begun >= *next_search;
     let mut bytes = match searches {
-        true => search(hub).await?,
+        true => search(hub, read::space).await?,
         false => BTreeMap::clone(&hub.pinned_bytes.load()),
     };
     if searches {
@@ -173,11 +178,72 @@ async fn compare_budgets(hub: &RoleHub, next_search: &mut Instant) -> Result<(),
     Ok(())
 }
 
+/// Finds out whether snapshots and branches fill the disks. They have no budget, so a person has to decide.
+async fn filling(hub: &RoleHub) {
+    let (mut shares, mut next_search) = (BTreeMap::new(), hub.env.now());
+    loop {
+        if !next_turn(hub).await {
+            next_search = hub.env.now();
+        }
+        note_delay(compare_with_space(hub, &mut shares, &mut next_search).await);
+    }
+}
+
+async fn compare_with_space(hub: &RoleHub, shares: &mut BTreeMap<String, u64>, next_search: &mut Instant) -> Result<(), Refusal> {
+    let members = hub.members.borrow().clone();
+    let Some(limit) = filling_bytes(&members) else {
+        shares.clear();
+        hub.filling_pins.store(Arc::default());
+        return Ok(());
+    };
+    let pins = look(hub, |read| state::pins::of_kinds(read, NamedPinKind::is_point));
+    let (pins, begun) = (pins.await?, hub.env.now());
+    if !pins.is_empty() && begun >= *next_search {
+        *shares = search(hub, read::space_with_shares).await?;
+        let now = hub.env.now();
+        *next_search = now + now.saturating_duration_since(begun) * REST;
+    }
+    // A deleted pin leaves the list before the next search.
+    let costs = pins.iter().filter_map(|pin| {
+        let stored_bytes = *shares.get(&pin.id().to_string())?;
+        let id = Some(pin.id());
+        (stored_bytes > 0).then_some(v1::PinCost { id, stored_bytes })
+    });
+    let mut costs: Vec<v1::PinCost> = costs.collect();
+    costs.sort_by_key(|cost| Reverse(cost.stored_bytes));
+    if costs.iter().map(|cost| cost.stored_bytes).sum::<u64>() < limit {
+        costs.clear();
+    }
+    hub.filling_pins.store(Arc::new(costs));
+    Ok(())
+}
+
+/// Returns the bytes from which on point pins keep more on an average unit than a filling unit has left. `None`: no unit
+/// is filling.
+fn filling_bytes(members: &v1::Members) -> Option<u64> {
+    let is_used = |unit: &&v1::UnitRef| unit.live && unit.state() == v1::UnitState::Active;
+    let used = members.units.iter().filter(is_used);
+    let left = used.clone().filter_map(|unit| {
+        let space = Space {
+            total: unit.total_bytes,
+            available: unit.available_bytes,
+            disk: 0,
+        };
+        match unit.full {
+            true => Some(0),
+            false => Some(space.beyond_headroom()).filter(|it| *it < space.total / FILLING_PARTS),
+        }
+    });
+    Some(left.min()?.saturating_mul(used.count() as u64))
+}
+
+type Measure = fn(&dyn Read, &v1::SpaceRequest) -> Result<v1::SpaceUse, ViewError>;
+
 /// Returns the bytes of files that each pin keeps.
-async fn search(hub: &RoleHub) -> Result<BTreeMap<String, u64>, Refusal> {
+async fn search(hub: &RoleHub, measure: Measure) -> Result<BTreeMap<String, u64>, Refusal> {
     let (mut bytes, mut request) = (BTreeMap::<String, u64>::new(), v1::SpaceRequest::default());
     loop {
-        let part = look(hub, move |read| read::space(read, &request)).await?;
+        let part = look(hub, move |read| measure(read, &request)).await?;
         for cost in part.pin_costs {
             let pin = cost.id.unwrap_or_default().to_string();
             *bytes.entry(pin).or_default() += cost.stored_bytes;
@@ -194,5 +260,32 @@ pub(super) fn add_file_bytes(bytes: &BTreeMap<String, u64>, reports: &mut [v1::P
     for report in reports {
         let pin = report.pin.as_ref().map(|pin| pin.id().to_string());
         report.file_bytes = pin.and_then(|pin| bytes.get(&pin)).map_or(0, |it| *it);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn point_pins_are_compared_with_the_unit_that_has_least_left() {
+        let limit = |available_gib: &[u64]| {
+            let units = available_gib.iter().map(|gib| v1::UnitRef {
+                state: v1::UnitState::Active as i32,
+                live: true,
+                total_bytes: 100 << 30,
+                available_bytes: gib << 30,
+                ..v1::UnitRef::default()
+            });
+            filling_bytes(&v1::Members {
+                units: units.collect(),
+                ..v1::Members::default()
+            })
+        };
+        assert_eq!(limit(&[90, 30]), None);
+        assert_eq!(limit(&[90, 0]), Some(0));
+        let alone = limit(&[10]).unwrap();
+        assert!((5 << 30..10 << 30).contains(&alone), "{alone}");
+        assert_eq!(limit(&[90, 15, 10]), Some(3 * alone));
     }
 }

@@ -82,6 +82,7 @@ impl RoleHub {
             answer.archives = super::archives::reports(self);
             answer.pins = read::range_pins(&newest)?;
             super::pins::add_file_bytes(&self.pinned_bytes.load(), &mut answer.pins);
+            answer.filling_pins = Vec::clone(&self.filling_pins.load());
             answer.begun_lsn = self.begun_lsn();
             answer.digests_told = state::digests_told(&*newest, self.shard).map_err(view_failed)?;
         }

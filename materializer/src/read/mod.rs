@@ -45,6 +45,7 @@ pub(crate) use search::{Sought, StoredIn, search};
 pub use settings::{setting_history, settings};
 pub(crate) use same_bytes::sum_of;
 pub use space::space;
+pub(crate) use space::space_with_shares;
 pub(crate) use standing::{Passage, Sight};
 pub use stat::{answer_stat, stat, stat_with_xattrs};
 pub(crate) use stat::{stat_located, stat_to_copy};

@@ -31,7 +31,7 @@ struct Extent {
     /// The last LSN at which a file released it, and whether a range pin is before that.
     released: u64,
     is_in_range: bool,
-    /// The LSN of a point pin that keeps it, and whether other point pins do so too.
+    /// The LSN of the oldest point pin that keeps it, and whether other point pins do so too.
     point: Option<u64>,
     has_more_points: bool,
 }
@@ -46,6 +46,8 @@ struct Judge {
     /// The costs so far, by the LSN of a point pin, and by that of a range pin.
     points: BTreeMap<u64, u64>,
     cursors: BTreeMap<u64, u64>,
+    /// The bytes that point pins keep alone or with others, by the LSN of the oldest one.
+    shares: BTreeMap<u64, u64>,
 }
 
 impl Judge {
@@ -62,6 +64,7 @@ impl Judge {
             pins,
             points: BTreeMap::new(),
             cursors,
+            shares: BTreeMap::new(),
         })
     }
 
@@ -84,12 +87,15 @@ impl Judge {
         if let Some(first) = points.first() {
             extent.has_more_points |=
                 points.len() > 1 || extent.point.is_some_and(|it| it != *first);
-            extent.point = Some(*first);
+            extent.point = Some(extent.point.map_or(*first, |it| it.min(*first)));
         }
     }
 
     /// An extent counts for the only point pin that keeps it. If none does, it counts for every range pin that keeps it.
     fn charge(&mut self, extent: &Extent, stored_bytes: u64) {
+        if let Some(lsn) = extent.point.filter(|_| extent.need == Need::Pinned) {
+            *self.shares.entry(lsn).or_default() += stored_bytes;
+        }
         match extent.point {
             _ if extent.need != Need::Pinned => {}
             Some(_) if extent.has_more_points || extent.is_in_range => {}
@@ -116,6 +122,23 @@ impl Judge {
 }
 
 pub fn space(read: &dyn Read, request: &v1::SpaceRequest) -> Result<v1::SpaceUse, ViewError> {
+    Ok(judged(read, request)?.0)
+}
+
+/// Does the same, but `pin_costs` has the shares of point pins: an extent counts for the oldest one that keeps it. Unlike
+/// their costs, the shares add up to all that they keep (FOLD-K5).
+pub(crate) fn space_with_shares(read: &dyn Read, request: &v1::SpaceRequest) -> Result<v1::SpaceUse, ViewError> {
+    let (mut answer, mut judge) = judged(read, request)?;
+    let shares = judge.pins.iter().filter_map(|pin| {
+        let stored_bytes = judge.shares.remove(&pin.point()?)?;
+        let id = Some(pin.id());
+        Some(v1::PinCost { id, stored_bytes })
+    });
+    answer.pin_costs = shares.collect();
+    Ok(answer)
+}
+
+fn judged(read: &dyn Read, request: &v1::SpaceRequest) -> Result<(v1::SpaceUse, Judge), ViewError> {
     let (mut sizes, mut judge) = (Sizes::new(read)?, Judge::new(read, request.floor_lsn)?);
     let mut answer = v1::SpaceUse::default();
     let mut last: Option<Extent> = None;
@@ -152,7 +175,7 @@ pub fn space(read: &dyn Read, request: &v1::SpaceRequest) -> Result<v1::SpaceUse
     }
     end(last, &mut judge)?;
     (answer.next, answer.pin_costs) = (next, judge.costs());
-    Ok(answer)
+    Ok((answer, judge))
 }
 
 fn add(answer: &mut v1::SpaceUse, need: Need, size: v1::ExtentSize) {

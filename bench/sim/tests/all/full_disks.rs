@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
 use bytes::Bytes;
+use dfs_fs::v1::{NamedPinKind, PinId, PinOptions};
 use dfs_fs::{Address, Code, Committed, Fs, Refusal, When, WriteOptions, source_of};
 use dfs_sim::quiet_with;
 use futures::future::join_all;
@@ -122,4 +123,45 @@ fn writers_that_fill_the_disks_stop_no_deletion() {
                 .unwrap();
         });
     }
+}
+
+/// FOLD-K5: neither snapshot keeps the file alone, so neither has a cost.
+#[test]
+fn snapshots_that_fill_the_disks_are_named_one_by_one_and_can_be_deleted() {
+    quiet_with(41, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        let [directory, file] = ["/db", "/db/f"].map(|path| Address::new(path).unwrap());
+        fs.mkdir(&directory, None, false).await.unwrap();
+        fs.set_history(&directory, Some(false)).await.unwrap();
+        let bytes: Vec<u8> = (0..8).flat_map(noise).collect();
+        let written = fs.write(&file, source_of(bytes), WriteOptions::default());
+        Box::pin(written).await.unwrap();
+        let ids = ["older", "newer"].map(|name| PinId::new(NamedPinKind::Snapshot, name));
+        for id in &ids {
+            let made = fs.create_pin(id, &directory, When::Head, PinOptions::default());
+            Box::pin(made).await.unwrap();
+        }
+        fs.remove(&file, false).await.unwrap();
+        let named = async || {
+            let statuses = processes.statuses().await.into_iter();
+            Vec::from_iter(statuses.flat_map(|status| status.filling_pins))
+        };
+        let until_named = async |id: Option<PinId>| {
+            for _ in 0..600 {
+                if named().await.first().and_then(|share| share.id.clone()) == id {
+                    return;
+                }
+                processes.sleep(Duration::from_millis(200)).await;
+            }
+            panic!("{id:?} is not named: {:?}", named().await);
+        };
+        processes.fill_disks();
+        for id in &ids {
+            until_named(Some(id.clone())).await;
+            let shares = named().await;
+            assert!(shares.len() == 1 && shares[0].stored_bytes >= 128_000, "{shares:?}");
+            fs.remove_pin(id).await.unwrap();
+        }
+        until_named(None).await;
+    });
 }

@@ -31,6 +31,14 @@ pub(super) fn range_pins(status: &Status) -> &[v1::PinReport] {
     newest.map(|answer| &answer.pins[..]).unwrap_or_default()
 }
 
+/// Returns the shares of snapshots and branches while they fill the disks, the largest first.
+pub(super) fn filling_pins(status: &Status) -> &[v1::PinCost] {
+    let answers = status.materializers.iter();
+    let mut answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
+    let primary = answers.find(|answer| answer.is_primary());
+    primary.map(|answer| &answer.filling_pins[..]).unwrap_or_default()
+}
+
 fn history(status: &Status) -> v1::HistoryAnswer {
     status.sequencer.history.clone().unwrap_or_default()
 }

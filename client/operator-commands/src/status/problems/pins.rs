@@ -1,13 +1,37 @@
-//! Finds consumers and archives that lag, are near their budgets, or have exceeded them (FOLD-K5).
+//! Finds consumers and archives that lag, are near their budgets, or have exceeded them. Also finds snapshots and
+//! branches that fill the disks (FOLD-K5).
 use super::Problem;
 use crate::status::{Seen, history};
 use dfs_cli::{figures, pins};
 use dfs_wire::v1::{self, PinPolicy, PinState};
 use std::time::Duration;
 
+/// The most snapshots and branches that a problem names, so that it fits into a few lines.
+const NAMED_MAX: usize = 3;
+
 pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     let reports = history::range_pins(&seen.status);
-    reports.iter().filter_map(problem).collect()
+    let filling = filling(history::filling_pins(&seen.status));
+    reports.iter().filter_map(problem).chain(filling).collect()
+}
+
+fn filling(shares: &[v1::PinCost]) -> Option<Problem> {
+    let largest = shares.first()?.id.as_ref()?;
+    let all = figures::bytes(shares.iter().map(|share| share.stored_bytes).sum::<u64>());
+    let named = shares.iter().take(NAMED_MAX).filter_map(|share| {
+        let (id, bytes) = (share.id.as_ref()?, figures::bytes(share.stored_bytes));
+        Some(format!("{id} {bytes}"))
+    });
+    let mut named: Vec<String> = named.collect();
+    if shares.len() > NAMED_MAX {
+        named.push(format!("and {} more", shares.len() - NAMED_MAX));
+    }
+    let named = named.join(", ");
+    let what = format!("disks are filling, and snapshots and branches keep {all} beyond the retention: {named}");
+    let act = format!(
+        "make the disks larger; or give up a snapshot or branch with the files that only it has; files that newer ones keep too stay until these are deleted as well: dfsctl pin delete {largest}"
+    );
+    Some(Problem::of(what).act(act))
 }
 
 fn problem(report: &v1::PinReport) -> Option<Problem> {
@@ -65,6 +89,20 @@ fn problem(report: &v1::PinReport) -> Option<Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_largest_snapshots_that_fill_the_disks_are_named() {
+        assert_eq!(filling(&[]), None);
+        let shares = [("a", 400), ("b", 300), ("c", 200), ("d", 50)].map(|(name, stored_bytes)| {
+            let id = Some(v1::PinId::new(v1::NamedPinKind::Snapshot, name));
+            v1::PinCost { id, stored_bytes }
+        });
+        let problem = filling(&shares).unwrap();
+        let [all, a, b, c] = [950, 400, 300, 200].map(figures::bytes);
+        let end = format!("{all} beyond the retention: snapshot/a {a}, snapshot/b {b}, snapshot/c {c}, and 1 more");
+        assert!(problem.what.ends_with(&end), "{problem:?}");
+        assert!(!problem.stops && problem.act.ends_with("dfsctl pin delete snapshot/a"));
+    }
 
     #[test]
     fn only_a_pin_in_trouble_is_a_problem() {
