@@ -415,7 +415,11 @@ fn describe_filling(costs: &[v1::PinCost], samples: &mut Samples) {
     let largest = costs.first().cloned().unwrap_or_default();
     let pin = largest.id.map(|id| id.to_string()).unwrap_or_default();
     let bytes = Figure::Level(largest.stored_bytes as f64);
-    samples.add("dfs_materializer_filling_pin_bytes", &[("pin", pin.as_str())], bytes);
+    samples.add(
+        "dfs_materializer_filling_pin_bytes",
+        &[("pin", pin.as_str())],
+        bytes,
+    );
 }
 
 /// Adds the figures of a status.

@@ -189,14 +189,20 @@ async fn filling(hub: &RoleHub) {
     }
 }
 
-async fn compare_with_space(hub: &RoleHub, shares: &mut BTreeMap<String, u64>, next_search: &mut Instant) -> Result<(), Refusal> {
+async fn compare_with_space(
+    hub: &RoleHub,
+    shares: &mut BTreeMap<String, u64>,
+    next_search: &mut Instant,
+) -> Result<(), Refusal> {
     let members = hub.members.borrow().clone();
     let Some(limit) = filling_bytes(&members) else {
         shares.clear();
         hub.filling_pins.store(Arc::default());
         return Ok(());
     };
-    let pins = look(hub, |read| state::pins::of_kinds(read, NamedPinKind::is_point));
+    let pins = look(hub, |read| {
+        state::pins::of_kinds(read, NamedPinKind::is_point)
+    });
     let (pins, begun) = (pins.await?, hub.env.now());
     if !pins.is_empty() && begun >= *next_search {
         *shares = search(hub, read::space_with_shares).await?;

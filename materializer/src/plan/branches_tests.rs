@@ -5,8 +5,8 @@ use crate::alone::{make, op, path, refold};
 use crate::permit::tests::commands::{change, gate, user};
 use crate::plan::{CopySource, Unplanned};
 use crate::read::{self, At, Name, Version};
-use crate::state::walk::Names;
 use crate::state::keys::{self, letter};
+use crate::state::walk::Names;
 use crate::view::{Keyspace, MemoryView, Read, STAMP_KEY};
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::{Code, v1};
@@ -408,7 +408,10 @@ fn a_merge_recognizes_the_copy_of_a_large_file_with_another_time() {
         let head = rig.alone.head();
         let mut version = Version::of_path(head, &path_in(tree, "f")).unwrap();
         version.entry.attr.get_or_insert_default().mtime_ns += 1;
-        let at = Name { tree: 0, ..version.at.clone() };
+        let at = Name {
+            tree: 0,
+            ..version.at.clone()
+        };
         let present = head.entry(0, at.parent, &at.name).unwrap().unwrap();
         let version = version.compared_with_copy(head, &at).unwrap();
         version.has_bytes_of(0, &present)

@@ -97,7 +97,9 @@ impl Earlier {
         let after = op.after.as_ref().map(|it| read(at, it.path_in(op.tree)));
         let before = before.transpose()?;
         let after = match (after.transpose()?, &present) {
-            (Some(after), Some(present)) => Some(after.compared_with_copy(head, &Name::of(present))?),
+            (Some(after), Some(present)) => {
+                Some(after.compared_with_copy(head, &Name::of(present))?)
+            }
             (after, _) => after,
         };
         let is_written = match (&before, &after) {

@@ -55,7 +55,11 @@ impl Version {
     }
 
     /// Compares the chunk rows with those of the entry at this name, if that may be a copy with another time (FOLD-J6).
-    pub(crate) fn compared_with_copy(mut self, head: At<'_>, at: &Name) -> Result<Version, Refusal> {
+    pub(crate) fn compared_with_copy(
+        mut self,
+        head: At<'_>,
+        at: &Name,
+    ) -> Result<Version, Refusal> {
         if self.entry.chunked_extents > 0
             && self.compared.is_none()
             && let Some(present) = head.entry(at.tree, at.parent, &at.name)?

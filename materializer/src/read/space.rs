@@ -127,7 +127,10 @@ pub fn space(read: &dyn Read, request: &v1::SpaceRequest) -> Result<v1::SpaceUse
 
 /// Does the same, but `pin_costs` has the shares of point pins: an extent counts for the oldest one that keeps it. Unlike
 /// their costs, the shares add up to all that they keep (FOLD-K5).
-pub(crate) fn space_with_shares(read: &dyn Read, request: &v1::SpaceRequest) -> Result<v1::SpaceUse, ViewError> {
+pub(crate) fn space_with_shares(
+    read: &dyn Read,
+    request: &v1::SpaceRequest,
+) -> Result<v1::SpaceUse, ViewError> {
     let (mut answer, mut judge) = judged(read, request)?;
     let shares = judge.pins.iter().filter_map(|pin| {
         let stored_bytes = judge.shares.remove(&pin.point()?)?;

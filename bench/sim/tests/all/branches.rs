@@ -249,7 +249,12 @@ fn a_conflict_neither_loses_a_renamed_file_nor_mixes_permissions() {
 fn a_conflict_ends_when_a_copy_makes_both_sides_equal() {
     quiet_with(5, |processes, [fs, _, _]| async move {
         processes.until_newest_format().await;
-        run_all(&fs, MAIN_TREE, "mkdir d, put gone x, put ours x, put theirs x").await;
+        run_all(
+            &fs,
+            MAIN_TREE,
+            "mkdir d, put gone x, put ours x, put theirs x",
+        )
+        .await;
         let trial = branch(&fs, "trial").await;
         let changed = "put d/f yy, put gone yy, put new yy, put ours yy, put theirs in-extents";
         run_all(&fs, trial.tree, changed).await;
@@ -267,10 +272,15 @@ fn a_conflict_ends_when_a_copy_makes_both_sides_equal() {
                 _ => [trial.tree, MAIN_TREE],
             };
             let [from, to] = trees.map(|tree| Address::in_tree(tree, path).unwrap());
-            Box::pin(fs.copy(&from, When::Head, &to, false)).await.unwrap();
+            Box::pin(fs.copy(&from, When::Head, &to, false))
+                .await
+                .unwrap();
         }
         let all = paths.map(|path| (path.to_owned(), MergeOutcome::Already));
         assert_eq!(merge(&fs, &trial).await, all);
-        assert_eq!(read_tree(&fs, MAIN_TREE).await, read_tree(&fs, trial.tree).await);
+        assert_eq!(
+            read_tree(&fs, MAIN_TREE).await,
+            read_tree(&fs, trial.tree).await
+        );
     });
 }

@@ -131,8 +131,10 @@ fn snapshots_that_fill_the_disks_are_named_one_by_one_and_can_be_deleted() {
     quiet_with(41, |processes, [fs, _, _]| async move {
         processes.until_newest_format().await;
         let [directory, file] = ["/db", "/db/f"].map(|path| Address::new(path).unwrap());
-        fs.mkdir(&directory, None, false).await.unwrap();
-        fs.set_history(&directory, Some(false)).await.unwrap();
+        Box::pin(fs.mkdir(&directory, None, false)).await.unwrap();
+        Box::pin(fs.set_history(&directory, Some(false)))
+            .await
+            .unwrap();
         let bytes: Vec<u8> = (0..8).flat_map(noise).collect();
         let written = fs.write(&file, source_of(bytes), WriteOptions::default());
         Box::pin(written).await.unwrap();
@@ -141,7 +143,7 @@ fn snapshots_that_fill_the_disks_are_named_one_by_one_and_can_be_deleted() {
             let made = fs.create_pin(id, &directory, When::Head, PinOptions::default());
             Box::pin(made).await.unwrap();
         }
-        fs.remove(&file, false).await.unwrap();
+        Box::pin(fs.remove(&file, false)).await.unwrap();
         let named = async || {
             let statuses = processes.statuses().await.into_iter();
             Vec::from_iter(statuses.flat_map(|status| status.filling_pins))
@@ -155,12 +157,15 @@ fn snapshots_that_fill_the_disks_are_named_one_by_one_and_can_be_deleted() {
             }
             panic!("{id:?} is not named: {:?}", named().await);
         };
-        processes.fill_disks();
+        processes.fill_disks_but(1 << 20);
         for id in &ids {
             until_named(Some(id.clone())).await;
             let shares = named().await;
-            assert!(shares.len() == 1 && shares[0].stored_bytes >= 128_000, "{shares:?}");
-            fs.remove_pin(id).await.unwrap();
+            assert!(
+                shares.len() == 1 && shares[0].stored_bytes >= 128_000,
+                "{shares:?}"
+            );
+            Box::pin(fs.remove_pin(id)).await.unwrap();
         }
         until_named(None).await;
     });

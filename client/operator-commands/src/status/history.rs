@@ -36,7 +36,9 @@ pub(super) fn filling_pins(status: &Status) -> &[v1::PinCost] {
     let answers = status.materializers.iter();
     let mut answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
     let primary = answers.find(|answer| answer.is_primary());
-    primary.map(|answer| &answer.filling_pins[..]).unwrap_or_default()
+    primary
+        .map(|answer| &answer.filling_pins[..])
+        .unwrap_or_default()
 }
 
 fn history(status: &Status) -> v1::HistoryAnswer {

@@ -233,8 +233,10 @@ impl BranchMerge {
     async fn run(&self, index: usize) -> Result<Tried, Refusal> {
         let step = &self.steps.all[index];
         let tried = self.arrive(step).await?;
-        if matches!(tried.outcome, MergeOutcome::Gone | MergeOutcome::NoDirectory)
-            && let Some(settled) = Box::pin(self.find_copy(step)).await?
+        if matches!(
+            tried.outcome,
+            MergeOutcome::Gone | MergeOutcome::NoDirectory
+        ) && let Some(settled) = Box::pin(self.find_copy(step)).await?
         {
             return Ok(settled);
         }
@@ -275,11 +277,13 @@ impl BranchMerge {
             name: found.name.clone(),
         };
         let done = self.plan(self.op_of(step, &to)).await?;
-        Ok((self.judge(step, &done) == MergeOutcome::Already).then_some(Tried {
-            outcome: MergeOutcome::Already,
-            inode: done.inode,
-            lsn: 0,
-        }))
+        Ok(
+            (self.judge(step, &done) == MergeOutcome::Already).then_some(Tried {
+                outcome: MergeOutcome::Already,
+                inode: done.inode,
+                lsn: 0,
+            }),
+        )
     }
 
     /// Makes the change at its place in the main tree.

@@ -27,9 +27,12 @@ fn filling(shares: &[v1::PinCost]) -> Option<Problem> {
         named.push(format!("and {} more", shares.len() - NAMED_MAX));
     }
     let named = named.join(", ");
-    let what = format!("disks are filling, and snapshots and branches keep {all} beyond the retention: {named}");
+    let what = format!(
+        "disks are filling, and snapshots and branches keep {all} beyond the retention: {named}"
+    );
     let act = format!(
-        "make the disks larger; or give up a snapshot or branch with the files that only it has; files that newer ones keep too stay until these are deleted as well: dfsctl pin delete {largest}"
+        "make the disks larger; or give up a snapshot or branch with the files that only it has; \
+         files that newer ones keep too stay until these are deleted as well: dfsctl pin delete {largest}"
     );
     Some(Problem::of(what).act(act))
 }
@@ -99,7 +102,9 @@ mod tests {
         });
         let problem = filling(&shares).unwrap();
         let [all, a, b, c] = [950, 400, 300, 200].map(figures::bytes);
-        let end = format!("{all} beyond the retention: snapshot/a {a}, snapshot/b {b}, snapshot/c {c}, and 1 more");
+        let end = format!(
+            "{all} beyond the retention: snapshot/a {a}, snapshot/b {b}, snapshot/c {c}, and 1 more"
+        );
         assert!(problem.what.ends_with(&end), "{problem:?}");
         assert!(!problem.stops && problem.act.ends_with("dfsctl pin delete snapshot/a"));
     }

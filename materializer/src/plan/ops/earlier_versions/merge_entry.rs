@@ -93,7 +93,12 @@ impl Merging<'_, '_> {
     }
 
     /// Returns whether a user has settled a conflict: the entry is a copy of that in the branch, with another time.
-    fn is_settled(&self, present: &EntryValue, before: Option<&Version>, after: &Version) -> Result<bool, Unplanned> {
+    fn is_settled(
+        &self,
+        present: &EntryValue,
+        before: Option<&Version>,
+        after: &Version,
+    ) -> Result<bool, Unplanned> {
         if let Some(before) = before
             && self.is_like(present, before)?
         {
@@ -178,7 +183,9 @@ impl Merging<'_, '_> {
         after: Option<&Version>,
     ) -> Result<(), Stop> {
         let is_merged = match (present, after) {
-            (Some(present), Some(after)) => self.is_like(present, after)? || self.is_settled(present, before, after)?,
+            (Some(present), Some(after)) => {
+                self.is_like(present, after)? || self.is_settled(present, before, after)?
+            }
             (present, after) => present.is_none() && after.is_none(),
         };
         if is_merged {
