@@ -1,4 +1,7 @@
 //! Lists everything below a directory at one LSN. Directories come before their entries, and are listed in parallel.
+//! `sorted.rs` has a walk with a fixed order.
+
+pub(crate) mod sorted;
 
 use std::collections::VecDeque;
 
