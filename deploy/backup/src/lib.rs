@@ -2,7 +2,8 @@
 //! FORMAT.md describes the files and the rules.
 //!
 //! # Map
-//! - `store.rs`: a directory, S3, GCS or Azure; `envelope.rs`: the bytes of every file; `messages.rs`: their contents
+//! - `store.rs`: a directory, S3, GCS or Azure, whose clients `store/bucket.rs` configures
+//! - `envelope.rs`: the bytes of every file; `messages.rs`: their contents
 //! - `archive.rs`: opens an archive, and reads and creates its files; `catalog.rs`: finds its backups
 //! - Writing: `base.rs` begins a backup, `chain.rs` continues it with the log, `packing.rs` copies extents for both
 //! - Reading: `source.rs` returns extents and contents, `replaying.rs` computes the state at a moment, `tree.rs` writes

@@ -1,4 +1,6 @@
 //! The place of an archive: a local directory, or a prefix in S3, GCS or Azure.
+mod bucket;
+
 use std::error::Error as _;
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -7,34 +9,29 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path as LocalPath, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use dfs_env::{Env, given};
 use dfs_wire::{Code, Refusal};
-use futures::{StreamExt, TryStreamExt, stream};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
+use futures::{StreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::prefix::PrefixStore;
-use object_store::{
-    ClientConfigKey, Error, GetOptions, ObjectStore, PutMode, PutPayload, RetryConfig,
-};
+use object_store::{Error, GetOptions, ObjectMeta, ObjectStore, PutMode, PutPayload};
 
 /// No file of an archive is nearly as large. A larger one is not read into memory.
 const FILE_BYTES_MAX: u64 = 256 << 20;
-/// A request is repeated for at most this time, so that `status` soon shows a store that is away.
-const RETRY_WITHIN: Duration = Duration::from_secs(20);
-const RETRIES_MAX: usize = 5;
+/// The root of a disk has this directory, which only root may read.
+const LOST_AND_FOUND: &str = "lost+found";
 /// The codes with which S3, GCS and Azure refuse credentials.
-const DENIALS: [&str; 6] = [
+const DENIALS: [&str; 9] = [
     "AccessDenied",
     "AuthenticationFailed",
+    "AuthenticationRequired",
+    "AuthorizationFailure",
     "AuthorizationPermissionMismatch",
     "ExpiredToken",
     "InvalidAccessKeyId",
+    "InvalidAuthenticationInfo",
     "SignatureDoesNotMatch",
 ];
 const CREDENTIALS: &str = "Check the address, and the credentials in AWS_…, GOOGLE_… or AZURE_… of the process; then try again";
@@ -132,24 +129,11 @@ impl Store {
         let own = target.clone();
         let opened = env.blocking(move || match &own {
             Target::Directory(path) => directory(path, if_missing),
-            Target::Bucket { scheme, .. }
-                if scheme == "s3" && forbids_endpoint(&AmazonS3Builder::from_env()) =>
-            {
-                let why = "the endpoint begins with http://, so it has no TLS";
-                let advice =
-                    "Use an endpoint with https://, or set AWS_ALLOW_HTTP=true for the process";
-                Err(Refusal::new(Code::Invalid, format!("cannot use {own}"), why).advice(advice))
-            }
             Target::Bucket {
                 scheme,
                 bucket,
                 prefix,
-            } => match connect(scheme, bucket) {
-                Ok(whole) => {
-                    Ok(Arc::new(PrefixStore::new(whole, prefix.as_str())) as Arc<dyn ObjectStore>)
-                }
-                Err(error) => Err(failed(format!("cannot use {own}"), &error)),
-            },
+            } => bucket::open(&format!("cannot use {own}"), scheme, bucket, prefix),
         });
         Ok(Store::new(env, target.clone(), opened.await?))
     }
@@ -169,7 +153,7 @@ impl Store {
         name: &str,
         range: Option<Range<u64>>,
     ) -> Result<Option<Bytes>, Refusal> {
-        let (path, options) = (Path::from(name), GetOptions::new().with_range(range));
+        let (path, options) = (path_of(name), GetOptions::new().with_range(range));
         let found = match self.objects.get_opts(&path, options).await {
             Err(Error::NotFound { .. }) => return Ok(None),
             found => found.map_err(|error| self.failed("read", name, &error))?,
@@ -185,7 +169,7 @@ impl Store {
 
     /// Returns the size of a file; `None` if there is none.
     pub(crate) async fn size(&self, name: &str) -> Result<Option<u64>, Refusal> {
-        let (path, options) = (Path::from(name), GetOptions::new().with_head(true));
+        let (path, options) = (path_of(name), GetOptions::new().with_head(true));
         match self.objects.get_opts(&path, options).await {
             Ok(found) => Ok(Some(found.meta.size)),
             Err(Error::NotFound { .. }) => Ok(None),
@@ -208,7 +192,7 @@ impl Store {
     }
 
     async fn put(&self, name: &str, parts: Vec<Bytes>) -> Result<(), Error> {
-        let (path, payload) = (Path::from(name), PutPayload::from_iter(parts));
+        let (path, payload) = (path_of(name), PutPayload::from_iter(parts));
         let put = self
             .objects
             .put_opts(&path, payload, PutMode::Create.into());
@@ -233,9 +217,8 @@ impl Store {
 
     /// Returns all files below a directory, sorted by name.
     pub(crate) async fn list(&self, directory: &str) -> Result<Vec<Listed>, Refusal> {
-        let (mut found, mut all) = (self.objects.list(Some(&Path::from(directory))), Vec::new());
-        while let Some(file) = found.next().await {
-            let file = file.map_err(|error| self.failed("list", directory, &error))?;
+        let mut all = Vec::new();
+        for file in self.files(directory, usize::MAX).await? {
             all.push(Listed {
                 name: file.location.to_string(),
                 bytes: file.size,
@@ -247,19 +230,43 @@ impl Store {
 
     /// Returns the name of any file.
     pub(crate) async fn any_file(&self) -> Result<Option<String>, Refusal> {
-        let mut found = self.objects.list(None);
-        let first = found.try_next().await;
-        let first = first.map_err(|error| self.failed("list", "", &error))?;
-        Ok(first.map(|file| file.location.to_string()))
+        let file = self.files("", 1).await?.pop();
+        Ok(file.map(|file| file.location.to_string()))
+    }
+
+    /// Returns the files below a directory, or a part of them with at least `enough`.
+    async fn files(&self, directory: &str, enough: usize) -> Result<Vec<ObjectMeta>, Refusal> {
+        let (mut files, mut tops) = (Vec::new(), vec![path_of(directory)]);
+        if directory.is_empty() && matches!(*self.target, Target::Directory(_)) {
+            let root = self.objects.list_with_delimiter(None).await;
+            let root = root.map_err(|error| self.failed("list", directory, &error))?;
+            (files, tops) = (root.objects, root.common_prefixes);
+            tops.retain(|top| top.filename() != Some(LOST_AND_FOUND));
+        }
+        for top in tops {
+            let mut found = self.objects.list(Some(&top));
+            while files.len() < enough {
+                let Some(file) = found.next().await else {
+                    break;
+                };
+                let file = file.map_err(|error| self.failed("list", directory, &error))?;
+                // Consoles and mounts of S3 and GCS store a folder as an empty object, which its own listing has.
+                if file.location != top {
+                    files.push(file);
+                }
+            }
+        }
+        Ok(files)
     }
 
     /// Returns the numbers that name the files and directories in a directory, in ascending order.
     pub(crate) async fn numbers(&self, directory: &str) -> Result<Vec<u64>, Refusal> {
-        let path = Path::from(directory);
+        let path = path_of(directory);
         let found = self.objects.list_with_delimiter(Some(&path)).await;
         let found = found.map_err(|error| self.failed("list", directory, &error))?;
         let files = found.objects.into_iter().map(|file| file.location);
-        let names = files.chain(found.common_prefixes);
+        // The object of the folder `log/00000001` is not the chunk of LSN 1.
+        let names = files.filter(|it| *it != path).chain(found.common_prefixes);
         let mut numbers: Vec<u64> = names.filter_map(|it| it.filename()?.parse().ok()).collect();
         numbers.sort_unstable();
         numbers.dedup();
@@ -269,7 +276,7 @@ impl Store {
     /// Deletes files. One that is missing is no error.
     pub(crate) async fn delete(&self, names: Vec<String>) -> Result<(), Refusal> {
         let paths: Vec<Result<Path, Error>> =
-            names.into_iter().map(|it| Ok(Path::from(it))).collect();
+            names.into_iter().map(|it| Ok(path_of(&it))).collect();
         let mut deleted = self.objects.delete_stream(stream::iter(paths).boxed());
         while let Some(outcome) = deleted.next().await {
             match outcome {
@@ -317,7 +324,7 @@ fn directory(path: &LocalPath, if_missing: IfMissing) -> Result<Arc<dyn ObjectSt
     let mut entries =
         listed.map_err(|error| failed_locally(what.clone(), error.to_string(), &error))?;
     if if_missing == IfMissing::Create
-        && entries.next().is_none()
+        && entries.all(|entry| entry.is_ok_and(|it| it.file_name() == LOST_AND_FOUND))
         && let Ok(found) = fs::metadata(path)
     {
         // Its group keeps the access that it was given. Only the owner can change a mode, and not on every disk.
@@ -328,43 +335,9 @@ fn directory(path: &LocalPath, if_missing: IfMissing) -> Result<Arc<dyn ObjectSt
     Ok(Arc::new(local.with_fsync(true)))
 }
 
-/// Returns whether the endpoint has no TLS although that is required. The library would only say "builder error".
-fn forbids_endpoint(s3: &AmazonS3Builder) -> bool {
-    let value = |key: AmazonS3ConfigKey| s3.get_config_value(&key);
-    let endpoint = value(AmazonS3ConfigKey::S3Endpoint).or(value(AmazonS3ConfigKey::Endpoint));
-    let allows_http = value(AmazonS3ConfigKey::Client(ClientConfigKey::AllowHttp));
-    endpoint.is_some_and(|it| it.starts_with("http://"))
-        && allows_http.is_some_and(|it| it == "false")
-}
-
-fn connect(scheme: &str, bucket: &str) -> Result<Arc<dyn ObjectStore>, Error> {
-    let url = format!("{scheme}://{bucket}");
-    let retry = RetryConfig {
-        max_retries: RETRIES_MAX,
-        retry_timeout: RETRY_WITHIN,
-        ..RetryConfig::default()
-    };
-    let store: Arc<dyn ObjectStore> = match scheme {
-        "s3" => Arc::new(
-            AmazonS3Builder::from_env()
-                .with_url(url)
-                .with_retry(retry)
-                .build()?,
-        ),
-        "gs" => Arc::new(
-            GoogleCloudStorageBuilder::from_env()
-                .with_url(url)
-                .with_retry(retry)
-                .build()?,
-        ),
-        _ => Arc::new(
-            MicrosoftAzureBuilder::from_env()
-                .with_url(url)
-                .with_retry(retry)
-                .build()?,
-        ),
-    };
-    Ok(store)
+/// Keeps a name as a listing has returned it. `Path::from` would escape `~` and all but ASCII, and name another file.
+fn path_of(name: &str) -> Path {
+    Path::parse(name).unwrap_or_else(|_| Path::from(name))
 }
 
 fn failed(what: String, error: &Error) -> Refusal {
@@ -390,6 +363,10 @@ fn failed(what: String, error: &Error) -> Refusal {
         (Some("NoSuchBucket" | "ContainerNotFound"), _) => (
             Code::NotFound,
             "Check the name of the bucket and the endpoint, or create the bucket first",
+        ),
+        (Some("QuotaExceeded" | "XMinioStorageFull"), _) => (
+            Code::NoSpace,
+            "Free some space there, or raise the quota of the bucket; then try again",
         ),
         (Some(code), _) if DENIALS.contains(&code) => (Code::Denied, CREDENTIALS),
         (_, Error::PermissionDenied { .. } | Error::Unauthenticated { .. }) => {
@@ -417,7 +394,8 @@ fn without_markup(said: &str) -> String {
     // Azure begins its documents with a byte order mark.
     let mut parts = vec![said[..start].trim_end_matches([' ', ':', '\n', '\u{feff}'])];
     parts.extend(element(said, "Code"));
-    parts.extend(element(said, "Message"));
+    // Azure adds lines with an id and a time.
+    parts.extend(element(said, "Message").and_then(|it| it.lines().next()));
     parts.join(": ")
 }
 
@@ -489,17 +467,6 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_without_tls_must_be_allowed() {
-        let at = |endpoint: &str| AmazonS3Builder::new().with_endpoint(endpoint);
-        assert!(forbids_endpoint(&at("http://127.0.0.1")));
-        assert!(!forbids_endpoint(
-            &at("http://127.0.0.1").with_allow_http(true)
-        ));
-        assert!(!forbids_endpoint(&at("https://127.0.0.1")));
-        assert!(!forbids_endpoint(&AmazonS3Builder::new()));
-    }
-
-    #[test]
     fn credentials_that_a_server_repeats_are_not_shown() {
         let expired = Error::Generic {
             store: "S3",
@@ -514,10 +481,13 @@ mod tests {
         for (name, code) in [
             ("NoSuchBucket", Code::NotFound),
             ("SignatureDoesNotMatch", Code::Denied),
+            ("AuthorizationFailure", Code::Denied),
+            ("QuotaExceeded", Code::NoSpace),
             ("SlowDown", Code::Unavailable),
         ] {
-            let said =
-                format!("status: <?xml?><Error><Code>{name}</Code><Message>no</Message></Error>");
+            let said = format!(
+                "status: <?xml?><Error><Code>{name}</Code><Message>no\nTime:1</Message></Error>"
+            );
             let error = Error::Generic {
                 store: "S3",
                 source: said.into(),
@@ -529,9 +499,31 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn every_listed_file_can_be_read_and_lost_and_found_is_not_listed() {
+        let (env, dir) = (Env::real(), tempfile::tempdir().unwrap());
+        let target = Target::Directory(dir.path().into());
+        let store = Store::open(&env, &target, IfMissing::Create).await.unwrap();
+        for name in [LOST_AND_FOUND, "packs"] {
+            fs::create_dir(dir.path().join(name)).unwrap();
+        }
+        fs::write(dir.path().join("lost+found/12"), "x").unwrap();
+        assert_eq!(store.any_file().await.unwrap(), None);
+
+        let names = ["ARCHIVE~", "packs/größe"];
+        for name in names {
+            fs::write(dir.path().join(name), "x").unwrap();
+            assert!(store.get(name, None).await.unwrap().is_some(), "{name}");
+        }
+        let listed = store.list("").await.unwrap();
+        let listed: Vec<String> = listed.into_iter().map(|it| it.name).collect();
+        assert_eq!(listed, names);
+    }
+
     #[test]
     fn an_empty_directory_is_closed_to_other_users() {
         let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join(LOST_AND_FOUND)).unwrap();
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
         directory(dir.path(), IfMissing::Create).unwrap();
         let mode = fs::metadata(dir.path()).unwrap().permissions().mode();
