@@ -412,18 +412,27 @@ fn fallocate(file: &File, flags: FallocateFlags, range: Range<u64>) -> io::Resul
 /// Makes the file `len` bytes of zeros, all synced. Stops when the disk is closed, because the next owner of the
 /// directory must not wait for it.
 fn allocate_zeroed(file: &File, len: u64, closed: &AtomicBool) -> io::Result<()> {
-    allocate(file, len)?;
+    reserve(file, len)?;
     write_zeros(file, 0..len, closed)?;
     file.sync_all()
 }
 
-/// Fails at once if the disk is full. If the file system cannot reserve space, writing the zeros detects a full disk.
-fn allocate(file: &File, len: u64) -> io::Result<()> {
-    file.set_len(0)?;
-    if !fallocate(file, FallocateFlags::empty(), 0..len)? {
-        file.set_len(len)?;
+/// If the file system cannot reserve space, only written zeros take it.
+fn allocate(file: &File, len: u64, closed: &AtomicBool) -> io::Result<()> {
+    if !reserve(file, len)? {
+        write_zeros(file, 0..len, closed)?;
     }
     Ok(())
+}
+
+/// Fails at once if the disk is full. Returns false if the file system can only set the length.
+fn reserve(file: &File, len: u64) -> io::Result<bool> {
+    file.set_len(0)?;
+    let is_reserved = fallocate(file, FallocateFlags::empty(), 0..len)?;
+    if !is_reserved {
+        file.set_len(len)?;
+    }
+    Ok(is_reserved)
 }
 
 /// Allocated space that was not written counts as a hole. A file system without holes reports none before the end.
@@ -574,7 +583,8 @@ impl DiskFile for OpenFile {
     }
 
     async fn allocate(&self, len: u64) -> io::Result<()> {
-        self.run_beside(move |file, _| allocate(file, len)).await
+        self.run_beside(move |file, closed| allocate(file, len, closed))
+            .await
     }
 
     async fn write_zeros(&self, part: Range<u64>) -> io::Result<()> {

@@ -1,46 +1,56 @@
-//! Makes the files of new segments. They are filled with zeros that are really written, so that a later commit writes
-//! only its own bytes.
+//! Makes the files of new segments. Their space is reserved, and then filled with zeros that are really written, so
+//! that a later commit writes only its own bytes, and no metadata of the file system.
 //!
-//! The device delays every sync while it writes zeros. So the file of the next segment is made as soon as the active
-//! one begins, in small steps, each of which is durable before the next. There are pauses between the steps. They
-//! become shorter if the active segment fills faster than the new file.
+//! The device delays every sync while it writes zeros. So they are written in small steps, while the stream is quiet
+//! or after many commits. A stream that fills its segment sooner takes the next file as it is: its commits are large,
+//! and the metadata costs them less than writing every byte twice.
 
 use std::io::{self, ErrorKind};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use dfs_env::{Disk, DiskFile, Env, OpenMode};
 
 use crate::file::Spare;
 
-/// A step occupies the device for about as long as a commit. In a measurement with 4 KiB commits, steps of 16 MiB
-/// made the slowest hundredth of them four times as slow, and steps of this size made them no slower.
 const STEP_BYTES: u64 = 512 << 10;
-/// The pause after a step is this many times as long as the step.
+/// The pause after a step is this many times as long as the step, within these limits.
 const RESTS: u32 = 3;
+const REST_MIN: Duration = Duration::from_millis(10);
+const REST_MAX: Duration = Duration::from_millis(50);
+/// A busy stream makes this many commits between two steps. So far fewer than a hundredth of them wait for a step, also
+/// if several streams share a device.
+const COMMITS_PER_STEP: u64 = 2000;
 /// A new file is only made this large if there is space for this many more of the same size, unless it has the
 /// minimum size.
 const FILES_LEFT: u64 = 4;
-/// `Filled` counts in thousandths of a segment.
-const WHOLE: u64 = 1000;
 
-/// The used part of the active segment. The file for the next one must be finished before this is full.
+/// What the writer of a stream tells the task that makes its next file.
 #[derive(Debug, Default)]
-pub(crate) struct Filled(AtomicU64);
+pub(crate) struct Demand {
+    commits: AtomicU64,
+    is_due: AtomicBool,
+}
 
-impl Filled {
-    pub(crate) fn set(&self, bytes: u64, of_bytes: u64) {
-        self.0.store(share(bytes, of_bytes), Ordering::Relaxed);
+impl Demand {
+    /// Notes a commit, after which `bytes` of the active segment are used. The next file is due at three quarters.
+    pub(crate) fn count(&self, bytes: u64, of_bytes: u64) {
+        self.commits.fetch_add(1, Ordering::Relaxed);
+        self.set_due(bytes >= of_bytes / 4 * 3);
     }
 
-    /// Notes that a commit waits for the next segment.
-    pub(crate) fn set_whole(&self) {
-        self.0.store(WHOLE, Ordering::Relaxed);
+    pub(crate) fn set_due(&self, is_due: bool) {
+        self.is_due.store(is_due, Ordering::Relaxed);
     }
 
-    fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+    fn is_due(&self) -> bool {
+        self.is_due.load(Ordering::Relaxed)
+    }
+
+    fn commits(&self) -> u64 {
+        self.commits.load(Ordering::Relaxed)
     }
 }
 
@@ -54,29 +64,11 @@ fn fitting(len: RangeInclusive<u64>, free: u64) -> u64 {
     fitting.max(least)
 }
 
-fn share(bytes: u64, of_bytes: u64) -> u64 {
-    (bytes.min(of_bytes) * WHOLE)
-        .checked_div(of_bytes)
-        .unwrap_or(WHOLE)
-}
-
-/// Returns the length of the pause after a step, as a multiple of the step. The file should be finished when three
-/// quarters of the active segment are used. At the beginning it may be late.
-fn rests(filled: u64, made: u64) -> u32 {
-    let due = (filled * 3 / 2).saturating_sub(WHOLE / 10).min(WHOLE);
-    match due.saturating_sub(made) {
-        _ if filled >= WHOLE => 0,
-        0 => RESTS,
-        late if late <= WHOLE / 5 => 1,
-        _ => 0,
-    }
-}
-
 /// Makes a file with this name while the stream is in use.
 pub(crate) struct Making {
     pub(crate) env: Env,
     pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) filled: Arc<Filled>,
+    pub(crate) demand: Arc<Demand>,
 }
 
 impl Making {
@@ -113,21 +105,33 @@ impl Making {
         made
     }
 
-    /// Writes the zeros that are missing in a file.
+    /// Writes the zeros that are missing in a file, until it is due.
     pub(crate) async fn finish(&self, mut spare: Spare) -> io::Result<Spare> {
         spare.written -= spare.written % STEP_BYTES;
-        while !spare.is_finished() {
+        loop {
             let end = (spare.written + STEP_BYTES).min(spare.len);
             let begun = self.env.now();
             spare.file.write_zeros(spare.written..end).await?;
-            let took = self.env.now() - begun;
             spare.written = end;
-            let rests = rests(self.filled.get(), share(end, spare.len));
-            if rests > 0 && !spare.is_finished() {
-                self.env.sleep(took * rests).await;
+            let rest = ((self.env.now() - begun) * RESTS).clamp(REST_MIN, REST_MAX);
+            if spare.is_finished() || !self.has_next_turn(rest).await {
+                return Ok(spare);
             }
         }
-        Ok(spare)
+    }
+
+    /// Waits until the next step disturbs few commits. Returns false if the file is due before.
+    async fn has_next_turn(&self, rest: Duration) -> bool {
+        let first = self.demand.commits();
+        while !self.demand.is_due() {
+            let before = self.demand.commits();
+            self.env.sleep(rest).await;
+            let now = self.demand.commits();
+            if now == before || now - first >= COMMITS_PER_STEP {
+                return !self.demand.is_due();
+            }
+        }
+        false
     }
 }
 
@@ -179,30 +183,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_falls_behind_the_active_segment_is_made_without_rests() {
-        assert_eq!(rests(0, 0), RESTS);
-        assert_eq!(rests(50, 0), RESTS);
-        assert_eq!(rests(400, 500), RESTS);
-        assert_eq!(rests(400, 400), 1);
-        assert_eq!(rests(400, 200), 0);
-        assert_eq!(rests(740, 999), 1);
-        assert_eq!(rests(WHOLE, 999), 0);
-    }
-
-    #[test]
     fn segments_become_small_before_the_disk_is_full() {
         let mib = |n: u64| n << 20;
         let len = |free| fitting(mib(8)..=mib(256), mib(free)) >> 20;
         assert_eq!([len(4096), len(1024), len(1023)], [256, 256, 128]);
         assert_eq!([len(64), len(32), len(8), len(0)], [16, 8, 8, 8]);
         assert_eq!(fitting(5..=5, 0), 5);
-    }
-
-    #[test]
-    fn shares_of_a_segment() {
-        assert_eq!(share(0, 100), 0);
-        assert_eq!(share(50, 100), WHOLE / 2);
-        assert_eq!(share(200, 100), WHOLE);
-        assert_eq!(share(0, 0), WHOLE);
     }
 }

@@ -16,7 +16,7 @@ use crate::layout::{
     FLAG_FOOTER, IndexRow, KIND_ENCRYPTED, KIND_INDEX, SEGMENT_HEADER_AT, SegmentHeader,
 };
 use crate::reader::Stream;
-use crate::spare::{Filled, Making};
+use crate::spare::{Demand, Making};
 use crate::stage::{Batch, Stage};
 use crate::{AppendError, CommitError, Entry, KIND_MAX, Options, Position, Room};
 
@@ -46,8 +46,7 @@ pub struct Writer {
     /// The highest mark that has been written.
     marked: u64,
     spare: SpareState,
-    /// How full the active segment is. The task that makes the next file reads it.
-    filled: Arc<Filled>,
+    demand: Arc<Demand>,
     next_id: u64,
     /// Set while a commit or trim is running, to detect that it was cancelled.
     busy: bool,
@@ -108,7 +107,7 @@ impl Writer {
             synced,
             marked,
             spare: SpareState::None,
-            filled: Arc::default(),
+            demand: Arc::default(),
             next_id,
             busy,
             poison,
@@ -265,7 +264,7 @@ impl Writer {
         self.stream.write().end = end;
         let header = &self.active.header;
         let base = header.base.get();
-        self.filled.set(end - base, header.limit() - base);
+        self.demand.count(end - base, header.limit() - base);
         Ok(())
     }
 
@@ -314,7 +313,7 @@ impl Writer {
         self.key = self.options.keys.as_ref().map(KeyRing::new_data_key);
         self.is_spoiled = false;
         self.rows.clear();
-        self.filled.set(0, spare.len);
+        self.demand.set_due(false);
         Ok(())
     }
 
@@ -538,13 +537,13 @@ impl Writer {
         Making {
             env: self.env.clone(),
             disk: self.disk.clone(),
-            filled: self.filled.clone(),
+            demand: self.demand.clone(),
         }
     }
 
     /// Returns the spare file. Makes it now if the running attempt failed because space was lacking.
     async fn take_spare(&mut self) -> Result<Spare, CommitError> {
-        self.filled.set_whole();
+        self.demand.set_due(true);
         let made = match std::mem::replace(&mut self.spare, SpareState::None) {
             SpareState::Ready(spare) => return Ok(spare),
             SpareState::UnderWay(task) => match task.await {

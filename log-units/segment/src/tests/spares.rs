@@ -63,8 +63,32 @@ fn a_commit_that_waits_for_a_file_ends_the_rests() {
         }
         opened.writer.commit().await.expect("commit");
         let took = machine.env.now() - begun;
-        // This covers eight steps, the first with its pause, and the syncs of the names and of both segments.
-        assert!(took < Duration::from_millis(200), "{took:?}");
+        // This covers one step with its pause, and the syncs of the names and of both segments.
+        assert!(took < Duration::from_millis(120), "{took:?}");
+    });
+}
+
+#[test]
+fn a_busy_stream_gets_no_zeros_and_takes_the_file_as_it_is() {
+    SimWorld::run(4, |world| async move {
+        let machine = Machine::start(&world);
+        machine.platter().set_sync_us(1000, 1000);
+        let mut opened = machine.open(&large()).await.expect("open");
+        for _ in 0..600 {
+            let append = opened.writer.append(entry(1, vec![1; 8 << 10]));
+            append.expect("append");
+            opened.writer.commit().await.expect("commit");
+        }
+        let second = format!("{DIR}/00000002.segment");
+        let second = machine.disk.open(&second, OpenMode::Existing).await;
+        let zeros = second.expect("the active file").zeros_written().await;
+        assert_eq!(zeros.expect("zeros"), 512 << 10, "only the first step");
+        let end = opened.writer.end();
+        world.crash(super::NODE);
+
+        let opened = Machine::start(&world).open(&large()).await.expect("open");
+        assert_eq!(opened.report.corrupt, []);
+        assert!(opened.report.end >= end);
     });
 }
 
