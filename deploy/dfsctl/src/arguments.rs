@@ -84,22 +84,40 @@ pub(crate) enum Command {
     Man(man::Args),
 }
 
-/// Parses a command line, which begins with the name of the program. `find` also understands the options of find(1).
+/// Parses one command line; see [`LineParser::parse`].
 pub(crate) fn parse(words: Vec<OsString>) -> Result<Arguments, Error> {
-    let error = match parse_exactly(&words) {
+    LineParser::new().parse(words)
+}
+
+/// Parses any number of command lines. To build the tree of commands takes much longer than to parse a line.
+pub(crate) struct LineParser(clap::Command);
+
+impl LineParser {
+    pub(crate) fn new() -> LineParser {
+        LineParser(Arguments::command())
+    }
+
+    /// Parses a line, which begins with the name of the program. `find` also understands the options of find(1).
+    pub(crate) fn parse(&mut self, words: Vec<OsString>) -> Result<Arguments, Error> {
+        // Only help and errors need the larger tree.
+        parse_exactly(&mut self.0, &words).or_else(|_| parse_with_help(&words))
+    }
+}
+
+fn parse_with_help(words: &[OsString]) -> Result<Arguments, Error> {
+    let error = match parse_exactly(&mut tree(), words) {
         Err(error) if error.kind() != ErrorKind::DisplayHelp => error,
         parsed => return parsed,
     };
-    match habits::as_find(&words, &tree())? {
-        Some(translated) if translated != words => parse_exactly(&translated),
+    match habits::as_find(words, &tree())? {
+        Some(translated) if translated != words => parse_exactly(&mut tree(), &translated),
         _ => Err(error),
     }
 }
 
-fn parse_exactly(words: &[OsString]) -> Result<Arguments, Error> {
-    let mut tree = tree();
-    let matches = tree.try_get_matches_from_mut(words)?;
-    Arguments::from_arg_matches(&matches).map_err(|error| error.format(&mut tree))
+fn parse_exactly(tree: &mut clap::Command, words: &[OsString]) -> Result<Arguments, Error> {
+    let mut matches = tree.try_get_matches_from_mut(words)?;
+    Arguments::from_arg_matches_mut(&mut matches).map_err(|error| error.format(tree))
 }
 
 /// Returns the tree of commands with its help. The help of `dfsctl` lists the global options, and that of each
@@ -157,6 +175,23 @@ mod tests {
             }
         });
         assert!(count > 150, "{count}");
+    }
+
+    #[test]
+    fn a_line_leaves_nothing_for_the_next_one() {
+        let mut parser = LineParser::new();
+        for line in [
+            "dfsctl -q mkdir -p /a",
+            "dfsctl mkdir /b",
+            "dfsctl mkdir --nonsense",
+            "dfsctl node list -o json",
+            "dfsctl find / -name a",
+            "dfsctl mkdir /b --dry-run",
+        ] {
+            let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+            let alone = format!("{:?}", parse_with_help(&words));
+            assert_eq!(format!("{:?}", parser.parse(words)), alone);
+        }
     }
 
     #[test]

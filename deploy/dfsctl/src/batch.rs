@@ -1,7 +1,7 @@
 //! `dfsctl run`: runs many command lines in one process, in parallel, and reports a result for each.
 mod line;
 
-use crate::arguments::{self, Arguments, Command};
+use crate::arguments::{Arguments, Command, LineParser};
 use crate::{client, usage};
 use dfs_cli::options::GlobalOptions;
 use dfs_cli::{Call, Exit, Failure, Outcome, put_json_bytes, say};
@@ -65,6 +65,8 @@ struct Line {
     words: Result<Vec<OsString>, String>,
 }
 
+type Parsed = Result<(GlobalOptions, client::Command), Failure>;
+
 struct Ended {
     number: u64,
     text: String,
@@ -95,7 +97,7 @@ async fn all(call: &Call, args: &Args) -> Outcome {
     // Running lines continue while the next one is read, because its writer may be waiting for a result.
     let mut reading = Fuse::terminated();
     let mut running = FuturesUnordered::new();
-    let mut sum = Sum::default();
+    let (mut sum, mut parser) = (Sum::default(), LineParser::new());
     loop {
         let may_begin = !args.stop || sum.worst == Exit::Done;
         let has_room = may_begin && running.len() < usize::from(args.jobs);
@@ -112,7 +114,8 @@ async fn all(call: &Call, args: &Args) -> Outcome {
             (read, lines) = &mut reading, if may_begin && !reading.is_terminated() => {
                 if let Some(line) = read? {
                     idle = Some(lines);
-                    running.push(one(call, line, from_stdin));
+                    let parsed = parsed(&mut parser, &line.text, line.words);
+                    running.push(one(call, line.number, line.text, parsed, from_stdin));
                 }
             }
             else => break,
@@ -154,13 +157,8 @@ impl Sum {
     }
 }
 
-async fn one(call: &Call, line: Line, from_stdin: bool) -> Ended {
+async fn one(call: &Call, number: u64, text: String, parsed: Parsed, from_stdin: bool) -> Ended {
     let output = Held::default();
-    let Line {
-        number,
-        text,
-        words,
-    } = line;
     let heading = format!("line {number}: {text}");
     let part = |options| {
         let part = call.part(options, Box::new(output.clone()), heading);
@@ -169,7 +167,7 @@ async fn one(call: &Call, line: Line, from_stdin: bool) -> Ended {
             false => part,
         }
     };
-    let (exit, part) = match parsed(&text, words) {
+    let (exit, part) = match parsed {
         Ok((options, command)) => {
             let part = part(options);
             (client::run(&part, command).await, part)
@@ -190,10 +188,7 @@ async fn one(call: &Call, line: Line, from_stdin: bool) -> Ended {
     }
 }
 
-fn parsed(
-    text: &str,
-    words: Result<Vec<OsString>, String>,
-) -> Result<(GlobalOptions, client::Command), Failure> {
+fn parsed(parser: &mut LineParser, text: &str, words: Result<Vec<OsString>, String>) -> Parsed {
     let advice = "Correct this line and run it again; the other lines have run";
     let what = || format!("cannot understand `{text}`");
     let not_understood = |why: String| {
@@ -203,7 +198,7 @@ fn parsed(
     let words = words.map_err(not_understood)?;
     let named = words.first().is_some_and(|word| word == "dfsctl");
     let program = (!named).then(|| OsString::from("dfsctl"));
-    let arguments = arguments::parse(program.into_iter().chain(words).collect());
+    let arguments = parser.parse(program.into_iter().chain(words).collect());
     match arguments {
         Ok(Arguments {
             options,
