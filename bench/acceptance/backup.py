@@ -4,7 +4,7 @@
   bench/acceptance/backup.py DFSCTL [moments] [speed] [bits] [kills] [link]      without a part: all of them
 
 moments  random moments of a busy time are equal through @, restored after the source is destroyed, and replayed
-speed    a restore beside a plain copy of the same bytes, and the CPU that archiving adds to an append
+speed    a restore beside a plain copy of the same bytes, and the CPU that archiving adds to an append (needs the example user-load)
 bits     a flipped bit in any file of the archive is found, and its place is named
 kills    the primary with its archiver, a backup, a prune and restores are killed at random moments
 link     the archive is away for longer than the retention, within the budget of its pin and beyond it
@@ -24,6 +24,7 @@ import threading
 import time
 
 from cluster import PATIENCE, Cluster, digest, until
+from three_nodes import Load
 
 FIELDS = ["type", "inode", "mode", "uid", "gid", "mtime_ns", "size", "crc32c", "target", "version_lsn"]
 # Each byte stays on three units and in the archive. Without this limit for each writer, a busy hour would fill the disk.
@@ -36,7 +37,7 @@ def scheduled(options, *words, materializers=2):
     with tempfile.TemporaryDirectory(dir=options.dir) as work:
         with Cluster(options.dfsctl, work, units=3, materializers=materializers) as cluster:
             cluster.connect()
-            cluster.archive = cluster.work / "archive"
+            cluster.archive, cluster.loads = cluster.work / "archive", []
             cluster.run("mkdir", "/d")
             if words:
                 cluster.run("backup", "schedule", cluster.archive, *words)
@@ -143,12 +144,10 @@ def cpu_seconds(cluster):
 
 
 def cpu_per_append(cluster, count, name, archives):
-    """Returns the µs of CPU in all processes of the cluster for each new directory."""
-    batch = cluster.work / "batch"
-    batch.write_text("".join(f"mkdir /{name}/{number}\n" for number in range(count)))
-    cluster.run("mkdir", f"/{name}")
+    """Returns the µs of CPU in all processes of the cluster for each new file."""
+    load = Load(cluster, "creates", f"/{name}", 64, count, at=cluster.sequencer)
     before = cpu_seconds(cluster)
-    cluster.run("run", batch, "-j", "64", "-q")
+    assert not load.begin().end()["errors"], "a create has failed"
     spent, ended = cpu_seconds(cluster) - before, time.monotonic()
     # The last chunk is written after the last append. Both kinds of rounds count the same time for it.
     time.sleep(3)
