@@ -29,7 +29,7 @@ from three_nodes import DFSCTL, Load, ThreeNodes  # noqa: E402
 
 PARTS = ["creates", "stats", "large", "connects"]
 # The operations in flight, and those of one round.
-AMOUNTS = {"creates": (64, 10_000), "stats": (64, 40_000), "puts": (2, 4), "gets": (2, 16), "connects": (1, 100)}
+AMOUNTS = {"creates": (64, 10_000), "stats": (64, 40_000), "puts": (2, 16), "gets": (2, 64), "connects": (1, 100)}
 SMALL_ROUNDS_MIN = 8
 # As in examples/user-load.rs.
 LARGE_BYTES = 32 << 20

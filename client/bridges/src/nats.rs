@@ -100,6 +100,8 @@ fn parse_subject(text: &str) -> Result<String, String> {
 
 impl Nats<'_> {
     fn options(&self) -> ConnectOptions {
+        // The client of NATS needs a default, because the program has two providers. An earlier one stays.
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let args = self.args;
         let has_files = args.ca_file.is_some() || args.cert_file.is_some();
         // The relay connects again. Only the servers that the user has named get the credentials.

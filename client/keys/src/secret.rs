@@ -1,6 +1,8 @@
 //! A key of 256 bits. It signs with keyed BLAKE3, and encrypts with AES-256-GCM.
-use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+//!
+//! The cipher is that of ring, which uses VAES also on processors without AVX-512. There it is twice as fast as aws-lc.
 use aws_lc_rs::constant_time::verify_slices_are_equal;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use std::fmt::{self, Debug, Formatter};
 
 pub const SECRET_BYTES: usize = 32;

@@ -25,7 +25,7 @@ pub(crate) use accept::accepted;
 pub use authority::{Authority, Holder, LIFETIME_MAX, SigningRequest, Validity};
 pub(crate) use dial::dial;
 pub use directory::{SecurityDirectory, write_private};
-pub use identity::{CertificateFiles, Identity};
+pub use identity::{CertificateFiles, Identity, provider};
 pub use keyring::{Keyring, KeyringConfig};
 pub use presented::Presented;
 pub(crate) use presented::{peer_address, presented, rejection};

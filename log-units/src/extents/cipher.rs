@@ -86,7 +86,8 @@ impl Encrypter {
 
     fn encrypt_block(&mut self, block: &[u8], ready: &mut Vec<u8>) {
         let (number, start) = (self.blocks.len() as u64, ready.len());
-        let tag = self.key.encrypt_onto(number, block, ready);
+        ready.extend_from_slice(block);
+        let tag = self.key.encrypt(number, &[], &mut ready[start..]);
         self.tags.extend_from_slice(&tag);
         self.blocks.push(crc32c(&ready[start..]));
     }

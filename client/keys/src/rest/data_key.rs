@@ -1,6 +1,6 @@
 //! Encrypts pieces of data in place with AES-256-GCM.
 use super::master::ID_BYTES;
-use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
+use ::ring::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce, Tag};
 
 pub(super) const SALT_BYTES: usize = 16;
 pub const KEY_NAME_BYTES: usize = ID_BYTES + SALT_BYTES;
@@ -33,25 +33,14 @@ impl DataKey {
         tag
     }
 
-    /// Does the same without `bound_to`, and appends the encrypted piece to `out`. This saves a copy if the piece
-    /// cannot be changed. `out` should have space for the piece and for a tag.
-    pub fn encrypt_onto(&self, number: u64, piece: &[u8], out: &mut Vec<u8>) -> [u8; TAG_BYTES] {
-        self.cipher
-            .seal_out_of_place_append(nonce(number), Aad::empty(), piece, &[], out)
-            .expect("only pieces of 64 GiB are too long");
-        let end = out.len() - TAG_BYTES;
-        let mut tag = [0; TAG_BYTES];
-        tag.copy_from_slice(&out[end..]);
-        out.truncate(end);
-        tag
-    }
-
     /// Decrypts a piece. Returns false if it was changed or belongs elsewhere. Its bytes have no meaning then.
     #[must_use]
     pub fn decrypt(&self, number: u64, bound_to: &[u8], piece: &mut [u8], tag: &[u8]) -> bool {
-        self.cipher
-            .open_in_place_separate_tag(nonce(number), Aad::from(bound_to), tag, piece)
-            .is_ok()
+        Tag::try_from(tag).is_ok_and(|tag| {
+            self.cipher
+                .open_in_place_separate_tag(nonce(number), Aad::from(bound_to), tag, piece, 0..)
+                .is_ok()
+        })
     }
 
     /// Like [`DataKey::encrypt`], for the parts one after the other. Returns the name of this key, the encrypted bytes

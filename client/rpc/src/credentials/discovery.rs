@@ -112,7 +112,7 @@ fn trusting_this_machine() -> Result<Arc<ClientConfig>, String> {
     if roots.is_empty() {
         return Err("this machine has no CA certificates; set SSL_CERT_FILE".to_owned());
     }
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let provider = crate::tls::provider();
     let builder = ClientConfig::builder_with_provider(provider);
     let builder = builder.with_safe_default_protocol_versions();
     let builder = builder.map_err(reason)?.with_root_certificates(roots);

@@ -24,8 +24,20 @@ use std::sync::{Arc, LazyLock};
 const HTTP_2: &[u8] = b"h2";
 const HAS_TLS_13: &str = "the provider has TLS 1.3";
 
-static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    #[cfg(feature = "ring")]
+    let provider = CryptoProvider {
+        cipher_suites: rustls::crypto::ring::DEFAULT_CIPHER_SUITES.to_vec(),
+        ..provider
+    };
+    Arc::new(provider)
+});
+
+/// Returns the algorithms for all connections with TLS.
+pub fn provider() -> Arc<CryptoProvider> {
+    PROVIDER.clone()
+}
 
 /// The CA that a process trusts, and its own certificate.
 pub struct Identity {
