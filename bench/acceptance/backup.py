@@ -37,7 +37,7 @@ def scheduled(options, *words, materializers=2):
     with tempfile.TemporaryDirectory(dir=options.dir) as work:
         with Cluster(options.dfsctl, work, units=3, materializers=materializers) as cluster:
             cluster.connect()
-            cluster.archive, cluster.loads = cluster.work / "archive", []
+            cluster.archive = cluster.work / "archive"
             cluster.run("mkdir", "/d")
             if words:
                 cluster.run("backup", "schedule", cluster.archive, *words)
@@ -329,7 +329,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("dfsctl")
     parser.add_argument("parts", nargs="*", metavar="PART")
-    parser.add_argument("--dir", help="directory for all data")
+    parser.add_argument("--dir", "--directory", help="directory for all data")
     for name, default, what in [
         ("seed", 1, "seed of all choices"),
         ("seconds", 3600, "length of the busy time"),

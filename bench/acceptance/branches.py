@@ -10,11 +10,9 @@
 """
 import argparse
 import statistics
-import tempfile
 
-from cluster import Cluster
-from three_nodes import DFSCTL
-from undo import LARGE_BYTES, checksum, make_tree, store_sample, stored_bytes, timed
+from cluster import cluster_from_flags
+from trees import LARGE_BYTES, checksum, make_tree, store_sample, stored_bytes, timed
 
 BRANCHES = 9
 CHANGED = 10
@@ -51,17 +49,10 @@ def change_and_merge(cluster, before):
 
 
 def main():
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    arguments.add_argument("dfsctl", nargs="?", default=DFSCTL)
-    arguments.add_argument("--files", type=int, default=1_000_000, help="a multiple of 1000")
-    arguments.add_argument("--seconds", type=float, default=0.1, help="the limit for making a branch")
-    arguments.add_argument("--directory", help="the disk that stores everything while the script runs")
-    arguments = arguments.parse_args()
-    with (
-        tempfile.TemporaryDirectory(prefix="branches-", dir=arguments.directory) as work,
-        Cluster(arguments.dfsctl, work, 1, (1, 1), 2, file_copies=1) as cluster,
-    ):
-        cluster.connect()
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--files", type=int, default=1_000_000, help="a multiple of 1000")
+    parser.add_argument("--seconds", type=float, default=0.1, help="the limit for making a branch")
+    with cluster_from_flags(parser) as (cluster, arguments):
         store_sample(cluster, "old")
         make_tree(cluster, "old", "/tree", arguments.files)
         before = checksum(cluster, "/tree")

@@ -19,6 +19,7 @@ import sys
 import tempfile
 import time
 
+from cluster import clean_up_at_sigterm
 from free_ports import free_ports
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -208,6 +209,7 @@ def confirm(cluster, process):
 
 
 def main():
+    clean_up_at_sigterm()
     if not LIBRARIES:
         print("skipped: libfaketime is not installed (package faketime)")
         return SKIPPED

@@ -1,4 +1,6 @@
 """A cluster with a process for each log unit, for the scripts beside this one."""
+import atexit
+import contextlib
 import hashlib
 import json
 import os
@@ -9,14 +11,36 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 import urllib.request
 
 from free_ports import free_ports
 
+RELEASE = pathlib.Path(__file__).resolve().parents[2] / "target/release"
+DFSCTL = os.environ.get("DFSCTL", str(RELEASE / "dfsctl"))
 # Longer than any start or repair takes here, also on a busy machine.
 PATIENCE = 120
+
+
+def clean_up_at_sigterm():
+    """Makes SIGTERM end the script through its `with` and `finally` blocks, which stop processes and remove directories."""
+
+    def end(*_):
+        signal.signal(signal.SIGTERM, lambda *_: None)  # a second signal must not interrupt these blocks
+        atexit.register(kill_children)
+        sys.exit("ended by a signal")
+
+    signal.signal(signal.SIGTERM, end)
+
+
+def kill_children():
+    """Kills the remaining children of this script, such as the commands of background threads."""
+    for children in pathlib.Path("/proc/self/task").glob("*/children"):
+        with contextlib.suppress(OSError):  # the thread or its command has just ended
+            for child in children.read_text().split():
+                os.kill(int(child), signal.SIGKILL)
 
 
 def until(what, look, patience=PATIENCE):
@@ -75,17 +99,18 @@ class Process:
 
 class Cluster:
     """A sequencer, one or more materializers, and any number of log units. At the end of a `with` block all processes
-    stop, and their logs are shown if it has failed. `log_copies`: how many units store each record of the log,
-    and on how many of them it must be before it is acknowledged."""
+    and `loads` stop, and the logs are shown if it has failed. `log_copies`: how many units store each record of the log,
+    and on how many of them it must be before it is acknowledged. `more`: further lines for each materializer."""
 
-    def __init__(self, dfsctl, work, units, log_copies=(3, 2), materializers=1, file_copies=3):
-        signal.signal(signal.SIGTERM, lambda *_: sys.exit("ended by a signal"))  # so that no process is left
+    def __init__(self, dfsctl, work, units, log_copies=(3, 2), materializers=1, file_copies=3, more=""):
+        clean_up_at_sigterm()
         self.log_copies, self.replicas, self.file_copies = log_copies, materializers, file_copies
         self.dfsctl, self.work, self.sequencer = os.path.abspath(dfsctl), pathlib.Path(work), None
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(work), "DFSCTL_CONFIG": str(self.work / "config.toml")}
+        self.loads = []
         self.others = [Process(self, "sequencer")]
         self.sequencer = self.others[0].address
-        self.others += [Process(self, "materializer") for _ in range(materializers)]
+        self.others += [Process(self, "materializer", more) for _ in range(materializers)]
         self.units = [Process(self, "unit") for _ in range(units)]
 
     def more_of_cluster(self):
@@ -155,12 +180,31 @@ class Cluster:
         return {f"{directory}/{path.name}": digest(path.read_bytes()) for path in local.iterdir()}
 
     def stop(self):
+        for load in self.loads:
+            load.child.kill()
+            load.child.wait()
         for process in self.units + self.others:
             process.stop()
 
     def show_logs(self):
         for log in sorted(self.work.glob("*.log")):
             print(f"--- {log.name}\n{log.read_text(errors='replace')[-3000:]}", file=sys.stderr)
+
+
+@contextlib.contextmanager
+def cluster_from_flags(parser, more=""):
+    """Adds the shared flags to those of a script, and runs a cluster with one log unit in a temporary directory. Returns
+    the connected cluster and the arguments. `more`: further lines for each materializer."""
+    parser.add_argument("dfsctl", nargs="?", default=DFSCTL)
+    parser.add_argument("--replicas", type=int, default=2, help="the number of materializers")
+    parser.add_argument("--dir", "--directory", help="the disk that stores everything while the script runs")
+    arguments = parser.parse_args()
+    with (
+        tempfile.TemporaryDirectory(prefix=f"{pathlib.Path(parser.prog).stem}-", dir=arguments.dir) as work,
+        Cluster(arguments.dfsctl, work, 1, (1, 1), arguments.replicas, file_copies=1, more=more) as cluster,
+    ):
+        cluster.connect()
+        yield cluster, arguments
 
 
 class Disks:

@@ -78,7 +78,7 @@ def lose(options, work, bucket):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("dfsctl")
-    parser.add_argument("--dir", help="directory for all data")
+    parser.add_argument("--dir", "--directory", help="directory for all data")
     parser.add_argument("--mib", type=int, default=512, help="MiB of files in the cluster")
     parser.add_argument("--seconds", type=int, default=20, help="time for which it is written to before it is lost")
     options = parser.parse_args()

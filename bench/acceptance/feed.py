@@ -20,13 +20,12 @@ import json
 import os
 import random
 import subprocess
-import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import PATIENCE, Cluster
-from three_nodes import DFSCTL, Load
+from cluster import PATIENCE, cluster_from_flags
+from three_nodes import Load
 
 TOP = "/feed"
 ROUNDS = 10
@@ -84,7 +83,7 @@ class Consumer:
     """Its file is its whole state: each line has an event, and the cursor after it."""
 
     def __init__(self, cluster, name):
-        self.cluster, self.file = cluster, cluster.work / name
+        self.cluster, self.file, self.over = cluster, cluster.work / name, threading.Event()
         self.file.touch()
 
     def start(self, *words):
@@ -110,7 +109,7 @@ class Consumer:
     def be_killed(self, kills, changes, source_ended, chance):
         """Kills the consumer whenever it has handled a share of the changes. Returns the replica of each of its runs."""
         replicas = []
-        for _ in range(kills):
+        while len(replicas) < kills and not self.over.is_set():
             before, child = pages_served(self.cluster), self.start("--follow")
             share = chance.uniform(0.5, 1.5) * changes / kills * LINE_BYTES
             wanted, latest = self.size() + share, time.monotonic() + 1
@@ -211,9 +210,11 @@ def run(cluster, arguments):
         try:
             for number in range(1, ROUNDS):
                 make_round(cluster, number, per_round, removed)
-        finally:
             source_ended.set()
-        replicas = killing.result()
+            replicas = killing.result()
+        finally:  # the pool waits for the consumer, also after a failure or a signal
+            source_ended.set()
+            killed.over.set()
     moves = sum(one != other for one, other in zip(replicas, replicas[1:]))
     print(f"the consumer was killed {len(replicas)} times, and has moved to another replica {moves} times", flush=True)
     assert moves > 0, "the consumer has never moved; use more kills"
@@ -236,31 +237,14 @@ def run(cluster, arguments):
 
 
 def main():
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    arguments.add_argument("dfsctl", nargs="?", default=DFSCTL)
-    arguments.add_argument("--changes", type=int, default=1_000_000, help="at least 10000")
-    arguments.add_argument("--kills", type=int, default=50)
-    arguments.add_argument("--replicas", type=int, default=2, help="the number of materializers")
-    arguments.add_argument("--seconds", type=float, default=10, help="how long the delay is measured")
-    arguments.add_argument("--delay-ms", type=float, default=1000, help="the limit for 99 %% of the delays")
-    arguments.add_argument("--seed", type=int, default=1, help="chooses the moments of the kills")
-    arguments.add_argument("--directory", help="the disk that stores everything while the script runs")
-    arguments = arguments.parse_args()
-    with (
-        tempfile.TemporaryDirectory(prefix="feed-", dir=arguments.directory) as work,
-        Cluster(arguments.dfsctl, work, 1, (1, 1), arguments.replicas, file_copies=1) as cluster,
-    ):
-        cluster.loads = []
-        for materializer in cluster.materializers:
-            materializer.stop()
-            materializer.config.write_text(materializer.config.read_text() + NO_SNAPSHOTS)
-            materializer.start()
-        cluster.connect()
-        try:
-            run(cluster, arguments)
-        finally:
-            for load in cluster.loads:
-                load.child.kill()
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--changes", type=int, default=1_000_000, help="at least 10000")
+    parser.add_argument("--kills", type=int, default=50)
+    parser.add_argument("--seconds", type=float, default=10, help="how long the delay is measured")
+    parser.add_argument("--delay-ms", type=float, default=1000, help="the limit for 99 %% of the delays")
+    parser.add_argument("--seed", type=int, default=1, help="chooses the moments of the kills")
+    with cluster_from_flags(parser, NO_SNAPSHOTS) as (cluster, arguments):
+        run(cluster, arguments)
 
 
 if __name__ == "__main__":

@@ -18,8 +18,8 @@ import struct
 import tempfile
 import time
 
-from cluster import PATIENCE
-from three_nodes import DFSCTL, ThreeNodes
+from cluster import DFSCTL, PATIENCE
+from three_nodes import ThreeNodes
 
 # See log-units/FORMAT.md.
 FIRST_BATCH = 8192

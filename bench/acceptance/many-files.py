@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Stores N files in extents, measures, stores more until there are four times as many, and measures again.
 
-    bench/acceptance/many-files.py [DFSCTL] [--files 250000] [--directory DIR]     (DFSCTL: target/release/dfsctl)
+    bench/acceptance/many-files.py [DFSCTL] [--files 250000] [--dir DIR]     (DFSCTL: target/release/dfsctl)
 
 Each role is a process, and there are two log units. Each file is stored once, except for the last thousand of each round:
 these have two copies, so they lie in a group of their own. With `inline_bytes` at 1, files of 2,000 bytes do not go into
@@ -131,11 +131,11 @@ def main():
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("dfsctl", nargs="?", default=str(OWN))
     arguments.add_argument("--files", type=int, default=250_000, help="the first size; a multiple of 5000")
-    arguments.add_argument("--directory", help="the disk that stores everything while the script runs")
+    arguments.add_argument("--dir", "--directory", help="the disk that stores everything while the script runs")
     arguments = arguments.parse_args()
     trees = arguments.files // FILES_PER_PUT
     with (
-        tempfile.TemporaryDirectory(prefix="many-files-", dir=arguments.directory) as work,
+        tempfile.TemporaryDirectory(prefix="many-files-", dir=arguments.dir) as work,
         Cluster(arguments.dfsctl, work, 0, (1, 1), file_copies=1) as cluster,
     ):
         cluster.environment["DFSCTL_LOG"] = LOG

@@ -27,8 +27,8 @@ import subprocess
 import tempfile
 import time
 
-from cluster import PATIENCE, until
-from three_nodes import DFSCTL, ThreeNodes
+from cluster import DFSCTL, PATIENCE, until
+from three_nodes import ThreeNodes
 
 
 class Mount:

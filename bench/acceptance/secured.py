@@ -30,9 +30,9 @@ import sys
 import tempfile
 import time
 
-from cluster import PATIENCE, Client, digest
+from cluster import DFSCTL, PATIENCE, Client, digest
 from free_ports import free_ports
-from three_nodes import DFSCTL, Load, Node, ThreeNodes
+from three_nodes import Load, Node, ThreeNodes
 
 PARTS = ["rotation", "files", "planted", "strangers"]
 # Exit codes of dfsctl.
@@ -391,7 +391,7 @@ def main():
     parser.add_argument("dfsctl", nargs="?", default=DFSCTL)
     parser.add_argument("--rate", type=int, default=10_000, help="operations a second during the rotation")
     parser.add_argument("--only", action="append", choices=PARTS, help="again for more parts")
-    parser.add_argument("--dir", help="where the data lie during the run")
+    parser.add_argument("--dir", "--directory", help="where the data lie during the run")
     options = parser.parse_args()
     parts = options.only or PARTS
     with tempfile.TemporaryDirectory(prefix="secured-", dir=options.dir) as directory:

@@ -17,6 +17,7 @@ import sys
 import tempfile
 import time
 
+from cluster import clean_up_at_sigterm
 from free_ports import free_ports
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -97,6 +98,7 @@ class Cluster:
 
 
 def main():
+    clean_up_at_sigterm()
     if not shutil.which("strace"):
         print("skipped: strace is not installed")
         return SKIPPED

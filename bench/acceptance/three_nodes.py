@@ -4,18 +4,14 @@ import copy
 import json
 import os
 import pathlib
-import signal
 import socket
 import subprocess
-import sys
 import threading
 import time
 
-from cluster import PATIENCE, Cluster, Process
+from cluster import PATIENCE, RELEASE, Cluster, Process, clean_up_at_sigterm
 from free_ports import free_ports
 
-RELEASE = pathlib.Path(__file__).resolve().parents[2] / "target/release"
-DFSCTL = os.environ.get("DFSCTL", str(RELEASE / "dfsctl"))
 USER_LOAD = pathlib.Path(os.environ.get("EXAMPLES", RELEASE / "examples")).resolve() / "user-load"
 
 
@@ -77,7 +73,7 @@ class ThreeNodes(Cluster):
     to the nodes passes relays. `more`: further lines of their configurations."""
 
     def __init__(self, dfsctl, work, *, encrypted=False, recorded=False, more=""):
-        signal.signal(signal.SIGTERM, lambda *_: sys.exit("ended by a signal"))  # so that no process is left
+        clean_up_at_sigterm()
         self.dfsctl, self.work = os.path.abspath(dfsctl), pathlib.Path(work).resolve()
         self.work.mkdir()
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(self.work), "DFSCTL_CONFIG": str(self.work / "config.toml")}
@@ -128,9 +124,6 @@ class ThreeNodes(Cluster):
         return self.seen_with(DFSCTL_CA=self.ca, DFSCTL_ACCESS_KEY=key["access_key"], DFSCTL_SECRET_KEY=key["secret_key"])
 
     def stop(self):
-        for load in self.loads:
-            load.child.kill()
-            load.child.wait()
         super().stop()
         for relay in self.relays:
             relay.close()

@@ -11,68 +11,26 @@
    moments, and the command is run again. It must end without a conflict, and with the same tree as before.
 """
 import argparse
-import hashlib
-import json
+import contextlib
 import random
 import signal
 import subprocess
-import tempfile
+import sys
 import threading
 import time
 import urllib.error
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import PATIENCE, Cluster, until
-from three_nodes import DFSCTL
-
-FILES_PER_DIRECTORY = 1000
-# One of this many files is too large for its record, and is stored in an extent.
-LARGE_EVERY = 20
-LARGE_BYTES = 20_000
-COPY = ["cp", "-r", "-j", "256", "--timeout", "10m"]  # the machine may be busy
-COPIES_AT_ONCE = 4
-# The fields of an entry that say when it was read or written, and not what it is.
-NOT_COMPARED = ("lsn", "request_id", "version_lsn", "version_time_us")
+from cluster import PATIENCE, cluster_from_flags, until
+from trees import COPY, FILES_PER_DIRECTORY, checksum, make_tree, store_sample, stored_bytes, timed
 
 
-def store_sample(cluster, name):
-    """Stores one directory, whose files differ from those of other samples."""
-    local = cluster.work / name
-    local.mkdir()
-    for number in range(FILES_PER_DIRECTORY):
-        size = LARGE_BYTES if number % LARGE_EVERY == 0 else 0
-        (local / str(number)).write_bytes(f"{name} {number}".encode().ljust(size, b"."))
-    cluster.run("put", "-q", local, f"/{name}")
-
-
-def make_tree(cluster, sample, top, files):
-    """Copies the sample by reference, which is the fastest way to make many files."""
-    cluster.run("mkdir", top)
-    with ThreadPoolExecutor(COPIES_AT_ONCE) as pool:
-        numbers = range(files // FILES_PER_DIRECTORY)
-        list(pool.map(lambda number: cluster.run(*COPY, "-q", f"/{sample}", f"{top}/{number}"), numbers))
-
-
-def checksum(cluster, top, *conditions):
-    """Returns the number of entries, and a sum over all their fields."""
-    command = [cluster.dfsctl, "find", top, *conditions, "-o", "jsonl"]
-    count = total = 0
-    with subprocess.Popen(command, env=cluster.environment, stdout=subprocess.PIPE) as listing:
-        for line in listing.stdout:
-            entry = {key: value for key, value in json.loads(line).items() if key not in NOT_COMPARED}
-            count += 1
-            total += int.from_bytes(hashlib.sha256(json.dumps(entry, sort_keys=True).encode()).digest(), "big")
-    assert listing.returncode == 0, f"{top} could not be listed"
-    return count, total
-
-
-def stored_bytes(cluster):
-    return sum(value for _, value in cluster.figures("dfs_unit_stored_bytes_total"))
-
-
-def timed(cluster, *words):
+@contextlib.contextmanager
+def phase(name):
+    """Prints the seconds of a phase at its end, so that a long run shows its progress."""
     begun = time.monotonic()
-    return cluster.json(*words), time.monotonic() - begun
+    yield
+    print(f"{name}: {time.monotonic() - begun:.1f} s")
 
 
 def assert_readable(cluster, directory):
@@ -88,15 +46,17 @@ def remove_and_undo(cluster, arguments, before):
     added = stored_bytes(cluster) - stored
     print(f"{before[0]:,} entries: removed in {removing:.3f} s, undone in {undoing:.3f} s, {added:.0f} bytes stored")
     assert undone["undone"] == 1, undone
-    assert checksum(cluster, "/tree") == before, "the tree differs"
+    with phase("compare /tree"):
+        assert checksum(cluster, "/tree") == before, "the tree differs"
     assert_readable(cluster, "/tree/0")
     assert added == 0, "bytes were stored"
     assert max(removing, undoing) < arguments.seconds, "too slow"
 
 
 def undo_among_writers(cluster, arguments):
-    make_tree(cluster, "old", "/shared", arguments.overwritten)
-    make_tree(cluster, "new", "/wrong", arguments.overwritten)
+    with phase("make /shared and /wrong"):
+        make_tree(cluster, "old", "/shared", arguments.overwritten)
+        make_tree(cluster, "new", "/wrong", arguments.overwritten)
     numbered = ("--type", "f", "--name", "[0-9]*")
     before, theirs, over = checksum(cluster, "/shared", *numbered), {}, threading.Event()
 
@@ -147,8 +107,10 @@ def wait_for_progress(cluster, client):
 
 
 def undo_with_kills(cluster, arguments, before):
-    make_tree(cluster, "new", "/other", arguments.files)
-    operation = cluster.json(*COPY, "/other", "/tree")["operation"]
+    with phase("make /other"):
+        make_tree(cluster, "new", "/other", arguments.files)
+    with phase("overwrite /tree"):
+        operation = cluster.json(*COPY, "/other", "/tree")["operation"]
     words = ["undo", operation, "--timeout", "10m"]
     chance, killed, begun = random.Random(arguments.seed), {"client": 0, "primary": 0}, time.monotonic()
     client = None
@@ -179,32 +141,31 @@ def undo_with_kills(cluster, arguments, before):
     )
     assert last["undone"] + last["already_undone"] >= arguments.files, last
     assert any(killed.values()) and last["already_undone"], "no kill has interrupted the undo; use more files or a shorter pause"
-    assert checksum(cluster, "/tree") == before, "the tree differs"
+    with phase("compare /tree"):
+        assert checksum(cluster, "/tree") == before, "the tree differs"
     assert_readable(cluster, "/tree/0")
-    cluster.wait_until_healthy()
-    cluster.run("verify", "digest", "--refold", "--timeout", "10m")
+    with phase("fold the log again"):
+        cluster.wait_until_healthy()
+        cluster.run("verify", "digest", "--refold", "--timeout", "10m")
 
 
 def main():
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    arguments.add_argument("dfsctl", nargs="?", default=DFSCTL)
-    arguments.add_argument("--files", type=int, default=1_000_000, help="a multiple of 1000")
-    arguments.add_argument("--overwritten", type=int, default=10_000, help="a multiple of 1000")
-    arguments.add_argument("--seconds", type=float, default=1, help="the limit for the removal, and for its undo")
-    arguments.add_argument("--kills", type=int, default=20, help="fewer if the undo ends before")
-    arguments.add_argument("--pause", type=float, default=1, help="the mean number of seconds of progress before a kill")
-    arguments.add_argument("--seed", type=int, default=1, help="chooses the moments of the kills")
-    arguments.add_argument("--directory", help="the disk that stores everything while the script runs")
-    arguments = arguments.parse_args()
-    with (
-        tempfile.TemporaryDirectory(prefix="undo-", dir=arguments.directory) as work,
-        Cluster(arguments.dfsctl, work, 1, (1, 1), 2, file_copies=1) as cluster,
-    ):
-        cluster.connect()
-        for sample in ("old", "new"):
-            store_sample(cluster, sample)
-        make_tree(cluster, "old", "/tree", arguments.files)
-        before = checksum(cluster, "/tree")
+    sys.stdout.reconfigure(line_buffering=True)  # also into a file or a pipe
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--files", type=int, default=1_000_000, help="a multiple of 1000")
+    parser.add_argument("--overwritten", type=int, default=10_000, help="a multiple of 1000")
+    parser.add_argument("--seconds", type=float, default=1, help="the limit for the removal, and for its undo")
+    parser.add_argument("--kills", type=int, default=20, help="fewer if the undo ends before")
+    parser.add_argument("--pause", type=float, default=1, help="the mean number of seconds of progress before a kill")
+    parser.add_argument("--seed", type=int, default=1, help="chooses the moments of the kills")
+    with cluster_from_flags(parser) as (cluster, arguments):
+        with phase("store the samples"):
+            for sample in ("old", "new"):
+                store_sample(cluster, sample)
+        with phase("make /tree"):
+            make_tree(cluster, "old", "/tree", arguments.files)
+        with phase("list /tree"):
+            before = checksum(cluster, "/tree")
         remove_and_undo(cluster, arguments, before)
         undo_among_writers(cluster, arguments)
         undo_with_kills(cluster, arguments, before)

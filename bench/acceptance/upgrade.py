@@ -19,6 +19,7 @@ import tempfile
 import threading
 import time
 
+from cluster import clean_up_at_sigterm
 from free_ports import free_ports
 
 RELEASED = os.path.abspath(sys.argv[1])
@@ -244,8 +245,7 @@ def main():
     return 0 if all(good) else 1
 
 
-# So that no process is left where this one is ended.
-signal.signal(signal.SIGTERM, lambda *_: sys.exit("ended"))
+clean_up_at_sigterm()
 try:
     code = main()
 finally:

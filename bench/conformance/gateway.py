@@ -3,10 +3,12 @@ import json
 import os
 import pathlib
 import shutil
-import signal
 import subprocess
 import sys
 import venv
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "acceptance"))
+from cluster import clean_up_at_sigterm  # noqa: E402
 
 
 def environment(home):
@@ -39,7 +41,7 @@ class Gateway:
     """`dfsctl dev up` in a directory. At the end of a `with` block it stops."""
 
     def __init__(self, dfsctl, work):
-        signal.signal(signal.SIGTERM, lambda *_: sys.exit("ended by a signal"))  # so that no process is left
+        clean_up_at_sigterm()
         self.program = os.path.abspath(shutil.which(dfsctl) or dfsctl)
         self.work, self.children = pathlib.Path(work), []
         self.environment = environment(work) | {

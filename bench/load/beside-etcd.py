@@ -20,6 +20,7 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "bench/acceptance"))
+from cluster import clean_up_at_sigterm  # noqa: E402
 from free_ports import free_ports  # noqa: E402
 
 DFSCTL = os.environ.get("DFSCTL", str(ROOT / "target/release/dfsctl"))
@@ -81,10 +82,11 @@ def leader_of(clients):
 
 
 def main():
+    clean_up_at_sigterm()
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=5)
-    parser.add_argument("--dir", default=".")
+    parser.add_argument("--dir", "--directory", default=".")
     parser.add_argument("--etcd", default="etcd")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="beside-etcd-", dir=options.dir) as directory:

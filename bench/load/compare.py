@@ -13,9 +13,13 @@ import argparse
 import json
 import math
 import os
+import pathlib
 import subprocess
 import sys
 import tempfile
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "acceptance"))
+from cluster import clean_up_at_sigterm  # noqa: E402
 
 # Two-sided 95 % quantiles of Student's t by degrees of freedom; from 30 on the last one is close enough.
 STUDENT = [12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23, 2.20, 2.18, 2.16, 2.14, 2.13,
@@ -76,12 +80,13 @@ def show(rounds, limit):
 
 
 def main():
+    clean_up_at_sigterm()
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("old")
     parser.add_argument("new")
     parser.add_argument("--only", action="append", default=[], metavar="PART",
                         help="appends, creates, stats, lists or bytes; again for more of them")
-    parser.add_argument("--dir", default="/dev/shm", help="where the data lie during a run")
+    parser.add_argument("--dir", "--directory", default="/dev/shm", help="where the data lie during a run")
     parser.add_argument("--rounds", type=int, default=30, help="at most this many")
     parser.add_argument("--length", default="1s", help="of each loop")
     parser.add_argument("--limit", type=float, default=1.05, help="the ratio that is still allowed")

@@ -11,10 +11,14 @@ A sample belongs to the role whose code is nearest to its end: what a role asks 
 of the allocator is its own. Needs perf, and /proc/sys/kernel/perf_event_paranoid at most 1, or root.
 """
 import collections
+import pathlib
 import re
 import subprocess
 import sys
 import tempfile
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "acceptance"))
+from cluster import clean_up_at_sigterm  # noqa: E402
 
 CRATES = {
     "dfs_sequencer": "sequencer", "openraft": "sequencer", "dfs_log_units": "units",
@@ -52,17 +56,23 @@ def record(dfsctl, part, length, data):
     """Runs the figures, and perf from the moment that the raw disk is measured."""
     words = [dfsctl, "bench", "quick", "--units", "3", "--length", length, "--only", part]
     bench = subprocess.Popen(words, stdout=subprocess.PIPE, text=True)
-    print(bench.stdout.readline(), end="")
-    words = ["perf", "record", "-q", "-o", data, "-F", "997", "-g", "-p", str(bench.pid)]
-    perf = subprocess.Popen(words, stderr=subprocess.DEVNULL)
-    for line in bench.stdout:
-        print(line, end="")
+    try:
+        print(bench.stdout.readline(), end="")
+        words = ["perf", "record", "-q", "-o", data, "-F", "997", "-g", "-p", str(bench.pid)]
+        perf = subprocess.Popen(words, stderr=subprocess.DEVNULL)
+        for line in bench.stdout:
+            print(line, end="")
+    except BaseException:
+        bench.terminate()  # perf ends with it
+        bench.wait()
+        raise
     perf.wait()
     if bench.wait() != 0:
         sys.exit("the figures failed")
 
 
 def main():
+    clean_up_at_sigterm()
     if len(sys.argv) not in (3, 4):
         sys.exit(__doc__)
     dfsctl, part, length = (sys.argv[1:] + ["5s"])[:3]

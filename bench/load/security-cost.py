@@ -25,7 +25,8 @@ import tempfile
 from compare import ROUNDS_MIN, Ratio
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "acceptance"))
-from three_nodes import DFSCTL, Load, ThreeNodes  # noqa: E402
+from cluster import DFSCTL  # noqa: E402
+from three_nodes import Load, ThreeNodes  # noqa: E402
 
 PARTS = ["creates", "stats", "large", "connects"]
 # The operations in flight, and those of one round.
@@ -141,7 +142,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("dfsctl", nargs="?", default=DFSCTL)
     parser.add_argument("--only", action="append", choices=PARTS, help="again for more parts")
-    parser.add_argument("--dir", default="/dev/shm", help="where the data lie during the run")
+    parser.add_argument("--dir", "--directory", default="/dev/shm", help="where the data lie during the run")
     parser.add_argument("--rounds", type=int, default=30, help="at most this many of creates and of stats")
     parser.add_argument("--limit", type=float, default=1.05, help="the ratio that is still allowed")
     options = parser.parse_args()
