@@ -26,7 +26,7 @@ pub struct BadAddress {
 
 const FORM: &str = "Write [profile:][branch:]/path[@when], for example /demo/a.txt or /demo@-5m";
 const MOMENT: &str =
-    "Write @1219 (an LSN), @-5m, @2026-11-19T10:00Z or @head; write @@ for a literal @";
+    "Write @1219 (an LSN), @-5m, @2026-11-19T10:00Z, @snap/NAME or @head; write @@ for a literal @";
 /// An address may name a profile and a tree.
 const PREFIXES_MAX: usize = 2;
 

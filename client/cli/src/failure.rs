@@ -86,6 +86,20 @@ impl Failure {
         Failure::usage(what, bad.why, bad.advice)
     }
 
+    /// Names the role of a command for administrators, if an early step that needs a lower role is denied. The user
+    /// must have signed in before, because wrong credentials have the same code.
+    pub fn for_administrators(action: &str, refusal: Refusal) -> Failure {
+        if refusal.code() != Code::Denied {
+            return refusal.into();
+        }
+        Failure::new(
+            Exit::Denied,
+            format!("cannot {action}"),
+            "this needs the role `administer`",
+            "Ask an administrator to do it, or for this role",
+        )
+    }
+
     /// Turns a refusal that only names an object into a sentence: `cannot list /a`.
     pub(crate) fn while_doing(mut self, doing: &str) -> Failure {
         if self.what.starts_with('/') {

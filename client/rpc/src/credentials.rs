@@ -80,7 +80,7 @@ impl Debug for Credentials {
 /// The one answer for unknown keys, wrong secrets and signatures, and unknown, disabled or revoked users. So nobody
 /// learns from it whether a user or a key exists.
 fn wrong() -> Refusal {
-    Refusal::new(Code::Denied, "credentials", "they are wrong, or were revoked").advice(
+    Refusal::new(Code::Denied, "cannot sign in with these credentials", "they are wrong, or were revoked").advice(
         "Check the profile and the variables DFSCTL_ACCESS_KEY, DFSCTL_SECRET_KEY and DFSCTL_TOKEN, or ask an \
          administrator of the cluster for new credentials",
     )

@@ -6,10 +6,17 @@ use std::ffi::OsString;
 
 /// Commands of other tools, with what replaces them.
 pub(crate) struct Habit {
-    typed: &'static [&'static str],
+    pub(crate) typed: &'static [&'static str],
     pub(crate) why: &'static str,
     pub(crate) advice: &'static str,
 }
+
+/// The answer to these words after `dfsctl snapshot`.
+pub(crate) const SNAPSHOT_RESTORE: Habit = Habit {
+    typed: &["restore", "rollback", "revert"],
+    why: "files are brought back from a snapshot with a command outside of `snapshot`",
+    advice: "For the snapshot monday, run dfsctl restore PATH --at snap/monday",
+};
 
 const HABITS: &[Habit] = &[
     Habit {

@@ -49,7 +49,11 @@ fn habit(error: &Error) -> Option<(&str, &'static Habit)> {
     let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidSubcommand) else {
         return None;
     };
-    Some((typed.as_str(), habits::habit(typed)?))
+    let is_of_snapshot = |block: &String| block.starts_with("Usage: dfsctl snapshot ");
+    let of_snapshot = Some(&habits::SNAPSHOT_RESTORE).filter(|habit| {
+        habit.typed.contains(&typed.as_str()) && blocks(error).iter().any(is_of_snapshot)
+    });
+    Some((typed.as_str(), of_snapshot.or(habits::habit(typed))?))
 }
 
 fn failure(error: &Error) -> Failure {
@@ -136,6 +140,15 @@ mod tests {
             failure.why
         );
         (failure.what, failure.why, failure.advice)
+    }
+
+    #[test]
+    fn restoring_a_snapshot_names_the_command() {
+        let (_, _, advice) = report("snapshot restore monday");
+        assert!(
+            advice.contains("dfsctl restore PATH --at snap/"),
+            "{advice}"
+        );
     }
 
     #[test]

@@ -470,7 +470,18 @@ impl<'a> Check<'a> {
             Some(_) if op.id.as_ref().is_some_and(|id| id.kind().is_range()) => {
                 target.need(READ)?
             }
-            Some(_) => target.need_owner("keep the past of")?,
+            Some(_) => {
+                // The plan refuses a branch to the owner too, so the refusal names the role.
+                if op
+                    .id
+                    .as_ref()
+                    .is_some_and(|id| id.kind() == v1::NamedPinKind::Branch)
+                {
+                    let caller = self.context.caller;
+                    caller.require(UserRole::Administer, "make a branch")?;
+                }
+                target.need_owner("keep the past of")?
+            }
         }
         Ok(Permitted::at(target))
     }

@@ -25,6 +25,8 @@ pub enum Args {
     ///
     /// Without history, contents that are overwritten or removed below the directory are deleted at once, unless a snapshot,
     /// a consumer or an archive needs them. They cannot be restored. Directories below inherit the setting.
+    ///
+    /// To change how long the cluster keeps history, use dfsctl config set retention_seconds SECONDS.
     #[command(
         after_help = "Examples:\n  dfsctl retention set /db --history off\n  dfsctl retention set /db --history inherit"
     )]

@@ -10,8 +10,8 @@ use std::ffi::{OsStr, OsString};
 
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Commands that overwrite or remove something print the id of their operation, and dfsctl history shows \
-        it later. The newest change is undone first. Files get their inodes back, and no bytes are copied. \
+    after_help = "Commands that overwrite or remove something print the id of their operation, and dfsctl history PATH \
+        shows it later. The newest change is undone first. Files get their inodes back, and no bytes are copied. \
         A change that conflicts with a later one is skipped and listed, and the exit code is 4. \
         If the command is interrupted, run it again. It prints how to undo the undo.
 
@@ -65,7 +65,7 @@ fn parse_target(text: &str) -> Result<UndoTarget, String> {
         (Ok(0), Ok(_)) => Err("LSNs begin with 1".into()),
         (Ok(first), Ok(last)) if first <= last => Ok(UndoTarget::Lsns(first..=last)),
         (Ok(_), Ok(_)) => Err("the range ends before it begins".into()),
-        _ => Err("write the id of an operation, an LSN, or a range such as 100..250".into()),
+        _ => Err("write the id of an operation, an LSN, or a range such as 100..250; dfsctl history PATH shows the id".into()),
     }
 }
 

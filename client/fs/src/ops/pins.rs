@@ -139,7 +139,11 @@ impl Fs {
         match self.resolve(when).await?.lsn {
             0 => {
                 let why = "the cluster did not exist then";
-                Err(Refusal::new(Code::NotFound, "the moment to pin", why))
+                Err(Refusal::new(
+                    Code::NotFound,
+                    "cannot keep the state of this moment",
+                    why,
+                ))
             }
             lsn => Ok(lsn),
         }

@@ -80,6 +80,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         ask::confirm(&question, call.options.yes)?;
         fs.forget_history(until.lsn).await?;
     }
+    if !would && keep.is_some_and(|keep| keep > 0) {
+        note_if_in_vain(call, until, sums.unused_bytes());
+    }
     let report = Report {
         space: sums,
         copies,
@@ -94,6 +97,21 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     fields["dry_run"] = would.into();
     let text = report.text(call.output.is_wide());
     call.output.data("Garbage", lsn, fields, b"", &text)
+}
+
+/// Says so if `--keep` has deleted no history, or has freed no space.
+fn note_if_in_vain(call: &Call, until: Option<Moment>, unused_bytes: u64) {
+    let result = match until {
+        None => "nothing was deleted: no history is known to be older than --keep",
+        Some(_) if unused_bytes == 0 => {
+            "no space was freed: no deleted file is known to be older than --keep, or pins keep it"
+        }
+        Some(_) => return,
+    };
+    call.messages.note(&format!(
+        "note: {result}\n  do: try again later, or see what deleting all history would free: dfsctl gc run --keep 0s \
+         --dry-run"
+    ));
 }
 
 /// Returns the oldest moment to keep. `None`: the whole history is younger.

@@ -41,7 +41,7 @@ impl Verified {
     /// [`Code::Denied`] if the proof has expired or was revoked.
     pub(super) fn renewed(&self) -> Result<Option<Verified>, Refusal> {
         let denied = |why| {
-            Refusal::new(Code::Denied, "credentials", why)
+            Refusal::new(Code::Denied, "cannot sign in with these credentials", why)
                 .advice("Ask an administrator of the cluster for new ones")
         };
         let has_ended = |expires_us| expires_us != 0 && expires_us <= self.gate.now_us();

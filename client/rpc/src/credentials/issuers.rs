@@ -107,8 +107,10 @@ impl Issuers {
         let time_us = |claim: &str| (claims[claim].as_f64().unwrap_or(0.0) * 1e6) as u64;
         if time_us("nbf") > gate.now_us().saturating_add(LEEWAY_US) {
             let why = "the token is not valid yet";
-            return Err(Refusal::new(Code::Denied, "credentials", why)
-                .advice("Check the clocks of the issuer and of the cluster"));
+            return Err(
+                Refusal::new(Code::Denied, "cannot sign in with these credentials", why)
+                    .advice("Check the clocks of the issuer and of the cluster"),
+            );
         }
         let proof = Proof::Issuer {
             url: issuer.url.clone(),

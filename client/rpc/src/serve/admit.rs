@@ -184,7 +184,7 @@ pub(super) fn reconnect(refused: Status) -> Status {
 }
 
 fn missing(why: &str) -> Refusal {
-    Refusal::new(Code::Denied, "credentials", why).advice(
+    Refusal::new(Code::Denied, "cannot sign in without credentials", why).advice(
         "Ask an administrator of the cluster for its CA and an access key, and set DFSCTL_CA, DFSCTL_ACCESS_KEY and \
          DFSCTL_SECRET_KEY; deploy/docs/sign-in.md shows other ways",
     )
@@ -197,8 +197,12 @@ fn still_joining() -> Refusal {
 }
 
 fn sent_in_clear() -> Refusal {
-    Refusal::new(Code::Denied, "credentials", "they were sent without TLS")
-        .advice("Connect with TLS. Others may have read these credentials, so have them replaced")
+    Refusal::new(
+        Code::Denied,
+        "cannot sign in with these credentials",
+        "they were sent without TLS",
+    )
+    .advice("Connect with TLS. Others may have read these credentials, so have them replaced")
 }
 
 #[cfg(test)]

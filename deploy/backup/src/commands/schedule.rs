@@ -80,9 +80,13 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         }
         None => PathBuf::new(),
     };
+    // Every user may ask this, so wrong credentials are not mistaken for a missing role below.
+    fs.resolve(When::Head).await?;
+    let denied = |refusal| Failure::for_administrators("schedule backups", refusal);
+    let lineage = fs.lineage().await.map_err(denied)?;
     let schedule = Schedule {
         id: call.env.random_u64(),
-        cluster_id: Bytes::copy_from_slice(fs.lineage().await?.cluster_id()),
+        cluster_id: Bytes::copy_from_slice(lineage.cluster_id()),
         base_every_us: args.every,
         keep: args.keep,
         verify_every_us: args.verify_every,
@@ -106,7 +110,8 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         made => made?.lsn,
     };
     let fields = json!({ "target": target, "every_us": args.every, "keep": args.keep, "verify_every_us": args.verify_every });
-    pins::changed(call, "BackupScheduled", "scheduled", &id, fields, lsn)?;
+    let did = format!("scheduled backups to {target} as");
+    pins::changed(call, "BackupScheduled", &did, &id, fields, lsn)?;
     match call.options.dry_run {
         true => Ok(()),
         false => Box::pin(await_archiver(call, &fs, schedule.id)).await,

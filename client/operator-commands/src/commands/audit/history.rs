@@ -5,7 +5,7 @@ use super::paths::{Directories, Path, Spot, is_within};
 use super::rows::{Doer, Rows};
 use crate::commands::log::{self, Placed};
 use dfs_cli::call::Call;
-use dfs_cli::failure::Outcome;
+use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::json::put_bytes;
 use dfs_cli::moment::Moment;
 use dfs_cli::output::{Column, Item};
@@ -80,7 +80,8 @@ async fn period(call: &Call, cluster: &Cluster, query: &Query) -> Outcome<Range<
         Err(refusal) if refusal.code() == Code::Trimmed => refusal.get().lsn,
         Err(refusal) => return Err(refusal.into()),
     };
-    let first = log.history().await?.trim_lsn.max(floor + 1);
+    let denied = |refusal| Failure::for_administrators("audit changes", refusal);
+    let first = log.history().await.map_err(denied)?.trim_lsn.max(floor + 1);
     if before + 1 < first {
         let begin = fs.resolve(When::Lsn(first.min(last))).await.ok();
         let time = begin.map(|begin| format!(", {}", calendar::format(begin.log_time_us)));

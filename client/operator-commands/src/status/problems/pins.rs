@@ -63,15 +63,8 @@ fn problem(report: &v1::PinReport) -> Option<Problem> {
             pin.state_word(),
             pins::loss(pin)?
         );
-        let again = match pin.kind() {
-            v1::NamedPinKind::Consumer if !id.is_of_backup() => {
-                format!(": dfsctl feed consumer seek {} --from-snapshot", id.name)
-            }
-            _ => String::new(),
-        };
-        let act = format!(
-            "let its program begin again from the present tree{again}; if it is no longer needed: dfsctl pin delete {id}"
-        );
+        let again = begin_again(pin);
+        let act = format!("{again}; if it is no longer needed: dfsctl pin delete {id}");
         return Some(Problem::of(what).act(act));
     }
     if report.is_near_budget() {
@@ -87,6 +80,26 @@ fn problem(report: &v1::PinReport) -> Option<Problem> {
         let act = format!("start its program; if it is no longer needed: dfsctl pin delete {id}");
         Problem::of(format!("{id} is {lag} behind")).act(act)
     })
+}
+
+/// Returns the advice for a pin that has lost changes.
+fn begin_again(pin: &v1::NamedPin) -> String {
+    let (name, again) = (
+        &pin.name,
+        "let its program begin again from the present tree",
+    );
+    let is_dropped_schedule = pin.state() == PinState::Dropped && !pin.target.is_empty();
+    match pin.kind() {
+        v1::NamedPinKind::Archive if is_dropped_schedule => {
+            format!(
+                "schedule backups to a new archive: dfsctl backup schedule NEW_TARGET --name {name}"
+            )
+        }
+        v1::NamedPinKind::Consumer if !pin.id().is_of_backup() => {
+            format!("{again}: dfsctl feed consumer seek {name} --from-snapshot")
+        }
+        _ => again.to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -107,6 +120,18 @@ mod tests {
         );
         assert!(problem.what.ends_with(&end), "{problem:?}");
         assert!(!problem.stops && problem.act.ends_with("dfsctl pin delete snapshot/a"));
+    }
+
+    #[test]
+    fn a_dropped_schedule_needs_a_new_target() {
+        let pin = v1::NamedPin {
+            kind: v1::NamedPinKind::Archive as i32,
+            name: "main".into(),
+            state: PinState::Dropped as i32,
+            target: "/old".into(),
+            ..v1::NamedPin::default()
+        };
+        assert!(begin_again(&pin).ends_with("dfsctl backup schedule NEW_TARGET --name main"));
     }
 
     #[test]
