@@ -148,7 +148,7 @@ impl Profiles {
 }
 
 /// Returns whether a profile with this name is stored.
-pub(crate) fn exists(name: &str) -> Outcome<bool> {
+pub fn exists(name: &str) -> Outcome<bool> {
     // With `--sequencers`, there may be no place for profiles at all.
     let Ok(path) = path() else {
         return Ok(false);

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use dfs_cli::failure::Outcome;
 use dfs_cli::output::{Column, Item};
 use dfs_cli::pins::{self, Costs};
-use dfs_cli::{Call, calendar};
+use dfs_cli::{Call, calendar, profile};
 use dfs_fs::v1::{self, NamedPinKind};
 use dfs_fs::{Branch, When};
 use serde_json::json;
@@ -105,6 +105,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 
 async fn create(call: &Call, name: &str, is_shared: bool) -> Outcome {
     let root = call.place_unresolved("/").await?;
+    let prefix = prefix_of(call, name)?;
     let lsn = root.fs.create_branch(name, root.when, is_shared).await?.lsn;
     let fork_lsn = match root.when {
         When::Head => lsn,
@@ -112,7 +113,22 @@ async fn create(call: &Call, name: &str, is_shared: bool) -> Outcome {
     };
     let fields = json!({ "tree": lsn, "pinned_lsn": fork_lsn, "shared": is_shared });
     let id = Branch::pin_id(name);
-    pins::changed(call, "BranchCreated", "created", &id, fields, lsn)
+    pins::changed(call, "BranchCreated", "created", &id, fields, lsn)?;
+    if prefix != name {
+        call.messages.note(&format!(
+            "warning: {name}:/PATH means the main tree of the profile {name}; for this branch, write {prefix}:/PATH"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the prefix of the addresses in a branch. The name alone is not enough if a profile has it too.
+fn prefix_of(call: &Call, name: &str) -> Outcome<String> {
+    if !profile::exists(name)? {
+        return Ok(name.to_owned());
+    }
+    let (own, _) = call.connections.own_profile()?;
+    Ok(format!("{}:{name}", own.as_deref().unwrap_or("PROFILE")))
 }
 
 async fn list(call: &Call) -> Outcome {

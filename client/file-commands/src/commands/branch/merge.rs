@@ -48,8 +48,9 @@ pub(super) async fn run(call: &Call, name: &str) -> Outcome {
             changes(counts.conflicts)
         );
         let why = "changes of the main tree would be lost, or are in the way";
+        let prefix = super::prefix_of(call, name)?;
         let advice = format!(
-            "Compare both with dfsctl diff /PATH {name}:/PATH, and make them equal with dfsctl cp or dfsctl rm. \
+            "Compare both with dfsctl diff /PATH {prefix}:/PATH, and make them equal with dfsctl cp or dfsctl rm. \
              Then merge again"
         );
         call.failed(&Failure::new(Exit::Conflict, what, why, advice));
