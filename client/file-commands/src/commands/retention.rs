@@ -24,7 +24,8 @@ pub enum Args {
     /// Turn the history of a directory off or on
     ///
     /// Without history, contents that are overwritten or removed below the directory are deleted at once, unless a snapshot,
-    /// a consumer or an archive needs them. They cannot be restored. Directories below inherit the setting.
+    /// a consumer or an archive needs them. They cannot be restored: put and rm still print an undo command, but it
+    /// then fails. Directories below inherit the setting.
     ///
     /// To change how long the cluster keeps history, use dfsctl config set retention_seconds SECONDS.
     #[command(
@@ -83,7 +84,13 @@ async fn set(call: &Call, path: &OsStr, history: History) -> Outcome {
         more: format!("  {word}"),
         fields: json!({ "history": word }),
         lsn,
-    })
+    })?;
+    if is_on == Some(false) {
+        call.messages.note(
+            "warning: contents that are overwritten or removed there cannot be restored, even if a command prints \"to undo\"",
+        );
+    }
+    Ok(())
 }
 
 /// A file follows its directory.
