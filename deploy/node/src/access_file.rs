@@ -8,7 +8,7 @@ use dfs_rpc::serve::SharedRoles;
 use dfs_wire::crc32c::crc32c;
 use dfs_wire::{Code, Refusal, v1};
 use std::io::{self, ErrorKind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +30,14 @@ pub(crate) async fn open(env: &Env, disk: Arc<dyn Disk>) -> anyhow::Result<Share
     let shared = SharedRoles::default();
     shared.write().gate = Some(gate);
     Ok(shared)
+}
+
+/// Returns whether security is off in the table that this data directory has. Returns false if the file is unreadable.
+pub fn is_security_off(dir: &Path) -> bool {
+    match std::fs::read(dir.join(NAME)) {
+        Ok(bytes) => decode(&bytes).is_some_and(|it| it.security == v1::Security::Off as i32),
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    }
 }
 
 fn damaged() -> Refusal {

@@ -29,3 +29,5 @@ pub mod process;
 pub mod restore;
 pub mod roles;
 pub mod traces;
+
+pub use access_file::is_security_off;

@@ -383,12 +383,14 @@ fn notes(args: &Args, restored: &Restored, security: v1::Security) -> Vec<String
             "the archive lacks {extents}, so the versions of files that need them cannot be read; dfsctl fsck lists such files"
         ));
     }
-    if let Some(dir) = &args.destination.to_dir {
-        let dir = quote::for_shell(dir.as_os_str().as_encoded_bytes());
+    let dir = args.destination.to_dir.as_ref();
+    let dir = dir.map(|dir| quote::for_shell(dir.as_os_str().as_encoded_bytes()));
+    if let Some(dir) = &dir {
         notes.push(format!("start it: dfsctl dev up --dir {dir}"));
     }
     if security != v1::Security::Off {
-        let recover = "dfsctl security recover admin --dir DATA_DIR";
+        let dir = dir.as_deref().unwrap_or("DATA_DIR");
+        let recover = format!("dfsctl security recover admin --dir {dir}");
         notes.push(format!(
             "no earlier key or certificate is valid there; get a new key: {recover}"
         ));

@@ -82,7 +82,8 @@ impl Name {
         Err(Failure::new(Exit::State, what, why, advice))
     }
 
-    /// Refuses a profile that refers to another cluster, even if that cluster does not run now.
+    /// Refuses a profile that refers to another cluster, even if that cluster does not run now. Only the profile of a
+    /// stopped development system may be replaced, and its credentials are kept under another name.
     pub(super) async fn check(&self, call: &Call, directory: &DevDirectory) -> Outcome {
         profile::check_name(&self.profile)?;
         let profiles = Profiles::load(&profile::path()?)?;
@@ -107,7 +108,8 @@ impl Name {
                 };
                 format!("it belongs to another system, which runs at {address}{place}")
             }
-            None if own.is_some() || is_of_one_process_here(known) => return Ok(()),
+            None if own.is_some() => return Ok(()),
+            None if is_of_one_process_here(known) => return self.keep(call, &profiles, known),
             None => format!("it belongs to a cluster at {}", known.sequencers.join(", ")),
         };
         let what = format!(
@@ -121,6 +123,23 @@ impl Name {
             dir_flag(directory)
         );
         Err(Failure::new(Exit::Conflict, what, why, advice))
+    }
+
+    /// Copies a profile that is about to be replaced, if it has credentials. They may be the only ones of its system.
+    fn keep(&self, call: &Call, profiles: &Profiles, known: &Profile) -> Outcome {
+        let has_credentials = known.signs_in_with().is_some() || known.tls.certificate.is_some();
+        // One start checks the profile more than once.
+        let mut all = profiles.profiles.iter();
+        let is_kept = all.any(|(name, other)| *name != self.profile && other == known);
+        if !has_credentials || is_kept || call.options.dry_run {
+            return Ok(());
+        }
+        let (name, free) = (&self.profile, free_name(profiles));
+        profile::remember(&free, known.clone(), false)?;
+        call.messages.note(&format!(
+            "the profile \"{name}\" had the credentials of another system; that system now has the profile \"{free}\""
+        ));
+        Ok(())
     }
 
     /// Writes the profile. Returns whether commands use it by default.

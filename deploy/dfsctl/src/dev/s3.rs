@@ -1,7 +1,7 @@
 //! The gateway for S3 of a development system. The system also starts if the gateway cannot.
-use super::directory::Running;
+use super::directory::{DevDirectory, Running};
 use dfs_cli::Call;
-use dfs_cli::profile::{Profiles, SEQUENCER_DEFAULT};
+use dfs_cli::profile::SEQUENCER_DEFAULT;
 use dfs_s3::LocalKey;
 use dfs_s3::development::{self, BUCKET, PORT};
 use serde_json::{Value, json};
@@ -29,8 +29,7 @@ pub(super) fn open(
 /// Adds the gateway to the description of a system.
 pub(super) fn describe(
     running: &Running,
-    profiles: &Profiles,
-    profile: &str,
+    directory: &DevDirectory,
     text: &mut String,
     fields: &mut Value,
 ) {
@@ -39,10 +38,8 @@ pub(super) fn describe(
     };
     text.push_str(&format!("\n  s3      {endpoint}  bucket {BUCKET}"));
     fields["s3"] = json!({ "endpoint": endpoint, "bucket": BUCKET });
-    // Turning security on gives the profile its CA. Clients then use the keys of the users.
-    let is_open = profiles
-        .get(profile)
-        .is_ok_and(|profile| profile.tls.ca.is_none());
+    // With security on, clients use the keys of the users. The cluster is not asked, because that may need credentials.
+    let is_open = dfs_node::is_security_off(directory.path());
     if let Some(Ok(LocalKey { id, secret })) = is_open.then(|| LocalKey::of(&running.cluster_id)) {
         text.push_str(&format!("\n  key     {id}  secret {secret}"));
         fields["s3"]["access_key"] = id.into();

@@ -577,7 +577,7 @@ fn tell(call: &Call, directory: &DevDirectory, running: &Running, how: &str) -> 
         "pid": pid, "address": address, "units": units, "sequencers": sequencers,
         "materializers": materializers, "cluster_id": cluster_id, "dir": path.to_string(), "profile": profile,
     });
-    s3::describe(running, &profiles, profile, &mut text, &mut fields);
+    s3::describe(running, directory, &mut text, &mut fields);
     call.output
         .result("DevSystem", 0, fields, address.as_bytes(), &text)
 }

@@ -261,3 +261,25 @@ fn a_profile_says_how_fresh_reads_are_and_a_flag_wins() {
     let levels: Vec<&Value> = levels.map(|profile| &profile["consistency"]).collect();
     assert_eq!(levels, ["linearizable", future]);
 }
+
+#[test]
+fn a_replaced_profile_keeps_its_key_under_another_name() {
+    let system = System::up();
+    let _second = Second(&system, "other");
+    for step in ["security on", "security require", "dev down"] {
+        system.ok(step.split(' '));
+    }
+    let other = system.run("dev up --dir other --port 0".split(' '));
+    assert_eq!(other.code, 0, "{other:?}");
+    let kept = "that system now has the profile \"dev-2\"";
+    assert!(other.stderr.contains(kept), "{other:?}");
+    system.ok(["dev", "down", "--dir", "other"]);
+    let first = json(&system.ok("dev up --port 0 -o json".split(' ')));
+    assert_eq!(first["profile"], "dev-2");
+    system.ok(["--profile", "dev-2", "whoami"]);
+
+    // The local key for S3 is not printed while security is on, even for a profile without the CA.
+    let fresh = json(&system.ok("--profile fresh dev up -o json".split(' ')));
+    assert!(fresh["s3"]["endpoint"].is_string(), "{fresh}");
+    assert!(fresh["s3"]["access_key"].is_null(), "{fresh}");
+}
