@@ -32,8 +32,8 @@ import tempfile
 import time
 import urllib.request
 
-from cluster import PATIENCE, until
-from three_nodes import DFSCTL, ThreeNodes
+from cluster import DFSCTL, PATIENCE, until
+from three_nodes import ThreeNodes
 
 
 def state_of(cluster, directory):

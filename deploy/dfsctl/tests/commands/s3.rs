@@ -2,7 +2,7 @@
 mod lifecycle;
 mod locks;
 mod policies;
-mod wire;
+pub(crate) mod wire;
 
 use self::wire::{Client, UNSIGNED_CHUNKS, gateway, send};
 use crate::system::until;

@@ -1,13 +1,40 @@
-//! Finds consumers and archives that lag, are near their budgets, or have exceeded them (FOLD-K5).
+//! Finds consumers and archives that lag, are near their budgets, or have exceeded them. Also finds snapshots and
+//! branches that fill the disks (FOLD-K5).
 use super::Problem;
 use crate::status::{Seen, history};
 use dfs_cli::{figures, pins};
 use dfs_wire::v1::{self, PinPolicy, PinState};
 use std::time::Duration;
 
+/// The most snapshots and branches that a problem names, so that it fits into a few lines.
+const NAMED_MAX: usize = 3;
+
 pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     let reports = history::range_pins(&seen.status);
-    reports.iter().filter_map(problem).collect()
+    let filling = filling(history::filling_pins(&seen.status));
+    reports.iter().filter_map(problem).chain(filling).collect()
+}
+
+fn filling(shares: &[v1::PinCost]) -> Option<Problem> {
+    let largest = shares.first()?.id.as_ref()?;
+    let all = figures::bytes(shares.iter().map(|share| share.stored_bytes).sum::<u64>());
+    let named = shares.iter().take(NAMED_MAX).filter_map(|share| {
+        let (id, bytes) = (share.id.as_ref()?, figures::bytes(share.stored_bytes));
+        Some(format!("{id} {bytes}"))
+    });
+    let mut named: Vec<String> = named.collect();
+    if shares.len() > NAMED_MAX {
+        named.push(format!("and {} more", shares.len() - NAMED_MAX));
+    }
+    let named = named.join(", ");
+    let what = format!(
+        "disks are filling, and snapshots and branches keep {all} beyond the retention: {named}"
+    );
+    let act = format!(
+        "make the disks larger; or give up a snapshot or branch with the files that only it has; \
+         files that newer ones keep too stay until these are deleted as well: dfsctl pin delete {largest}"
+    );
+    Some(Problem::of(what).act(act))
 }
 
 fn problem(report: &v1::PinReport) -> Option<Problem> {
@@ -36,15 +63,8 @@ fn problem(report: &v1::PinReport) -> Option<Problem> {
             pin.state_word(),
             pins::loss(pin)?
         );
-        let again = match pin.kind() {
-            v1::NamedPinKind::Consumer if !id.is_of_backup() => {
-                format!(": dfsctl feed consumer seek {} --from-snapshot", id.name)
-            }
-            _ => String::new(),
-        };
-        let act = format!(
-            "let its program begin again from the present tree{again}; if it is no longer needed: dfsctl pin delete {id}"
-        );
+        let again = begin_again(pin);
+        let act = format!("{again}; if it is no longer needed: dfsctl pin delete {id}");
         return Some(Problem::of(what).act(act));
     }
     if report.is_near_budget() {
@@ -62,9 +82,57 @@ fn problem(report: &v1::PinReport) -> Option<Problem> {
     })
 }
 
+/// Returns the advice for a pin that has lost changes.
+fn begin_again(pin: &v1::NamedPin) -> String {
+    let (name, again) = (
+        &pin.name,
+        "let its program begin again from the present tree",
+    );
+    let is_dropped_schedule = pin.state() == PinState::Dropped && !pin.target.is_empty();
+    match pin.kind() {
+        v1::NamedPinKind::Archive if is_dropped_schedule => {
+            format!(
+                "schedule backups to a new archive: dfsctl backup schedule NEW_TARGET --name {name}"
+            )
+        }
+        v1::NamedPinKind::Consumer if !pin.id().is_of_backup() => {
+            format!("{again}: dfsctl feed consumer seek {name} --from-snapshot")
+        }
+        _ => again.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_largest_snapshots_that_fill_the_disks_are_named() {
+        assert_eq!(filling(&[]), None);
+        let shares = [("a", 400), ("b", 300), ("c", 200), ("d", 50)].map(|(name, stored_bytes)| {
+            let id = Some(v1::PinId::new(v1::NamedPinKind::Snapshot, name));
+            v1::PinCost { id, stored_bytes }
+        });
+        let problem = filling(&shares).unwrap();
+        let [all, a, b, c] = [950, 400, 300, 200].map(figures::bytes);
+        let end = format!(
+            "{all} beyond the retention: snapshot/a {a}, snapshot/b {b}, snapshot/c {c}, and 1 more"
+        );
+        assert!(problem.what.ends_with(&end), "{problem:?}");
+        assert!(!problem.stops && problem.act.ends_with("dfsctl pin delete snapshot/a"));
+    }
+
+    #[test]
+    fn a_dropped_schedule_needs_a_new_target() {
+        let pin = v1::NamedPin {
+            kind: v1::NamedPinKind::Archive as i32,
+            name: "main".into(),
+            state: PinState::Dropped as i32,
+            target: "/old".into(),
+            ..v1::NamedPin::default()
+        };
+        assert!(begin_again(&pin).ends_with("dfsctl backup schedule NEW_TARGET --name main"));
+    }
 
     #[test]
     fn only_a_pin_in_trouble_is_a_problem() {
