@@ -1,5 +1,4 @@
-//! Counts the calls of a mount, and serves its figures as Prometheus text. deploy/METRICS.md describes them, from a table
-//! in deploy/node.
+//! Counts the calls of a mount, and serves its figures as Prometheus text.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::Router;
 use axum::routing::get;
+use dfs_rpc::metrics::{Metric, mount as table};
 use parking_lot::Mutex;
 use prometheus::{CounterVec, Gauge, IntCounter, Opts, Registry, TextEncoder};
 use tokio::net::TcpListener;
@@ -47,8 +47,8 @@ pub(crate) async fn serve(mount: Arc<Mount>, listener: TcpListener) {
     }
 }
 
-fn described(name: &str, help: &str) -> Opts {
-    Opts::new(name, help).namespace("dfs_mount")
+fn described(metric: Metric) -> Opts {
+    Opts::new(metric.name, metric.help)
 }
 
 fn text(mount: &Mount) -> String {
@@ -59,40 +59,22 @@ fn text(mount: &Mount) -> String {
 fn collect(mount: &Mount) -> prometheus::Result<Registry> {
     let (metrics, registry) = (&mount.metrics, Registry::new());
     let calls = metrics.calls.lock().clone();
-    let by_call = |name: &str, help: &str, figure: fn(&Calls) -> f64| -> prometheus::Result<()> {
-        let counters = CounterVec::new(described(name, help), &["call"])?;
+    let by_call = |metric: Metric, figure: fn(&Calls) -> f64| -> prometheus::Result<()> {
+        let counters = CounterVec::new(described(metric), metric.labels)?;
         for (call, calls) in &calls {
             counters.with_label_values(&[*call]).inc_by(figure(calls));
         }
         registry.register(Box::new(counters))
     };
-    by_call("calls_total", "Requests of the kernel.", |it| {
-        it.count as f64
-    })?;
-    by_call("call_errors_total", "Requests that failed.", |it| {
-        it.errors as f64
-    })?;
-    by_call("call_seconds_total", "The time of requests.", |it| {
-        it.us as f64 / 1e6
-    })?;
-    for (name, help, total) in [
-        (
-            "read_bytes_total",
-            "Bytes that were read.",
-            &metrics.read_bytes,
-        ),
-        (
-            "written_bytes_total",
-            "Bytes that were written.",
-            &metrics.written_bytes,
-        ),
-        (
-            "lost_files_total",
-            "Files that lost bytes or locks.",
-            &metrics.lost_files,
-        ),
+    by_call(table::CALLS, |it| it.count as f64)?;
+    by_call(table::CALL_ERRORS, |it| it.errors as f64)?;
+    by_call(table::CALL_SECONDS, |it| it.us as f64 / 1e6)?;
+    for (metric, total) in [
+        (table::READ_BYTES, &metrics.read_bytes),
+        (table::WRITTEN_BYTES, &metrics.written_bytes),
+        (table::LOST_FILES, &metrics.lost_files),
     ] {
-        let counter = IntCounter::with_opts(described(name, help))?;
+        let counter = IntCounter::with_opts(described(metric))?;
         counter.inc_by(total.load(Ordering::Relaxed));
         registry.register(Box::new(counter))?;
     }
@@ -103,31 +85,18 @@ fn collect(mount: &Mount) -> prometheus::Result<Registry> {
 fn add_levels(mount: &Mount, registry: &Registry) -> prometheus::Result<()> {
     let waiting = mount.calls.lock().len() as u64;
     let levels = mount.with(|state| {
-        let (inodes, files) = (state.table.count() as u64, state.files.len() as u64);
         let is_past = state.node(ROOT).is_ok_and(|root| root.past.is_some());
-        let has_stream = u64::from(is_past || state.table.has_stream());
+        let has_stream = is_past || state.table.has_stream();
         [
-            (
-                "waiting_calls",
-                "Requests that are not answered yet.",
-                waiting,
-            ),
-            ("inodes", "Inodes that the kernel knows.", inodes),
-            ("open_files", "Files that are open.", files),
-            (
-                "unsaved_bytes",
-                "Bytes that are not stored yet.",
-                state.unsaved_bytes,
-            ),
-            (
-                "has_stream",
-                "1 while the stream of changes works.",
-                has_stream,
-            ),
+            (table::WAITING_CALLS, waiting),
+            (table::INODES, state.table.count() as u64),
+            (table::OPEN_FILES, state.files.len() as u64),
+            (table::UNSAVED_BYTES, state.unsaved_bytes),
+            (table::HAS_STREAM, u64::from(has_stream)),
         ]
     });
-    for (name, help, level) in levels {
-        let gauge = Gauge::with_opts(described(name, help))?;
+    for (metric, level) in levels {
+        let gauge = Gauge::with_opts(described(metric))?;
         gauge.set(level as f64);
         registry.register(Box::new(gauge))?;
     }
