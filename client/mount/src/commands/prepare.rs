@@ -99,6 +99,7 @@ pub(super) async fn origin_of(prepared: &Prepared) -> Outcome<Origin> {
         root: prepared.root.to_wire(),
         past_lsn: prepared.past.map(|past| past.lsn),
         shares_locks: prepared.options.shares_locks,
+        is_machine: prepared.options.is_machine,
         ..Origin::default()
     })
 }
@@ -109,18 +110,11 @@ pub(super) async fn prepare(
     args: &Args,
     origin: Option<&Origin>,
 ) -> Outcome<Prepared> {
-    let Target {
-        cluster,
-        source,
-        directory,
-        path,
-        root,
-        past,
-        shares_locks,
-    } = match origin {
+    let target = match origin {
         Some(origin) => Box::pin(find_again(call, args, origin.clone())).await?,
         None => Box::pin(find(call, args)).await?,
     };
+    let (cluster, past, shares_locks) = (target.cluster, target.past, target.shares_locks);
     let is_read_only = args.read_only || past.is_some();
     if !(is_read_only || shares_locks) {
         let needed = format::PATCHES;
@@ -129,15 +123,21 @@ pub(super) async fn prepare(
         return Err(cannot_mount(args, Exit::State, why, advice));
     }
     let user = Box::pin(signed_in(&cluster)).await?;
+    let is_machine = user
+        .as_ref()
+        .is_some_and(|it| it.role() == v1::UserRole::Machine);
+    // The numbers of callers and owners would stand for other people.
+    if origin.is_some_and(|origin| origin.is_machine != is_machine) {
+        let why = "its user has gained or lost the role `machine`";
+        let advice = "Change the role back, or unmount the directory with --force";
+        return Err(cannot_mount(args, Exit::State, why, advice));
+    }
     let restricted = user.as_ref().filter(|_| cluster.fs.is_restricted());
     if let Some(user) = restricted.filter(|_| args.allow_other) {
         let why = format!("{} cannot act for other users", user.name);
         let advice = "Omit --allow-other, or sign in as a user with the role `machine`";
         return Err(cannot_mount(args, Exit::Denied, why, advice));
     }
-    let is_machine = user
-        .as_ref()
-        .is_some_and(|it| it.role() == v1::UserRole::Machine);
     let owners = match &user {
         Some(_) if is_machine => accounts::read(&cluster.fs).await?,
         Some(user) if !args.allow_other => owners_for(user),
@@ -145,7 +145,7 @@ pub(super) async fn prepare(
     };
     let local_user = rustix::process::geteuid().as_raw();
     let options = Options {
-        root: path,
+        root: target.path,
         is_read_only,
         shares_locks,
         is_machine,
@@ -156,10 +156,10 @@ pub(super) async fn prepare(
     };
     Ok(Prepared {
         cluster,
-        source,
-        directory,
+        source: target.source,
+        directory: target.directory,
         working_directory: std::env::current_dir().unwrap_or_default(),
-        root,
+        root: target.root,
         past,
         user,
         owners,

@@ -62,6 +62,8 @@ pub(crate) struct Origin {
     pub(crate) shares_locks: bool,
     #[prost(message, required, tag = "10")]
     pub(crate) greeting: Greeting,
+    #[prost(bool, tag = "11")]
+    pub(crate) is_machine: bool,
 }
 
 /// The minor version and the capabilities that the kernel has offered, and the capabilities that the keeper has chosen.

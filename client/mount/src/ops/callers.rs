@@ -96,7 +96,7 @@ impl Mount {
         let groups = process.groups(&String::from_utf8_lossy(&status.unwrap_or_default()));
         let groups = groups.into_iter().flatten().take(GROUPS_OF_PROCESS_MAX);
         ActingFor {
-            uid: owners.user.meant(process.uid),
+            uid: owners.user.of_caller(process.uid),
             gids: groups.map(|gid| owners.group.meant(gid)).collect(),
             ..ActingFor::default()
         }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-/// Stands for an owner who has no number on the other side.
-pub(crate) const NOBODY: u32 = 65_534;
+/// Stands for an owner who has no number on the other side. The usual 65534 would give the rights of this owner to the
+/// account `nobody`, under which services run.
+pub(crate) const NOBODY: u32 = u32::MAX - 1;
 
 /// A name of the cluster.
 #[derive(Clone, Copy)]
@@ -32,14 +33,17 @@ impl Numbers {
     /// The same number with different meanings on both sides becomes [`NOBODY`]. 0 always stays the same.
     pub(crate) fn by_names(names: &[Named]) -> Numbers {
         let (mut shown, mut meant) = (BTreeMap::new(), BTreeMap::new());
-        let is_not_root = |it: &&Named| it.cluster != 0 && it.local != Some(0);
-        for named in names.iter().filter(is_not_root) {
+        let names = names.iter().filter(|it| it.cluster != 0).map(|it| Named {
+            cluster: it.cluster,
+            local: it.local.filter(|local| *local != 0),
+        });
+        for named in names.clone() {
             shown.insert(named.cluster, named.local.unwrap_or(NOBODY));
             if let Some(local) = named.local {
                 meant.entry(local).or_insert(named.cluster);
             }
         }
-        for named in names.iter().filter(is_not_root) {
+        for named in names {
             meant.entry(named.cluster).or_insert(NOBODY);
             if let Some(local) = named.local {
                 shown.entry(local).or_insert(NOBODY);
@@ -57,6 +61,12 @@ impl Numbers {
     /// Returns the number of the cluster for one of this machine.
     pub(crate) fn meant(&self, local: u32) -> u32 {
         self.meant.get(&local).copied().unwrap_or(local)
+    }
+
+    /// Does the same for a caller. A number without a name is nobody, because the cluster may just have given it to a
+    /// new user.
+    pub(crate) fn of_caller(&self, local: u32) -> u32 {
+        self.meant.get(&local).copied().unwrap_or(NOBODY)
     }
 
     /// Returns whether a number of this machine is 0, or stands for a name of the cluster.
@@ -97,10 +107,19 @@ mod tests {
         ];
         let numbers = Numbers::by_names(&names.map(|(cluster, local)| Named { cluster, local }));
         let shown = [2001, 2002, 1005, 1000, 2003, 0, 7].map(|id| numbers.shown(id));
-        assert_eq!(shown, [1000, 2002, NOBODY, NOBODY, 2003, 0, 7]);
+        assert_eq!(shown, [1000, 2002, NOBODY, NOBODY, NOBODY, 0, 7]);
         let meant = [1000, 2002, 1005, 2001, 0, 7].map(|id| numbers.meant(id));
         assert_eq!(meant, [2001, 2002, NOBODY, NOBODY, 0, 7]);
         assert!(numbers.has_name(2002) && !numbers.has_name(1005) && !numbers.has_name(7));
         assert!(numbers.is_taken(1005) && !numbers.is_taken(7));
+    }
+
+    #[test]
+    fn a_caller_acts_only_as_the_user_with_the_same_name() {
+        let names = [(2001, Some(1000)), (2003, Some(0)), (65_534, Some(65_534))];
+        let numbers = Numbers::by_names(&names.map(|(cluster, local)| Named { cluster, local }));
+        let callers = [1000, 65_534, 2001, 2003, 7].map(|id| numbers.of_caller(id));
+        assert_eq!(callers, [2001, 65_534, NOBODY, NOBODY, NOBODY]);
+        assert_ne!(numbers.shown(1000), numbers.shown(65_534));
     }
 }
