@@ -93,7 +93,9 @@ pub(crate) struct OpenFile {
     pub(crate) openers: Openers,
     /// The handles from earlier processes, with the requests that have opened them.
     pub(crate) adopted: BTreeMap<u64, u64>,
-    /// The request of the last write that was taken.
+    /// A kill has cost it bytes, and no rename or link was refused for that yet.
+    pub(crate) is_incomplete: bool,
+    /// The request of the last write that was taken. Pages of mappings do not count, because they may be written twice.
     pub(crate) last_write: u64,
     /// Change it only with [`State::edit`].
     pub(crate) unsaved: Unsaved,

@@ -471,7 +471,7 @@ def outage(a, b):
 
 @promise
 def restarted(a, b):
-    """If the mount process is killed, the keeper starts another one. Open files, working directories, positions in directories and locks stay. Descriptors of a file that had unsaved bytes answer EIO, also to `fsync` and `close`."""
+    """If the mount process is killed, the keeper starts another one. Open files, working directories, positions in directories and locks stay. Descriptors of a file that had unsaved bytes answer EIO, also to `fsync` and `close`. While they are open, the first rename or link of that file gets EIO too."""
     if not can_restart(a.parent):
         return
     for name in ["d", "d/1", "d/2"]:
@@ -494,6 +494,8 @@ def restarted(a, b):
         assert error_of(os.fsync, lost) == errno.EIO
     finally:
         dfsctl("safemode", "leave", "-y")
+    assert error_of(os.rename, own / "lost", own / "saved") == errno.EIO
+    os.link(own / "lost", own / "second")
     assert error_of(os.close, lost) == errno.EIO and (own / "lost").read_bytes() == b"safe"
     assert LIBC.getdents64(directory, buffer, len(buffer)) == 24 and buffer.raw[19:21] == b"2\0"
     os.mkdir("3", dir_fd=directory)
@@ -760,6 +762,15 @@ def trusted_machine(a, _):
     dfsctl("user", "disable", name)
     assert passes(1, [2], refused)
     dfsctl("user", "add", "other", code=5, **signed_in)
+    if can_restart(own):
+        # As an administrator, the next process would leave all checks to the kernel.
+        dfsctl("role", "set", "box", "administer")
+        try:
+            os.kill(state_of(own)["process"], signal.SIGKILL)
+            until(lambda: "role `machine`" in (state_of(own)["failure"] or ""))
+        finally:
+            dfsctl("role", "set", "box", "machine")
+        assert passes(1, [2], refused)
     return umount(own)
 
 

@@ -119,7 +119,8 @@ impl Mount {
         let file = state.files.entry(ino).or_default();
         (file.held_in, file.session) = (note.held_in, note.session);
         (file.last_write, file.lost_until) = (note.last_write, note.lost_until);
-        (file.was_stored, file.quota) = (note.last_write != 0, note.quota);
+        (file.was_stored, file.quota) = (note.held_in.is_some(), note.quota);
+        file.is_incomplete = note.has_unsaved;
         for lock in note.locks {
             let (owner, is_flock) = (lock.owner, lock.is_flock);
             let is_open = file.adopted.contains_key(&lock.handle);

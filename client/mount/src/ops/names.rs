@@ -7,7 +7,7 @@ use fuser::{Errno, RenameFlags};
 use super::look_up::address;
 use super::past::is_moments;
 use crate::errno::{Answered, errno};
-use crate::mount::Mount;
+use crate::mount::{Mount, OpenFile};
 use crate::rules::table::{Found, Name};
 
 /// Each failed attempt to remove an entry shows that another client has changed it. After this many, it is busy.
@@ -112,7 +112,7 @@ impl Mount {
         if file.past.is_some() {
             return Err(Errno::EXDEV);
         }
-        self.store(ino).await?;
+        self.store_before_naming(ino).await?;
         let done = Box::pin(self.fs.link(&file.at, &target)).await;
         let done = done.map_err(errno)?;
         self.with(|state| state.table.name_changed(&to, done.lsn));
@@ -128,9 +128,22 @@ impl Mount {
 
     async fn store_named(&self, at: &Name) -> Answered {
         for ino in self.named(at) {
-            self.store(ino).await?;
+            self.store_before_naming(ino).await?;
         }
         Ok(())
+    }
+
+    /// Answers EIO if a kill has cost the file bytes and its writer has not closed it yet, because it may be about to
+    /// replace a whole file. This happens only once, so that a log can be moved away before its writer opens a new one.
+    async fn store_before_naming(&self, ino: u64) -> Answered {
+        let take = |file: &mut OpenFile| {
+            std::mem::take(&mut file.is_incomplete) && !file.adopted.is_empty()
+        };
+        // An earlier process may have made the change already.
+        if !self.noting.has_earlier() && self.with(|state| state.file(ino).is_ok_and(take)) {
+            return Err(Errno::EIO);
+        }
+        self.store(ino).await
     }
 
     /// Readers do not hold a file, because that would cost two commits for each `open`. They do before it loses a name.

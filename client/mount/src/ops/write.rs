@@ -210,7 +210,9 @@ impl Mount {
             file.since_us = self.env.elapsed_us();
         }
         file.openers.writer = file.openers.of(write.opened.handle);
-        file.last_write = write.request;
+        if !write.is_of_mapping {
+            file.last_write = write.request;
+        }
         let outdates_page = write.outdates_page(file);
         file.was_read = !write.bypasses_pages();
         if file.unsaved.open_weight() + length >= BATCH_BYTES {
