@@ -52,6 +52,8 @@ pub(crate) struct Visit {
     pub(crate) is_body_read: AtomicBool,
     /// Why the body ended early. `s3s` does not pass that on.
     pub(crate) body_error: parking_lot::Mutex<Option<S3Error>>,
+    /// The body of a request that chooses objects for deletion, as it was sent.
+    pub(crate) xml: parking_lot::Mutex<Vec<u8>>,
     /// The name of the file in a form.
     pub(crate) file_name: OnceLock<String>,
     /// The newest LSN that the request has read or written.
@@ -99,6 +101,7 @@ impl Visit {
             is_parsed: AtomicBool::new(false),
             is_body_read: AtomicBool::new(false),
             body_error: parking_lot::Mutex::new(None),
+            xml: parking_lot::Mutex::default(),
             file_name: OnceLock::new(),
             lsn: AtomicU64::new(0),
         }
@@ -132,8 +135,14 @@ impl Visit {
         self.when.get().copied().unwrap_or_default()
     }
 
+    /// Returns the moment that the request reads, unless that is the present.
+    pub(crate) fn past(&self) -> Option<Moment> {
+        let moment = self.reading.get()?.moment;
+        moment.filter(|moment| *moment != Moment::Head)
+    }
+
     pub(crate) async fn resolve_moment(&self) -> S3Result {
-        if let Some(moment) = self.reading.get().and_then(|reading| reading.moment) {
+        if let Some(moment) = self.past() {
             let when = moment.when(&self.fs()?).await.map_err(refused)?;
             let _ = self.when.set(when);
         }

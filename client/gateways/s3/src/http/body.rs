@@ -17,6 +17,8 @@ use std::sync::atomic::Ordering;
 
 /// The fields before the file of a form must fit. No more is read without a right signature.
 const FORM_HEAD_BYTES: usize = 128 << 10;
+/// The handlers of these operations check the XML as it was sent. `s3s` limits its size.
+const WITH_XML: [&str; 2] = ["DeleteObjects", "PutBucketLifecycleConfiguration"];
 
 pub(super) struct Guarded {
     visit: Arc<Visit>,
@@ -96,6 +98,10 @@ impl Guarded {
             let Some(bytes) = self.receive().await? else {
                 return Ok(None);
             };
+            let operation = self.visit.operation.get().map_or("", String::as_str);
+            if WITH_XML.contains(&operation) {
+                self.visit.xml.lock().extend_from_slice(&bytes);
+            }
             match &mut self.chunks {
                 Some(chunks) => chunks.take(bytes, &mut self.ready)?,
                 None => self.ready.push_back(bytes),

@@ -296,6 +296,21 @@ pub(crate) fn sub_resources(operation: &str, query: &str) -> S3Result {
     Ok(())
 }
 
+/// `s3s` skips CDATA, and text where it expects elements. A lifecycle rule would lose its prefix, and delete all objects.
+pub(crate) fn xml(body: &[u8]) -> S3Result {
+    let is_skipped = |piece: &[u8]| {
+        let text = piece
+            .strip_prefix(b"Filter>")
+            .or(piece.strip_prefix(b"And>"));
+        piece.starts_with(b"![CDATA[") || text.is_some_and(|it| !it.trim_ascii().is_empty())
+    };
+    if body.split(|byte| *byte == b'<').any(is_skipped) {
+        let message = "The XML has CDATA, or text directly in a filter. Write each value as plain text in its own element.";
+        return Err(error(S3ErrorCode::MalformedXML, message));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

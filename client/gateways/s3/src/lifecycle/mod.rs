@@ -77,7 +77,7 @@ impl Gateway {
         }
     }
 
-    fn known_rules(&self, bucket: &str) -> Option<Known> {
+    fn noted_rules(&self, bucket: &str) -> Option<Known> {
         self.lifecycle.known.lock().get(bucket).cloned()
     }
 
@@ -92,7 +92,7 @@ impl Gateway {
             Err(refusal) if refusal.code() == Code::NotFound => None,
             page => stored_rules(&page.map_err(refused)?.value),
         };
-        let rules = match (stored, self.known_rules(bucket)) {
+        let rules = match (stored, self.noted_rules(bucket)) {
             (Some(stored), Some(known)) if known.rules.stored == stored => Ok(Some(known.rules)),
             (stored, _) => stored.map(|it| Rules::of(it).map(Arc::new)).transpose(),
         };
@@ -102,7 +102,7 @@ impl Gateway {
 
     /// Returns the rules of a bucket, if this gateway has learnt that it has some.
     pub(crate) async fn rules(&self, bucket: &str) -> Option<Arc<Rules>> {
-        let known = self.known_rules(bucket)?;
+        let known = self.noted_rules(bucket)?;
         if self.env.now() < known.read + KNOWN_FOR {
             return Some(known.rules);
         }

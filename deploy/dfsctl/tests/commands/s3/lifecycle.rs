@@ -60,6 +60,33 @@ fn two_gateways_end_what_the_rules_select() {
     assert_eq!(s3.ask("GET /my-bucket?lifecycle=").status, 404);
 }
 
+#[test]
+fn a_value_that_the_parser_would_skip_deletes_nothing() {
+    let (_system, s3) = Client::up();
+    s3.ok("PUT /my-bucket/k", "stays");
+    for filter in [
+        "<Prefix><![CDATA[old/]]></Prefix>",
+        "old/",
+        "<And> old/ </And>",
+    ] {
+        let refused = s3.with(
+            "PUT /my-bucket?lifecycle=",
+            &[],
+            rules(&[[filter, AFTER_A_DAY]]),
+        );
+        assert_eq!(refused.error(), "400 MalformedXML", "{filter}");
+    }
+    let indented = rules(&[["\n  <Prefix>old/</Prefix>\n", AFTER_A_DAY]]);
+    s3.ok("PUT /my-bucket?lifecycle=", &indented);
+    let delete = |key: &str| {
+        let body = format!("<Delete><Object><Key>{key}</Key></Object></Delete>");
+        s3.with("POST /my-bucket?delete=", &[("x-dfs-at", "head")], body)
+    };
+    assert_eq!(delete("k<![CDATA[&]]>").error(), "400 MalformedXML");
+    assert_eq!(s3.ok("GET /my-bucket/k", "").text(), "stays");
+    assert_eq!(delete("k").all("Deleted").len(), 1);
+}
+
 /// Answers the next request with a status, and returns its only record.
 fn record(listener: &TcpListener, status: u16) -> Value {
     let (connection, _) = until("called", || listener.accept().ok());
