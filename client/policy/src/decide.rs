@@ -5,12 +5,9 @@ use crate::request::{Judging, Request, User};
 use std::fmt::{self, Display, Formatter};
 
 /// The owner of a bucket can always repair its policy, and no statement gives these actions to everybody.
-const ON_POLICY: [&str; 4] = [
-    "GetBucketPolicy",
-    "PutBucketPolicy",
-    "DeleteBucketPolicy",
-    "PutBucketPublicAccessBlock",
-];
+const ON_POLICY: [&str; 3] = ["GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy"];
+/// No statement gives this to everybody either, but a denial binds the owner.
+const ON_BLOCK: &str = "PutBucketPublicAccessBlock";
 
 /// The policies that apply to one request.
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +64,10 @@ fn is_on_policy(request: &Request<'_>) -> bool {
     actions.any(|it| it.eq_ignore_ascii_case(request.action))
 }
 
+fn is_for_owners(request: &Request<'_>) -> bool {
+    is_on_policy(request) || ON_BLOCK.eq_ignore_ascii_case(request.action)
+}
+
 /// Returns the first statement that is wanted.
 fn find<'a>(policy: Option<&'a Policy>, wanted: impl Fn(&Statement) -> bool) -> Option<Reason<'a>> {
     let policy = policy?;
@@ -119,10 +120,10 @@ impl<'a> Policies<'a> {
         };
         let denies = |it: &Statement| !it.allows && it.applies(&resource, judging);
         let allows = |it: &Statement| it.allows && it.applies(&resource, judging);
-        let (is_in_charge, is_on_policy) = (self.is_in_charge(request.user), is_on_policy(request));
+        let is_in_charge = self.is_in_charge(request.user);
         let of_bucket = rules.policy.as_ref();
         let denial = find(
-            of_bucket.filter(|_| !(is_in_charge && is_on_policy)),
+            of_bucket.filter(|_| !(is_in_charge && is_on_policy(request))),
             denies,
         )
         .or_else(|| find(self.user, denies))
@@ -136,7 +137,7 @@ impl<'a> Policies<'a> {
             return by_rule(Outcome::Denied, text);
         }
         let is_void = |it: &Statement| {
-            (is_on_policy && it.is_for_everybody())
+            (it.is_for_everybody() && is_for_owners(request))
                 || (rules.block.restricts_policy && it.is_public())
         };
         let permission =
@@ -163,7 +164,7 @@ impl<'a> Policies<'a> {
             "the request is not signed, and no policy allows it"
         } else if self.user.is_some() {
             "the user has a policy, and neither it nor that of the bucket allows it"
-        } else if is_foreign && is_on_policy(request) {
+        } else if is_foreign && is_for_owners(request) {
             "only the owner of the bucket may do this, unless a policy allows it"
         } else {
             return by_rule(Outcome::AsUser, "no policy decides it");

@@ -326,8 +326,10 @@ impl Policy {
     }
 
     /// Policies of users often name other services too. No request matches these parts, so they are left out.
+    /// A name such as `s*` or `S3` may be meant for S3, and a denial must not be lost.
     fn is_of_other_service(&self, service: &str) -> bool {
-        self.holder != Holder::Bucket && !service.is_empty()
+        let is_plain = |it: char| matches!(it, 'a'..='z' | '0'..='9' | '-');
+        self.holder != Holder::Bucket && !service.is_empty() && service.chars().all(is_plain)
     }
 
     fn actions(&self, element: &Value) -> Result<Vec<Pattern>, String> {

@@ -112,6 +112,7 @@ fn the_owner_can_always_repair_the_policy_and_the_public_never_changes_it() {
     let mut case = Case::of(statement("Allow", "*", "*", "*"));
     assert_eq!(case.ask(None, "PutBucketPolicy", ""), Denied);
     assert_eq!(case.ask(BOB, "GetBucketPolicy", ""), Denied);
+    assert_eq!(case.ask(BOB, "PutBucketPublicAccessBlock", ""), Denied);
     assert_eq!(case.ask(None, "ListBucket", ""), AsOwner);
     case.bucket.block = PublicBlock::parse(b"BlockPublicAcls,RestrictPublicBuckets");
     assert_eq!(
@@ -121,6 +122,7 @@ fn the_owner_can_always_repair_the_policy_and_the_public_never_changes_it() {
     assert_eq!(case.ask(None, "ListBucket", ""), Denied);
     case.bucket.policy = Some(Policy::stored(b"{", Holder::Bucket));
     assert_eq!(case.ask(OWNER, "GetObject", "k"), Denied);
+    assert_eq!(case.ask(OWNER, "PutBucketPublicAccessBlock", ""), Denied);
     assert_eq!(case.ask(OWNER, "DeleteBucketPolicy", ""), AsUser);
 }
 
@@ -221,6 +223,20 @@ fn what_could_be_misunderstood_is_refused() {
     assert!(why.contains("same name"), "{why}");
     let other = parse(Holder::Bucket, statement("Deny", "*", "s3:*", "c/*")).unwrap();
     assert_eq!(other.other_bucket("b"), Some("c"));
+}
+
+#[test]
+fn a_denial_is_not_taken_for_that_of_another_service() {
+    for (name, value) in [
+        ("Action", "s*:Get*"),
+        ("Action", " s3:GetObject"),
+        ("Resource", "arn:aws:S3:::b/*"),
+        ("Resource", "arn:aws:s?:::b/*"),
+    ] {
+        let mut denial = statement("Deny", "", "s3:*", "b/*");
+        denial[name] = json!(value);
+        assert!(parse(Holder::User, denial).is_err(), "{value}");
+    }
 }
 
 #[test]

@@ -37,7 +37,7 @@ pub(crate) struct Client {
     pub(crate) connector: Arc<NodeConnector>,
     pub(crate) name: String,
     pub(crate) uid: u32,
-    /// Also true if the cluster does not ask for credentials.
+    /// As of the first connection. Also true if the cluster does not ask for credentials.
     is_administrator: bool,
     /// Names the credentials that the cluster has verified. Empty if there are none.
     proof: String,
@@ -59,6 +59,8 @@ pub(crate) struct Revealed {
     pub(crate) id: String,
     pub(crate) secret: String,
     pub(crate) policy: Option<Arc<Policy>>,
+    /// `None`: the cluster has no users, or its build does not say.
+    pub(crate) is_administrator: Option<bool>,
 }
 
 /// Describes the token of a client that acts for the owner of a bucket.
@@ -218,20 +220,22 @@ impl Users {
     }
 
     async fn look_up(&self, own: Arc<Client>, id: &str) -> Result<Option<Revealed>, Refusal> {
-        let revealed = |secret: String, policy: &[u8]| Revealed {
+        let revealed = |secret: String, user: Option<v1::User>| Revealed {
             id: id.to_owned(),
             secret,
-            policy: (!policy.is_empty()).then(|| Arc::new(Policy::stored(policy, Holder::User))),
+            is_administrator: user
+                .as_ref()
+                .map(|it| it.role() == v1::UserRole::Administer),
+            policy: user
+                .filter(|it| !it.policy.is_empty())
+                .map(|it| Arc::new(Policy::stored(&it.policy, Holder::User))),
         };
         if let Some(local) = self.local_key(id) {
             let is_open = own.fs.access().await?.security() == v1::Security::Off;
-            return Ok(is_open.then(|| revealed(local.secret.clone(), &[])));
+            return Ok(is_open.then(|| revealed(local.secret.clone(), None)));
         }
         match own.fs.reveal_key(id).await {
-            Ok(key) => Ok(Some(revealed(
-                key.secret,
-                &key.user.unwrap_or_default().policy,
-            ))),
+            Ok(key) => Ok(Some(revealed(key.secret, key.user))),
             Err(refusal) if refusal.code() == Code::NotFound => Ok(None),
             Err(refusal) => Err(refusal),
         }

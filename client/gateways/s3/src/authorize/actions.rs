@@ -7,6 +7,7 @@ use dfs_policy::Facts;
 pub(crate) const GET_OBJECT: &str = "GetObject";
 pub(crate) const PUT_OBJECT: &str = "PutObject";
 pub(crate) const DELETE_OBJECT: &str = "DeleteObject";
+pub(crate) const GET_TAGS: &str = "GetObjectTagging";
 pub(crate) const PUT_TAGS: &str = "PutObjectTagging";
 
 /// Operations with their actions.
@@ -48,7 +49,7 @@ const RENAMED: &[(&str, &str)] = &[
 const OF_VERSIONS: &[(&str, &str)] = &[
     (GET_OBJECT, "GetObjectVersion"),
     (DELETE_OBJECT, "DeleteObjectVersion"),
-    ("GetObjectTagging", "GetObjectVersionTagging"),
+    (GET_TAGS, "GetObjectVersionTagging"),
     (PUT_TAGS, "PutObjectVersionTagging"),
     ("DeleteObjectTagging", "DeleteObjectVersionTagging"),
     ("GetObjectAcl", "GetObjectVersionAcl"),
@@ -65,6 +66,7 @@ const OF_FACTS: &[[&str; 3]] = &[
     [DELETE_OBJECT, BYPASS, "BypassGovernanceRetention"],
     ["PutObjectRetention", BYPASS, "BypassGovernanceRetention"],
     ["CreateBucket", "s3:x-amz-bucket-object-lock-enabled", "PutBucketObjectLockConfiguration"],
+    ["CreateBucket", "s3:x-amz-bucket-object-lock-enabled", "PutBucketVersioning"],
 ];
 const BYPASS: &str = "s3:x-amz-bypass-governance-retention";
 
@@ -106,5 +108,12 @@ pub(super) fn is_copy(operation: &str) -> bool {
 /// Returns true if conditions see the tags that the object has. As in S3, those of a put or a deletion do not.
 pub(super) fn sees_tags(action: &str) -> bool {
     action.starts_with(GET_OBJECT)
-        || matches!(action, PUT_TAGS | "DeleteObjectTagging" | "PutObjectAcl")
+        || matches!(
+            action,
+            PUT_TAGS
+                | "DeleteObjectTagging"
+                | "PutObjectAcl"
+                | "PutObjectRetention"
+                | "PutObjectLegalHold"
+        )
 }

@@ -1,4 +1,5 @@
-//! Collects the values for the conditions of policies. A header or a parameter counts only where it has its effect.
+//! Collects the values for the conditions of policies. Tags, the source of a copy and the parameters of listings count
+//! only where they have their effect.
 use super::actions;
 use crate::details::{tags_of, tags_of_header};
 use crate::errors::invalid;
@@ -77,11 +78,12 @@ pub(super) fn of(
         }
     }
     let is_form = operation == "PostObject";
+    let is_link = user.is_some() && !is_form && !headers.contains_key("authorization");
     if user.is_some() {
-        let kind = match headers.contains_key("authorization") {
-            true => "REST-HEADER",
+        let kind = match is_link {
+            true => "REST-QUERY-STRING",
             false if is_form => "POST",
-            false => "REST-QUERY-STRING",
+            false => "REST-HEADER",
         };
         facts.add("s3:authType", kind);
         facts.add("s3:signatureversion", "AWS4-HMAC-SHA256");
@@ -95,6 +97,10 @@ pub(super) fn of(
     }
     if !is_form {
         add_headers(&mut facts, operation, headers)?;
+    }
+    // The signature of a link does not cover the body, even if a header has its hash.
+    if is_link {
+        facts.set("s3:x-amz-content-sha256", "UNSIGNED-PAYLOAD");
     }
     Ok(facts)
 }

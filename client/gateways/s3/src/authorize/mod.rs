@@ -18,7 +18,6 @@ use crate::users::{Client, Revealed};
 use crate::visit::{Handler, Visit};
 use async_trait::async_trait;
 use bytes::Bytes;
-use dfs_cli::moment::Moment;
 use dfs_policy::{BucketRules, Facts, Holder, Outcome, Policies, Policy, Request, User};
 use hyper::HeaderMap;
 use s3s::access::{S3Access, S3AccessContext};
@@ -38,6 +37,8 @@ pub(crate) struct Signer {
 pub(crate) struct Requester {
     /// `None`: the request is not signed.
     client: Option<Arc<Client>>,
+    /// The role may have changed since the client has connected.
+    is_administrator: Option<bool>,
     user_policy: Option<Arc<Policy>>,
     session_policy: Option<Policy>,
     /// Empty if no policy can need them.
@@ -69,7 +70,11 @@ fn not_signed() -> S3Error {
 
 impl Requester {
     fn user(&self) -> Option<User<'_>> {
-        self.client.as_deref().map(Client::user)
+        let user = self.client.as_deref()?.user();
+        Some(User {
+            is_administrator: self.is_administrator.unwrap_or(user.is_administrator),
+            ..user
+        })
     }
 
     fn policies<'a>(&'a self, bucket: &'a BucketRules) -> Policies<'a> {
@@ -119,6 +124,7 @@ impl Visit {
         let of_session = signer.and_then(|it| it.session.as_ref()?.policy());
         Ok(Requester {
             client,
+            is_administrator: signer.and_then(|it| it.key.is_administrator),
             user_policy: signer.and_then(|it| it.key.policy.clone()),
             session_policy: of_session.map(|it| Policy::stored(it.as_bytes(), Holder::Session)),
             facts: Facts::default(),
@@ -145,8 +151,7 @@ impl Visit {
         if policies.exist() {
             facts = Box::pin(self.facts_for(requester, policies, asked)).await?;
         }
-        let moment = self.reading.get().and_then(|reading| reading.moment);
-        let is_of_past = moment.is_some_and(|moment| moment != Moment::Head);
+        let is_of_past = self.past().is_some();
         let mut all = vec![match asked.version {
             Some(_) => actions::for_version(asked.action),
             None => asked.action,

@@ -5,7 +5,7 @@ use super::reads::Conditions;
 use super::writes::new_version;
 use crate::authorize::{Asked, actions, check_owner};
 use crate::checksums::{self, Algorithm, with_fields};
-use crate::details::{self, etag, said, timestamp, version_of};
+use crate::details::{self, etag, said, timestamp, version_of, version_text};
 use crate::errors::{Answer, error, invalid, lacking, no_such_key, unmet_condition};
 use crate::incoming::{Incoming, Purpose};
 use crate::visit::{Found, Visit};
@@ -25,6 +25,7 @@ const ATTEMPTS_MAX: u32 = 4;
 struct Source {
     /// Reads the source. Its bucket has its own policy.
     visit: Box<Visit>,
+    bucket: String,
     at: ObjectAddress,
     version: Option<u64>,
     conditions: Conditions,
@@ -65,6 +66,17 @@ impl Changes {
             changes.tags = Some(details::tags_of_header(input.tagging.as_deref())?);
         }
         Ok(changes)
+    }
+
+    fn check_not_same(&self, source: &Source, to: &ObjectAddress) -> S3Result {
+        let is_same =
+            source.at.bucket == to.bucket && source.at.key == to.key && source.version.is_none();
+        if is_same && self.details.is_none() && self.algorithm.is_none() {
+            let message =
+                "A copy of an object to itself must replace its metadata or its checksum.";
+            return Err(error(S3ErrorCode::InvalidRequest, message));
+        }
+        Ok(())
     }
 }
 
@@ -138,6 +150,7 @@ impl Visit {
         check_owner(&rules, owner.map(str::as_bytes))?;
         Ok(Source {
             visit,
+            bucket: bucket.to_string(),
             at: self.address(bucket, key)?,
             version: version_of(version_id.as_deref())?,
             conditions,
@@ -153,6 +166,42 @@ impl Visit {
             true => Ok(found),
             false => Err(unmet_condition()),
         }
+    }
+
+    /// Tags can decide who may read an object. So a copy that keeps them must be allowed to read them, and to set them.
+    /// Returns the visit that writes such a copy.
+    async fn authorize_tags(
+        &self,
+        source: &Source,
+        tags: &Bytes,
+        bucket: &str,
+        key: &str,
+    ) -> S3Result<Box<Visit>> {
+        let version = source.version.map(version_text);
+        let reading = Asked {
+            action: actions::GET_TAGS,
+            bucket: &source.bucket,
+            key: &source.at.key,
+            version: version.as_deref(),
+            ..Asked::default()
+        };
+        let reader = self.authorize_part(reading).await?;
+        // If no policy allows it, the permissions of files decide.
+        if !reader
+            .client()?
+            .fs
+            .is_same_client(&source.visit.client()?.fs)
+        {
+            reader.find(&source.at, source.version, None).await?;
+        }
+        let writing = Asked {
+            action: actions::PUT_OBJECT,
+            bucket,
+            key,
+            tags: Some(tags),
+            ..Asked::default()
+        };
+        self.authorize_part(writing).await
     }
 
     /// Returns the change that makes the copy, its content unless it is made by reference, and its details.
@@ -215,17 +264,8 @@ impl Visit {
         let changes = Changes::asked(&mut input)?;
         let lock = lock_headers!(input);
         let lock = self.new_lock(&input.bucket, lock).await?;
-        let is_same =
-            source.at.bucket == to.bucket && source.at.key == to.key && source.version.is_none();
-        if is_same
-            && changes.details.is_none()
-            && changes.algorithm.is_none()
-            && input.storage_class.is_none()
-            && lock.is_none()
-        {
-            let message =
-                "A copy of an object to itself must replace its metadata or its checksum.";
-            return Err(error(S3ErrorCode::InvalidRequest, message));
+        if input.storage_class.is_none() && lock.is_none() {
+            changes.check_not_same(&source, &to)?;
         }
         let mut before = None;
         for _ in 0..ATTEMPTS_MAX {
@@ -236,16 +276,24 @@ impl Visit {
                 return Err(self.missing(&input.bucket, no_such_key()).await);
             }
             let copy_source_version_id = found.version_id();
+            let mut with_tags: Option<Box<Visit>> = None;
+            if changes.tags.is_none() && !found.info.tags.is_empty() {
+                let (tags, bucket) = (&found.info.tags, &input.bucket);
+                with_tags =
+                    Some(Box::pin(self.authorize_tags(&source, tags, bucket, &to.key)).await?);
+            }
+            let writer: &Visit = with_tags.as_deref().unwrap_or(self);
             let (put, content, details) =
-                Box::pin(self.copy_of(&source, found, &to, &changes)).await?;
+                Box::pin(writer.copy_of(&source, found, &to, &changes)).await?;
             let put = v1::PutObject { lock, ..put };
             let (e_tag, checksum) = (etag(&put.etag), details.checksum.as_ref());
-            let Some(done) = self
+            let Some(done) = writer
                 .change(&to, Change::Put(put), condition.clone(), content)
                 .await?
             else {
                 continue;
             };
+            self.saw(done.lsn);
             let result = dto::CopyObjectResult {
                 checksum_type: checksums::kind(checksum),
                 e_tag,

@@ -147,6 +147,51 @@ fn a_policy_lends_the_permissions_of_the_owner_and_no_more() {
 
     system.ok(["role", "set", "alice", "administer"]);
     assert_eq!(bob.ask("GET /hers/in/closed").error(), DENIED);
+    system.ok(["role", "set", "bob", "administer"]);
+    until("saw the new role", || {
+        (bob.ask("GET /hers/in/closed").status == 200).then_some(())
+    });
+}
+
+#[test]
+fn neither_a_copy_nor_a_link_gets_past_a_denial() {
+    let (system, s3) = Client::up();
+    for key in ["k", "hidden"] {
+        let line = format!("PUT /my-bucket/{key}");
+        assert_eq!(
+            s3.with(&line, &[("x-amz-tagging", "for=all")], key).status,
+            200
+        );
+    }
+    let link = system.ok(["share", "/my-bucket/k"]);
+    assert_eq!(send("GET", link.trim(), &[], b"").text(), "k");
+    let mut no_links = statement("Deny", "*", "s3:*", "my-bucket/*");
+    no_links["Condition"] =
+        json!({ "StringEquals": { "s3:x-amz-content-sha256": "UNSIGNED-PAYLOAD" } });
+    let denials = policy(&[
+        statement("Deny", "*", "s3:PutObjectTagging", "my-bucket/plain"),
+        statement("Deny", "*", "s3:GetObjectTagging", "my-bucket/hidden"),
+        no_links,
+    ]);
+    s3.ok("PUT /my-bucket?policy=", &denials);
+    assert_eq!(send("GET", link.trim(), &[], b"").error(), DENIED);
+
+    let copy = |from: &str, to: &str, tags: &str| {
+        let headers = [
+            ("x-amz-copy-source", from),
+            ("x-amz-tagging-directive", tags),
+        ];
+        s3.with(&format!("PUT /my-bucket/{to}"), &headers, "")
+            .status
+    };
+    assert_eq!(copy("my-bucket/k", "plain", "COPY"), 403);
+    assert_eq!(copy("my-bucket/hidden", "copy", "COPY"), 403);
+    assert_eq!(copy("my-bucket/hidden", "plain", "REPLACE"), 200);
+    assert_eq!(copy("my-bucket/k", "copy", "COPY"), 200);
+    assert_eq!(
+        s3.ok("GET /my-bucket/copy?tagging=", "").all("Value"),
+        ["all"]
+    );
 }
 
 #[test]
