@@ -258,7 +258,8 @@ fn is_outdated(refusal: &Refusal) -> bool {
     )
 }
 
-/// Returns true if the bytes are damaged or lost. Waiting for them would hold up all later merges.
+/// Returns true if the bytes are damaged or lost, or if the file would lose its lock. Waiting for them would hold up all later merges.
 fn is_hopeless(refusal: &Refusal) -> bool {
     matches!(refusal.code(), Code::Corrupt | Code::Lost | Code::Invalid)
+        || refusal.state_cause() == v1::StateCause::ObjectLocked
 }

@@ -1,13 +1,15 @@
 //! Tests retentions and legal holds against requests for objects and for files (FOLD-Q7, FOLD-Q8).
 use super::tests::{Rig, request};
-use crate::alone::{inline, make, path, put};
+use crate::alone::{inline, make, op, path, put};
 use crate::permit::tests::commands::{change, gate, user};
-use crate::plan::Unplanned;
+use crate::plan::{Earlier, Planning, Unplanned};
+use crate::read::At;
 use dfs_wire::objects::{ENABLED, SUSPENDED, VERSIONING};
 use dfs_wire::v1::RetentionMode::{self, Compliance, Governance};
 use dfs_wire::v1::change_object::Change;
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::v1::object_request::Wanted;
+use dfs_wire::v1::put_object::Source;
 use dfs_wire::v1::{StateCause, change_rules, lock_object};
 use dfs_wire::{Code, format, v1};
 
@@ -95,6 +97,14 @@ impl Rig {
         self.alone.now_ns += days * DAY_US.cast_signed() * 1000;
     }
 
+    fn put_from(&mut self, key: &str, source: Source) {
+        let object = v1::PutObject {
+            source: Some(source),
+            ..v1::PutObject::default()
+        };
+        self.change(request(key, Change::Put(object))).unwrap();
+    }
+
     #[track_caller]
     fn assert_locked(&mut self, op: Op) {
         match self.alone.act(op.clone()) {
@@ -167,7 +177,7 @@ fn no_request_for_files_changes_a_locked_object() {
     rig.alone.act(put("/other", inline(b"other"))).unwrap();
     rig.put("d/k", "one");
     let (file, other) = (|| path("/b/d/k"), || path("/other"));
-    for op in [
+    for request in [
         put("/b/d/k", inline(b"new")),
         Op::Truncate(v1::Truncate {
             path: file(),
@@ -189,7 +199,7 @@ fn no_request_for_files_changes_a_locked_object() {
         remove("/b"),
         versioning("/b", SUSPENDED),
     ] {
-        rig.assert_locked(op);
+        rig.assert_locked(request);
     }
     rig.pass_days(1);
     rig.alone.act(remove("/b")).unwrap();
@@ -215,4 +225,82 @@ fn a_lock_needs_a_bucket_with_versions_that_is_in_no_other_one() {
     for at in ["/", "/b/d"] {
         assert_eq!(code(rig.alone.act(rule(at))), Code::State, "{at}");
     }
+}
+
+#[test]
+fn a_file_with_several_names_gets_no_lock() {
+    let mut rig = Rig::with_lock(Compliance);
+    rig.alone.act(make("/b/d")).unwrap();
+    rig.alone.act(put("/other", inline(b"other"))).unwrap();
+    let (from, to) = (path("/other"), path("/b/d/k"));
+    rig.alone.act(Op::Link(v1::Link { from, to })).unwrap();
+    assert_eq!(rig.retain(Compliance, DAY_US, false), Err(Code::Invalid));
+    let hold = lock_object::Change::LegalHold(true);
+    assert_eq!(rig.lock(hold, false), Err(Code::Invalid));
+    rig.alone.act(remove("/other")).unwrap();
+    assert_eq!(rig.retain(Compliance, DAY_US, false), Ok(()));
+    rig.assert_locked(remove("/b/d"));
+}
+
+/// Both versions have the same bytes and the same lock, so only their ids differ.
+#[test]
+fn a_restore_does_not_give_a_locked_version_the_id_of_another_one() {
+    let mut rig = Rig::with_lock(Compliance);
+    rig.put("d/k", "same");
+    let lsn = rig.alone.snapshot().stamp.lsn;
+    rig.put("d/k", "same");
+    let restore = v1::RestoreEntry {
+        tree: 0,
+        from: "/b/d/k".to_owned().into(),
+        lsn,
+        to: "/b/d/k".to_owned().into(),
+    };
+    let alone = &rig.alone;
+    let at = At::lsn(alone.snapshot(), lsn).unwrap();
+    let earlier = Earlier::of_restore(at, &restore, &alone.caller).unwrap();
+    let planning = Planning {
+        overlay: &alone.overlay,
+        folded: alone.snapshot(),
+    };
+    let (asked, mut ids) = (op(Op::RestoreEntry(restore)), alone.ids.clone());
+    match earlier.plan(planning, &asked, &alone.context(), &mut ids) {
+        Err(Unplanned::Refused(it)) => assert_eq!(it.state_cause(), StateCause::ObjectLocked),
+        other => panic!("it was not refused: {other:?}"),
+    }
+    let tag = v1::TagObject {
+        version: None,
+        tags: "tags".into(),
+    };
+    rig.change(request("d/k", Change::Tag(tag))).unwrap();
+}
+
+#[test]
+fn an_upload_has_the_lock_that_it_began_with_and_a_copy_has_the_default() {
+    let mut rig = Rig::with_lock(Governance);
+    let lock = v1::ObjectLock {
+        mode: Compliance.into(),
+        until_us: 9 * DAY_US,
+        has_legal_hold: true,
+    };
+    let begin = Change::BeginUpload(v1::BeginUpload {
+        lock: Some(lock),
+        ..v1::BeginUpload::default()
+    });
+    let upload = rig.change(request("d/k", begin)).unwrap().number;
+    let parts = Vec::new();
+    rig.put_from("d/k", Source::PartsOf(v1::UploadedParts { upload, parts }));
+    assert_eq!(rig.lock_of("d/k"), lock);
+    let copied = v1::CopiedObject {
+        bucket: "/b".into(),
+        key: "d/k".to_owned(),
+        version: None,
+        etag: rig.etag("d/k", None).unwrap().unwrap(),
+    };
+    rig.put_from("copy", Source::CopyOf(copied));
+    let default = v1::ObjectLock {
+        mode: Governance.into(),
+        until_us: rig.alone.context().expiry_us + DAY_US,
+        has_legal_hold: false,
+    };
+    assert_eq!(rig.lock_of("copy"), default);
 }

@@ -20,7 +20,7 @@ mod tests;
 pub(crate) use bucket::{Bucket, Entries, Spot, Version};
 pub(crate) use reads::{read, read_by, reads_few_rows};
 
-use crate::state::totals::lock_in;
+use crate::state::totals::{info_in, lock_in};
 use crate::state::values::EntryValue;
 use dfs_wire::objects::INFO;
 use dfs_wire::v1;
@@ -28,8 +28,7 @@ use prost::Message;
 
 /// Returns what the writer of an object has stored with it.
 pub(crate) fn info_of(entry: &EntryValue) -> Option<v1::ObjectInfo> {
-    let xattr = entry.xattrs.iter().find(|xattr| xattr.name == INFO)?;
-    v1::ObjectInfo::decode(xattr.value.clone()).ok()
+    info_in(&entry.xattrs)
 }
 
 /// Returns true for a directory that was only made for the keys below it.

@@ -4,6 +4,7 @@ use crate::alone::{Alone, op, path, put};
 use crate::state::{self, JobFiles, ShortRun};
 use dfs_wire::crc32c::combine;
 use dfs_wire::format::{FORMAT, MERGES};
+use dfs_wire::objects::{ENABLED, VERSIONING};
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::{Code, v1};
 
@@ -210,5 +211,54 @@ fn older_builds_get_none_of_these_records() {
         Op::ConvertCold(v1::ConvertCold::default()),
     ] {
         assert_eq!(code(alone.act(request)), Code::State);
+    }
+}
+
+/// Makes the root a bucket with object lock, and gives `f` a legal hold.
+fn hold_file(alone: &mut Alone) {
+    let (name, value) = (VERSIONING.into(), ENABLED.into());
+    let versions = v1::SetXattr {
+        path: path(""),
+        set: vec![v1::Xattr { name, value }],
+        remove: Vec::new(),
+    };
+    let rules = v1::ChangeRules {
+        path: path(""),
+        change: Some(v1::change_rules::Change::LockRule(v1::LockRule::default())),
+    };
+    let hold = v1::LockObject {
+        change: Some(v1::lock_object::Change::LegalHold(true)),
+        ..v1::LockObject::default()
+    };
+    let object = v1::ChangeObject {
+        bucket: path(""),
+        key: "f".to_owned(),
+        change: Some(v1::change_object::Change::Lock(hold)),
+        ..v1::ChangeObject::default()
+    };
+    alone.act(Op::SetXattr(versions)).unwrap();
+    alone.act(Op::ChangeRules(Box::new(rules))).unwrap();
+    alone.act(Op::ChangeObject(Box::new(object))).unwrap();
+}
+
+/// FOLD-Q8: a content with many extents is replaced as a whole, which would end the lock.
+#[test]
+fn a_merge_keeps_a_lock_or_is_refused() {
+    for (extents, refused) in [(3, None), (200, Some(v1::StateCause::ObjectLocked))] {
+        let (mut alone, lsn) = with_file(&vec![10; extents]);
+        hold_file(&mut alone);
+        let merged = stored(&alone, &runs(&alone, lsn)[0]);
+        let cause = match plan(&alone, &merged) {
+            Ok(planned) => {
+                alone.fly(planned);
+                None
+            }
+            Err(Unplanned::Refused(refusal)) => Some(refusal.state_cause()),
+            Err(blocked) => panic!("{blocked:?}"),
+        };
+        assert_eq!(cause, refused, "{extents} extents");
+        alone.land_all();
+        let root = state::totals::exact(alone.snapshot(), state::ROOT_INODE).unwrap();
+        assert_eq!(root.unwrap().sums.legal_holds, 1);
     }
 }

@@ -1,13 +1,15 @@
 //! Tests totals, quotas and reservations (FOLD-Q1 to FOLD-Q6). `against_model/quotas.rs` compares random runs.
 use super::{PlanId, Unplanned, control};
-use crate::alone::{Alone, inline, make, op, path, put};
+use crate::alone::{Alone, inline, make, op, path, put, refold};
 use crate::permit::tests::commands::{gate, user};
 use crate::state::totals;
+use crate::view::{MemoryView, View};
 use dfs_wire::format::QUOTAS;
 use dfs_wire::quotas::NO_LIMIT;
 use dfs_wire::v1::change_rules::Change;
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::{Code, Refusal, v1};
+use std::sync::Arc;
 
 fn change(at: &str, change: Change) -> Op {
     let (path, change) = (path(at), Some(change));
@@ -215,4 +217,51 @@ fn a_reservation_keeps_room_for_its_session_until_that_ends() {
     alone.land_all();
     while alone.release() {}
     assert_eq!(sums(&alone, "q").used_bytes(), 80);
+}
+
+/// FOLD-Q4: otherwise the rule would be set on totals that the move has made incomplete.
+#[test]
+fn the_first_rule_waits_for_a_move_into_a_directory_that_was_made_during_the_count() {
+    let mut alone = Alone::in_format(QUOTAS);
+    for directory in ["q", "tree/below"] {
+        alone.act(make(directory)).unwrap();
+    }
+    let send = |alone: &mut Alone, request: Op| {
+        let planned = alone.plan(&op(request), None, None);
+        planned.map(|planned| PlanId(alone.fly(planned)))
+    };
+    send(&mut alone, quota("q", 100, 10)).unwrap();
+    send(&mut alone, make("q/new")).unwrap();
+    alone.land(1);
+    let moved = send(&mut alone, rename("tree", "q/new/tree")).unwrap();
+    alone.land(1);
+    let early = send(&mut alone, quota("q", 100, 10));
+    assert_eq!(early, Err(Unplanned::Blocked(moved)));
+    alone.land_all();
+    alone.act(quota("q", 100, 10)).unwrap();
+    assert_eq!(used(&alone, "q"), (0, 3));
+}
+
+/// FOLD-X4: the fold remembers whether totals are used, and a replica may start again before or after the first count.
+#[test]
+fn a_restart_after_any_frame_gives_the_same_digest() {
+    let mut alone = Alone::in_format(QUOTAS);
+    for request in [
+        make("q/a/b"),
+        file("q/a/1", 10),
+        file("q/a/b/2", 10),
+        quota("q", 100, 10),
+        file("q/a/b/2", 20),
+        rename("q/a/b", "b"),
+        remove("q/a"),
+    ] {
+        alone.act(request).unwrap();
+    }
+    for stop in 1..alone.frames.len() {
+        let view: Arc<dyn View> = Arc::new(MemoryView::new());
+        let (before, after) = alone.frames.split_at(stop);
+        refold(view.clone(), before, |_| false).unwrap();
+        let folder = refold(view, after, |_| false).unwrap();
+        assert_eq!(folder.stamp(), alone.folder.stamp(), "after frame {stop}");
+    }
 }

@@ -84,9 +84,12 @@ pub(crate) struct TotalsInFlight {
     are_used: OnceLock<bool>,
     pending: BTreeMap<Vec<u8>, Pending>,
     by_plan: BTreeMap<PlanId, Vec<(Vec<u8>, Difference)>>,
-    /// The newest count, and the newest plan that was made while a count was in flight.
+    /// The newest count.
     counting: Option<PlanId>,
+    /// The newest plan that was made while a count was in flight, or that changes one of `unseen_directories`.
     unseen: Option<PlanId>,
+    /// The directories that such plans in flight make. The fold may give them totals that the overlay does not have.
+    unseen_directories: BTreeMap<u64, PlanId>,
 }
 
 impl TotalsInFlight {
@@ -108,13 +111,32 @@ impl TotalsInFlight {
         self.pending.get(&totals::key(directory))?.newest
     }
 
+    fn note_if_unseen(&mut self, ticket: PlanId, record: &v1::Record) {
+        let kinds = || record.mutations.iter().filter_map(|it| it.kind.as_ref());
+        let is_in_unseen = |kind: &Kind| match kind {
+            Kind::ParentTouched(touched) => self.unseen_directories.contains_key(&touched.inode),
+            _ => false,
+        };
+        if self.counting.is_none() && !kinds().any(is_in_unseen) {
+            return;
+        }
+        self.unseen = Some(ticket);
+        for kind in kinds() {
+            if let Kind::Made(made) = kind
+                && made.kind() == v1::Kind::Directory
+            {
+                self.unseen_directories.insert(made.inode, ticket);
+            }
+        }
+    }
+
     pub(super) fn add(&mut self, ticket: PlanId, record: &v1::Record, changes: Changes) {
         if let [first] = &record.mutations[..]
             && let Some(Kind::TotalsCounted(_)) = first.kind
         {
             (self.are_used, self.counting) = (OnceLock::from(true), Some(ticket));
-        } else if self.counting.is_some() {
-            self.unseen = Some(ticket);
+        } else if self.counting.or(self.unseen).is_some() {
+            self.note_if_unseen(ticket, record);
         }
         let mut differences = changes.differences;
         for (key, shape) in changes.shapes {
@@ -135,6 +157,7 @@ impl TotalsInFlight {
     pub(super) fn folded(&mut self, ticket: PlanId) {
         self.counting.take_if(|newest| *newest == ticket);
         self.unseen.take_if(|newest| *newest == ticket);
+        self.unseen_directories.retain(|_, maker| *maker != ticket);
         for (key, difference) in self.by_plan.remove(&ticket).unwrap_or_default() {
             let Some(pending) = self.pending.get_mut(&key) else {
                 continue;

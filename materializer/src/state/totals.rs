@@ -18,8 +18,9 @@ use dfs_wire::objects::INFO;
 use dfs_wire::v1::{self, RetentionMode, Totals};
 use prost::Message;
 
-/// No request reaches a directory that is deeper.
-pub(crate) const DEPTH_MAX: usize = 2 * PATH_BYTES_MAX;
+/// No request reaches a directory that is deeper. The fold depends on this number, so only a new data format can change it.
+pub(crate) const DEPTH_MAX: usize = 8192;
+const _: () = assert!(DEPTH_MAX >= 2 * PATH_BYTES_MAX);
 pub(crate) const USED: &[u8] = &[letter::TOTALS];
 /// The lengths of the keys with one number and with two.
 const DIRECTORY_KEY_BYTES: usize = 9;
@@ -98,9 +99,13 @@ impl Weighed {
     }
 }
 
-pub(crate) fn lock_in(xattrs: &[v1::Xattr]) -> Option<v1::ObjectLock> {
+pub(crate) fn info_in(xattrs: &[v1::Xattr]) -> Option<v1::ObjectInfo> {
     let info = xattrs.iter().find(|xattr| xattr.name == INFO)?;
-    v1::ObjectInfo::decode(info.value.clone()).ok()?.lock
+    v1::ObjectInfo::decode(info.value.clone()).ok()
+}
+
+pub(crate) fn lock_in(xattrs: &[v1::Xattr]) -> Option<v1::ObjectLock> {
+    info_in(xattrs)?.lock
 }
 
 pub(crate) fn of_entries(entries: u64) -> Totals {

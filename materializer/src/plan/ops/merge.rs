@@ -1,6 +1,6 @@
 //! Begins to merge short extents, and replaces them by the extent that `machinery/merging.rs` has stored (FOLD-B17).
 use super::splice::{self, Change};
-use super::{Plan, content, convert, file, path_of, safe_mode};
+use super::{Plan, content, convert, file, path_of, rules, safe_mode};
 use crate::control::placing;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Context, Ids, Planned, Planning, Unplanned};
@@ -80,8 +80,8 @@ pub(crate) fn replace_extents(
     }
     // Without a checksum, the fold could not tell this from a write, which ends the lock (FOLD-O3).
     if crc32c == 0 && state::totals::lock_in(&entry.xattrs).is_some() {
-        let why = "it is a locked object whose checksum is not known";
-        return Err(operation.refuse(Code::Conflict, why).into());
+        let refusal = rules::locked("it is a locked object whose checksum is not known");
+        return Err(refusal.naming(operation.to_string()).into());
     }
     let mut draft = RecordDraft::default();
     draft.exempt.keeps_bytes = true;

@@ -87,6 +87,12 @@ pub(super) fn change(
         let why = "it is a directory, and only objects that are files can be locked";
         return Err(edit.refuse(Code::Invalid, why));
     }
+    // Another name may be in a bucket of another owner, or in a directory of a user who has never chosen a lock.
+    if found.spot.entry().links > 1 && new != v1::ObjectLock::default() {
+        let why = "it has several hard links, and only a file with one name can be locked";
+        let refusal = edit.bucket.operation.refuse(Code::Invalid, why);
+        return Err(refusal.advice("Copy the object, and lock the copy").into());
+    }
     if old.has_legal_hold && !new.has_legal_hold {
         need_bucket(edit, "end a legal hold in the bucket that has")?;
     }

@@ -4,11 +4,12 @@ use crate::fold::kinds::xattrs_after;
 use crate::plan::Unplanned;
 use crate::plan::draft::Exempt;
 use crate::plan::ops::Plan;
-use crate::state::totals::{self, Weighed, lock_in};
+use crate::state::totals::{self, Weighed, info_in, lock_in};
 use crate::view::Read;
+use bytes::Bytes;
 use dfs_wire::objects::{ENABLED, VERSIONING};
 use dfs_wire::v1::mutation::Kind;
-use dfs_wire::v1::{RetentionMode, StateCause};
+use dfs_wire::v1::{ObjectInfo, RetentionMode, StateCause, Xattr};
 use dfs_wire::{Code, Refusal};
 
 /// A write changes the totals above each name of the file, so this limits its fold step.
@@ -65,13 +66,21 @@ pub(super) fn check(
     Ok(())
 }
 
+/// Returns the attribute of an object without its tags, which a lock does not protect.
+fn protected_info(xattrs: &[Xattr]) -> Option<ObjectInfo> {
+    let tags = Bytes::new();
+    info_in(xattrs).map(|info| ObjectInfo { tags, ..info })
+}
+
 fn check_file(file: &Weighed, kind: &Kind, exempt: Exempt, now_us: u64) -> Result<(), Refusal> {
     let lock = lock_in(&file.xattrs);
     if let Kind::XattrSet(set) = kind {
-        match lock_in(&xattrs_after(file.xattrs.clone(), set)) {
-            new if new == lock || exempt.sets_lock => return Ok(()),
-            Some(_) => return Err(refusal("only requests for objects can change a lock")),
-            None => {}
+        let after = xattrs_after(file.xattrs.clone(), set);
+        if exempt.sets_lock || protected_info(&after) == protected_info(&file.xattrs) {
+            return Ok(());
+        }
+        if lock_in(&after).is_some_and(|new| Some(new) != lock) {
+            return Err(refusal("only requests for objects can change a lock"));
         }
     }
     let lock = lock.unwrap_or_default();
