@@ -425,14 +425,10 @@ fn allocate(file: &File, len: u64, closed: &AtomicBool) -> io::Result<()> {
     Ok(())
 }
 
-/// Fails at once if the disk is full. Returns false if the file system can only set the length.
+/// Fails at once if the disk is full. Returns false, and leaves the file empty, if the file system cannot reserve space.
 fn reserve(file: &File, len: u64) -> io::Result<bool> {
     file.set_len(0)?;
-    let is_reserved = fallocate(file, FallocateFlags::empty(), 0..len)?;
-    if !is_reserved {
-        file.set_len(len)?;
-    }
-    Ok(is_reserved)
+    fallocate(file, FallocateFlags::empty(), 0..len)
 }
 
 /// Allocated space that was not written counts as a hole. A file system without holes reports none before the end.

@@ -115,6 +115,24 @@ mod tests {
         }
     }
 
+    /// Released builds have encrypted their data with aws-lc.
+    #[test]
+    fn the_cipher_is_that_of_earlier_builds() {
+        use aws_lc_rs::aead as earlier;
+        let key = Secret::random();
+        let unbound = earlier::UnboundKey::new(&earlier::AES_256_GCM, key.expose()).unwrap();
+        let cipher = earlier::LessSafeKey::new(unbound);
+        for len in [0, 1, 33, 65_537] {
+            let (nonce, mut body) = ([7; NONCE_LEN], vec![1; len]);
+            let unique = earlier::Nonce::assume_unique_for_key(nonce);
+            cipher
+                .seal_in_place_append_tag(unique, earlier::Aad::from(b"here"), &mut body)
+                .unwrap();
+            let sealed = [&nonce[..], &body].concat();
+            assert_eq!(key.open(&sealed, b"here"), Some(vec![1; len]));
+        }
+    }
+
     #[test]
     fn a_signature_holds_for_one_purpose_and_one_message() {
         let key = Secret::random();

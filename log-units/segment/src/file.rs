@@ -52,7 +52,7 @@ pub(crate) struct Spare {
     pub(crate) name: String,
     pub(crate) file: Arc<dyn DiskFile>,
     pub(crate) len: u64,
-    /// Zeros were written up to here. This is less than `len` if the program ended or the file was needed before.
+    /// Zeros were written up to here. This is less than `len` if the program ended early, or the file was needed sooner.
     pub(crate) written: u64,
 }
 

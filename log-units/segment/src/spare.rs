@@ -2,8 +2,8 @@
 //! that a later commit writes only its own bytes, and no metadata of the file system.
 //!
 //! The device delays every sync while it writes zeros. So they are written in small steps, while the stream is quiet
-//! or after many commits. A stream that fills its segment sooner takes the next file as it is: its commits are large,
-//! and the metadata costs them less than writing every byte twice.
+//! or after many commits. A busy stream gets few zeros, and its syncs also write metadata. That delays them less than
+//! the zeros would.
 
 use std::io::{self, ErrorKind};
 use std::ops::RangeInclusive;
@@ -20,14 +20,14 @@ const STEP_BYTES: u64 = 512 << 10;
 const RESTS: u32 = 3;
 const REST_MIN: Duration = Duration::from_millis(10);
 const REST_MAX: Duration = Duration::from_millis(50);
-/// A busy stream makes this many commits between two steps. So far fewer than a hundredth of them wait for a step, also
-/// if several streams share a device.
+/// A busy stream makes this many commits between two steps. Then well under 1 % of them wait for a step, also if
+/// several streams share a device.
 const COMMITS_PER_STEP: u64 = 2000;
 /// A new file is only made this large if there is space for this many more of the same size, unless it has the
 /// minimum size.
 const FILES_LEFT: u64 = 4;
 
-/// What the writer of a stream tells the task that makes its next file.
+/// The state of a stream, for the task that makes its next file.
 #[derive(Debug, Default)]
 pub(crate) struct Demand {
     commits: AtomicU64,
@@ -35,10 +35,11 @@ pub(crate) struct Demand {
 }
 
 impl Demand {
-    /// Notes a commit, after which `bytes` of the active segment are used. The next file is due at three quarters.
+    /// Notes a commit, after which `bytes` of the active segment are used. The next file is due shortly before
+    /// the end, so that no commit waits for a pause.
     pub(crate) fn count(&self, bytes: u64, of_bytes: u64) {
         self.commits.fetch_add(1, Ordering::Relaxed);
-        self.set_due(bytes >= of_bytes / 4 * 3);
+        self.set_due(bytes >= of_bytes - of_bytes / 16);
     }
 
     pub(crate) fn set_due(&self, is_due: bool) {
@@ -84,21 +85,20 @@ impl Making {
         let available = self.disk.space().await?.available;
         let len = fitting(len, available.saturating_sub(keep_free_bytes));
         let file = create(&*self.disk, &name, len, keep_free_bytes).await?;
-        let written = 0;
-        let spare = Spare {
-            name: name.clone(),
-            file,
-            len,
-            written,
+        let made = async {
+            file.allocate(len).await?;
+            self.disk.sync_dir().await?;
+            let written = file.zeros_written().await?;
+            let name = name.clone();
+            let spare = Spare {
+                name,
+                file,
+                len,
+                written,
+            };
+            self.finish(spare).await
         };
-        let made = match spare.file.allocate(len).await {
-            Ok(()) => self.disk.sync_dir().await,
-            failed => failed,
-        };
-        let made = match made {
-            Ok(()) => self.finish(spare).await,
-            Err(e) => Err(e),
-        };
+        let made = made.await;
         if made.is_err() {
             remove(&*self.disk, &name).await;
         }

@@ -128,7 +128,7 @@ impl Name {
     /// Copies a profile that is about to be replaced, if it has credentials. They may be the only ones of its system.
     fn keep(&self, call: &Call, profiles: &Profiles, known: &Profile) -> Outcome {
         let has_credentials = known.signs_in_with().is_some() || known.tls.certificate.is_some();
-        // One start checks the profile more than once.
+        // `dev up` calls this several times.
         let mut all = profiles.profiles.iter();
         let is_kept = all.any(|(name, other)| *name != self.profile && other == known);
         if !has_credentials || is_kept || call.options.dry_run {
