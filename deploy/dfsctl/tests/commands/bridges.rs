@@ -159,6 +159,7 @@ async fn a_stream_of_nats_stores_every_event_once() {
     let mut bridge = Running::bridge(&system, &words);
     until("retrying", || said(&system).find("retrying: tls://"));
     assert_eq!(waiting(&system).len(), all.len());
+    let _ = async_nats::rustls::crypto::aws_lc_rs::default_provider().install_default();
     let options = ConnectOptions::with_token(SECRET.to_owned());
     let options = options.add_root_certificates(system.path("cert.pem"));
     let client = Box::pin(options.connect(url)).await.expect("connected");
