@@ -24,6 +24,7 @@ mod node;
 mod pin;
 mod profile;
 mod rack;
+mod repl;
 mod role;
 mod safemode;
 mod scrub;
@@ -62,6 +63,9 @@ pub enum Command {
     /// Show and change what snapshots, consumers and archives keep of the past
     #[command(subcommand)]
     Pin(pin::Args),
+    /// Replicate files from another cluster, and switch to a mirror
+    #[command(subcommand)]
+    Repl(repl::Args),
     /// Show how full the disks are, and move files to emptier ones
     Balance(balance::Args),
     /// Read all contents of files on the disks now, to find and repair damage
@@ -148,6 +152,7 @@ impl Command {
                     | Command::Job(_)
                     | Command::User(_)
                     | Command::Pin(_)
+                    | Command::Repl(_)
                     | Command::Role(_)
                     | Command::Key(_)
                     | Command::Token(_)
@@ -178,6 +183,7 @@ impl Command {
             | Command::Encrypt(_)
             | Command::Job(_)
             | Command::Pin(_)
+            | Command::Repl(_)
             | Command::Node(_)
             | Command::Rack(_)
             | Command::Profile(_)
@@ -207,6 +213,7 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Feed(args) => Box::pin(feed::run(call, args)).await,
         Command::Gc(args) => Box::pin(gc::run(call, args)).await,
         Command::Pin(args) => Box::pin(pin::run(call, args)).await,
+        Command::Repl(args) => Box::pin(repl::run(call, args)).await,
         Command::Balance(args) => Box::pin(balance::run(call, args)).await,
         Command::Scrub(args) => Box::pin(scrub::run(call, args)).await,
         Command::Encrypt(args) => Box::pin(encrypt::run(call, args)).await,
