@@ -19,7 +19,8 @@
 //! | 10 | the tenth release | `ConversionBegun.merges` and `.modified_before_ns`, `ConversionEnded.is_cancelled`; the setting `repair_mib_per_s` |
 //! | 11 | the eleventh release | `AccessChanged`; `SessionOpened.uid`, `Done.rights`; `Record.verified` |
 //! | 12 | the twelfth release | the forms in the first list below |
-//! | 13 | not released | the forms in the second list below |
+//! | 13 | the thirteenth release | the forms in the second list below |
+//! | 14 | not released | the forms in the third list below |
 //!
 //! Format 12 has added:
 //! - `Content.patches` and references to them, `Spliced.keeps_bytes`, `Locked`; `Refusal.state_cause` in slots
@@ -36,10 +37,12 @@
 //! - `User.policy` (FOLD-O7)
 //! - the role `machine` (FOLD-M8)
 //! - quotas and object lock: `TotalsCounted`, `RulesSet`, `Reserved`, `ObjectInfo.lock`, their causes of refusals (FOLD-Q1)
+//!
+//! Format 14 has added:
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
-pub const FORMAT: u32 = 13;
+pub const FORMAT: u32 = 14;
 /// The first format with quotas and object lock (FOLD-Q1).
 pub const QUOTAS: u32 = 13;
 /// The first format with signed checkpoints.
