@@ -19,6 +19,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "unit",
         "undo",
         "quotas",
+        "shards",
         "record",
         "object",
         "branches",
@@ -76,6 +77,8 @@ fn builder() -> tonic_prost_build::Builder {
         .boxed(".dfs.v1.Mutate.op.merge_entry")
         .boxed(".dfs.v1.Mutation.kind.pin_set")
         .boxed(".dfs.v1.Answer.body.space")
+        .boxed(".dfs.v1.Answer.body.shards")
+        .boxed(".dfs.v1.Answer.body.redirect")
         .boxed(".dfs.v1.Request.op.undo_list")
         .boxed(".dfs.v1.Answer.body.found")
         .boxed(".dfs.v1.Answer.body.entry")

@@ -172,6 +172,7 @@ impl Client {
             attempt: 1,
             term,
             newcomer: None,
+            follows_redirects: false,
         }
     }
 

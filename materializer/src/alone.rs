@@ -210,6 +210,7 @@ impl Alone {
             attempt: 1,
             term: self.term,
             newcomer: None,
+            follows_redirects: false,
         }
     }
 

@@ -65,6 +65,8 @@ pub(crate) fn apply(model: &Model, request: &v1::Mutate, lsn: u64, who: Who) -> 
         Op::Undo(_) | Op::RestoreEntry(_) | Op::MergeEntry(_) => {}
         // The model has no objects.
         Op::ChangeObject(_) => {}
+        // Shards do not change the tree.
+        Op::ChangeShards(_) => {}
         // The model does not know where bytes are stored.
         Op::Convert(_) | Op::ConvertCold(_) | Op::Merge(_) | Op::CancelJob(_) => {}
     }
@@ -104,7 +106,7 @@ pub fn judged(op: &Op) -> v1::Path {
         Op::Convert(op) => &op.path,
         Op::ConvertCold(op) => op.convert.as_ref().map_or(&None, |op| &op.path),
         Op::Merge(op) => &op.path,
-        Op::CancelJob(_) => &None,
+        Op::CancelJob(_) | Op::ChangeShards(_) => &None,
         Op::Undo(_) | Op::RestoreEntry(_) | Op::MergeEntry(_) => &None,
     })
 }

@@ -8,6 +8,7 @@ mod pauses;
 mod pending_retries;
 mod places;
 mod reading;
+mod routes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,6 @@ use std::time::Duration;
 use dfs_env::Env;
 use dfs_rpc::roles::Connector;
 use dfs_rpc::trace::{Span, TraceContext, Who, current, is_decided, waits_for};
-use dfs_wire::shards::ShardMap;
 use dfs_wire::v1::request::Op;
 use dfs_wire::{Refusal, v1};
 use parking_lot::Mutex;
@@ -31,19 +31,21 @@ pub(crate) use pauses::Pauses;
 pub(crate) use pending_retries::Retried;
 pub(crate) use places::Places;
 pub(crate) use reading::{asks_again, silent};
+pub(crate) use routes::Route;
 
 use crate::config::FsConfig;
 use grants::{Grants, Holding};
 use link::Link;
 use newest::Newest;
 use pending_retries::PendingRetries;
+use routes::Routes;
 
 /// The members, and one request stream to each materializer that was asked. A process has one dialog.
 pub(crate) struct Dialog {
     pub(crate) env: Env,
     pub(crate) connector: Arc<dyn Connector>,
     pub(crate) config: FsConfig,
-    pub(crate) shards: ShardMap,
+    pub(crate) routes: Routes,
     pub(crate) places: Places,
     pub(crate) newest: Newest,
     pub(crate) grants: Grants,
@@ -55,7 +57,7 @@ pub(crate) struct Dialog {
 impl Dialog {
     pub(crate) fn new(env: Env, connector: Arc<dyn Connector>, config: FsConfig) -> Dialog {
         Dialog {
-            shards: ShardMap::SINGLE,
+            routes: Routes::default(),
             places: Places::new(env.random_u64()),
             newest: Newest::default(),
             grants: Grants::new(),

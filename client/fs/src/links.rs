@@ -319,6 +319,7 @@ pub(crate) fn places(op: &mut Op) -> Vec<(&mut v1::Path, Option<When>)> {
         Op::SetSettings(_)
         | Op::ChangeAccess(_)
         | Op::Release(_)
+        | Op::ChangeShards(_)
         | Op::CancelJob(_)
         | Op::ChangePin(_) => {
             return Vec::new();

@@ -48,6 +48,7 @@ pub(crate) mod set_attr;
 mod set_times;
 mod set_xattr;
 mod settings;
+mod shards;
 pub(crate) mod space;
 pub(crate) mod space_below;
 pub(crate) mod stat;

@@ -1,5 +1,6 @@
 //! Formats records of the log: one line and one JSON object per mutation.
 mod access;
+mod shards;
 
 use dfs_cli::figures;
 use dfs_cli::json::put_bytes;
@@ -75,6 +76,10 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::TotalsCounted(m) => format!("TotalsCounted below {}", m.directory),
         Kind::RulesSet(m) => rules_set(m),
         Kind::Reserved(m) => reserved(*m),
+        Kind::ShardsSet(m) => shards::set(m),
+        Kind::ShardsLocked(m) => format!("ShardsLocked {:?}", m.ids),
+        Kind::ShardsUnlocked(m) => format!("ShardsUnlocked {:?}", m.ids),
+        Kind::ShardLoad(m) => shards::load(m),
     }
 }
 
@@ -275,6 +280,10 @@ fn kind_name(kind: &Kind) -> &'static str {
         Kind::TotalsCounted(_) => "TotalsCounted",
         Kind::RulesSet(_) => "RulesSet",
         Kind::Reserved(_) => "Reserved",
+        Kind::ShardsSet(_) => "ShardsSet",
+        Kind::ShardsLocked(_) => "ShardsLocked",
+        Kind::ShardsUnlocked(_) => "ShardsUnlocked",
+        Kind::ShardLoad(_) => "ShardLoad",
     }
 }
 

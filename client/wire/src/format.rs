@@ -39,10 +39,13 @@
 //! - quotas and object lock: `TotalsCounted`, `RulesSet`, `Reserved`, `ObjectInfo.lock`, their causes of refusals (FOLD-Q1)
 //!
 //! Format 14 has added:
+//! - shards: `ShardsSet`, `ShardsLocked`, `ShardsUnlocked`, `ShardLoad`; the guard `Unlocked`; terms of other shards than 0
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
 pub const FORMAT: u32 = 14;
+/// The first format with several shards (FOLD-L1).
+pub const SHARDS: u32 = 14;
 /// The first format with quotas and object lock (FOLD-Q1).
 pub const QUOTAS: u32 = 13;
 /// The first format with signed checkpoints.

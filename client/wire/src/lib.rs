@@ -10,7 +10,7 @@
 //! - [`jobs`]: names of the long work that a cluster does, and the settings that pause it
 //! - [`lsns`]: ranges of the log; [`roles`]: roles of a process
 //! - [`access`]: bounds of the table of users; [`pins`]: names and bounds of named pins
-//! - [`objects`]: names and bounds of objects; [`shards`]: the shard of a request, and the ids of a shard
+//! - [`objects`]: names and bounds of objects; [`shards`]: the map of shards, and the paths that a change needs
 //! - [`quotas`]: quotas and object lock
 pub mod access;
 mod archives;

@@ -1,49 +1,141 @@
-//! Says which shard answers a request, and which ids a shard assigns (FOLD-L4).
-use crate::CONTROL_SHARD;
-use crate::v1::{self, mutate, request};
+//! The map of shards, the paths that a change needs, and the ids that a materializer assigns (FOLD-L1, FOLD-L2).
 
+use std::cmp::Ordering;
+
+use bytes::Bytes;
+
+use crate::CONTROL_SHARD;
+use crate::v1::{self, change_object, change_pin, change_rules, mutate, put_object, view};
+
+/// The most shards of a cluster. Each needs a materializer of its own to be of use.
+pub const SHARDS_MAX: u64 = 32;
+/// The longest path at which a shard can begin. Each lock of a shard writes the whole map again.
+pub const FIRST_PATH_BYTES_MAX: usize = 1024;
 /// The bits of an id that its shard counts. At a million ids a second they last for more than eight years.
 const COUNTED_BITS: u32 = 48;
 /// Keeps the highest bit of every id free. The mount uses it for the past.
-const SHARDS_MAX: u64 = 1 << (63 - COUNTED_BITS);
+const ID_RANGES: u64 = 1 << (63 - COUNTED_BITS);
 
-/// The map of the shards of a cluster. It has one entry, because the namespace is not divided.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ShardMap {
-    namespace: u64,
+/// A set of ids of shards.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ShardSet(u32);
+
+impl ShardSet {
+    pub const ALL: ShardSet = ShardSet(u32::MAX);
+    pub const CONTROL: ShardSet = ShardSet::of(CONTROL_SHARD);
+
+    /// Returns the empty set for an id that no shard can have.
+    pub const fn of(shard: u64) -> ShardSet {
+        ShardSet(if shard < SHARDS_MAX { 1 << shard } else { 0 })
+    }
+
+    pub fn with(self, other: ShardSet) -> ShardSet {
+        ShardSet(self.0 | other.0)
+    }
+
+    pub fn without(self, other: ShardSet) -> ShardSet {
+        ShardSet(self.0 & !other.0)
+    }
+
+    pub fn within(self, other: ShardSet) -> ShardSet {
+        ShardSet(self.0 & other.0)
+    }
+
+    pub fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    pub fn has(self, shard: u64) -> bool {
+        !self.within(ShardSet::of(shard)).is_empty()
+    }
+
+    /// Returns the shard, if the set has exactly one.
+    pub fn only(self) -> Option<u64> {
+        let shard = u64::from(self.0.trailing_zeros());
+        self.0.is_power_of_two().then_some(shard)
+    }
+
+    pub fn ids(self) -> Vec<u64> {
+        (0..SHARDS_MAX).filter(|shard| self.has(*shard)).collect()
+    }
 }
 
-impl ShardMap {
-    /// The map of every cluster: the shard that has CONTROL also has the whole namespace.
-    pub const SINGLE: ShardMap = ShardMap {
-        namespace: CONTROL_SHARD,
-    };
-
-    /// Returns the shard that has the entries.
-    pub const fn of_namespace(self) -> u64 {
-        self.namespace
+impl FromIterator<u64> for ShardSet {
+    fn from_iter<I: IntoIterator<Item = u64>>(ids: I) -> ShardSet {
+        let sets = ids.into_iter().map(ShardSet::of);
+        sets.fold(ShardSet::default(), ShardSet::with)
     }
+}
 
-    /// Returns the shard that answers the request.
-    pub fn shard_of(self, op: &request::Op) -> u64 {
-        use request::Op;
-        match op {
-            Op::Mutate(mutate) | Op::Plan(mutate) if mutate.is_for_control() => CONTROL_SHARD,
-            Op::OpenSession(_)
-            | Op::KeepSession(_)
-            | Op::CloseSession(_)
-            | Op::Place(_)
-            | Op::ConfirmTime(_)
-            | Op::ForgetHistory(_)
-            | Op::SignLog(_)
-            | Op::Access(_) => CONTROL_SHARD,
-            _ => self.namespace,
+/// Returns the names of a path.
+pub fn names(path: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let parts = path.split(|byte| *byte == b'/');
+    parts.filter(|name| !name.is_empty())
+}
+
+/// Compares paths name by name. So everything below a directory follows it without a gap.
+pub fn compare(one: &[u8], other: &[u8]) -> Ordering {
+    names(one).cmp(names(other))
+}
+
+fn is_at_or_below(path: &[u8], directory: &[u8]) -> bool {
+    let mut rest = names(path);
+    names(directory).all(|name| rest.next() == Some(name))
+}
+
+impl v1::ShardMap {
+    /// Returns the map of a cluster that was never split.
+    pub fn undivided() -> v1::ShardMap {
+        v1::ShardMap {
+            shards: vec![v1::Shard::default()],
+            ..v1::ShardMap::default()
         }
     }
+
+    pub fn shard(&self, id: u64) -> Option<&v1::Shard> {
+        self.shards.iter().find(|shard| shard.id == id)
+    }
+
+    /// Returns the place in `shards` of the shard that has this path.
+    pub fn place_of(&self, path: &[u8]) -> usize {
+        let has_begun = |shard: &v1::Shard| compare(&shard.first_path, path).is_le();
+        self.shards.partition_point(has_begun).saturating_sub(1)
+    }
+
+    /// Returns the shards that have this path, or a path below it.
+    pub fn covering(&self, path: &[u8]) -> ShardSet {
+        let mut from_here = self.shards.iter().skip(self.place_of(path));
+        let first = from_here.next();
+        let below = from_here.take_while(|shard| is_at_or_below(&shard.first_path, path));
+        first.into_iter().chain(below).map(|it| it.id).collect()
+    }
+
+    /// Returns the shards for which the primary of the cluster may not plan.
+    pub fn unlocked(&self) -> ShardSet {
+        let unlocked = self.shards.iter().filter(|it| it.unlocked_lsn != 0);
+        unlocked.map(|shard| shard.id).collect()
+    }
+}
+
+impl v1::ShardList {
+    /// Returns the primary of a shard, unless the primary of the cluster plans for it in place of one.
+    pub fn primary(&self, shard: u64) -> Option<&v1::ShardPrimary> {
+        self.primaries.iter().find(|it| it.shard == shard)
+    }
+}
+
+/// The part of the state that a change reads and writes, as far as its request shows it (FOLD-L2).
+#[derive(Clone, Debug, PartialEq)]
+pub enum Scope {
+    /// These paths, and everything below them.
+    Paths(Vec<v1::Path>),
+    /// The same, and state that only the primary of the cluster changes.
+    WithControl(Vec<v1::Path>),
+    Everything,
 }
 
 impl v1::Mutate {
-    /// Returns whether the request changes settings, users, pins or jobs. They belong to the whole cluster.
+    /// Returns whether the request changes settings, users, pins, jobs or shards. They belong to the whole cluster.
     pub fn is_for_control(&self) -> bool {
         use mutate::Op;
         matches!(
@@ -56,49 +148,142 @@ impl v1::Mutate {
                     | Op::ConvertCold(_)
                     | Op::Merge(_)
                     | Op::CancelJob(_)
+                    | Op::ChangeShards(_)
             )
         )
     }
+
+    /// [`Scope::Everything`] is always correct, so it is the scope of every operation that is not listed here.
+    pub fn scope(&self) -> Scope {
+        use mutate::Op;
+        let Some(op) = &self.op else {
+            return Scope::Everything;
+        };
+        match op {
+            Op::MakeDirectory(op) => paths([&op.path]),
+            Op::Commit(op) => paths([&op.path]),
+            Op::MakeSymlink(op) => paths([&op.path]),
+            Op::MakeSpecial(op) => paths([&op.path]),
+            Op::MakeHeld(op) => paths([&op.path]),
+            Op::MakeUnnamed(op) => paths([&op.path]),
+            Op::Remove(op) => paths([&op.path]),
+            Op::SetAttr(op) => paths([&op.path]),
+            Op::SetTimes(op) => paths([&op.path]),
+            Op::SetXattr(op) => paths([&op.path]),
+            Op::SetAcl(op) => paths([&op.path]),
+            Op::Append(op) => paths([&op.path]),
+            Op::Truncate(op) => paths([&op.path]),
+            Op::Splice(op) => paths([&op.path]),
+            Op::WriteRanges(op) => paths([&op.path]),
+            Op::Hold(op) => paths([&op.path]),
+            Op::Rename(op) => paths([&op.from, &op.to]),
+            Op::Link(op) => paths([&op.to, &op.from]),
+            Op::Exchange(op) => paths([&op.first, &op.second]),
+            Op::CopyRange(op) => paths([&op.to, &op.from]),
+            Op::Copy(op) => match op.from_view.and_then(|it| it.view) {
+                None | Some(view::View::Linearizable(_)) => paths([&op.to, &op.from]),
+                // FOLD-K9: it must share the lane of the records that remove garbage.
+                Some(_) => Scope::WithControl(vec![op.to.clone().unwrap_or_default()]),
+            },
+            // An unlock has no path, so the shard that has planned the lock is not known.
+            Op::SetLock(op) if op.lock.unwrap_or_default().mode() != v1::LockMode::None => {
+                paths([&op.path])
+            }
+            Op::ChangeObject(op) => of_object(op),
+            Op::ChangeRules(op) => of_rules(op),
+            Op::ChangePin(op) if !matches!(op.change, Some(change_pin::Change::Create(_))) => {
+                Scope::WithControl(Vec::new())
+            }
+            Op::Release(_) | Op::ChangeAccess(_) | Op::CancelJob(_) => {
+                Scope::WithControl(Vec::new())
+            }
+            _ => Scope::Everything,
+        }
+    }
 }
 
-/// Returns the number at which the ids of a shard begin. The ids of two shards never meet.
+fn paths<const N: usize>(all: [&Option<v1::Path>; N]) -> Scope {
+    Scope::Paths(all.map(|path| path.clone().unwrap_or_default()).into())
+}
+
+/// A change of a key may change any directory on its path, and the hidden directory of its bucket.
+fn of_object(op: &v1::ChangeObject) -> Scope {
+    let mut buckets = vec![op.bucket.clone().unwrap_or_default()];
+    if let Some(change_object::Change::Put(put)) = &op.change
+        && let Some(put_object::Source::CopyOf(source)) = &put.source
+    {
+        buckets.push(v1::Path {
+            path: source.bucket.clone(),
+            ..v1::Path::default()
+        });
+    }
+    Scope::Paths(buckets)
+}
+
+fn of_rules(op: &v1::ChangeRules) -> Scope {
+    match op.change {
+        Some(change_rules::Change::Reserve(_)) => paths([&op.path]),
+        Some(change_rules::Change::Release(directory)) => Scope::Paths(vec![v1::Path {
+            tree: 0,
+            base_inode: directory,
+            path: Bytes::new(),
+        }]),
+        _ => Scope::Everything,
+    }
+}
+
+/// Returns the number at which the ids of a shard with its own replicas begin. The ids of two such shards never meet.
 pub const fn id_base(shard: u64) -> u64 {
-    assert!(shard < SHARDS_MAX);
+    assert!(shard < ID_RANGES);
     shard << COUNTED_BITS
 }
 
-/// Returns the shard that has assigned an id.
+/// Returns the shard in whose range an id lies.
 pub const fn shard_of_id(id: u64) -> u64 {
     id >> COUNTED_BITS
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ShardMap, id_base, shard_of_id};
-    use crate::CONTROL_SHARD;
-    use crate::v1::request::Op;
-    use crate::v1::{self, mutate};
+    use super::{ShardSet, id_base, shard_of_id};
+    use crate::{CONTROL_SHARD, v1};
 
-    fn change(op: mutate::Op) -> Op {
-        Op::Mutate(Box::new(v1::Mutate {
-            op: Some(op),
-            ..v1::Mutate::default()
-        }))
+    #[test]
+    fn a_path_needs_every_shard_that_begins_below_it() {
+        let first_paths = [(0, ""), (3, "a/m"), (1, "b"), (2, "b/x/y")];
+        let shards = first_paths.map(|(id, path)| v1::Shard {
+            id,
+            first_path: path.into(),
+            ..v1::Shard::default()
+        });
+        let map = v1::ShardMap {
+            shards: shards.into(),
+            ..v1::ShardMap::default()
+        };
+        let cases: [(&str, &[u64]); 10] = [
+            ("/", &[0, 1, 2, 3]),
+            ("/a", &[0, 3]),
+            ("/a/l/z", &[0]),
+            ("//a//m/", &[3]),
+            // A dash comes before a slash, but all of /a comes before this name.
+            ("/a-b", &[3]),
+            ("/b", &[1, 2]),
+            ("/b/w", &[1]),
+            ("/b/x", &[1, 2]),
+            ("/b/x/y", &[2]),
+            ("/c", &[2]),
+        ];
+        for (path, ids) in cases {
+            assert_eq!(map.covering(path.as_bytes()).ids(), ids, "{path}");
+        }
     }
 
     #[test]
-    fn only_requests_for_entries_follow_the_namespace() {
-        let map = ShardMap { namespace: 1 };
-        let remove = change(mutate::Op::Remove(v1::Remove::default()));
-        assert_eq!(map.shard_of(&remove), 1);
-        assert_eq!(ShardMap::SINGLE.shard_of(&remove), CONTROL_SHARD);
-        for op in [
-            change(mutate::Op::SetSettings(v1::SetSettings::default())),
-            Op::OpenSession(v1::OpenSession::default()),
-            Op::Place(v1::Place::default()),
-        ] {
-            assert_eq!(map.shard_of(&op), CONTROL_SHARD, "{op:?}");
-        }
+    fn a_set_ignores_ids_that_no_shard_can_have() {
+        let set: ShardSet = [31, 32, u64::MAX].into_iter().collect();
+        assert_eq!(set.only(), Some(31));
+        assert_eq!(set.with(ShardSet::CONTROL).only(), None);
+        assert_eq!(ShardSet::default().only(), None);
     }
 
     #[test]

@@ -11,6 +11,7 @@
 //! - `groups.rs`: which groups are opened, closed and offered to writers (FOLD-B0); `placing.rs`: on which units
 //! - `repairs.rs`: replaces the units that leave a group (FOLD-B9); `balancing.rs`: and those on full disks (FOLD-B12)
 //! - `replicas.rs`: who joins and leaves the replica set of a shard (FOLD-T0)
+//! - `sharding.rs`: which node leads which shard, and when shards are split and merged (FOLD-L8)
 //! - `floor.rs`: how long the past is kept (FOLD-B3), and the expiry time (FOLD-C3)
 //! - `formats.rs`: switches on newer formats of records (FOLD-X6)
 pub(crate) mod balancing;
@@ -23,6 +24,7 @@ pub(crate) mod placing;
 pub(crate) mod repairs;
 pub(crate) mod replicas;
 mod results;
+pub(crate) mod sharding;
 pub(crate) mod terms;
 
 #[cfg(test)]
@@ -49,6 +51,7 @@ use leases::{Due, Ends, Leases, Now};
 use repairs::{Findings, Repairs};
 use replicas::Replicas;
 use results::Results;
+use sharding::Sharding;
 use std::sync::Arc;
 
 /// The state of cluster control that its primary keeps in memory. It starts again with each term.
@@ -61,6 +64,7 @@ pub(crate) struct Control {
     pub(crate) leases: Leases,
     results: Results,
     pub(crate) groups: Groups,
+    pub(crate) sharding: Sharding,
     repairs: Repairs,
     replicas: Replicas,
     floor: Floor,

@@ -39,6 +39,7 @@ pub(crate) fn broken(
             Guard::ReadableLsn(readable) => {
                 *readable < lsn && state::is_readable(control, *readable)?
             }
+            Guard::Unlocked(guard) => state::shards::is_unlocked(control, *guard)?,
             Guard::KeptFromLsn(first) => {
                 let log_lsn = state::log_kept_from(control)?.by_all;
                 (state::floor(control)?.max(log_lsn)..lsn).contains(first)
@@ -79,6 +80,7 @@ fn words(guard: &Guard) -> String {
             )
         }
         Guard::ReadableLsn(readable) => format!("LSN {readable} can no longer be read"),
+        Guard::Unlocked(guard) => format!("shard {} has been locked", guard.shard),
         Guard::KeptFromLsn(first) => format!("the changes since LSN {first} are no longer kept"),
     }
 }

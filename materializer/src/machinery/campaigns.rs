@@ -47,7 +47,7 @@ async fn lane_for(hub: &RoleHub, claim: Claim, rank: u32) -> Result<Appender, Re
     }
     let (behind, wait) = match claim {
         // There is no hurry, so everything in the log is folded first.
-        Claim::Wait | Claim::Genesis => (0, Duration::ZERO),
+        Claim::Wait | Claim::Genesis | Claim::OtherShard { .. } => (0, Duration::ZERO),
         Claim::Campaign {
             turn: Turn::AtOnce, ..
         } => (0, Duration::ZERO),

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use dfs_wire::Refusal;
 
@@ -70,6 +71,7 @@ impl ShardLoop {
             }
             Task::OpenDigestLane => self.spawn("digest lane", open_digest_lane(hub)),
             Task::AskEnd { round } => self.spawn("end", ask_end(hub, round)),
+            Task::Rest { us } => self.spawn("rest", rest(hub, us)),
             Task::Probe(ticket) => self.spawn("probe", campaigns::probe(hub, ticket)),
             Task::Refold { lsn, agreed } => {
                 self.spawn("refold aside", refold_aside(hub, lsn, agreed));
@@ -116,6 +118,11 @@ async fn ask_end(hub: Arc<RoleHub>, round: u64) {
             Err(_) => hub.env.sleep(TURN).await,
         }
     }
+}
+
+async fn rest(hub: Arc<RoleHub>, us: u64) {
+    hub.env.sleep(Duration::from_micros(us)).await;
+    let _ = hub.commands.send(Command::Rested).await; // the loop ended
 }
 
 async fn refold_aside(hub: Arc<RoleHub>, lsn: u64, agreed: AgreedValue) {

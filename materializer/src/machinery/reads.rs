@@ -23,6 +23,7 @@ use super::requester::{Arrival, Requester, Waiter};
 use super::streams::{Body, Reply};
 use super::views::{CachedState, Seen};
 use crate::control::placing::Units;
+use crate::control::sharding;
 use crate::plan::{CopySource, Earlier};
 use crate::read::{self, Step};
 use crate::shard::Work;
@@ -486,6 +487,9 @@ fn body_of(hub: &RoleHub, seen: &Seen, asked: &Asked) -> Result<Body, Refusal> {
         }
         Asked::Known(request) => read::known(&*seen.snapshot, request).map(Body::Known),
         Asked::Groups(request) => groups(hub, seen, &request.groups).map(Body::Placement),
+        Asked::Shards(_) => sharding::list(&*seen.snapshot, &hub.members())
+            .map(|list| Body::Shards(Box::new(list)))
+            .map_err(view_failed),
         Asked::Digest(_) => Ok(Body::Digest(v1::DigestAnswer {
             lsn: seen.snapshot.stamp.lsn,
             digest: seen.snapshot.stamp.digest,

@@ -332,6 +332,7 @@ impl ShardLoop {
                 self.starts_over = Some(why.clone());
                 return Err(why);
             }
+            Command::Rested => Input::Rested,
             Command::Stop => Input::Stop,
         };
         self.step(input)

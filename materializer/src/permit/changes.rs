@@ -142,8 +142,8 @@ impl<'a> Check<'a> {
                 self.job("convert", &op.convert.clone().unwrap_or_default().path)
             }
             Op::Merge(op) => self.job("merge the extents of", &op.path),
-            // Its plan checks the role, because users may change their own keys.
-            Op::ChangeAccess(_) => Ok(Permitted::default()),
+            // Their plans check the role. Users may change their own keys.
+            Op::ChangeAccess(_) | Op::ChangeShards(_) => Ok(Permitted::default()),
             Op::ChangePin(op) => self.pin(op),
             // Their plans check each entry (FOLD-U7).
             Op::Undo(_) => Ok(Permitted::default()),

@@ -28,6 +28,7 @@ pub(crate) fn check_role(caller: &Caller, asked: &Asked) -> Result<(), Refusal> 
         Asked::SettingHistory(_) => (Observe, "read the history of settings"),
         Asked::Space(_) => (Observe, "read what the space is used for"),
         Asked::Voids(_) => (Observe, "list void frames"),
+        Asked::Shards(_) => (Observe, "list shards"),
         Asked::Checkpoints(_) => (Observe, "list checkpoints"),
         Asked::SignLog(sign) if sign.through_lsn == 0 => (Observe, "read the key of checkpoints"),
         Asked::SignLog(_) => (Operate, "make a checkpoint"),

@@ -104,7 +104,7 @@ pub fn term_taken_over(shard: u64, prev_term: u64, owner: v1::Owner) -> Planned 
 }
 
 /// Plans a fact of CONTROL in the planner's own term.
-fn fact(context: &Context<'_>, kind: Kind) -> Planned {
+pub(super) fn fact(context: &Context<'_>, kind: Kind) -> Planned {
     let record = record_of(context, vec![kind], None);
     planned(record, tags_of(context.shard), [term_guard(context)], true)
 }

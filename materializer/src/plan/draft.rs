@@ -173,8 +173,12 @@ fn done_in(slot: v1::SlotUse, outcome: Outcome) -> v1::SlotDone {
 }
 
 /// Plans a record that changes only the slot (FOLD-S3).
-pub(crate) fn refused(slot: v1::SlotUse, term: u64, actor: &str, refusal: &Refusal) -> Planned {
-    let shard = slot.shard;
+pub(crate) fn refused(
+    slot: v1::SlotUse,
+    term: v1::TermGuard,
+    actor: &str,
+    refusal: &Refusal,
+) -> Planned {
     // These causes exist only from format 12 or 13 on, so every replica stores them.
     let is_recorded = matches!(
         refusal.state_cause(),
@@ -194,9 +198,8 @@ pub(crate) fn refused(slot: v1::SlotUse, term: u64, actor: &str, refusal: &Refus
         ..refusal.get().clone()
     };
     let done = done_in(slot, Outcome::Refusal(recorded));
-    let own = Guard::Term(v1::TermGuard { shard, term });
     let record = record(Vec::new(), actor, Some(done));
-    planned(record, vec![Tag::shard(shard)], [own], true)
+    planned(record, vec![Tag::shard(term.shard)], [Guard::Term(term)], true)
 }
 
 pub(crate) fn record(kinds: Vec<Kind>, actor: &str, slot: Option<v1::SlotDone>) -> v1::Record {

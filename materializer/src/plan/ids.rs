@@ -1,7 +1,7 @@
-//! Assigns the ids of inodes, sessions and groups. A shard counts them together, in a range of its own,
-//! and never reuses one.
+//! Assigns the ids of inodes, sessions and groups. They are counted together, and none is used twice.
 use crate::state::{ROOT_INODE, largest_id};
 use crate::view::{Read, ViewError};
+use dfs_wire::CONTROL_SHARD;
 use dfs_wire::shards::id_base;
 
 /// Assigns ids. Before a new owner plans, it has folded every id that earlier owners assigned and that took effect
@@ -10,6 +10,7 @@ use dfs_wire::shards::id_base;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ids {
     next: u64,
+    step: u64,
 }
 
 impl Ids {
@@ -17,12 +18,27 @@ impl Ids {
     pub fn resume(folded: &dyn Read, shard: u64) -> Result<Ids, ViewError> {
         Ok(Ids {
             next: largest_id(folded, shard)?.max(id_base(shard) + ROOT_INODE) + 1,
+            step: 1,
         })
     }
 
     pub fn allocate(&mut self) -> u64 {
-        self.next += 1;
-        self.next - 1
+        self.next += self.step;
+        self.next - self.step
+    }
+
+    /// Continues above all folded ids with those that no other primary assigns. `place` is that of the own shard among
+    /// `shards` in the map.
+    pub(crate) fn interleave(
+        &mut self,
+        folded: &dyn Read,
+        place: usize,
+        shards: usize,
+    ) -> Result<(), ViewError> {
+        let (place, step) = (place as u64, shards as u64);
+        let least = self.next.max(largest_id(folded, CONTROL_SHARD)? + 1);
+        (self.next, self.step) = (least + (place + step - least % step) % step, step);
+        Ok(())
     }
 }
 

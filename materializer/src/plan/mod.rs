@@ -43,8 +43,10 @@ pub(crate) mod lineage;
 pub mod moves;
 mod newcomer;
 pub(crate) mod pins;
+mod reach;
 pub(crate) mod reap;
 mod retention;
+pub(crate) mod shards;
 
 pub(crate) use draft::refused;
 pub(crate) use earlier::Earlier;
@@ -54,6 +56,7 @@ pub(crate) use newcomer::opening;
 pub(crate) use ops::merge::{Merged, replace_extents};
 pub(crate) use ops::safe_mode;
 pub use overlay::Overlay;
+pub(crate) use reach::Reach;
 pub use retention::{Retention, next_floor};
 
 use crate::permit;

@@ -8,6 +8,7 @@ use crate::state::totals::{Summed, linked_inode};
 use crate::view::{Keyspace, Layer, Layered, Read, ViewError};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 type Key = (Keyspace, Vec<u8>);
 
@@ -23,6 +24,8 @@ pub struct Overlay {
     in_flight: BTreeMap<PlanId, Vec<Key>>,
     /// Rows with sums are here, and not in `rows`.
     pub(super) totals: TotalsInFlight,
+    /// A plan has read a file of the main tree that has several names. They may be in any shard (FOLD-L2).
+    has_read_linked: AtomicBool,
 }
 
 impl Overlay {
@@ -91,6 +94,15 @@ impl Overlay {
     /// Removes all plans, because the term is over. New plans do not depend on its frames.
     pub fn clear(&mut self) {
         *self = Overlay::default();
+    }
+
+    pub(super) fn note_linked_read(&self) {
+        self.has_read_linked.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether a plan has read a file with several names since the last call.
+    pub(crate) fn take_linked_read(&self) -> bool {
+        self.has_read_linked.swap(false, Ordering::Relaxed)
     }
 
     /// Returns the newest plan in flight, which a refusal has to wait for (FOLD-P3).

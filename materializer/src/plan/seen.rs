@@ -29,7 +29,12 @@ impl Names for Planning<'_> {
         name: &[u8],
     ) -> Result<Option<Row<EntryValue>>, Unplanned> {
         let entry = self.row(Versioned::Namespace, &keys::entry(tree, parent, name))?;
-        let own = |inode| self.row(Versioned::Namespace, &keys::own(tree, inode));
+        let own = |inode| {
+            if tree == 0 {
+                self.overlay.note_linked_read();
+            }
+            self.row(Versioned::Namespace, &keys::own(tree, inode))
+        };
         entry.map(|entry| linked::whole(entry, own)).transpose()
     }
 

@@ -56,6 +56,10 @@ pub(crate) enum Task {
     AskEnd {
         round: u64,
     },
+    /// FOLD-L5: waits for this time.
+    Rest {
+        us: u64,
+    },
     /// FOLD-T4: finds out whether the sequencer answers while this plan is delayed.
     Probe(PlanId),
     /// FOLD-X4b: folds the log up to this LSN, in a separate store.

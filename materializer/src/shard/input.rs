@@ -60,6 +60,8 @@ pub(crate) enum Input<A> {
         ticket: PlanId,
         answers: bool,
     },
+    /// The time of a [`super::Task::Rest`] is over.
+    Rested,
     /// The lane for digests. `None` if no lane was available.
     DigestLane(Option<Lane>),
     /// FOLD-X4b: the digest that folding the log again has produced.

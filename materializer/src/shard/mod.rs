@@ -11,6 +11,7 @@
 //! - `node_role.rs`: replica, candidate or primary
 //! - `digests.rs`: what replicas have reported about their state; `votes.rs`: decides which replica is wrong
 //! - `snapshots.rs`: when a snapshot is due; `release.rs`: when the extents of removed files are released
+//! - `division.rs`: the map of shards; `rounds.rs`: locks of other shards; `load.rs`: where this one could be split
 //! - [`crate::control`]: the decisions for the whole cluster, if this shard contains CONTROL
 //!
 //! An input can change several parts. Each kind of input has a file in `events/`:
@@ -20,13 +21,16 @@
 //! - `append.rs`: appends a record to the lane; `fold.rs`: answers the request when the record is folded
 //! - `refuse.rs`: lets a refusal wait until it is certainly true
 //! - `campaign.rs`: this node takes the shard; `leave.rs`: this node leaves the shard
+//! - `route.rs`: decides which primary plans a request; `shards.rs`: follows the map of shards, and changes it
 //! - `compare.rs`: compares digests; `doubt.rs`: handles a difference
 //! - `pins.rs`: records what policies and schedules of pins do, and blocks writers for a pin
 //! - `snapshot.rs`: lets snapshots be taken and registered; `turn.rs`: the regular checks
 mod action;
 mod digests;
+mod division;
 mod events;
 mod input;
+mod load;
 mod newcomers;
 mod node_role;
 mod note;
@@ -34,6 +38,7 @@ mod records;
 mod refusals;
 mod release;
 mod requests;
+mod rounds;
 mod slots;
 mod snapshots;
 pub(crate) mod votes;
@@ -61,12 +66,15 @@ use crate::view::{Snapshot, ViewError};
 use bytes::Bytes;
 use dfs_wire::{CONTROL_SHARD, v1};
 use digests::Digests;
+use division::Division;
+use load::Load;
 use newcomers::Newcomers;
-use node_role::{Candidacy, NodeRole};
+use node_role::{Candidacy, NodeRole, Primary};
 use records::{PendingAnswer, Records};
 use refusals::Refusals;
 use release::Release;
 use requests::Requests;
+use rounds::Rounds;
 use slots::Slots;
 use snapshots::Snapshots;
 use std::path::PathBuf;
@@ -112,6 +120,10 @@ pub(crate) struct Shard<A> {
     refusals: Refusals,
     control: Control,
     release: Release,
+    /// `None` if the shards of the cluster were never changed.
+    division: Option<Division>,
+    rounds: Rounds,
+    load: Load,
     digests: Digests,
     snapshots: Snapshots,
     turned_us: u64,
@@ -155,6 +167,7 @@ impl<A> Shard<A> {
     ) -> Result<Shard<A>, ViewError> {
         let term = state::term(&folded, own.shard)?;
         let digests = Digests::open(own.shard, &folded, suspect, clocks.now_us)?;
+        let division = Division::read(&folded, &v1::Members::default())?;
         // The node leaves the shard to another one until its state is proved correct.
         let candidacy = Candidacy {
             stepped_down: suspect.is_some(),
@@ -179,6 +192,9 @@ impl<A> Shard<A> {
             refusals: Refusals::default(),
             control: Control::default(),
             release: Release::default(),
+            division,
+            rounds: Rounds::default(),
+            load: Load::default(),
             digests,
             snapshots: Snapshots::default(),
             turned_us: clocks.now_us,
@@ -231,8 +247,10 @@ impl<A> Shard<A> {
             Input::DigestLane(lane) => self.take_digest_lane(lane)?,
             Input::Refolded { lsn, outcome } => self.refolded(lsn, outcome)?,
             Input::SnapshotEnded(outcome) => self.snapshot_ended(outcome)?,
+            Input::Rested => self.rounds.rested(),
             Input::Stop => self.is_stopping = true,
         }
+        self.continue_round();
         Ok(())
     }
 
@@ -250,7 +268,11 @@ impl<A> Shard<A> {
 
     /// Returns whether there are requests to plan, and whether they can be planned now.
     pub(crate) fn has_plans(&self) -> bool {
-        self.requests.queued() > 0 && !self.records.is_held && !self.is_in_doubt()
+        let waits = |primary: &Primary| primary.lock.is_awaited(self.clocks.now_us);
+        self.requests.queued() > 0
+            && !self.records.is_held
+            && !self.is_in_doubt()
+            && !self.node_role.primary().is_some_and(waits)
     }
 
     pub(crate) fn takes_requests(&self) -> bool {
@@ -288,7 +310,18 @@ impl<A> Shard<A> {
         self.term.is_some()
     }
 
+    /// Returns whether this node is the primary of the shard of which it is a replica.
     fn is_primary(&self) -> bool {
+        let primary = self.node_role.primary();
+        primary.is_some_and(|primary| primary.shard == self.own.shard)
+    }
+
+    /// Returns whether this node is the primary of a shard that was split off (FOLD-L6).
+    fn leads_other_shard(&self) -> bool {
+        self.leads_any_shard() && !self.is_primary()
+    }
+
+    fn leads_any_shard(&self) -> bool {
         self.node_role.primary().is_some()
     }
 

@@ -2,7 +2,11 @@
 use super::records::Lane;
 use crate::plan::{Ids, Overlay};
 use crate::state::Term;
+use bytes::Bytes;
 use dfs_wire::roles::ShardRole;
+
+/// Requests wait this long for the end of a lock. Then their clients are sent to the primary of the cluster.
+const LOCK_WAIT_US: u64 = 300_000;
 
 #[derive(Default)]
 pub(crate) enum NodeRole {
@@ -15,10 +19,27 @@ pub(crate) enum NodeRole {
 
 /// FOLD-T2: exists only after the node's own `TermStarted` is folded.
 pub(crate) struct Primary {
+    pub(crate) shard: u64,
     pub(crate) term: u64,
     pub(crate) lane: Lane,
+    pub(crate) lock: Lock,
     pub(crate) overlay: Overlay,
     pub(crate) ids: Ids,
+}
+
+/// Says whether the primary of the cluster plans in place of this one (FOLD-L3).
+pub(crate) enum Lock {
+    /// This is the primary of the cluster.
+    Never,
+    Locked { since_us: u64 },
+    /// All frames get this encoded guard.
+    Unlocked { lsn: u64, guard: Bytes },
+}
+
+impl Lock {
+    pub(crate) fn is_awaited(&self, now_us: u64) -> bool {
+        matches!(self, Lock::Locked { since_us } if now_us < since_us + LOCK_WAIT_US)
+    }
 }
 
 /// The published role of this node.

@@ -6,6 +6,10 @@ pub(crate) enum Note {
     Owns {
         term: u64,
     },
+    OwnsOther {
+        shard: u64,
+        term: u64,
+    },
     Leaves {
         term: u64,
     },

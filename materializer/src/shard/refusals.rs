@@ -88,6 +88,11 @@ impl Refusals {
         self.waiting.extract_if(.., is_true).collect()
     }
 
+    /// Removes all refusals, and returns their requests.
+    pub(crate) fn take_all(&mut self) -> Vec<OpId> {
+        self.waiting.drain(..).map(|waiting| waiting.op).collect()
+    }
+
     /// Removes all refusals, because the term is over.
     pub(crate) fn clear(&mut self) {
         self.waiting.clear();

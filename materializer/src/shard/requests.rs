@@ -40,6 +40,7 @@ pub(crate) enum Work {
     Reap(Reaping),
     /// Applies the policy of a pin, or carries out a schedule.
     Pin(PinDuty),
+    Shards(ShardDuty),
     /// Records that extents are in another group now.
     Move(Move),
     /// Replaces short extents of a file by the one that has their bytes now.
@@ -47,6 +48,17 @@ pub(crate) enum Work {
     TakeSnapshot(v1::TakeSnapshot),
     /// The session in which the snapshot was stored.
     SnapshotTaken(Box<v1::SnapshotTaken>, u64),
+}
+
+/// A record about shards that a primary requests itself.
+#[derive(Clone, Debug)]
+pub(crate) enum ShardDuty {
+    /// Locks the shards that requests wait for.
+    Lock,
+    /// Unlocks all shards that have a primary of their own.
+    Unlock,
+    Change(v1::change_shards::Change),
+    Report(v1::ShardLoad),
 }
 
 impl Work {
@@ -75,6 +87,7 @@ impl Work {
             | Work::ReleaseContent
             | Work::Reap(_)
             | Work::Pin(_)
+            | Work::Shards(_)
             | Work::Move(_)
             | Work::Merge(_) => true,
         }
@@ -124,6 +137,10 @@ pub(crate) struct Op<A> {
     pub(crate) waiters: Vec<Waiter<A>>,
     /// The record is appended. From here on, only the fold decides on the result (FOLD-G4).
     pub(crate) appended: bool,
+    /// A frame with its record was void, and it is planned again.
+    pub(crate) was_void: bool,
+    /// Its plan has met a file with several names (FOLD-L2).
+    pub(crate) needs_all_shards: bool,
     /// The sampled request that caused this op.
     pub(crate) trace: Option<TraceContext>,
 }
@@ -173,6 +190,8 @@ impl<A> Requests<A> {
             caller,
             waiters: Vec::with_capacity(1),
             appended: false,
+            was_void: false,
+            needs_all_shards: false,
             trace: waiter.as_ref().and_then(|waiter| waiter.trace),
         };
         self.wait_in(&mut op, waiter);
@@ -258,6 +277,13 @@ impl<A> Requests<A> {
 
     pub(crate) fn block(&mut self, id: OpId, ticket: PlanId) {
         self.blocked.entry(ticket).or_default().push(id);
+    }
+
+    /// Returns the newest plan for which one of these requests waits.
+    pub(crate) fn blocking(&self, ids: &[OpId]) -> Option<PlanId> {
+        let mut newest_first = self.blocked.iter().rev();
+        let found = newest_first.find(|(_, blocked)| blocked.iter().any(|id| ids.contains(id)));
+        found.map(|(ticket, _)| *ticket)
     }
 
     /// The record of the plan is folded. Requests that waited for it are planned next, in the order of arrival.

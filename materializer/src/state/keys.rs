@@ -38,6 +38,7 @@ pub(crate) mod letter {
     pub(crate) const HELD: u8 = b'h';
     pub(crate) const HOLDERS: u8 = b'H';
     pub(crate) const COUNTS: u8 = b'i';
+    pub(crate) const SHARDS: u8 = b'I';
     pub(crate) const UNDONE: u8 = b'j';
     pub(crate) const PLACE: u8 = b'k';
     pub(crate) const PLACE_HISTORY: u8 = b'K';

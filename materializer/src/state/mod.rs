@@ -26,6 +26,7 @@ pub(crate) mod locks;
 pub(crate) mod pins;
 pub(crate) mod rows;
 pub(crate) mod scan_at;
+pub(crate) mod shards;
 pub(crate) mod swept;
 pub(crate) mod totals;
 pub(crate) mod undone;

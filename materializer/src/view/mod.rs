@@ -97,9 +97,9 @@ pub(crate) const STAMP_KEY: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xffstamp";
 pub(crate) const REMEMBERED: [u8; 8] = [0xff; 8];
 
 /// The first bytes of the rows of control that are read for each frame or request: term, order, counts, format, floor,
-/// session, user of a session, group, place of a directory, branch, and totals. [`View::forget`] must not delete such
+/// session, user of a session, group, place of a directory, branch, totals, and shards. [`View::forget`] must not delete such
 /// rows, because it leaves them in memory.
-const REMEMBERED_LETTERS: &[u8] = b"toiFfswgkAW";
+const REMEMBERED_LETTERS: &[u8] = b"toiFfswgkAWI";
 
 impl Stamp {
     pub(crate) fn encode(&self) -> Bytes {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use tokio::time::Instant;
 
 use super::kinds::kind_of;
@@ -61,7 +61,7 @@ impl Dialog {
     async fn read_with(&self, op: Op, patience: Patience) -> Result<v1::Answer, Refusal> {
         let mut pauses = Pauses::default();
         let mut reading = Reading {
-            shard: self.shards.shard_of(&op),
+            shard: CONTROL_SHARD,
             patience,
             deadline: self.deadline(),
             floor: self.newest.floor(&op, self.places.count()),

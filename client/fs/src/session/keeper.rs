@@ -7,7 +7,7 @@ use bytes::Bytes;
 use dfs_rpc::trace::within;
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use tokio::sync::watch;
 
 use super::{Fresh, Grant, Opened, State, Unopened, Wanted};
@@ -134,10 +134,9 @@ impl Keeper {
         let patience = dialog.config.attempt_timeout;
         let deadline = dialog.env.now() + patience;
         let request = self.request();
-        let shard = dialog.shards.shard_of(&request);
         let placed = dialog
             .env
-            .timeout(patience, dialog.place_for_changes(shard))
+            .timeout(patience, dialog.place_for_changes(CONTROL_SHARD))
             .await;
         let address = placed.map_err(|_| silent("the sequencer"))??;
         let sent = dialog.env.now();
@@ -160,7 +159,7 @@ impl Keeper {
                 if asks_again(refusal.code()) {
                     let deadline = dialog.env.now() + patience;
                     dialog
-                        .look_elsewhere(shard, &address, &refusal, deadline)
+                        .look_elsewhere(CONTROL_SHARD, &address, &refusal, deadline)
                         .await;
                 }
                 Err(refusal)

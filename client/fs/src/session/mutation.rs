@@ -1,10 +1,11 @@
 //! Applies a mutation exactly once: in one slot, with as many attempts as needed (FOLD-S3).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -13,13 +14,19 @@ use tokio::time::Instant;
 use super::journal::step_of;
 use super::slots::Slot;
 use super::{Fate, Fresh, Grant, Opened, Sent, Session, Slots};
-use crate::dialog::{Dialog, Failed, Pauses, Retried, asks_again, kind_of, silent};
+use crate::dialog::{Dialog, Failed, Pauses, Retried, Route, asks_again, kind_of, silent};
 use crate::entry::Committed;
 
 /// The number of attempts whose answers are still accepted: as many as a long fail-over needs.
 const ATTEMPTS_HEARD_MAX: usize = 16;
 /// The attempts of the process that began a mutation stay below this number.
 const ATTEMPTS_OF_SUCCESSOR: u32 = 1 << 30;
+/// After this many changes of its route, a mutation stays with the primary of the cluster, which can plan everything.
+const DETOURS_MAX: u32 = 3;
+/// The primary of a shard is not asked for this time after it has failed, which is as long as a restart takes.
+const AVOIDED_FOR: Duration = Duration::from_millis(500);
+/// The same after it has not answered at all, because each further try would cost a whole timeout.
+const SILENT_AVOIDED_FOR: Duration = Duration::from_secs(10);
 
 impl Session {
     /// `what` names the object in refusals made here. With `only`, the mutation is never sent in another session.
@@ -120,7 +127,14 @@ impl Session {
             let why = "too many earlier changes of this client are not finished yet";
             return Err(Refusal::new(Code::Unavailable, "the change", why));
         };
+        let route = match grant.session {
+            0 => Route::PrimaryOnly,
+            _ => self.dialog.routes.first(&op, || self.dialog.env.now()),
+        };
         Ok(Mutation {
+            route,
+            detours: 0,
+            redirect: None,
             dialog: self.dialog.clone(),
             fresh: self.fresh.clone(),
             op,
@@ -167,6 +181,11 @@ struct Heard {
 }
 
 struct Mutation {
+    /// The target of the next attempt.
+    route: Route,
+    detours: u32,
+    /// The answer to the last attempt, if it was a redirect.
+    redirect: Option<Box<v1::Redirect>>,
     dialog: Arc<Dialog>,
     fresh: Arc<Fresh>,
     op: Op,
@@ -196,6 +215,9 @@ impl Mutation {
                 Err(refusal) => refusal,
             };
             let code = refusal.code();
+            if self.reroute(code) && !self.dialog.left(self.deadline).is_zero() {
+                continue;
+            }
             if code == Code::SessionGone {
                 return match self.may_have_happened() {
                     true => Outcome::Unknown(refusal),
@@ -226,6 +248,34 @@ impl Mutation {
         }
     }
 
+    /// Chooses another primary after a redirect, or after the primary of a shard has failed (FOLD-L9). Returns true if the
+    /// next attempt needs neither a pause nor a new grant.
+    fn reroute(&mut self, code: Code) -> bool {
+        let (routes, now) = (&self.dialog.routes, self.dialog.env.now());
+        let has_failed = code != Code::Busy && (asks_again(code) || code == Code::Mismatch);
+        let route = match (self.redirect.take(), &self.route) {
+            (Some(redirect), _) => routes.follow(&self.op, *redirect, now),
+            (None, Route::Shard { id, .. }) if code == Code::Moved => {
+                routes.forget(*id);
+                Route::Primary
+            }
+            (None, Route::Shard { address, .. }) if has_failed => {
+                let is_silent = code == Code::TimedOut;
+                self.unanswered |= is_silent;
+                let avoided_for = if is_silent { SILENT_AVOIDED_FOR } else { AVOIDED_FOR };
+                routes.avoid(address, now + avoided_for);
+                Route::PrimaryOnly
+            }
+            (None, _) => return false,
+        };
+        self.detours += 1;
+        self.route = match self.detours < DETOURS_MAX {
+            true => route,
+            false => Route::PrimaryOnly,
+        };
+        self.detours <= DETOURS_MAX
+    }
+
     fn give_up(&self, refusal: Refusal) -> Outcome {
         match self.may_have_happened() {
             true => Outcome::Unknown(refusal),
@@ -243,20 +293,24 @@ impl Mutation {
         self.attempt += 1;
         self.sent += 1;
         let attempt = self.attempt;
+        let (shard, term, primary) = match &self.route {
+            Route::Shard { id, address } => (*id, self.dialog.newest.lsn(), address.clone()),
+            Route::Primary | Route::PrimaryOnly => (CONTROL_SHARD, grant.term, grant.primary.clone()),
+        };
         let slot = v1::SlotUse {
             session: match self.unopened {
                 Some(_) => 0,
                 None => grant.session,
             },
-            shard: self.dialog.shards.shard_of(&self.op),
+            shard,
             slot: self.slot.slot,
             seq: self.slot.seq,
             attempt,
-            term: grant.term,
+            term,
             newcomer: self.unopened,
+            follows_redirects: self.route != Route::PrimaryOnly,
         };
         let (dialog, op, deadline) = (self.dialog.clone(), self.op.clone(), self.deadline);
-        let primary = grant.primary.clone();
         if self.heard.len() >= ATTEMPTS_HEARD_MAX {
             self.unanswered = true;
             self.heard.clear();
@@ -323,6 +377,13 @@ impl Mutation {
                     primary: heard.primary,
                 });
                 begun.done.unwrap_or_default()
+            }
+            Some(Body::Redirect(redirect)) => {
+                if heard.attempt == self.attempt {
+                    self.redirect = Some(redirect);
+                }
+                let why = "another materializer is the primary of its shard";
+                return Err(Refusal::new(Code::Moved, "the change", why));
             }
             Some(Body::Refusal(refusal)) => {
                 let refusal = self.retried.refused(&self.dialog, refusal);

@@ -29,6 +29,7 @@ mod role;
 mod safemode;
 mod scrub;
 mod security;
+mod shard;
 mod status;
 mod token;
 mod top;
@@ -78,6 +79,9 @@ pub enum Command {
     /// Show the groups of log units that store files
     #[command(subcommand)]
     Group(group::Args),
+    /// Divide the tree among materializers, so that several of them plan changes
+    #[command(subcommand)]
+    Shard(shard::Args),
     /// Show, pause and cancel the long work that the cluster does automatically
     #[command(subcommand)]
     Job(job::Args),
@@ -149,6 +153,7 @@ impl Command {
                     | Command::Scrub(_)
                     | Command::Encrypt(_)
                     | Command::Group(_)
+                    | Command::Shard(_)
                     | Command::Job(_)
                     | Command::User(_)
                     | Command::Pin(_)
@@ -184,6 +189,7 @@ impl Command {
             | Command::Job(_)
             | Command::Pin(_)
             | Command::Repl(_)
+            | Command::Shard(_)
             | Command::Node(_)
             | Command::Rack(_)
             | Command::Profile(_)
@@ -219,6 +225,7 @@ async fn begun(call: &Call, command: Command) -> Outcome {
         Command::Encrypt(args) => Box::pin(encrypt::run(call, args)).await,
         Command::Fsck(args) => Box::pin(fsck::run(call, args)).await,
         Command::Group(args) => Box::pin(group::run(call, args)).await,
+        Command::Shard(args) => Box::pin(shard::run(call, args)).await,
         Command::Job(args) => Box::pin(job::run(call, args)).await,
         Command::User(args) => Box::pin(user::run(call, args)).await,
         Command::Role(args) => Box::pin(role::run(call, args)).await,

@@ -14,8 +14,7 @@ use dfs_rpc::serve::{Awaited, SharedRoles};
 use dfs_wire::limits::{INLINE_BYTES_DEFAULT, SESSION_LEASE_US};
 use dfs_wire::roles::ShardRole;
 use dfs_wire::settings::of;
-use dfs_wire::shards::ShardMap;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,8 +22,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The shard that the materializer of this process serves. Nothing else in the process decides this.
-const SERVED: u64 = ShardMap::SINGLE.of_namespace();
+/// The shard of which every materializer is a replica. The log says whether it is also the primary of another one.
+const SERVED: u64 = CONTROL_SHARD;
 /// The interval at which a starting materializer is asked whether it serves.
 const SERVING_EVERY: Duration = Duration::from_millis(5);
 /// The interval at which a materializer that waits for a restore asks the sequencer.

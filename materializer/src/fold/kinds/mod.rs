@@ -37,6 +37,7 @@ mod replicas;
 mod rules;
 mod sessions;
 mod setting_changed;
+mod shards;
 mod slot_done;
 mod snapshot_taken;
 mod spliced;
@@ -92,8 +93,8 @@ fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError>
         Kind::SessionExpired(m) => sessions::expired(stage, m),
         Kind::SessionsEnded(m) => sessions::ended(stage, m),
         Kind::ResultsForgotten(m) => sessions::forgotten(stage, *m),
-        // FOLD-C1: a tick has no effect except its log time.
-        Kind::Tick(v1::Tick {}) => Ok(()),
+        // FOLD-C1: a tick has no effect except its log time. Only the primary reads a report of load.
+        Kind::Tick(v1::Tick {}) | Kind::ShardLoad(_) => Ok(()),
         Kind::GroupOpened(m) => groups::opened(stage, m),
         Kind::GroupClosed(m) => groups::closed(stage, m),
         Kind::GroupFrozen(m) => groups::frozen(stage, m),
@@ -136,6 +137,9 @@ fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError>
         Kind::TotalsCounted(m) => rules::count(stage, *m),
         Kind::RulesSet(m) => rules::set(stage, m),
         Kind::Reserved(m) => rules::reserve(stage, *m),
+        Kind::ShardsSet(m) => shards::set(stage, m),
+        Kind::ShardsLocked(m) => shards::locked(stage, m),
+        Kind::ShardsUnlocked(m) => shards::unlocked(stage, m),
     }
 }
 
@@ -169,6 +173,10 @@ pub(crate) fn is_control(kind: &Kind) -> bool {
         | Kind::BranchCleared(_)
         | Kind::ConversionBegun(_)
         | Kind::ConversionEnded(_)
+        | Kind::ShardsSet(_)
+        | Kind::ShardsLocked(_)
+        | Kind::ShardsUnlocked(_)
+        | Kind::ShardLoad(_)
         | Kind::FormatRaised(_) => true,
         Kind::Made(_)
         | Kind::Removed(_)

@@ -17,6 +17,8 @@ pub(crate) enum Command {
     },
     /// The result of a probe: true if the sequencer answered while this plan was delayed (FOLD-T4).
     Probed(PlanId, bool),
+    /// The pause between two rounds of locks is over (FOLD-L5).
+    Rested,
     /// The lane for a replica's digests.
     DigestLane(Option<Box<Appender>>),
     /// FOLD-X4b: the digest that folding the log again has produced.

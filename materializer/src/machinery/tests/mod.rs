@@ -355,6 +355,7 @@ impl Client {
             attempt: 1,
             term: self.session.term,
             newcomer: None,
+            follows_redirects: false,
         };
         v1::Request {
             slot: Some(slot),

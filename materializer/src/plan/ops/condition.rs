@@ -100,6 +100,7 @@ pub(super) fn judged(op: &Op) -> (&'static str, &Option<v1::Path>) {
         Op::Convert(op) => ("convert", &op.path),
         Op::ConvertCold(op) => ("convert", op.convert.as_ref().map_or(&None, |op| &op.path)),
         Op::Merge(op) => ("merge the extents of", &op.path),
+        Op::ChangeShards(_) => ("change the shards of", &None),
         Op::CancelJob(_) => ("cancel", &None),
         Op::Undo(_) | Op::RestoreEntry(_) => ("restore", &None),
         Op::MergeEntry(_) => ("merge", &None),

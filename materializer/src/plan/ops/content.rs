@@ -7,7 +7,7 @@ use crate::state::walk::Operation;
 use dfs_wire::format::COMPRESSED;
 use dfs_wire::frame::crc32c;
 use dfs_wire::limits::{EXTENT_BYTES_MAX, HOLE_BYTES_MAX, INLINE_BYTES_DEFAULT, INLINE_BYTES_MAX};
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 
 const STORE_AGAIN: &str = "Ask for a placement and store the extents again";
 
@@ -185,6 +185,11 @@ fn check_groups(
         match plan.planning.group(*group)? {
             Some(found) if found.frozen => frozen.push(*group),
             Some(found) if found.generation == *generation => {}
+            // FOLD-L9: only the primary of the cluster knows all groups at once.
+            None if plan.context.shard != CONTROL_SHARD => {
+                let why = format!("group {group} is not known here yet");
+                return Err(operation.refuse(Code::NotYet, why).into());
+            }
             _ => {
                 let why = format!("group {group} has changed since generation {generation}");
                 let refusal = operation.refuse(Code::Conflict, why);

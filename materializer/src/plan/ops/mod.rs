@@ -4,6 +4,7 @@ mod branch;
 mod cancel_job;
 mod change_access;
 mod change_pin;
+mod change_shards;
 mod commit;
 mod condition;
 mod content;
@@ -103,6 +104,7 @@ pub(crate) fn plan(
         Some(Op::SetSettings(op)) => set_settings::plan(plan, op),
         Some(Op::ChangeAccess(op)) => change_access::plan(plan, op),
         Some(Op::ChangePin(op)) => change_pin::plan(plan, op),
+        Some(Op::ChangeShards(op)) => change_shards::plan(plan, op),
         Some(Op::ChangeRules(op)) => rules::change::plan(plan, op),
         Some(Op::ChangeObject(op)) => object::plan(plan, op),
         Some(Op::SetTimes(op)) => set_times::plan(plan, op),

@@ -33,6 +33,7 @@ pub(crate) fn changes_files(op: &Op) -> bool {
             | Op::SetLock(_)
             | Op::CancelJob(_)
             | Op::ChangeAccess(_)
+            | Op::ChangeShards(_)
             | Op::ChangePin(_)
     )
 }

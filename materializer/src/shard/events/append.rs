@@ -2,7 +2,7 @@
 use crate::control::Duty;
 use crate::failure::Failure;
 use crate::plan::Planned;
-use crate::shard::node_role::NodeRole;
+use crate::shard::node_role::{Lock, NodeRole};
 use crate::shard::records::{IN_FLIGHT_MAX, InFlight, PendingAnswer};
 use crate::shard::requests::{OpId, Work};
 use crate::shard::{Action, Appended, Appending, Note, Shard};
@@ -12,7 +12,7 @@ use dfs_wire::{Code, Refusal};
 impl<A> Shard<A> {
     /// FOLD-P0: returns a refusal if there is no space for the record.
     pub(super) fn want_of_room(&self, is_privileged: bool) -> Option<Refusal> {
-        if is_privileged || !self.is_primary() {
+        if is_privileged || !self.leads_any_shard() {
             return None;
         }
         match self.external.store.is_full {
@@ -30,7 +30,7 @@ impl<A> Shard<A> {
         is_privileged: bool,
     ) {
         if let Some(no_room) = self.want_of_room(is_privileged) {
-            return self.refuse_by_term(id, no_room);
+            return self.refuse_for_room(id, no_room);
         }
         let Some(primary) = self.node_role.primary() else {
             return;
@@ -39,10 +39,19 @@ impl<A> Shard<A> {
             return self.hold(id);
         }
         let trace = self.requests.get(id).and_then(|op| op.trace);
+        // FOLD-L3: a lock makes all later frames void together, so the overlay may still show them until then.
+        let guards = match &primary.lock {
+            Lock::Unlocked { guard, .. } => [&planned.guards_encoded[..], &guard[..]].concat().into(),
+            Lock::Never | Lock::Locked { .. } => planned.guards_encoded.clone(),
+        };
+        assert!(
+            !matches!(primary.lock, Lock::Locked { .. }),
+            "FOLD-L3: nothing is planned in a locked shard"
+        );
         let draft = Draft {
             tags: std::mem::take(&mut planned.tags),
-            guards: planned.guards_encoded.clone(),
-            order: planned.ordered.then_some((self.own.shard, primary.term)),
+            guards,
+            order: planned.ordered.then_some((primary.shard, primary.term)),
             record: planned.encoded.clone(),
             privileged: is_privileged,
             trace: None,

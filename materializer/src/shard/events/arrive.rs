@@ -25,6 +25,7 @@ impl<A> Shard<A> {
                 Refusal::new(Code::Unavailable, self.name(), why)
             }
             NodeRole::Replica => self.moved(),
+            NodeRole::Primary(_) if self.leads_other_shard() => return self.admit_routed(arrival),
             NodeRole::Primary(primary) => match &arrival.work {
                 Work::Mutate {
                     slot: Some(slot), ..
@@ -120,7 +121,7 @@ impl<A> Shard<A> {
             .session(nonce, routed_lsn, now_us, || ids.allocate())
     }
 
-    fn admit_to_slot(
+    pub(super) fn admit_to_slot(
         &mut self,
         arrival: Arrival<A>,
         slot: v1::SlotUse,
@@ -168,11 +169,7 @@ impl<A> Shard<A> {
             }
             Slot::Done => folded.map_or_else(|| Err(repeated()), stored),
             Slot::Repeated => Err(repeated()),
-            Slot::Behind => {
-                let what = format!("slot {at}, request {seq}");
-                let why = "a later request in this slot has already arrived";
-                Err(Refusal::new(Code::Invalid, what, why))
-            }
+            Slot::Behind => Err(behind(at, seq)),
         };
         self.tell(arrival, answered);
         Ok(())
@@ -217,7 +214,7 @@ impl<A> Shard<A> {
         }
     }
 
-    fn tell(&mut self, arrival: Arrival<A>, answered: Result<Answered, Refusal>) {
+    pub(super) fn tell(&mut self, arrival: Arrival<A>, answered: Result<Answered, Refusal>) {
         if let Some(waiter) = arrival.waiter {
             self.act(Action::Answer(waiter.requester, answered));
         }
@@ -292,7 +289,7 @@ impl<A> Shard<A> {
 }
 
 /// Returns the result in the slot. Every retry gets this result.
-fn stored(slot: state::Slot) -> Result<Answered, Refusal> {
+pub(super) fn stored(slot: state::Slot) -> Result<Answered, Refusal> {
     match slot.result.outcome {
         Some(v1::slot_result::Outcome::Done(done)) => Ok(Answered {
             lsn: slot.lsn,
@@ -315,6 +312,11 @@ fn repeated() -> Refusal {
         "this attempt has already been answered",
     )
     .advice("Repeat the request with the next attempt number")
+}
+
+pub(super) fn behind(slot: u32, seq: u64) -> Refusal {
+    let why = "a later request in this slot has already arrived";
+    Refusal::new(Code::Invalid, format!("slot {slot}, request {seq}"), why)
 }
 
 pub(crate) fn session_gone(session: u64) -> Refusal {

@@ -3,8 +3,8 @@
 use crate::control::terms::{self, Claim};
 use crate::control::{Control, formats};
 use crate::failure::Failure;
-use crate::plan::{Ids, Overlay, control};
-use crate::shard::node_role::{NodeRole, Primary};
+use crate::plan::{Ids, Overlay, control, shards};
+use crate::shard::node_role::{Lock, NodeRole, Primary};
 use crate::shard::records::Lane;
 use crate::shard::{Action, Appending, Note, Shard, Task};
 use crate::state;
@@ -18,14 +18,18 @@ impl<A> Shard<A> {
             return Ok(Claim::Wait);
         }
         let replicas = state::replicas(&self.folded, self.own.shard)?;
-        Ok(terms::claim(
+        let claim = terms::claim(
             self.own.shard,
             &self.own.owner,
             self.term,
             &replicas,
             &self.external.members,
             !self.external.store.is_short,
-        ))
+        );
+        match claim {
+            Claim::Wait => self.claim_of_other_shard(),
+            claim => Ok(claim),
+        }
     }
 
     /// FOLD-T3: decides in every turn whether to claim the shard, while this node is a replica.
@@ -70,13 +74,16 @@ impl<A> Shard<A> {
     pub(crate) fn campaign(&mut self, claim: Claim, lane: Option<Lane>) -> Result<(), Failure> {
         self.candidacy.is_claiming = false;
         let Some(lane) = lane else { return Ok(()) };
-        let may = matches!(self.node_role, NodeRole::Replica)
+        let may = (matches!(self.node_role, NodeRole::Replica) || self.leads_other_shard())
             && !self.log.is_unreadable
             && !self.is_stopping
             && !self.is_in_doubt();
         if !may || self.claim()? != claim {
             self.act(Action::ForgetLane(lane));
             return Ok(());
+        }
+        if self.leads_other_shard() {
+            self.leave(); // a node leads one shard
         }
         let (shard, owner) = (self.own.shard, self.own.owner);
         let planned = match claim {
@@ -86,6 +93,7 @@ impl<A> Shard<A> {
                 let (id, settings) = (&self.own.cluster_id, self.own.settings);
                 control::genesis_in(format, id, settings, &[owner.node_id], owner)
             }
+            Claim::OtherShard { shard, prev_term } => shards::term_started(shard, prev_term, owner),
             Claim::Campaign { prev_term, .. } => {
                 let replicas = state::replicas(&self.folded, shard)?;
                 match replicas.contains(&owner.node_id) {
@@ -113,15 +121,22 @@ impl<A> Shard<A> {
     }
 
     /// FOLD-T2: this node becomes the primary when its own `TermStarted` is folded. FOLD-S1: all leases start again.
-    pub(super) fn become_primary(&mut self, term: u64, lane: Lane) -> Result<(), Failure> {
+    pub(super) fn become_primary(&mut self, shard: u64, term: u64, lane: Lane) -> Result<(), Failure> {
         self.control = Control::begin(&self.folded, self.now())?;
+        let since_us = self.clocks.now_us;
+        let (lock, note) = match shard == self.own.shard {
+            true => (Lock::Never, Note::Owns { term }),
+            false => (Lock::Locked { since_us }, Note::OwnsOther { shard, term }),
+        };
         self.node_role = NodeRole::Primary(Box::new(Primary {
+            shard,
             term,
             lane,
+            lock,
             overlay: Overlay::default(),
             ids: Ids::resume(&self.folded, self.own.shard)?,
         }));
-        self.say(Note::Owns { term });
-        Ok(())
+        self.say(note);
+        self.follow_map()
     }
 }

@@ -111,7 +111,7 @@ impl<A> Shard<A> {
         let Some(doubt) = self.doubt_now() else {
             return;
         };
-        if !doubt.is_young && self.is_primary() {
+        if !doubt.is_young && self.leads_any_shard() {
             // A change that was not appended has had no effect, so the client can repeat it.
             for id in self.requests.not_appended() {
                 self.finish(id, Err(doubt.why.clone()));

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::fold::Folded;
 use crate::shard::node_role::NodeRole;
 use crate::shard::records::{InFlight, Lane, PendingAnswer};
-use crate::shard::requests::{Answered, OpId, Work};
+use crate::shard::requests::{Answered, OpId, ShardDuty, Work};
 use crate::shard::{Action, Landed, Shard, Step};
 use crate::state::{self, Term};
 use crate::view::Snapshot;
@@ -75,6 +75,9 @@ impl<A> Shard<A> {
         self.refusals.landed(ticket.0, lsn);
         self.requests.unblock(ticket);
         if let Some(guard) = &folded.void {
+            if self.leads_other_shard() && self.node_role.lane() == Some(lane) {
+                return self.plan_after_void(op);
+            }
             let why = format!("the frame at LSN {lsn} is void: {guard}");
             let void = Refusal::new(Code::Void, "the change was not made", why);
             return self.finish(op, Err(void.at(lsn)));
@@ -92,7 +95,7 @@ impl<A> Shard<A> {
                 return self.requests.put_back(op);
             }
             PendingAnswer::Prepared
-                if !self.is_primary() || self.node_role.lane() != Some(lane) =>
+                if !self.leads_any_shard() || self.node_role.lane() != Some(lane) =>
             {
                 Err(self.moved())
             }
@@ -136,6 +139,8 @@ impl<A> Shard<A> {
             Work::CloseSession(session) => self.control.leases.set_ending(*session, false),
             Work::Control(duty) => self.control.finished(duty),
             Work::ReleaseContent => self.release.finished(),
+            Work::Shards(ShardDuty::Change(_)) => self.control.sharding.finished(),
+            Work::Shards(_) => self.rounds.finished(id),
             _ => {}
         }
         let mut waiters = op.waiters.into_iter();
@@ -167,9 +172,20 @@ impl<A> Shard<A> {
             Some(Kind::TermStarted(started)) if started.shard == self.own.shard => {
                 self.observe_term(lsn, started.owner, lane)
             }
+            Some(Kind::TermStarted(started)) => self.observe_other_term(started.shard, lsn, lane),
+            Some(
+                Kind::ShardsSet(_)
+                | Kind::ShardsLocked(_)
+                | Kind::ShardsUnlocked(_)
+                | Kind::LineageStarted(_),
+            ) => self.follow_map(),
+            Some(Kind::ShardLoad(load)) if self.is_primary() => {
+                self.control.sharding.heard(load, self.clocks.now_us);
+                Ok(())
+            }
             Some(Kind::SessionOpened(opened)) => {
                 self.newcomers.opened(&opened.client_nonce);
-                if self.is_primary() {
+                if self.leads_any_shard() {
                     let now = Now {
                         log_time_us,
                         ..self.now()
@@ -210,8 +226,10 @@ impl<A> Shard<A> {
         match &self.node_role {
             NodeRole::Candidate(candidate) if lane == Some(*candidate) => {
                 let candidate = *candidate;
-                self.become_primary(lsn, candidate)?;
+                self.become_primary(self.own.shard, lsn, candidate)?;
             }
+            // The other shards continue under a new primary of the cluster.
+            _ if self.leads_other_shard() => {}
             // Another node came first. If this node has written a `TermStarted`, it will be void.
             _ => self.leave(),
         }
@@ -226,7 +244,7 @@ impl<A> Shard<A> {
     fn observe_settings(&mut self) -> Result<(), Failure> {
         let lsn = state::settings_lsn(&self.folded)?;
         self.act(Action::SettingsChanged { lsn });
-        if self.is_primary() {
+        if self.leads_any_shard() {
             self.control.settings = state::settings(&self.folded)?;
         }
         Ok(())

@@ -2,9 +2,11 @@
 use crate::control::Control;
 use crate::failure::Failure;
 use crate::plan::PlanId;
+use crate::shard::load::Load;
 use crate::shard::newcomers::Newcomers;
 use crate::shard::node_role::{NodeRole, Standing};
 use crate::shard::release::Release;
+use crate::shard::rounds::Rounds;
 use crate::shard::slots::Slots;
 use crate::shard::{Action, Note, Shard, Task};
 use dfs_wire::roles::ShardRole;
@@ -28,6 +30,7 @@ impl<A> Shard<A> {
                 self.newcomers = Newcomers::default();
                 self.control = Control::default();
                 self.release = Release::default();
+                (self.rounds, self.load) = (Rounds::default(), Load::default());
                 self.requests.leave();
                 self.refusals.clear();
                 self.stand();
@@ -122,7 +125,7 @@ impl<A> Shard<A> {
         let own_node = self.own.owner.node_id;
         let may_answer = self.has_caught_up() && !self.is_in_doubt();
         let role = match (&self.node_role, self.term) {
-            (NodeRole::Primary(_), _) => ShardRole::Primary,
+            (NodeRole::Primary(_), _) if self.is_primary() => ShardRole::Primary,
             // If the owner is an earlier process of this node, it cannot be asked. This process is about to campaign
             // again.
             (_, Some(term)) if term.owner.node_id != own_node && may_answer => ShardRole::Replica,

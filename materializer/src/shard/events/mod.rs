@@ -12,5 +12,7 @@ mod pins;
 mod plan;
 mod reap;
 mod refuse;
+mod route;
+mod shards;
 mod snapshot;
 mod turn;

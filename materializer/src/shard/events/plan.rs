@@ -5,9 +5,17 @@ use crate::shard::input::Clocks;
 use crate::shard::node_role::{NodeRole, Primary};
 use crate::shard::records::PendingAnswer;
 use crate::shard::requests::{Op, OpId, Work, too_late};
-use crate::shard::{Answered, Own, Shard};
+use crate::shard::{Answered, Shard};
 use dfs_wire::v1;
 use dfs_wire::v1::answer::Body;
+
+/// The facts about a request that decide what happens to its plan.
+#[derive(Clone, Copy)]
+struct Wanted {
+    is_asked_only: bool,
+    is_awaited: bool,
+    is_privileged: bool,
+}
 
 impl<A> Shard<A> {
     pub(crate) fn plan_next(&mut self) -> Result<(), Failure> {
@@ -17,6 +25,9 @@ impl<A> Shard<A> {
         let Some(id) = self.requests.next() else {
             return Ok(());
         };
+        if self.division.is_some() && !self.may_plan(id)? {
+            return Ok(());
+        }
         let Some(op) = self.requests.get(id) else {
             return Ok(()); // the request was given up
         };
@@ -36,10 +47,11 @@ impl<A> Shard<A> {
             Work::KeepSession(session) => {
                 let session = *session;
                 self.keep_session(id, session);
-                Ok(())
+                self.look_for_locks(session)
             }
             Work::CloseSession(session) => {
                 let session = *session;
+                self.look_for_locks(session)?;
                 self.end_session(id, session)
             }
             Work::ConfirmTime => self.confirm_time(id),
@@ -48,6 +60,11 @@ impl<A> Shard<A> {
             Work::Reap(_) => self.reap(id),
             Work::Pin(_) => {
                 self.do_pin_duty(id);
+                Ok(())
+            }
+            Work::Shards(duty) => {
+                let duty = duty.clone();
+                self.do_shard_duty(id, &duty);
                 Ok(())
             }
             Work::Move(_) | Work::Merge(_) => self.record_stored(id),
@@ -90,7 +107,7 @@ impl<A> Shard<A> {
         let context = Context {
             now_ns: i64::try_from(time_us(self.clocks, request) * 1000).unwrap_or(i64::MAX),
             expiry_us: self.external.expiry.by_clocks_us,
-            ..context(op, &self.own, primary.term, &self.control.settings)
+            ..context(op, primary, &self.control.settings)
         };
         let (is_asked_only, is_awaited) = (slot.is_none(), !op.waiters.is_empty());
         let is_privileged = makes_room(request);
@@ -102,6 +119,20 @@ impl<A> Shard<A> {
         if !is_asked_only {
             primary.ids = ids;
         }
+        if self.plans_again_with_all(id) {
+            return Ok(());
+        }
+        let wanted = Wanted { is_asked_only, is_awaited, is_privileged };
+        self.use_plan(id, planned, wanted)
+    }
+
+    fn use_plan(
+        &mut self,
+        id: OpId,
+        planned: Result<Planned, Unplanned>,
+        wanted: Wanted,
+    ) -> Result<(), Failure> {
+        let Wanted { is_asked_only, is_awaited, is_privileged } = wanted;
         match planned {
             Ok(planned) if is_asked_only => {
                 match self.want_of_room(is_privileged) {
@@ -139,7 +170,7 @@ impl<A> Shard<A> {
         else {
             return None;
         };
-        let context = context(op, &self.own, primary.term, &self.control.settings);
+        let context = context(op, primary, &self.control.settings);
         Some(plan(op, primary, &context))
     }
 
@@ -170,10 +201,10 @@ fn answer_after(planned: &Planned) -> PendingAnswer {
     }
 }
 
-fn context<'a, A>(op: &'a Op<A>, own: &Own, term: u64, settings: &'a v1::Settings) -> Context<'a> {
+fn context<'a, A>(op: &'a Op<A>, primary: &Primary, settings: &'a v1::Settings) -> Context<'a> {
     Context {
-        shard: own.shard,
-        term,
+        shard: primary.shard,
+        term: primary.term,
         caller: &op.caller,
         now_ns: 0,
         expiry_us: 0,

@@ -1,34 +1,62 @@
 //! A refusal is sent when it is certainly true (FOLD-P3), or it becomes the result of its slot (FOLD-S3).
 use crate::failure::Failure;
-use crate::plan;
+use crate::plan::{self, Planned};
 use crate::shard::records::PendingAnswer;
-use crate::shard::requests::{Answered, OpId, Work};
+use crate::shard::requests::{Answered, OpId};
 use crate::shard::{Shard, Task};
-use dfs_wire::Refusal;
 use dfs_wire::v1::answer::Body;
+use dfs_wire::{Code, Refusal, v1};
 
 impl<A> Shard<A> {
     /// FOLD-S3: if the attempt is not the first, the refusal is recorded in the slot. All other refusals are answered
     /// like reads. This also applies to all refusals of a new client, because it has no slot before its session is
     /// open.
     pub(super) fn refuse(&mut self, id: OpId, refusal: Refusal) -> Result<(), Failure> {
-        let (Some(primary), Some(op)) = (self.node_role.primary(), self.requests.get(id)) else {
-            return Ok(());
-        };
-        match &op.work {
-            Work::Mutate {
-                slot: Some(slot), ..
-            } if slot.attempt > 1 && slot.newcomer.is_none() && !refusal.is_retryable() => {
-                let planned = plan::refused(*slot, primary.term, op.caller.name(), &refusal);
-                self.append(id, planned, PendingAnswer::Refusal(refusal), true);
+        match self.record_of_refusal(id, &refusal) {
+            Some(planned) => self.append(id, planned, PendingAnswer::Refusal(refusal), true),
+            None if self.leads_any_shard() && self.requests.get(id).is_some() => {
+                self.refuse_later(id, refusal);
             }
-            _ => self.refuse_later(id, refusal),
+            None => {}
         }
         Ok(())
     }
 
+    fn record_of_refusal(&self, id: OpId, refusal: &Refusal) -> Option<Planned> {
+        let (primary, op) = (self.node_role.primary()?, self.requests.get(id)?);
+        let slot = op.work.slot()?;
+        // FOLD-L9: clients do not repeat NO_SPACE, and an earlier attempt may still wait at another primary.
+        let is_final = !refusal.is_retryable()
+            || (self.division.is_some() && refusal.code() == Code::NoSpace);
+        if slot.attempt <= 1 || slot.newcomer.is_some() || !is_final || self.may_be_early(refusal) {
+            return None;
+        }
+        let (shard, term) = (primary.shard, primary.term);
+        let term = v1::TermGuard { shard, term };
+        Some(plan::refused(slot, term, op.caller.name(), refusal))
+    }
+
+    /// FOLD-L9: returns true if this node may only lack a new session or group. The primary of the cluster knows.
+    fn may_be_early(&self, refusal: &Refusal) -> bool {
+        self.leads_other_shard() && matches!(refusal.code(), Code::SessionGone | Code::NotYet)
+    }
+
     pub(super) fn refuse_later(&mut self, id: OpId, refusal: Refusal) {
-        self.answer_later(id, Err(refusal));
+        match self.may_be_early(&refusal) {
+            true => self.pass_on(id),
+            false => self.answer_later(id, Err(refusal)),
+        }
+    }
+
+    /// FOLD-P0: refuses a record for which there is no space. The primary of the cluster may still have some.
+    pub(super) fn refuse_for_room(&mut self, id: OpId, refusal: Refusal) {
+        if self.leads_other_shard() {
+            return self.pass_on(id);
+        }
+        match self.record_of_refusal(id, &refusal) {
+            Some(planned) => self.append(id, planned, PendingAnswer::Refusal(refusal), true),
+            None => self.refuse_by_term(id, refusal),
+        }
     }
 
     /// Answers with the result of a plan that is not appended. The answer waits in the same way as a refusal.

@@ -31,6 +31,9 @@ impl<A> Shard<A> {
         {
             self.lose_lane(why);
         }
+        if self.division.is_some() {
+            self.follow_map()?; // the members may have changed
+        }
         match &self.node_role {
             NodeRole::Replica => self.consider_claim()?,
             NodeRole::Candidate(_) => {}
@@ -40,6 +43,10 @@ impl<A> Shard<A> {
             NodeRole::Primary(_) if self.is_in_doubt() => {
                 self.control.leases.restart_all(self.now())
             }
+            NodeRole::Primary(_) if self.leads_other_shard() => {
+                self.consider_claim()?;
+                self.look_after_shards()?;
+            }
             NodeRole::Primary(_) => {
                 if stalled || stands {
                     self.control.leases.restart_all(self.now());
@@ -47,6 +54,7 @@ impl<A> Shard<A> {
                 self.forget_newcomers();
                 self.suspect_own_lane()?;
                 self.look_after_cluster()?;
+                self.look_after_shards()?;
                 self.look_for_snapshots()?;
                 if self.has_control() && self.release.look(&self.folded, now_us)? {
                     self.submit(Work::ReleaseContent);

@@ -1,0 +1,189 @@
+//! `dfsctl shard`: shows and changes how the paths of the tree are divided among materializers.
+use clap::Subcommand;
+use dfs_cli::call::Call;
+use dfs_cli::exit::Exit;
+use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::json::put_bytes;
+use dfs_cli::output::{Column, Item};
+use dfs_cli::quote;
+use dfs_wire::v1::change_shards::Change;
+use dfs_wire::{CONTROL_SHARD, v1};
+use serde_json::json;
+
+const COLUMNS: [Column; 5] = [
+    Column::text("SHARD"),
+    Column::text("FROM"),
+    Column::text("BEFORE"),
+    Column::text("PRIMARY"),
+    Column::text("SPLIT"),
+];
+
+#[derive(Subcommand, Debug)]
+pub enum Args {
+    /// List the shards, with their paths and their primaries
+    ///
+    /// A shard has all paths from FROM on that come before BEFORE. Paths are compared name by name. The primary of shard 0
+    /// also plans the changes of each shard that has no primary of its own.
+    #[command(after_help = "Examples:\n  dfsctl shard list")]
+    List,
+    /// Show one shard
+    #[command(after_help = "Examples:\n  dfsctl shard get /projects")]
+    Get {
+        /// The number of the shard, or a path that it has
+        #[arg(value_name = "SHARD|PATH")]
+        shard: String,
+    },
+    /// Let a new shard begin at a path
+    ///
+    /// The path need not exist. No data is copied, and no request fails. A materializer that leads no shard becomes the
+    /// primary of the new one.
+    #[command(after_help = "Examples:\n  dfsctl shard split /projects")]
+    Split {
+        #[arg(value_name = "PATH", value_parser = absolute, help = "The first path of the new shard")]
+        path: String,
+    },
+    /// Give the paths of a shard to the shard before it
+    #[command(after_help = "Examples:\n  dfsctl shard merge 1")]
+    Merge {
+        /// The number of the shard
+        shard: u64,
+    },
+    /// Make another materializer the primary of a shard
+    ///
+    /// If that materializer leads another shard, the two shards exchange their primaries.
+    Move {
+        /// The number of the shard
+        shard: u64,
+        /// The materializer, such as node/3
+        #[arg(value_parser = node_id)]
+        node: u64,
+    },
+    /// Split busy shards automatically, and merge them again when they are idle
+    ///
+    /// A shard is split only while a materializer leads no shard. Shards that you have split yourself are never merged
+    /// automatically.
+    #[command(after_help = "Examples:\n  dfsctl shard auto 10000\n  dfsctl shard auto off")]
+    Auto {
+        /// The changes per second from which on a shard is split, or `off`
+        #[arg(value_name = "CHANGES|off", value_parser = per_second)]
+        per_s: u64,
+    },
+}
+
+fn absolute(text: &str) -> Result<String, String> {
+    match text.starts_with('/') {
+        true => Ok(text.to_owned()),
+        false => Err("the path must begin with a slash".to_owned()),
+    }
+}
+
+fn node_id(text: &str) -> Result<u64, String> {
+    let number = text.strip_prefix("node/").unwrap_or(text).parse();
+    number.map_err(|_| "write it as `dfsctl node list` shows it, such as node/3".to_owned())
+}
+
+fn per_second(text: &str) -> Result<u64, String> {
+    let number = if text == "off" { Ok(0) } else { text.parse() };
+    number.map_err(|_| "write a whole number, or `off`".to_owned())
+}
+
+pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    let fs = call.connections.cluster().await?.fs;
+    // This also finds a materializer that is too old for shards.
+    let seen = fs.shards().await?;
+    let change = match args {
+        Args::List => return list(call, &seen.value, seen.lsn),
+        Args::Get { shard } => return get(call, &seen.value, seen.lsn, &shard),
+        Args::Split { path } => Change::SplitAt(path.into()),
+        Args::Merge { shard } => Change::Merge(shard),
+        Args::Move { shard, node } => Change::MoveTo(v1::MoveShard {
+            shard,
+            node_id: node,
+        }),
+        Args::Auto { per_s } => Change::SplitPerS(per_s),
+    };
+    let dry_run = call.options.dry_run;
+    let fs = fs.with_dry_run(dry_run);
+    let done = fs.change_shards(change.clone()).await?;
+    let (shard, lsn) = (done.entries, done.lsn);
+    let words = match change {
+        Change::SplitAt(path) => format!("split off shard {shard} at {}", quote::shown(&path)),
+        Change::Merge(_) => format!("merged shard {shard}"),
+        Change::MoveTo(to) => format!("moved shard {shard} to node/{}", to.node_id),
+        Change::SplitPerS(0) => "turned automatic splits off".to_owned(),
+        Change::SplitPerS(per_s) => {
+            format!("turned automatic splits on, from {per_s} changes per second")
+        }
+    };
+    let line = match dry_run {
+        true => format!("would have {words}"),
+        false => format!("{words}  lsn {lsn}"),
+    };
+    let fields = json!({ "shard": shard, "lsn": lsn, "dry_run": dry_run });
+    let name = shard.to_string();
+    call.output
+        .result("ShardChange", lsn, fields, name.as_bytes(), &line)
+}
+
+fn list(call: &Call, all: &v1::ShardList, lsn: u64) -> Outcome {
+    let map = all.map.clone().unwrap_or_default();
+    let mut list = call.output.list("ShardList", COLUMNS.to_vec());
+    for place in 0..map.shards.len() {
+        list.push(lsn, item(all, &map, place))?;
+    }
+    list.end(lsn, false)
+}
+
+fn get(call: &Call, all: &v1::ShardList, lsn: u64, named: &str) -> Outcome {
+    let map = all.map.clone().unwrap_or_else(v1::ShardMap::undivided);
+    let place = match named.starts_with('/') {
+        true => Some(map.place_of(named.as_bytes())),
+        false => (map.shards.iter()).position(|it| named.parse::<u64>() == Ok(it.id)),
+    };
+    let Some(place) = place else {
+        let why = "the cluster has no shard with this number, and a path begins with a slash";
+        let (what, advice) = (format!("no shard {named}"), "dfsctl shard list shows all shards");
+        return Err(Failure::new(Exit::NotFound, what, why, advice));
+    };
+    let (mut item, mut columns) = (item(all, &map, place), COLUMNS.to_vec());
+    columns.push(Column::text("AUTOMATIC SPLITS"));
+    item.cells.push(match map.split_per_s {
+        0 => "off".to_owned(),
+        per_s => format!("from {per_s} changes per second"),
+    });
+    call.output.shown("Shard", lsn, item, &columns)
+}
+
+fn item(all: &v1::ShardList, map: &v1::ShardMap, place: usize) -> Item {
+    let path_of = |shard: &v1::Shard| [&b"/"[..], &shard.first_path[..]].concat();
+    let shard = &map.shards[place];
+    let (from, before) = (path_of(shard), map.shards.get(place + 1).map(path_of));
+    let own = all.primary(shard.id);
+    let primary = own.or(all.primary(CONTROL_SHARD));
+    let mut json = json!({
+        "shard": shard.id, "before": null, "node_id": primary.map(|it| it.node_id),
+        "address": primary.map(|it| &it.address), "term": own.map(|it| it.term), "has_own_primary": own.is_some(),
+        "automatic": shard.is_automatic, "split_per_s": map.split_per_s,
+    });
+    put_bytes(&mut json, "from", &from);
+    if let Some(before) = &before {
+        put_bytes(&mut json, "before", before);
+    }
+    let split = match (shard.id, shard.is_automatic) {
+        (CONTROL_SHARD, _) => "-",
+        (_, true) => "automatically",
+        (_, false) => "by hand",
+    };
+    let cells = vec![
+        shard.id.to_string(),
+        quote::shown(&from),
+        before.map_or("-".to_owned(), |path| quote::shown(&path)),
+        own.map_or("that of shard 0".to_owned(), |it| format!("node/{}", it.node_id)),
+        split.to_owned(),
+    ];
+    Item {
+        json,
+        name: shard.id.to_string().into_bytes(),
+        cells,
+    }
+}

@@ -1,0 +1,31 @@
+//! Formats the records about shards.
+use dfs_cli::quote;
+use dfs_wire::v1;
+
+/// Returns text such as `ShardsSet: 0 from /, 1 from /home on node 3`.
+pub(super) fn set(map: &v1::ShardMap) -> String {
+    let shown = |shard: &v1::Shard| {
+        let from = format!("{} from {}", shard.id, path(&shard.first_path));
+        match shard.node_id {
+            0 => from,
+            node_id => format!("{from} on node {node_id}"),
+        }
+    };
+    let shards: Vec<String> = map.shards.iter().map(shown).collect();
+    match map.split_per_s {
+        0 => format!("ShardsSet: {}", shards.join(", ")),
+        per_s => format!("ShardsSet: {}; split from {per_s} changes/s", shards.join(", ")),
+    }
+}
+
+pub(super) fn load(load: &v1::ShardLoad) -> String {
+    let line = format!("ShardLoad of shard {}: {} changes/s", load.shard, load.per_s);
+    match load.split_path.is_empty() {
+        true => line,
+        false => format!("{line}, to be split at {}", path(&load.split_path)),
+    }
+}
+
+fn path(from_root: &[u8]) -> String {
+    quote::shown(&[&b"/"[..], from_root].concat())
+}

@@ -1,0 +1,182 @@
+//! Decides which materializer leads which shard, and when shards are split and merged automatically (FOLD-L8).
+use crate::state;
+use crate::view::{Read, ViewError};
+use bytes::Bytes;
+use dfs_wire::shards::SHARDS_MAX;
+use dfs_wire::v1::change_shards::Change;
+use dfs_wire::{CONTROL_SHARD, v1};
+use std::collections::BTreeMap;
+
+/// A shard that was split off automatically is merged after this time without a report. A short pause does not undo a split.
+const IDLE_US: u64 = 60_000_000;
+
+/// Returns the nodes that can lead a shard: the live replicas, except for the primary of the cluster.
+pub(crate) fn able_nodes(read: &dyn Read, members: &v1::Members) -> Result<Vec<u64>, ViewError> {
+    let primary = state::term(read, CONTROL_SHARD)?.map(|term| term.owner.node_id);
+    let mut replicas = state::replicas(read, CONTROL_SHARD)?;
+    replicas.retain(|node_id| {
+        let member = members.members.iter().find(|it| it.node_id == *node_id);
+        let is_well =
+            |it: &v1::Member| !it.gone && !it.removed && !it.stepped_down.contains(&CONTROL_SHARD);
+        Some(*node_id) != primary && member.is_some_and(is_well)
+    });
+    Ok(replicas)
+}
+
+/// Returns the primary of the cluster, and those of the shards whose nodes have begun a term and are still running.
+pub(crate) fn primaries(
+    read: &dyn Read,
+    map: &v1::ShardMap,
+    members: &v1::Members,
+) -> Result<Vec<v1::ShardPrimary>, ViewError> {
+    let (able, mut primaries) = (able_nodes(read, members)?, Vec::new());
+    for shard in &map.shards {
+        let Some(term) = state::term(read, shard.id)? else {
+            continue;
+        };
+        let node_id = term.owner.node_id;
+        let member = members.members.iter().find(|it| it.node_id == node_id);
+        let serves = shard.node_id == node_id
+            && able.contains(&node_id)
+            && member.is_some_and(|it| it.incarnation == term.owner.incarnation);
+        if serves || shard.id == CONTROL_SHARD {
+            primaries.push(v1::ShardPrimary {
+                shard: shard.id,
+                node_id,
+                address: member.map(|it| it.address.clone()).unwrap_or_default(),
+                term: term.lsn,
+            });
+        }
+    }
+    Ok(primaries)
+}
+
+/// Answers the request for all shards.
+pub(crate) fn list(read: &dyn Read, members: &v1::Members) -> Result<v1::ShardList, ViewError> {
+    let map = state::shards::map(read)?.unwrap_or_else(v1::ShardMap::undivided);
+    Ok(v1::ShardList {
+        primaries: primaries(read, &map, members)?,
+        map: Some(map),
+    })
+}
+
+/// The reports of load since the map was last set.
+#[derive(Default)]
+pub(crate) struct Sharding {
+    is_changing: bool,
+    map_lsn: u64,
+    /// When each shard was last known to be busy.
+    busy_us: BTreeMap<u64, u64>,
+    split_path: Option<Bytes>,
+}
+
+impl Sharding {
+    pub(crate) fn heard(&mut self, load: &v1::ShardLoad, now_us: u64) {
+        self.busy_us.insert(load.shard, now_us);
+        if !load.split_path.is_empty() {
+            self.split_path = Some(load.split_path.clone());
+        }
+    }
+
+    /// Returns the next change of the map. There is only one at a time. `able` is from [`able_nodes`].
+    pub(crate) fn look(&mut self, map: &v1::ShardMap, able: &[u64], now_us: u64) -> Option<Change> {
+        if self.is_changing {
+            return None;
+        }
+        if self.map_lsn != map.lsn {
+            (self.map_lsn, self.split_path) = (map.lsn, None);
+            self.busy_us = map.shards.iter().map(|it| (it.id, now_us)).collect();
+        }
+        let change = self.next_change(map, able, now_us);
+        self.is_changing = change.is_some();
+        change
+    }
+
+    fn next_change(&mut self, map: &v1::ShardMap, able: &[u64], now_us: u64) -> Option<Change> {
+        let is_free = |node_id: &&u64| map.shards.iter().all(|it| it.node_id != **node_id);
+        let free = able.iter().find(is_free).copied();
+        let is_left = |it: &&v1::Shard| it.id != CONTROL_SHARD && !able.contains(&it.node_id);
+        if let (Some(node_id), Some(left)) = (free, map.shards.iter().find(is_left)) {
+            let shard = left.id;
+            return Some(Change::MoveTo(v1::MoveShard { shard, node_id }));
+        }
+        let split_path = self.split_path.take();
+        if map.split_per_s == 0 {
+            return None;
+        }
+        let has_room = free.is_some() && (map.shards.len() as u64) < SHARDS_MAX;
+        if let Some(path) = split_path.filter(|_| has_room) {
+            return Some(Change::SplitAt(path));
+        }
+        let is_idle = |it: &&v1::Shard| {
+            let busy_us = self.busy_us.get(&it.id);
+            it.is_automatic && busy_us.is_some_and(|us| now_us.saturating_sub(*us) >= IDLE_US)
+        };
+        let idle = map.shards.iter().find(is_idle);
+        idle.map(|shard| Change::Merge(shard.id))
+    }
+
+    pub(crate) fn finished(&mut self) {
+        self.is_changing = false;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Change, IDLE_US, Sharding, v1};
+
+    /// Shard 0, and one automatic shard on each of these nodes.
+    fn map(nodes: &[u64]) -> v1::ShardMap {
+        let mut map = v1::ShardMap::undivided();
+        (map.lsn, map.split_per_s) = (7, 100);
+        for (id, node_id) in (1..).zip(nodes) {
+            map.shards.push(v1::Shard {
+                id,
+                node_id: *node_id,
+                is_automatic: true,
+                ..v1::Shard::default()
+            });
+        }
+        map
+    }
+
+    fn load(shard: u64, split_path: &'static str) -> v1::ShardLoad {
+        v1::ShardLoad {
+            shard,
+            per_s: 100,
+            split_path: split_path.into(),
+        }
+    }
+
+    #[test]
+    fn a_free_node_gets_a_shard_whose_node_is_gone() {
+        let mut sharding = Sharding::default();
+        assert_eq!(sharding.look(&map(&[2, 3]), &[2], 0), None);
+        let (shard, node_id) = (2, 4);
+        let moved = Change::MoveTo(v1::MoveShard { shard, node_id });
+        assert_eq!(sharding.look(&map(&[2, 3]), &[2, 4], 0), Some(moved));
+        assert_eq!(sharding.look(&map(&[2, 3]), &[2, 4], 0), None);
+    }
+
+    #[test]
+    fn a_busy_shard_is_split_only_for_a_free_node() {
+        let mut sharding = Sharding::default();
+        assert_eq!(sharding.look(&map(&[2]), &[2], 0), None);
+        sharding.heard(&load(1, "x"), 1);
+        assert_eq!(sharding.look(&map(&[2]), &[2], 1), None);
+        sharding.heard(&load(1, "y"), 2);
+        let split = Change::SplitAt("y".into());
+        assert_eq!(sharding.look(&map(&[2]), &[2, 3], 2), Some(split));
+    }
+
+    #[test]
+    fn only_an_idle_automatic_shard_is_merged() {
+        let (mut sharding, mut map) = (Sharding::default(), map(&[2, 3, 4]));
+        map.shards[1].is_automatic = false;
+        assert_eq!(sharding.look(&map, &[2, 3, 4], 0), None);
+        sharding.heard(&load(2, ""), 1);
+        assert_eq!(sharding.look(&map, &[2, 3, 4], IDLE_US - 1), None);
+        let merge = Some(Change::Merge(3));
+        assert_eq!(sharding.look(&map, &[2, 3, 4], IDLE_US), merge);
+    }
+}

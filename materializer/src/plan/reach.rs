@@ -1,0 +1,122 @@
+//! Finds the shards that a change needs (FOLD-L2).
+//!
+//! The rows that this reads may belong to other shards, and may be out of date. But if the planner has all shards of the
+//! result, then it also has all these rows.
+use super::totals::Bound;
+use super::{Planning, Unplanned};
+use crate::state::walk::Names;
+use crate::state::{ROOT_INODE, totals};
+use bytes::Bytes;
+use dfs_wire::limits::PATH_BYTES_MAX;
+use dfs_wire::shards::{Scope, ShardSet, names};
+use dfs_wire::v1;
+use dfs_wire::v1::mutate::Op;
+
+/// The shards that a change needs, and the paths from the root because of which it needs them.
+#[derive(Debug, Default)]
+pub(crate) struct Reach {
+    pub(crate) shards: ShardSet,
+    pub(crate) paths: Vec<Bytes>,
+}
+
+/// The place of one path of a request.
+enum Place {
+    Path(Bytes),
+    Shards(ShardSet),
+}
+
+impl Reach {
+    pub(crate) fn everything() -> Reach {
+        Reach {
+            shards: ShardSet::ALL,
+            paths: Vec::new(),
+        }
+    }
+
+    pub(crate) fn of(
+        planning: Planning<'_>,
+        map: &v1::ShardMap,
+        request: &v1::Mutate,
+    ) -> Result<Reach, Unplanned> {
+        let mut reach = Reach::default();
+        let paths = match request.scope() {
+            Scope::Everything => return Ok(Reach::everything()),
+            Scope::Paths(paths) => paths,
+            Scope::WithControl(paths) => {
+                reach.shards = ShardSet::CONTROL;
+                paths
+            }
+        };
+        let makes_parents = matches!(&request.op, Some(Op::MakeDirectory(op)) if op.parents);
+        for path in paths {
+            let shards = match from_root(planning, path)? {
+                Place::Shards(shards) => shards,
+                Place::Path(path) => {
+                    let path = widened(planning, path, makes_parents)?;
+                    let shards = map.covering(&path);
+                    reach.paths.push(path);
+                    shards
+                }
+            };
+            reach.shards = reach.shards.with(shards);
+        }
+        Ok(reach)
+    }
+}
+
+fn from_root(planning: Planning<'_>, path: v1::Path) -> Result<Place, Unplanned> {
+    // Shard 0 has all branches. It also refuses the paths that are too long.
+    if path.tree != 0 || path.path.len() > PATH_BYTES_MAX {
+        return Ok(Place::Shards(ShardSet::CONTROL));
+    }
+    if matches!(path.base_inode, 0 | ROOT_INODE) {
+        return Ok(Place::Path(path.path));
+    }
+    let (mut at, mut parts) = (path.base_inode, vec![path.path]);
+    while at != ROOT_INODE {
+        match planning.place(0, at)? {
+            Some(place) if !place.detached && parts.len() <= PATH_BYTES_MAX => {
+                parts.push(place.name);
+                at = place.parent;
+            }
+            None if at == path.base_inode && is_unnamed(planning, at)? => {
+                return Ok(Place::Shards(ShardSet::CONTROL));
+            }
+            // It is a file with several names, or was removed, or another shard has just made it.
+            _ => return Ok(Place::Shards(ShardSet::ALL)),
+        }
+    }
+    let parts: Vec<&[u8]> = parts.iter().rev().map(|part| &part[..]).collect();
+    Ok(Place::Path(joined(&parts)))
+}
+
+fn is_unnamed(planning: Planning<'_>, inode: u64) -> Result<bool, Unplanned> {
+    let own = planning.entry(0, inode, &[])?;
+    Ok(own.is_some_and(|own| own.value.is_unnamed))
+}
+
+/// Shortens the path to its first directory with rules, because all changes below that one share its totals (FOLD-Q4), or
+/// to its first missing directory, which the change may make.
+fn widened(planning: Planning<'_>, path: Bytes, makes_parents: bool) -> Result<Bytes, Unplanned> {
+    let has_totals = planning.overlay.totals.are_used(planning.folded)?;
+    if !has_totals && !makes_parents {
+        return Ok(path);
+    }
+    let seen = planning.overlay.bounded(planning.folded, Bound::Most);
+    let parts: Vec<&[u8]> = names(&path).collect();
+    let mut at = ROOT_INODE;
+    for (depth, name) in parts.iter().enumerate() {
+        if has_totals && totals::of(&seen, at)?.is_some_and(|row| !row.rules.is_empty()) {
+            return Ok(joined(&parts[..depth]));
+        }
+        match planning.entry(0, at, name)? {
+            Some(entry) if entry.value.kind() == v1::Kind::Directory => at = entry.value.inode,
+            _ => return Ok(joined(&parts[..=depth])),
+        }
+    }
+    Ok(joined(&parts))
+}
+
+fn joined(parts: &[&[u8]]) -> Bytes {
+    Bytes::from(parts.join(&b'/'))
+}

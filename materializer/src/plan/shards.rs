@@ -1,0 +1,187 @@
+//! Plans the records about shards: their ranges and nodes (FOLD-L7), their locks (FOLD-L3) and their terms (FOLD-L6).
+use super::control::fact;
+use super::draft::{planned, record};
+use super::{Context, Planned, Planning, Unplanned};
+use crate::control::placing::require_format;
+use crate::state::walk::{self, Operation};
+use crate::state::{self, shards};
+use crate::view::Keyspace;
+use bytes::Bytes;
+use dfs_wire::format::SHARDS;
+use dfs_wire::shards::{FIRST_PATH_BYTES_MAX, SHARDS_MAX, ShardSet};
+use dfs_wire::v1::change_shards::Change;
+use dfs_wire::v1::guard::Guard;
+use dfs_wire::v1::mutation::Kind;
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, Tag, v1};
+use prost::Message;
+
+const SEE_ALL: &str = "See all shards with their primaries: dfsctl shard list";
+
+/// The result of a change.
+pub(super) struct Changed {
+    /// `None` if the map stays the same.
+    pub(super) map: Option<v1::ShardMap>,
+    /// The shard that was made, merged or moved.
+    pub(super) shard: u64,
+}
+
+/// Returns the subject of refusals.
+pub(super) fn what(change: &Change) -> String {
+    match change {
+        Change::SplitAt(_) => "cannot split a shard".to_owned(),
+        Change::Merge(shard) => format!("cannot merge shard {shard}"),
+        Change::MoveTo(to) => format!("cannot move shard {}", to.shard),
+        Change::SplitPerS(_) => "cannot change when shards are split".to_owned(),
+    }
+}
+
+pub(super) fn changed(
+    planning: Planning<'_>,
+    change: &Change,
+    is_automatic: bool,
+) -> Result<Changed, Unplanned> {
+    let what = &what(change);
+    require_format(what, SHARDS, planning.format()?)?;
+    if let Some(ticket) = planning.overlay.writer(Keyspace::Control, shards::KEY) {
+        return Err(Unplanned::Blocked(ticket));
+    }
+    let before = shards::map(planning.folded)?.unwrap_or_else(v1::ShardMap::undivided);
+    let mut map = before.clone();
+    let shard = match change {
+        Change::SplitAt(path) => split(&mut map, what, path, is_automatic)?,
+        Change::Merge(shard) => {
+            let place = place_of(&map, what, *shard)?;
+            map.shards.remove(place).id
+        }
+        Change::MoveTo(to) => {
+            let place = place_of(&map, what, to.shard)?;
+            check_node(planning, what, to.node_id)?;
+            let former = map.shards[place].node_id;
+            for shard in map.shards.iter_mut().filter(|it| it.node_id == to.node_id) {
+                shard.node_id = former;
+            }
+            map.shards[place].node_id = to.node_id;
+            to.shard
+        }
+        Change::SplitPerS(per_s) => {
+            map.split_per_s = *per_s;
+            CONTROL_SHARD
+        }
+    };
+    let map = (map != before).then_some(map);
+    Ok(Changed { map, shard })
+}
+
+/// Returns the id of the new shard. The primary of the cluster then looks for a node for it.
+fn split(
+    map: &mut v1::ShardMap,
+    what: &str,
+    path: &Bytes,
+    is_automatic: bool,
+) -> Result<u64, Refusal> {
+    let path = &v1::Path {
+        path: path.clone(),
+        ..v1::Path::default()
+    };
+    let verb = "split a shard at";
+    let first_path = Bytes::from(walk::names(Operation { verb, path })?.join(&b'/'));
+    if first_path.len() > FIRST_PATH_BYTES_MAX {
+        let why = format!(
+            "the path has {} bytes, and at most {FIRST_PATH_BYTES_MAX} are allowed",
+            first_path.len()
+        );
+        let advice = "Split at a directory above it";
+        return Err(Refusal::new(Code::Invalid, what, why).advice(advice));
+    }
+    if let Some(other) = map.shards.iter().find(|it| it.first_path == first_path) {
+        let why = format!("shard {} already begins at {}", other.id, walk::show(path));
+        return Err(Refusal::new(Code::Exists, what, why).advice(SEE_ALL));
+    }
+    let Some(id) = (0..SHARDS_MAX).find(|id| map.shard(*id).is_none()) else {
+        let why = format!("a cluster can have at most {SHARDS_MAX} shards");
+        let advice = "Merge a shard first: dfsctl shard merge SHARD";
+        return Err(Refusal::new(Code::State, what, why).advice(advice));
+    };
+    let place = map.place_of(&first_path) + 1;
+    let shard = v1::Shard {
+        id,
+        first_path,
+        is_automatic,
+        ..v1::Shard::default()
+    };
+    map.shards.insert(place, shard);
+    Ok(id)
+}
+
+/// Finds a shard that can be merged or moved.
+fn place_of(map: &v1::ShardMap, what: &str, shard: u64) -> Result<usize, Refusal> {
+    if shard == CONTROL_SHARD {
+        let why = "it begins at the root, and always belongs to the primary of the cluster";
+        return Err(Refusal::new(Code::Invalid, what, why).advice(SEE_ALL));
+    }
+    let place = map.shards.iter().position(|it| it.id == shard);
+    place.ok_or_else(|| Refusal::new(Code::NotFound, what, "it does not exist").advice(SEE_ALL))
+}
+
+/// Only replicas compare their digests, so no other materializer may plan (FOLD-X4b).
+fn check_node(planning: Planning<'_>, what: &str, node_id: u64) -> Result<(), Unplanned> {
+    let term = state::term(planning.folded, CONTROL_SHARD)?;
+    let (why, advice) = if term.is_some_and(|term| term.owner.node_id == node_id) {
+        let why = format!("node {node_id} is the primary of the cluster, and has shard 0");
+        (why, "Choose another materializer: dfsctl node list")
+    } else if !state::is_replica(planning.folded, CONTROL_SHARD, node_id)? {
+        let why = format!("node {node_id} is not a materializer in the replica set");
+        let advice = "Choose a materializer from `dfsctl node list`. If it is one, raise the setting shard_replicas";
+        (why, advice)
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::new(Code::State, what, why).advice(advice).into())
+}
+
+/// Plans a change that the primary has chosen itself. Returns `None` if there is nothing to record.
+pub(crate) fn change(
+    planning: Planning<'_>,
+    change: &Change,
+    context: &Context<'_>,
+) -> Result<Option<Planned>, Unplanned> {
+    let map = changed(planning, change, true)?.map;
+    Ok(map.map(|map| fact(context, Kind::ShardsSet(map))))
+}
+
+pub(crate) fn locked(context: &Context<'_>, shards: ShardSet) -> Planned {
+    let ids = shards.ids();
+    fact(context, Kind::ShardsLocked(v1::ShardIds { ids }))
+}
+
+pub(crate) fn unlocked(context: &Context<'_>, shards: ShardSet) -> Planned {
+    let ids = shards.ids();
+    fact(context, Kind::ShardsUnlocked(v1::ShardIds { ids }))
+}
+
+pub(crate) fn load(context: &Context<'_>, load: v1::ShardLoad) -> Planned {
+    fact(context, Kind::ShardLoad(load))
+}
+
+/// Starts a term of another shard than 0. The term alone does not allow its owner to write (FOLD-L6).
+pub(crate) fn term_started(shard: u64, prev_term: u64, owner: v1::Owner) -> Planned {
+    let started = Kind::TermStarted(v1::TermStarted {
+        shard,
+        prev_term,
+        owner: Some(owner),
+    });
+    let term = prev_term;
+    planned(
+        record(vec![started], "", None),
+        vec![Tag::shard(shard), Tag::CONTROL],
+        [Guard::Term(v1::TermGuard { shard, term })],
+        false,
+    )
+}
+
+/// Returns the bytes that add the guard `Unlocked` to encoded guards.
+pub(crate) fn unlocked_guard(shard: u64, lsn: u64) -> Bytes {
+    let guard = Some(Guard::Unlocked(v1::UnlockedGuard { shard, lsn }));
+    let guards = vec![v1::Guard { guard }];
+    Bytes::from(v1::Guards { guards }.encode_to_vec())
+}

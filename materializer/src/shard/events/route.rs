@@ -1,0 +1,179 @@
+//! Decides who plans a request in a cluster with several shards: this node now, this node after a lock, or another node
+//! (FOLD-L2, FOLD-L9).
+use super::arrive::{behind, stored};
+use crate::control::Duty;
+use crate::failure::Failure;
+use crate::plan::{Planning, Reach, Unplanned};
+use crate::shard::Shard;
+use crate::shard::node_role::Lock;
+use crate::shard::requests::{Arrival, OpId, ShardDuty, Work};
+use crate::state;
+use dfs_wire::shards::ShardSet;
+use dfs_wire::v1::answer::Body;
+use dfs_wire::{CONTROL_SHARD, v1};
+
+impl<A> Shard<A> {
+    /// Admits a request on the primary of another shard than 0. It names an LSN instead of a term (FOLD-L9).
+    pub(super) fn admit_routed(&mut self, mut arrival: Arrival<A>) -> Result<(), Failure> {
+        if let (Some(primary), Work::Mutate { slot: Some(slot), .. }) =
+            (self.node_role.primary(), &mut arrival.work)
+            && slot.shard == primary.shard
+            && slot.term >= primary.term
+            && slot.follows_redirects
+            && slot.newcomer.is_none()
+        {
+            if slot.term > self.folded.stamp.lsn {
+                self.early.push(arrival);
+                return Ok(());
+            }
+            // FOLD-S2: the next attempt may go to any other primary.
+            slot.shard = self.own.shard;
+            let slot = *slot;
+            return self.admit_to_slot(arrival, slot, false);
+        }
+        let moved = self.moved();
+        self.tell(arrival, Err(moved));
+        Ok(())
+    }
+
+    /// Returns true if this node may plan the request now. Otherwise the request waits, or has its answer.
+    pub(super) fn may_plan(&mut self, id: OpId) -> Result<bool, Failure> {
+        let reach = match self.reach_of(id) {
+            Ok(reach) => reach,
+            Err(Unplanned::Blocked(ticket)) => {
+                self.requests.block(id, ticket);
+                return Ok(false);
+            }
+            Err(Unplanned::Refused(refusal)) => {
+                self.finish(id, Err(refusal));
+                return Ok(false);
+            }
+        };
+        let slot = self.requests.get(id).and_then(|op| op.work.slot());
+        let is_routed = slot.is_some_and(|it| it.follows_redirects && it.newcomer.is_none());
+        let only = reach.shards.only().filter(|_| is_routed);
+        let lacking = self.lacking(reach.shards);
+        if self.leads_other_shard() {
+            let has_ended = slot.is_some_and(|slot| !self.control.leases.has(slot.session));
+            if has_ended || !lacking.is_empty() {
+                match only.filter(|_| !has_ended && lacking != ShardSet::ALL) {
+                    Some(shard) => self.redirect(id, shard, false),
+                    None => self.pass_on(id),
+                }
+                return Ok(false);
+            }
+        } else if !lacking.is_empty() {
+            let served = self.division.as_ref().map(|it| it.served);
+            match only.filter(|shard| served.is_some_and(|it| it.has(*shard))) {
+                Some(shard) => self.redirect(id, shard, false),
+                None => self.rounds.wait(id, reach.shards),
+            }
+            return Ok(false);
+        }
+        if only.is_some() && only == self.node_role.primary().map(|it| it.shard) {
+            self.load.note(&reach.paths);
+        }
+        match slot {
+            Some(slot) => self.is_undecided(id, slot),
+            None => Ok(true),
+        }
+    }
+
+    fn reach_of(&self, id: OpId) -> Result<Reach, Unplanned> {
+        let (Some(division), Some(primary), Some(op)) = (
+            &self.division,
+            self.node_role.primary(),
+            self.requests.get(id),
+        ) else {
+            return Ok(Reach::default());
+        };
+        primary.overlay.take_linked_read();
+        match &op.work {
+            _ if op.needs_all_shards => Ok(Reach::everything()),
+            Work::Mutate { request, .. } => {
+                let planning = Planning {
+                    overlay: &primary.overlay,
+                    folded: &self.folded,
+                };
+                Reach::of(planning, &division.map, request)
+            }
+            // Plans of all shards rely on their sessions (FOLD-N8) and on the format.
+            Work::Control(Duty::EndSessions(_) | Duty::RaiseFormat(_))
+            | Work::Merge(_)
+            | Work::Shards(ShardDuty::Change(_)) => Ok(Reach::everything()),
+            _ => Ok(Reach::default()),
+        }
+    }
+
+    /// Returns those of these shards for which this node may not plan now. While its own shard is locked, these are all.
+    fn lacking(&self, shards: ShardSet) -> ShardSet {
+        let (Some(division), Some(primary)) = (&self.division, self.node_role.primary()) else {
+            return ShardSet::default();
+        };
+        match primary.lock {
+            Lock::Never => shards.within(division.unlocked.with(self.rounds.unlocking)),
+            Lock::Unlocked { .. } => shards.without(ShardSet::of(primary.shard)),
+            Lock::Locked { .. } => ShardSet::ALL,
+        }
+    }
+
+    /// FOLD-L9: another primary may have answered another attempt since this one arrived. Then that answer counts.
+    fn is_undecided(&mut self, id: OpId, slot: v1::SlotUse) -> Result<bool, Failure> {
+        let folded = state::slot(&self.folded, slot.session, slot.shard, slot.slot)?;
+        let outcome = match folded {
+            Some(folded) if folded.seq == slot.seq => stored(folded),
+            Some(folded) if folded.seq > slot.seq => Err(behind(slot.slot, slot.seq)),
+            _ => return Ok(true),
+        };
+        self.finish(id, outcome);
+        Ok(false)
+    }
+
+    /// Returns true if the last plan has met a file with several names, and must be made again with all shards.
+    pub(super) fn plans_again_with_all(&mut self, id: OpId) -> bool {
+        let Some(primary) = self.node_role.primary().filter(|_| self.division.is_some()) else {
+            return false;
+        };
+        if !primary.overlay.take_linked_read() || self.lacking(ShardSet::ALL).is_empty() {
+            return false;
+        }
+        if let Some(op) = self.requests.get_mut(id) {
+            op.needs_all_shards = true;
+        }
+        self.requests.put_back(id);
+        true
+    }
+
+    /// Plans a request again whose frame was void, usually because of a lock. After a second one the primary of the
+    /// cluster takes it, so frequent locks do not keep it waiting.
+    pub(super) fn plan_after_void(&mut self, id: OpId) {
+        match self.requests.get_mut(id) {
+            Some(op) if !op.was_void && !op.waiters.is_empty() => {
+                op.was_void = true;
+                self.requests.queue_again(id);
+            }
+            _ => self.pass_on(id),
+        }
+    }
+
+    /// Sends the client to the primary of the cluster, which can plan everything.
+    pub(super) fn pass_on(&mut self, id: OpId) {
+        self.redirect(id, CONTROL_SHARD, true);
+    }
+
+    fn redirect(&mut self, id: OpId, shard: u64, is_final: bool) {
+        // FOLD-M1: a shard may begin at a name in a closed directory.
+        let op = self.requests.get(id);
+        let sees_all = op.is_some_and(|op| op.caller.restricted().is_none());
+        let shards = self.division.as_ref().map(|division| v1::ShardList {
+            map: sees_all.then(|| division.map.clone()),
+            primaries: division.primaries.clone(),
+        });
+        let redirect = v1::Redirect {
+            shards,
+            shard,
+            is_final,
+        };
+        self.finish_now(id, Body::Redirect(Box::new(redirect)));
+    }
+}
