@@ -10,6 +10,7 @@ mod policies;
 mod posix;
 mod quotas;
 mod sessions;
+mod shards;
 mod stored;
 
 use crate::alone::{Alone, inline, owner, path};
@@ -434,6 +435,7 @@ fn every_kind_of_record_is_what_it_always_was() {
         .chain(format_12::records_of_undo())
         .chain(policies::records())
         .chain(quotas::records())
+        .chain(shards::records())
         .chain(namespace)
         .map(|(name, kind)| {
             let mutations = vec![v1::Mutation { kind: Some(kind) }];
@@ -483,6 +485,7 @@ fn every_guard_is_what_it_always_was() {
         ),
         ("readable", Guard::ReadableLsn(8)),
         ("kept_from", Guard::KeptFromLsn(8)),
+        ("unlocked", Guard::Unlocked(v1::UnlockedGuard { shard: 1, lsn: 8 })),
     ];
     let samples = samples.map(|(name, guard)| {
         (

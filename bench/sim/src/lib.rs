@@ -8,6 +8,7 @@
 //! - `judge.rs`: compares the history with the reference file system; `ending.rs`: checks at the end of a run;
 //!   `repairs.rs`: checks that units have all extents of their groups again.
 //! - `leaving.rs`: drains and removes units, and empties their directories.
+//! - `splitting.rs`: splits, merges and moves shards in the seeds from [`FIRST_SEED_WITH_SHARDS`] on.
 //! - `stores.rs`: stores of materializers, whose disks can fail.
 //! - `states.rs`: damages folded state without its materializer knowing, and compares states row by row.
 //! - `rot.rs`: flips bits of stored files in every run, and checks that they are found and repaired.
@@ -39,6 +40,7 @@ mod rot;
 mod scenario;
 mod slow_parts;
 mod soak;
+mod splitting;
 mod states;
 mod stores;
 mod stuck;
@@ -48,3 +50,4 @@ pub use quiet::{Processes, quiet, quiet_from, quiet_with};
 pub use scenario::{Broken, Failure, Options, Report, run};
 pub use slow_parts::{Compared, Figure, slow_parts};
 pub use soak::{Look, Soaked, soak};
+pub use splitting::FIRST_SEED_WITH_SHARDS;

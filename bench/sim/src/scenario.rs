@@ -10,6 +10,7 @@ use crate::leaving;
 use crate::network::Network;
 use crate::repairs;
 use crate::rot;
+use crate::splitting;
 use crate::states;
 use crate::stuck;
 use crate::trace::Trace;
@@ -262,6 +263,7 @@ impl Scenario {
             Err(why) => return (vec![why], 0),
         };
         let mut working = Vec::new();
+        working.extend(Box::pin(splitting::begin(&self.cluster, &self.env)).await);
         working.push(self.env.spawn(
             "late unit",
             self.cluster.clone().join_late(self.env.clone()),

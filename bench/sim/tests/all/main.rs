@@ -15,6 +15,7 @@ mod ranges;
 mod seeds;
 mod semantics;
 mod settings;
+mod shards;
 mod slow_parts;
 mod soak;
 mod space;

@@ -51,6 +51,7 @@ pub enum Args {
     /// Make another materializer the primary of a shard
     ///
     /// If that materializer leads another shard, the two shards exchange their primaries.
+    #[command(after_help = "Examples:\n  dfsctl shard move 1 node/3")]
     Move {
         /// The number of the shard
         shard: u64,
@@ -78,8 +79,9 @@ fn absolute(text: &str) -> Result<String, String> {
 }
 
 fn node_id(text: &str) -> Result<u64, String> {
-    let number = text.strip_prefix("node/").unwrap_or(text).parse();
-    number.map_err(|_| "write it as `dfsctl node list` shows it, such as node/3".to_owned())
+    let named = text.strip_prefix("node/").or(text.strip_prefix("materializer/"));
+    let number = named.unwrap_or(text).parse();
+    number.map_err(|_| "write the number of a materializer, such as node/3".to_owned())
 }
 
 fn per_second(text: &str) -> Result<u64, String> {

@@ -101,6 +101,7 @@ const ADVICE: &[(&str, Tried)] = &[
     ),
     ("scrub", By("bits_that_nobody_reads_are_found_and_repaired")),
     ("setrep", By("policies")),
+    ("shard", By("shards")),
     ("snapshot", Looks),
     ("stat", Looks),
     ("status", Looks),

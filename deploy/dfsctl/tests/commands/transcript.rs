@@ -81,6 +81,11 @@ fn safemode() {
 }
 
 #[test]
+fn shards() {
+    replay("shards");
+}
+
+#[test]
 fn security() {
     replay("security");
 }

@@ -23,6 +23,7 @@ mod replicas;
 mod retries;
 mod sessions;
 mod settings;
+mod shards;
 mod shelf;
 mod snapshots;
 mod stocks;

@@ -1,0 +1,30 @@
+//! Samples of the records of format 14 for shards.
+use dfs_wire::v1;
+use dfs_wire::v1::mutation::Kind;
+
+pub(super) fn records() -> Vec<(&'static str, Kind)> {
+    let second = v1::Shard {
+        id: 1,
+        first_path: "b".into(),
+        node_id: 2,
+        unlocked_lsn: 3,
+        is_automatic: true,
+    };
+    let map = v1::ShardMap {
+        shards: vec![v1::Shard::default(), second],
+        lsn: 4,
+        split_per_s: 5,
+    };
+    let named = v1::ShardIds { ids: vec![1, 2] };
+    let load = v1::ShardLoad {
+        shard: 1,
+        per_s: 5,
+        split_path: "c".into(),
+    };
+    vec![
+        ("shards_set", Kind::ShardsSet(map)),
+        ("shards_locked", Kind::ShardsLocked(named.clone())),
+        ("shards_unlocked", Kind::ShardsUnlocked(named)),
+        ("shard_load", Kind::ShardLoad(load)),
+    ]
+}

@@ -1,0 +1,193 @@
+//! Tests two shards with single requests: redirects, locks, and attempts that reach different primaries (FOLD-L2 to L9).
+use super::formats::{in_force, says, uses};
+use super::*;
+use dfs_wire::format::FORMAT;
+use dfs_wire::v1::change_shards::Change;
+
+/// Node 1 has `/a`, and node 2 has `/b`. Both clients use the same session.
+struct Two {
+    cluster: Cluster,
+    nodes: [Node; 2],
+    first: Client,
+    second: Client,
+    /// The term of shard 1.
+    term: u64,
+}
+
+fn change(change: Change) -> v1::mutate::Op {
+    let change = Some(change);
+    v1::mutate::Op::ChangeShards(v1::ChangeShards { change })
+}
+
+async fn shards(client: &mut Client) -> v1::ShardList {
+    let answer = client.ask(request(Op::Shards(v1::ShardsRequest {}))).await;
+    let Some(Body::Shards(list)) = answer.unwrap().body else {
+        panic!("a list of shards")
+    };
+    *list
+}
+
+/// Waits until the primary of shard 1 may write, and returns its term.
+async fn unlocked(client: &mut Client) -> u64 {
+    for _ in 0..PATIENCE_MS {
+        let list = shards(client).await;
+        if list.map.as_ref().unwrap().unlocked().has(1) {
+            return list.primary(1).unwrap().term;
+        }
+        tick(&client.env).await;
+    }
+    panic!("shard 1 stays locked");
+}
+
+fn redirect(answer: v1::Answer) -> (u64, bool) {
+    match answer.body {
+        Some(Body::Redirect(redirect)) => (redirect.shard, redirect.is_final),
+        other => panic!("no redirect: {other:?}"),
+    }
+}
+
+impl Two {
+    async fn start(world: &SimWorld) -> Two {
+        let mut cluster = Cluster::new(world);
+        let one = cluster.start(1).await;
+        one.is("primary").await;
+        let two = cluster.start(2).await;
+        two.is("replica").await;
+        let mut first = one.client().await;
+        first.open_session(7).await;
+        let split = change(Change::SplitAt("/b/".into()));
+        let early = first.mutate(63, 1, split.clone()).await;
+        assert_eq!(code(&early), Some(Code::State));
+        says(&cluster, 1, FORMAT);
+        says(&cluster, 2, FORMAT);
+        in_force(&cluster, FORMAT);
+        uses(&one, FORMAT).await;
+        for (seq, op) in (2..).zip([mkdir("a"), mkdir("b"), split]) {
+            first.mutate(63, seq, op).await.unwrap();
+        }
+        let term = unlocked(&mut first).await;
+        let mut second = two.client().await;
+        second.session = first.session;
+        Two {
+            cluster,
+            nodes: [one, two],
+            first,
+            second,
+            term,
+        }
+    }
+
+    /// Returns the first request of a slot, as a client sends it that follows redirects.
+    fn routed(&self, shard: u64, slot: u32, op: v1::mutate::Op) -> v1::Request {
+        let mut request = self.first.mutation(slot, 1, op);
+        let slot = request.slot.as_mut().unwrap();
+        (slot.shard, slot.follows_redirects) = (shard, true);
+        if shard != CONTROL_SHARD {
+            slot.term = self.term;
+        }
+        request
+    }
+
+    /// Returns the second attempt of that request, which the primary of the cluster must plan.
+    fn repeated(&self, slot: u32, op: v1::mutate::Op) -> v1::Request {
+        let mut request = self.first.mutation(slot, 1, op);
+        request.slot.as_mut().unwrap().attempt = 2;
+        request
+    }
+}
+
+#[test]
+fn each_primary_plans_for_its_paths_and_redirects_the_others() {
+    SimWorld::run(2601, |world| async move {
+        let mut two = Two::start(&world).await;
+        let misled = two.routed(0, 0, create("b/f", b"x"));
+        assert_eq!(redirect(two.first.ask(misled).await.unwrap()), (1, false));
+        let misled = two.routed(1, 1, create("a/f", b"x"));
+        assert_eq!(redirect(two.second.ask(misled).await.unwrap()), (0, false));
+        let across = two.routed(1, 2, rename("b", "a/b"));
+        assert_eq!(redirect(two.second.ask(across).await.unwrap()), (0, true));
+
+        let own = two.routed(1, 3, create("b/f", b"x"));
+        two.second.ask(own).await.unwrap();
+        // An older client follows no redirect.
+        two.first.mutate(4, 1, create("b/g", b"x")).await.unwrap();
+        unlocked(&mut two.second).await;
+        let own = two.routed(1, 5, create("b/h", b"x"));
+        two.second.ask(own).await.unwrap();
+        let mut inodes = Vec::new();
+        for path in ["b/f", "b/g", "b/h"] {
+            inodes.push(two.first.stat(path, None).await.unwrap().inode);
+        }
+        let planners: Vec<u64> = inodes.iter().map(|inode| inode % 2).collect();
+        assert_eq!(planners, [1, 0, 1]);
+        assert!(inodes.is_sorted(), "FOLD-O4: {inodes:?}");
+    });
+}
+
+#[test]
+fn attempts_at_two_primaries_get_one_result() {
+    SimWorld::run(2602, |world| async move {
+        let mut two = Two::start(&world).await;
+        let made = two.routed(1, 0, create("b/f", b"x"));
+        let lsn = two.second.ask(made).await.unwrap().lsn;
+        let again = two.repeated(0, create("b/f", b"x"));
+        assert_eq!(two.first.ask(again).await.unwrap().lsn, lsn);
+
+        let (delayed, again) = (two.routed(1, 1, remove("b/g")), two.repeated(1, remove("b/g")));
+        assert_eq!(code(&two.first.ask(again).await), Some(Code::NotFound));
+        let lsn = two.first.mutate(2, 1, create("b/g", b"x")).await.unwrap().lsn;
+        two.nodes[1].applied(lsn).await;
+        assert_eq!(code(&two.second.ask(delayed).await), Some(Code::NotFound));
+        assert_eq!(two.first.names("b", None).await.unwrap(), ["f", "g"]);
+    });
+}
+
+#[test]
+fn no_file_is_made_under_a_name_that_another_primary_has_moved() {
+    SimWorld::run(2603, |world| async move {
+        let mut two = Two::start(&world).await;
+        let before = two.routed(1, 0, create("b/before", b"x"));
+        two.second.ask(before).await.unwrap();
+        let moved = two.first.mutation(62, 1, rename("b", "a/moved"));
+        let moved = two.first.send(vec![moved]).await[0];
+        let mut ids = Vec::new();
+        for slot in 1..40 {
+            let request = two.routed(1, slot, create(&format!("b/{slot}"), b"x"));
+            ids.extend(two.second.send(vec![request]).await);
+            tokio::task::yield_now().await;
+        }
+        let (moved, mut made) = (two.first.answer(moved).await, 1);
+        assert!(matches!(moved.body, Some(Body::Done(_))), "{moved:?}");
+        for id in ids {
+            let answer = two.second.answer(id).await;
+            if let Some(Body::Done(_)) = answer.body {
+                assert!(answer.lsn < moved.lsn, "{answer:?} follows {moved:?}");
+                made += 1;
+            }
+        }
+        assert_eq!(two.first.names("a/moved", None).await.unwrap().len(), made);
+    });
+}
+
+#[test]
+fn the_primary_of_the_cluster_plans_for_a_shard_whose_node_is_gone() {
+    SimWorld::run(2604, |world| async move {
+        let mut two = Two::start(&world).await;
+        let (shard, node_id) = (1, 1);
+        let to_primary = change(Change::MoveTo(v1::MoveShard { shard, node_id }));
+        let refused = two.first.mutate(0, 1, to_primary).await;
+        assert_eq!(code(&refused), Some(Code::State));
+
+        two.nodes[1].role.stop().await;
+        two.cluster.set_gone(2, true);
+        let env = two.nodes[0].env.clone();
+        env.sleep(std::time::Duration::from_secs(1)).await;
+        let request = two.routed(0, 1, create("b/f", b"x"));
+        let answer = two.first.ask(request).await.unwrap();
+        assert!(matches!(answer.body, Some(Body::Done(_))), "{answer:?}");
+        assert!(shards(&mut two.first).await.primary(1).is_none());
+
+        let _again = two.cluster.start(2).await;
+        assert!(unlocked(&mut two.first).await > two.term);
+    });
+}
