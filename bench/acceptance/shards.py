@@ -21,7 +21,7 @@ import subprocess
 import tempfile
 import time
 
-from cluster import DFSCTL, Cluster, until
+from cluster import DFSCTL, Cluster, Process, until
 from trees import checksum, make_tree, store_sample
 
 DIRECTORIES = [f"/d{number}" for number in range(8)]
@@ -47,7 +47,7 @@ def cluster_of(dfsctl, work, materializers):
 
 
 def shards(cluster):
-    return [json.loads(line) for line in cluster.run("shard", "list", "-o", "jsonl").splitlines() if '"shard"' in line]
+    return [json.loads(line) for line in cluster.run("shard", "list", "-o", "jsonl").splitlines()]
 
 
 def divide(cluster, paths):
@@ -153,14 +153,18 @@ def use_released(cluster, released):
         old("chmod", "600", f"{there}/copy")
         old("touch", f"{there}/empty")
         assert old("cat", f"{there}/moved/deep/f") == old("cat", f"{there}/copy") == content, "other bytes"
-        for looks in ("ls", "stat", "find", "du", "tree"):
+        old("ln", f"{there}/copy", f"{here}/link")
+        old("append", "-", f"{here}/link", data=b"more")
+        old("truncate", "-s", "10", f"{there}/copy")
+        assert old("cat", f"{here}/link") == content[:10], "the names of one file differ"
+        for looks in ("ls", "stat", "find", "du", "tree", "checksum", "getfacl"):
             old(looks, there)
         old("rm", "-r", "-y", f"{there}/moved")
     old("status")
 
 
 def released(arguments, work):
-    with cluster_of(arguments.released, work, len(DIRECTORIES)) as cluster:
+    with cluster_of(arguments.released, work, 2) as cluster:
         cluster.run("connect", cluster.sequencer, "--timeout", "2m")
         until("the released build serves", lambda: cluster.call("mkdir", "-p", *DIRECTORIES).returncode == 0)
         moments = []
@@ -172,7 +176,9 @@ def released(arguments, work):
         cluster.dfsctl = os.path.abspath(arguments.dfsctl)
         for process in cluster.others + cluster.units:
             process.start()
+        cluster.others += [Process(cluster, "materializer") for _ in DIRECTORIES[2:]]
         cluster.wait_until_healthy()
+        cluster.run("config", "set", "shard_replicas", len(DIRECTORIES))
         assert len(shards(cluster)) == 1, "it does not open as one shard"
         before = [checksum(cluster, f"/@{lsn}") for lsn in moments]
         divide(cluster, DIRECTORIES[1:])

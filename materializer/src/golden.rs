@@ -485,7 +485,10 @@ fn every_guard_is_what_it_always_was() {
         ),
         ("readable", Guard::ReadableLsn(8)),
         ("kept_from", Guard::KeptFromLsn(8)),
-        ("unlocked", Guard::Unlocked(v1::UnlockedGuard { shard: 1, lsn: 8 })),
+        (
+            "unlocked",
+            Guard::Unlocked(v1::UnlockedGuard { shard: 1, lsn: 8 }),
+        ),
     ];
     let samples = samples.map(|(name, guard)| {
         (

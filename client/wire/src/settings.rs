@@ -92,7 +92,7 @@ pub const SETTINGS: &[Setting] = &[
         name: "shard_replicas",
         unit: "materializers",
         least: 1,
-        most: 7,
+        most: crate::shards::SHARDS_MAX,
         default: 2,
         made_by: "cluster.shard_replicas",
         what: "Number of materializers that keep each shard of the tree.",

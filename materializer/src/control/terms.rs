@@ -9,7 +9,10 @@ pub(crate) enum Claim {
     /// FOLD-T0: the shard has no term yet, so the node writes the first one.
     Genesis,
     /// FOLD-L6: the node begins a term of the shard that the map gives to it.
-    OtherShard { shard: u64, prev_term: u64 },
+    OtherShard {
+        shard: u64,
+        prev_term: u64,
+    },
     /// FOLD-T3: the node writes `TermStarted{prev_term}`.
     Campaign {
         prev_term: u64,

@@ -7,7 +7,11 @@ pub(super) fn write(note: Note) {
             tracing::info!(term, "this materializer is now the primary of the shard")
         }
         Note::OwnsOther { shard, term } => {
-            tracing::info!(shard, term, "this materializer is now the primary of a shard")
+            tracing::info!(
+                shard,
+                term,
+                "this materializer is now the primary of a shard"
+            )
         }
         Note::Leaves { term } => tracing::info!(
             term,

@@ -199,7 +199,12 @@ pub(crate) fn refused(
     };
     let done = done_in(slot, Outcome::Refusal(recorded));
     let record = record(Vec::new(), actor, Some(done));
-    planned(record, vec![Tag::shard(term.shard)], [Guard::Term(term)], true)
+    planned(
+        record,
+        vec![Tag::shard(term.shard)],
+        [Guard::Term(term)],
+        true,
+    )
 }
 
 pub(crate) fn record(kinds: Vec<Kind>, actor: &str, slot: Option<v1::SlotDone>) -> v1::Record {

@@ -31,9 +31,14 @@ pub(crate) struct Primary {
 pub(crate) enum Lock {
     /// This is the primary of the cluster.
     Never,
-    Locked { since_us: u64 },
+    Locked {
+        since_us: u64,
+    },
     /// All frames get this encoded guard.
-    Unlocked { lsn: u64, guard: Bytes },
+    Unlocked {
+        lsn: u64,
+        guard: Bytes,
+    },
 }
 
 impl Lock {

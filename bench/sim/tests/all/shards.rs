@@ -37,20 +37,29 @@ async fn until_served(fs: &Fs, shards: usize) {
     for _ in 0..LOOKS {
         let list = fs.shards().await.unwrap().value;
         let map = list.map.unwrap();
-        let counts = [map.shards.len(), list.primaries.len(), map.unlocked().ids().len() + 1];
+        let counts = [
+            map.shards.len(),
+            list.primaries.len(),
+            map.unlocked().ids().len() + 1,
+        ];
         if counts == [shards; 3] {
             return;
         }
         fs.env().sleep(LOOK_EVERY).await;
     }
-    panic!("not {shards} shards: {:?}", fs.shards().await.unwrap().value);
+    panic!(
+        "not {shards} shards: {:?}",
+        fs.shards().await.unwrap().value
+    );
 }
 
 /// Makes three shards, which divide the directory `/d` at `h` and `p`.
 async fn divide(processes: &Processes, fs: &Fs) {
     processes.until_newest_format().await;
     for path in ["d/h", "d/p"] {
-        fs.change_shards(Change::SplitAt(path.into())).await.unwrap();
+        fs.change_shards(Change::SplitAt(path.into()))
+            .await
+            .unwrap();
     }
     until_served(fs, 3).await;
     // Its parent is missing, and belongs to all shards.
@@ -134,7 +143,9 @@ fn links_quotas_removals_and_undo_work_across_shards() {
             Box::pin(async move {
                 for _ in 0..5 {
                     let source = source_of(vec![1]);
-                    fs.append(&path, source, AppendOptions::default()).await.unwrap();
+                    fs.append(&path, source, AppendOptions::default())
+                        .await
+                        .unwrap();
                 }
             })
         };

@@ -23,7 +23,10 @@ pub(crate) enum Route {
     Primary,
     /// The primary of the cluster, which must plan the change itself.
     PrimaryOnly,
-    Shard { id: u64, address: String },
+    Shard {
+        id: u64,
+        address: String,
+    },
 }
 
 #[derive(Default)]

@@ -262,7 +262,11 @@ impl Mutation {
             (None, Route::Shard { address, .. }) if has_failed => {
                 let is_silent = code == Code::TimedOut;
                 self.unanswered |= is_silent;
-                let avoided_for = if is_silent { SILENT_AVOIDED_FOR } else { AVOIDED_FOR };
+                let avoided_for = if is_silent {
+                    SILENT_AVOIDED_FOR
+                } else {
+                    AVOIDED_FOR
+                };
                 routes.avoid(address, now + avoided_for);
                 Route::PrimaryOnly
             }
@@ -295,7 +299,9 @@ impl Mutation {
         let attempt = self.attempt;
         let (shard, term, primary) = match &self.route {
             Route::Shard { id, address } => (*id, self.dialog.newest.lsn(), address.clone()),
-            Route::Primary | Route::PrimaryOnly => (CONTROL_SHARD, grant.term, grant.primary.clone()),
+            Route::Primary | Route::PrimaryOnly => {
+                (CONTROL_SHARD, grant.term, grant.primary.clone())
+            }
         };
         let slot = v1::SlotUse {
             session: match self.unopened {

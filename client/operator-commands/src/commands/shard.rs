@@ -79,7 +79,9 @@ fn absolute(text: &str) -> Result<String, String> {
 }
 
 fn node_id(text: &str) -> Result<u64, String> {
-    let named = text.strip_prefix("node/").or(text.strip_prefix("materializer/"));
+    let named = text
+        .strip_prefix("node/")
+        .or(text.strip_prefix("materializer/"));
     let number = named.unwrap_or(text).parse();
     number.map_err(|_| "write the number of a materializer, such as node/3".to_owned())
 }
@@ -144,7 +146,10 @@ fn get(call: &Call, all: &v1::ShardList, lsn: u64, named: &str) -> Outcome {
     };
     let Some(place) = place else {
         let why = "the cluster has no shard with this number, and a path begins with a slash";
-        let (what, advice) = (format!("no shard {named}"), "dfsctl shard list shows all shards");
+        let (what, advice) = (
+            format!("no shard {named}"),
+            "dfsctl shard list shows all shards",
+        );
         return Err(Failure::new(Exit::NotFound, what, why, advice));
     };
     let (mut item, mut columns) = (item(all, &map, place), COLUMNS.to_vec());
@@ -180,7 +185,9 @@ fn item(all: &v1::ShardList, map: &v1::ShardMap, place: usize) -> Item {
         shard.id.to_string(),
         quote::shown(&from),
         before.map_or("-".to_owned(), |path| quote::shown(&path)),
-        own.map_or("that of shard 0".to_owned(), |it| format!("node/{}", it.node_id)),
+        own.map_or("that of shard 0".to_owned(), |it| {
+            format!("node/{}", it.node_id)
+        }),
         split.to_owned(),
     ];
     Item {

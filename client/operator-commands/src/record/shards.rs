@@ -14,12 +14,18 @@ pub(super) fn set(map: &v1::ShardMap) -> String {
     let shards: Vec<String> = map.shards.iter().map(shown).collect();
     match map.split_per_s {
         0 => format!("ShardsSet: {}", shards.join(", ")),
-        per_s => format!("ShardsSet: {}; split from {per_s} changes/s", shards.join(", ")),
+        per_s => format!(
+            "ShardsSet: {}; split from {per_s} changes/s",
+            shards.join(", ")
+        ),
     }
 }
 
 pub(super) fn load(load: &v1::ShardLoad) -> String {
-    let line = format!("ShardLoad of shard {}: {} changes/s", load.shard, load.per_s);
+    let line = format!(
+        "ShardLoad of shard {}: {} changes/s",
+        load.shard, load.per_s
+    );
     match load.split_path.is_empty() {
         true => line,
         false => format!("{line}, to be split at {}", path(&load.split_path)),

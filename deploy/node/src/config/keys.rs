@@ -297,7 +297,7 @@ pub const KEYS: &[Key] = &[
     },
     Key {
         name: "cluster.shard_replicas",
-        kind: Kind::Whole { least: 1, most: 7 },
+        kind: Kind::Whole { least: 1, most: 32 },
         unit: "materializers",
         default: "",
         example: "3",

@@ -133,9 +133,17 @@ fn attempts_at_two_primaries_get_one_result() {
         let again = two.repeated(0, create("b/f", b"x"));
         assert_eq!(two.first.ask(again).await.unwrap().lsn, lsn);
 
-        let (delayed, again) = (two.routed(1, 1, remove("b/g")), two.repeated(1, remove("b/g")));
+        let (delayed, again) = (
+            two.routed(1, 1, remove("b/g")),
+            two.repeated(1, remove("b/g")),
+        );
         assert_eq!(code(&two.first.ask(again).await), Some(Code::NotFound));
-        let lsn = two.first.mutate(2, 1, create("b/g", b"x")).await.unwrap().lsn;
+        let lsn = two
+            .first
+            .mutate(2, 1, create("b/g", b"x"))
+            .await
+            .unwrap()
+            .lsn;
         two.nodes[1].applied(lsn).await;
         assert_eq!(code(&two.second.ask(delayed).await), Some(Code::NotFound));
         assert_eq!(two.first.names("b", None).await.unwrap(), ["f", "g"]);

@@ -41,7 +41,9 @@ impl<A> Shard<A> {
         let trace = self.requests.get(id).and_then(|op| op.trace);
         // FOLD-L3: a lock makes all later frames void together, so the overlay may still show them until then.
         let guards = match &primary.lock {
-            Lock::Unlocked { guard, .. } => [&planned.guards_encoded[..], &guard[..]].concat().into(),
+            Lock::Unlocked { guard, .. } => {
+                [&planned.guards_encoded[..], &guard[..]].concat().into()
+            }
             Lock::Never | Lock::Locked { .. } => planned.guards_encoded.clone(),
         };
         assert!(

@@ -121,7 +121,12 @@ impl<A> Shard<A> {
     }
 
     /// FOLD-T2: this node becomes the primary when its own `TermStarted` is folded. FOLD-S1: all leases start again.
-    pub(super) fn become_primary(&mut self, shard: u64, term: u64, lane: Lane) -> Result<(), Failure> {
+    pub(super) fn become_primary(
+        &mut self,
+        shard: u64,
+        term: u64,
+        lane: Lane,
+    ) -> Result<(), Failure> {
         self.control = Control::begin(&self.folded, self.now())?;
         let since_us = self.clocks.now_us;
         let (lock, note) = match shard == self.own.shard {

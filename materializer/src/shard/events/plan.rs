@@ -122,7 +122,11 @@ impl<A> Shard<A> {
         if self.plans_again_with_all(id) {
             return Ok(());
         }
-        let wanted = Wanted { is_asked_only, is_awaited, is_privileged };
+        let wanted = Wanted {
+            is_asked_only,
+            is_awaited,
+            is_privileged,
+        };
         self.use_plan(id, planned, wanted)
     }
 
@@ -132,7 +136,11 @@ impl<A> Shard<A> {
         planned: Result<Planned, Unplanned>,
         wanted: Wanted,
     ) -> Result<(), Failure> {
-        let Wanted { is_asked_only, is_awaited, is_privileged } = wanted;
+        let Wanted {
+            is_asked_only,
+            is_awaited,
+            is_privileged,
+        } = wanted;
         match planned {
             Ok(planned) if is_asked_only => {
                 match self.want_of_room(is_privileged) {

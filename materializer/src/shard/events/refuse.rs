@@ -26,8 +26,8 @@ impl<A> Shard<A> {
         let (primary, op) = (self.node_role.primary()?, self.requests.get(id)?);
         let slot = op.work.slot()?;
         // FOLD-L9: clients do not repeat NO_SPACE, and an earlier attempt may still wait at another primary.
-        let is_final = !refusal.is_retryable()
-            || (self.division.is_some() && refusal.code() == Code::NoSpace);
+        let is_final =
+            !refusal.is_retryable() || (self.division.is_some() && refusal.code() == Code::NoSpace);
         if slot.attempt <= 1 || slot.newcomer.is_some() || !is_final || self.may_be_early(refusal) {
             return None;
         }

@@ -15,8 +15,12 @@ use dfs_wire::{CONTROL_SHARD, v1};
 impl<A> Shard<A> {
     /// Admits a request on the primary of another shard than 0. It names an LSN instead of a term (FOLD-L9).
     pub(super) fn admit_routed(&mut self, mut arrival: Arrival<A>) -> Result<(), Failure> {
-        if let (Some(primary), Work::Mutate { slot: Some(slot), .. }) =
-            (self.node_role.primary(), &mut arrival.work)
+        if let (
+            Some(primary),
+            Work::Mutate {
+                slot: Some(slot), ..
+            },
+        ) = (self.node_role.primary(), &mut arrival.work)
             && slot.shard == primary.shard
             && slot.term >= primary.term
             && slot.follows_redirects

@@ -25,7 +25,8 @@ impl<A> Shard<A> {
         };
         let all = &division.map.shards;
         let is_own = |it: &v1::Shard| {
-            it.id == primary.shard && (it.id == self.own.shard || it.node_id == self.own.owner.node_id)
+            it.id == primary.shard
+                && (it.id == self.own.shard || it.node_id == self.own.owner.node_id)
         };
         let Some(place) = all.iter().position(is_own) else {
             self.leave();
@@ -140,7 +141,9 @@ impl<A> Shard<A> {
         let (to_lock, to_unlock) = (self.rounds.wanted.within(division.unlocked), division.due());
         if let ShardDuty::Unlock = duty {
             // A new map decides which shards are due.
-            let changing = primary.overlay.writer(Keyspace::Control, state::shards::KEY);
+            let changing = primary
+                .overlay
+                .writer(Keyspace::Control, state::shards::KEY);
             let awaited = self.rounds.awaited(self.clocks.now_us);
             if let Some(ticket) = changing.or_else(|| self.requests.blocking(awaited)) {
                 return self.requests.block(id, ticket);
