@@ -48,10 +48,7 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::BranchCleared(m) => format!("BranchCleared in tree {}", m.tree),
         Kind::FormatRaised(m) => format!("FormatRaised to {}", m.format),
         Kind::Made(m) => made(m),
-        Kind::Removed(m) => {
-            let place = place(m.tree, m.parent, &m.name);
-            format!("Removed {} {place}: inode {}", kind_word(m.kind), m.inode)
-        }
+        Kind::Removed(m) => removed(m),
         Kind::Moved(m) => moved(m),
         Kind::Linked(m) => linked(m),
         Kind::Exchanged(m) => exchanged(m),
@@ -81,6 +78,11 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::ShardsUnlocked(m) => format!("ShardsUnlocked {:?}", m.ids),
         Kind::ShardLoad(m) => shards::load(m),
     }
+}
+
+fn removed(m: &v1::Removed) -> String {
+    let place = place(m.tree, m.parent, &m.name);
+    format!("Removed {} {place}: inode {}", kind_word(m.kind), m.inode)
 }
 
 fn parent_touched(touched: &v1::ParentTouched) -> String {

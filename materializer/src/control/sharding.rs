@@ -23,7 +23,7 @@ pub(crate) fn able_nodes(read: &dyn Read, members: &v1::Members) -> Result<Vec<u
     Ok(replicas)
 }
 
-/// Returns the primary of the cluster, and those of the shards whose nodes have begun a term and are still running.
+/// Returns the primary of the cluster, and each other primary that has started its term and still runs.
 pub(crate) fn primaries(
     read: &dyn Read,
     map: &v1::ShardMap,

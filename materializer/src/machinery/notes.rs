@@ -6,13 +6,7 @@ pub(super) fn write(note: Note) {
         Note::Owns { term } => {
             tracing::info!(term, "this materializer is now the primary of the shard")
         }
-        Note::OwnsOther { shard, term } => {
-            tracing::info!(
-                shard,
-                term,
-                "this materializer is now the primary of a shard"
-            )
-        }
+        Note::OwnsOther { shard, term } => tracing::info!(shard, term, "now leading a shard"),
         Note::Leaves { term } => tracing::info!(
             term,
             "this materializer is no longer the primary of the shard"

@@ -69,7 +69,7 @@ impl<A> Shard<A> {
         Ok(Claim::OtherShard { shard, prev_term })
     }
 
-    /// A term of another shard than 0 has begun. `lane` is the lane of this node that has the record.
+    /// Notes a new term of another shard than 0. `lane` is the lane of this node that has the record.
     pub(super) fn observe_other_term(
         &mut self,
         shard: u64,
@@ -175,7 +175,7 @@ impl<A> Shard<A> {
         }
     }
 
-    /// FOLD-N8: other primaries plan locks too, so this one looks them up when it hears of a session.
+    /// FOLD-N8: other primaries plan locks too, so this one reads them when a session is renewed or closed.
     pub(super) fn look_for_locks(&mut self, session: u64) -> Result<(), Failure> {
         if self.division.is_some() && state::locks::count(&self.folded, session)? > 0 {
             self.control.leases.note_locks(session);
