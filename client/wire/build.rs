@@ -9,6 +9,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "trace",
         "audit",
         "access",
+        "replication",
         "pins",
         "archives",
         "certificates",
@@ -74,6 +75,10 @@ fn builder() -> tonic_prost_build::Builder {
         .boxed(".dfs.v1.Mutate.op.change_pin")
         .boxed(".dfs.v1.Mutate.op.change_rules")
         .boxed(".dfs.v1.Entry.ruled")
+        .boxed(".dfs.v1.Mutate.stream")
+        .boxed(".dfs.v1.Pins.stream_row")
+        .boxed(".dfs.v1.FeedEvent.origin")
+        .boxed(".dfs.v1.FeedEvent.details")
         .boxed(".dfs.v1.Mutate.op.merge_entry")
         .boxed(".dfs.v1.Mutation.kind.pin_set")
         .boxed(".dfs.v1.Answer.body.space")

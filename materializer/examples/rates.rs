@@ -146,6 +146,7 @@ impl Client {
             if_lsn: None,
             mode_not_chosen: false,
             operation: None,
+            stream: None,
         })));
         client
             .ask(vec![v1::Request {
@@ -254,6 +255,7 @@ fn create(name: String) -> Op {
         if_lsn: None,
         mode_not_chosen: false,
         operation: None,
+        stream: None,
     }))
 }
 

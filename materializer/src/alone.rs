@@ -63,6 +63,7 @@ pub(crate) fn op(op: v1::mutate::Op) -> v1::Mutate {
         if_lsn: None,
         mode_not_chosen: false,
         operation: None,
+        stream: None,
     }
 }
 

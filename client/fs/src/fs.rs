@@ -32,6 +32,8 @@ pub struct Fs {
     /// Changes are made in this session, or not at all.
     pub(crate) only_session: Option<u64>,
     pub(crate) operation: Option<Operation>,
+    /// Its change is this step of a replication stream.
+    pub(crate) stream_step: Option<Arc<v1::StreamStep>>,
     /// New extents are stored in this session instead of the client's own.
     pub(crate) upload_session: Option<Arc<UploadSession>>,
     /// New entries get default attributes, even if the caller asks for others.
@@ -108,6 +110,7 @@ impl Fs {
             dry_run: false,
             only_session: None,
             operation: None,
+            stream_step: None,
             upload_session: None,
             makes_new: false,
             mode_not_chosen: false,

@@ -147,6 +147,7 @@ impl Fs {
             if_lsn: self.if_lsn,
             mode_not_chosen: has_defaults || self.mode_not_chosen,
             operation: self.operation.as_ref().map(Operation::id),
+            stream: self.stream_step.as_deref().cloned().map(Box::new),
         };
         if !self.dry_run {
             let committed = self.mutate_stored(what, mutate).await?;

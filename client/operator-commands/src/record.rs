@@ -45,6 +45,7 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::PinSet(m) => pin_set(m),
         Kind::PinAdvanced(m) => pin_advanced(m),
         Kind::PinRemoved(m) => format!("PinRemoved {m}"),
+        Kind::StreamNoted(m) => stream_noted(m),
         Kind::BranchCleared(m) => format!("BranchCleared in tree {}", m.tree),
         Kind::FormatRaised(m) => format!("FormatRaised to {}", m.format),
         Kind::Made(m) => made(m),
@@ -173,6 +174,19 @@ fn pin_advanced(advanced: &v1::PinAdvanced) -> String {
     format!("PinAdvanced {id} to {}", advanced.lsn)
 }
 
+fn stream_noted(noted: &v1::StreamNoted) -> String {
+    let origin = noted.origin.clone().unwrap_or_default();
+    let rows = (noted.rows.len() + noted.removed.len()) as u64;
+    let (stream, rows) = (origin.stream, figures::count(rows, "row", "rows"));
+    match origin.lsn {
+        0 => format!("StreamNoted for {stream}: {rows}"),
+        lsn => format!(
+            "StreamNoted for {stream}, change {lsn}.{}: {rows}",
+            origin.index
+        ),
+    }
+}
+
 fn snapshot_taken(taken: &v1::SnapshotTaken) -> String {
     let (shard, lsn, extents) = (taken.shard, taken.lsn, taken.extents.len());
     format!("SnapshotTaken of shard {shard} at {lsn}: {extents} extents")
@@ -273,6 +287,7 @@ fn kind_name(kind: &Kind) -> &'static str {
         Kind::PinSet(_) => "PinSet",
         Kind::PinAdvanced(_) => "PinAdvanced",
         Kind::PinRemoved(_) => "PinRemoved",
+        Kind::StreamNoted(_) => "StreamNoted",
         Kind::BranchCleared(_) => "BranchCleared",
         Kind::AttrSet(_) => "AttrSet",
         Kind::XattrSet(_) => "XattrSet",

@@ -40,6 +40,7 @@
 //!
 //! Format 14 has added:
 //! - shards: `ShardsSet`, `ShardsLocked`, `ShardsUnlocked`, `ShardLoad`; the guard `Unlocked`; terms of other shards than 0
+//! - replication streams: pins of the kind `stream`, `StreamNoted` (FOLD-V1)
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
@@ -48,6 +49,8 @@ pub const FORMAT: u32 = 14;
 pub const SHARDS: u32 = 14;
 /// The first format with quotas and object lock (FOLD-Q1).
 pub const QUOTAS: u32 = 13;
+/// The first format with replication streams (FOLD-V1).
+pub const STREAMS: u32 = 14;
 /// The first format with signed checkpoints.
 pub const CHECKPOINTS: u32 = 12;
 /// The first format with named pins, and with directories without history (FOLD-K1, K8).

@@ -11,7 +11,7 @@
 //! - [`lsns`]: ranges of the log; [`roles`]: roles of a process
 //! - [`access`]: bounds of the table of users; [`pins`]: names and bounds of named pins
 //! - [`objects`]: names and bounds of objects; [`shards`]: the map of shards, and the paths that a change needs
-//! - [`quotas`]: quotas and object lock
+//! - [`quotas`]: quotas and object lock; [`replication`]: bounds of replication streams
 pub mod access;
 mod archives;
 pub mod branches;
@@ -33,6 +33,7 @@ pub mod pins;
 pub mod quotas;
 pub mod redundancy;
 pub mod refusal;
+pub mod replication;
 mod restore_entry;
 pub mod roles;
 pub mod settings;

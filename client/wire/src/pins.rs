@@ -35,12 +35,13 @@ pub fn check_name(name: &str) -> Result<(), String> {
 }
 
 impl NamedPinKind {
-    pub const ALL: [NamedPinKind; 5] = [
+    pub const ALL: [NamedPinKind; 6] = [
         NamedPinKind::Snapshot,
         NamedPinKind::Branch,
         NamedPinKind::Consumer,
         NamedPinKind::Archive,
         NamedPinKind::Schedule,
+        NamedPinKind::Stream,
     ];
 
     pub fn word(self) -> &'static str {
@@ -51,6 +52,7 @@ impl NamedPinKind {
             NamedPinKind::Consumer => "consumer",
             NamedPinKind::Archive => "archive",
             NamedPinKind::Schedule => "schedule",
+            NamedPinKind::Stream => "stream",
         }
     }
 
@@ -61,7 +63,10 @@ impl NamedPinKind {
 
     /// Returns whether pins of this kind keep everything from an LSN on (FOLD-K3).
     pub fn is_range(self) -> bool {
-        matches!(self, NamedPinKind::Consumer | NamedPinKind::Archive)
+        matches!(
+            self,
+            NamedPinKind::Consumer | NamedPinKind::Archive | NamedPinKind::Stream
+        )
     }
 }
 

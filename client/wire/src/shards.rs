@@ -155,6 +155,14 @@ impl v1::Mutate {
 
     /// [`Scope::Everything`] is always correct, so it is the scope of every operation that is not listed here.
     pub fn scope(&self) -> Scope {
+        match self.scope_of_operation() {
+            // FOLD-V2: a step of a stream also moves a pin.
+            Scope::Paths(paths) if self.stream.is_some() => Scope::WithControl(paths),
+            scope => scope,
+        }
+    }
+
+    fn scope_of_operation(&self) -> Scope {
         use mutate::Op;
         let Some(op) = &self.op else {
             return Scope::Everything;

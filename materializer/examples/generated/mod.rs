@@ -110,6 +110,7 @@ impl Bench {
             if_lsn: None,
             mode_not_chosen: false,
             operation: None,
+            stream: None,
         };
         let planned = plan::mutate(planning, &request, None, &context, &mut self.ids)
             .map_err(|unplanned| format!("{unplanned:?}"))?;

@@ -428,6 +428,7 @@ impl<'a> Check<'a> {
                 if_lsn,
                 mode_not_chosen: false,
                 operation: None,
+                stream: None,
             }),
             ..Permitted::at(target)
         }

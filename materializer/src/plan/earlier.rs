@@ -131,6 +131,7 @@ impl Earlier {
             permitted: permitted.as_ref(),
             mode_not_chosen: false,
             operation_id: request.operation,
+            stream: request.stream.as_deref(),
         };
         match (self, &request.op) {
             (Earlier::Undo(steps), _) => earlier_versions::plan_undo(plan, steps),

@@ -33,6 +33,8 @@ mod ranges_tests;
 #[cfg(test)]
 mod settings_tests;
 #[cfg(test)]
+mod stream_tests;
+#[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod undo_tests;
@@ -177,6 +179,7 @@ pub fn mutate(
         permitted,
         mode_not_chosen: request.mode_not_chosen,
         operation_id: request.operation,
+        stream: request.stream.as_deref(),
     };
     let instead = permitted.and_then(|permitted| permitted.instead.as_ref());
     ops::plan(&mut plan, instead.unwrap_or(request), source)

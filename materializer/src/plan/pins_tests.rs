@@ -562,7 +562,7 @@ fn users_pin_only_their_own_directories_and_not_too_often() {
         let request = v1::PinsRequest {
             kind: NamedPinKind::Snapshot as i32,
             name: name.to_owned(),
-            from: None,
+            ..v1::PinsRequest::default()
         };
         read::pins(rig.alone.snapshot(), Some(&bob), &request)
             .unwrap()

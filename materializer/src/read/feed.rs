@@ -2,7 +2,9 @@
 //!
 //! - `changes.rs`: says which events a record has
 //! - `route.rs`: finds their paths
+//! - `details.rs`: adds what replication streams need
 pub(super) mod changes;
+mod details;
 pub(super) mod route;
 
 #[cfg(test)]
@@ -75,6 +77,7 @@ pub(crate) struct FeedQuery {
     /// The last LSN that the client wants.
     until_lsn: u64,
     limit: usize,
+    with_details: bool,
 }
 
 /// The part of the log that one page may cover.
@@ -113,6 +116,7 @@ impl FeedQuery {
             tree: path.tree,
             top,
             from,
+            with_details: request.with_details && sight.is_none(),
             until_lsn: request.until_lsn.unwrap_or(u64::MAX),
             limit: match request.limit {
                 0 => EVENTS_MAX,
@@ -181,6 +185,8 @@ impl FeedQuery {
                 event.user.clone_from(&record.actor);
                 event.is_verified = record.verified.is_some();
                 event.operation = record.operation;
+                event.origin = details::origin(record);
+                event.details = self.with_details.then(|| details::of(record, &change));
                 bytes += event.encoded_len();
                 events.push(event);
             }

@@ -66,8 +66,17 @@ pub(crate) fn pins(
     if !first.name.is_empty() {
         check_name(&first.name).map_err(|why| Refusal::new(Code::Invalid, "the pin", why))?;
     }
-    let reporter = Reporter::new(snapshot).map_err(store_failed)?;
     let mut page = v1::Pins::default();
+    if let Some(key) = request.stream_row {
+        if let Some(user) = user {
+            user.require(v1::UserRole::Administer, "read the rows of a stream")?;
+        }
+        check_name(&request.name).map_err(|why| Refusal::new(Code::Invalid, "the pin", why))?;
+        let row = state::stream_rows::get(snapshot, &request.name, key);
+        page.stream_row = row.map_err(store_failed)?.map(Box::new);
+        return Ok(page);
+    }
+    let reporter = Reporter::new(snapshot).map_err(store_failed)?;
     for pin in state::pins::from(snapshot, first) {
         let pin = pin.map_err(store_failed)?;
         if request.kind != 0 && pin.kind != request.kind || is_named && pin.name != request.name {

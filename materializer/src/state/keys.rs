@@ -49,6 +49,7 @@ pub(crate) mod letter {
     pub(crate) const NONCE: u8 = b'n';
     pub(crate) const RESERVED: u8 = b'N';
     pub(crate) const ORDER: u8 = b'o';
+    pub(crate) const STREAM_ROW: u8 = b'O';
     pub(crate) const PIN: u8 = b'p';
     pub(crate) const POINTS: u8 = b'P';
     pub(crate) const CURSORS: u8 = b'q';

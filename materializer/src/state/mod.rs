@@ -27,6 +27,7 @@ pub(crate) mod pins;
 pub(crate) mod rows;
 pub(crate) mod scan_at;
 pub(crate) mod shards;
+pub(crate) mod stream_rows;
 pub(crate) mod swept;
 pub(crate) mod totals;
 pub(crate) mod undone;

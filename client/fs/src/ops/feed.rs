@@ -60,6 +60,12 @@ impl Feed {
         self
     }
 
+    /// Asks for [`v1::FeedEvent::details`].
+    pub(crate) fn with_details(mut self) -> Feed {
+        self.request.with_details = true;
+        self
+    }
+
     pub(crate) fn is_ended(&self) -> bool {
         self.is_ended
     }

@@ -91,6 +91,7 @@ impl Fs {
                 NamedPinKind::Snapshot => "dfsctl snapshot list shows all snapshots",
                 NamedPinKind::Branch => "dfsctl branch list shows all branches",
                 NamedPinKind::Consumer => "dfsctl feed consumer list shows all consumers",
+                NamedPinKind::Stream => "dfsctl repl list shows all streams",
                 _ => "dfsctl pin list shows all pins",
             }));
         };
@@ -171,6 +172,7 @@ impl Fs {
             kind: kind as i32,
             name: name.to_owned(),
             from,
+            stream_row: None,
         };
         let page = self.ask("pins", Op::Pins(request), |body| match body {
             Body::Pins(page) => Some(page),

@@ -209,6 +209,8 @@ impl Fs {
                 Err(refusal) => refusal,
             };
             match refusal.state_cause() {
+                // A step of a stream is one record.
+                StateCause::TooManyExtents if self.stream_step.is_some() => return Err(refusal),
                 StateCause::TooManyExtents if count > 1 => most = count / 2,
                 StateCause::TooManyExtents if unsent.halve_first() => most = 1,
                 StateCause::PatchesFull if stores < TRIES_MAX => {

@@ -41,6 +41,7 @@ mod shards;
 mod slot_done;
 mod snapshot_taken;
 mod spliced;
+mod stream_noted;
 mod term_started;
 mod totals;
 mod undone;
@@ -114,6 +115,7 @@ fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError>
         Kind::PinSet(m) => pins::set(stage, m),
         Kind::PinAdvanced(m) => pins::advanced(stage, m),
         Kind::PinRemoved(m) => pins::removed(stage, m),
+        Kind::StreamNoted(m) => stream_noted::apply(stage, m),
         Kind::BranchCleared(m) => branches::cleared(stage, *m),
         Kind::FormatRaised(m) => format_raised::apply(stage, *m),
         Kind::Made(m) => made::apply(stage, m),
@@ -170,6 +172,7 @@ pub(crate) fn is_control(kind: &Kind) -> bool {
         | Kind::PinSet(_)
         | Kind::PinAdvanced(_)
         | Kind::PinRemoved(_)
+        | Kind::StreamNoted(_)
         | Kind::BranchCleared(_)
         | Kind::ConversionBegun(_)
         | Kind::ConversionEnded(_)

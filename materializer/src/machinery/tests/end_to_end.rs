@@ -49,6 +49,7 @@ fn refusals_are_reads_and_come_back_on_an_idle_log() {
             if_lsn: None,
             mode_not_chosen: false,
             operation: None,
+            stream: None,
         })));
         assert_eq!(code(&client.ask(unslotted).await), Some(Code::Invalid));
     });
@@ -71,6 +72,7 @@ fn what_is_only_planned_is_answered_and_never_appended() {
                 if_lsn: None,
                 mode_not_chosen: false,
                 operation: None,
+                stream: None,
             };
             v1::Request {
                 slot, // the slot does not count
@@ -115,6 +117,7 @@ fn a_plan_without_room_is_refused_whatever_is_in_flight() {
             if_lsn: None,
             mode_not_chosen: false,
             operation: None,
+            stream: None,
         }));
         assert_eq!(code(&client.ask(request(plan)).await), Some(Code::NoSpace));
     });

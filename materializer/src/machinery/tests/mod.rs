@@ -365,6 +365,7 @@ impl Client {
                 if_lsn: None,
                 mode_not_chosen: false,
                 operation: None,
+                stream: None,
             })))
         }
     }

@@ -1,5 +1,5 @@
 //! Makes, changes, moves and removes a named pin (FOLD-K1, FOLD-K7).
-use super::{Plan, branch, safe_mode};
+use super::{Plan, branch, safe_mode, stream_step};
 use crate::control::placing;
 use crate::plan::draft::RecordDraft;
 use crate::plan::pins::default_budget;
@@ -32,6 +32,11 @@ struct Changing<'a> {
 
 pub(crate) fn plan(plan: &Plan<'_>, op: &v1::ChangePin) -> Result<Planned, Unplanned> {
     let changing = Changing::new(plan, op)?;
+    if let (NamedPinKind::Stream, Some(Change::Remove(_))) = (changing.id.kind(), &op.change)
+        && let Some(cleared) = stream_step::clear(plan, changing.own_pin()?)?
+    {
+        return Ok(cleared);
+    }
     let mut draft = RecordDraft::default();
     let set = |pin| Kind::PinSet(Box::new(pin));
     let kind = match &op.change {
@@ -85,6 +90,10 @@ impl<'a> Changing<'a> {
         let changing = Changing { plan, id, what };
         match changing.id.kind() {
             NamedPinKind::Unspecified => Err(changing.invalid("this build does not know its kind")),
+            NamedPinKind::Stream => {
+                stream_step::check_allowed(plan, &changing.what)?;
+                Ok(changing)
+            }
             _ => Ok(changing),
         }
     }
@@ -319,6 +328,9 @@ impl<'a> Changing<'a> {
     fn to_move(&self, to: &v1::MovePin) -> Result<v1::NamedPin, Unplanned> {
         if !self.id.kind().is_range() {
             return Err(self.invalid("only consumers and archives can be moved"));
+        }
+        if self.id.kind() == NamedPinKind::Stream && self.plan.stream.is_none() {
+            return Err(self.invalid("only its own steps move a stream"));
         }
         self.check_size("position", to.position.len(), POSITION_BYTES_MAX)?;
         self.own_pin()

@@ -33,6 +33,7 @@ mod set_settings;
 mod set_times;
 mod set_xattr;
 mod splice;
+mod stream_step;
 mod truncate;
 mod write_ranges;
 
@@ -67,6 +68,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) mode_not_chosen: bool,
     /// The command that the request belongs to (FOLD-U1).
     pub(crate) operation_id: Option<v1::OperationId>,
+    /// Present if the request is a step of a replication stream (FOLD-V2).
+    pub(crate) stream: Option<&'a v1::StreamStep>,
 }
 
 pub(crate) fn plan(
@@ -155,6 +158,9 @@ impl Plan<'_> {
                 .extend(permitted.also.clone().map(Kind::AttrSet));
             // A dry run gets no grant: another file will have the inode that it names.
             draft.done.rights = self.context.slot.map_or(0, |_| permitted.rights);
+        }
+        if let Some(step) = self.stream {
+            stream_step::add(self, step, &mut draft)?;
         }
         if let Some(directory) = rules::check(self, || what.to_string(), &draft)? {
             return rules::count(self, directory, draft.done);

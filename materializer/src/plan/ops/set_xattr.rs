@@ -17,7 +17,7 @@ use dfs_wire::{Code, Refusal, compression, objects, redundancy, v1};
 
 /// The only namespace that users can change. Attributes in other namespaces have a meaning that nothing here would
 /// respect.
-const NAMES_BEGIN: &[u8] = b"user.";
+pub(super) const NAMES_BEGIN: &[u8] = b"user.";
 
 /// An attribute that specifies how files below a directory are stored.
 #[derive(Clone, Copy)]
@@ -159,7 +159,7 @@ fn shown(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
 }
 
-fn check_name(operation: Operation<'_>, name: &[u8]) -> Result<(), Refusal> {
+pub(super) fn check_name(operation: Operation<'_>, name: &[u8]) -> Result<(), Refusal> {
     let why = match name.strip_prefix(NAMES_BEGIN) {
         None => "names of attributes begin with `user.`".to_owned(),
         Some([]) => "the name has nothing after `user.`".to_owned(),
@@ -173,7 +173,7 @@ fn check_name(operation: Operation<'_>, name: &[u8]) -> Result<(), Refusal> {
     Err(operation.refuse(Code::Invalid, format!("attribute {}: {why}", shown(name))))
 }
 
-fn check_room(operation: Operation<'_>, after: &[v1::Xattr]) -> Result<(), Refusal> {
+pub(super) fn check_room(operation: Operation<'_>, after: &[v1::Xattr]) -> Result<(), Refusal> {
     let bytes = after
         .iter()
         .filter(|xattr| xattr.name != objects::INFO)

@@ -278,6 +278,7 @@ mod tests {
                     if_lsn,
                     mode_not_chosen: false,
                     operation: None,
+                    stream: None,
                 },
             )
         };

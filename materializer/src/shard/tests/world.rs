@@ -376,6 +376,7 @@ impl World {
             if_lsn: None,
             mode_not_chosen: false,
             operation: None,
+            stream: None,
         };
         self.ask(
             who,

@@ -1,0 +1,148 @@
+//! Tests the steps of replication streams (FOLD-V1, FOLD-V2).
+use super::Unplanned;
+use super::pins_tests::{create, unpin};
+use crate::alone::{Alone, inline, make, op, put};
+use crate::state::{self, ROOT_INODE, stream_rows};
+use dfs_wire::format::STREAMS;
+use dfs_wire::replication::MADE;
+use dfs_wire::v1::mutate::Op;
+use dfs_wire::{Code, v1};
+
+/// A shard with the stream `s`, and the version of its pin.
+fn with_stream() -> (Alone, u64) {
+    let mut alone = Alone::in_format(STREAMS);
+    let version = alone.act(create("stream/s", 0)).unwrap();
+    (alone, version)
+}
+
+/// Returns a step that gives the entry of its change a row.
+fn step(version: u64) -> v1::StreamStep {
+    let origin = v1::StreamOrigin {
+        stream: "s".to_owned(),
+        ..v1::StreamOrigin::default()
+    };
+    let row = v1::StreamRow {
+        inode: MADE,
+        ..v1::StreamRow::default()
+    };
+    v1::StreamStep {
+        noted: Some(v1::StreamNoted {
+            origin: Some(origin),
+            rows: vec![row],
+            removed: Vec::new(),
+        }),
+        version,
+        ..v1::StreamStep::default()
+    }
+}
+
+fn request(change: Op, step: v1::StreamStep) -> v1::Mutate {
+    v1::Mutate {
+        stream: Some(Box::new(step)),
+        ..op(change)
+    }
+}
+
+fn apply(alone: &mut Alone, change: Op, step: v1::StreamStep) -> Result<u64, Code> {
+    let planned = match alone.plan(&request(change, step), None, None) {
+        Ok(planned) => planned,
+        Err(Unplanned::Refused(refusal)) => return Err(refusal.code()),
+        Err(Unplanned::Blocked(_)) => panic!("nothing is in flight"),
+    };
+    let lsn = alone.fly(planned);
+    alone.land_all();
+    Ok(lsn)
+}
+
+fn inodes(alone: &Alone) -> Vec<u64> {
+    let keys = stream_rows::first_keys(alone.snapshot(), "s", 10).unwrap();
+    keys.iter().map(|key| key.inode).collect()
+}
+
+fn place(name: &'static str) -> Option<v1::StreamPlace> {
+    let (parent, name) = (ROOT_INODE, name.into());
+    Some(v1::StreamPlace { parent, name })
+}
+
+#[test]
+fn of_two_steps_from_one_version_only_the_first_takes_effect() {
+    let (mut alone, version) = with_stream();
+    let first = alone.plan(&request(make("a"), step(version)), None, None);
+    alone.fly(first.unwrap());
+    let second = alone.plan(&request(make("b"), step(version)), None, None);
+    assert!(matches!(second, Err(Unplanned::Blocked(_))));
+    alone.land_all();
+    assert_eq!(inodes(&alone), [alone.stat("a").unwrap().inode]);
+    assert!(alone.stat("b").is_err());
+    assert_eq!(
+        apply(&mut alone, make("b"), step(version)),
+        Err(Code::Conflict)
+    );
+}
+
+#[test]
+fn a_step_needs_its_entry_unchanged_and_within_its_directory() {
+    let (mut alone, version) = with_stream();
+    alone.act(make("d")).unwrap();
+    let lsn = alone.act(put("f", inline(b"old"))).unwrap();
+    let (inode, directory) = (
+        alone.stat("f").unwrap().inode,
+        alone.stat("d").unwrap().inode,
+    );
+    let seen = |seen_lsn, top| v1::StreamStep {
+        expected: vec![v1::StreamEntry {
+            place: place("f"),
+            inode,
+        }],
+        seen_lsn,
+        directories: vec![ROOT_INODE],
+        top,
+        ..step(version)
+    };
+    let mut write = |step| apply(&mut alone, put("f", inline(b"new")), step);
+    assert_eq!(write(seen(lsn - 1, ROOT_INODE)), Err(Code::Conflict));
+    assert_eq!(write(seen(lsn, directory)), Err(Code::Conflict));
+    assert_eq!(write(seen(lsn, ROOT_INODE)), Ok(lsn + 1));
+}
+
+#[test]
+fn a_step_sets_only_attributes_of_users() {
+    let (mut alone, version) = with_stream();
+    let with = |name: &'static str| {
+        let (name, value) = (name.into(), "off".into());
+        let access = v1::StreamAccess {
+            place: place("d"),
+            xattrs: vec![v1::Xattr { name, value }],
+            ..v1::StreamAccess::default()
+        };
+        v1::StreamStep {
+            access: Some(access),
+            ..step(version)
+        }
+    };
+    assert_eq!(
+        apply(&mut alone, make("d"), with("dfs.history")),
+        Err(Code::Invalid)
+    );
+    assert_eq!(
+        apply(&mut alone, make("e"), with("user.a")),
+        Err(Code::Invalid)
+    );
+    assert!(apply(&mut alone, make("d"), with("user.a")).is_ok());
+}
+
+#[test]
+fn the_rows_end_with_their_pin() {
+    let (mut alone, version) = with_stream();
+    apply(&mut alone, make("a"), step(version)).unwrap();
+    alone.act(unpin("stream/s")).unwrap();
+    assert!(inodes(&alone).is_empty());
+    let pin = state::pins::get(alone.snapshot(), &v1::PinId::of_stream("s"));
+    assert_eq!(pin.unwrap(), None);
+}
+
+#[test]
+fn an_older_format_has_no_streams() {
+    let refused = Alone::in_format(STREAMS - 1).act(create("stream/s", 0));
+    assert!(matches!(refused, Err(Unplanned::Refused(it)) if it.code() == Code::State));
+}

@@ -1,0 +1,48 @@
+//! Adds to an event what a replication stream needs to know about its record (FOLD-V3).
+use super::changes::Change;
+use dfs_wire::v1::{self, mutation::Kind};
+
+fn kinds(record: &v1::Record) -> impl DoubleEndedIterator<Item = &Kind> {
+    record.mutations.iter().filter_map(|it| it.kind.as_ref())
+}
+
+/// Returns the origin of a record that a stream has written. It follows the changes, so the search begins at the end.
+pub(super) fn origin(record: &v1::Record) -> Option<Box<v1::StreamOrigin>> {
+    kinds(record).rev().take(2).find_map(|kind| match kind {
+        Kind::StreamNoted(noted) => noted.origin.clone().map(Box::new),
+        _ => None,
+    })
+}
+
+pub(super) fn of(record: &v1::Record, change: &Change<'_>) -> Box<v1::ChangeDetails> {
+    let mut details = v1::ChangeDetails {
+        parent_before: change.before.map_or(0, |spot| spot.parent),
+        parent_after: change.after.map_or(0, |spot| spot.parent),
+        ..v1::ChangeDetails::default()
+    };
+    let (mut from, mut until, mut is_whole) = (u64::MAX, 0, false);
+    for kind in kinds(record) {
+        match kind {
+            Kind::AttrSet(m) if m.inode == change.inode => {
+                details.sets_access |= m.mode.or(m.uid).or(m.gid).is_some();
+                details.sets_time |= m.mtime_ns.is_some();
+            }
+            Kind::XattrSet(m) if m.inode == change.inode => details.sets_access = true,
+            Kind::AclSet(m) if m.inode == change.inode => details.sets_access = true,
+            Kind::ContentSet(m) if m.inode == change.inode => is_whole = true,
+            Kind::Spliced(m) if m.inode == change.inode && !m.keeps_bytes => {
+                let bytes = m.content.as_ref().map_or(0, |content| content.size);
+                (from, until) = (
+                    from.min(m.offset),
+                    until.max(m.offset.saturating_add(bytes)),
+                );
+                details.sets_time |= m.mtime_ns.is_some();
+            }
+            _ => {}
+        }
+    }
+    if !is_whole && from < until {
+        (details.written_from, details.written_until) = (from, until);
+    }
+    Box::new(details)
+}
