@@ -23,11 +23,11 @@ const AFTER_BYTES_MAX: usize = 192;
 /// As in a page of the feed.
 const EVENTS_MAX: u32 = 1024;
 /// The least time between two records that only pass changes outside of the consumer's path.
-const PASS_CHANGES_EVERY_US: u64 = 10_000_000;
+pub(crate) const PASS_CHANGES_EVERY_US: u64 = 10_000_000;
 /// Records without changes are passed only in these amounts, or after this log time. Acknowledgements are such records,
 /// so the amount is well above the most consumers of a cluster.
-const PASS_RECORDS: u64 = 1024;
-const PASS_LOG_TIME_US: u64 = 30 * 60_000_000;
+pub(crate) const PASS_RECORDS: u64 = 1024;
+pub(crate) const PASS_LOG_TIME_US: u64 = 30 * 60_000_000;
 /// Attempts to take over a consumer that another process keeps moving.
 const TAKE_OVER_ATTEMPTS: usize = 8;
 
@@ -341,7 +341,11 @@ fn order(position: &ConsumerPosition) -> (u64, bool, u32, Vec<&[u8]>) {
 }
 
 /// Lets the cluster check a cursor, and returns it with its log time and its lineage.
-async fn checked(fs: &Fs, top: &Address, at: v1::FeedCursor) -> Result<v1::FeedCursor, Refusal> {
+pub(crate) async fn checked(
+    fs: &Fs,
+    top: &Address,
+    at: v1::FeedCursor,
+) -> Result<v1::FeedCursor, Refusal> {
     let mut feed = fs.resume_feed(top, at).until(at.lsn.saturating_sub(1));
     Box::pin(feed.next_page()).await?;
     Ok(feed.cursor())

@@ -12,6 +12,7 @@
 //! - `known.rs`: changes and locks files that are named by their inodes.
 //! - `walk.rs`, `du.rs`, `follow.rs`: combine several operations.
 //! - `consumer.rs`: reads the change feed from a place that the cluster keeps.
+//! - `replication.rs`: replicates a directory to another cluster, in one direction or in both.
 //! - `watch.rs`: tells a cache which of its inodes and names have changed.
 //! - [`Operation`]: one id for all records of a command, by which [`Fs::undo`] finds them.
 //! - `extensions.rs`: values that crates above this one keep with a client.
@@ -36,6 +37,13 @@
 //!   may be stale and no replica has a newer state.
 //! - F8 A client with a [`Journal`] notes each change before it sends it. So a later process can continue its session, and
 //!   learn the outcome from the slot instead of repeating the change.
+//! - F9 Each record of a [`Stream`] has the cursors of both clusters, and the rows that its change makes necessary. So the
+//!   stream can end at any moment, and the newest record says where it continues.
+//! - F10 In a two-way stream, a part of an entry differs between the clusters only while a change of it waits. A change is
+//!   passed without effect only if another waiting one covers it. So both trees are equal when no change waits.
+//! - F11 A stream decides by the state up to which it has read the feed, and its record is refused if the entry has changed
+//!   since. Only names and attributes of an entry that keeps changing are set without this condition. The waiting changes of
+//!   that entry then send its present state.
 
 mod acting;
 mod address;
@@ -52,6 +60,7 @@ mod links;
 mod operation;
 mod ops;
 mod placing;
+mod replication;
 mod session;
 mod unfinished;
 mod uploads;
@@ -98,6 +107,7 @@ pub use ops::status::Status;
 pub use ops::undo::{Undo, UndoFilter, UndoTarget, UndoneSteps};
 pub use ops::write::{Source, WriteOptions, source_of};
 pub use ops::write_ranges::{Writes, Written};
+pub use replication::{Stream, StreamConflict, StreamEnd, StreamProgress};
 pub use session::{Fate, Journal, Sent, Succession};
 pub use unfinished::{UNFINISHED_PREFIX, is_unfinished};
 pub use walk::Walked;

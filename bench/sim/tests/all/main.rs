@@ -21,4 +21,5 @@ mod soak;
 mod space;
 mod space_sums;
 mod stored;
+mod streams;
 mod watches;

@@ -1,0 +1,417 @@
+//! Replicates between two directories while both change, and while the stream is interrupted (FS-F9 to FS-F11).
+//!
+//! A stream treats its ends as two clusters, so one simulated cluster can have both.
+#![allow(clippy::unwrap_used, reason = "a test fails by it")]
+
+use dfs_fs::v1::{self, FeedAction, PinId};
+use dfs_fs::{
+    Address, AppendOptions, AttrChange, Code, Fs, Part, Refusal, Stream, StreamEnd, When,
+    WriteOptions, Writes, source_of,
+};
+use dfs_sim::quiet_with;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Further seeds are run with `STREAM_SEEDS=N`.
+const SEEDS: u64 = 6;
+const ROUNDS: usize = 4;
+const COMMANDS_PER_ROUND: usize = 10;
+
+/// The client of one end, and its directory.
+#[derive(Clone)]
+struct Site {
+    fs: Fs,
+    top: String,
+}
+
+impl Site {
+    async fn new(fs: &Fs, top: String) -> Site {
+        let site = Site {
+            fs: fs.clone(),
+            top,
+        };
+        site.run_all("mkdir ., mkdir ^").await;
+        site
+    }
+
+    /// A path that begins with `^` is outside the directory.
+    fn at(&self, path: &str) -> Address {
+        let path = match path.strip_prefix('^') {
+            Some(path) => format!("{}-outside/{path}", self.top),
+            None => format!("{}/{path}", self.top),
+        };
+        Address::new(path).unwrap()
+    }
+
+    /// Runs a command such as `mv a b`, and returns the LSN of its record.
+    async fn run(&self, command: &str) -> Result<u64, Refusal> {
+        let words: Vec<&str> = command.split(' ').collect();
+        let (fs, at, word) = (&self.fs, &self.at(words[1]), *words.last().unwrap());
+        let (to, bytes) = (&self.at(word), source_of(word.to_owned()));
+        let done = match words[0] {
+            "put" => Box::pin(fs.write(at, bytes, WriteOptions::default())).await,
+            "append" => Box::pin(fs.append(at, bytes, AppendOptions::default())).await,
+            "mkdir" => Box::pin(fs.mkdir(at, None, true)).await,
+            "rm" => Box::pin(fs.remove(at, true)).await,
+            "mv" => Box::pin(fs.rename(at, to, false)).await,
+            "ln" => Box::pin(fs.link(at, to)).await,
+            "swap" => Box::pin(fs.exchange(at, to)).await,
+            "symlink" => Box::pin(fs.symlink(at, "nowhere", false)).await,
+            "xattr" => {
+                let (name, value) = ("user.a".into(), word.to_owned().into());
+                Box::pin(fs.set_xattrs(at, vec![v1::Xattr { name, value }], Vec::new())).await
+            }
+            _ => {
+                let change = AttrChange {
+                    mode: Some(0o700 | (word.parse::<u32>().unwrap() % 0o100)),
+                    ..AttrChange::default()
+                };
+                Box::pin(fs.set_attr(at, change)).await
+            }
+        };
+        Ok(done?.lsn)
+    }
+
+    async fn run_all(&self, commands: &str) {
+        for command in commands.split(", ").filter(|it| !it.is_empty()) {
+            self.run(command).await.expect(command);
+        }
+    }
+
+    fn below(&self, bound: u64) -> u64 {
+        self.fs.env().random_u64() % bound
+    }
+
+    /// There are few paths, so that both ends often change the same entries.
+    fn any_path(&self) -> String {
+        let names = (0..=self.below(2)).map(|_| ["a", "b", "c"][self.below(3) as usize]);
+        names.collect::<Vec<_>>().join("/")
+    }
+
+    /// Returns the path, the LSN and the bytes of each file that was put.
+    async fn change_at_random(&self) -> Vec<(Address, u64, String)> {
+        let mut versions = Vec::new();
+        for _ in 0..COMMANDS_PER_ROUND {
+            let (path, other, number) = (self.any_path(), self.any_path(), self.below(1 << 30));
+            let command = match self.below(16) {
+                0..=2 => format!("put {path} {number}"),
+                3 | 4 => format!("mkdir {path}"),
+                5..=7 => format!("mv {path} {other}"),
+                8 => format!("mv {path} ^x"),
+                9 => format!("mv ^x {path}"),
+                10 => format!("rm {path}"),
+                11 => format!("ln {path} {other}"),
+                12 => format!("swap {path} {other}"),
+                13 => format!("append {path} {number}"),
+                _ => {
+                    ["chmod", "xattr", "symlink"][self.below(3) as usize].to_owned()
+                        + &format!(" {path} {number}")
+                }
+            };
+            match self.run(&command).await {
+                Ok(lsn) if command.starts_with("put") => {
+                    versions.push((self.at(&path), lsn, number.to_string()));
+                }
+                // Many commands do not fit the tree.
+                _ => {}
+            }
+        }
+        versions
+    }
+
+    async fn read(&self, at: &Address, when: When) -> String {
+        let reading = Box::pin(self.fs.read(at, when, None)).await.unwrap();
+        String::from_utf8_lossy(&reading.collect().await.unwrap()).into_owned()
+    }
+
+    /// Returns the bytes and all else that a stream sends, by path. The path of a directory ends with a slash.
+    async fn tree(&self) -> BTreeMap<String, (String, String)> {
+        let (mut all, mut left) = (BTreeMap::new(), vec![String::new()]);
+        let mut first_names = BTreeMap::new();
+        while let Some(directory) = left.pop() {
+            let page = Box::pin(self.fs.list(&self.at(&directory), When::Head, b"", 0)).await;
+            for listed in page.unwrap().value.entries {
+                let mut path = format!("{directory}{}", String::from_utf8_lossy(&listed.name));
+                let at = self.at(&path);
+                let it = Box::pin(self.fs.stat_with_xattrs(&at, When::Head))
+                    .await
+                    .unwrap()
+                    .value;
+                let mut bytes = String::new();
+                if it.is_directory() {
+                    path.push('/');
+                    left.push(path.clone());
+                } else if it.is_file() {
+                    bytes = self.read(&at, When::Head).await;
+                }
+                let first = first_names.entry(it.inode).or_insert(path.clone()).clone();
+                let time = (!it.is_directory()).then_some(it.mtime_ns);
+                let rest = (
+                    first,
+                    it.kind,
+                    it.mode,
+                    time,
+                    it.xattrs,
+                    it.acl,
+                    it.link_target,
+                );
+                all.insert(path, (bytes, format!("{rest:?}")));
+            }
+        }
+        all
+    }
+
+    async fn events(&self) -> Vec<v1::FeedEvent> {
+        let last = self.fs.resolve(When::Head).await.unwrap().lsn;
+        let (mut feed, mut all) = (self.fs.feed(&self.at("."), 1).until(last), Vec::new());
+        while let Some(events) = Box::pin(feed.next_page()).await.unwrap() {
+            all.extend(events);
+        }
+        all
+    }
+
+    fn end(&self, cluster: u64) -> StreamEnd {
+        StreamEnd {
+            fs: self.fs.clone(),
+            name: self.top.clone(),
+            top: self.at("."),
+            cluster,
+            profile: String::new(),
+        }
+    }
+}
+
+async fn sites(clients: &[Fs], name: &str) -> [Site; 2] {
+    let source = Site::new(&clients[0], format!("{name}-source")).await;
+    [
+        source,
+        Site::new(&clients[1], format!("{name}-target")).await,
+    ]
+}
+
+async fn open([source, target]: &[Site; 2]) -> Stream {
+    Box::pin(Stream::open(&source.fs, &source.top, &target.fs))
+        .await
+        .unwrap()
+}
+
+async fn create(sites: &[Site; 2], is_two_way: bool) -> Stream {
+    let (source, target) = (sites[0].end(1), sites[1].end(2));
+    let made = Stream::create(&source, &target, is_two_way, v1::PinOptions::default());
+    Box::pin(made).await.unwrap();
+    open(sites).await
+}
+
+/// Handles all changes, and returns the number of conflicts. The trees must then be equal, and the stream must rest.
+async fn drain(stream: &mut Stream, [source, target]: &[Site; 2]) -> usize {
+    let progress = Box::pin(stream.advance(10_000)).await.unwrap();
+    assert!(progress.is_idle, "the stream does not come to rest");
+    assert_eq!(Box::pin(stream.advance(1)).await.unwrap().changes, 0);
+    assert_eq!(source.tree().await, target.tree().await);
+    progress.conflicts.len()
+}
+
+/// Lets the stream work for a random time, drops it wherever it is, and opens it again.
+async fn interrupt(stream: &mut Stream, site: &Site) {
+    let time = Duration::from_micros(site.below(60_000));
+    let work = async {
+        loop {
+            Box::pin(stream.advance(1 + site.below(8))).await.unwrap();
+            site.fs.env().sleep(Duration::from_millis(2)).await;
+        }
+    };
+    let ended: Result<(), _> = site.fs.env().timeout(time, work).await;
+    assert!(ended.is_err());
+    while let Err(refusal) = Box::pin(stream.reopen()).await {
+        assert_eq!(refusal.code(), Code::Busy, "{refusal}");
+    }
+}
+
+/// Each change must be completed once, after all earlier ones.
+async fn assert_once_and_in_order(site: &Site) {
+    let mut completed: Vec<_> = (site.events().await.into_iter())
+        .filter_map(|it| Some((it.origin.filter(|origin| origin.is_complete)?, it.lsn)))
+        .map(|(origin, lsn)| (origin.lsn, origin.index, lsn))
+        .collect();
+    // A rename that replaces a file has two events.
+    completed.dedup();
+    let is_in_order = completed.is_sorted_by(|one, other| (one.0, one.1) < (other.0, other.1));
+    assert!(is_in_order, "{completed:?}");
+}
+
+async fn converge(clients: &[Fs], is_two_way: bool) {
+    let sites = sites(clients, "random").await;
+    let [source, target] = &sites;
+    let change_both = async || {
+        let of_target = async {
+            match is_two_way {
+                true => target.change_at_random().await,
+                false => Vec::new(),
+            }
+        };
+        let (first, second) = futures::join!(source.change_at_random(), of_target);
+        [first, second].concat()
+    };
+    let mut versions = Box::pin(change_both()).await;
+    let mut stream = create(&sites, is_two_way).await;
+    for _ in 0..ROUNDS {
+        // In some rounds the link is down.
+        let is_up = source.below(3) > 0;
+        let replicate = async {
+            for _ in 0..if is_up { 2 } else { 0 } {
+                Box::pin(interrupt(&mut stream, source)).await;
+            }
+        };
+        versions.extend(futures::join!(Box::pin(change_both()), replicate).0);
+    }
+    drain(&mut stream, &sites).await;
+    for site in &sites {
+        assert_once_and_in_order(site).await;
+    }
+    for (at, lsn, bytes) in versions {
+        assert_eq!(source.read(&at, When::Lsn(lsn)).await, bytes);
+    }
+}
+
+#[test]
+fn random_changes_of_both_ends_converge() {
+    let asked = dfs_env::given::text_variable("STREAM_SEEDS");
+    for seed in 0..asked.map_or(SEEDS, |seeds| seeds.parse().unwrap()) {
+        println!("seed {seed}");
+        quiet_with(seed, |processes, clients| async move {
+            processes.until_newest_format().await;
+            Box::pin(converge(&clients, seed % 6 != 5)).await;
+        });
+    }
+}
+
+/// The tree of both ends, an earlier change of one end, a later change of the other, and the result.
+const CONFLICTS: [[&str; 4]; 11] = [
+    ["", "put f 1", "put f 2", "f=2"],
+    [
+        "",
+        "mkdir d, put d/a 1",
+        "mkdir d, put d/b 2",
+        "d/= d/a=1 d/b=2",
+    ],
+    ["", "put n 1", "mkdir n", "n.conflict-=1 n/="],
+    ["put f 0", "put f 1", "append f 2", "f=02"],
+    ["put f 0", "put f 1", "rm f", "f=1"],
+    ["put f 0", "rm f", "put f 2", "f=2"],
+    ["put f 0", "mv f g", "put f 2", "g=2"],
+    ["put f 1, put g 2", "mv f h", "mv g h", "h=2 h.conflict-=1"],
+    ["mkdir d, put d/a 0", "put d/b 1", "rm d", "d/= d/b=1"],
+    ["mkdir d, put d/a 0", "rm d", "put d/b 2", "d/= d/b=2"],
+    ["mkdir a, mkdir b", "mv a b/a", "mv b a/b", "a/= a/b/="],
+];
+
+#[test]
+fn a_conflict_has_one_result_whichever_end_comes_first() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "rule").await;
+        let mut stream = create(&sites, true).await;
+        for (number, [base, earlier, later, expected]) in CONFLICTS.into_iter().enumerate() {
+            for first in [0, 1] {
+                let name = format!("{number}-{first}");
+                sites[0].run_all(&format!("mkdir {name}")).await;
+                let case = sites.clone().map(|site| Site {
+                    top: format!("{}/{name}", site.top),
+                    ..site
+                });
+                case[0].run_all(base).await;
+                drain(&mut stream, &case).await;
+                case[first].run_all(earlier).await;
+                processes.sleep(Duration::from_millis(5)).await;
+                case[1 - first].run_all(later).await;
+                drain(&mut stream, &case).await;
+                let found: Vec<String> = (case[0].tree().await.into_iter())
+                    .map(|(path, (bytes, _))| {
+                        format!("{}={bytes}", path.trim_end_matches(char::is_numeric))
+                    })
+                    .collect();
+                assert_eq!(
+                    found.join(" "),
+                    expected,
+                    "{earlier} at end {first}, then {later}"
+                );
+            }
+        }
+    });
+}
+
+#[test]
+fn a_target_gets_the_same_events_and_only_the_written_bytes() {
+    quiet_with(2, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "order").await;
+        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+        let commands = "mkdir d, put d/t 1, mv d/t d/f, put d/t 2, mv d/t d/f, ln d/f g, rm d/f, chmod g 5, mv d e";
+        source.run_all(commands).await;
+        let large = source_of(vec![b'.'; 300_000]);
+        let (at, options) = (source.at("large"), WriteOptions::default());
+        Box::pin(source.fs.write(&at, large, options))
+            .await
+            .unwrap();
+        drain(&mut stream, &sites).await;
+        let short = |site: &Site, events: Vec<v1::FeedEvent>| -> Vec<(FeedAction, String, u32)> {
+            let path =
+                |it: &v1::FeedEvent| String::from_utf8_lossy(&it.path_after).replace(&site.top, "");
+            events
+                .iter()
+                .map(|it| (it.action(), path(it), it.crc32c))
+                .collect()
+        };
+        assert_eq!(
+            short(source, source.events().await),
+            short(target, target.events().await)
+        );
+
+        let writes = Writes::at(1000, Part::Bytes("new".into()));
+        Box::pin(source.fs.write_ranges(&at, writes)).await.unwrap();
+        drain(&mut stream, &sites).await;
+        let copy = Box::pin(target.fs.stat_with_content(&target.at("large"), When::Head)).await;
+        assert!(copy.unwrap().value.content.unwrap().patches.is_some());
+
+        // The source finds an entry that the target has renamed and changed.
+        target.run_all("mv g h, append h 9").await;
+        source.run_all("append g 3").await;
+        drain(&mut stream, &sites).await;
+    });
+}
+
+#[test]
+fn a_stream_stops_for_another_process_and_for_the_removal_of_its_directory() {
+    quiet_with(3, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "stop").await;
+        let (mut first, [source, target]) = (create(&sites, true).await, &sites);
+        let mut second = open(&sites).await;
+        source.run_all("put f 1").await;
+        let refusal = Box::pin(first.advance(10)).await.unwrap_err();
+        assert_eq!(refusal.code(), Code::Conflict);
+        assert_eq!(
+            Box::pin(first.reopen()).await.unwrap_err().code(),
+            Code::Conflict
+        );
+        assert!(target.tree().await.is_empty());
+        drain(&mut second, &sites).await;
+
+        source.run_all("rm .").await;
+        assert_eq!(
+            Box::pin(second.advance(10)).await.unwrap_err().code(),
+            Code::State
+        );
+        assert_eq!(target.tree().await.len(), 1);
+
+        // A new stream of the same name knows nothing of the old one.
+        for site in &sites {
+            Box::pin(site.fs.remove_pin(&PinId::of_stream(&site.top)))
+                .await
+                .unwrap();
+        }
+        source.run_all("mkdir .").await;
+        assert_eq!(drain(&mut create(&sites, true).await, &sites).await, 0);
+        assert_eq!(source.tree().await.len(), 1);
+    });
+}

@@ -1,0 +1,372 @@
+//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F11).
+//!
+//! The stream reads the feeds of both clusters, and handles the earliest waiting change first. So every change that waits in
+//! the receiving cluster is a later one, which its sender did not know. `deploy/docs/streams.md` has the rule for these.
+//!
+//! - `end.rs`: one cluster, with its pin and its cursor; `changes.rs`: makes changes of single entries from its events
+//! - `backlog.rs`: the changes that wait
+//! - `nodes.rs`: the rows that say which inodes are the same entry, and where they are
+//! - `names.rs`, `obstacles.rs`, `contents.rs`: decide the next write for a change
+//! - `write.rs`: makes it one record with the cursors (FOLD-V2)
+
+mod backlog;
+mod changes;
+mod contents;
+mod end;
+mod names;
+mod nodes;
+mod obstacles;
+mod write;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use dfs_wire::v1::{PinId, StateCause};
+use dfs_wire::{Code, Refusal, v1};
+use futures::future::select;
+use prost::Message;
+
+use crate::address::{Address, MAIN_TREE};
+use crate::entry::Committed;
+use crate::fs::Fs;
+use crate::when::When;
+use backlog::{Change, Route};
+use end::End;
+use nodes::Rows;
+
+/// Writes for one change. Each missing directory above its entry needs one, and so does each name.
+const WRITES_MAX: u32 = 8192;
+/// After so many refusals for one change, the caller pauses.
+const REFUSALS_MAX: u32 = 16;
+/// A process that has the stream open notices within its next round that another one has taken one end.
+const TAKE_OVER_ATTEMPTS: u32 = 100;
+const TAKE_OVER_PAUSE: Duration = Duration::from_millis(100);
+/// Limits how often a stream reads the feeds of clusters that are busy with other directories.
+const WAIT_MIN: Duration = Duration::from_millis(20);
+
+/// The source or the target of a new stream.
+pub struct StreamEnd {
+    pub fs: Fs,
+    /// The name of the stream in this cluster.
+    pub name: String,
+    /// An existing directory of the main tree. Its path has no symlink.
+    pub top: Address,
+    /// Tells this cluster from all others: the first eight bytes of its id.
+    pub cluster: u64,
+    /// The other end stores it, so that its users can find this cluster.
+    pub profile: String,
+}
+
+/// A change that has met a change of the other cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamConflict {
+    /// Says in which cluster it was made. That cluster has the entry at `lsn` in its history.
+    pub is_of_target: bool,
+    pub lsn: u64,
+    /// The last name of the entry. It is empty if the change has named only the inode.
+    pub name: Bytes,
+}
+
+/// The result of [`Stream::advance`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StreamProgress {
+    /// The number of changes that were handled, without those that are not sent.
+    pub changes: u64,
+    pub conflicts: Vec<StreamConflict>,
+    /// No change waits that was acknowledged before the call.
+    pub is_idle: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Side {
+    Source,
+    Target,
+}
+
+impl Side {
+    const BOTH: [Side; 2] = [Side::Source, Side::Target];
+
+    fn other(self) -> Side {
+        match self {
+            Side::Source => Side::Target,
+            Side::Target => Side::Source,
+        }
+    }
+}
+
+/// The state of the delivery of one change.
+#[derive(Default)]
+struct Attempt {
+    refusals: u32,
+    is_conflict: bool,
+}
+
+/// An open stream. After a refusal, or after a call was dropped, continue only with [`Stream::reopen`].
+pub struct Stream {
+    /// In the order of [`Side::BOTH`].
+    ends: [End; 2],
+    rows: Rows,
+    /// Its cursors are outdated: the ends have the present ones.
+    position: v1::StreamPosition,
+    attempt: Attempt,
+}
+
+impl Stream {
+    /// Makes the pins of a stream in both clusters, and returns the record in the source. The entries that exist are its
+    /// first changes. `options` has the budget and the policy of both pins.
+    pub async fn create(
+        source: &StreamEnd,
+        target: &StreamEnd,
+        is_two_way: bool,
+        options: v1::PinOptions,
+    ) -> Result<Committed, Refusal> {
+        let id = source.fs.env().random_u64();
+        let options_of = |own: &StreamEnd, peer: &StreamEnd, side: Side| {
+            let settings = v1::StreamSettings {
+                id,
+                is_target: side == Side::Target,
+                is_two_way,
+                cluster: own.cluster,
+                peer_name: peer.name.clone(),
+                peer_profile: peer.profile.clone(),
+                peer_path: peer.top.to_string(),
+            };
+            v1::PinOptions {
+                settings: Some(settings.encode_to_vec().into()),
+                ..options.clone()
+            }
+        };
+        let of_source = options_of(source, target, Side::Source);
+        let of_target = options_of(target, source, Side::Target);
+        // Most refusals then come before anything is written.
+        Box::pin(source.make_pin(&source.fs.with_dry_run(true), of_source.clone())).await?;
+        Box::pin(target.make_pin(&target.fs, of_target)).await?;
+        let made = Box::pin(source.make_pin(&source.fs, of_source)).await;
+        if made.as_ref().is_err_and(|refusal| refusal.get().not_done) {
+            // If this fails too, the next attempt names the pin that is left.
+            let _ = Box::pin(target.fs.remove_pin(&PinId::of_stream(&target.name))).await;
+        }
+        made
+    }
+
+    /// Returns the settings in the pin of a stream. `State`: the stream is being deleted.
+    pub fn settings_of(pin: &v1::NamedPin) -> Result<v1::StreamSettings, Refusal> {
+        let settings = v1::StreamSettings::decode(&pin.settings[..]).ok();
+        settings
+            .filter(|_| !pin.settings.is_empty())
+            .ok_or_else(|| end::lost(&pin.name, Code::State, "it is partly deleted"))
+    }
+
+    /// Opens the stream with this name in `fs`, whose other end is in `peer`. A process that had it open gets `Conflict`.
+    ///
+    /// # Errors
+    /// `Mismatch`: `peer` does not have the other end, or a cluster has lost records. `Trimmed`: the stream has lost changes.
+    pub async fn open(fs: &Fs, name: &str, peer: &Fs) -> Result<Stream, Refusal> {
+        let holder = fs.env().random_u64().max(1);
+        for _ in 1..TAKE_OVER_ATTEMPTS {
+            let mut stream = Box::pin(Stream::load(fs, name, peer)).await?;
+            match Box::pin(stream.take_over(holder)).await {
+                Err(it) if it.code() == Code::Conflict => fs.env().sleep(TAKE_OVER_PAUSE).await,
+                taken => return taken.map(|()| stream),
+            }
+        }
+        Err(end::in_other_hands(name))
+    }
+
+    /// Continues after a refusal. `Conflict`: another process has opened the stream since.
+    pub async fn reopen(&mut self) -> Result<(), Refusal> {
+        let ([source, target], holder) = (&self.ends, self.position.holder);
+        let mut stream = Box::pin(Stream::load(&source.fs, &source.name, &target.fs)).await?;
+        if stream.ends.iter().any(|end| end.stored.holder != holder) {
+            return Err(end::in_other_hands(&source.name));
+        }
+        match Box::pin(stream.take_over(holder)).await {
+            // The last request of this process may have arrived late.
+            Err(it) if it.code() == Code::Conflict => Err(as_busy(&it)),
+            taken => taken.map(|()| *self = stream),
+        }
+    }
+
+    async fn load(fs: &Fs, name: &str, peer: &Fs) -> Result<Stream, Refusal> {
+        let own = Box::pin(End::load(fs, name)).await?;
+        let other = Box::pin(End::load(peer, &own.settings.peer_name)).await?;
+        let (mine, theirs) = (&own.settings, &other.settings);
+        if mine.id != theirs.id || mine.is_target == theirs.is_target {
+            let why = "the stream of this name in the other cluster is not its other end";
+            let refusal = Refusal::new(Code::Mismatch, format!("cannot open stream/{name}"), why);
+            return Err(refusal.advice("Name the cluster with which it was created"));
+        }
+        let mut ends = [own, other];
+        ends.sort_by_key(|end| end.settings.is_target);
+        let [source, target] = &mut ends;
+        (source.peer_cluster, target.peer_cluster) =
+            (target.settings.cluster, source.settings.cluster);
+        let position = match source.stored.step > target.stored.step {
+            true => source.stored,
+            false => target.stored,
+        };
+        source.cursor = position.source.unwrap_or(source.cursor);
+        target.cursor = position.target.unwrap_or(target.cursor);
+        Ok(Stream {
+            ends,
+            rows: Rows::default(),
+            position,
+            attempt: Attempt::default(),
+        })
+    }
+
+    /// Gives both pins a new version, so that no earlier request of any process takes effect any more.
+    async fn take_over(&mut self, holder: u64) -> Result<(), Refusal> {
+        for side in Side::BOTH {
+            // A process that still runs may have changed one end after the other one was read.
+            let (name, fs) = (&self.end(side).name, &self.end(side).fs);
+            let version = Box::pin(End::load(fs, name)).await?.version;
+            if version < self.end(side.other()).stored.peer_version {
+                let why = "its cluster has lost records that the stream had written";
+                return Err(end::lost(name, Code::Mismatch, why));
+            }
+            Box::pin(self.end(side).check_cursor()).await?;
+        }
+        self.position.holder = holder;
+        for side in Side::BOTH {
+            Box::pin(self.store_position(side)).await?;
+        }
+        for end in &mut self.ends {
+            Box::pin(end.begin()).await?;
+        }
+        Ok(())
+    }
+
+    fn end(&self, side: Side) -> &End {
+        &self.ends[side as usize]
+    }
+
+    fn end_mut(&mut self, side: Side) -> &mut End {
+        &mut self.ends[side as usize]
+    }
+
+    /// Reads the new changes of both clusters, and handles at most this many of those that wait.
+    ///
+    /// # Errors
+    /// The errors of [`Stream::open`] and of the writes. `Conflict`: another process has opened the stream. `State`: one of its
+    /// directories was moved or removed.
+    pub async fn advance(&mut self, most: u64) -> Result<StreamProgress, Refusal> {
+        match Box::pin(self.round(most)).await {
+            // The pins say why: they have another holder, or have exceeded their budgets.
+            Err(refusal) if matches!(refusal.code(), Code::Conflict | Code::Trimmed) => {
+                for end in &self.ends {
+                    Box::pin(end.check_version()).await?;
+                }
+                Err(refusal)
+            }
+            done => done,
+        }
+    }
+
+    async fn round(&mut self, most: u64) -> Result<StreamProgress, Refusal> {
+        let mut progress = StreamProgress::default();
+        Box::pin(self.read_feeds()).await?;
+        for _ in 0..most {
+            let Some((side, change)) = self.earliest() else {
+                break;
+            };
+            self.attempt = Attempt::default();
+            if change.route != Route::Own {
+                Box::pin(self.deliver(side, &change)).await?;
+            }
+            self.end_mut(side).pass();
+            progress.changes += u64::from(change.route == Route::Sent);
+            if self.attempt.is_conflict {
+                self.position.conflicts += 1;
+                progress.conflicts.push(StreamConflict {
+                    is_of_target: side == Side::Target,
+                    lsn: change.lsn(),
+                    name: change.to.or(change.from).unwrap_or_default().name,
+                });
+            }
+        }
+        Box::pin(self.forget_rows()).await?;
+        for side in Side::BOTH {
+            if self.end(side).is_due() {
+                self.position.step += 1;
+                Box::pin(self.store_position(side)).await?;
+            }
+        }
+        progress.is_idle = self.ends.iter().all(|end| end.backlog.first().is_none());
+        Ok(progress)
+    }
+
+    /// Returns when one of the clusters has new records, or after about a second.
+    pub async fn wait(&self) {
+        let [source, target] = &self.ends;
+        source.fs.env().sleep(WAIT_MIN).await;
+        select(Box::pin(source.wait()), Box::pin(target.wait())).await;
+    }
+
+    async fn read_feeds(&mut self) -> Result<(), Refusal> {
+        for end in &mut self.ends {
+            let last = Box::pin(end.fs.resolve(When::Head)).await?.lsn;
+            Box::pin(end.read_until(last)).await?;
+        }
+        Ok(())
+    }
+
+    fn earliest(&self) -> Option<(Side, Change)> {
+        let first = |side: Side| Some((side, self.end(side).backlog.first()?));
+        let firsts = Side::BOTH.into_iter().filter_map(first);
+        let (side, change) = firsts.min_by_key(|(_, change)| change.order_us)?;
+        Some((side, change.clone()))
+    }
+
+    /// Writes records until one of them completes the change.
+    async fn deliver(&mut self, side: Side, change: &Change) -> Result<(), Refusal> {
+        for _ in 0..WRITES_MAX {
+            let write = Box::pin(self.decide(side, change)).await?;
+            let (changed, completes) = (write.side, write.completes);
+            match Box::pin(self.write(write, side, change)).await {
+                Ok(lsn) => {
+                    Box::pin(self.end_mut(changed).read_until(lsn)).await?;
+                    if completes {
+                        return Ok(());
+                    }
+                }
+                Err(refusal) if is_outdated(&refusal) => {
+                    Box::pin(self.end(changed).check_version()).await?;
+                    self.attempt.refusals += 1;
+                    if self.attempt.refusals == REFUSALS_MAX {
+                        return Err(as_busy(&refusal));
+                    }
+                    Box::pin(self.read_feeds()).await?;
+                }
+                Err(refusal) => return Err(refusal),
+            }
+        }
+        let what = format!("cannot send the change of LSN {}", change.lsn());
+        Err(Refusal::new(Code::Busy, what, "its entry keeps changing"))
+    }
+}
+
+impl StreamEnd {
+    async fn make_pin(&self, fs: &Fs, options: v1::PinOptions) -> Result<Committed, Refusal> {
+        let is_in_main = self.top.tree() == MAIN_TREE;
+        if !is_in_main || !fs.stat_itself(&self.top, When::Head).await?.is_directory() {
+            let why = "a stream needs a directory of the main tree";
+            return Err(Refusal::new(Code::WrongKind, self.top.to_string(), why));
+        }
+        let id = PinId::of_stream(&self.name);
+        Box::pin(fs.create_pin(&id, &self.top, When::Head, options)).await
+    }
+}
+
+/// Returns whether another decision may help, after the newest changes were read.
+fn is_outdated(refusal: &Refusal) -> bool {
+    refusal.state_cause() == StateCause::TooManyExtents
+        || matches!(
+            refusal.code(),
+            Code::Conflict | Code::Exists | Code::NotFound | Code::NotEmpty | Code::WrongKind
+        )
+}
+
+fn as_busy(refusal: &Refusal) -> Refusal {
+    Refusal::new(Code::Busy, &refusal.get().what, &refusal.get().why)
+}

@@ -1,0 +1,270 @@
+//! Sends the bytes, the time and the permissions of an entry.
+
+use std::ops::Range;
+
+use dfs_wire::replication::MADE;
+use dfs_wire::v1::{StreamPlace, StreamRow};
+use dfs_wire::{Code, Refusal, v1};
+
+use super::backlog::{Change, Parts};
+use super::end::address;
+use super::names::Placing;
+use super::nodes::{Node, empty_row};
+use super::write::{Action, Write};
+use super::{Side, Stream};
+use crate::address::Address;
+use crate::entry::Entry;
+use crate::when::When;
+
+/// Only these extended attributes are sent. The others say how a cluster stores its files.
+const OF_USERS: &[u8] = b"user.";
+/// A smaller file is always sent whole, so that it gets no patches (FOLD-W6).
+const WHOLE_BYTES_MAX: u64 = 256 << 10;
+/// A written range is sent from memory, so a longer one is sent with its whole file.
+const RANGE_BYTES_MAX: u64 = 64 << 20;
+
+/// An entry at one LSN, with the extended attributes of users.
+pub(super) struct Version {
+    pub(super) side: Side,
+    pub(super) at: Address,
+    pub(super) lsn: u64,
+    pub(super) entry: Entry,
+}
+
+impl Version {
+    fn access(&self, place: &StreamPlace) -> v1::StreamAccess {
+        v1::StreamAccess {
+            place: Some(place.clone()),
+            mode: self.entry.mode,
+            acl: self.entry.acl.clone(),
+            default_acl: self.entry.default_acl.clone(),
+            xattrs: self.entry.xattrs.clone(),
+        }
+    }
+
+    fn attr(&self) -> v1::Attr {
+        v1::Attr {
+            mode: self.entry.mode,
+            uid: self.entry.uid,
+            gid: self.entry.gid,
+            mtime_ns: self.entry.mtime_ns,
+        }
+    }
+}
+
+impl Stream {
+    async fn version_at(
+        &self,
+        node: &Node,
+        place: &StreamPlace,
+        lsn: u64,
+    ) -> Result<Option<Version>, Refusal> {
+        let (side, at) = (node.side, address(place)?);
+        let found = Box::pin(self.end(side).fs.stat_with_xattrs(&at, When::Lsn(lsn))).await;
+        let mut entry = match found {
+            Err(refusal) if refusal.code() == Code::NotFound => return Ok(None),
+            found => found?.value,
+        };
+        entry
+            .xattrs
+            .retain(|xattr| xattr.name.starts_with(OF_USERS));
+        Ok((entry.inode == node.inode()).then_some(Version {
+            side,
+            at,
+            lsn,
+            entry,
+        }))
+    }
+
+    pub(super) async fn present_version(&self, node: &Node) -> Result<Option<Version>, Refusal> {
+        match node.row.places.first() {
+            Some(place) => {
+                self.version_at(node, place, self.end(node.side).seen_lsn())
+                    .await
+            }
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the entry as a change has left it. If the other cluster has overwritten it since, that state would make the
+    /// clusters differ, so the present one is sent (FS-F11).
+    pub(super) async fn version(
+        &self,
+        own: &Node,
+        change: &Change,
+    ) -> Result<Option<Version>, Refusal> {
+        let later = self.end(own.side).backlog.later(own.inode());
+        if let Some(place) = &change.to
+            && (!later.has_unsent || own.entry.is_none())
+            && let Some(version) = self.version_at(own, place, change.lsn()).await?
+        {
+            return Ok(Some(version));
+        }
+        self.present_version(own).await
+    }
+
+    /// Returns the write that makes the partner of an entry at a free place.
+    pub(super) fn creation(&self, own: Node, to: StreamPlace, version: Version) -> Write {
+        let side = own.side.other();
+        let made = StreamRow {
+            partner: own.inode(),
+            places: vec![to.clone()],
+            bytes_lsn: self.end(side).seen_lsn(),
+            ..empty_row(side, MADE)
+        };
+        let row = StreamRow {
+            partner: MADE,
+            bytes_lsn: version.lsn,
+            ..own.row
+        };
+        Write {
+            access: Some(version.access(&to)),
+            action: Action::Make {
+                attr: version.attr(),
+                version: Box::new(version),
+            },
+            place: to,
+            ..Write::note(side, vec![row, made])
+        }
+    }
+
+    /// Sends the parts of a change for which the other cluster has no later one.
+    pub(super) async fn contents(
+        &mut self,
+        own: &Node,
+        partner: Node,
+        change: &Change,
+    ) -> Result<Option<Write>, Refusal> {
+        let theirs = self.waiting(&partner);
+        let asked = Parts {
+            names: false,
+            bytes: change.parts.bytes && own.row.bytes_lsn < change.lsn(),
+            ..change.parts
+        };
+        let parts = Parts {
+            names: false,
+            bytes: asked.bytes && theirs.sent_bytes_lsn <= partner.row.bytes_lsn,
+            time: asked.time && !theirs.parts.time,
+            access: asked.access && !theirs.parts.access,
+        };
+        self.attempt.is_conflict |= parts != asked;
+        if parts == Parts::default() {
+            return Ok(None);
+        }
+        let Some(version) = self.version(own, change).await? else {
+            return Ok(None);
+        };
+        // A range is enough only if the partner has exactly the bytes that the file had before the change.
+        let was_equal = own.row.bytes_lsn > 0 && partner.row.bytes_lsn > theirs.kept_bytes_lsn;
+        let is_exact = was_equal && version.lsn == change.lsn() && self.attempt.refusals == 0;
+        let written = change.written.clone().filter(|_| is_exact);
+        let mut rows = [own.row.clone(), partner.row.clone()];
+        if parts.bytes {
+            (rows[0].bytes_lsn, rows[1].bytes_lsn) =
+                (version.lsn, self.end(partner.side).seen_lsn());
+        } else if asked.bytes {
+            rows[0].bytes_lsn = 0;
+        }
+        let write = Box::pin(self.fill(&partner, version, parts, written)).await?;
+        Ok(write.map(|write| Write {
+            rows: rows.into(),
+            ..write
+        }))
+    }
+
+    /// Makes one entry of two that were made under the same name. The one that was changed last keeps its content.
+    pub(super) async fn join(
+        &mut self,
+        placing: Placing,
+        taken: Node,
+    ) -> Result<Option<Write>, Refusal> {
+        let Placing { own, completes, .. } = placing;
+        let (winner, loser) = match self.waiting(&taken).latest_us > self.waiting(&own).latest_us {
+            true => (taken, own),
+            false => (own, taken),
+        };
+        let Some(version) = self.present_version(&winner).await? else {
+            return Ok(None);
+        };
+        // So two copies of a tree are not sent again when a stream begins.
+        let summary = |it: &Entry| (it.size, it.mtime_ns, it.crc32c);
+        let is_copy = (version.entry.crc32c != 0 || version.entry.size == 0)
+            && loser.entry.as_ref().map(summary) == Some(summary(&version.entry));
+        let parts = Parts {
+            bytes: !is_copy && version.entry.is_file(),
+            ..Parts::ALL
+        };
+        self.attempt.is_conflict |= parts.bytes;
+        let joined = |node: &Node, partner: &Node| StreamRow {
+            partner: partner.inode(),
+            bytes_lsn: self.end(node.side).seen_lsn(),
+            ..node.row.clone()
+        };
+        let rows = vec![joined(&winner, &loser), joined(&loser, &winner)];
+        let write = Box::pin(self.fill(&loser, version, parts, None)).await?;
+        Ok(write.map(|write| Write {
+            rows,
+            completes,
+            ..write
+        }))
+    }
+
+    /// Returns the write that gives an entry these parts of a version. The caller sets its rows.
+    async fn fill(
+        &self,
+        node: &Node,
+        version: Version,
+        parts: Parts,
+        written: Option<Range<u64>>,
+    ) -> Result<Option<Write>, Refusal> {
+        let (Some(place), Some(old)) = (node.row.places.first(), self.present_version(node).await?)
+        else {
+            return Ok(None);
+        };
+        let (had, mut attr) = (old.attr(), version.attr());
+        let is_same_access = (had.uid, had.gid) == (attr.uid, attr.gid)
+            && old.access(place) == version.access(place);
+        let access = (parts.access && !is_same_access).then(|| version.access(place));
+        if access.is_none() {
+            attr = v1::Attr {
+                mtime_ns: attr.mtime_ns,
+                ..had
+            };
+        }
+        if !parts.time || old.entry.is_directory() {
+            attr.mtime_ns = had.mtime_ns;
+        }
+        let action = if parts.bytes && version.entry.is_file() {
+            let range = written.and_then(|it| range_to_send(it, &old.entry, &version.entry));
+            Action::Fill {
+                attr,
+                range: range.filter(|_| access.is_none()),
+                version: Box::new(version),
+            }
+        } else if access.is_some() || attr != had {
+            Action::Set {
+                access: access.is_some().then_some(attr),
+                mtime_ns: (attr.mtime_ns != had.mtime_ns).then_some(attr.mtime_ns),
+            }
+        } else {
+            return Ok(Some(Write::note(node.side, Vec::new())));
+        };
+        Ok(Some(Write {
+            access,
+            completes: true,
+            ..Write::at(node, place.clone(), action, node.row.clone())
+        }))
+    }
+}
+
+/// Returns the bytes that make `old` equal to `new`, or `None` if the whole file must be sent.
+fn range_to_send(written: Range<u64>, old: &Entry, new: &Entry) -> Option<Range<u64>> {
+    let until = if new.size > old.size {
+        new.size
+    } else {
+        written.end.min(new.size)
+    };
+    let range = written.start.min(old.size)..until;
+    let is_short = !range.is_empty() && range.end - range.start <= RANGE_BYTES_MAX;
+    (is_short && WHOLE_BYTES_MAX < old.size && old.size <= new.size).then_some(range)
+}

@@ -1,0 +1,227 @@
+//! Reads the pin and the feed of a stream in one of its clusters.
+
+use dfs_wire::v1::{FeedCursor, PinId, PinState, StreamPlace};
+use dfs_wire::{Code, Refusal, v1};
+use prost::Message;
+
+use super::Stream;
+use super::backlog::Backlog;
+use crate::address::{Address, MAIN_TREE};
+use crate::consumer::{PASS_CHANGES_EVERY_US, PASS_LOG_TIME_US, PASS_RECORDS, checked};
+use crate::entry::Entry;
+use crate::fs::Fs;
+use crate::when::{Consistency, When};
+
+pub(super) struct End {
+    pub(super) fs: Fs,
+    pub(super) name: String,
+    pub(super) settings: v1::StreamSettings,
+    pub(super) peer_cluster: u64,
+    pub(super) top: Address,
+    pub(super) top_inode: u64,
+    /// The record that made the pin, and its log time.
+    pub(super) created_lsn: u64,
+    pub(super) created_us: u64,
+    /// The version of the pin, and the position that it has.
+    pub(super) version: u64,
+    pub(super) stored: v1::StreamPosition,
+    /// The place of the first change that is not handled.
+    pub(super) cursor: FeedCursor,
+    pub(super) backlog: Backlog,
+    /// The feed continues here, at the beginning of a record.
+    unread: FeedCursor,
+    /// Since the pin was moved, changes were handled, or changes of other directories were passed.
+    has_news: bool,
+    has_passed: bool,
+    moved_us: u64,
+}
+
+impl End {
+    pub(super) async fn load(fs: &Fs, name: &str) -> Result<End, Refusal> {
+        let fs = fs.with_consistency(Consistency::Linearizable);
+        let fs = fs.with_if_lsn(None).with_operation(None);
+        let pin = Box::pin(fs.pin(&PinId::of_stream(name))).await?;
+        let pin = pin.value.pin.unwrap_or_default();
+        if pin.state() != PinState::Active {
+            let range = pin.lost_range().unwrap_or_default();
+            let why = format!("it was {}, so it has not kept {range}", pin.state_word());
+            return Err(lost(name, Code::Trimmed, why));
+        }
+        let stored = v1::StreamPosition::decode(&pin.position[..]);
+        let stored = stored.map_err(|_| lost(name, Code::Mismatch, "its position is damaged"))?;
+        let cursor = FeedCursor {
+            lsn: pin.created_lsn,
+            ..FeedCursor::default()
+        };
+        Ok(End {
+            name: name.to_owned(),
+            settings: Stream::settings_of(&pin)?,
+            peer_cluster: 0,
+            top: Address::new(&pin.path)?,
+            top_inode: 0,
+            created_lsn: pin.created_lsn,
+            created_us: pin.created_us,
+            version: pin.version,
+            stored,
+            cursor,
+            backlog: Backlog::default(),
+            unread: cursor,
+            has_news: false,
+            has_passed: false,
+            moved_us: 0,
+            fs,
+        })
+    }
+
+    /// Refuses a cursor that the log does not continue (FOLD-Y5).
+    pub(super) async fn check_cursor(&self) -> Result<(), Refusal> {
+        if self.cursor.log_time_us == 0 {
+            return Ok(());
+        }
+        match Box::pin(checked(&self.fs, &self.top, self.cursor)).await {
+            Err(it) if it.code() == Code::Mismatch => Err(it.advice(begin_again(&self.name))),
+            // A process that still runs has moved the pin past the cursor that was read.
+            Err(it) if it.code() == Code::Trimmed => {
+                Box::pin(self.check_version()).await.and(Err(it))
+            }
+            result => result.map(drop),
+        }
+    }
+
+    /// Refuses if somebody else has changed the pin since the last step.
+    pub(super) async fn check_version(&self) -> Result<(), Refusal> {
+        match Box::pin(End::load(&self.fs, &self.name)).await?.version == self.version {
+            true => Ok(()),
+            false => Err(in_other_hands(&self.name)),
+        }
+    }
+
+    /// Returns the LSN at which the pin must be for a cursor: the state before a change is needed too.
+    pub(super) fn kept_lsn(&self, cursor: FeedCursor) -> u64 {
+        cursor.lsn.saturating_sub(1).max(self.created_lsn)
+    }
+
+    /// Finds the directory, and reads the changes that the record at the cursor still has.
+    pub(super) async fn begin(&mut self) -> Result<(), Refusal> {
+        let lsn = self.kept_lsn(self.cursor);
+        let top = Box::pin(self.fs.stat_itself(&self.top, When::Lsn(lsn))).await?;
+        self.top_inode = top.inode;
+        self.unread = FeedCursor {
+            lsn: lsn + 1,
+            ..FeedCursor::default()
+        };
+        if self.cursor.lsn == self.created_lsn && self.sends() {
+            let existing = Box::pin(self.existing()).await?;
+            self.add(existing);
+        }
+        Ok(())
+    }
+
+    /// Returns false for the target of a one-way stream.
+    pub(super) fn sends(&self) -> bool {
+        self.settings.is_two_way || !self.settings.is_target
+    }
+
+    /// Returns the last LSN that was read. The stream decides by the state of this LSN (FS-F11).
+    pub(super) fn seen_lsn(&self) -> u64 {
+        self.unread.lsn - 1
+    }
+
+    pub(super) async fn read_until(&mut self, lsn: u64) -> Result<(), Refusal> {
+        if lsn <= self.seen_lsn() {
+            return Ok(());
+        }
+        let feed = self.fs.resume_feed(&self.top, self.unread);
+        let (mut feed, mut record) = (feed.until(lsn).with_details(), Vec::new());
+        while let Some(events) = Box::pin(feed.next_page()).await? {
+            for event in events {
+                if (record.first()).is_some_and(|it: &v1::FeedEvent| it.lsn != event.lsn) {
+                    let changes = Box::pin(self.changes_of(&record)).await?;
+                    self.add(changes);
+                    record.clear();
+                }
+                record.push(event);
+            }
+        }
+        let changes = Box::pin(self.changes_of(&record)).await?;
+        self.add(changes);
+        self.unread = feed.cursor();
+        self.has_passed |= feed.passed() > 0;
+        if self.backlog.first().is_none() {
+            self.cursor = self.unread;
+        }
+        Ok(())
+    }
+
+    /// Returns when the log has a record that is not read, or after a moment. The next read reports a refusal.
+    pub(super) async fn wait(&self) {
+        let mut feed = self.fs.resume_feed(&self.top, self.unread).limit(1);
+        let _ = Box::pin(feed.next_page()).await;
+    }
+
+    /// Moves the cursor past the first change of the backlog.
+    pub(super) fn pass(&mut self) {
+        let passed = self.backlog.pop();
+        self.cursor = match (passed, self.backlog.first()) {
+            (Some(passed), Some(_)) => passed.after,
+            _ => self.unread,
+        };
+        self.has_news = true;
+    }
+
+    /// Returns whether the pin needs a record of its own. As for a consumer, its own records are no reason.
+    pub(super) fn is_due(&self) -> bool {
+        let stored = match self.settings.is_target {
+            true => self.stored.target,
+            false => self.stored.source,
+        };
+        let (old, new) = (stored.unwrap_or_default(), self.cursor);
+        let may_pass = self.fs.env().elapsed_us() >= self.moved_us + PASS_CHANGES_EVERY_US;
+        self.has_news
+            || (self.has_passed && may_pass)
+            || new.lsn >= old.lsn + PASS_RECORDS
+            || new.log_time_us >= old.log_time_us + PASS_LOG_TIME_US
+    }
+
+    /// Notes a record that has moved the pin.
+    pub(super) fn moved(&mut self, version: u64, position: v1::StreamPosition) {
+        (self.version, self.stored) = (version, position);
+        (self.has_news, self.has_passed) = (false, false);
+        self.moved_us = self.fs.env().elapsed_us();
+    }
+
+    /// Returns the entry that has a name in the state that was read.
+    pub(super) async fn entry_at(&self, place: &StreamPlace) -> Result<Option<Entry>, Refusal> {
+        let (at, when) = (address(place)?, When::Lsn(self.seen_lsn()));
+        let found = Box::pin(self.fs.find(&at, when)).await?;
+        Ok(found.map(|seen| seen.value))
+    }
+}
+
+pub(super) fn address(place: &StreamPlace) -> Result<Address, Refusal> {
+    Address::below(MAIN_TREE, place.parent, &place.name)
+}
+
+pub(super) fn place_of(entry: &Entry) -> StreamPlace {
+    StreamPlace {
+        parent: entry.parent,
+        name: entry.name.clone(),
+    }
+}
+
+fn begin_again(name: &str) -> String {
+    format!(
+        "Delete the stream, which leaves all files, and create it again: dfsctl repl delete {name}"
+    )
+}
+
+/// Returns the refusal for a stream that can never continue.
+pub(super) fn lost(name: &str, code: Code, why: impl Into<String>) -> Refusal {
+    Refusal::new(code, format!("cannot continue stream/{name}"), why).advice(begin_again(name))
+}
+
+pub(super) fn in_other_hands(name: &str) -> Refusal {
+    let what = format!("cannot continue stream/{name}");
+    Refusal::new(Code::Conflict, what, "another process has opened it")
+        .advice("Run one process for each stream; if the other one has ended, start this one again")
+}

@@ -1,0 +1,218 @@
+//! Decides the next write for a change, and gives entries their names.
+//!
+//! A change that a later one of the same cluster will cover is applied only if nothing is in its way. The last change of
+//! the names of an entry must make all of them equal (FS-F10).
+
+use dfs_wire::Refusal;
+use dfs_wire::v1::StreamPlace;
+
+use super::backlog::{Change, Parts, Route};
+use super::contents::Version;
+use super::nodes::Node;
+use super::write::{Action, Write};
+use super::{Side, Stream};
+
+/// An entry that is to get a name in the other cluster.
+pub(super) struct Placing {
+    /// The entry and that name in the cluster that sends it.
+    pub(super) own: Node,
+    pub(super) place: StreamPlace,
+    pub(super) arrival: Arrival,
+    /// A later change covers this one.
+    pub(super) may_wait: bool,
+    /// This name completes the change.
+    pub(super) completes: bool,
+}
+
+/// How an entry gets a name.
+pub(super) enum Arrival {
+    New(Box<Version>),
+    /// Without `from`, the partner gets a further name. `replaced` is as in [`Change`].
+    Moved {
+        partner: Box<Node>,
+        from: Option<StreamPlace>,
+        replaced: u64,
+    },
+}
+
+/// A name that the partner loses, and one of the sender that it gets.
+struct Difference {
+    from: Option<StreamPlace>,
+    to: Option<StreamPlace>,
+    is_last: bool,
+}
+
+impl Stream {
+    /// `change` is the first one in the backlog of `side`.
+    pub(super) async fn decide(&mut self, side: Side, change: &Change) -> Result<Write, Refusal> {
+        let is_sent = change.route == Route::Sent;
+        if !is_sent && self.row(side, change.inode).await?.step == 0 {
+            return Ok(Write::note(side, Vec::new()));
+        }
+        let own = self.node(side, change.inode).await?;
+        if !is_sent {
+            return Ok(passed(own, change, side));
+        }
+        let write = match self.partner(side, change.inode).await? {
+            None => Box::pin(self.bring(&own, change)).await?,
+            Some(partner) => match Box::pin(self.names(&own, &partner, change)).await? {
+                None => Box::pin(self.contents(&own, partner, change)).await?,
+                write => write,
+            },
+        };
+        Ok(write.unwrap_or_else(|| passed(own, change, side.other())))
+    }
+
+    /// Makes the entry in the other cluster, which has never had it or has removed it.
+    async fn bring(&mut self, own: &Node, change: &Change) -> Result<Option<Write>, Refusal> {
+        let may_wait = self.end(own.side).backlog.later(own.inode()).parts.names;
+        let is_creation = change.parts == Parts::ALL;
+        let place = match may_wait {
+            true => change.to.as_ref().filter(|_| is_creation),
+            false => own.row.places.first(),
+        };
+        let Some(place) = place.cloned() else {
+            return Ok(None);
+        };
+        let Some(version) = self.version(own, change).await? else {
+            return Ok(None);
+        };
+        self.attempt.is_conflict |= own.row.partner != 0 && !is_creation;
+        let placing = Placing {
+            own: own.clone(),
+            place,
+            arrival: Arrival::New(Box::new(version)),
+            may_wait,
+            completes: may_wait || own.row.places.len() == 1,
+        };
+        Box::pin(self.place(placing)).await
+    }
+
+    /// Returns `None` if the names need no write now.
+    async fn names(
+        &mut self,
+        own: &Node,
+        partner: &Node,
+        change: &Change,
+    ) -> Result<Option<Write>, Refusal> {
+        if self.waiting(partner).parts.names {
+            self.attempt.is_conflict |= change.parts == Parts::NAMES;
+            return Ok(None);
+        }
+        let may_wait = self.end(own.side).backlog.later(own.inode()).parts.names;
+        let difference = match may_wait {
+            true => self.single_step(own, partner, change).await?,
+            false => self.first_difference(own, partner).await?,
+        };
+        let Some(Difference { from, to, is_last }) = difference else {
+            return Ok(None);
+        };
+        let completes = is_last && change.parts == Parts::NAMES;
+        let Some(place) = to else {
+            if let Some(write) = Box::pin(self.make_empty(partner)).await? {
+                return Ok(Some(write));
+            }
+            let write = from.and_then(|from| self.removal(partner, from, may_wait));
+            return Ok(write.map(|mut write| {
+                write.rows.push(own.row.clone());
+                // A directory that stays has a waiting change of its own.
+                write.completes = completes || write.is_sent;
+                write
+            }));
+        };
+        let placing = Placing {
+            own: own.clone(),
+            place,
+            arrival: Arrival::Moved {
+                partner: Box::new(partner.clone()),
+                from,
+                replaced: change.replaced,
+            },
+            may_wait,
+            completes,
+        };
+        Box::pin(self.place(placing)).await
+    }
+
+    /// Returns the step that the change itself has made, if the partner can make it too.
+    async fn single_step(
+        &mut self,
+        own: &Node,
+        partner: &Node,
+        change: &Change,
+    ) -> Result<Option<Difference>, Refusal> {
+        let had = &partner.row.places;
+        if !change.parts.names || (change.from.is_none() && !change.is_link) {
+            return Ok(None);
+        }
+        if let Some(to) = &change.to
+            && (self.same_place(own.side, to).await?).is_some_and(|it| had.contains(&it))
+        {
+            return Ok(None);
+        }
+        let mut from = None;
+        if let Some(lost) = &change.from {
+            from = match (self.same_place(own.side, lost).await?, &had[..]) {
+                (Some(same), _) if had.contains(&same) => Some(same),
+                // It was moved aside, or an earlier rename has waited.
+                (_, [only]) if change.to.is_some() => Some(only.clone()),
+                _ => return Ok(None),
+            };
+        }
+        Ok(Some(Difference {
+            from,
+            to: change.to.clone(),
+            is_last: true,
+        }))
+    }
+
+    async fn first_difference(
+        &mut self,
+        own: &Node,
+        partner: &Node,
+    ) -> Result<Option<Difference>, Refusal> {
+        let (mut surplus, mut missing) = (partner.row.places.clone(), Vec::new());
+        for place in &own.row.places {
+            let same = self.same_place(own.side, place).await?;
+            match surplus.iter().position(|it| Some(it) == same.as_ref()) {
+                Some(found) => drop(surplus.remove(found)),
+                None => missing.push(place.clone()),
+            }
+        }
+        let steps = surplus.len().max(missing.len());
+        Ok((steps > 0).then(|| Difference {
+            from: surplus.pop(),
+            to: missing.pop(),
+            is_last: steps == 1,
+        }))
+    }
+
+    /// A removal loses against every change that it did not know: the sender then gets the entry back.
+    fn removal(&mut self, partner: &Node, from: StreamPlace, may_wait: bool) -> Option<Write> {
+        let entry = partner.entry.as_ref()?;
+        if partner.row.places.len() == 1 && self.waiting(partner).latest_us.is_some() {
+            self.attempt.is_conflict = true;
+            return None;
+        }
+        if entry.is_directory() && entry.children > 0 {
+            self.attempt.is_conflict = true;
+            let is_sent_back = !may_wait && self.end(partner.side).sends();
+            let action = Action::Touch { mode: entry.mode };
+            return is_sent_back.then(|| Write {
+                is_sent: true,
+                ..Write::at(partner, from, action, partner.row.clone())
+            });
+        }
+        let row = partner.row_after(Some(&from), None);
+        Some(Write::at(partner, from, Action::Remove, row))
+    }
+}
+
+/// Passes a change without effect. `side` notes the row of its entry.
+fn passed(own: Node, change: &Change, side: Side) -> Write {
+    let mut row = own.row;
+    if change.parts.bytes && row.bytes_lsn < change.lsn() {
+        row.bytes_lsn = 0;
+    }
+    Write::note(side, vec![row])
+}

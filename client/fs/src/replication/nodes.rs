@@ -1,0 +1,205 @@
+//! Finds an entry by its inode, and its partner in the other cluster (FOLD-V1).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dfs_wire::v1::answer::Body;
+use dfs_wire::v1::request::Op;
+use dfs_wire::v1::{NamedPinKind, StreamKey, StreamPlace, StreamRow};
+use dfs_wire::{Code, Refusal, v1};
+use futures::future::try_join;
+
+use super::end::{End, place_of};
+use super::{Side, Stream};
+use crate::entry::Entry;
+
+/// The inodes whose rows a stream remembers. It then forgets all of them, and reads them again.
+const REMEMBERED_MAX: usize = 1 << 16;
+/// The names of one file. They are in one row, and each is looked up for every change of the file.
+const NAMES_MAX: usize = 1024;
+
+/// The rows with one key in both clusters, in the order of [`Side::BOTH`].
+pub(super) type Copies = [Option<StreamRow>; 2];
+
+/// Only the process that has the stream open writes its rows, so it can remember them.
+#[derive(Default)]
+pub(super) struct Rows {
+    remembered: BTreeMap<(Side, u64), Copies>,
+    /// Inodes that have ended, and still have rows in both clusters.
+    pub(super) ended: BTreeSet<(Side, u64)>,
+}
+
+impl Rows {
+    /// Notes what one cluster has for a key from now on.
+    pub(super) fn written(&mut self, side: Side, key: StreamKey, row: Option<StreamRow>) {
+        if let Some(copies) = self.remembered.get_mut(&(side_of(key), key.inode)) {
+            copies[side as usize] = row;
+        }
+    }
+}
+
+/// An inode in the state that the stream has read.
+#[derive(Clone)]
+pub(super) struct Node {
+    pub(super) side: Side,
+    /// Has the names of that state.
+    pub(super) row: StreamRow,
+    /// `None`: it has no name in the directory of the stream.
+    pub(super) entry: Option<Entry>,
+}
+
+impl Node {
+    pub(super) fn inode(&self) -> u64 {
+        self.row.inode
+    }
+
+    pub(super) fn is_directory(&self) -> bool {
+        self.entry.as_ref().is_some_and(Entry::is_directory)
+    }
+
+    /// Returns its row after it has lost one name, or got one, or both.
+    pub(super) fn row_after(
+        &self,
+        from: Option<&StreamPlace>,
+        to: Option<&StreamPlace>,
+    ) -> StreamRow {
+        let mut row = self.row.clone();
+        row.places.retain(|it| Some(it) != from && Some(it) != to);
+        row.places.extend(to.cloned());
+        row
+    }
+}
+
+pub(super) fn key(side: Side, inode: u64) -> StreamKey {
+    StreamKey {
+        is_of_target: side == Side::Target,
+        inode,
+    }
+}
+
+pub(super) fn side_of(key: StreamKey) -> Side {
+    match key.is_of_target {
+        true => Side::Target,
+        false => Side::Source,
+    }
+}
+
+/// Returns the row of an inode about which nothing is known.
+pub(super) fn empty_row(side: Side, inode: u64) -> StreamRow {
+    StreamRow {
+        is_of_target: side == Side::Target,
+        inode,
+        ..StreamRow::default()
+    }
+}
+
+pub(super) fn newest(copies: &Copies) -> Option<&StreamRow> {
+    copies.iter().flatten().max_by_key(|row| row.step)
+}
+
+impl End {
+    async fn row(&self, key: StreamKey) -> Result<Option<StreamRow>, Refusal> {
+        let request = v1::PinsRequest {
+            kind: NamedPinKind::Stream as i32,
+            name: self.name.clone(),
+            from: None,
+            stream_row: Some(key),
+        };
+        let answer = self
+            .fs
+            .ask("a row of a stream", Op::Pins(request), |body| match body {
+                Body::Pins(page) => Some(page.stream_row),
+                _ => None,
+            });
+        Ok(Box::pin(answer).await?.value.map(|row| *row))
+    }
+}
+
+impl Stream {
+    pub(super) async fn copies(&mut self, side: Side, inode: u64) -> Result<Copies, Refusal> {
+        if let Some(copies) = self.rows.remembered.get(&(side, inode)) {
+            return Ok(copies.clone());
+        }
+        let ([source, target], key) = (&self.ends, key(side, inode));
+        let copies: Copies = Box::pin(try_join(source.row(key), target.row(key)))
+            .await?
+            .into();
+        if self.rows.remembered.len() == REMEMBERED_MAX {
+            self.rows.remembered.clear();
+        }
+        self.rows.remembered.insert((side, inode), copies.clone());
+        Ok(copies)
+    }
+
+    pub(super) async fn row(&mut self, side: Side, inode: u64) -> Result<StreamRow, Refusal> {
+        let copies = self.copies(side, inode).await?;
+        Ok(newest(&copies).map_or_else(|| empty_row(side, inode), StreamRow::clone))
+    }
+
+    pub(super) async fn node(&mut self, side: Side, inode: u64) -> Result<Node, Refusal> {
+        let (mut row, mut entry) = (self.row(side, inode).await?, None);
+        let end = self.end(side);
+        end.backlog.update(inode, &mut row.places);
+        if row.places.len() > NAMES_MAX {
+            let why = format!("inode {inode} has more than {NAMES_MAX} names");
+            let refusal = Refusal::new(Code::State, format!("stream/{}", end.name), why);
+            return Err(
+                refusal.advice("Replace some of its names by copies, and run the stream again")
+            );
+        }
+        for place in std::mem::take(&mut row.places) {
+            if let Some(found) = end.entry_at(&place).await?.filter(|it| it.inode == inode) {
+                entry.get_or_insert(found);
+                row.places.push(place);
+            }
+        }
+        Ok(Node { side, row, entry })
+    }
+
+    /// Does the same for an entry that was found by its name. In the target of a one-way stream, it may have no row.
+    pub(super) async fn node_of(&mut self, side: Side, entry: Entry) -> Result<Node, Refusal> {
+        let mut node = self.node(side, entry.inode).await?;
+        if !node.row.places.contains(&place_of(&entry)) {
+            node.row.places.push(place_of(&entry));
+        }
+        node.entry = Some(entry);
+        Ok(node)
+    }
+
+    /// Returns the inode of the same entry in the other cluster, which may be removed by now.
+    pub(super) async fn partner_inode(
+        &mut self,
+        side: Side,
+        inode: u64,
+    ) -> Result<Option<u64>, Refusal> {
+        let partner = self.row(side, inode).await?.partner;
+        let is_mutual = partner != 0 && self.row(side.other(), partner).await?.partner == inode;
+        Ok(is_mutual.then_some(partner))
+    }
+
+    /// Returns the same entry in the other cluster, if it exists there.
+    pub(super) async fn partner(
+        &mut self,
+        side: Side,
+        inode: u64,
+    ) -> Result<Option<Node>, Refusal> {
+        let Some(partner) = self.partner_inode(side, inode).await? else {
+            return Ok(None);
+        };
+        let node = self.node(side.other(), partner).await?;
+        Ok(node.entry.is_some().then_some(node))
+    }
+
+    /// Returns the same name in the other cluster, if its directory exists there.
+    pub(super) async fn same_place(
+        &mut self,
+        side: Side,
+        place: &StreamPlace,
+    ) -> Result<Option<StreamPlace>, Refusal> {
+        let parent = match place.parent == self.end(side).top_inode {
+            true => Some(self.end(side.other()).top_inode),
+            false => self.partner(side, place.parent).await?.map(|it| it.inode()),
+        };
+        let name = place.name.clone();
+        Ok(parent.map(|parent| StreamPlace { parent, name }))
+    }
+}

@@ -1,0 +1,301 @@
+//! Gives an entry a name in the other cluster, or first removes what is in the way: a missing directory, a cycle, or another
+//! entry with that name.
+
+use dfs_wire::v1::StreamPlace;
+use dfs_wire::{Code, Refusal};
+
+use super::backlog::Waiting;
+use super::end::place_of;
+use super::names::{Arrival, Placing};
+use super::nodes::Node;
+use super::write::{Action, Write};
+use super::{Side, Stream};
+use crate::address::{Address, MAIN_TREE};
+use crate::entry::Entry;
+use crate::when::When;
+
+/// A conflict keeps this much of a name, so that the suffix fits.
+const KEPT_NAME_BYTES: usize = 200;
+/// The entries that are looked at in a directory that should be empty. With more, it stays in any case.
+const LEFT_ENTRIES_MAX: u32 = 1024;
+
+impl Stream {
+    pub(super) fn waiting(&self, node: &Node) -> Waiting {
+        self.end(node.side).backlog.waiting(node.inode())
+    }
+
+    /// Returns `None` if the change is left to a later one.
+    pub(super) async fn place(&mut self, mut placing: Placing) -> Result<Option<Write>, Refusal> {
+        let (side, other) = (placing.own.side, placing.own.side.other());
+        let to = loop {
+            match self.same_place(side, &placing.place).await? {
+                Some(to) => break to,
+                None if placing.may_wait => return Ok(None),
+                None => placing = Box::pin(self.directory_above(&placing)).await?,
+            }
+        };
+        if let Arrival::Moved { partner, .. } = &placing.arrival
+            && partner.is_directory()
+            && let Some(between) = self.way_up(other, to.parent, partner.inode()).await?
+        {
+            return match placing.may_wait {
+                true => Ok(None),
+                false => Box::pin(self.break_cycle(&placing, partner, between))
+                    .await
+                    .map(Some),
+            };
+        }
+        let Some(found) = self.end(other).entry_at(&to).await? else {
+            return Ok(Some(self.arrive(placing, to, None)));
+        };
+        let taken = self.node_of(other, found).await?;
+        Box::pin(self.contest(placing, to, taken)).await
+    }
+
+    /// Returns the placing of the directory of an entry, which the other cluster does not have.
+    async fn directory_above(&mut self, placing: &Placing) -> Result<Placing, Refusal> {
+        let own = self.node(placing.own.side, placing.place.parent).await?;
+        let version = self.present_version(&own).await?;
+        let (Some(place), Some(version)) = (own.row.places.first().cloned(), version) else {
+            let what = format!("cannot send inode {}", placing.own.inode());
+            return Err(Refusal::new(
+                Code::Busy,
+                what,
+                "its directory was not found",
+            ));
+        };
+        self.attempt.is_conflict |= own.row.partner != 0;
+        Ok(Placing {
+            own,
+            place,
+            arrival: Arrival::New(Box::new(version)),
+            may_wait: false,
+            completes: false,
+        })
+    }
+
+    /// Returns the directories from `inode` up to the one below `top`, or `None` if `top` is not at or above it.
+    async fn way_up(
+        &self,
+        side: Side,
+        mut inode: u64,
+        top: u64,
+    ) -> Result<Option<Vec<Entry>>, Refusal> {
+        let (end, mut way) = (self.end(side), Vec::new());
+        while inode != top {
+            if inode == end.top_inode || inode == 0 {
+                return Ok(None);
+            }
+            let at = Address::below(MAIN_TREE, inode, "")?;
+            let Some(found) = Box::pin(end.fs.find(&at, When::Lsn(end.seen_lsn()))).await? else {
+                return Ok(None);
+            };
+            inode = found.parent;
+            way.push(found.value);
+        }
+        Ok(Some(way))
+    }
+
+    /// The new directory of `partner` is below it. `between` is the way up from there.
+    async fn break_cycle(
+        &mut self,
+        placing: &Placing,
+        partner: &Node,
+        mut between: Vec<Entry>,
+    ) -> Result<Write, Refusal> {
+        let (side, other) = (placing.own.side, partner.side);
+        let backlog = &self.end(other).backlog;
+        if between.is_empty()
+            || between
+                .iter()
+                .any(|it| backlog.waiting(it.inode).parts.names)
+        {
+            return Box::pin(self.move_back(placing, partner)).await;
+        }
+        // A directory makes room, if possible one that a waiting change will move anyway.
+        let mut chosen = between.len() - 1;
+        for (index, entry) in between.iter().enumerate() {
+            if self.is_moved_later(side, entry.inode).await? {
+                chosen = index;
+            }
+        }
+        let from = place_of(&between[chosen]);
+        let node = self.node_of(other, between.swap_remove(chosen)).await?;
+        let top = self.end(other).top_inode;
+        Box::pin(self.move_aside(&node, from, top)).await
+    }
+
+    /// Takes the earlier of two moves back. If the old place is no longer free, the directory goes to the top.
+    async fn move_back(&mut self, placing: &Placing, partner: &Node) -> Result<Write, Refusal> {
+        let (own, side) = (&placing.own, placing.own.side);
+        self.attempt.is_conflict = true;
+        if let Some(old) = partner.row.places.first()
+            && let Some(to) = self.same_place(partner.side, old).await?
+            && self.end(side).entry_at(&to).await?.is_none()
+            && self.way_up(side, to.parent, own.inode()).await?.is_none()
+        {
+            return Ok(Write {
+                is_sent: true,
+                ..Write::rename(own, placing.place.clone(), to)
+            });
+        }
+        let top = self.end(side).top_inode;
+        Box::pin(self.give_way(own, placing.place.clone(), top)).await
+    }
+
+    /// Decides about a name that another entry has in the receiving cluster.
+    async fn contest(
+        &mut self,
+        placing: Placing,
+        to: StreamPlace,
+        taken: Node,
+    ) -> Result<Option<Write>, Refusal> {
+        let (side, waiting) = (placing.own.side, self.waiting(&taken));
+        let rival = self.partner_inode(taken.side, taken.inode()).await?;
+        let is_replaced = matches!(
+            &placing.arrival,
+            Arrival::Moved { from: Some(_), replaced, .. } if rival == Some(*replaced)
+        );
+        if is_replaced && waiting.latest_us.is_none() {
+            return Ok(Some(self.arrive(placing, to, Some(&taken))));
+        }
+        if matches!(placing.arrival, Arrival::New(_))
+            && !placing.may_wait
+            && are_alike(&placing.own, &taken)
+            && self.partner(taken.side, taken.inode()).await?.is_none()
+        {
+            return Box::pin(self.join(placing, taken)).await;
+        }
+        let is_moved_later = self.is_moved_later(side, taken.inode()).await?;
+        if placing.may_wait && (waiting.parts.names || !is_moved_later) {
+            return Ok(None);
+        }
+        let write = if waiting.parts.names {
+            let parent = placing.place.parent;
+            Box::pin(self.give_way(&placing.own, placing.place.clone(), parent)).await?
+        } else {
+            let parent = to.parent;
+            Box::pin(self.move_aside(&taken, to, parent)).await?
+        };
+        Ok(Some(write))
+    }
+
+    /// Moves an entry out of a directory that is to be removed, if it is there only until a waiting change moves it.
+    pub(super) async fn make_empty(&mut self, directory: &Node) -> Result<Option<Write>, Refusal> {
+        let (side, end) = (directory.side, self.end(directory.side));
+        if !directory.is_directory() || directory.entry.as_ref().is_some_and(|it| it.children == 0)
+        {
+            return Ok(None);
+        }
+        let (at, top) = (
+            Address::below(MAIN_TREE, directory.inode(), "")?,
+            end.top_inode,
+        );
+        let listed = end
+            .fs
+            .list_itself(&at, When::Lsn(end.seen_lsn()), b"", LEFT_ENTRIES_MAX);
+        let entries = Box::pin(listed).await?.value.entries;
+        for entry in entries {
+            let is_staying = self.end(side).backlog.waiting(entry.inode).parts.names;
+            if !is_staying && self.is_moved_later(side.other(), entry.inode).await? {
+                let (from, node) = (place_of(&entry), self.node_of(side, entry).await?);
+                return Box::pin(self.move_aside(&node, from, top)).await.map(Some);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether a waiting change of `sender` will rename or remove this inode of the other cluster.
+    async fn is_moved_later(&mut self, sender: Side, inode: u64) -> Result<bool, Refusal> {
+        let partner = self.partner_inode(sender.other(), inode).await?;
+        Ok(partner.is_some_and(|it| self.end(sender).backlog.waiting(it).parts.names))
+    }
+
+    /// Renames an entry of the receiving cluster. The new name is not sent if it is only needed for a while.
+    async fn move_aside(
+        &mut self,
+        node: &Node,
+        from: StreamPlace,
+        parent: u64,
+    ) -> Result<Write, Refusal> {
+        if !self.is_moved_later(node.side.other(), node.inode()).await? {
+            return self.give_way(node, from, parent).await;
+        }
+        let to = self.free_name(node, &from, parent).await?;
+        Ok(Write::rename(node, from, to))
+    }
+
+    /// Gives an entry a name that shows the conflict. That is a change of its cluster, and is sent like any other.
+    async fn give_way(
+        &mut self,
+        node: &Node,
+        from: StreamPlace,
+        parent: u64,
+    ) -> Result<Write, Refusal> {
+        self.attempt.is_conflict = true;
+        let to = self.free_name(node, &from, parent).await?;
+        Ok(Write {
+            is_sent: true,
+            ..Write::rename(node, from, to)
+        })
+    }
+
+    /// Returns `NAME.conflict-INODE` in a directory, or the same with the next number that makes it free.
+    async fn free_name(
+        &self,
+        node: &Node,
+        from: &StreamPlace,
+        parent: u64,
+    ) -> Result<StreamPlace, Refusal> {
+        let mut kept = from.name.len().min(KEPT_NAME_BYTES);
+        if let Ok(text) = std::str::from_utf8(&from.name) {
+            kept = text.floor_char_boundary(kept);
+        }
+        let mut number = node.inode();
+        loop {
+            let suffix = format!(".conflict-{number}");
+            let name = [&from.name[..kept], suffix.as_bytes()].concat().into();
+            let place = StreamPlace { parent, name };
+            if self.end(node.side).entry_at(&place).await?.is_none() {
+                return Ok(place);
+            }
+            number += 1;
+        }
+    }
+
+    /// `taken` is the file that a rename replaces.
+    fn arrive(&self, placing: Placing, to: StreamPlace, taken: Option<&Node>) -> Write {
+        let Placing { own, completes, .. } = placing;
+        let (partner, from) = match placing.arrival {
+            Arrival::New(version) => {
+                let write = self.creation(own, to, *version);
+                return Write { completes, ..write };
+            }
+            Arrival::Moved { partner, from, .. } => (partner, from),
+        };
+        let mut write = match from {
+            Some(from) => Write::rename(&partner, from, to.clone()),
+            None => {
+                let old = partner.row.places.first().cloned().unwrap_or_default();
+                let row = partner.row_after(None, Some(&to));
+                Write::at(&partner, old, Action::Link { to: to.clone() }, row)
+            }
+        };
+        if let Some(taken) = taken {
+            write.rows.push(taken.row_after(Some(&to), None));
+            write.replace(to, taken.inode());
+        }
+        write.rows.push(own.row);
+        Write { completes, ..write }
+    }
+}
+
+/// Returns whether two entries that were made under one name can become one.
+fn are_alike(one: &Node, other: &Node) -> bool {
+    let (Some(first), Some(second)) = (&one.entry, &other.entry) else {
+        return false;
+    };
+    (one.row.places.len(), other.row.places.len()) == (1, 1)
+        && (first.kind, first.special) == (second.kind, second.special)
+        && first.link_target == second.link_target
+}

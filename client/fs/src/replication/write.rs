@@ -1,0 +1,409 @@
+//! Makes one record of a change, of the rows that it makes necessary, and of the cursors of both clusters (FS-F9).
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use dfs_wire::replication::{MADE, ROWS_MAX};
+use dfs_wire::v1::change_pin::Change as PinChange;
+use dfs_wire::v1::{PinId, StreamPlace, StreamRow};
+use dfs_wire::{Refusal, v1};
+use prost::Message;
+
+use super::backlog::Change;
+use super::contents::Version;
+use super::end::address;
+use super::nodes::{Node, empty_row, key, newest, side_of};
+use super::{Side, Stream};
+use crate::address::Address;
+use crate::entry::{Committed, Kind};
+use crate::fs::Fs;
+use crate::ops::set_attr::AttrChange;
+use crate::ops::write::WriteOptions;
+use crate::ops::write_ranges::Writes;
+use crate::when::When;
+
+/// After so many refusals, a write that replaces nothing no longer needs an unchanged entry. Otherwise a file that is
+/// written all the time could never be renamed.
+const STRICT_ATTEMPTS: u32 = 4;
+
+/// The effect of a write on the entry at its place.
+pub(super) enum Action {
+    /// Only rows change.
+    Note,
+    Make {
+        attr: v1::Attr,
+        version: Box<Version>,
+    },
+    /// Writes the bytes of a version: all of them, or a range.
+    Fill {
+        attr: v1::Attr,
+        version: Box<Version>,
+        range: Option<Range<u64>>,
+    },
+    /// `access` has the mode and the owner.
+    Set {
+        access: Option<v1::Attr>,
+        mtime_ns: Option<i64>,
+    },
+    /// Sets the mode that the entry has, so that it has a waiting change.
+    Touch {
+        mode: u32,
+    },
+    Rename {
+        to: StreamPlace,
+    },
+    Link {
+        to: StreamPlace,
+    },
+    Remove,
+}
+
+/// The next record of a stream.
+pub(super) struct Write {
+    pub(super) side: Side,
+    pub(super) place: StreamPlace,
+    pub(super) action: Action,
+    /// The entry at the place, and the one that a rename replaces.
+    pub(super) expected: Vec<v1::StreamEntry>,
+    pub(super) access: Option<v1::StreamAccess>,
+    pub(super) rows: Vec<StreamRow>,
+    /// The record counts as a change of its own cluster, and is sent to the other one.
+    pub(super) is_sent: bool,
+    /// The record moves the cursor past the change.
+    pub(super) completes: bool,
+}
+
+impl Write {
+    pub(super) fn note(side: Side, rows: Vec<StreamRow>) -> Write {
+        Write {
+            side,
+            place: StreamPlace::default(),
+            action: Action::Note,
+            expected: Vec::new(),
+            access: None,
+            rows,
+            is_sent: false,
+            completes: true,
+        }
+    }
+
+    /// Changes an entry by one of its names. `row` is its row afterwards.
+    pub(super) fn at(node: &Node, place: StreamPlace, action: Action, row: StreamRow) -> Write {
+        let expected = v1::StreamEntry {
+            place: Some(place.clone()),
+            inode: node.inode(),
+        };
+        Write {
+            place,
+            action,
+            expected: vec![expected],
+            completes: false,
+            ..Write::note(node.side, vec![row])
+        }
+    }
+
+    pub(super) fn rename(node: &Node, from: StreamPlace, to: StreamPlace) -> Write {
+        let row = node.row_after(Some(&from), Some(&to));
+        Write::at(node, from, Action::Rename { to }, row)
+    }
+
+    /// Lets a rename replace this file.
+    pub(super) fn replace(&mut self, place: StreamPlace, inode: u64) {
+        let place = Some(place);
+        self.expected.push(v1::StreamEntry { place, inode });
+    }
+
+    /// Returns the directories in which it changes an entry.
+    fn directories(&self) -> Vec<u64> {
+        match &self.action {
+            Action::Note => Vec::new(),
+            Action::Rename { to } | Action::Link { to } => vec![self.place.parent, to.parent],
+            _ => vec![self.place.parent],
+        }
+    }
+
+    fn replaces(&self) -> bool {
+        self.expected.len() > 1 || matches!(self.action, Action::Fill { .. } | Action::Remove)
+    }
+}
+
+impl Stream {
+    /// Sends a write for the first change of `sender`. Returns the LSN of its record, or 0 if it needs none.
+    pub(super) async fn write(
+        &mut self,
+        mut write: Write,
+        sender: Side,
+        change: &Change,
+    ) -> Result<u64, Refusal> {
+        let (side, rows) = (write.side, std::mem::take(&mut write.rows));
+        let handled = write.completes.then_some(sender);
+        let mut noted = Box::pin(self.rows_to_write(side, rows, handled)).await?;
+        if matches!(write.action, Action::Note) && noted.rows.is_empty() && noted.removed.is_empty()
+        {
+            return Ok(0);
+        }
+        let mut via: Vec<u64> = Vec::new();
+        if !write.is_sent {
+            via.extend(change.via.iter().filter(|_| side != sender));
+            via.push(self.end(side).peer_cluster);
+        }
+        let is_for_change = side != sender;
+        noted.origin = Some(v1::StreamOrigin {
+            stream: self.end(side).name.clone(),
+            lsn: if is_for_change { change.lsn() } else { 0 },
+            index: if is_for_change {
+                change.after.index - 1
+            } else {
+                0
+            },
+            via,
+            is_complete: is_for_change && write.completes,
+        });
+        let mut position = self.position_for(side);
+        position.step += 1;
+        if write.completes {
+            position.conflicts += u64::from(self.attempt.is_conflict);
+            match sender {
+                Side::Source => position.source = Some(change.after),
+                Side::Target => position.target = Some(change.after),
+            }
+        }
+        Box::pin(self.send(write, noted, position)).await
+    }
+
+    /// Returns the rows that differ from the stored ones. The row of an inode ends when it has no name, and no change of it
+    /// waits to be sent. The first change of `handled` no longer waits.
+    async fn rows_to_write(
+        &mut self,
+        side: Side,
+        rows: Vec<StreamRow>,
+        handled: Option<Side>,
+    ) -> Result<v1::StreamNoted, Refusal> {
+        let mut noted = v1::StreamNoted::default();
+        for mut row in rows {
+            let (of, inode) = (side_of(row.key()), row.inode);
+            let copies = match inode {
+                MADE => [None, None],
+                _ => self.copies(of, inode).await?,
+            };
+            let waiting = match handled == Some(of) {
+                true => self.end(of).backlog.later(inode),
+                false => self.end(of).backlog.waiting(inode),
+            };
+            let has_ended = row.places.is_empty() && waiting.latest_us.is_none();
+            if has_ended && copies[side.other() as usize].is_none() {
+                noted
+                    .removed
+                    .extend(copies[side as usize].as_ref().map(StreamRow::key));
+                continue;
+            }
+            if has_ended {
+                // The row in the other cluster would count again, so that one is removed first.
+                self.rows.ended.insert((of, inode));
+                row = empty_row(of, inode);
+            }
+            let stored = newest(&copies)
+                .cloned()
+                .unwrap_or_else(|| empty_row(of, inode));
+            row.step = stored.step;
+            if row != stored {
+                row.step = self.position.step + 1;
+                noted.rows.push(row);
+            }
+        }
+        Ok(noted)
+    }
+
+    /// Removes the rows of inodes that have ended, first the older one of each.
+    pub(super) async fn forget_rows(&mut self) -> Result<(), Refusal> {
+        let ended = std::mem::take(&mut self.rows.ended);
+        for side in [Side::BOTH, Side::BOTH].concat() {
+            let mut removed = Vec::new();
+            for (of, inode) in &ended {
+                let copies = self.copies(*of, *inode).await?;
+                let oldest = copies.iter().flatten().map(|row| row.step).min();
+                let has_ended =
+                    newest(&copies).is_some_and(|it| it.partner == 0 && it.places.is_empty());
+                if has_ended && copies[side as usize].as_ref().map(|row| row.step) == oldest {
+                    removed.push(key(*of, *inode));
+                }
+            }
+            for keys in removed.chunks(ROWS_MAX) {
+                self.position.step += 1;
+                Box::pin(self.note(side, keys.to_vec())).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves the pin of one cluster to its cursor. The step stays, so that a process which takes the stream over cannot hide
+    /// a later step of the process before it.
+    pub(super) async fn store_position(&mut self, side: Side) -> Result<(), Refusal> {
+        self.note(side, Vec::new()).await
+    }
+
+    async fn note(&mut self, side: Side, removed: Vec<v1::StreamKey>) -> Result<(), Refusal> {
+        let origin = v1::StreamOrigin {
+            stream: self.end(side).name.clone(),
+            ..v1::StreamOrigin::default()
+        };
+        let noted = v1::StreamNoted {
+            origin: Some(origin),
+            rows: Vec::new(),
+            removed,
+        };
+        let (write, position) = (Write::note(side, Vec::new()), self.position_for(side));
+        Box::pin(self.send(write, noted, position)).await.map(drop)
+    }
+
+    fn position_for(&self, side: Side) -> v1::StreamPosition {
+        v1::StreamPosition {
+            source: Some(self.end(Side::Source).cursor),
+            target: Some(self.end(Side::Target).cursor),
+            peer_version: self.end(side.other()).version,
+            ..self.position
+        }
+    }
+
+    async fn send(
+        &mut self,
+        write: Write,
+        noted: v1::StreamNoted,
+        position: v1::StreamPosition,
+    ) -> Result<u64, Refusal> {
+        let (side, end) = (write.side, self.end(write.side));
+        let cursor = match side {
+            Side::Source => position.source,
+            Side::Target => position.target,
+        };
+        let to = v1::MovePin {
+            lsn: end.kept_lsn(cursor.unwrap_or_default()),
+            position: position.encode_to_vec().into(),
+        };
+        let is_strict = write.replaces() || self.attempt.refusals < STRICT_ATTEMPTS;
+        let step = v1::StreamStep {
+            noted: Some(noted.clone()),
+            version: end.version,
+            to: Some(to.clone()),
+            expected: write.expected.clone(),
+            seen_lsn: if is_strict { end.seen_lsn() } else { u64::MAX },
+            access: write.access.clone(),
+            directories: write.directories(),
+            top: end.top_inode,
+        };
+        let fs = Fs {
+            stream_step: Some(Arc::new(step)),
+            ..end.fs.clone()
+        };
+        let done = Box::pin(self.act(&fs, write, to)).await?;
+        for removed in noted.removed {
+            self.rows.written(side, removed, None);
+        }
+        for row in noted.rows {
+            let row = row.with_made(done.inode);
+            self.rows.written(side, row.key(), Some(row));
+        }
+        self.position.step = position.step;
+        self.end_mut(side).moved(done.lsn, position);
+        Ok(done.lsn)
+    }
+
+    /// Makes exactly one request that changes something, so that the step is in one record.
+    async fn act(&self, fs: &Fs, write: Write, to: v1::MovePin) -> Result<Committed, Refusal> {
+        let (at, no_replace) = (&address(&write.place)?, !write.replaces());
+        match write.action {
+            Action::Note => {
+                let id = PinId::of_stream(&self.end(write.side).name);
+                Box::pin(fs.change_pin(&id, PinChange::Advance(to))).await
+            }
+            Action::Make { attr, version } => match (version.entry.kind, version.entry.special) {
+                (Kind::Directory, _) => Box::pin(fs.make_directory(at, attr, false)).await,
+                (Kind::Symlink, _) => {
+                    Box::pin(fs.make_symlink(at, &version.entry.link_target, attr, false)).await
+                }
+                (Kind::File, Some(special)) => Box::pin(fs.make_special(at, special, attr)).await,
+                (Kind::File, None) => {
+                    let options = WriteOptions {
+                        create_only: true,
+                        ..options(attr)
+                    };
+                    Box::pin(self.copy(&version, fs, at, options)).await
+                }
+            },
+            Action::Fill {
+                attr,
+                version,
+                range,
+            } => match range {
+                None => Box::pin(self.copy(&version, fs, at, options(attr))).await,
+                Some(range) => Box::pin(self.copy_part(&version, range, fs, at, attr)).await,
+            },
+            Action::Set { access, mtime_ns } => {
+                let change = AttrChange {
+                    mode: access.map(|attr| attr.mode),
+                    uid: access.map(|attr| attr.uid),
+                    gid: access.map(|attr| attr.gid),
+                    mtime_ns,
+                };
+                Box::pin(fs.set_attr(at, change)).await
+            }
+            Action::Touch { mode } => {
+                let change = AttrChange {
+                    mode: Some(mode),
+                    ..AttrChange::default()
+                };
+                Box::pin(fs.set_attr(at, change)).await
+            }
+            Action::Rename { to } => Box::pin(fs.rename(at, &address(&to)?, no_replace)).await,
+            Action::Link { to } => Box::pin(fs.link(at, &address(&to)?)).await,
+            Action::Remove => Box::pin(fs.remove(at, false)).await,
+        }
+    }
+
+    async fn copy(
+        &self,
+        version: &Version,
+        fs: &Fs,
+        at: &Address,
+        options: WriteOptions,
+    ) -> Result<Committed, Refusal> {
+        let (from, when) = (&self.end(version.side).fs, When::Lsn(version.lsn));
+        let entry = Box::pin(from.stat_with_content(&version.at, when))
+            .await?
+            .value;
+        let source = from.read_entry(&version.at, when, &entry, None)?;
+        let size = Some(entry.size);
+        Box::pin(fs.write(at, source, WriteOptions { size, ..options })).await
+    }
+
+    async fn copy_part(
+        &self,
+        version: &Version,
+        range: Range<u64>,
+        fs: &Fs,
+        at: &Address,
+        attr: v1::Attr,
+    ) -> Result<Committed, Refusal> {
+        let from = &self.end(version.side).fs;
+        let file = Box::pin(from.open_version(&version.at, When::Lsn(version.lsn))).await?;
+        let (offset, bytes) = (range.start, Box::pin(file.read(range)).await?);
+        let writes = Writes {
+            mtime_ns: Some(attr.mtime_ns),
+            ..Writes::at(offset, dfs_extents::Part::Bytes(bytes))
+        };
+        Ok(Committed {
+            lsn: Box::pin(fs.write_ranges(at, writes)).await?.lsn,
+            ..Committed::default()
+        })
+    }
+}
+
+fn options(attr: v1::Attr) -> WriteOptions {
+    WriteOptions {
+        mode: Some(attr.mode),
+        uid: Some(attr.uid),
+        gid: Some(attr.gid),
+        mtime_ns: Some(attr.mtime_ns),
+        ..WriteOptions::default()
+    }
+}
