@@ -101,6 +101,13 @@ pub fn to_json(event: &v1::FeedEvent) -> Value {
         "size": size(event),
         "crc32c": crc32c,
     });
+    if let Some(origin) = &event.origin {
+        let via: Vec<String> = origin.via.iter().map(|id| format!("{id:016x}")).collect();
+        json["origin"] = json!({
+            "stream": origin.stream, "record_lsn": origin.lsn, "index": origin.index,
+            "via": via, "complete": origin.is_complete,
+        });
+    }
     for (key, path) in [
         ("path_before", &event.path_before),
         ("path_after", &event.path_after),

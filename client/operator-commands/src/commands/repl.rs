@@ -1,5 +1,6 @@
 //! `dfsctl repl`: replicates this cluster to or from another one. Each kind of replication has its own file.
 mod mirror;
+mod stream;
 
 use clap::Subcommand;
 use dfs_cli::Exit;
@@ -30,12 +31,37 @@ pub enum Args {
         /// The name of the replication
         name: String,
     },
+    /// Send the changes of a stream, until this is interrupted
+    ///
+    /// The process stores nothing, and continues where the last one stopped. It retries while a cluster does not answer. A
+    /// process that already runs for the stream ends.
+    #[command(
+        after_help = "Examples:\n  dfsctl repl run demo\n  dfsctl repl run demo --until-idle"
+    )]
+    Run(stream::RunArgs),
+    /// Delete a stream in both of its clusters; all files stay
+    #[command(after_help = "Examples:\n  dfsctl repl delete demo -y")]
+    Delete {
+        /// The name of the stream
+        name: String,
+        /// The profile of the other cluster; default: the one with which the stream was created
+        #[arg(long, value_name = "PROFILE")]
+        peer: Option<String>,
+    },
 }
 
 #[derive(Subcommand, Debug)]
 pub enum Create {
     /// Make this empty cluster a read-only copy of another one
     Mirror(mirror::CreateArgs),
+    /// Replicate a directory to a directory of another cluster, in one direction or in both
+    ///
+    /// `dfsctl repl run` then sends the entries that exist, and all later changes. If both clusters change the same thing, the
+    /// later change wins, and a removal loses against a change that it did not know. The other version stays in the history.
+    #[command(after_help = "Examples:
+  dfsctl repl create stream demo /demo other:/demo
+  dfsctl repl create stream demo /demo other:/demo --two-way")]
+    Stream(stream::CreateArgs),
 }
 
 /// A replication of any kind.
@@ -51,6 +77,9 @@ struct Replication {
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     match args {
         Args::Create(Create::Mirror(args)) => Box::pin(mirror::create(call, args)).await,
+        Args::Create(Create::Stream(args)) => Box::pin(stream::create(call, args)).await,
+        Args::Run(args) => Box::pin(stream::run(call, args)).await,
+        Args::Delete { name, peer } => Box::pin(stream::delete(call, &name, peer.as_deref())).await,
         Args::List => {
             let (mut list, mut lsn) = (call.output.list("ReplicationList", COLUMNS.to_vec()), 0);
             for replication in Box::pin(all(call)).await? {
@@ -64,7 +93,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 }
 
 async fn all(call: &Call) -> Outcome<Vec<Replication>> {
-    mirror::all(call).await
+    let mut all = Box::pin(mirror::all(call)).await?;
+    all.extend(Box::pin(stream::all(call)).await?);
+    Ok(all)
 }
 
 async fn get(call: &Call, name: &str) -> Outcome {

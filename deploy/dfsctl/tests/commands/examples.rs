@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The examples that no transcript can run, and the test that covers each.
-const ELSEWHERE: [(&str, &str); 91] = [
+const ELSEWHERE: [(&str, &str); 96] = [
     // These never end, or print a link that differs each time.
     ("dfsctl gateway s3", "s3"),
     (
@@ -82,6 +82,18 @@ const ELSEWHERE: [(&str, &str); 91] = [
         "dfsctl backup restore s3://backups/prod --into-cluster --sequencers 10.0.1.1:9010",
         "disaster.py",
     ),
+    // These need two systems.
+    (
+        "dfsctl repl create stream demo /demo other:/demo",
+        "replicated",
+    ),
+    (
+        "dfsctl repl create stream demo /demo other:/demo --two-way",
+        "replicated",
+    ),
+    ("dfsctl repl run demo", "replicated"),
+    ("dfsctl repl run demo --until-idle", "replicated"),
+    ("dfsctl repl delete demo -y", "replicated"),
     // These need /dev/fuse.
     ("dfsctl mount /mnt/dfs", "mounted"),
     ("dfsctl mount /demo@-1h /mnt/earlier", "mounted"),

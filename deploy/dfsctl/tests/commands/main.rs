@@ -50,6 +50,7 @@ mod released;
 mod removed;
 mod repairs;
 mod replaced;
+mod replicated;
 mod rights;
 mod s3;
 mod salvaged;

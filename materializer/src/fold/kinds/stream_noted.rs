@@ -5,7 +5,7 @@ use crate::view::{Keyspace, ViewError};
 use dfs_wire::v1;
 
 pub(crate) fn apply(stage: &mut Stage<'_>, noted: &v1::StreamNoted) -> Result<(), ViewError> {
-    // Plans wait for the pin of the stream, and then read the folded rows.
+    // Plans wait for the pin of the stream, which the same record changes, and then read the folded rows.
     let Some(origin) = noted.origin.as_ref().filter(|_| !stage.is_overlay()) else {
         return Ok(());
     };

@@ -59,6 +59,7 @@ pub(crate) fn replace_extents(
         permitted: None,
         mode_not_chosen: false,
         operation_id: None,
+        stream: None,
     };
     let range = run.offset..run.offset + run.bytes();
     let mut present = match range.end <= splice::size_of(&entry) {

@@ -98,6 +98,9 @@ fn begin_again(pin: &v1::NamedPin) -> String {
         v1::NamedPinKind::Consumer if !pin.id().is_of_backup() => {
             format!("{again}: dfsctl feed consumer seek {name} --from-snapshot")
         }
+        v1::NamedPinKind::Stream => {
+            format!("delete it in both clusters, and create it again: dfsctl repl delete {name}")
+        }
         _ => again.to_owned(),
     }
 }

@@ -1,0 +1,279 @@
+//! Makes, runs, shows and deletes streams, which replicate a directory between two clusters.
+use super::Replication;
+use crate::commands::pin::Policy;
+use dfs_cli::call::Call;
+use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::output::Item;
+use dfs_cli::{Exit, ask, figures, parse_bytes, pins, quote};
+use dfs_env::Backoff;
+use dfs_fs::{Code, Fs, Refusal, Stream, StreamEnd, StreamProgress};
+use dfs_wire::v1::{self, NamedPinKind, PinId, PinPolicy, StateCause};
+use prost::Message;
+use serde_json::json;
+use std::ffi::{OsStr, OsString};
+use std::time::Duration;
+
+/// A stream continues within half a minute after both clusters answer again.
+const BACKOFF: Backoff = Backoff {
+    first: Duration::from_millis(100),
+    longest: Duration::from_secs(30),
+};
+/// After so many changes, the pins move and the conflicts are printed.
+const ROUND_CHANGES: u64 = 256;
+
+#[derive(clap::Args, Debug)]
+pub struct CreateArgs {
+    /// The name of the stream in both clusters
+    name: String,
+    /// The directory whose entries and changes are sent
+    source: OsString,
+    /// The directory that gets them, such as PROFILE:/PATH; it must exist
+    target: OsString,
+    /// Also send the entries and changes of TARGET to SOURCE
+    #[arg(long)]
+    two_way: bool,
+    /// The log and files that each cluster may keep for it beyond the retention; default: the setting pin_budget_mib
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
+    budget: Option<u64>,
+    /// The action when a cluster keeps more; default: drop
+    #[arg(long, value_enum)]
+    policy: Option<Policy>,
+}
+
+#[derive(clap::Args, Debug)]
+pub struct RunArgs {
+    /// The name of the stream
+    name: String,
+    /// The profile of the other cluster; default: the one with which the stream was created
+    #[arg(long, value_name = "PROFILE")]
+    peer: Option<String>,
+    /// End when no change waits, or at the first failure
+    #[arg(long)]
+    until_idle: bool,
+}
+
+pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
+    let source = Box::pin(end_at(call, &args.name, &args.source)).await?;
+    let target = Box::pin(end_at(call, &args.name, &args.target)).await?;
+    let id = PinId::of_stream(&args.name);
+    if source.cluster == target.cluster {
+        let why = "both directories are in the same cluster";
+        let advice = "Name the other cluster by its profile, as in other:/path";
+        return Err(Failure::usage(format!("cannot create {id}"), why, advice));
+    }
+    let options = v1::PinOptions {
+        budget_bytes: args.budget,
+        policy: args.policy.map(|policy| PinPolicy::from(policy) as i32),
+        ..v1::PinOptions::default()
+    };
+    let made = Box::pin(Stream::create(&source, &target, args.two_way, options)).await?;
+    let fields = json!({ "two_way": args.two_way });
+    pins::changed(call, "StreamCreated", "created", &id, fields, made.lsn)?;
+    if !call.options.dry_run {
+        let profile = quote::for_shell(source.profile.as_bytes());
+        let run = format!("dfsctl --profile {profile} repl run {}", args.name);
+        call.messages
+            .note(&format!("changes are sent while this runs: {run}"));
+    }
+    Ok(())
+}
+
+async fn end_at(call: &Call, name: &str, address: &OsStr) -> Outcome<StreamEnd> {
+    let place = Box::pin(call.target(address)).await?;
+    let id = Box::pin(call.cluster_with(address)).await?.id().await?;
+    let first = id.iter().take(size_of::<u64>());
+    Ok(StreamEnd {
+        fs: place.fs,
+        name: name.to_owned(),
+        top: place.at,
+        cluster: first.fold(0, |number, byte| (number << 8) | u64::from(*byte)),
+        profile: place.profile.unwrap_or_default(),
+    })
+}
+
+async fn settings(fs: &Fs, name: &str) -> Result<v1::StreamSettings, Refusal> {
+    let report = Box::pin(fs.pin(&PinId::of_stream(name))).await?;
+    Stream::settings_of(&report.value.pin.unwrap_or_default())
+}
+
+async fn peer(call: &Call, profile: &str) -> Outcome<Fs> {
+    let cluster = Box::pin(call.connections.cluster_of(Some(profile))).await?;
+    Ok(cluster.fs.with_dry_run(call.options.dry_run))
+}
+
+pub(super) async fn run(call: &Call, args: RunArgs) -> Outcome {
+    let (fs, id) = (pins::client(call).await?, PinId::of_stream(&args.name));
+    let stored = settings(&fs, &args.name).await?.peer_profile;
+    let peer = peer(call, args.peer.as_deref().unwrap_or(&stored)).await?;
+    if call.options.dry_run {
+        call.messages.note(&format!("would run {id}"));
+        return Ok(());
+    }
+    let mut stream = Box::pin(Stream::open(&fs, &args.name, &peer)).await?;
+    call.messages.note(&format!("running {id}"));
+    let (mut changes, mut conflicts) = (0, 0);
+    loop {
+        let progress = match Box::pin(stream.advance(ROUND_CHANGES)).await {
+            Err(refusal) if args.until_idle => return Err(refusal.into()),
+            Err(refusal) => {
+                Box::pin(recover(call, &mut stream, refusal)).await?;
+                continue;
+            }
+            Ok(progress) => progress,
+        };
+        note_conflicts(call, &progress);
+        changes += progress.changes;
+        conflicts += progress.conflicts.len() as u64;
+        match (progress.is_idle, args.until_idle) {
+            (true, true) => break,
+            (true, false) => Box::pin(stream.wait()).await,
+            (false, _) => {}
+        }
+    }
+    let line = format!(
+        "{id} is idle after {} and {}",
+        figures::count(changes, "change", "changes"),
+        figures::count(conflicts, "conflict", "conflicts")
+    );
+    let fields = json!({ "name": id.name, "changes": changes, "conflicts": conflicts });
+    (call.output).result("StreamIdle", 0, fields, id.name.as_bytes(), &line)
+}
+
+/// Opens the stream again, for as long as the refusals are those of an outage.
+async fn recover(call: &Call, stream: &mut Stream, mut refusal: Refusal) -> Outcome {
+    for failures in 0.. {
+        let exit = Exit::of(refusal.code());
+        let is_temporary = matches!(exit, Exit::Unavailable | Exit::TimedOut | Exit::NoSpace)
+            || refusal.state_cause() == StateCause::SafeMode;
+        if !is_temporary {
+            break;
+        }
+        let problem = quote::one_line(&refusal.to_string());
+        call.messages.note(&format!("retrying: {problem}"));
+        // Opening writes records, and succeeds even if files cannot be written.
+        let is_lasting = exit == Exit::NoSpace || exit == Exit::State;
+        let pause = BACKOFF.random_pause(if is_lasting { u32::MAX } else { failures }, &call.env);
+        call.env.sleep(pause).await;
+        match Box::pin(stream.reopen()).await {
+            Ok(()) => return Ok(()),
+            Err(next) => refusal = next,
+        }
+    }
+    Err(refusal.into())
+}
+
+fn note_conflicts(call: &Call, progress: &StreamProgress) {
+    for conflict in &progress.conflicts {
+        let side = if conflict.is_of_target {
+            "target"
+        } else {
+            "source"
+        };
+        let (name, lsn) = (quote::shown(&conflict.name), conflict.lsn);
+        let line = format!("conflict: the change of `{name}` at lsn {lsn} of the {side}");
+        call.messages.note(&line);
+    }
+}
+
+/// Deletes both ends, first the one in the cluster in use.
+pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Outcome {
+    let (fs, id) = (pins::client(call).await?, PinId::of_stream(name));
+    let own = match settings(&fs, name).await {
+        // An earlier deletion was interrupted, so the other end is no longer known.
+        Err(refusal) if refusal.code() == Code::State => None,
+        own => Some(own?),
+    };
+    if !call.options.dry_run {
+        let question = format!("delete {id}? All files stay, but changes that wait are not sent");
+        ask::confirm(&question, call.options.yes)?;
+    }
+    let lsn = Box::pin(fs.remove_pin(&id)).await?.lsn;
+    pins::changed(call, "StreamDeleted", "deleted", &id, json!({}), lsn)?;
+    let advice = format!("Run this in the other cluster: dfsctl pin delete {id}");
+    let Some(own) = own else {
+        call.messages
+            .note(&format!("the other end may be left. {advice}"));
+        return Ok(());
+    };
+    let deleted = Box::pin(delete_peer(
+        call,
+        &own,
+        profile.unwrap_or(&own.peer_profile),
+    ))
+    .await;
+    deleted.map_err(|failure| Failure {
+        what: format!("cannot delete the other end of {id}"),
+        why: format!("{}: {}", failure.what, failure.why),
+        advice,
+        ..failure
+    })
+}
+
+async fn delete_peer(call: &Call, own: &v1::StreamSettings, profile: &str) -> Outcome {
+    let peer = peer(call, profile).await?;
+    match settings(&peer, &own.peer_name).await {
+        Ok(other) if other.id != own.id => {}
+        Err(refusal) if refusal.code() == Code::NotFound => {}
+        Err(refusal) if refusal.code() != Code::State => return Err(refusal.into()),
+        _ => {
+            Box::pin(peer.remove_pin(&PinId::of_stream(&own.peer_name))).await?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn all(call: &Call) -> Outcome<Vec<Replication>> {
+    let fs = pins::client(call).await?;
+    let seen = match Box::pin(fs.pins(NamedPinKind::Stream)).await {
+        // An older build has no pins.
+        Err(refusal) if refusal.code() == Code::Mismatch => return Ok(Vec::new()),
+        seen => seen?,
+    };
+    Ok(seen
+        .value
+        .iter()
+        .map(|report| shown(report, seen.lsn))
+        .collect())
+}
+
+/// A cluster knows only the lag of its own changes. Users who may only observe see no settings.
+fn shown(report: &v1::PinReport, lsn: u64) -> Replication {
+    let pin = report.pin.clone().unwrap_or_default();
+    let settings = Stream::settings_of(&pin).ok();
+    let direction = settings
+        .as_ref()
+        .map(|it| match (it.is_two_way, it.is_target) {
+            (true, _) => "both",
+            (false, false) => "out",
+            (false, true) => "in",
+        });
+    let peer = settings.map(|it| format!("{}:{}", it.peer_profile, it.peer_path));
+    let position = v1::StreamPosition::decode(&pin.position[..]).unwrap_or_default();
+    let mut json = pins::figures_json(report);
+    json["direction"] = direction.into();
+    json["peer"] = peer.clone().into();
+    json["conflicts"] = position.conflicts.into();
+    dfs_cli::json::put_bytes(&mut json, "path", &[b"/", &pin.path[..]].concat());
+    let sends = direction != Some("in") && pin.cursor().is_some();
+    let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
+    let cells = vec![
+        pin.name.clone(),
+        "stream".to_owned(),
+        or_dash(peer.map(|it| quote::one_line(&it))),
+        pin.state_word().to_owned(),
+        or_dash(sends.then(|| figures::thousands(report.lag_records))),
+        or_dash(sends.then(|| figures::span(Duration::from_micros(report.lag_us)))),
+    ];
+    let mut details = vec![
+        ("PATH", pins::path(&pin)),
+        ("DIRECTION", or_dash(direction.map(str::to_owned))),
+        ("CONFLICTS", figures::thousands(position.conflicts)),
+    ];
+    details.extend(pins::loss(&pin).map(|loss| ("LOST", loss)));
+    let name = pin.name.into_bytes();
+    Replication {
+        item: Item { json, name, cells },
+        details,
+        lsn,
+    }
+}
