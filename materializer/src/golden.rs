@@ -12,6 +12,7 @@ mod quotas;
 mod sessions;
 mod shards;
 mod stored;
+mod streams;
 
 use crate::alone::{Alone, inline, owner, path};
 use bytes::Bytes;
@@ -436,6 +437,7 @@ fn every_kind_of_record_is_what_it_always_was() {
         .chain(policies::records())
         .chain(quotas::records())
         .chain(shards::records())
+        .chain(streams::records())
         .chain(namespace)
         .map(|(name, kind)| {
             let mutations = vec![v1::Mutation { kind: Some(kind) }];
