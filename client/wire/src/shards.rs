@@ -155,10 +155,18 @@ impl v1::Mutate {
 
     /// [`Scope::Everything`] is always correct, so it is the scope of every operation that is not listed here.
     pub fn scope(&self) -> Scope {
-        match self.scope_of_operation() {
-            // FOLD-V2: a step of a stream also moves a pin.
-            Scope::Paths(paths) if self.stream.is_some() => Scope::WithControl(paths),
-            scope => scope,
+        match (self.scope_of_operation(), &self.stream) {
+            // FOLD-V2: a step of a stream also moves a pin, and checks entries, even if it changes no file.
+            (Scope::Paths(mut paths) | Scope::WithControl(mut paths), Some(step)) => {
+                let places = step.expected.iter().filter_map(|it| it.place.as_ref());
+                paths.extend(places.map(|place| v1::Path {
+                    tree: 0,
+                    base_inode: place.parent,
+                    path: place.name.clone(),
+                }));
+                Scope::WithControl(paths)
+            }
+            (scope, _) => scope,
         }
     }
 
