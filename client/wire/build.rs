@@ -14,6 +14,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "archives",
         "certificates",
         "lineage",
+        "mirror",
         "sequencer",
         "admin",
         "proofs",
@@ -93,6 +94,9 @@ fn builder() -> tonic_prost_build::Builder {
         .boxed(".dfs.v1.Mutation.kind.checkpoint")
         .boxed(".dfs.v1.AccessRequest.wanted.borrow")
         .boxed(".dfs.v1.Beat.access")
+        .boxed(".dfs.v1.HistoryChange.change.set_mirror")
+        .boxed(".dfs.v1.HistoryAnswer.mirror")
+        .boxed(".dfs.v1.MaterializerStatusAnswer.mirror")
         .boxed(".dfs.v1.Members.access_news")
         .boxed(".dfs.v1.Registered.access")
         // It has a secret: `src/access.rs` prints the rest.

@@ -216,6 +216,7 @@ impl Seen {
             raft_index: self.members_index,
             away_at_once: String::new(),
             access_news: None,
+            is_mirror: self.order.mirror.is_some(),
         }
     }
 
@@ -236,6 +237,11 @@ impl Seen {
     fn continue_restored(&mut self, elapsed_us: u64) {
         self.subscribers.clear();
         self.memory.units.clear();
+        // A mirror has had lanes and cuts (LOG-M3).
+        self.memory.holdings.trimmed(&self.order);
+        if !self.order.lanes.is_empty() {
+            self.touched = Touched::begin(&self.order);
+        }
         if self.leads {
             self.clock.lead(self.order.log_time_us, elapsed_us);
         }

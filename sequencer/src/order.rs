@@ -12,6 +12,7 @@ mod history;
 mod image;
 mod lanes;
 mod lineage;
+mod mirror;
 mod move_lane;
 mod pins;
 mod raise_format;
@@ -78,6 +79,8 @@ pub struct Order {
     pub renewals: Vec<v1::Renewal>,
     /// The state that is being restored into this cluster (LOG-Y1).
     pub restoring: Option<v1::RestoreOrigin>,
+    /// Present while the cluster mirrors another one (LOG-M1).
+    pub mirror: Option<v1::Mirror>,
 }
 
 /// The answer for the proposer of a command.
@@ -163,6 +166,7 @@ impl Default for Order {
             lineage: None,
             renewals: Vec::new(),
             restoring: None,
+            mirror: None,
         }
     }
 }
@@ -211,6 +215,7 @@ impl Order {
             Some(Kind::SetRacks(set)) => self.set_racks(set),
             Some(Kind::RestoreBegun(origin)) => self.restore_begun(origin),
             Some(Kind::RestoreFinished(finished)) => self.restore_finished(finished),
+            Some(Kind::SetMirror(set)) => self.set_mirror(index, set),
         }
     }
 }

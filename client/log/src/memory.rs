@@ -242,8 +242,8 @@ fn note(history: &mut v1::HistoryAnswer, change: v1::history_change::Change) {
                 pin.lsn = pin.lsn.max(to.lsn);
             }
         }
-        // A log in memory never waits for a restore.
-        Change::RestoreBegun(_) | Change::RestoreFinished(_) => {}
+        // A log in memory never waits for a restore, and mirrors nothing.
+        Change::RestoreBegun(_) | Change::RestoreFinished(_) | Change::SetMirror(_) => {}
     }
 }
 

@@ -41,12 +41,15 @@
 //! Format 14 has added:
 //! - shards: `ShardsSet`, `ShardsLocked`, `ShardsUnlocked`, `ShardLoad`; the guard `Unlocked`; terms of other shards than 0
 //! - replication streams: pins of the kind `stream`, `StreamNoted` (FOLD-V1)
+//! - mirrors: the Raft command `SetMirror`, a restore into a closed journal, and the records of that journal (LOG-M1)
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
 pub const FORMAT: u32 = 14;
 /// The first format with several shards (FOLD-L1).
 pub const SHARDS: u32 = 14;
+/// The first format in which a cluster can mirror another one (LOG-M1).
+pub const MIRRORS: u32 = 14;
 /// The first format with quotas and object lock (FOLD-Q1).
 pub const QUOTAS: u32 = 13;
 /// The first format with replication streams (FOLD-V1).

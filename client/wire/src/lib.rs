@@ -26,6 +26,7 @@ pub mod jobs;
 pub mod limits;
 mod lineage;
 pub mod lsns;
+pub mod mirror;
 mod newcomer;
 pub mod objects;
 mod operation;

@@ -82,6 +82,13 @@ impl LogLineage {
         part.map_or(0, LineagePart::id)
     }
 
+    /// Returns the last LSN up to which both logs have the same records, as far as they have any; 0: they share none.
+    pub fn common_until(&self, other: &LogLineage) -> u64 {
+        let begins = self.parts.iter().chain(&other.parts).map(|it| it.from_lsn);
+        let fork = begins.filter(|lsn| self.id_at(*lsn) != other.id_at(*lsn));
+        fork.min().map_or(u64::MAX, |lsn| lsn.saturating_sub(1))
+    }
+
     fn index_at(&self, lsn: u64) -> usize {
         let mut parts = self.parts.iter();
         parts.rposition(|part| part.from_lsn <= lsn).unwrap_or(0)
@@ -142,6 +149,9 @@ mod tests {
             assert_eq!(restored.check("it", source.id_at(lsn), lsn), Ok(()));
         }
         assert_ne!(source.id_at(9), source.id_at(10));
+        assert_eq!(source.common_until(&restored), 19);
+        assert_eq!(source.common_until(&source), u64::MAX);
+        assert_eq!(source.common_until(&LogLineage::of(b"c", &[])), 0);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::fmt;
 pub struct Command {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 24, 32, 33, 34, 40, 41, 44, 45, 130, 131"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 24, 32, 33, 34, 40, 41, 44, 45, 130, 131, 340"
     )]
     pub kind: Option<Kind>,
 }
@@ -71,6 +71,9 @@ pub enum Kind {
     RestoreBegun(v1::RestoreOrigin),
     #[prost(message, tag = "131")]
     RestoreFinished(v1::RestoreFinished),
+    /// Since format 14.
+    #[prost(message, tag = "340")]
+    SetMirror(Box<v1::SetMirror>),
 }
 
 /// Gives the cluster its id and its redundancy. Only the first id counts, and the redundancy only grows.
@@ -331,6 +334,7 @@ impl fmt::Display for Command {
             Some(Kind::SetRacks(_)) => "set racks",
             Some(Kind::RestoreBegun(_)) => "begin restore",
             Some(Kind::RestoreFinished(_)) => "finish restore",
+            Some(Kind::SetMirror(_)) => "set mirror",
         })
     }
 }

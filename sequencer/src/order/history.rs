@@ -34,6 +34,7 @@ impl Order {
             next_lsn: self.next_lsn,
             renewals: self.renewals.clone(),
             restoring: self.restoring.clone(),
+            mirror: self.mirror.clone().map(Box::new),
         }
     }
 }

@@ -142,6 +142,8 @@ pub(crate) struct Image {
     renewals: Vec<v1::Renewal>,
     #[prost(message, optional, tag = "130")]
     restoring: Option<v1::RestoreOrigin>,
+    #[prost(message, optional, tag = "340")]
+    mirror: Option<v1::Mirror>,
 }
 
 impl From<&Order> for Image {
@@ -169,6 +171,7 @@ impl From<&Order> for Image {
             lineage: order.lineage.clone(),
             renewals: order.renewals.clone(),
             restoring: order.restoring.clone(),
+            mirror: order.mirror.clone(),
         }
     }
 }
@@ -194,6 +197,7 @@ impl From<Image> for Order {
             lineage: image.lineage,
             renewals: image.renewals,
             restoring: image.restoring,
+            mirror: image.mirror,
         }
     }
 }

@@ -29,6 +29,10 @@ impl Order {
             let why = "a restore into this cluster has not finished"; // LOG-Y1
             return Effects::refused(Code::Unavailable, what, why);
         }
+        if self.mirror_bars_lanes() {
+            let what = format!("lane for node {}", open.owner_node);
+            return Effects::refused(Code::Unavailable, what, "the cluster is a mirror");
+        }
         let owner = self.members.get(&open.owner_node);
         if owner.is_none_or(|member| member.incarnation != open.owner_incarnation) {
             return Effects::refused(

@@ -17,7 +17,8 @@ impl Order {
             );
             return Effects::refused(Code::Exists, WHAT, why);
         }
-        if self.next_lsn > 1 || !self.lanes.is_empty() {
+        let is_used = self.next_lsn > 1 || !self.lanes.is_empty() || self.mirror.is_some();
+        if is_used && !self.is_promoted_by(origin) {
             return Effects::refused(Code::Exists, WHAT, "its log is already in use");
         }
         self.restoring = Some(origin.clone());
@@ -34,9 +35,13 @@ impl Order {
             return Effects::refused(Code::State, WHAT, "it is not reserved for this state");
         }
         let from_lsn = origin.lsn + 1;
+        let was_mirror = self.mirror.is_some();
+        // The cuts and the time of a journal never go back (LOG-M3).
+        let least_us = if was_mirror { self.log_time_us } else { 0 };
+        self.end_journal(from_lsn);
         self.next_lsn = from_lsn;
-        self.cut_seq = origin.cut_seq;
-        self.log_time_us = finished.log_time_us.max(origin.log_time_us + 1);
+        self.cut_seq = self.cut_seq.max(origin.cut_seq);
+        self.log_time_us = least_us.max(finished.log_time_us.max(origin.log_time_us + 1));
         self.renewals = finished.lineage.clone().unwrap_or_default().renewals();
         self.renewals.push(v1::Renewal {
             from_lsn,
@@ -48,12 +53,16 @@ impl Order {
         for pin in self.history.pins.values_mut() {
             pin.lsn = from_lsn; // LOG-I11
         }
-        self.snapshot_done(&v1::SnapshotRow {
+        let effects = self.snapshot_done(&v1::SnapshotRow {
             shard: dfs_wire::CONTROL_SHARD,
             lsn: origin.lsn,
             digest: origin.digest,
             location: finished.snapshot_location.clone(),
-        })
+        });
+        Effects {
+            members_changed: was_mirror,
+            ..effects
+        }
     }
 }
 

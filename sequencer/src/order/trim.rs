@@ -39,7 +39,7 @@ impl Order {
     }
 
     /// Removes sealed lanes whose records are all trimmed. The last lane stays, so that no id is reused.
-    fn forget_lanes(&mut self, trim_lsn: u64) {
+    pub(super) fn forget_lanes(&mut self, trim_lsn: u64) {
         let last = self.lanes.keys().next_back().copied();
         self.lanes.retain(|id, lane| {
             let gone = lane.sealed && lane.end_lsn > 0 && lane.end_lsn <= trim_lsn;

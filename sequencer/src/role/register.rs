@@ -64,6 +64,7 @@ impl SequencerRole {
                         format: seen.order.format,
                         access,
                         renewals: seen.order.renewals.clone(),
+                        is_mirror: seen.order.mirror.is_some(),
                     })
                 })
             }

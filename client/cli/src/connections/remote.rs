@@ -109,7 +109,8 @@ async fn refuse_future(sequencer: &dyn Sequencer, lsn: u64) -> Outcome {
         return Ok(()); // the read itself will report the error
     };
     let last = status.next_lsn.saturating_sub(1);
-    if lsn <= last {
+    // The log of a mirror has other LSNs than its source.
+    if lsn <= last || status.members.is_some_and(|members| members.is_mirror) {
         return Ok(());
     }
     let what = format!("cannot read the state after LSN {lsn}");

@@ -109,8 +109,11 @@ impl Sequencer for Front {
         &self,
         request: Request<v1::HistoryChange>,
     ) -> Result<Response<v1::HistoryAnswer>, Status> {
-        let (call, message) =
-            self.admit(request, Needs::Member, "change the history of the log")?;
+        let (needs, action) = match request.get_ref().change {
+            Some(v1::history_change::Change::SetMirror(_)) => (ADMINISTER, "change a mirror"),
+            _ => (Needs::Member, "change the history of the log"),
+        };
+        let (call, message) = self.admit(request, needs, action)?;
         let asked = async {
             answer(
                 self.sequencer()?

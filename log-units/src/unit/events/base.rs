@@ -60,7 +60,10 @@ impl Unit {
             let first = self.stamps.runs().from(renewal.from_lsn).first();
             first.is_some_and(|run| run.log_time_us < renewal.log_time_us)
         };
-        let Some(renewal) = renewals.iter().find(is_old) else {
+        // Renewals before the last restore are from other logs. A promoted mirror had its journal at their LSNs (LOG-M3).
+        let mut restores = renewals.iter();
+        let own = restores.rposition(|renewal| !renewal.former_cluster_id.is_empty());
+        let Some(renewal) = renewals[own.unwrap_or(0)..].iter().find(is_old) else {
             return Ok(());
         };
         let why = format!(

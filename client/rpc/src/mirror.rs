@@ -1,0 +1,51 @@
+//! Makes the connector through which a mirror reaches its source.
+use crate::connector::NodeConnector;
+use crate::credentials::Credentials;
+use crate::serve::SharedRoles;
+use crate::tls::CertificateFiles;
+use dfs_env::Env;
+use dfs_wire::{Code, Refusal, v1};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Reads the files that `source` names, which blocks. No connection is opened yet.
+///
+/// # Errors
+/// If a file cannot be used.
+pub fn connector(env: &Env, source: &v1::MirrorSource) -> Result<Arc<NodeConnector>, Refusal> {
+    let (roles, sequencers) = (SharedRoles::default(), source.sequencers.clone());
+    let connector = NodeConnector::new(env.clone(), roles, sequencers);
+    if !source.ca_file.is_empty() {
+        let certificate = Some(&source.certificate_file).filter(|file| !file.is_empty());
+        let files = CertificateFiles {
+            ca: PathBuf::from(&source.ca_file),
+            certificate: certificate.map(PathBuf::from),
+            key: None,
+        };
+        connector.tls().set(files.of_client()?);
+    }
+    connector.identify(source.cluster_id.clone(), 0, 0, "client");
+    if !source.access_key.is_empty() {
+        connector.sign_in(Credentials::AccessKey {
+            id: source.access_key.clone(),
+            secret: secret_in(&source.secret_key_file)?,
+        });
+    }
+    Ok(connector)
+}
+
+fn secret_in(file: &str) -> Result<String, Refusal> {
+    let why = match std::fs::read_to_string(file) {
+        Ok(text) => {
+            let secret = text.trim();
+            if !secret.is_empty() && secret.bytes().all(|byte| byte.is_ascii_graphic()) {
+                return Ok(secret.to_owned());
+            }
+            "it does not contain exactly one word".to_owned()
+        }
+        Err(error) => error.to_string(),
+    };
+    let advice =
+        "Put the secret of the access key there, on each machine with a materializer of the mirror";
+    Err(Refusal::new(Code::State, format!("cannot use {file}"), why).advice(advice))
+}
