@@ -4,12 +4,14 @@
 //! - [`State`] (`folded.rs`) is the result: [`Walk`] (`walk.rs`) reads its tree, and [`NeededExtents`] (`needed.rs`) lists
 //!   the extents that it needs
 //! - `frames.rs`: [`extents_of`] says which extents a frame brings; [`Namer`] (`namer.rs`) names what frames change
+//! - `mirrored.rs`: answers reads from a state, and keeps the store of a long replay small
 //! - `source.rs`: [`ExtentSource`] returns the bytes of extents; [`stored_snapshot`] reads a snapshot from it
 //!
 //! Functions that are not async may block on a disk. Call them in [`Env::blocking`].
 mod digests;
 mod folded;
 mod frames;
+mod mirrored;
 mod namer;
 mod needed;
 mod source;
@@ -21,8 +23,9 @@ mod tests;
 pub use dfs_log::FrameAt;
 pub use digests::Digests;
 pub use folded::{SnapshotParts, State};
-pub use frames::extents_of;
 pub(crate) use frames::up_to;
+pub use frames::{extents_of, placed_extents_of};
+pub use mirrored::{ExtentUse, Sweeper, void_guards};
 pub use namer::{NamedChange, Namer};
 pub(crate) use needed::Census;
 pub use needed::NeededExtents;

@@ -4,11 +4,14 @@
 //! - `target.rs`: the calls to the sequencer of the new cluster
 //! - `layout.rs`: chooses the units of each group, and plans the first record
 //! - `copy.rs`: stores the extents and the snapshot
+//! - `in_place.rs`: what is different if the cluster has mirrored the state
 mod copy;
+mod in_place;
 mod layout;
 mod target;
 
-pub use layout::{Outline, Weaker};
+pub use in_place::InPlace;
+pub use layout::{Outline, Weaker, fitted};
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -26,7 +29,7 @@ use crate::replay::{Census, ExtentSource, State};
 use crate::state::walk::store_failed;
 use copy::{Copier, Earlier};
 use layout::Layout;
-use target::Target;
+use target::{Target, Units};
 
 /// Everything from which a cluster is restored.
 #[derive(Clone)]
@@ -79,8 +82,8 @@ impl Restore {
     ) -> BoxFuture<'static, Result<Outline, Refusal>> {
         let (restore, env) = (self.clone(), env.clone());
         Box::pin(async move {
-            let target = Target::find(env, connector).await?;
-            Ok(restore.prepare(&target).await?.layout.outline)
+            let target = Target::find(env, connector, Units::All).await?;
+            Ok(restore.prepare(&target, None).await?.layout.outline)
         })
     }
 
@@ -96,17 +99,44 @@ impl Restore {
         env: &Env,
         connector: Arc<dyn Connector>,
     ) -> BoxFuture<'static, Result<Restored, Refusal>> {
+        self.start(env, connector, None)
+    }
+
+    /// Does the same for a mirror whose journal is closed (FOLD-Y6). It stores only the snapshot, and does not wait for
+    /// units that are away.
+    pub fn promote(
+        self,
+        env: &Env,
+        connector: Arc<dyn Connector>,
+        in_place: InPlace,
+    ) -> BoxFuture<'static, Result<Restored, Refusal>> {
+        self.start(env, connector, Some(in_place))
+    }
+
+    fn start(
+        self,
+        env: &Env,
+        connector: Arc<dyn Connector>,
+        in_place: Option<InPlace>,
+    ) -> BoxFuture<'static, Result<Restored, Refusal>> {
         let tasks = Tasks(env.group("restore"));
         Box::pin(async move {
-            let restored = self.restore(tasks.0.clone(), connector).await;
+            let restored = self.restore(tasks.0.clone(), connector, in_place).await;
             drop(tasks);
             restored
         })
     }
 
-    async fn restore(self, env: Env, connector: Arc<dyn Connector>) -> Result<Restored, Refusal> {
-        let target = Target::find(env, connector).await?;
-        let prepared = self.prepare(&target).await?;
+    async fn restore(
+        self,
+        env: Env,
+        connector: Arc<dyn Connector>,
+        in_place: Option<InPlace>,
+    ) -> Result<Restored, Refusal> {
+        let copies = in_place.is_none();
+        let units = if copies { Units::All } else { Units::Live };
+        let target = Target::find(env, connector, units).await?;
+        let prepared = self.prepare(&target, in_place).await?;
         let (origin, layout) = (prepared.origin, prepared.layout);
         let mut restored = Restored {
             cluster_id: target.cluster_id.clone(),
@@ -128,11 +158,13 @@ impl Restore {
                 Box::pin(copier.store_extents(needed, &mut restored)).await?;
             }
         } else {
-            if earlier == Earlier::Nothing {
+            if copies && earlier == Earlier::Nothing {
                 layout.check_space(&target.units)?;
             }
             target.change(Change::RestoreBegun(origin.clone())).await?;
-            Box::pin(copier.store_extents(needed, &mut restored)).await?;
+            if copies {
+                Box::pin(copier.store_extents(needed, &mut restored)).await?;
+            }
             let location = Box::pin(copier.store_snapshot(&layout)).await?;
             let finished = v1::RestoreFinished {
                 origin: Some(origin.clone()),
@@ -146,14 +178,19 @@ impl Restore {
         Ok(restored)
     }
 
-    async fn prepare(&self, target: &Target) -> Result<Prepared, Refusal> {
+    async fn prepare(
+        &self,
+        target: &Target,
+        in_place: Option<InPlace>,
+    ) -> Result<Prepared, Refusal> {
         let (state, lineage) = (self.state.clone(), self.lineage.clone());
         let (cluster_id, units) = (target.cluster_id.clone(), target.units.clone());
         let prepared = target.env.blocking(move || {
             let origin = origin_of(&state)?;
             let lineage = lineage_of(&state, &origin, &lineage)?;
             let census = Census::of(state.snapshot()).map_err(store_failed)?;
-            let layout = Layout::new(state.snapshot(), &origin, &census, cluster_id, &units)?;
+            let (read, in_place) = (state.snapshot(), in_place.as_ref());
+            let layout = Layout::new(read, &origin, &census, cluster_id, &units, in_place)?;
             Ok(Prepared {
                 origin,
                 lineage,

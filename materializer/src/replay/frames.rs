@@ -19,6 +19,11 @@ use crate::state::extent_groups::without_group;
 /// # Errors
 /// CORRUPT if a record cannot be decoded. MISMATCH if it has a mutation of a newer build.
 pub fn extents_of(at: &FrameAt) -> Result<Vec<v1::ExtentRef>, Refusal> {
+    Ok(placed_extents_of(at)?.iter().map(without_group).collect())
+}
+
+/// Does the same with the group that first names each extent. It counts unless the block map has the extent (FOLD-B7).
+pub fn placed_extents_of(at: &FrameAt) -> Result<Vec<v1::ExtentRef>, Refusal> {
     let (mut extents, mut seen) = (Vec::new(), BTreeSet::new());
     for mutation in records(at)?.into_iter().flat_map(|record| record.mutations) {
         let content = match mutation.kind {
@@ -36,7 +41,7 @@ pub fn extents_of(at: &FrameAt) -> Result<Vec<v1::ExtentRef>, Refusal> {
                 .extent
                 .is_some_and(|id| seen.insert((id.session, id.counter)))
             {
-                extents.push(without_group(&extent.as_stored()));
+                extents.push(extent.as_stored());
             }
         }
     }

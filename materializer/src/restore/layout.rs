@@ -14,6 +14,7 @@ use dfs_wire::v1::redundancy::Rule;
 use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use prost::Message;
 
+use super::in_place::{IDS_SKIPPED, InPlace};
 use crate::plan::Ids;
 use crate::replay::Census;
 use crate::state::walk::store_failed;
@@ -58,11 +59,13 @@ pub(super) struct Layout {
     loads: BTreeMap<u64, u64>,
 }
 
-/// A single backup archives its own pin. No program would remove it from the new cluster.
-fn pins_of_backups(read: &dyn Read) -> Result<Vec<v1::PinId>, Refusal> {
+/// A single backup archives its own pin, and a mirror copies its own. No program would remove them from the new cluster.
+fn pins_of_copies(read: &dyn Read) -> Result<Vec<v1::PinId>, Refusal> {
     let pins = state::pins::of_kinds(read, v1::NamedPinKind::is_range).map_err(store_failed)?;
     let ids = pins.iter().map(v1::NamedPin::id);
-    Ok(ids.filter(v1::PinId::is_of_backup).collect())
+    Ok(ids
+        .filter(|id| id.is_of_backup() || id.mirror().is_some())
+        .collect())
 }
 
 impl Layout {
@@ -73,6 +76,7 @@ impl Layout {
         census: &Census,
         cluster_id: Bytes,
         units: &[v1::UnitRef],
+        in_place: Option<&InPlace>,
     ) -> Result<Layout, Refusal> {
         let mut ids = Ids::resume(read, CONTROL_SHARD).map_err(store_failed)?;
         let mut layout = Layout {
@@ -93,7 +97,11 @@ impl Layout {
             let unknown =
                 || Refusal::new(Code::Corrupt, format!("group {id}"), "the state lacks it");
             let former = state::group(read, id).map_err(store_failed)?;
-            layout.place(former.ok_or_else(unknown)?, bytes, units)?;
+            let former = former.ok_or_else(unknown)?;
+            match in_place.and_then(|it| it.groups.get(&id)) {
+                Some(here) => layout.keep(&former, here)?,
+                None => layout.place(former, bytes, units)?,
+            }
         }
         let mut usual = state::settings(read).map_err(store_failed)?.redundancy;
         let count = units.len() as u32;
@@ -101,7 +109,7 @@ impl Layout {
             (usual, layout.outline.replication) = (Some(copies(count)), Some(count));
         }
         let for_snapshot = v1::Group {
-            group: ids.allocate(),
+            group: ids.allocate() + in_place.map_or(0, |_| IDS_SKIPPED),
             generation: 1,
             redundancy: usual,
             ..v1::Group::default()
@@ -113,8 +121,26 @@ impl Layout {
             common_lsn: origin.lsn,
             common_digest: origin.digest,
         };
-        layout.plan(started, &census.of_snapshots, pins_of_backups(read)?)?;
+        let pins = pins_of_copies(read)?.into_iter();
+        let mut more: Vec<Kind> = pins.map(Kind::PinRemoved).collect();
+        if let Some(in_place) = in_place {
+            more.extend(in_place.kinds(&state::access::table(read).map_err(store_failed)?));
+        }
+        layout.plan(started, &census.of_snapshots, more)?;
         Ok(layout)
+    }
+
+    /// The units of `here` already hold the extents of the group.
+    fn keep(&mut self, former: &v1::Group, here: &v1::Group) -> Result<(), Refusal> {
+        let needs = here.redundancy.unwrap_or(copies(1)).needs()?;
+        self.groups.push(v1::Group {
+            generation: former.generation,
+            closed: true,
+            under_replicated: here.unit_ids.len() < needs.units as usize,
+            frozen: former.frozen,
+            ..here.clone()
+        });
+        Ok(())
     }
 
     /// The group keeps its id and its generation, which the block map names.
@@ -182,13 +208,13 @@ impl Layout {
         &mut self,
         started: v1::LineageStarted,
         of_snapshots: &BTreeSet<ExtentKey>,
-        ended_pins: Vec<v1::PinId>,
+        more: Vec<Kind>,
     ) -> Result<(), Refusal> {
         let mut kinds = vec![
             Kind::FormatRaised(v1::FormatRaised { format: LINEAGE }),
             Kind::LineageStarted(started),
         ];
-        kinds.extend(ended_pins.into_iter().map(Kind::PinRemoved));
+        kinds.extend(more);
         if !of_snapshots.is_empty() {
             kinds.push(Kind::ExtentsReaped(v1::ExtentsReaped {
                 extents: runs(of_snapshots),
@@ -244,7 +270,7 @@ fn copies(count: u32) -> v1::Redundancy {
 }
 
 /// Shards need a unit for each data shard and one more (FOLD-B0). With fewer units, copies take their place.
-fn fitted(had: v1::Redundancy, units: u32) -> v1::Redundancy {
+pub fn fitted(had: v1::Redundancy, units: u32) -> v1::Redundancy {
     match had.rule {
         Some(Rule::Rs(rs)) if units <= rs.data => copies(units.min(rs.parity + 1)),
         _ => had,

@@ -15,18 +15,29 @@ use tokio::time::Instant;
 const PATIENCE: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(20);
 
+/// Says which Active units a restore needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Units {
+    /// It waits for all of them, so that each attempt chooses among the same ones.
+    All,
+    Live,
+}
+
 /// The new cluster.
 pub(super) struct Target {
     pub(super) env: Env,
     pub(super) connector: Arc<dyn Connector>,
     pub(super) cluster_id: Bytes,
-    /// Its Active units, which are all live. There is at least one.
+    /// Its Active units that are live. There is at least one.
     pub(super) units: Vec<v1::UnitRef>,
 }
 
 impl Target {
-    /// Waits for all registered units, so that each attempt chooses among the same ones.
-    pub(super) async fn find(env: Env, connector: Arc<dyn Connector>) -> Result<Target, Refusal> {
+    pub(super) async fn find(
+        env: Env,
+        connector: Arc<dyn Connector>,
+        needed: Units,
+    ) -> Result<Target, Refusal> {
         let mut target = Target {
             env,
             connector,
@@ -35,7 +46,11 @@ impl Target {
         };
         let deadline = target.deadline();
         loop {
-            match target.status().await.and_then(with_live_units) {
+            match target
+                .status()
+                .await
+                .and_then(|it| with_live_units(it, needed))
+            {
                 Ok(found) => {
                     (target.cluster_id, target.units) = found;
                     return Ok(target);
@@ -122,9 +137,11 @@ impl Target {
 /// Returns the id of the cluster and its Active units.
 fn with_live_units(
     status: v1::SequencerStatusAnswer,
+    needed: Units,
 ) -> Result<(Bytes, Vec<v1::UnitRef>), Refusal> {
     let mut units = status.members.unwrap_or_default().units;
     units.retain(|unit| unit.state() == v1::UnitState::Active);
+    units.retain(|unit| needed == Units::All || unit.live);
     let away = units
         .iter()
         .find(|unit| !unit.live || unit.total_bytes == 0);
