@@ -37,9 +37,9 @@ const LOAD: &[&str] = &["bench/load"];
 const MODEL: &[&str] = &["bench/model"];
 
 /// Each crate with the crates that its code may import. Only deploy/node imports all servers, because it combines them.
-/// deploy/backup folds archives with the materializer's rules. Nothing imports dfsctl. A crate that is not listed does
+/// deploy/backup and deploy/mirror fold with the materializer's rules. Nothing imports dfsctl. A crate that is not listed does
 /// not belong to the workspace.
-const ARROWS: [(&str, &[&[&str]]); 30] = [
+const ARROWS: [(&str, &[&[&str]]); 31] = [
     ("client/wire", &[]),
     ("client/env", &[]),
     ("client/keys", &[&["client/env"]]),
@@ -69,7 +69,8 @@ const ARROWS: [(&str, &[&[&str]]); 30] = [
     ("log-units", &[SEGMENT, EXTENTS, RPC, BELOW_RPC]),
     ("sequencer", &[SEGMENT, RPC, BELOW_RPC]),
     ("materializer", &[BELOW_FS]),
-    ("deploy/node", &[SERVERS, FS, BELOW_FS]),
+    ("deploy/mirror", &[&["materializer"], FS, BELOW_FS]),
+    ("deploy/node", &[SERVERS, &["deploy/mirror"], FS, BELOW_FS]),
     (
         "deploy/backup",
         &[NODE, &["materializer"], CLI, FS, BELOW_FS],

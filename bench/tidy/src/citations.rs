@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::{Fault, Tree};
 
 /// The prefixes of citations, and the documents with these rules.
-const DOCUMENTS: [(&str, &str); 17] = [
+const DOCUMENTS: [(&str, &str); 18] = [
     ("LOG-", "client/log/LOG.md"),
     ("FOLD-", "materializer/FOLD.md"),
     ("BRIDGES-", "client/bridges/src/lib.rs"),
@@ -15,6 +15,7 @@ const DOCUMENTS: [(&str, &str); 17] = [
     ("EXTENTS-", "client/extents/src/lib.rs"),
     ("FS-", "client/fs/src/lib.rs"),
     ("MATERIALIZER-", "materializer/src/lib.rs"),
+    ("MIRROR-", "deploy/mirror/src/lib.rs"),
     ("MOUNT-", "client/mount/src/lib.rs"),
     ("NODE-", "deploy/node/src/lib.rs"),
     ("RPC-", "client/rpc/src/lib.rs"),

@@ -9,6 +9,8 @@ use crate::rust::RustFile;
 const ROOMS: &[&str] = &[
     "bench/model/src",
     "client/mount/src/rules",
+    "deploy/mirror/src/lag",
+    "deploy/mirror/src/placement",
     "log-units/src/unit",
     "materializer/src/access",
     "materializer/src/control",
