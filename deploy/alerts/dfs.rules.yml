@@ -32,7 +32,7 @@ groups:
           summary: 'no sequencer leads: nothing can be written'
           runbook: deploy/runbook/DfsNoLeader.md
       - alert: DfsNoPrimary
-        expr: (sum(dfs_materializer_role{role="primary"}) or vector(0)) == 0
+        expr: (sum(dfs_materializer_role{role="primary"}) or vector(0)) == 0 unless max(dfs_mirror_active) > 0
         for: 30s
         labels:
           severity: critical
@@ -209,6 +209,14 @@ groups:
         annotations:
           summary: 'disks are filling, and {{ $labels.pin }} keeps {{ $value | humanize1024 }}B of old files'
           runbook: deploy/runbook/DfsSnapshotsFillDisks.md
+      - alert: DfsMirrorBehind
+        expr: max(dfs_mirror_lag_seconds) > 300 or max(dfs_mirror_failing) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'a mirror fails, or is more than 5 minutes behind its source'
+          runbook: deploy/runbook/DfsMirrorBehind.md
       - alert: DfsBackupBehind
         expr: max(dfs_materializer_archive_age_seconds) > 900
         for: 5m

@@ -119,8 +119,7 @@ impl RoleSet {
         tasks.extend([beating, place.env.spawn("led", watching)]);
         tasks.extend(units.supervise(&place.env));
         if place.config.runs(RoleName::Materializer) {
-            let cluster_id = registered.cluster_id.clone();
-            tasks.push(materializers.supervise(&place, owner, cluster_id, heard.members.clone()));
+            tasks.push(materializers.supervise(&place, owner, &registered, heard.members.clone()));
         }
         Ok(RoleSet {
             env: place.env,

@@ -3,11 +3,12 @@ use dfs_rpc::metrics::{Kind, Metric, mount};
 use std::fmt::Write;
 
 /// The metrics of each role, and those of the process.
-const TABLES: [(&str, &[Metric]); 4] = [
+const TABLES: [(&str, &[Metric]); 5] = [
     ("Process", super::own::METRICS),
     ("Sequencer", dfs_sequencer::METRICS),
     ("Log unit", dfs_log_units::METRICS),
     ("Materializer", dfs_materializer::METRICS),
+    ("Mirror", dfs_mirror::METRICS),
 ];
 
 pub fn all() -> impl Iterator<Item = &'static Metric> {

@@ -69,6 +69,10 @@ impl RoleSet {
         if let Some(materializer) = self.materializers.running() {
             samples.extend(materializer.samples().await);
         }
+        if self.config.runs(RoleName::Materializer) {
+            let report = self.materializers.mirror_report();
+            samples.extend(dfs_mirror::samples(self.owner.node_id, report));
+        }
         samples
     }
 
@@ -109,7 +113,10 @@ impl RoleSet {
                 None => why.push(format!("unit {id}: it is being opened")),
             }
         }
-        if self.config.runs(RoleName::Materializer) {
+        if let Some(report) = self.materializers.mirror_report() {
+            let is_empty = report.lsn == 0;
+            why.extend(is_empty.then(|| "mirror: it has no state of its source yet".to_owned()));
+        } else if self.config.runs(RoleName::Materializer) {
             match self.materializers.running() {
                 None => why.push("materializer: it is being opened".into()),
                 Some(role) => match role.status().await {

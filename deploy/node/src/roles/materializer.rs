@@ -1,4 +1,5 @@
-//! Opens the materializer of a process, watches it, and opens it again when it ends.
+//! Opens the materializer of a process, watches it, and opens it again when it ends. While the cluster is a mirror, the
+//! role of a mirror runs in its place.
 use super::away::Away;
 use super::outage::Outage;
 use super::retries::Retries;
@@ -9,6 +10,7 @@ use dfs_log::{ClusterLog, SharedLog as _};
 use dfs_materializer::{
     MaterializerConfig, MaterializerRole, Progress, SnapshotPolicy, Store, Suspect,
 };
+use dfs_mirror::{MirrorConfig, MirrorRole};
 use dfs_rpc::roles::{Connector, Materializer as _};
 use dfs_rpc::serve::{Awaited, SharedRoles};
 use dfs_wire::limits::{INLINE_BYTES_DEFAULT, SESSION_LEASE_US};
@@ -28,10 +30,15 @@ const SERVED: u64 = CONTROL_SHARD;
 const SERVING_EVERY: Duration = Duration::from_millis(5);
 /// The interval at which a materializer that waits for a restore asks the sequencer.
 const RESTORED_EVERY: Duration = Duration::from_millis(50);
+/// A change of the members reaches a process within this time.
+const MEMBERS_WITHIN: Duration = Duration::from_secs(2);
+/// The directory for the states of a mirror, in the data directory of the process.
+const MIRROR_DIR: &str = "mirror-work";
 
 /// The only materializer of this process, in one incarnation after the other.
 pub(super) struct Materializers {
     running: Mutex<Option<Arc<MaterializerRole>>>,
+    mirror: Mutex<Option<Arc<MirrorRole>>>,
     /// The suspicion that the previous incarnation had about its state (FOLD-X4b).
     suspect: Mutex<Option<Suspect>>,
     outage: Mutex<Outage>,
@@ -42,6 +49,7 @@ pub(super) struct Materializers {
 struct Opening {
     env: Env,
     store: PathBuf,
+    mirror_dir: PathBuf,
     views: Option<Views>,
     owner: v1::Owner,
     rank: u32,
@@ -59,6 +67,7 @@ impl Materializers {
     pub(super) fn new() -> Arc<Materializers> {
         Arc::new(Materializers {
             running: Mutex::default(),
+            mirror: Mutex::default(),
             suspect: Mutex::default(),
             outage: Mutex::default(),
             failed: watch::Sender::new(None),
@@ -69,16 +78,17 @@ impl Materializers {
         self: &Arc<Self>,
         place: &Place,
         owner: v1::Owner,
-        cluster_id: bytes::Bytes,
+        registered: &v1::Registered,
         members: watch::Receiver<Arc<v1::Members>>,
     ) -> Task<()> {
         let opening = Opening {
             env: place.env.clone(),
             store: place.directory.materializer(),
+            mirror_dir: place.config.dir.join(MIRROR_DIR),
             views: place.views.clone(),
             owner,
             rank: place.config.rank,
-            cluster_id,
+            cluster_id: registered.cluster_id.clone(),
             settings: settings(&place.config),
             written: written(&place.config),
             members,
@@ -88,9 +98,10 @@ impl Materializers {
             shared: place.shared.clone(),
         };
         let (own, awaits_restore) = (self.clone(), place.config.cluster.awaits_restore);
+        let is_mirror = registered.is_mirror;
         place.env.spawn("materializer-supervisor", async move {
-            if awaits_restore {
-                opening.await_restore().await;
+            if is_mirror || awaits_restore && opening.await_restore().await {
+                Box::pin(own.run_mirror(&opening)).await;
             }
             own.keep_open(opening).await
         })
@@ -100,6 +111,10 @@ impl Materializers {
     async fn keep_open(&self, opening: Opening) {
         let mut retries = Retries::default();
         loop {
+            let is_mirror = opening.members.borrow().is_mirror;
+            if is_mirror {
+                Box::pin(self.run_mirror(&opening)).await;
+            }
             let suspect = *self.suspect.lock();
             let after_failure = self.outage.lock().is_long(opening.env.now());
             let open = opening.open(suspect, after_failure);
@@ -109,12 +124,19 @@ impl Materializers {
                     self.outage.lock().runs(opening.env.now());
                     *self.running.lock() = Some(role.clone());
                     opening.shared.write().materializer = Some(role.clone());
-                    let refusal = role.failed().await;
-                    self.outage.lock().failed(opening.env.now());
+                    let ended = tokio::select! {
+                        biased;
+                        refusal = role.failed() => Some(refusal),
+                        () = opening.becomes_mirror(true) => None,
+                    };
+                    if ended.is_some() {
+                        self.outage.lock().failed(opening.env.now());
+                    }
                     *self.suspect.lock() = role.suspect();
                     opening.shared.write().materializer = None;
                     *self.running.lock() = None;
                     role.stop().await;
+                    let Some(refusal) = ended else { continue };
                     refusal
                 }
                 Err(refusal) => {
@@ -143,6 +165,36 @@ impl Materializers {
         }
     }
 
+    /// LOG-M1: runs the role of a mirror until the cluster is an ordinary one again.
+    async fn run_mirror(&self, opening: &Opening) {
+        let gate = opening.shared.read().gate.clone();
+        let config = MirrorConfig {
+            owner: opening.owner,
+            connector: opening.connector.clone(),
+            members: opening.members.clone(),
+            gate,
+            dir: opening.mirror_dir.clone(),
+        };
+        // The list of members may be older than the answer that has named the mirror.
+        let _ = opening
+            .env
+            .timeout(MEMBERS_WITHIN, opening.becomes_mirror(true))
+            .await;
+        let role = MirrorRole::start(&opening.env, config);
+        *self.mirror.lock() = Some(role.clone());
+        opening.shared.write().materializer = Some(role.clone());
+        opening.becomes_mirror(false).await;
+        opening.shared.write().materializer = None;
+        *self.mirror.lock() = None;
+        role.stop().await;
+    }
+
+    /// Returns the state of the mirror, if the cluster is one.
+    pub(super) fn mirror_report(&self) -> Option<v1::MirrorReport> {
+        let mirror = self.mirror.lock().clone();
+        mirror.map(|role| role.report())
+    }
+
     pub(super) fn running(&self) -> Option<Arc<MaterializerRole>> {
         self.running.lock().clone()
     }
@@ -156,6 +208,13 @@ impl Materializers {
         if let Some(role) = running {
             return role.progress();
         }
+        if self.mirror.lock().is_some() {
+            // LOG-D7: a mirror has no settings of its own.
+            return Progress {
+                repair_after_s: Some(of(v1::Setting::RepairAfterSeconds).default),
+                ..Progress::default()
+            };
+        }
         // FOLD-X4b: folding the state again may take long, and the other replicas need not wait.
         let is_suspect = self.suspect.lock().is_some();
         // FOLD-T6: the process itself is live, so only it can report that its role does not run.
@@ -167,9 +226,9 @@ impl Materializers {
     }
 
     /// Waits until the materializer serves. Also returns if only a person can make it serve: then it answers with the
-    /// lost range (LOG-R3).
+    /// lost range (LOG-R3). A mirror serves at once, because it may take long to get its state.
     pub(super) async fn serving(&self, env: &Env) {
-        loop {
+        while self.mirror.lock().is_none() {
             let running = self.running.lock().clone();
             if let Some(role) = running
                 && (role.lost().is_some()
@@ -190,19 +249,39 @@ impl Materializers {
         if let Some(role) = running {
             role.stop().await;
         }
+        let mirror = self.mirror.lock().take();
+        if let Some(role) = mirror {
+            role.stop().await;
+        }
     }
 }
 
 impl Opening {
-    /// LOG-Y1: waits while the log is empty, because the role would begin it with an empty tree.
-    async fn await_restore(&self) {
+    /// Waits until the members say that the cluster is a mirror, or that it is none.
+    async fn becomes_mirror(&self, is_mirror: bool) {
+        let mut members = self.members.clone();
+        loop {
+            let told = members.borrow_and_update().clone();
+            if !told.members.is_empty() && told.is_mirror == is_mirror {
+                return;
+            }
+            if members.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// LOG-Y1: waits while the log is empty, because the role would begin it with an empty tree. Returns true if the
+    /// cluster has become a mirror instead.
+    async fn await_restore(&self) -> bool {
         let why = "it waits for a restore into this cluster, because cluster.awaits_restore is set";
         let role = Awaited::Materializer;
         self.shared.write().awaited.insert(role, why.into());
         let mut is_logged = false;
         loop {
             match self.log.history().await {
-                Ok(history) if history.next_lsn > 1 => return,
+                Ok(history) if history.mirror.is_some() => return true,
+                Ok(history) if history.next_lsn > 1 => return false,
                 Ok(_) if !is_logged => {
                     is_logged = true;
                     tracing::info!("the materializer does not start yet: {why}");

@@ -1,0 +1,110 @@
+//! Writes a state into the journal as a base, and loads it from there.
+use std::sync::Arc;
+
+use bytes::Bytes;
+use dfs_materializer::replay::{Replay, SnapshotParts};
+use dfs_wire::{Refusal, v1};
+use futures::{StreamExt, stream};
+
+use crate::hub::{Hub, Mirrored, changed};
+use crate::journal::{Entry, Facts, Part, Reader};
+
+/// A base whose parts are being written. Batches may lie between them.
+pub(crate) struct Writing {
+    base: v1::MirrorBase,
+    /// The base that this one replaces.
+    former: Option<v1::MirrorBase>,
+    facts: Option<Facts>,
+    parts: Option<SnapshotParts>,
+    /// The bytes of the parts that are written.
+    pub(crate) bytes: u64,
+}
+
+impl Writing {
+    /// No batch of the epoch up to `mirrored.journal_lsn` may be missing in its state.
+    pub(crate) fn of(hub: &Hub, mirrored: &Mirrored, former: Option<v1::MirrorBase>) -> Writing {
+        let facts = Facts {
+            lineage: Some(v1::LogLineage::clone(&mirrored.lineage)),
+            groups: mirrored.placement.groups.values().cloned().collect(),
+            lost_extents: mirrored.lost_extents,
+            proven_lsn: mirrored.proven_lsn,
+        };
+        Writing {
+            base: v1::MirrorBase {
+                epoch: mirrored.epoch,
+                id: hub.env.random_u64(),
+                from_lsn: mirrored.journal_lsn + 1,
+            },
+            former,
+            facts: Some(facts),
+            parts: Some(mirrored.state.snapshot_parts()),
+            bytes: 0,
+        }
+    }
+
+    /// Writes the next part. After the last one, it makes this the base of the mirror, and returns true.
+    pub(crate) async fn step(&mut self, hub: &Hub) -> Result<bool, Refusal> {
+        let facts = self.facts.take();
+        let bytes = match facts.is_some() {
+            true => Bytes::new(),
+            false => self.next_bytes(hub).await?,
+        };
+        let is_last = facts.is_none() && bytes.is_empty();
+        self.bytes += bytes.len() as u64;
+        let part = Some(Part {
+            base: self.base.id,
+            facts,
+            bytes,
+        });
+        hub.journal.append(Entry { batch: None, part }).await?;
+        if !is_last {
+            return Ok(false);
+        }
+        hub.refresh().await?;
+        let mut mirror = hub.mirror();
+        if mirror.base != self.former || mirror.is_closed {
+            return Err(changed("it has got another base, or was closed"));
+        }
+        // A repair ends with a new epoch.
+        mirror.wants_repair &= self.former.is_some_and(|it| it.epoch == self.base.epoch);
+        mirror.base = Some(self.base);
+        hub.set(mirror).await?;
+        Ok(true)
+    }
+
+    /// Returns no bytes after the end of the snapshot.
+    async fn next_bytes(&mut self, hub: &Hub) -> Result<Bytes, Refusal> {
+        let Some(mut parts) = self.parts.take() else {
+            return Ok(Bytes::new());
+        };
+        let making = hub.env.blocking(move || {
+            let made = parts.find(|part| !part.as_ref().is_ok_and(Bytes::is_empty));
+            (parts, made)
+        });
+        let (parts, made) = making.await;
+        self.parts = Some(parts);
+        Ok(made.transpose()?.unwrap_or_default())
+    }
+}
+
+/// Returns the state of a base, and its facts.
+pub(crate) async fn load(hub: &Arc<Hub>, base: v1::MirrorBase) -> Result<(Replay, Facts), Refusal> {
+    let mut reader = Reader::open(&*hub.log, base.from_lsn).await?;
+    let facts = next_part(&mut reader, base.id).await?.facts;
+    let parts = stream::try_unfold(reader, move |mut reader: Reader| async move {
+        let bytes = next_part(&mut reader, base.id).await?.bytes;
+        Ok::<_, Refusal>((!bytes.is_empty()).then_some((bytes, reader)))
+    });
+    let dir = hub.fresh_dir("state").await;
+    let replay = Replay::load(&hub.env, Some(dir), parts.boxed()).await?;
+    Ok((replay, facts.unwrap_or_default()))
+}
+
+async fn next_part(reader: &mut Reader, base: u64) -> Result<Part, Refusal> {
+    loop {
+        let part = reader.read().await?.and_then(|(_, entry)| entry.part);
+        if let Some(part) = part.filter(|part| part.base == base) {
+            return Ok(part);
+        }
+    }
+}

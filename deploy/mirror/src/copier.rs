@@ -1,0 +1,426 @@
+//! Follows the source while this materializer is the copier: stores the extents of new frames, and then writes the frames
+//! into the journal (MIRROR-M1). Between batches it writes bases, deletes garbage, and moves the pin.
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dfs_env::{Backoff, Env};
+use dfs_fs::When;
+use dfs_log::{Event, Follow, Follower, FrameAt};
+use dfs_wire::{Code, Refusal, v1};
+use tokio::time::Instant;
+
+use crate::base::Writing;
+use crate::batch::{Draft, FRAME_BYTES_MAX};
+use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY, Tasks, changed};
+use crate::journal::{Batch, Entry, Facts, SourceFrame};
+use crate::placement::usable;
+use crate::purge::Purge;
+use crate::seed;
+use crate::source::{Source, diverged};
+use crate::units::{self, Storer};
+
+/// The pause after the end of the source is reached. It makes batches larger, so the source answers fewer questions.
+const BATCH_EVERY: Duration = Duration::from_millis(50);
+/// After this time without a frame that must exist, the log units of the source count as away.
+const READ_WITHIN: Duration = Duration::from_secs(15);
+/// The extents of a batch have at most this many bytes, or those of a second at the limit. A failure repeats no more.
+const EXTENT_BYTES_MAX: u64 = 256 << 20;
+/// The pin moves after this many records or this time. Each move is a record, so it must not follow every other one.
+const PIN_RECORDS: u64 = 4096;
+const PIN_EVERY: Duration = Duration::from_secs(60);
+/// A base is due after this many bytes of frames, or as many as the last base had.
+const BASE_AFTER_BYTES: u64 = 64 << 20;
+/// It is also due after this many records of the journal, which are short if the source is quiet.
+const BASE_AFTER_RECORDS: u64 = 100_000;
+/// The parts of a base that are written after each batch, so that it is faster than the frames.
+const PARTS_AT_ONCE: usize = 8;
+/// The pauses between passes through the units: if there is garbage, and if there may only be damage.
+const PURGE_EVERY: Duration = Duration::from_secs(30);
+const CHECK_EVERY: Duration = Duration::from_secs(3600);
+/// The pause after a refusal that only a person can end.
+const REFUSED_PAUSE: Duration = Duration::from_secs(10);
+/// The pauses after failed seeds, each of which costs the source a snapshot.
+const AFTER_SEED: Backoff = Backoff {
+    first: Duration::from_secs(1),
+    longest: Duration::from_secs(300),
+};
+
+/// Runs until the role ends.
+pub(crate) async fn run(hub: Arc<Hub>) {
+    let mut failed_seeds = 0;
+    loop {
+        let mirror = hub.mirror();
+        if !is_wanted(&hub, &mirror) {
+            hub.note(Job::Copier, None);
+            hub.env.sleep(LOOK_EVERY).await;
+            continue;
+        }
+        let tasks = Tasks(hub.env.group("copier"));
+        let outcome = tokio::select! {
+            biased;
+            () = unwanted(&hub, &mirror) => Ok(()),
+            outcome = Box::pin(copy(&hub, tasks.0.clone(), mirror.clone(), &mut failed_seeds)) => outcome,
+        };
+        drop(tasks);
+        let Err(refusal) = outcome else { continue };
+        if refusal.code() != Code::Conflict {
+            hub.note(Job::Copier, Some(&refusal));
+        }
+        let pause = match refusal.is_retryable() || refusal.code() == Code::Conflict {
+            true => RETRY_EVERY,
+            false => REFUSED_PAUSE,
+        };
+        let _ = hub.env.timeout(pause, unwanted(&hub, &mirror)).await;
+    }
+}
+
+/// Returns whether this materializer is to copy with these settings. No former primary may still delete extents.
+fn is_wanted(hub: &Hub, mirror: &v1::Mirror) -> bool {
+    let (now, members) = (hub.mirror(), hub.members());
+    let folds_own_log = |it: &v1::Member| !it.gone && !it.replica_of.is_empty();
+    let is_same = (&now.name, &now.source) == (&mirror.name, &mirror.source);
+    // Extents that wait for the former limit would hold up all others.
+    let is_same = is_same && now.bytes_per_s == mirror.bytes_per_s;
+    now.version != 0
+        && is_same
+        && !now.is_closed
+        && hub.is_copier()
+        && !members.members.iter().any(folds_own_log)
+}
+
+async fn unwanted(hub: &Hub, mirror: &v1::Mirror) {
+    while is_wanted(hub, mirror) {
+        hub.env.sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Follows the source until a new epoch is needed, and begins that.
+async fn copy(
+    hub: &Arc<Hub>,
+    env: Env,
+    mirror: v1::Mirror,
+    failed_seeds: &mut u32,
+) -> Result<(), Refusal> {
+    let source = Box::pin(Source::open(hub.clone(), env, mirror.clone())).await?;
+    let Some(base) = mirror.base else {
+        return reseed(hub, &source, None, failed_seeds).await;
+    };
+    // After this entry, nothing of an earlier attempt is on its way.
+    let claim_lsn = hub.journal.append(Entry::default()).await?;
+    if let Some(mirrored) = loaded(hub, base.epoch, claim_lsn).await? {
+        match Box::pin(follow(hub, &source, mirrored, claim_lsn)).await {
+            Err(refusal) if matches!(refusal.code(), Code::Trimmed | Code::Lost) => {
+                tracing::warn!(%refusal, "the mirror catches up from a snapshot of the source");
+            }
+            outcome => outcome?,
+        }
+    }
+    let former = hub.mirror().base.filter(|it| it.epoch == base.epoch);
+    let former = former.ok_or_else(|| changed("it has got another epoch"))?;
+    reseed(hub, &source, Some(former), failed_seeds).await
+}
+
+async fn reseed(
+    hub: &Arc<Hub>,
+    source: &Arc<Source>,
+    former: Option<v1::MirrorBase>,
+    failures: &mut u32,
+) -> Result<(), Refusal> {
+    let Err(refusal) = Box::pin(seed::run(hub, source, former)).await else {
+        *failures = 0;
+        return Ok(());
+    };
+    hub.note(Job::Copier, Some(&refusal));
+    hub.env.sleep(AFTER_SEED.pause(*failures)).await;
+    *failures = failures.saturating_add(1);
+    Err(refusal)
+}
+
+/// Waits until the journal is folded up to an LSN. Returns `None` if that has failed, and a person has asked for a repair.
+async fn loaded(hub: &Hub, epoch: u64, journal_lsn: u64) -> Result<Option<Mirrored>, Refusal> {
+    loop {
+        match hub.env.timeout(LOOK_EVERY, hub.folded(journal_lsn)).await {
+            Ok(mirrored) if mirrored.epoch == epoch => return Ok(Some(mirrored)),
+            // The replica is about to load the new base.
+            Ok(_) => hub.env.sleep(BATCH_EVERY).await,
+            Err(_) if hub.fails(Job::Replica) && hub.mirror().wants_repair => return Ok(None),
+            Err(_) => {}
+        }
+        if hub.mirror().base.is_none_or(|base| base.epoch != epoch) {
+            return Err(changed("it has got another epoch"));
+        }
+    }
+}
+
+/// Refuses another log (MIRROR-M6). A copy of the source's disks has the same lineage, so only the log time tells them apart.
+async fn check_log_time(source: &Source, mirrored: &Mirrored) -> Result<(), Refusal> {
+    let stamp = mirrored.state.stamp();
+    let time_us = match source.fs.resolve(When::Lsn(stamp.lsn)).await {
+        Err(refusal) if refusal.code() == Code::Trimmed => 0,
+        moment => moment?.log_time_us,
+    };
+    if time_us == 0 || time_us == stamp.log_time_us {
+        return Ok(());
+    }
+    let why = format!(
+        "it has another record at LSN {}, as if it ran from a copy of its disks",
+        stamp.lsn
+    );
+    Err(diverged(why))
+}
+
+/// Returns without a refusal if the units need a repair.
+async fn follow(
+    hub: &Arc<Hub>,
+    source: &Arc<Source>,
+    mirrored: Mirrored,
+    claim_lsn: u64,
+) -> Result<(), Refusal> {
+    let end = source.end().await?;
+    end.check_continues(&mirrored)?;
+    Box::pin(check_log_time(source, &mirrored)).await?;
+    let pin = source.pin_at(mirrored.lsn()).await?;
+    // MIRROR-M5: from now on the units refuse what an earlier copier has judged.
+    for unit in usable(&hub.members()) {
+        if unit.live {
+            units::list(hub, &unit, None, claim_lsn).await?;
+        }
+    }
+    let following = source.log.follow(mirrored.lsn() + 1, Follow::default());
+    let follower = hub.env.timeout(READ_WITHIN, following).await;
+    let mut copier = Box::new(Copier {
+        hub: hub.clone(),
+        source: source.clone(),
+        follower: follower.map_err(|_| unread())??,
+        frames: VecDeque::new(),
+        lineage: end.lineage,
+        pinned: (pin.lsn.max(pin.version), hub.env.now()),
+        claim_lsn,
+        writing: None,
+        bytes_since_base: 0,
+        base_bytes: 0,
+        purge: Some(Purge::new(hub, claim_lsn)),
+        purged: hub.env.now(),
+        has_garbage: false,
+        mirrored,
+    });
+    loop {
+        let is_outdated = copier
+            .mirrored
+            .placement
+            .is_outdated(&usable(&hub.members()));
+        if is_outdated || hub.mirror().wants_repair {
+            return Ok(());
+        }
+        let is_behind = Box::pin(copier.copy_batch()).await?;
+        hub.note(Job::Copier, None);
+        Box::pin(copier.move_pin()).await?;
+        Box::pin(copier.write_base()).await?;
+        if Box::pin(copier.purge()).await? {
+            tracing::warn!("a unit has a damaged copy, which is fetched from the source again");
+            return Ok(());
+        }
+        if !is_behind && copier.writing.is_none() {
+            hub.env.sleep(BATCH_EVERY).await;
+        }
+    }
+}
+
+fn unread() -> Refusal {
+    let (what, why) = ("cannot read the log of the source", "no log unit answers");
+    let advice = "Check that the mirror reaches all log units of the source";
+    Refusal::new(Code::Unavailable, what, why).advice(advice)
+}
+
+struct Copier {
+    hub: Arc<Hub>,
+    source: Arc<Source>,
+    follower: Follower,
+    /// The frames that were read and are not in the journal yet.
+    frames: VecDeque<FrameAt>,
+    /// The lineage of the log that `follower` reads.
+    lineage: v1::LogLineage,
+    mirrored: Mirrored,
+    /// The record that has last moved the pin, and when.
+    pinned: (u64, Instant),
+    claim_lsn: u64,
+    writing: Option<Writing>,
+    bytes_since_base: u64,
+    /// The size of the last base that this copier has written.
+    base_bytes: u64,
+    purge: Option<Purge>,
+    purged: Instant,
+    has_garbage: bool,
+}
+
+impl Copier {
+    /// Returns true if the source has more.
+    async fn copy_batch(&mut self) -> Result<bool, Refusal> {
+        let (hub, source) = (self.hub.clone(), self.source.clone());
+        let lsn = self.mirrored.lsn();
+        let until = source.fs.digest(None).await?;
+        // The replica that has answered may be behind. The batch then has no digest.
+        let heard_lsn = hub.lag.lock().source_lsn();
+        let goal = if until.lsn > lsn {
+            until.lsn
+        } else {
+            heard_lsn
+        };
+        if goal <= lsn {
+            return Ok(false);
+        }
+        Box::pin(self.read_until(goal)).await?;
+        let draft = Box::pin(self.draft(goal)).await?;
+        let last_lsn = draft.frames.last().map_or(lsn, FrameAt::last_lsn);
+        let storer = Storer::new(&hub, &source, draft.placement.clone());
+        let missing = Box::pin(storer.copy(draft.lacking.clone(), last_lsn)).await?;
+        if missing.deleted > 0 {
+            source.pin_at(lsn).await?; // then only a void frame has named these extents
+        }
+        if source.end().await?.lineage != self.lineage {
+            return Err(changed("the log of the source was promoted"));
+        }
+        let digest = |at: &FrameAt| (at.last_lsn() == until.lsn).then_some(until.digest);
+        let frames = draft
+            .frames
+            .iter()
+            .map(|at| SourceFrame::of(at, digest(at)));
+        let frames: Vec<SourceFrame> = frames.collect();
+        let batch = Some(Batch {
+            epoch: self.mirrored.epoch,
+            frames,
+            facts: Some(Facts {
+                lineage: Some(self.lineage.clone()),
+                groups: draft.placed.clone(),
+                lost_extents: missing.lost,
+                proven_lsn: 0,
+            }),
+        });
+        let journal_lsn = hub.journal.append(Entry { batch, part: None }).await?;
+        let folded = loaded(&hub, self.mirrored.epoch, journal_lsn).await?;
+        let folded = folded.filter(|it| it.lsn() == last_lsn);
+        self.mirrored = folded.ok_or_else(|| changed("the last batch was not folded"))?;
+        self.bytes_since_base += draft.frame_bytes as u64;
+        self.has_garbage |= draft.leaves_garbage;
+        Ok(last_lsn < goal)
+    }
+
+    /// Reads frames up to an LSN that the source has, or enough for a batch.
+    async fn read_until(&mut self, lsn: u64) -> Result<(), Refusal> {
+        loop {
+            let bytes: usize = self.frames.iter().map(|at| at.frame.bytes().len()).sum();
+            let has_all = self.frames.back().is_some_and(|at| at.last_lsn() >= lsn);
+            if has_all || bytes >= FRAME_BYTES_MAX {
+                return Ok(());
+            }
+            let Ok(batch) = self
+                .hub
+                .env
+                .timeout(READ_WITHIN, self.follower.next())
+                .await
+            else {
+                return Err(self.follower.waits_for().unwrap_or_else(unread));
+            };
+            let mut bytes = 0;
+            for event in batch?.events {
+                if let Event::Frame(at) = event {
+                    bytes += at.frame.bytes().len() as u64;
+                    self.frames.push_back(at);
+                }
+            }
+            self.source.pay(bytes).await;
+        }
+    }
+
+    /// Takes the frames of the next batch. It ends at `lsn` if it can, because the digest there is known.
+    async fn draft(&mut self, lsn: u64) -> Result<Box<Draft>, Refusal> {
+        let first_lsn = self.frames.front().map(|at| at.first_lsn);
+        if first_lsn != Some(self.mirrored.lsn() + 1) {
+            let why = format!(
+                "no frame of its log begins after LSN {}",
+                self.mirrored.lsn()
+            );
+            return Err(diverged(why));
+        }
+        let count = self.frames.partition_point(|at| at.first_lsn <= lsn);
+        let mut frames: VecDeque<FrameAt> = self.frames.drain(..count.max(1)).collect();
+        let (mirrored, units) = (self.mirrored.clone(), usable(&self.hub.members()));
+        let bytes_max = match self.hub.mirror().bytes_per_s {
+            0 => EXTENT_BYTES_MAX,
+            limit => limit.min(EXTENT_BYTES_MAX),
+        };
+        let drafting = move || (Draft::of(mirrored, units, &mut frames, bytes_max), frames);
+        let (draft, mut rest) = self.hub.env.blocking(drafting).await;
+        rest.append(&mut self.frames);
+        self.frames = rest;
+        draft
+    }
+
+    /// Lets the source give up what the journal has (MIRROR-M4).
+    async fn move_pin(&mut self) -> Result<(), Refusal> {
+        let (lsn, now) = (self.mirrored.lsn(), self.hub.env.now());
+        let (moved_lsn, moved) = self.pinned;
+        if lsn <= moved_lsn || lsn < moved_lsn + PIN_RECORDS && now < moved + PIN_EVERY {
+            return Ok(());
+        }
+        let source = self.source.clone();
+        let version = source.pin_at(lsn).await?.version;
+        let to = v1::MovePin {
+            lsn,
+            position: bytes::Bytes::new(),
+        };
+        let advancing = Box::pin(source.fs.advance_pin(&source.pin, version, to));
+        self.pinned = (advancing.await?.lsn, now);
+        Ok(())
+    }
+
+    /// Continues the next base, after which the journal can be trimmed.
+    async fn write_base(&mut self) -> Result<(), Refusal> {
+        let (hub, former) = (self.hub.clone(), self.hub.mirror().base);
+        let Some(former) = former.filter(|base| base.epoch == self.mirrored.epoch) else {
+            return Err(changed("it has got another epoch"));
+        };
+        let is_due = self.bytes_since_base >= BASE_AFTER_BYTES.max(self.base_bytes)
+            || self.mirrored.journal_lsn
+                >= former.from_lsn + BASE_AFTER_RECORDS + (self.base_bytes >> 10);
+        if self.writing.is_none() && is_due {
+            self.writing = Some(Writing::of(&hub, &self.mirrored, Some(former)));
+            self.bytes_since_base = 0;
+        }
+        let Some(mut writing) = self.writing.take() else {
+            return Ok(());
+        };
+        for _ in 0..PARTS_AT_ONCE {
+            if Box::pin(writing.step(&hub)).await? {
+                self.base_bytes = writing.bytes;
+                return Ok(());
+            }
+        }
+        self.writing = Some(writing);
+        Ok(())
+    }
+
+    /// Continues the pass through the units. Returns true if it has ended, and has found damage.
+    async fn purge(&mut self) -> Result<bool, Refusal> {
+        let (hub, now) = (self.hub.clone(), self.hub.env.now());
+        let pause = if self.has_garbage {
+            PURGE_EVERY
+        } else {
+            CHECK_EVERY
+        };
+        if self.purge.is_none() && now >= self.purged + pause {
+            (self.purge, self.has_garbage) = (Some(Purge::new(&hub, self.claim_lsn)), false);
+        }
+        let Some(mut purge) = self.purge.take() else {
+            return Ok(false);
+        };
+        if Box::pin(purge.step(&hub, self.mirrored.clone())).await? {
+            self.purged = now;
+            // Extents that the source has lost cannot be fetched again.
+            return Ok(purge.found_damage && self.mirrored.lost_extents == 0);
+        }
+        self.purge = Some(purge);
+        Ok(false)
+    }
+}

@@ -1,0 +1,272 @@
+//! The data that the tasks of the role share.
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use dfs_env::Env;
+use dfs_log::{ClusterLog, SharedLog};
+use dfs_materializer::replay::State;
+use dfs_rpc::access::Gate;
+use dfs_rpc::roles::Connector;
+use dfs_wire::v1::history_change::Change;
+use dfs_wire::{Code, Refusal, v1};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use crate::journal::Writer;
+use crate::lag::Lag;
+use crate::placement::Placement;
+use crate::role::MirrorConfig;
+
+/// The pause between looks at the settings, the members and the end of the source.
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// The pause after a failure.
+pub(crate) const RETRY_EVERY: Duration = Duration::from_secs(1);
+/// The digests of this many frames are kept for comparisons: 16 MiB.
+const DIGESTS_KEPT: usize = 1 << 20;
+
+/// A state of the source, and where its extents are.
+#[derive(Clone)]
+pub(crate) struct Mirrored {
+    pub(crate) state: State,
+    pub(crate) epoch: u64,
+    /// The last record of the last entry of the journal that was read.
+    pub(crate) journal_lsn: u64,
+    pub(crate) lineage: Arc<v1::LogLineage>,
+    pub(crate) placement: Arc<Placement>,
+    pub(crate) proven_lsn: u64,
+    pub(crate) lost_extents: u64,
+}
+
+impl Mirrored {
+    pub(crate) fn lsn(&self) -> u64 {
+        self.state.stamp().lsn
+    }
+}
+
+/// The tasks that can fail, in the order in which their troubles are shown.
+#[derive(Clone, Copy)]
+pub(crate) enum Job {
+    Replica,
+    Source,
+    Copier,
+}
+
+pub(crate) struct Hub {
+    pub(crate) env: Env,
+    pub(crate) owner: v1::Owner,
+    pub(crate) connector: Arc<dyn Connector>,
+    pub(crate) members: watch::Receiver<Arc<v1::Members>>,
+    pub(crate) gate: Option<Gate>,
+    /// States are kept below it.
+    pub(crate) dir: PathBuf,
+    pub(crate) log: Arc<dyn SharedLog>,
+    pub(crate) journal: Writer,
+    /// `None` until a base is loaded and the journal is folded.
+    pub(crate) mirrored: watch::Sender<Option<Mirrored>>,
+    pub(crate) lag: Mutex<Lag>,
+    pub(crate) fetched_bytes: AtomicU64,
+    pub(crate) is_seeding: AtomicBool,
+    pub(crate) is_stopped: watch::Sender<bool>,
+    /// The newest settings that this process has heard of. Their version is 0 at first.
+    mirror: Mutex<v1::Mirror>,
+    /// The LSNs at which the newest frames end, with the digests there.
+    digests: Mutex<VecDeque<(u64, u64)>>,
+    troubles: Mutex<[String; 3]>,
+}
+
+/// Ends a group of tasks when it is dropped.
+pub(crate) struct Tasks(pub(crate) Env);
+
+impl Drop for Tasks {
+    fn drop(&mut self) {
+        self.0.crash();
+    }
+}
+
+impl Hub {
+    pub(crate) fn new(env: Env, config: MirrorConfig) -> Hub {
+        // A log of its own ends with the role, and so does everything that its lanes have not sent yet.
+        let log: Arc<dyn SharedLog> =
+            ClusterLog::open(env.clone(), config.connector.clone(), config.owner);
+        Hub {
+            journal: Writer::new(env.clone(), log.clone(), config.owner),
+            env,
+            owner: config.owner,
+            connector: config.connector,
+            members: config.members,
+            gate: config.gate,
+            dir: config.dir,
+            log,
+            mirrored: watch::Sender::new(None),
+            lag: Mutex::default(),
+            fetched_bytes: AtomicU64::new(0),
+            is_seeding: AtomicBool::new(false),
+            is_stopped: watch::Sender::new(false),
+            mirror: Mutex::default(),
+            digests: Mutex::default(),
+            troubles: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn members(&self) -> Arc<v1::Members> {
+        self.members.borrow().clone()
+    }
+
+    pub(crate) fn mirror(&self) -> v1::Mirror {
+        self.mirror.lock().clone()
+    }
+
+    pub(crate) fn mirrored(&self) -> Option<Mirrored> {
+        self.mirrored.borrow().clone()
+    }
+
+    /// Returns whether this is the live materializer with the lowest id.
+    pub(crate) fn is_copier(&self) -> bool {
+        let members = self.members();
+        let all = members.members.iter();
+        let live = all.filter(|it| it.is_materializer() && !it.gone && !it.removed);
+        live.map(|it| it.node_id).min() == Some(self.owner.node_id)
+    }
+
+    /// Reads the settings from the sequencer.
+    pub(crate) async fn refresh(&self) -> Result<(), Refusal> {
+        self.hear(self.log.history().await?);
+        Ok(())
+    }
+
+    fn hear(&self, history: v1::HistoryAnswer) {
+        let mut known = self.mirror.lock();
+        if let Some(mirror) = history.mirror.filter(|it| it.version > known.version) {
+            *known = *mirror;
+        }
+    }
+
+    /// Replaces the settings that have the version of `mirror`.
+    pub(crate) async fn set(&self, mirror: v1::Mirror) -> Result<(), Refusal> {
+        let set = v1::SetMirror {
+            version: mirror.version,
+            mirror: Some(mirror),
+            next_lsn: 0,
+        };
+        let change = Some(Change::SetMirror(Box::new(set)));
+        let history = self.log.change_history(v1::HistoryChange { change });
+        self.hear(history.await?);
+        Ok(())
+    }
+
+    /// LOG-M2: gives up what the cluster had before it became a mirror of `source`.
+    pub(crate) async fn bind(&self, source: &v1::MirrorSource) -> Result<(), Refusal> {
+        let mut mirror = self.mirror();
+        if mirror.source.as_ref() != Some(source) {
+            return Err(changed("it has got another source"));
+        }
+        if std::mem::replace(&mut mirror.is_bound, true) {
+            return Ok(());
+        }
+        self.set(mirror).await
+    }
+
+    /// Waits until the entry that ends at this LSN of the journal is folded.
+    pub(crate) async fn folded(&self, journal_lsn: u64) -> Mirrored {
+        let mut changes = self.mirrored.subscribe();
+        loop {
+            let newest = changes.borrow_and_update().clone();
+            if let Some(newest) = newest.filter(|it| it.journal_lsn >= journal_lsn) {
+                return newest;
+            }
+            let _ = changes.changed().await; // the sender lives as long as the hub
+        }
+    }
+
+    pub(crate) fn note_digest(&self, lsn: u64, digest: u64) {
+        let mut digests = self.digests.lock();
+        while digests.back().is_some_and(|(last, _)| *last >= lsn) {
+            digests.pop_back(); // a base was loaded again
+        }
+        if digests.len() == DIGESTS_KEPT {
+            digests.pop_front();
+        }
+        digests.push_back((lsn, digest));
+    }
+
+    pub(crate) fn digest_at(&self, lsn: u64) -> Option<u64> {
+        let digests = self.digests.lock();
+        let found = digests.binary_search_by_key(&lsn, |(at, _)| *at);
+        found.ok().map(|at| digests[at].1)
+    }
+
+    /// Notes why a task has failed, or that it works.
+    pub(crate) fn note(&self, job: Job, refusal: Option<&Refusal>) {
+        let trouble = refusal.map(|it| format!("{it}. {}", it.get().advice));
+        let trouble = trouble.unwrap_or_default();
+        let mut troubles = self.troubles.lock();
+        if troubles[job as usize].is_empty() && !trouble.is_empty() {
+            let trouble = trouble.as_str();
+            tracing::warn!(trouble, "mirroring has failed, and is tried again");
+        }
+        troubles[job as usize] = trouble;
+    }
+
+    pub(crate) fn fails(&self, job: Job) -> bool {
+        !self.troubles.lock()[job as usize].is_empty()
+    }
+
+    /// Returns an upper bound of the age of a state. Until the source has answered, it relies on the wall clock.
+    pub(crate) fn lag_us(&self, mirrored: Option<&Mirrored>) -> u64 {
+        let stamp = mirrored.map(|it| it.state.stamp()).unwrap_or_default();
+        let (now_us, mut lag) = (self.env.elapsed_us(), self.lag.lock());
+        match (lag.current_at(stamp.lsn), stamp.lsn) {
+            (Some(then_us), _) => now_us.saturating_sub(then_us),
+            (None, 0) => u64::MAX,
+            (None, _) => self.env.wall_us().saturating_sub(stamp.log_time_us),
+        }
+    }
+
+    pub(crate) fn report(&self) -> v1::MirrorReport {
+        let (mirror, mirrored) = (self.mirror(), self.mirrored());
+        let mirrored = mirrored.as_ref();
+        let stamp = mirrored.map(|it| it.state.stamp()).unwrap_or_default();
+        let trouble = self
+            .troubles
+            .lock()
+            .iter()
+            .find(|it| !it.is_empty())
+            .cloned();
+        let source_lsn = self.lag.lock().source_lsn();
+        v1::MirrorReport {
+            name: mirror.name,
+            source: mirror.source.unwrap_or_default().sequencers,
+            is_copier: self.is_copier(),
+            lsn: stamp.lsn,
+            log_time_us: stamp.log_time_us,
+            proven_lsn: mirrored.map_or(0, |it| it.proven_lsn),
+            source_lsn: source_lsn.max(stamp.lsn),
+            lag_us: mirrored.map_or(0, |_| self.lag_us(mirrored)),
+            fetched_bytes: self.fetched_bytes.load(Ordering::Relaxed),
+            lost_extents: mirrored.map_or(0, |it| it.lost_extents),
+            trouble: trouble.unwrap_or_default(),
+            bytes_per_s: mirror.bytes_per_s,
+            is_closed: mirror.is_closed,
+            is_seeding: self.is_seeding.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Empties the directory for one kind of state, and returns a new name in it. A task that was just stopped may still
+    /// have the former one open.
+    pub(crate) async fn fresh_dir(&self, kind: &str) -> PathBuf {
+        let parent = self.dir.join(kind);
+        let fresh = parent.join(format!("{:016x}", self.env.random_u64()));
+        // If this fails, the next call removes it.
+        let removing = move || drop(std::fs::remove_dir_all(parent));
+        self.env.blocking(removing).await;
+        fresh
+    }
+}
+
+/// Returns the refusal for work that another process or a person has overtaken. Such work is repeated without a warning.
+pub(crate) fn changed(why: &str) -> Refusal {
+    Refusal::new(Code::Conflict, "the mirror has changed", why)
+}

@@ -1,0 +1,39 @@
+//! Keeps a cluster equal to another one, its source. This role runs in place of each materializer of a mirror.
+//! `decisions/` has the reasons, and LOG.md the rules of the sequencer (LOG-M1 to M3).
+//!
+//! The log of a mirror is its *journal*: it has a state of the source, the *base*, and the source's frames after it. Every
+//! materializer folds the journal. One of them, the *copier*, also writes it.
+//!
+//! # Map
+//! - [`MirrorRole`] (`role.rs`): starts and stops the tasks, and answers reads; `hub.rs`: the data that they share
+//! - `journal.rs`: the records of the journal; `base.rs`: writes and loads a base
+//! - `replica.rs`: folds the journal; `promote.rs`: makes the state that of an ordinary cluster
+//! - `copier.rs`: follows the source; `batch.rs`: finds the extents that its frames need; `seed.rs`: begins from its snapshot
+//! - `source.rs`: the connection to the source; `lag.rs`: how old the state is; `metrics.rs`: the figures
+//! - `placement.rs`: chooses units for the source's groups; `units.rs`: stores and lists extents; `purge.rs`: deletes them
+//!
+//! # Invariants
+//! - M1 A batch or a base is written only after the units hold the extents that it needs, unless the source has lost them.
+//! - M2 A batch counts only if it has the epoch of the base, and continues the state exactly. So two copiers do no harm.
+//! - M3 A state is served only while every digest of the source that the journal has is equal to its own.
+//! - M4 The pin on the source moves only to an LSN that the journal has.
+//! - M5 A copy is deleted only if no record can name its extent again, or if no later copier has listed its unit.
+//! - M6 A mirror never drops records that it has. It stops if the source does not continue them.
+mod base;
+mod batch;
+mod copier;
+mod hub;
+mod journal;
+mod lag;
+mod metrics;
+mod placement;
+mod promote;
+mod purge;
+mod replica;
+mod role;
+mod seed;
+mod source;
+mod units;
+
+pub use metrics::{METRICS, samples};
+pub use role::{MirrorConfig, MirrorRole};

@@ -1,0 +1,88 @@
+//! Deletes the copies on the mirror's units that its state does not need, and finds damaged ones (MIRROR-M5).
+use dfs_materializer::replay::ExtentUse;
+use dfs_wire::{Refusal, v1};
+
+use crate::hub::{Hub, Mirrored};
+use crate::placement::usable;
+use crate::units;
+
+/// A pass through the lists of all live units. It runs between batches, so no copy is on its way to a group.
+pub(crate) struct Purge {
+    units: Vec<v1::UnitRef>,
+    position: Option<v1::ReportPosition>,
+    /// The LSN of the journal at which this copier began.
+    claim_lsn: u64,
+    /// A unit has reported a damaged copy that is needed.
+    pub(crate) found_damage: bool,
+}
+
+impl Purge {
+    pub(crate) fn new(hub: &Hub, claim_lsn: u64) -> Purge {
+        let mut units = usable(&hub.members());
+        units.retain(|unit| unit.live);
+        Purge {
+            units,
+            position: None,
+            claim_lsn,
+            found_damage: false,
+        }
+    }
+
+    /// Judges the next part of a list. Returns true after the last one.
+    pub(crate) async fn step(&mut self, hub: &Hub, mirrored: Mirrored) -> Result<bool, Refusal> {
+        let Some(unit) = self.units.last().cloned() else {
+            return Ok(true);
+        };
+        let part = units::list(hub, &unit, self.position, self.claim_lsn).await?;
+        let (position, unit_id) = (part.position.unwrap_or_default(), unit.unit_id);
+        let judging = move || judge(&mirrored, unit_id, &part.list);
+        let verdict = hub.env.blocking(judging).await?;
+        self.found_damage |= verdict.has_damage;
+        if !verdict.unneeded.is_empty() {
+            let request = v1::DeleteRequest {
+                unit_id,
+                copies: verdict.unneeded,
+                run: position.run,
+                judged_lsn: self.claim_lsn,
+            };
+            units::delete(hub, &unit, request).await?;
+        }
+        self.position = (!position.complete).then_some(position);
+        if position.complete {
+            self.units.pop();
+        }
+        Ok(self.units.is_empty())
+    }
+}
+
+#[derive(Default)]
+struct Verdict {
+    unneeded: Vec<v1::ExtentCopy>,
+    has_damage: bool,
+}
+
+fn judge(mirrored: &Mirrored, unit: u64, list: &[v1::ReportedExtent]) -> Result<Verdict, Refusal> {
+    let mut verdict = Verdict::default();
+    for copy in list.iter().filter(|copy| copy.group != 0) {
+        let is_in = |group: u64| {
+            group == copy.group && mirrored.placement.has_place(group, unit, copy.shard)
+        };
+        let stays = match mirrored.state.use_of(copy.extent.unwrap_or_default())? {
+            ExtentUse::Needed(group) => {
+                verdict.has_damage |= is_in(group) && copy.state() == v1::ExtentState::Damaged;
+                is_in(group)
+            }
+            ExtentUse::Unneeded(group) => is_in(group),
+            ExtentUse::Awaited => true,
+            ExtentUse::Gone => false,
+        };
+        if !stays {
+            verdict.unneeded.push(v1::ExtentCopy {
+                extent: copy.extent,
+                shard: copy.shard,
+                group: copy.group,
+            });
+        }
+    }
+    Ok(verdict)
+}

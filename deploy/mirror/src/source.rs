@@ -1,0 +1,258 @@
+//! Connects to the source, limits what is fetched from it, and watches the end of its log.
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use dfs_env::Env;
+use dfs_fs::{Fs, FsConfig};
+use dfs_log::{ClusterLog, SharedLog};
+use dfs_materializer::replay::ExtentSource;
+use dfs_rpc::caller::Caller;
+use dfs_rpc::connector::NodeConnector;
+use dfs_rpc::roles::Connector;
+use dfs_wire::{Code, Refusal, v1};
+use parking_lot::Mutex;
+
+use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY, Tasks};
+
+/// The time in which a sequencer of the source must answer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// The time in which the source must have stored a snapshot.
+const SNAPSHOT_WITHIN: Duration = Duration::from_secs(3600);
+/// The name in the records and in the audit of the source, unless the mirror signs in.
+const ACTOR: &str = "mirror";
+
+pub(crate) struct Source {
+    hub: Arc<Hub>,
+    /// The group of the tasks that its connections need.
+    env: Env,
+    pub(crate) settings: v1::MirrorSource,
+    pub(crate) pin: v1::PinId,
+    connector: Arc<NodeConnector>,
+    pub(crate) fs: Fs,
+    pub(crate) log: Arc<dyn SharedLog>,
+    /// The bytes so far have used the bandwidth up to this elapsed time.
+    paid_until_us: Mutex<u64>,
+}
+
+/// The end of the source's log.
+pub(crate) struct End {
+    pub(crate) last_lsn: u64,
+    pub(crate) lineage: v1::LogLineage,
+}
+
+impl End {
+    /// MIRROR-M6: refuses a log that lacks records of the mirror.
+    pub(crate) fn check_continues(&self, mirrored: &Mirrored) -> Result<(), Refusal> {
+        let common = self.lineage.common_until(&mirrored.lineage);
+        match common.min(self.last_lsn) {
+            common if common >= mirrored.lsn() => Ok(()),
+            common => Err(diverged(format!(
+                "the mirror has records up to LSN {}, and the source has the same ones only up to {common}",
+                mirrored.lsn()
+            ))),
+        }
+    }
+}
+
+pub(crate) fn diverged(why: String) -> Refusal {
+    let advice = "Name the right source with dfsctl repl create mirror. To follow this one, keep the other records with \
+                  dfsctl repl promote, and export them with dfsctl repl rewind";
+    Refusal::new(
+        Code::Mismatch,
+        "the source does not continue the mirror",
+        why,
+    )
+    .advice(advice)
+}
+
+/// Files that need credentials on the source need them on the mirror too.
+fn check_security(theirs: v1::Security, own: Option<v1::Security>) -> Result<(), Refusal> {
+    if theirs != v1::Security::Required || own == Some(theirs) {
+        return Ok(());
+    }
+    let why = "the source requires credentials, and the mirror does not";
+    let advice = "Make a new mirror from a cluster that requires them too";
+    Err(Refusal::new(Code::State, "cannot copy the files", why).advice(advice))
+}
+
+async fn connect(env: &Env, settings: &v1::MirrorSource) -> Result<Arc<NodeConnector>, Refusal> {
+    let (own, settings) = (env.clone(), settings.clone());
+    let making = move || dfs_rpc::mirror::connector(&own, &settings);
+    let connector = env.blocking(making).await?;
+    connector.speak_for(&Caller::asserted(ACTOR, 0, 0));
+    Ok(connector)
+}
+
+/// The end includes everything that was acknowledged before this call, and the lineage is not older than the end.
+async fn end_of(
+    env: &Env,
+    connector: &NodeConnector,
+    settings: &v1::MirrorSource,
+) -> Result<End, Refusal> {
+    let what = format!("the source at {}", settings.sequencers.join(", "));
+    let asking = async {
+        let sequencer = connector.sequencer().await?;
+        let request = v1::EndRequest { linearizable: true };
+        let end = sequencer.end(Caller::own(), request).await?;
+        let history = sequencer.history(Caller::own()).await?;
+        Ok::<_, Refusal>((end.next_lsn, history))
+    };
+    let (next_lsn, history) = match env.timeout(ANSWER_WITHIN, Box::pin(asking)).await {
+        Ok(Ok(answers)) => answers,
+        Ok(Err(refusal)) if !refusal.is_retryable() => return Err(refusal),
+        _ => {
+            let advice = "Check the link to it. Only if it is lost: dfsctl repl promote";
+            return Err(Refusal::new(Code::Unavailable, what, "it does not answer").advice(advice));
+        }
+    };
+    if history.mirror.is_some() {
+        let advice = "Promote one of the two clusters: dfsctl repl promote";
+        return Err(Refusal::new(Code::Unavailable, what, "it is a mirror too").advice(advice));
+    }
+    Ok(End {
+        last_lsn: next_lsn.saturating_sub(1),
+        lineage: v1::LogLineage::of(&settings.cluster_id, &history.renewals),
+    })
+}
+
+/// Measures the lag until the role ends.
+pub(crate) async fn watch(hub: Arc<Hub>) {
+    loop {
+        let outcome = match hub.mirror().source {
+            Some(settings) => Box::pin(watch_one(&hub, settings)).await,
+            None => Ok(()),
+        };
+        if let Err(refusal) = outcome {
+            hub.note(Job::Source, Some(&refusal));
+            hub.env.sleep(RETRY_EVERY).await;
+        }
+        hub.env.sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn watch_one(hub: &Hub, settings: v1::MirrorSource) -> Result<(), Refusal> {
+    let tasks = Tasks(hub.env.group("source"));
+    let connector = connect(&tasks.0, &settings).await?;
+    while hub.mirror().source.as_ref() == Some(&settings) {
+        let (asked_us, mirrored) = (hub.env.elapsed_us(), hub.mirrored());
+        let end = end_of(&hub.env, &connector, &settings).await?;
+        if let Some(mirrored) = mirrored {
+            end.check_continues(&mirrored)?;
+        }
+        hub.lag.lock().heard(asked_us, end.last_lsn);
+        hub.lag_us(hub.mirrored().as_ref()); // drops the ends that are reached
+        hub.note(Job::Source, None);
+        hub.env.sleep(LOOK_EVERY).await;
+    }
+    Ok(())
+}
+
+impl Source {
+    /// Its tasks run in `env`.
+    pub(crate) async fn open(
+        hub: Arc<Hub>,
+        env: Env,
+        mirror: v1::Mirror,
+    ) -> Result<Arc<Source>, Refusal> {
+        let settings = mirror.source.unwrap_or_default();
+        let connector = connect(&env, &settings).await?;
+        end_of(&env, &connector, &settings).await?;
+        let config = FsConfig {
+            actor: ACTOR.to_owned(),
+            ..FsConfig::default()
+        };
+        let fs = Fs::connect(env.clone(), connector.clone(), config).await?;
+        let own = hub.gate.as_ref().map(|gate| gate.access().security());
+        check_security(Box::pin(fs.access()).await?.security(), own)?;
+        let nobody = v1::Owner::default();
+        Ok(Arc::new(Source {
+            log: ClusterLog::open(env.clone(), connector.clone(), nobody),
+            hub,
+            env,
+            settings,
+            pin: v1::PinId::of_mirror(&mirror.name),
+            connector,
+            fs,
+            paid_until_us: Mutex::new(0),
+        }))
+    }
+
+    pub(crate) async fn end(&self) -> Result<End, Refusal> {
+        Box::pin(end_of(&self.env, &self.connector, &self.settings)).await
+    }
+
+    /// Returns a snapshot at or above this LSN, however long the source needs for it.
+    pub(crate) async fn snapshot(&self, lsn: u64) -> Result<v1::SnapshotRow, Refusal> {
+        let config = FsConfig {
+            timeout: SNAPSHOT_WITHIN,
+            ..self.fs.config().clone()
+        };
+        let patient = Fs::connect(self.env.clone(), self.connector.clone(), config).await?;
+        Box::pin(patient.snapshot_at_least(lsn)).await
+    }
+
+    /// Returns the pin if it keeps every state from this LSN on.
+    ///
+    /// # Errors
+    /// TRIMMED if it does not.
+    pub(crate) async fn pin_at(&self, lsn: u64) -> Result<v1::NamedPin, Refusal> {
+        let pin = match self.fs.pin(&self.pin).await {
+            Err(refusal) if refusal.code() == Code::NotFound => None,
+            seen => seen?.value.pin,
+        };
+        let keeps = |pin: &v1::NamedPin| {
+            pin.state() == v1::PinState::Active && pin.cursor().is_some_and(|it| it <= lsn)
+        };
+        pin.filter(keeps).ok_or_else(|| {
+            let why = format!("{} has not kept the changes after LSN {lsn}", self.pin);
+            let advice = format!(
+                "If this repeats, raise its budget there: dfsctl pin set {} --budget SIZE",
+                self.pin
+            );
+            Refusal::new(Code::Trimmed, "the source", why).advice(advice)
+        })
+    }
+
+    /// Waits until the limit of the bandwidth allows these bytes.
+    pub(crate) async fn pay(&self, bytes: u64) {
+        let cost_us = (bytes * 1_000_000).checked_div(self.hub.mirror().bytes_per_s);
+        let now_us = self.env.elapsed_us();
+        let until_us = {
+            let mut until_us = self.paid_until_us.lock();
+            *until_us = now_us.max(*until_us) + cost_us.unwrap_or(0);
+            *until_us
+        };
+        if until_us > now_us {
+            let pause = Duration::from_micros(until_us - now_us);
+            self.env.sleep(pause).await;
+        }
+        self.hub.fetched_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the bytes of an extent that the record or the snapshot at `named_lsn` names.
+    pub(crate) async fn fetch(
+        &self,
+        extent: &v1::ExtentRef,
+        named_lsn: u64,
+    ) -> Result<Bytes, Refusal> {
+        self.pay(extent.stored_length.into()).await;
+        Box::pin(self.fs.load_extent(extent, named_lsn)).await
+    }
+}
+
+/// Fetches the extents of a snapshot.
+pub(crate) struct OfSnapshot {
+    pub(crate) source: Arc<Source>,
+    /// The block map has them only from the record that follows the snapshot.
+    pub(crate) named_lsn: u64,
+}
+
+#[async_trait]
+impl ExtentSource for OfSnapshot {
+    async fn load(&self, extent: &v1::ExtentRef) -> Result<Bytes, Refusal> {
+        self.source.fetch(extent, self.named_lsn).await
+    }
+}

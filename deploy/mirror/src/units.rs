@@ -1,0 +1,296 @@
+//! Stores extents on the log units of the mirror, and lists and deletes their copies.
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::{Bytes, BytesMut};
+use dfs_extents::{Extents, ExtentsConfig, Placer, crc32c};
+use dfs_rpc::caller::Caller;
+use dfs_wire::limits::EXTENT_BYTES_MAX;
+use dfs_wire::v1::load_part::Part;
+use dfs_wire::{Code, Refusal, v1};
+use futures::future::BoxFuture;
+use futures::{StreamExt, stream};
+use tokio::sync::Semaphore;
+
+use crate::hub::Hub;
+use crate::placement::{Placement, shard_at};
+use crate::source::Source;
+
+/// The most extents and bytes between the source and the units. Many short extents hide the latency of the link.
+const EXTENTS_AT_ONCE: usize = 128;
+const BYTES_AT_ONCE: usize = 128 << 20;
+/// The time in which a unit must answer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+
+/// An extent that the units lack. Its reference names the group that it gets.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Lacking {
+    /// The source has it.
+    New(v1::ExtentRef),
+    /// The mirror has it in another group (FOLD-B8).
+    Moved {
+        id: v1::ExtentId,
+        from_group: u64,
+        to_group: u64,
+    },
+}
+
+/// The extents that could not be copied.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Missing {
+    /// The source needs them no more.
+    pub(crate) deleted: u64,
+    /// They are needed, and have no intact copy.
+    pub(crate) lost: u64,
+}
+
+/// Copies extents into the groups of one placement. Clones share everything.
+#[derive(Clone)]
+pub(crate) struct Storer {
+    hub: Arc<Hub>,
+    source: Arc<Source>,
+    placement: Arc<Placement>,
+    extents: Extents,
+    room: Arc<Semaphore>,
+}
+
+impl Storer {
+    pub(crate) fn new(hub: &Arc<Hub>, source: &Arc<Source>, placement: Arc<Placement>) -> Storer {
+        let placer = Placed {
+            hub: hub.clone(),
+            placement: placement.clone(),
+        };
+        // No other group can take an extent, so a unit gets the time to write everything that is on its way to it.
+        let config = ExtentsConfig {
+            store_timeout: ANSWER_WITHIN,
+            ..ExtentsConfig::default()
+        };
+        let (env, connector) = (hub.env.clone(), hub.connector.clone());
+        Storer {
+            hub: hub.clone(),
+            source: source.clone(),
+            placement,
+            extents: Extents::new(env, connector, Arc::new(placer), config),
+            room: Arc::new(Semaphore::new(BYTES_AT_ONCE)),
+        }
+    }
+
+    /// Returns when all extents are durable. The record or snapshot at `named_lsn` names them.
+    pub(crate) async fn copy(&self, all: Vec<Lacking>, named_lsn: u64) -> Result<Missing, Refusal> {
+        let mut copies = Vec::with_capacity(all.len());
+        for lacking in all {
+            copies.push(Box::pin(self.clone().copy_one(lacking, named_lsn)));
+        }
+        let mut copies = stream::iter(copies).buffer_unordered(EXTENTS_AT_ONCE);
+        let mut sum = Missing::default();
+        while let Some(missing) = copies.next().await {
+            let missing = missing?;
+            sum.deleted += missing.deleted;
+            sum.lost += missing.lost;
+        }
+        Ok(sum)
+    }
+
+    async fn copy_one(self, lacking: Lacking, named_lsn: u64) -> Result<Missing, Refusal> {
+        let most_bytes = match lacking {
+            Lacking::New(extent) => extent.stored_length,
+            Lacking::Moved { .. } => u32::MAX,
+        };
+        let most_bytes = most_bytes.min(EXTENT_BYTES_MAX as u32);
+        let _room = self.room.acquire_many(most_bytes).await;
+        let (extent, bytes) = match Box::pin(self.load(lacking, named_lsn)).await {
+            Ok(loaded) => loaded,
+            Err(refusal) if refusal.code() == Code::Reaped => {
+                return Ok(Missing {
+                    deleted: 1,
+                    lost: 0,
+                });
+            }
+            Err(refusal) if matches!(refusal.code(), Code::Lost | Code::Corrupt) => {
+                tracing::warn!(%refusal, "an extent is lost, and mirroring goes on");
+                return Ok(Missing {
+                    deleted: 0,
+                    lost: 1,
+                });
+            }
+            Err(refusal) => return Err(refusal),
+        };
+        match Box::pin(self.extents.store_verbatim(&extent, bytes.clone())).await {
+            Err(refusal) if refusal.code() == Code::Conflict => {
+                Box::pin(self.delete_namesake(&extent)).await?;
+                Box::pin(self.extents.store_verbatim(&extent, bytes)).await?;
+            }
+            stored => stored?,
+        }
+        Ok(Missing::default())
+    }
+
+    async fn load(
+        &self,
+        lacking: Lacking,
+        named_lsn: u64,
+    ) -> Result<(v1::ExtentRef, Bytes), Refusal> {
+        match lacking {
+            Lacking::New(extent) => Ok((extent, self.source.fetch(&extent, named_lsn).await?)),
+            Lacking::Moved {
+                id,
+                from_group,
+                to_group,
+            } => {
+                let bytes = self.load_own(id, from_group).await?;
+                let extent = v1::ExtentRef {
+                    extent: Some(id),
+                    group: to_group,
+                    stored_length: bytes.len() as u32,
+                    length: bytes.len() as u32,
+                    crc32c: crc32c(&bytes),
+                    ..v1::ExtentRef::default()
+                };
+                Ok((extent, bytes))
+            }
+        }
+    }
+
+    /// Loads an extent whose checksum only the rows of its files have. A unit with a shard assembles it.
+    async fn load_own(&self, id: v1::ExtentId, group: u64) -> Result<Bytes, Refusal> {
+        let what = format!("extent {}/{}", id.session, id.counter);
+        let mut failure = Refusal::new(Code::Lost, what, "no unit of the mirror has it");
+        for unit in self.placement.answer(&[group], &self.hub.members()).units {
+            match within(&self.hub, Box::pin(load_from(&self.hub, &unit, id))).await {
+                Ok(bytes) => return Ok(bytes),
+                Err(refusal) if refusal.is_retryable() => failure = refusal,
+                Err(_) => {}
+            }
+        }
+        Err(failure)
+    }
+
+    /// Deletes another extent with the same id, which the cluster has written before it became a mirror.
+    async fn delete_namesake(&self, extent: &v1::ExtentRef) -> Result<(), Refusal> {
+        self.hub.bind(&self.source.settings).await?;
+        let placed = self.placement.answer(&[extent.group], &self.hub.members());
+        let group = placed.groups.first().cloned().unwrap_or_default();
+        for unit in &placed.units {
+            let place = group.unit_ids.iter().position(|id| *id == unit.unit_id);
+            let copy = v1::ExtentCopy {
+                extent: extent.extent,
+                shard: shard_at(&group, place.unwrap_or(0)),
+                group: extent.group,
+            };
+            let request = v1::DeleteRequest {
+                unit_id: unit.unit_id,
+                copies: vec![copy],
+                ..v1::DeleteRequest::default()
+            };
+            delete(&self.hub, unit, request).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn within<T>(hub: &Hub, asking: BoxFuture<'_, Result<T, Refusal>>) -> Result<T, Refusal> {
+    let answer = hub.env.timeout(ANSWER_WITHIN, asking).await;
+    answer.unwrap_or_else(|_| Err(silent()))
+}
+
+fn silent() -> Refusal {
+    let advice = "Run dfsctl status on the mirror, and start the units that are away";
+    Refusal::new(
+        Code::Unavailable,
+        "a log unit of the mirror",
+        "it does not answer",
+    )
+    .advice(advice)
+}
+
+/// Verifies the bytes with the checksums that the unit has stored for their blocks.
+async fn load_from(hub: &Hub, unit: &v1::UnitRef, id: v1::ExtentId) -> Result<Bytes, Refusal> {
+    let request = v1::LoadRequest {
+        unit_id: unit.unit_id,
+        extent: Some(id),
+        ..v1::LoadRequest::default()
+    };
+    let role = hub.connector.unit(unit.unit_id, &unit.address).await?;
+    let mut parts = role.load(Caller::own(), request).await?;
+    let (mut header, mut bytes) = (v1::LoadHeader::default(), BytesMut::new());
+    while let Some(part) = parts.next().await {
+        match part?.part {
+            Some(Part::Header(first)) => header = first,
+            Some(Part::Data(data)) => bytes.extend_from_slice(&data),
+            None => {}
+        }
+    }
+    if bytes.is_empty() || bytes.len() != header.extent_length as usize {
+        return Err(silent());
+    }
+    let blocks = bytes.chunks(header.block_bytes.max(1) as usize);
+    if !blocks.map(crc32c).eq(header.block_crc32c) {
+        let why = "its blocks have other checksums";
+        return Err(Refusal::new(Code::Corrupt, "an extent", why));
+    }
+    Ok(bytes.freeze())
+}
+
+/// Returns the next part of the list of a unit's copies. From now on, the unit refuses to delete what was judged before
+/// `since_lsn` (FOLD-B11).
+pub(crate) async fn list(
+    hub: &Hub,
+    unit: &v1::UnitRef,
+    after: Option<v1::ReportPosition>,
+    since_lsn: u64,
+) -> Result<v1::ExtentReport, Refusal> {
+    let request = v1::ReportRequest {
+        unit_id: unit.unit_id,
+        after,
+        since_lsn,
+        ..v1::ReportRequest::default()
+    };
+    let asking = async {
+        let role = hub.connector.unit(unit.unit_id, &unit.address).await?;
+        let mut parts = role.report_extents(Caller::own(), request).await?;
+        parts.next().await.unwrap_or_else(|| Err(silent()))
+    };
+    within(hub, Box::pin(asking)).await
+}
+
+pub(crate) async fn delete(
+    hub: &Hub,
+    unit: &v1::UnitRef,
+    request: v1::DeleteRequest,
+) -> Result<(), Refusal> {
+    let asking = async {
+        let role = hub.connector.unit(unit.unit_id, &unit.address).await?;
+        role.delete_extents(Caller::own(), request).await.map(drop)
+    };
+    within(hub, Box::pin(asking)).await
+}
+
+/// The groups of a placement. A mirror makes no extents of its own.
+struct Placed {
+    hub: Arc<Hub>,
+    placement: Arc<Placement>,
+}
+
+#[async_trait]
+impl Placer for Placed {
+    async fn place(
+        &self,
+        _: Option<v1::Redundancy>,
+        _: Vec<u64>,
+    ) -> Result<v1::Placement, Refusal> {
+        Err(only_copies())
+    }
+
+    async fn groups(&self, ids: Vec<u64>) -> Result<v1::Placement, Refusal> {
+        Ok(self.placement.answer(&ids, &self.hub.members()))
+    }
+
+    async fn next_extent(&self) -> Result<v1::ExtentId, Refusal> {
+        Err(only_copies())
+    }
+}
+
+fn only_copies() -> Refusal {
+    Refusal::new(Code::State, "a new extent", "a mirror stores only copies")
+}
