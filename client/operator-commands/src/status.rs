@@ -2,7 +2,7 @@
 //! that need a person.
 //!
 //! - `gather.rs`, `losses.rs`: ask the members; `problems.rs`, `repairs.rs`, `drains.rs`, `health.rs`: judge the answers (pure)
-//! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`: parts of the screen; `json.rs`: the same in raw numbers
+//! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`, `mirror.rs`: parts of the screen; `json.rs`: the same in raw numbers
 mod backups;
 pub(crate) mod drains;
 mod formats;
@@ -12,6 +12,7 @@ pub(crate) mod history;
 mod json;
 pub(crate) mod losses;
 mod members;
+pub(crate) mod mirror;
 pub(crate) mod problems;
 mod removed;
 mod repairs;
@@ -63,6 +64,7 @@ pub(crate) fn to_text(seen: &Seen, wide: bool) -> String {
     let _ = writeln!(text, "cluster       {}", hex::encode(&sequencer.cluster_id));
     let _ = writeln!(text, "log           {}", log(seen));
     history::to_text(&mut text, &seen.status, &problems::log::unreadable(seen));
+    mirror::to_text(&mut text, &seen.status);
     let capacity = members::Capacity::of(seen);
     let _ = writeln!(text, "capacity      {}", capacity.line());
     text.push_str(&stripes::lines(sequencer, wide));

@@ -333,6 +333,16 @@ fn fields(placed: &Placed) -> serde_json::Value {
     })
 }
 
+/// Passes each of these records on, with the fields that `-o json` prints.
+pub(super) async fn export(
+    call: &Call,
+    lsns: Range<u64>,
+    mut write: impl FnMut(serde_json::Value) -> Outcome,
+) -> Outcome {
+    let take = async |placed: Placed| write(fields(&placed)).map(ControlFlow::Continue);
+    read(call, lsns, u64::MAX, take).await
+}
+
 async fn show(call: &Call, lsn: u64) -> Outcome {
     let end = call
         .connections

@@ -27,6 +27,7 @@ pub enum Args {
     #[command(after_help = "Examples:\n  dfsctl repl list")]
     List,
     /// Show one replication
+    #[command(after_help = "Examples:\n  dfsctl repl get west")]
     Get {
         /// The name of the replication
         name: String,
@@ -48,11 +49,46 @@ pub enum Args {
         #[arg(long, value_name = "PROFILE")]
         peer: Option<String>,
     },
+    /// Check that this mirror is equal to its source
+    ///
+    /// It compares the digests of both clusters at the same LSN, which cover all names, attributes and checksums. Then it
+    /// reads every file of the mirror, and compares it with its checksum.
+    #[command(after_help = "Examples:\n  dfsctl repl verify west")]
+    Verify(mirror::verify::Args),
+    /// Make this mirror an ordinary cluster, which accepts changes
+    ///
+    /// It continues after the last record that it has, and needs no source. Changes that it has not received stay on the
+    /// source. To lose none, run `dfsctl repl demote` there first.
+    #[command(after_help = "Examples:\n  dfsctl repl promote west -y")]
+    Promote {
+        /// The name of the mirror
+        name: String,
+    },
+    /// Stop the changes in this cluster, and make it a mirror of its own mirror
+    ///
+    /// It waits until the peer has every record. Promote the peer afterwards; this cluster then follows it, and keeps the
+    /// files that it has.
+    #[command(after_help = "Examples:\n  dfsctl repl demote east --peer 10.0.2.1:9010 -y")]
+    Demote(mirror::CreateArgs),
+    /// Export what only this former source has, and make it a mirror of the promoted cluster
+    ///
+    /// The export has the records and the changes since the promotion, and the last version of each file that they have
+    /// changed. Earlier versions of these files, and snapshots of that time, are lost.
+    #[command(
+        after_help = "Examples:\n  dfsctl repl rewind east --peer 10.0.2.1:9010 --export ./diverged -y"
+    )]
+    Rewind(mirror::rewind::Args),
 }
 
 #[derive(Subcommand, Debug)]
 pub enum Create {
     /// Make this empty cluster a read-only copy of another one
+    ///
+    /// The mirror fetches the log and the files of its source, and can be promoted if that is lost. Run the command again
+    /// to change the addresses, the credentials or the bandwidth.
+    #[command(
+        after_help = "Examples:\n  dfsctl repl create mirror west --peer 10.0.1.1:9010 --bandwidth 50MiB"
+    )]
     Mirror(mirror::CreateArgs),
     /// Replicate a directory to a directory of another cluster, in one direction or in both
     ///
@@ -89,11 +125,19 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             list.end(lsn, false)
         }
         Args::Get { name } => Box::pin(get(call, &name)).await,
+        Args::Verify(args) => Box::pin(mirror::verify::run(call, args)).await,
+        Args::Promote { name } => Box::pin(mirror::promote::run(call, &name)).await,
+        Args::Demote(args) => Box::pin(mirror::demote::run(call, args)).await,
+        Args::Rewind(args) => Box::pin(mirror::rewind::run(call, args)).await,
     }
 }
 
 async fn all(call: &Call) -> Outcome<Vec<Replication>> {
-    let mut all = Box::pin(mirror::all(call)).await?;
+    // The pins in a mirror belong to its source.
+    if let Some(own) = Box::pin(mirror::own(call)).await? {
+        return Ok(vec![own]);
+    }
+    let mut all = Box::pin(mirror::followers(call)).await?;
     all.extend(Box::pin(stream::all(call)).await?);
     Ok(all)
 }

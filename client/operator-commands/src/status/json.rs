@@ -1,6 +1,6 @@
 //! Shows the state of a cluster in raw numbers.
 use super::problems::{Problem, problems};
-use super::{Health, Seen, formats, history, members, removed, repairs, unit_state};
+use super::{Health, Seen, formats, history, members, mirror, removed, repairs, unit_state};
 use crate::record;
 use dfs_env::hex;
 use dfs_wire::v1;
@@ -13,7 +13,7 @@ pub(crate) fn to_json(seen: &Seen) -> Value {
     let capacity = members::Capacity::of(seen);
     let units = members::units(seen);
     let materializers = seen.status.materializers.iter();
-    json!({
+    let mut fields = json!({
         "health": Health::of(&problems).word(),
         "cluster_id": hex::encode(&sequencer.cluster_id),
         "next_lsn": sequencer.next_lsn,
@@ -43,7 +43,11 @@ pub(crate) fn to_json(seen: &Seen) -> Value {
         "removed_units": removed::to_json(seen),
         "repairs": repairs::repairs(seen),
         "problems": problems.iter().map(problem_json).collect::<Vec<_>>(),
-    })
+    });
+    if let Some(report) = mirror::report(&seen.status) {
+        fields["mirror"] = mirror::to_json(report);
+    }
+    fields
 }
 
 fn problem_json(problem: &Problem) -> Value {

@@ -5,6 +5,7 @@
 //! - `disks.rs`: full disks of sequencers
 //! - `extents.rs`: extents that units lack; `groups.rs`: extents with too few copies
 //! - `log.rs`: ranges of the log with too few copies
+//! - `mirror.rs`: a mirror that fails, or is behind
 //! - `outdated.rs`: units that wait for a person to choose their directory
 //! - `backups.rs`: scheduled backups that fail, are behind, or are damaged
 //! - `pins.rs`: consumers and archives that lag, or exceed their budgets; snapshots that fill the disks
@@ -18,6 +19,7 @@ pub(crate) mod disks;
 mod extents;
 pub(crate) mod groups;
 pub(crate) mod log;
+mod mirror;
 mod outdated;
 mod pins;
 mod room;
@@ -84,14 +86,18 @@ pub(crate) fn problems(seen: &Seen) -> Vec<Problem> {
         below.extend(room::full(seen));
         let is_written = !below.iter().any(|problem| problem.stops);
         found.extend(below);
-        found.extend(materializers(seen, is_written));
-        found.extend(extents::problems(seen));
-        found.extend(groups::problems(seen));
-        found.extend(unmet_settings(seen));
-        found.extend(room::safe_mode(seen));
-        found.extend(room::paused_repair(seen));
-        found.extend(pins::problems(seen));
-        found.extend(backups::problems(seen));
+        if seen.members().is_mirror {
+            found.extend(mirror::problems(seen));
+        } else {
+            found.extend(materializers(seen, is_written));
+            found.extend(extents::problems(seen));
+            found.extend(groups::problems(seen));
+            found.extend(unmet_settings(seen));
+            found.extend(room::safe_mode(seen));
+            found.extend(room::paused_repair(seen));
+            found.extend(pins::problems(seen));
+            found.extend(backups::problems(seen));
+        }
     }
     found.extend(disks::problems(seen));
     found.sort_by_key(|problem| (!problem.stops, problem.act.is_empty()));

@@ -88,6 +88,7 @@ const ADVICE: &[(&str, Tried)] = &[
     ("put", By("files_that_are_lost_are_named_by_the_advice")),
     ("quota", Looks),
     ("rack set", By("racks")),
+    ("repl", By("a_mirror_outlives_its_source")),
     (
         "restore",
         By("the_advised_restore_works_after_the_log_was_trimmed"),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The examples that no transcript can run, and the test that covers each.
-const ELSEWHERE: [(&str, &str); 96] = [
+const ELSEWHERE: [(&str, &str); 103] = [
     // These never end, or print a link that differs each time.
     ("dfsctl gateway s3", "s3"),
     (
@@ -56,6 +56,20 @@ const ELSEWHERE: [(&str, &str); 96] = [
     (
         "dfsctl feed bridge nats nats://127.0.0.1:4222 --subject dfs.demo --consumer hook",
         "bridges",
+    ),
+    // These need a second cluster.
+    (
+        "dfsctl repl create mirror west --peer 10.0.1.1:9010 --bandwidth 50MiB",
+        "mirrors",
+    ),
+    ("dfsctl repl list", "mirrors"),
+    ("dfsctl repl get west", "mirrors"),
+    ("dfsctl repl verify west", "mirrors"),
+    ("dfsctl repl promote west -y", "mirrors"),
+    ("dfsctl repl demote east --peer 10.0.2.1:9010 -y", "mirrors"),
+    (
+        "dfsctl repl rewind east --peer 10.0.2.1:9010 --export ./diverged -y",
+        "mirrors",
     ),
     // These need an archive.
     ("dfsctl backup create ./archive", "backups"),

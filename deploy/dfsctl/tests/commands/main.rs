@@ -29,6 +29,7 @@ mod last_copy;
 mod library;
 mod manual;
 mod members;
+mod mirrors;
 mod mounted;
 mod names;
 mod nodes;

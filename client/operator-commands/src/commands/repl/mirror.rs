@@ -1,23 +1,443 @@
-//! The commands for mirrors.
+//! The commands for mirrors. This file creates and shows them, and has what the others share.
+pub(super) mod demote;
+pub(super) mod promote;
+pub(super) mod rewind;
+pub(super) mod verify;
+
 use super::Replication;
+use crate::status::mirror as shown;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::options::local_path;
+use dfs_cli::output::Item;
+use dfs_cli::profile::{Profile, check_sequencer};
+use dfs_cli::remote::Cluster;
+use dfs_cli::{Exit, ask, calendar, figures, parse_bytes};
+use dfs_fs::{Address, Fs, When};
+use dfs_rpc::caller::Caller;
+use dfs_rpc::connector::NodeConnector;
+use dfs_rpc::roles::Connector;
+use dfs_wire::v1::NamedPinKind;
+use dfs_wire::v1::history_change::Change;
+use dfs_wire::{Code, Refusal, v1};
+use serde_json::json;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 
+/// The pause between two looks at a cluster.
+const ASK_EVERY: Duration = Duration::from_millis(50);
+
+// The mirror that this cluster becomes. This is no doc comment, because clap would show it as the help of the command.
 #[derive(clap::Args, Debug)]
 pub struct CreateArgs {
     /// The name of the mirror
+    #[arg(value_parser = mirror_name)]
     name: String,
+    /// The sequencers of the other cluster
+    #[arg(long, value_name = "HOST:PORT", required = true, value_delimiter = ',', value_parser = check_sequencer)]
+    peer: Vec<String>,
+    /// The certificate of its CA. This file and the next ones must be here, and on each machine with a materializer
+    #[arg(long, value_name = "FILE", value_parser = local_path())]
+    peer_ca: Option<PathBuf>,
+    /// Sign in there with this access key of an administrator
+    #[arg(long, value_name = "ID", requires_all = ["peer_ca", "peer_secret_key_file"])]
+    peer_access_key: Option<String>,
+    /// The file with the secret of that key
+    #[arg(long, value_name = "FILE", value_parser = local_path(), requires = "peer_access_key")]
+    peer_secret_key_file: Option<PathBuf>,
+    /// Sign in there with the certificate and the key of an administrator in this file
+    #[arg(long, value_name = "FILE", value_parser = local_path(), requires = "peer_ca",
+        conflicts_with = "peer_access_key")]
+    peer_certificate: Option<PathBuf>,
+    /// Fetch at most this much in a second: 20MiB; 0: no limit
+    #[arg(long, value_name = "SIZE", default_value = "0", value_parser = parse_bytes)]
+    bandwidth: u64,
 }
 
-pub(super) async fn create(_: &Call, args: CreateArgs) -> Outcome {
-    let what = format!("cannot create the mirror {}", args.name);
-    Err(Failure::usage(
+fn mirror_name(name: &str) -> Result<String, String> {
+    dfs_wire::mirror::check_name(name).map(|()| name.to_owned())
+}
+
+/// The other cluster.
+struct Peer {
+    fs: Fs,
+    lineage: v1::LogLineage,
+    /// Present if it is a mirror.
+    mirror: Option<v1::Mirror>,
+}
+
+impl Peer {
+    async fn open(call: &Call, source: &v1::MirrorSource) -> Outcome<Peer> {
+        let config = call.connections.config(&Profile::default());
+        let connector = dfs_rpc::mirror::connector(&call.env, source)?;
+        connector.speak_for(&config.caller());
+        let opening = async {
+            let fs = Fs::connect(call.env.clone(), connector.clone(), config).await?;
+            Ok::<_, Refusal>(Peer {
+                lineage: fs.lineage().await?,
+                mirror: history(call, &connector).await?.mirror.map(|it| *it),
+                fs,
+            })
+        };
+        Box::pin(opening).await.map_err(|refusal| {
+            let why = refusal.to_string();
+            Failure {
+                what: format!("cannot use the cluster at {}", source.sequencers.join(", ")),
+                why,
+                ..Failure::from(refusal)
+            }
+        })
+    }
+}
+
+impl CreateArgs {
+    /// Returns the settings of a mirror of the other cluster, which must answer.
+    async fn resolve(&self, call: &Call, own: &Cluster) -> Outcome<(v1::Mirror, Peer)> {
+        let file = |path: &Option<PathBuf>| -> Outcome<String> {
+            let Some(path) = path else {
+                return Ok(String::new());
+            };
+            let whole = std::path::absolute(path).map_err(|e| Failure::local("find", path, &e))?;
+            Ok(whole.to_string_lossy().into_owned())
+        };
+        let mut source = v1::MirrorSource {
+            sequencers: self.peer.clone(),
+            cluster_id: bytes::Bytes::new(),
+            ca_file: file(&self.peer_ca)?,
+            access_key: self.peer_access_key.clone().unwrap_or_default(),
+            secret_key_file: file(&self.peer_secret_key_file)?,
+            certificate_file: file(&self.peer_certificate)?,
+        };
+        let peer = Box::pin(Peer::open(call, &source)).await?;
+        source.cluster_id = bytes::Bytes::copy_from_slice(peer.lineage.cluster_id());
+        if source.cluster_id == own.id().await? {
+            let (why, advice) = ("it is this cluster", "Name another cluster with --peer");
+            return Err(Failure::usage(
+                format!("cannot use {}", self.peers()),
+                why,
+                advice,
+            ));
+        }
+        let mirror = v1::Mirror {
+            name: self.name.clone(),
+            source: Some(source),
+            bytes_per_s: self.bandwidth,
+            ..v1::Mirror::default()
+        };
+        Ok((mirror, peer))
+    }
+
+    fn peers(&self) -> String {
+        self.peer.join(",")
+    }
+
+    /// Prints that the cluster is a mirror now. `done` says what has happened before.
+    fn report(&self, call: &Call, kind: &str, lsn: u64, done: &str) -> Outcome {
+        let (name, dry_run) = (&self.name, call.options.dry_run);
+        let fields = json!({ "name": name, "peer": self.peer, "bytes_per_s": self.bandwidth, "dry_run": dry_run });
+        let is = if dry_run { "would be" } else { "is" };
+        let line = format!(
+            "{done}this cluster {is} the mirror {name} of {}",
+            self.peers()
+        );
+        call.output
+            .result(kind, lsn, fields, name.as_bytes(), &line)
+    }
+}
+
+/// Asks the leader until the time-out.
+async fn history(
+    call: &Call,
+    connector: &Arc<NodeConnector>,
+) -> Result<v1::HistoryAnswer, Refusal> {
+    let mut last = Refusal::new(Code::Unavailable, "the sequencer", "it does not answer");
+    let asking = async {
+        loop {
+            let asked = async { connector.sequencer().await?.history(Caller::own()).await };
+            match asked.await {
+                Err(refusal) if refusal.is_retryable() => last = refusal,
+                answer => return answer,
+            }
+            call.env.sleep(ASK_EVERY).await;
+        }
+    };
+    let answer = call
+        .env
+        .timeout(call.options.timeout(), Box::pin(asking))
+        .await;
+    answer.unwrap_or(Err(last))
+}
+
+/// Replaces the mirror of `seen`. Returns false if that or the log has changed since.
+async fn set(own: &Cluster, seen: &v1::HistoryAnswer, mirror: Option<v1::Mirror>) -> Outcome<bool> {
+    let set = v1::SetMirror {
+        version: seen.mirror.as_ref().map_or(0, |it| it.version),
+        mirror,
+        next_lsn: seen.next_lsn,
+    };
+    let change = Some(Change::SetMirror(Box::new(set)));
+    let sequencer = own.connector.sequencer().await?;
+    let changing = sequencer.change_history(Caller::own(), v1::HistoryChange { change });
+    match changing.await {
+        Ok(_) => Ok(true),
+        Err(refusal) if refusal.code() == Code::Conflict => Ok(false),
+        Err(refusal) => Err(refusal.into()),
+    }
+}
+
+/// Returns the settings of the mirror `name`, which this cluster must be.
+fn named(seen: &v1::HistoryAnswer, name: &str) -> Outcome<v1::Mirror> {
+    let why = match seen.mirror.as_deref() {
+        Some(mirror) if mirror.name == name => return Ok(mirror.clone()),
+        Some(mirror) => format!("it is the mirror {}", mirror.name),
+        None => "it is no mirror".to_owned(),
+    };
+    let what = format!("this cluster is not the mirror {name}");
+    let advice = "Run the command on the mirror, with --profile; dfsctl repl list shows its name";
+    Err(Failure::new(Exit::State, what, why, advice))
+}
+
+/// Changes the settings of the mirror `name`. Its copier changes them too, so this may take several attempts.
+async fn edit(call: &Call, own: &Cluster, name: &str, edit: impl Fn(&mut v1::Mirror)) -> Outcome {
+    loop {
+        let seen = history(call, &own.connector).await?;
+        let mut mirror = named(&seen, name)?;
+        edit(&mut mirror);
+        if call.options.dry_run || set(own, &seen, Some(mirror)).await? {
+            return Ok(());
+        }
+    }
+}
+
+/// LOG-M1: makes the cluster a mirror at a moment at which `may_end` accepts the last LSN of its log. Returns that LSN, or
+/// `None` if there was no such moment until the time-out.
+async fn begin(
+    call: &Call,
+    own: &Cluster,
+    mirror: v1::Mirror,
+    may_end: impl AsyncFn(u64) -> Outcome<bool>,
+) -> Outcome<Option<u64>> {
+    let deadline = call.env.now() + call.options.timeout();
+    while call.env.now() < deadline {
+        let seen = history(call, &own.connector).await?;
+        check_ordinary(&seen)?;
+        let lsn = seen.next_lsn.saturating_sub(1);
+        if may_end(lsn).await? && set(own, &seen, Some(mirror.clone())).await? {
+            return Ok(Some(lsn));
+        }
+        call.env.sleep(ASK_EVERY).await;
+    }
+    Ok(None)
+}
+
+fn check_ordinary(seen: &v1::HistoryAnswer) -> Outcome {
+    let Some(mirror) = &seen.mirror else {
+        return Ok(());
+    };
+    let why = format!("it is the mirror {} already", mirror.name);
+    let (what, advice) = (
+        "cannot make this cluster a mirror",
+        "See its state: dfsctl repl list",
+    );
+    Err(Failure::new(Exit::State, what, why, advice))
+}
+
+fn never_quiet() -> Failure {
+    let (what, why) = ("cannot make this cluster a mirror", "its log keeps growing");
+    Failure::new(
+        Exit::Unavailable,
         what,
-        "this build has no mirrors",
-        "Run a newer build",
+        why,
+        "Stop its clients, and run this again",
+    )
+}
+
+/// Refuses a peer that cannot be the source of a new mirror.
+async fn check_source(args: &CreateArgs, peer: &Peer) -> Outcome {
+    let what = format!("cannot mirror {}", args.peers());
+    if peer.mirror.is_some() {
+        let advice = "Name its source instead, or promote it first";
+        return Err(Failure::new(
+            Exit::State,
+            what,
+            "it is a mirror itself",
+            advice,
+        ));
+    }
+    let pin = v1::PinId::of_mirror(&args.name);
+    match peer.fs.pin(&pin).await {
+        Err(refusal) if refusal.code() == Code::NotFound => Ok(()),
+        Err(refusal) => Err(refusal.into()),
+        Ok(_) => {
+            let why = format!("it has a mirror named {} already", args.name);
+            let advice = format!(
+                "Choose another name. If that mirror is gone, run there: dfsctl pin delete {pin}"
+            );
+            Err(Failure::new(Exit::Conflict, what, why, advice))
+        }
+    }
+}
+
+/// Refuses early what the copier would refuse: afterwards the security of this cluster cannot be changed.
+async fn check_security(own: &Cluster, peer: &Peer, last_lsn: u64) -> Outcome {
+    let required = v1::Security::Required;
+    if peer.fs.access().await?.security() != required
+        || last_lsn > 0 && own.fs.access().await?.security() == required
+    {
+        return Ok(());
+    }
+    let why = "the source requires credentials, and this cluster does not";
+    let advice = "Require them here first, as deploy/docs/security.md shows";
+    Err(Failure::new(
+        Exit::State,
+        "cannot make this cluster a mirror",
+        why,
+        advice,
     ))
 }
 
-pub(super) async fn all(_: &Call) -> Outcome<Vec<Replication>> {
-    Ok(Vec::new())
+pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
+    let own = call.connections.cluster().await?;
+    let (new, peer) = Box::pin(args.resolve(call, &own)).await?;
+    let seen = history(call, &own.connector).await?;
+    if seen.mirror.is_some() {
+        let update = |mirror: &mut v1::Mirror| {
+            (mirror.source, mirror.bytes_per_s) = (new.source.clone(), new.bytes_per_s);
+            mirror.is_closed = false;
+        };
+        Box::pin(edit(call, &own, &args.name, update)).await?;
+        return args.report(call, "MirrorChanged", 0, "");
+    }
+    let last_lsn = seen.next_lsn.saturating_sub(1);
+    Box::pin(check_source(&args, &peer)).await?;
+    Box::pin(check_security(&own, &peer, last_lsn)).await?;
+    let had_files = Box::pin(check_empty(&own, last_lsn)).await?;
+    if !call.options.dry_run {
+        if had_files {
+            let question = "make this cluster a mirror? The history of its deleted files is lost";
+            ask::confirm(question, call.options.yes)?;
+        }
+        let is_empty = async |lsn: u64| check_empty(&own, lsn).await.map(|_| true);
+        let begun = Box::pin(begin(call, &own, new, is_empty)).await?;
+        begun.ok_or_else(never_quiet)?;
+    }
+    args.report(call, "MirrorCreated", 0, "")
+}
+
+/// Refuses a cluster that has files or keeps some. Returns whether it has had any.
+async fn check_empty(own: &Cluster, last_lsn: u64) -> Outcome<bool> {
+    if last_lsn == 0 {
+        return Ok(false);
+    }
+    let root = own.fs.stat(&Address::default(), When::Head).await?.value;
+    let pins = own.fs.pins(NamedPinKind::Unspecified).await?.value;
+    if root.children == 0 && pins.is_empty() {
+        return Ok(root.lsn > 1);
+    }
+    let why = "it has files or pins, which a mirror would replace";
+    let advice = "Start an empty cluster for it. A former source follows its mirror after dfsctl repl demote or rewind";
+    Err(Failure::new(
+        Exit::State,
+        "cannot make this cluster a mirror",
+        why,
+        advice,
+    ))
+}
+
+/// Returns the mirrors of this cluster.
+pub(super) async fn followers(call: &Call) -> Outcome<Vec<Replication>> {
+    let own = call.connections.cluster().await?;
+    let pins = own.fs.pins(NamedPinKind::Consumer).await?;
+    Ok(pins
+        .value
+        .iter()
+        .filter_map(|it| of_source(it, pins.lsn))
+        .collect())
+}
+
+/// Returns the mirror that this cluster is.
+pub(super) async fn own(call: &Call) -> Outcome<Option<Replication>> {
+    let own = call.connections.cluster().await?;
+    let Some(mirror) = history(call, &own.connector).await?.mirror else {
+        return Ok(None);
+    };
+    let status = Box::pin(own.fs.status()).await?;
+    let report = shown::report(&status).cloned().unwrap_or_default();
+    let is_known = !report.name.is_empty();
+    Ok(Some(of_mirror(&v1::MirrorReport {
+        name: mirror.name,
+        source: mirror.source.unwrap_or_default().sequencers,
+        bytes_per_s: mirror.bytes_per_s,
+        is_closed: mirror.is_closed,
+        is_seeding: report.is_seeding || mirror.wants_repair || !is_known,
+        ..report
+    })))
+}
+
+fn of_mirror(report: &v1::MirrorReport) -> Replication {
+    let or_none = |is_known: bool, cell: String| if is_known { cell } else { "-".to_owned() };
+    let (has_state, limit) = (report.lsn > 0, figures::bytes(report.bytes_per_s));
+    let last = format!(
+        "lsn {} at {}",
+        report.lsn,
+        calendar::format(report.log_time_us)
+    );
+    let mut details = vec![
+        ("HAS", or_none(has_state, last)),
+        (
+            "PROVEN",
+            or_none(has_state, format!("lsn {}", report.proven_lsn)),
+        ),
+        ("FETCHED", figures::bytes(report.fetched_bytes)),
+        (
+            "BANDWIDTH",
+            or_none(report.bytes_per_s > 0, format!("{limit}/s")),
+        ),
+    ];
+    if report.lost_extents > 0 {
+        details.push(("LOST EXTENTS", report.lost_extents.to_string()));
+    }
+    if !report.trouble.is_empty() {
+        details.push(("TROUBLE", dfs_cli::quote::one_line(&report.trouble)));
+    }
+    let cells = vec![
+        report.name.clone(),
+        "mirror".to_owned(),
+        format!("from {}", report.source.join(",")),
+        report.state_word().to_owned(),
+        figures::thousands(report.lag_records()),
+        or_none(has_state, shown::lag(report)),
+    ];
+    let (json, name) = (shown::to_json(report), report.name.clone().into_bytes());
+    Replication {
+        item: Item { json, name, cells },
+        details,
+        lsn: report.lsn,
+    }
+}
+
+/// A source knows only the pin, which follows the mirror within a minute.
+fn of_source(report: &v1::PinReport, lsn: u64) -> Option<Replication> {
+    let pin = report.pin.as_ref()?;
+    let id = pin.id();
+    let (name, lag) = (id.mirror()?, Duration::from_secs(report.lag_us / 1_000_000));
+    let json = json!({
+        "name": name, "type": "mirror", "direction": "to", "state": pin.state_word(), "pin": id.to_string(),
+        "mirrored_lsn": pin.lsn, "lag_records": report.lag_records, "lag_us": report.lag_us,
+    });
+    let cells = vec![
+        name.to_owned(),
+        "mirror".to_owned(),
+        format!("to {id}"),
+        pin.state_word().to_owned(),
+        format!("at most {}", figures::thousands(report.lag_records)),
+        format!("at most {}", figures::span(lag)),
+    ];
+    let name = name.as_bytes().to_vec();
+    Some(Replication {
+        item: Item { json, name, cells },
+        details: vec![("KEEPS FROM", format!("lsn {}", pin.lsn))],
+        lsn,
+    })
 }

@@ -1,0 +1,155 @@
+//! `dfsctl repl promote`: makes a mirror an ordinary cluster, which continues after the last record that it has.
+use super::{ASK_EVERY, edit, history, named, set};
+use crate::status::mirror as shown;
+use dfs_cli::call::Call;
+use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::remote::Cluster;
+use dfs_cli::{Exit, ask, calendar, figures};
+use dfs_fs::{Status, When};
+use dfs_wire::{Code, v1};
+use serde_json::json;
+
+pub(crate) async fn run(call: &Call, name: &str) -> Outcome {
+    let own = call.connections.cluster().await?;
+    let seen = history(call, &own.connector).await?;
+    let mirror = named(&seen, name)?;
+    if mirror.base.is_none() {
+        return Box::pin(take_back(call, &own, &seen, &mirror)).await;
+    }
+    let report = Box::pin(loaded(&own)).await?;
+    let (mut lsn, mut time_us) = (report.lsn, report.log_time_us);
+    if !call.options.dry_run && !mirror.is_closed {
+        let (time, lag) = (calendar::format(time_us), shown::lag(&report));
+        let question = format!(
+            "promote the mirror {name}? It has the changes up to lsn {lsn} at {time}, and may lack those of the last {lag}"
+        );
+        ask::confirm(&question, call.options.yes)?;
+    }
+    let begun = call.env.now();
+    Box::pin(edit(call, &own, name, |mirror| mirror.is_closed = true)).await?;
+    if !call.options.dry_run {
+        Box::pin(serving(call, &own)).await?;
+        // The journal may have had more than the report. The credentials of this command may have ended with the mirror.
+        if let Ok(lineage) = own.fs.lineage().await {
+            let begins = lineage.parts.iter().map(|part| part.from_lsn);
+            lsn = begins.filter(|it| *it > lsn).min().map_or(lsn, |it| it - 1);
+            let moment = own.fs.resolve(When::Lsn(lsn)).await;
+            time_us = moment.map_or(time_us, |it| it.log_time_us);
+        }
+    }
+    let (took, dry_run) = (call.env.now() - begun, call.options.dry_run);
+    let fields = json!({
+        "name": name, "mirrored_lsn": lsn, "log_time_us": time_us, "source_lsn": report.source_lsn.max(lsn),
+        "took_us": took.as_micros() as u64, "dry_run": dry_run,
+    });
+    let done = match dry_run {
+        true => format!("would have promoted {name}"),
+        false => format!("promoted {name} in {}", figures::span(took)),
+    };
+    let time = calendar::format(time_us);
+    let line = format!("{done}: it has all changes up to {time}  lsn {lsn}");
+    call.output
+        .result("MirrorPromoted", lsn, fields, name.as_bytes(), &line)
+}
+
+/// Returns the report of the materializer that is furthest. One that was just started has to load its state first.
+async fn loaded(own: &Cluster) -> Outcome<v1::MirrorReport> {
+    own.fs.digest(None).await?;
+    let status = Box::pin(own.fs.status()).await?;
+    let report = shown::reports(&status).max_by_key(|report| report.lsn);
+    Ok(report.cloned().unwrap_or_default())
+}
+
+/// LOG-M2: a cluster that has no copy of its source yet continues its own log.
+async fn take_back(
+    call: &Call,
+    own: &Cluster,
+    seen: &v1::HistoryAnswer,
+    mirror: &v1::Mirror,
+) -> Outcome {
+    let (name, dry_run) = (&mirror.name, call.options.dry_run);
+    let unfinished = || {
+        let (what, why) = (
+            format!("cannot promote {name}"),
+            "its first copy is being completed",
+        );
+        Failure::new(
+            Exit::State,
+            what,
+            why,
+            "Wait until dfsctl repl list says `following`",
+        )
+    };
+    if mirror.is_bound {
+        return Err(unfinished());
+    }
+    if !dry_run {
+        let question = format!(
+            "end the mirror {name}? It has no copy of its source, so it continues with its own files"
+        );
+        ask::confirm(&question, call.options.yes)?;
+        if !set(own, seen, None).await? {
+            return Err(unfinished());
+        }
+        Box::pin(serving(call, own)).await?;
+        if own.fs.safe_mode().await?.value.is_some() {
+            call.messages.note(
+                "the cluster is in safe mode\n  do: accept changes again: dfsctl safemode leave",
+            );
+        }
+    }
+    let done = if dry_run { "would have ended" } else { "ended" };
+    let line = format!("{done} the mirror {name}: the cluster continues its own log");
+    let fields = json!({ "name": name, "dry_run": dry_run });
+    call.output
+        .result("MirrorEnded", 0, fields, name.as_bytes(), &line)
+}
+
+/// Waits until the cluster has a primary. This takes as long as the state is large, so only trouble ends the wait.
+async fn serving(call: &Call, own: &Cluster) -> Outcome {
+    let mut deadline = call.env.now() + call.options.timeout();
+    loop {
+        let trouble = match Box::pin(own.fs.status()).await {
+            Ok(status) if is_served(&status) => return Ok(()),
+            Ok(status) => trouble_of(&status),
+            // FOLD-Y6: the users of the source are in force now.
+            Err(refusal) if refusal.code() == Code::Denied => {
+                call.messages.note(
+                    "the users of the source are in force now, without their access keys\n  do: get a new one: dfsctl security recover",
+                );
+                return Ok(());
+            }
+            Err(refusal) => Some(refusal.to_string()),
+        };
+        match trouble {
+            None => deadline = call.env.now() + call.options.timeout(),
+            Some(why) if call.env.now() >= deadline => {
+                let advice = "Fix the cause that dfsctl status names; the promotion then continues by itself";
+                return Err(Failure::new(
+                    Exit::Unavailable,
+                    "the promotion has not finished",
+                    why,
+                    advice,
+                ));
+            }
+            Some(_) => {}
+        }
+        call.env.sleep(ASK_EVERY).await;
+    }
+}
+
+fn is_served(status: &Status) -> bool {
+    let mut answers = status
+        .materializers
+        .iter()
+        .filter_map(|(_, it)| it.as_ref().ok());
+    shown::reports(status).next().is_none() && answers.any(|answer| answer.is_primary())
+}
+
+fn trouble_of(status: &Status) -> Option<String> {
+    if status.materializers.iter().all(|(member, _)| member.gone) {
+        return Some("no materializer runs".to_owned());
+    }
+    let report = shown::report(status).filter(|report| report.is_closed)?;
+    Some(report.trouble.clone()).filter(|trouble| !trouble.is_empty())
+}

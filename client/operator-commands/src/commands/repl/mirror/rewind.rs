@@ -1,0 +1,191 @@
+//! `dfsctl repl rewind`: exports what a former source has after the promotion of its mirror, and makes it a mirror of that.
+use super::{
+    CreateArgs, begin, check_ordinary, check_security, check_source, history, never_quiet,
+};
+use crate::commands::log;
+use dfs_cli::call::Call;
+use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::options::local_path;
+use dfs_cli::{Exit, ask, events, figures};
+use dfs_fs::{Address, Fs, Kind, When};
+use dfs_wire::{Code, v1};
+use futures::TryStreamExt;
+use std::ffi::OsStr;
+use std::fs::{DirBuilder, File};
+use std::io::{self, BufWriter, Write};
+use std::ops::Range;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+#[derive(clap::Args, Debug)]
+pub struct Args {
+    #[command(flatten)]
+    mirror: CreateArgs,
+    /// Write the records, the changes and the files that only this cluster has into this new directory
+    #[arg(long, value_name = "DIR", value_parser = local_path())]
+    export: PathBuf,
+}
+
+pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    let (own, dir) = (call.connections.cluster().await?, args.export.as_path());
+    let seen = history(call, &own.connector).await?;
+    check_ordinary(&seen)?;
+    let (mirror, peer) = Box::pin(args.mirror.resolve(call, &own)).await?;
+    Box::pin(check_source(&args.mirror, &peer)).await?;
+    let last_lsn = seen.next_lsn.saturating_sub(1);
+    Box::pin(check_security(&own, &peer, last_lsn)).await?;
+    let fork = own.fs.lineage().await?.common_until(&peer.lineage);
+    if fork == 0 {
+        let why = format!("it has no record in common with {}", args.mirror.peers());
+        let advice = "Name the cluster that was its mirror with --peer";
+        return Err(Failure::new(
+            Exit::State,
+            "cannot rewind this cluster",
+            why,
+            advice,
+        ));
+    }
+    let records = figures::count(last_lsn.saturating_sub(fork), "record", "records");
+    if call.options.dry_run {
+        let done = format!("would have exported {records} after lsn {fork}, and ");
+        return args.mirror.report(call, "MirrorRewound", fork, &done);
+    }
+    let question = format!(
+        "rewind this cluster to lsn {fork}? Of the {records} after it, only what is exported to {} remains",
+        dir.display()
+    );
+    ask::confirm(&question, call.options.yes)?;
+    let made = DirBuilder::new().mode(0o700).create(dir);
+    made.map_err(|e| Failure::local("create", dir, &e))?;
+    let lsn = Box::pin(own.fs.set_safe_mode(true)).await?.lsn;
+    let export = Export {
+        call,
+        fs: &own.fs,
+        dir,
+        lsns: fork + 1..lsn + 1,
+    };
+    let files = Box::pin(export.write(seen.trim_lsn)).await.inspect_err(|_| {
+        call.messages.note("nothing was given up, and the cluster is in safe mode\n  do: run this again with a new directory, or: dfsctl safemode leave");
+    })?;
+    // Only while safe mode has lasted, no file has changed since the export.
+    let is_exported = async |_: u64| -> Outcome<bool> {
+        let entered = own.fs.safe_mode().await?.value;
+        Ok(entered.is_some_and(|state| state.lsn <= lsn))
+    };
+    let begun = Box::pin(begin(call, &own, mirror, is_exported)).await?;
+    begun.ok_or_else(never_quiet)?;
+    let files = figures::count(files, "file", "files");
+    let done = format!(
+        "exported the records after lsn {fork} and {files} to {}, and ",
+        dir.display()
+    );
+    args.mirror.report(call, "MirrorRewound", fork, &done)
+}
+
+/// The records that only this cluster has.
+struct Export<'a> {
+    call: &'a Call,
+    fs: &'a Fs,
+    dir: &'a Path,
+    lsns: Range<u64>,
+}
+
+/// A file of the export.
+struct Written {
+    path: PathBuf,
+    file: BufWriter<File>,
+}
+
+impl Written {
+    fn create(path: PathBuf) -> Outcome<Written> {
+        let made = std::fs::create_dir_all(path.parent().unwrap_or(&path));
+        let file = made.and_then(|()| File::create_new(&path));
+        let file = BufWriter::new(file.map_err(|e| Failure::local("create", &path, &e))?);
+        Ok(Written { path, file })
+    }
+
+    fn checked(&self, done: io::Result<()>) -> Outcome {
+        done.map_err(|error| Failure::local("write", &self.path, &error))
+    }
+
+    fn push(&mut self, bytes: &[u8]) -> Outcome {
+        let done = self.file.write_all(bytes);
+        self.checked(done)
+    }
+
+    fn line(&mut self, value: &serde_json::Value) -> Outcome {
+        self.push(format!("{value}\n").as_bytes())
+    }
+
+    fn end(mut self) -> Outcome {
+        let done = self.file.flush();
+        self.checked(done)
+    }
+}
+
+impl Export<'_> {
+    /// Returns the number of files, once everything is durable.
+    async fn write(&self, trim_lsn: u64) -> Outcome<u64> {
+        let mut records = Written::create(self.dir.join("records.jsonl"))?;
+        let kept = self.lsns.start.max(trim_lsn)..self.lsns.end;
+        let is_whole = kept == self.lsns;
+        Box::pin(log::export(self.call, kept, |it| records.line(&it))).await?;
+        records.end()?;
+        if !(Box::pin(self.changes()).await? && is_whole) {
+            self.call.exit.add(Exit::Partial);
+            self.call.messages.note(
+                "the oldest of these records are no longer kept, so the export has all files, but not all changes",
+            );
+        }
+        let mut files = Box::pin(self.files(0, self.dir.join("files"))).await?;
+        let branches = self.fs.pins(v1::NamedPinKind::Branch).await?.value;
+        for pin in branches.into_iter().filter_map(|report| report.pin) {
+            let tree = self.fs.branch(&pin.name).await?.tree;
+            files += Box::pin(self.files(tree, self.dir.join("branches").join(&pin.name))).await?;
+        }
+        let synced = File::open(self.dir).and_then(|dir| Ok(rustix::fs::syncfs(dir)?));
+        synced.map_err(|error| Failure::local("sync", self.dir, &error))?;
+        Ok(files)
+    }
+
+    /// Writes the events of the main tree. Returns false if they are no longer kept.
+    async fn changes(&self) -> Outcome<bool> {
+        let mut changes = Written::create(self.dir.join("changes.jsonl"))?;
+        let feed = self.fs.feed(&Address::default(), self.lsns.start);
+        let mut feed = feed.until(self.lsns.end - 1);
+        loop {
+            let page = match feed.next_page().await {
+                Err(refusal) if refusal.code() == Code::Trimmed => return Ok(false),
+                page => page?,
+            };
+            let Some(page) = page else { break };
+            for event in &page {
+                changes.line(&events::to_json(event))?;
+            }
+        }
+        changes.end().map(|()| true)
+    }
+
+    /// Writes the last version of each file of a tree that these records have changed, and returns their number.
+    async fn files(&self, tree: u64, top: PathBuf) -> Outcome<u64> {
+        let (when, mut count) = (When::Lsn(self.lsns.end - 1), 0);
+        let mut walk = self.fs.walk(&Address::root(tree), when);
+        while let Some(found) = walk.try_next().await? {
+            let entry = &found.entry;
+            if entry.kind != Kind::File || entry.special.is_some() || entry.lsn < self.lsns.start {
+                continue;
+            }
+            let mut file = Written::create(top.join(OsStr::from_bytes(found.address.path())))?;
+            let mut parts = Box::pin(self.fs.read(&found.address, when, None))
+                .await?
+                .bytes;
+            while let Some(part) = parts.try_next().await? {
+                file.push(&part)?;
+            }
+            file.end()?;
+            count += 1;
+        }
+        Ok(count)
+    }
+}

@@ -1,0 +1,162 @@
+//! `dfsctl repl verify`: compares the digests of a mirror with those of its source, and reads all its files.
+use super::{Peer, edit, history, named};
+use clap::ValueEnum;
+use dfs_cli::call::Call;
+use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::{Exit, figures};
+use dfs_fs::{Address, Fs, Kind, Walked, When};
+use dfs_wire::{Code, Refusal};
+use futures::{StreamExt, TryStreamExt};
+use serde_json::json;
+use std::time::Duration;
+
+/// The longest pause between two digests of the source.
+const SAMPLE_WITHIN_US: u64 = 20_000;
+const FILES_AT_ONCE: usize = 16;
+
+#[derive(clap::Args, Debug)]
+pub struct Args {
+    /// The name of the mirror
+    name: String,
+    /// Check only this; the contents need no source
+    #[arg(long, value_enum)]
+    only: Option<Check>,
+    /// Compare the digests at this many moments, a few milliseconds apart
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    samples: u32,
+    /// Check nothing, but fetch the state again, and all copies that the log units lack
+    #[arg(long, conflicts_with_all = ["only", "samples"])]
+    repair: bool,
+}
+
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+enum Check {
+    Digests,
+    Contents,
+}
+
+/// The result of reading all files.
+#[derive(Default)]
+struct Contents {
+    files: u64,
+    bytes: u64,
+    unreadable: u64,
+}
+
+pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    let (own, name) = (call.connections.cluster().await?, args.name.as_str());
+    if args.repair {
+        Box::pin(edit(call, &own, name, |it| it.wants_repair = true)).await?;
+        let dry_run = call.options.dry_run;
+        let does = if dry_run { "would fetch" } else { "fetches" };
+        let line =
+            format!("the mirror {name} {does} its state again, and the copies that it lacks");
+        let fields = json!({ "name": name, "dry_run": dry_run });
+        return call
+            .output
+            .result("MirrorRepair", 0, fields, name.as_bytes(), &line);
+    }
+    let mirror = named(&history(call, &own.connector).await?, name)?;
+    let (mut found, mut lsns) = (Vec::new(), Vec::new());
+    if args.only != Some(Check::Contents) {
+        let source = Box::pin(Peer::open(call, &mirror.source.unwrap_or_default())).await?;
+        lsns = Box::pin(compare(call, &source, &own.fs, &args)).await?;
+        let (count, last) = (lsns.len() as u64, lsns.last().copied().unwrap_or(0));
+        let places = figures::count(count, "LSN", "LSNs");
+        found.push(format!(
+            "the digests are equal at {places}, up to lsn {last}"
+        ));
+    }
+    let (lsn, mut contents) = (own.fs.resolve(When::Head).await?.lsn, None);
+    if args.only != Some(Check::Digests) {
+        let read = Box::pin(read_all(call, &own.fs, lsn, name)).await?;
+        let (files, bytes) = (
+            figures::count(read.files, "file", "files"),
+            figures::bytes(read.bytes),
+        );
+        found.push(match read.unreadable {
+            0 => format!("the checksums of {files} with {bytes} are right"),
+            count => format!("{count} of {files} cannot be read"),
+        });
+        contents = Some(
+            json!({ "files": read.files, "bytes": read.bytes, "unreadable": read.unreadable }),
+        );
+    }
+    let fields = json!({ "name": name, "equal_lsns": lsns, "contents": contents });
+    let line = format!("mirror {name}: {}", found.join("; "));
+    call.output
+        .data("MirrorVerified", lsn, fields, name.as_bytes(), &line)
+}
+
+/// Returns the LSNs at which the digests were compared. A digest covers every change up to its LSN (FOLD-X4).
+async fn compare(call: &Call, source: &Peer, own: &Fs, args: &Args) -> Outcome<Vec<u64>> {
+    if source.mirror.is_some() {
+        let (what, why) = ("cannot compare the digests", "the source is a mirror too");
+        let advice = "Promote one of the two clusters, or add --only contents";
+        return Err(Failure::new(Exit::State, what, why, advice));
+    }
+    // The mirror must have a state that is not newer than the first sample.
+    own.digest(None).await?;
+    let mut samples = Vec::new();
+    for _ in 0..args.samples {
+        let pause = Duration::from_micros(call.env.random_u64() % SAMPLE_WITHIN_US);
+        call.env.sleep(pause).await;
+        samples.push(source.fs.digest(None).await?);
+    }
+    samples.sort_by_key(|sample| sample.lsn);
+    samples.dedup();
+    for theirs in &samples {
+        let ours = own.digest(Some(theirs.lsn)).await?.digest;
+        if ours != theirs.digest {
+            let what = format!(
+                "the mirror {} differs from its source at lsn {}",
+                args.name, theirs.lsn
+            );
+            let why = format!(
+                "its digest is {ours:016x}, and that of the source {:016x}",
+                theirs.digest
+            );
+            let advice = "Run dfsctl status on both clusters; it names a replica or a mirror with a wrong state";
+            return Err(Failure::new(Exit::Violation, what, why, advice));
+        }
+    }
+    Ok(samples.iter().map(|sample| sample.lsn).collect())
+}
+
+/// Reads every file of the main tree. The client compares the bytes with the checksums in the records of the source.
+async fn read_all(call: &Call, fs: &Fs, lsn: u64, name: &str) -> Outcome<Contents> {
+    let walk = fs.walk(&Address::default(), When::Lsn(lsn));
+    let reads = walk.map(|found| async move { read(fs, found?).await });
+    let mut reads = reads.buffer_unordered(FILES_AT_ONCE).boxed_local();
+    let mut contents = Contents::default();
+    while let Some(outcome) = reads.next().await {
+        match outcome {
+            Ok(None) => continue,
+            Ok(Some(bytes)) => contents.bytes += bytes,
+            Err(refusal) if matches!(refusal.code(), Code::Lost | Code::Corrupt) => {
+                contents.unreadable += 1;
+                call.failed(&Failure {
+                    exit: Exit::Violation,
+                    advice: format!(
+                        "Fetch it from the source again: dfsctl repl verify {name} --repair"
+                    ),
+                    ..Failure::from(refusal)
+                });
+            }
+            Err(refusal) => return Err(refusal.into()),
+        }
+        contents.files += 1;
+    }
+    Ok(contents)
+}
+
+/// Returns the size of a file, and `None` for other entries.
+async fn read(fs: &Fs, found: Walked) -> Result<Option<u64>, Refusal> {
+    if found.entry.kind != Kind::File || found.entry.special.is_some() {
+        return Ok(None);
+    }
+    let reading = Box::pin(fs.read(&found.address, When::Lsn(found.lsn), None)).await?;
+    let mut parts = reading.bytes;
+    while parts.try_next().await?.is_some() {}
+    Ok(Some(found.entry.size))
+}

@@ -1,0 +1,46 @@
+//! Shows how far a mirror is behind its source.
+use dfs_cli::figures;
+use dfs_fs::Status;
+use dfs_wire::v1;
+use serde_json::{Value, json};
+use std::fmt::Write;
+use std::time::Duration;
+
+/// Returns the reports of all materializers that answer; none unless the cluster is a mirror.
+pub(crate) fn reports(status: &Status) -> impl Iterator<Item = &v1::MirrorReport> {
+    let answers = status.materializers.iter();
+    answers.filter_map(|(_, answer)| answer.as_ref().ok()?.mirror.as_deref())
+}
+
+/// Returns the report of the copier, or else of the materializer that is furthest.
+pub(crate) fn report(status: &Status) -> Option<&v1::MirrorReport> {
+    reports(status).max_by_key(|report| (report.is_copier, report.lsn))
+}
+
+pub(crate) fn lag(report: &v1::MirrorReport) -> String {
+    figures::span(Duration::from_millis(report.lag_us.div_ceil(1000)))
+}
+
+pub(super) fn to_text(text: &mut String, status: &Status) {
+    let Some(report) = report(status) else { return };
+    let (name, source, state) = (&report.name, report.source.join(","), report.state_word());
+    let has = match report.lsn {
+        0 => String::new(),
+        lsn => {
+            let records = figures::count(report.lag_records(), "record", "records");
+            format!(", at lsn {lsn}, {records} and {} behind", lag(report))
+        }
+    };
+    let _ = writeln!(text, "mirror        {name} of {source}: {state}{has}");
+}
+
+pub(crate) fn to_json(report: &v1::MirrorReport) -> Value {
+    json!({
+        "name": report.name, "type": "mirror", "direction": "from", "peer": report.source, "state": report.state_word(),
+        "mirrored_lsn": report.lsn, "log_time_us": report.log_time_us, "proven_lsn": report.proven_lsn,
+        "source_lsn": report.source_lsn, "lag_records": report.lag_records(),
+        "lag_us": (report.lsn > 0).then_some(report.lag_us), "fetched_bytes": report.fetched_bytes,
+        "bytes_per_s": report.bytes_per_s, "lost_extents": report.lost_extents,
+        "trouble": (!report.trouble.is_empty()).then_some(&report.trouble),
+    })
+}
