@@ -1,6 +1,8 @@
 //! Tests which extents a merge replaces, and that it changes nothing else (FOLD-B17).
 use super::{Merged, Planned, Planning, Unplanned, replace_extents};
 use crate::alone::{Alone, op, path, put};
+use crate::objects;
+use crate::permit::Who;
 use crate::state::{self, JobFiles, ShortRun};
 use dfs_wire::crc32c::combine;
 use dfs_wire::format::{FORMAT, MERGES};
@@ -260,5 +262,43 @@ fn a_merge_keeps_a_lock_or_is_refused() {
         alone.land_all();
         let root = state::totals::exact(alone.snapshot(), state::ROOT_INODE).unwrap();
         assert_eq!(root.unwrap().sums.legal_holds, 1);
+    }
+}
+
+/// FOLD-O3: the fold takes these merges for writes, all but the first.
+#[test]
+fn a_merge_keeps_what_is_known_about_an_object() {
+    for (extents, has_checksum) in [(3, true), (200, true), (3, false)] {
+        let mut alone = Alone::in_format(FORMAT);
+        let mut whole = content((1..=extents).map(|id| alone.extent(id, 10)).collect());
+        if !has_checksum {
+            whole.crc32c = 0;
+        }
+        let put = v1::PutObject {
+            etag: "etag".to_owned(),
+            ..v1::PutObject::default()
+        };
+        let object = v1::ChangeObject {
+            bucket: path(""),
+            key: "f".to_owned(),
+            content: Some(whole),
+            change: Some(v1::change_object::Change::Put(put)),
+            ..v1::ChangeObject::default()
+        };
+        alone.act(Op::ChangeObject(Box::new(object))).unwrap();
+        let lsn = alone.act(merge_all()).unwrap();
+        let planned = plan(&alone, &stored(&alone, &runs(&alone, lsn)[0])).unwrap();
+        alone.fly(planned);
+        alone.land_all();
+        assert_eq!(alone.stat("f").unwrap().content.unwrap().extents.len(), 1);
+        let get = v1::ObjectRequest {
+            bucket: path(""),
+            key: "f".to_owned(),
+            view: None,
+            wanted: Some(v1::object_request::Wanted::Get(v1::GetObject::default())),
+        };
+        let found = objects::read(alone.head(), Who::of(&alone.caller), &get).unwrap();
+        let info = found.page.objects[0].info.as_ref().unwrap();
+        assert_eq!(info.etag, "etag", "{extents} extents");
     }
 }

@@ -8,6 +8,8 @@ use crate::state::walk::{self, Operation};
 use crate::state::{self, ShortRun, extent_groups};
 use dfs_wire::contents::patches_in;
 use dfs_wire::format::MERGES;
+use dfs_wire::objects::INFO;
+use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, v1};
 
 const VERB: &str = "merge the extents of";
@@ -93,5 +95,18 @@ pub(crate) fn replace_extents(
         crc32c,
     };
     splice::push(plan, &mut draft, &at, &entry, change)?;
+    let is_replaced = |kind: &Kind| matches!(kind, Kind::ContentSet(_));
+    let looks_written = crc32c == 0 || draft.mutations.iter().any(is_replaced);
+    if looks_written && let Some(info) = entry.xattrs.iter().find(|it| it.name == INFO) {
+        // FOLD-O3: the fold takes the change for a write, and removes this attribute.
+        draft.push(Kind::XattrSet(v1::XattrSet {
+            tree: at.tree,
+            parent: at.parent,
+            name: at.name.clone(),
+            inode: entry.inode,
+            set: vec![info.clone()],
+            removed: Vec::new(),
+        }));
+    }
     plan.finish(operation, draft)
 }
