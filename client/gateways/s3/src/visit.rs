@@ -52,7 +52,7 @@ pub(crate) struct Visit {
     pub(crate) is_body_read: AtomicBool,
     /// Why the body ended early. `s3s` does not pass that on.
     pub(crate) body_error: parking_lot::Mutex<Option<S3Error>>,
-    /// The body of a request that chooses objects for deletion, as it was sent.
+    /// The body of a request with XML, as it was sent.
     pub(crate) xml: parking_lot::Mutex<Vec<u8>>,
     /// The name of the file in a form.
     pub(crate) file_name: OnceLock<String>,

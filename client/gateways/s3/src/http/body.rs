@@ -17,8 +17,25 @@ use std::sync::atomic::Ordering;
 
 /// The fields before the file of a form must fit. No more is read without a right signature.
 const FORM_HEAD_BYTES: usize = 128 << 10;
-/// The handlers of these operations check the XML as it was sent. `s3s` limits its size.
-const WITH_XML: [&str; 2] = ["DeleteObjects", "PutBucketLifecycleConfiguration"];
+/// The XML of these operations is checked as it was sent. `s3s` limits its size.
+const WITH_XML: [&str; 16] = [
+    "CompleteMultipartUpload",
+    "CreateBucket",
+    "DeleteObjects",
+    "PutBucketAcl",
+    "PutBucketCors",
+    "PutBucketLifecycleConfiguration",
+    "PutBucketNotificationConfiguration",
+    "PutBucketOwnershipControls",
+    "PutBucketTagging",
+    "PutBucketVersioning",
+    "PutObjectAcl",
+    "PutObjectLegalHold",
+    "PutObjectLockConfiguration",
+    "PutObjectRetention",
+    "PutObjectTagging",
+    "PutPublicAccessBlock",
+];
 
 pub(super) struct Guarded {
     visit: Arc<Visit>,

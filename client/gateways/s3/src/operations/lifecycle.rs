@@ -2,7 +2,6 @@
 use super::settings::absent;
 use crate::details::{from_xml, http_date, id_text, seconds_of, timestamp};
 use crate::errors::{Answer, error, refused};
-use crate::http::screen;
 use crate::lifecycle::{Rules, Subject};
 use crate::presign::escaped;
 use crate::visit::{Found, Visit};
@@ -54,7 +53,6 @@ impl Visit {
         &self,
         request: S3Request<dto::PutBucketLifecycleConfigurationInput>,
     ) -> Answer<dto::PutBucketLifecycleConfigurationOutput> {
-        screen::xml(&self.xml.lock())?;
         let (bucket, asked) = (request.input.bucket, request.input.lifecycle_configuration);
         let (mut asked, mut text) = (asked.ok_or(S3ErrorCode::MalformedXML)?, Vec::new());
         for rule in &mut asked.rules {

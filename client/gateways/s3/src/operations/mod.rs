@@ -12,6 +12,7 @@ mod settings;
 mod uploads;
 mod writes;
 
+use crate::http::screen;
 use crate::visit::Handler;
 use async_trait::async_trait;
 use s3s::{S3, S3Request, S3Response, S3Result, dto};
@@ -28,6 +29,7 @@ macro_rules! operations {
         impl S3 for Handler {
             $(async fn $name(&self, request: S3Request<dto::$input>) -> S3Result<S3Response<dto::$output>> {
                 self.0.is_parsed.store(true, Ordering::Relaxed);
+                screen::xml(&self.0.xml.lock())?;
                 Box::pin(self.0.$name(request)).await
             })*
             $(async fn $getter(&self, request: S3Request<dto::$asked>) -> S3Result<S3Response<dto::$configuration>> {

@@ -231,7 +231,6 @@ impl Visit {
         &self,
         request: S3Request<dto::DeleteObjectsInput>,
     ) -> Answer<dto::DeleteObjectsOutput> {
-        screen::xml(&self.xml.lock())?;
         let (bucket, asked) = (request.input.bucket, request.input.delete);
         let bypasses = request.input.bypass_governance_retention == Some(true);
         if asked.objects.len() > DELETED_TOGETHER_MAX {

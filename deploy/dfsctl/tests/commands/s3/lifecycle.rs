@@ -84,6 +84,19 @@ fn a_value_that_the_parser_would_skip_deletes_nothing() {
     };
     assert_eq!(delete("k<![CDATA[&]]>").error(), "400 MalformedXML");
     assert_eq!(s3.ok("GET /my-bucket/k", "").text(), "stays");
+    let tags =
+        "<Tagging><TagSet><Tag><Key>a</Key><Value><![CDATA[b]]></Value></Tag></TagSet></Tagging>";
+    let cors = "<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod>\
+        <AllowedOrigin>*<![CDATA[.example.com]]></AllowedOrigin></CORSRule></CORSConfiguration>";
+    for (request, body) in [
+        ("PUT /my-bucket/k?tagging=", tags),
+        ("PUT /my-bucket?tagging=", tags),
+        ("PUT /my-bucket?cors=", cors),
+    ] {
+        let refused = s3.with(request, &[], body);
+        assert_eq!(refused.error(), "400 MalformedXML", "{request}");
+    }
+    s3.ok("PUT /my-bucket/xml", tags);
     assert_eq!(delete("k").all("Deleted").len(), 1);
 }
 
