@@ -11,8 +11,9 @@ import sys
 import tempfile
 import time
 
+from cluster import DFSCTL
 from s3_gateways import Gateway
-from three_nodes import DFSCTL, ThreeNodes
+from three_nodes import ThreeNodes
 
 FIRST_PAGE_MS = 50
 # The allocator keeps some memory that earlier requests have used.

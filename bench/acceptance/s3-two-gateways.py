@@ -10,9 +10,9 @@ import os
 import tempfile
 import time
 
-from cluster import PATIENCE, until
+from cluster import DFSCTL, PATIENCE, until
 from s3_gateways import Gateway
-from three_nodes import DFSCTL, ThreeNodes
+from three_nodes import ThreeNodes
 
 MIB = 1 << 20
 # A gateway stores the bytes of an upload in extents of this size.

@@ -19,10 +19,10 @@ import sys
 import tempfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "acceptance"))
-from cluster import PATIENCE, until  # noqa: E402
+from cluster import DFSCTL, PATIENCE, until  # noqa: E402
 from free_ports import free_ports  # noqa: E402
 from s3_gateways import Client, Gateway, cpu_seconds  # noqa: E402
-from three_nodes import DFSCTL, ThreeNodes  # noqa: E402
+from three_nodes import ThreeNodes  # noqa: E402
 
 BUCKET = "bench"
 SMALL_BYTES = 4096
