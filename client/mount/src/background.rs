@@ -26,10 +26,11 @@ pub(crate) async fn listen(mount: Arc<Mount>, mut notices: Notices) {
     loop {
         let news = notices.next().await;
         mount.with(|state| match news {
-            News::Changed { notices, .. } => {
+            News::Changed { notices, lsn } => {
                 for notice in notices {
                     state.table.hear(notice);
                 }
+                state.table.heard_until(lsn);
             }
             News::Reset => state.table.reset(true),
             News::Lost(refusal) if state.table.has_stream() => {

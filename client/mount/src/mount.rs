@@ -1,12 +1,14 @@
 //! The state that all calls of a mount share.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use dfs_cli::disks::Disks;
 use dfs_env::{Env, Task};
 use dfs_fs::{Address, Consistency, Fs, Watcher, When};
 use fuser::Errno;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -17,6 +19,7 @@ use crate::fuse::Running;
 use crate::metrics::Metrics;
 use crate::noting::Noting;
 use crate::ops::callers::Openers;
+use crate::ops::let_go::Releases;
 use crate::ops::list::Listing;
 use crate::ops::locks::LockOwner;
 use crate::ops::quota::Reservation;
@@ -56,6 +59,7 @@ pub(crate) struct Mount {
     pub(crate) inodes: Lane,
     pub(crate) blocks_ahead: Arc<Semaphore>,
     pub(crate) missed: Missed,
+    pub(crate) releases: Releases,
     /// Orders the requests that replace reservations.
     pub(crate) reserving: tokio::sync::Mutex<()>,
     runtime: Handle,
@@ -66,6 +70,8 @@ pub(crate) struct State {
     pub(crate) table: Table,
     pub(crate) retries: Retries,
     pub(crate) files: HashMap<u64, OpenFile>,
+    /// The files whose holds wait for their release.
+    pub(crate) closed: BTreeSet<u64>,
     pub(crate) listings: HashMap<u64, Arc<tokio::sync::Mutex<Listing>>>,
     /// No handle so far is above this number.
     pub(crate) handles: u64,
@@ -111,6 +117,7 @@ pub(crate) struct OpenFile {
     pub(crate) was_read: bool,
     /// The session that holds it.
     pub(crate) held_in: Option<u64>,
+    /// A hold from before its last `close` is not released yet.
     pub(crate) is_releasing: bool,
     /// The nearest directory above it that has a quota of bytes; 0: there is none.
     pub(crate) quota: u64,
@@ -223,12 +230,14 @@ impl Mount {
             inodes: Lane::default(),
             blocks_ahead: Arc::new(Semaphore::new(BLOCKS_AHEAD_MAX)),
             missed: Missed::default(),
+            releases: Releases::default(),
             reserving: tokio::sync::Mutex::default(),
             runtime: Handle::current(),
             state: Mutex::new(State {
                 table,
                 retries: Retries::default(),
                 files: HashMap::new(),
+                closed: BTreeSet::new(),
                 listings: HashMap::new(),
                 handles: 0,
                 adopted_until: 0,
@@ -281,6 +290,14 @@ impl Mount {
         self.env.spawn(name, task)
     }
 
+    /// Runs a task on this thread until it has to wait. If it never has to, no other thread is woken.
+    pub(crate) fn spawn_unless_ready(&self, name: &'static str, mut task: BoxFuture<'static, ()>) {
+        let _entered = self.runtime.enter();
+        if (&mut task).now_or_never().is_none() {
+            self.env.spawn(name, task);
+        }
+    }
+
     pub(crate) fn now_ns(&self) -> i64 {
         self.env.wall_us() as i64 * 1000
     }
@@ -290,8 +307,8 @@ impl Mount {
         self.options.root.tree()
     }
 
-    pub(crate) fn place_of(&self, node: &Node) -> Place {
-        let least = node.least_lsn().map(Consistency::AtLeast);
+    pub(crate) fn place_of(&self, table: &Table, node: &Node) -> Place {
+        let least = table.least_lsn(node).map(Consistency::AtLeast);
         Place {
             at: Address::of_entry(self.tree(), &node.entry),
             inode: node.entry.inode,
@@ -301,7 +318,7 @@ impl Mount {
     }
 
     pub(crate) fn place(&self, ino: u64) -> Answered<Place> {
-        self.with(|state| Ok(self.place_of(state.node(ino)?)))
+        self.with(|state| Ok(self.place_of(&state.table, state.node(ino)?)))
     }
 
     /// Returns the place of an inode that is about to be changed.

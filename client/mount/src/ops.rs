@@ -2,9 +2,10 @@
 
 pub(crate) mod attributes;
 pub(crate) mod callers;
+pub(crate) mod let_go;
 pub(crate) mod list;
 pub(crate) mod locks;
-mod look_up;
+pub(crate) mod look_up;
 pub(crate) mod make;
 mod names;
 pub(crate) mod open;

@@ -65,6 +65,15 @@ impl FileVersion {
 
     /// Returns the bytes of a range, without those beyond the end of the file. Holes are zeros.
     pub async fn read(&self, range: Range<u64>) -> Result<Bytes, Refusal> {
+        let parts = self.read_parts(range).await?;
+        Ok(match <[Bytes; 1]>::try_from(parts) {
+            Ok([whole]) => whole,
+            Err(parts) => parts.concat().into(),
+        })
+    }
+
+    /// Does the same without copying the bytes into one piece.
+    pub async fn read_parts(&self, range: Range<u64>) -> Result<Vec<Bytes>, Refusal> {
         let (name, end) = (self.at.to_string(), range.end.min(self.entry.size));
         let (mut offset, mut all, mut is_fresh) = (range.start, Vec::<Bytes>::new(), false);
         if let Some(inline) = &self.entry.content {
@@ -88,10 +97,7 @@ impl FileVersion {
                 Err(refusal) => return Err(refusal),
             }
         }
-        Ok(match <[Bytes; 1]>::try_from(all) {
-            Ok([whole]) => whole,
-            Err(parts) => parts.concat().into(),
-        })
+        Ok(all)
     }
 
     /// Returns the first byte from `offset` on that is not in a hole, as `SEEK_DATA` does. `None`: there is none.

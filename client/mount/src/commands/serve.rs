@@ -203,6 +203,7 @@ async fn start(
         None => {}
     }
     mount.spawn("tick", background::tick(mount.clone()));
+    mount.spawn("let go", mount.clone().keep_letting_go());
     mount.spawn("notes", background::tidy_notes(mount.clone()));
     if past.is_none() {
         mount.spawn("listen", background::listen(mount.clone(), notices));

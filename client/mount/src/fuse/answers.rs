@@ -19,6 +19,7 @@ use crate::mount::{Mount, State};
 use crate::ops::attributes::Shown;
 use crate::ops::list::{DOTS, Listed, OpenedDirectory};
 use crate::ops::locks::Locked;
+use crate::ops::look_up::Entered;
 use crate::ops::make::Created;
 use crate::ops::open::Opened;
 use crate::ops::space::Space;
@@ -75,8 +76,18 @@ impl Answer<Locked> for ReplyEmpty {
 impl Answer<Found> for ReplyEntry {
     fn send(self, mount: &Arc<Mount>, found: Found) {
         let entered = mount.with(|state| mount.enter(state, found));
+        Answer::<Entered>::send(self, mount, entered);
+    }
+}
+
+impl Answer<Entered> for ReplyEntry {
+    fn send(self, _: &Arc<Mount>, entered: Entered) {
         let Shown { attr, ttl } = entered.shown;
         self.entry_with_ttls(&ttl, &entered.name_ttl, &attr, GENERATION);
+    }
+
+    fn undo(mount: &Arc<Mount>, entered: Entered) {
+        mount.with(|state| state.table.forget(entered.shown.attr.ino.0, 1));
     }
 }
 

@@ -1,4 +1,4 @@
-//! Runs each request of the kernel as a task, and answers early if its process is killed (MOUNT-M4).
+//! Runs the requests of the kernel as tasks, and answers early if its process is killed (MOUNT-M4).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +18,8 @@ use crate::rules::table::Name;
 
 /// The kernel reports only the first signal of a call, so a later one that kills has to be looked for.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// These calls are mostly answered from memory, which takes less time than waking another thread.
+const OFTEN_READY: [&str; 4] = ["read", "release", "getxattr", "access"];
 
 /// Tells a call that its process has got a signal.
 #[derive(Clone)]
@@ -112,7 +114,13 @@ impl Kernel {
         let work = self
             .0
             .for_caller(call.name, Process { pid, uid, gid }, work);
-        self.0.spawn("call", run(self.0.clone(), call, reply, work));
+        let is_often_ready = OFTEN_READY.contains(&call.name);
+        let task = run(self.0.clone(), call, reply, work);
+        if is_often_ready {
+            self.0.spawn_unless_ready("call", task.boxed());
+        } else {
+            self.0.spawn("call", task);
+        }
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use dfs_fs::Address;
+use dfs_fs::{Address, Consistency, Entry, Kind, Seen, When};
+use dfs_wire::Code;
 use dfs_wire::limits::NAME_BYTES_MAX;
 use fuser::Errno;
 
@@ -10,7 +11,7 @@ use super::attributes::{Shown, ttl};
 use super::past::{MOMENTS, is_moments};
 use crate::errno::{Answered, errno};
 use crate::mount::{Mount, State};
-use crate::rules::table::{Found, Name};
+use crate::rules::table::{Found, Name, Past, Search};
 
 /// An entry that the kernel is about to get.
 pub(crate) struct Entered {
@@ -25,37 +26,94 @@ pub(super) fn address(tree: u64, directory: u64, name: &[u8]) -> Answered<Addres
     Address::below(tree, directory, name).map_err(errno)
 }
 
+fn found_at(at: Name, past: Option<Past>, entry: Seen<Entry>) -> Found {
+    Found {
+        at,
+        lsn: entry.lsn,
+        past,
+        entry,
+    }
+}
+
+/// Returns the error for a name that is missing. Call [`Mount::hear_all`] first.
+fn miss(state: &mut State, pid: u32, parent: u64) -> Errno {
+    state.table.note_look_up(parent, true);
+    let doubts = state.table.doubts(parent);
+    match state.retries.must_repeat(pid, None, doubts) {
+        true => Errno::ESTALE,
+        false => Errno::ENOENT,
+    }
+}
+
 impl Mount {
-    pub(crate) async fn look_up(&self, pid: u32, at: Name) -> Answered<Found> {
+    pub(crate) async fn look_up(&self, pid: u32, at: Name) -> Answered<Entered> {
         let parent = self.place(at.parent)?;
-        if is_moments(&at) {
-            return self.moments(at).await;
-        }
-        if parent.past == Some(MOMENTS) {
-            return Box::pin(self.moment(at)).await;
+        if is_moments(&at) || parent.past == Some(MOMENTS) {
+            let found = match is_moments(&at) {
+                true => Box::pin(self.moments(at)).await?,
+                false => Box::pin(self.moment(at)).await?,
+            };
+            return Ok(self.with(|state| self.enter(state, found)));
         }
         let (address, past) = (address(self.tree(), parent.inode, &at.name)?, parent.past);
+        if let Some(search) = self.with(|state| state.table.begin_search(at.parent))
+            && let Some(entered) = self.search(pid, &at, &address, search).await?
+        {
+            return Ok(entered);
+        }
         let finding = Box::pin(self.fs.find(&address, parent.when()));
         // The name may be missing only because another directory has taken the place of this one.
-        let (found, ()) = futures::join!(finding, self.hear_all_above(at.parent));
-        let found = found.map_err(errno)?;
-        self.with(|state| {
-            let Some(entry) = found else {
-                let doubts = state.table.doubts(at.parent);
-                return Err(match state.retries.must_repeat(pid, None, doubts) {
-                    true => Errno::ESTALE,
-                    false => Errno::ENOENT,
-                });
-            };
-            let ino = state.table.ino_of(entry.inode, past);
-            state.retries.looked_up(pid, ino);
-            Ok(Found {
-                at,
-                lsn: entry.lsn,
-                past,
-                entry,
-            })
+        let hearing = async { past.is_none() && self.hear_all().await.is_some() };
+        let (entry, _) = futures::join!(finding, hearing);
+        let entry = entry.map_err(errno)?;
+        self.with(|state| match entry {
+            Some(entry) => Ok(self.hit(state, pid, found_at(at, past, entry))),
+            None => Err(miss(state, pid, at.parent)),
         })
+    }
+
+    /// Finds an entry without asking for the end of the log, because `open` does that. A name is missing only after the
+    /// stream has confirmed it. Returns `None` if the answer may be outdated, and no notice would say so.
+    async fn search(
+        &self,
+        pid: u32,
+        at: &Name,
+        address: &Address,
+        search: Search,
+    ) -> Answered<Option<Entered>> {
+        let fs = self.fs.with_consistency(Consistency::AtLeast(search.lsn));
+        let finding = Box::pin(fs.find(address, When::Head));
+        let confirming = async {
+            self.with(|state| state.table.watch_search(search));
+            self.hear_all().await.is_some()
+        };
+        let (answer, is_heard) = if search.expects_miss {
+            futures::join!(finding, confirming)
+        } else {
+            let answer = finding.await;
+            let is_missing = matches!(answer, Ok(None));
+            (answer, is_missing && confirming.await)
+        };
+        self.with(|state| match answer {
+            // `open` checks only the names that lead to its inode, and that of a symlink is not among them.
+            Ok(Some(entry)) if entry.kind != Kind::Symlink => {
+                let found = found_at(at.clone(), None, entry);
+                let is_watched = state.table.would_watch(&found);
+                Ok(is_watched.then(|| self.hit(state, pid, found)))
+            }
+            Ok(None) if is_heard && state.table.has_same_names(search) => {
+                Err(miss(state, pid, at.parent))
+            }
+            Err(refusal) if refusal.code() != Code::Denied => Err(errno(refusal)),
+            _ => Ok(None),
+        })
+    }
+
+    fn hit(&self, state: &mut State, pid: u32, found: Found) -> Entered {
+        state.table.note_look_up(found.at.parent, false);
+        let entered = self.enter(state, found);
+        state.retries.looked_up(pid, entered.shown.attr.ino.0);
+        entered
     }
 
     /// Puts an entry into the table. The kernel must then get it, or it must be forgotten.
@@ -82,17 +140,15 @@ impl Mount {
         }
     }
 
-    /// Waits until the table has the notices of all changes so far. Returns false if there is no stream.
-    pub(crate) async fn hear_all(&self) -> bool {
-        let is_heard = Box::pin(self.watcher.catch_up()).await.is_ok();
-        if !is_heard {
-            self.with(|state| {
-                // The news of the loss may still be on their way.
-                if state.table.has_stream() {
-                    state.table.reset(true);
-                }
-            });
-        }
-        is_heard
+    /// Waits until the table has the notices of all changes so far. Returns their LSN; `None`: there is no stream.
+    pub(crate) async fn hear_all(&self) -> Option<u64> {
+        let heard = Box::pin(self.watcher.catch_up()).await.ok();
+        self.with(|state| match heard {
+            Some(lsn) => state.table.caught_up(lsn),
+            // The news of the loss may still be on their way.
+            None if state.table.has_stream() => state.table.reset(true),
+            None => {}
+        });
+        heard
     }
 }

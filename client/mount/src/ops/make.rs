@@ -75,10 +75,10 @@ impl Mount {
         };
         // The cluster decides about the owner and the ACL.
         let address = address.map_err(errno)?;
-        Ok((
-            self.found_after(at, &address, made.lsn).await?,
-            made.entries,
-        ))
+        // The next call in the directory needs its new attributes, and both reads fit into one message.
+        let fetching = Box::pin(self.fetch(at.parent));
+        let (found, _) = futures::join!(self.found_after(at, &address, made.lsn), fetching);
+        Ok((found?, made.entries))
     }
 
     /// Reads the entry to which this mount has just given a name.

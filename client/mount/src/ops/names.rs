@@ -150,6 +150,9 @@ impl Mount {
     async fn hold_if_open(&self, at: &Name) {
         for ino in self.named(at) {
             let _ = self.hold(ino).await; // without the hold, the retention keeps it readable
+            if self.with(|state| state.closed.contains(&ino)) {
+                self.releases.urgent.notify_one();
+            }
         }
     }
 }

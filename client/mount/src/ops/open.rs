@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dfs_fs::When;
+use dfs_fs::{Consistency, When};
 use dfs_wire::Code;
 use dfs_wire::limits::INLINE_BYTES_DEFAULT;
 use fuser::Errno;
@@ -41,7 +41,11 @@ pub(super) fn wanted_by(flags: i32) -> u32 {
 }
 
 /// Returns the file, unless it was closed and opened again since `waits` was taken.
-fn same<'a>(state: &'a mut State, ino: u64, waits: &Arc<Waits>) -> Option<&'a mut OpenFile> {
+pub(super) fn same<'a>(
+    state: &'a mut State,
+    ino: u64,
+    waits: &Arc<Waits>,
+) -> Option<&'a mut OpenFile> {
     let file = state.files.get_mut(&ino);
     file.filter(|file| Arc::ptr_eq(&file.waits, waits))
 }
@@ -87,7 +91,11 @@ impl Mount {
         let ready = async {
             let held = if writes { self.hold(ino).await } else { Ok(()) };
             // If the file was removed, the path is looked up again.
-            self.refresh(ino, Some(pid)).await?;
+            let refreshing = self.refresh(ino, Some(pid));
+            match writes {
+                true => refreshing.await?,
+                false => futures::join!(refreshing, self.prepare_read(ino)).0?,
+            }
             self.check_access(ino, wanted_by(flags)).await?;
             let runs = flags & OPENS_TO_RUN != 0;
             let opens = if runs { 1 } else { wanted_by(flags) };
@@ -109,13 +117,14 @@ impl Mount {
         }
         let watch = || self.with(|state| state.table.node(ino).and_then(|node| node.watch()));
         let before = watch();
-        let is_heard = self.hear_all().await;
+        let heard = self.hear_all().await;
         if let Some(pid) = opener {
             self.check_path(pid, ino).await?;
         }
-        if !is_heard || before.is_none() || before != watch() {
-            let at = self.place(ino)?.at;
-            match Box::pin(self.fs.stat(&at, When::Head)).await {
+        if heard.is_none() || before.is_none() || before != watch() {
+            let (at, least) = (self.place(ino)?.at, heard.map(Consistency::AtLeast));
+            let fs = self.fs.with_consistency(least.unwrap_or_default());
+            match Box::pin(fs.stat(&at, When::Head)).await {
                 Ok(answer) => self.with(|state| state.table.accept_newest(ino, answer)),
                 Err(it) if it.code() == Code::NotFound => self.with(|it| it.table.invalidate(ino)),
                 Err(refusal) => return Err(errno(refusal)),
@@ -234,34 +243,22 @@ impl Mount {
 
     async fn release_file(&self, ino: u64, waits: &Arc<Waits>) {
         let _holding = waits.holding.lock().await;
-        let ended = self.with(|state| {
+        let was_stored = self.with(|state| {
             let file = same(state, ino, waits).filter(|file| file.handles == 0)?;
-            let ended = (file.held_in.is_some(), file.was_stored);
-            (file.held_in, file.was_stored, file.is_releasing) = (None, false, ended.0);
+            let was_stored = std::mem::take(&mut file.was_stored);
+            file.is_releasing |= file.held_in.take().is_some();
             if file.unsaved.weight() > 0 {
                 self.lose(state, ino, "it was closed, and they cannot be stored");
             }
-            Some(ended)
+            Some(was_stored)
         });
-        let Some((is_held, was_stored)) = ended else {
+        let Some(was_stored) = was_stored else {
             return;
         };
         if was_stored {
             self.settle(ino).await;
         }
-        if is_held && let Err(refusal) = Box::pin(self.fs.release(self.tree(), ino)).await {
-            tracing::warn!(%refusal, "the file is held until the mount ends");
-        }
-        self.with(|state| {
-            state.unnoted.push(ino);
-            let Some(file) = same(state, ino, waits) else {
-                return;
-            };
-            file.is_releasing = false;
-            if file.handles == 0 && file.locks.is_empty() {
-                state.files.remove(&ino);
-            }
-        });
+        self.with(|state| self.let_go_later(state, ino));
     }
 
     /// Moves small writes into extents, so that clients of older releases can read the file (FOLD-W6).
@@ -269,10 +266,10 @@ impl Mount {
         let file = self.with(|state| {
             let node = state.table.node(ino)?;
             let is_large = node.entry.size > INLINE_BYTES_DEFAULT as u64;
-            (is_large || node.entry.extents > 0).then(|| self.place_of(node).at)
+            (is_large || node.entry.extents > 0).then(|| self.place_of(&state.table, node))
         });
         if let Some(file) = file
-            && let Err(refusal) = Box::pin(self.fs.settle(&file)).await
+            && let Err(refusal) = Box::pin(file.fs.settle(&file.at)).await
         {
             tracing::debug!(%refusal, "the file keeps its patches");
         }

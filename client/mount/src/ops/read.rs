@@ -28,7 +28,8 @@ const NEAR_BYTES: u64 = 512 << 10;
 
 #[derive(Clone)]
 struct Loaded {
-    bytes: Bytes,
+    /// The bytes as they have arrived. Joining them would copy each byte once more.
+    parts: Arc<[Bytes]>,
     _room: Arc<OwnedSemaphorePermit>,
 }
 
@@ -82,9 +83,11 @@ impl Reader {
             };
             let version = self.version.clone();
             let task = mount.spawn("read ahead", async move {
-                let read = Box::pin(version.read(start..start + BLOCK_BYTES)).await;
-                let _room = Arc::new(room);
-                read.ok().map(|bytes| Loaded { bytes, _room })
+                let read = Box::pin(version.read_parts(start..start + BLOCK_BYTES)).await;
+                Some(Loaded {
+                    parts: read.ok()?.into(),
+                    _room: Arc::new(room),
+                })
             });
             let loading = task.map(|ended| ended.ok().flatten()).boxed().shared();
             self.blocks.push_back(Block { start, loading });
@@ -100,11 +103,15 @@ async fn from_blocks(blocks: Vec<Block>, range: Range<u64>) -> Option<Bytes> {
     if blocks.first()?.start > range.start || blocks.last()?.end() < range.end {
         return None;
     }
-    let mut parts = Vec::new();
+    let mut parts = Vec::<Bytes>::new();
     for block in blocks {
-        let bytes = block.loading.await?.bytes;
-        let within = |offset: u64| bytes.len().min(offset.saturating_sub(block.start) as usize);
-        parts.push(bytes.slice(within(range.start)..within(range.end)));
+        let (mut start, loaded) = (block.start, block.loading.await?);
+        for bytes in loaded.parts.iter() {
+            let within = |offset: u64| bytes.len().min(offset.saturating_sub(start) as usize);
+            let part = bytes.slice(within(range.start)..within(range.end));
+            parts.extend((!part.is_empty()).then_some(part));
+            start += bytes.len() as u64;
+        }
     }
     match parts.len() {
         1 => parts.pop(),
@@ -142,6 +149,19 @@ impl Mount {
         let read = &self.metrics.read_bytes;
         read.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         Ok(bytes)
+    }
+
+    /// Looks up the bytes or extents for the first read, while `open` waits for the end of the log. This saves a round
+    /// trip. That read checks the version, and gets the errors.
+    pub(super) async fn prepare_read(&self, ino: u64) {
+        let is_needed = self.with(|state| state.node(ino).is_ok_and(|node| node.lacks_pages()));
+        let Some(waits) = self.waits(ino).filter(|_| is_needed) else {
+            return;
+        };
+        if self.check_access(ino, 4).await.is_ok() {
+            let mut slot = waits.reader.lock().await;
+            let _ = Box::pin(self.newest(ino, &mut slot)).await;
+        }
     }
 
     /// Serves `lseek` with `SEEK_DATA` or `SEEK_HOLE`.

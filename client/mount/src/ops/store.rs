@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use dfs_fs::{Address, Writes, Written, act_for};
+use dfs_fs::{Writes, Written, act_for};
 use dfs_wire::v1::ActingFor;
 use dfs_wire::{Code, Refusal};
 use fuser::Errno;
@@ -11,7 +11,7 @@ use futures::future::join_all;
 
 use super::open::Opened;
 use crate::errno::{Answered, errno_of_bytes};
-use crate::mount::{Mount, OpenFile, State};
+use crate::mount::{Mount, OpenFile, Place, State};
 use crate::noting::for_request;
 use crate::rules::unsaved::Unsaved;
 
@@ -19,7 +19,7 @@ use crate::rules::unsaved::Unsaved;
 const RETRY_WITHIN_US: u64 = 60_000_000;
 
 struct Store {
-    at: Address,
+    place: Place,
     writes: Writes,
     writer: Option<Arc<ActingFor>>,
     /// The session of the locks of the file, if it has some.
@@ -136,7 +136,7 @@ impl Mount {
         let (node, file) = (state.table.node(ino)?, state.files.get_mut(&ino)?);
         let is_repeated = file.unsaved.has_sent();
         let store = Store {
-            at: self.place_of(node).at,
+            place: self.place_of(&state.table, node),
             // The total weight stays the same.
             writes: file.unsaved.begin_store()?,
             writer: file.openers.writer.clone(),
@@ -149,12 +149,14 @@ impl Mount {
     }
 
     async fn send(&self, store: &Store) -> Result<Written, Refusal> {
-        let bound = store.session.map(|session| self.fs.in_session(session));
-        let fs = bound.as_ref().unwrap_or(&self.fs);
-        match fs.write_ranges(&store.at, store.writes.clone()).await {
+        // The write reads the patches of the file, which may be outdated (FOLD-W6).
+        let Place { at, fs, .. } = &store.place;
+        let bound = store.session.map(|session| fs.in_session(session));
+        let fs = bound.as_ref().unwrap_or(fs);
+        match fs.write_ranges(at, store.writes.clone()).await {
             // The session of the extents may have expired. The refusal is final, so nothing is appended twice.
             Err(refusal) if refusal.code() == Code::SessionGone => {
-                fs.write_ranges(&store.at, store.writes.clone()).await
+                fs.write_ranges(at, store.writes.clone()).await
             }
             answered => answered,
         }

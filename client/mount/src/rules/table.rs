@@ -4,6 +4,7 @@
 //! entries below `.at`.
 
 mod handover;
+mod searches;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use dfs_fs::{Committed, Entry, Notice, Seen, Written};
 
 pub(crate) use handover::Passed;
+pub(crate) use searches::Search;
 
 use super::invalidations::{Invalidation, Queue};
 use super::unsaved::Pending;
@@ -101,6 +103,10 @@ pub(crate) struct Node {
     children: BTreeMap<Bytes, Child>,
     /// The last change of a name in this directory that is known.
     names_lsn: u64,
+    /// The last look-up in this directory has found nothing.
+    has_missed: bool,
+    /// It was read or written since others last changed it, so the kernel may have its pages.
+    has_pages: bool,
 }
 
 impl Node {
@@ -123,6 +129,8 @@ impl Node {
             doubt: 0,
             children: BTreeMap::new(),
             names_lsn: 0,
+            has_missed: false,
+            has_pages: false,
         })
     }
 
@@ -136,9 +144,9 @@ impl Node {
         self.watch != 0
     }
 
-    /// Returns the LSN that a read must have at least. `None`: changes are not heard, so the read has to be linearizable.
-    pub(crate) fn least_lsn(&self) -> Option<u64> {
-        self.watch().map(|_| self.floor.max(self.seen))
+    /// Returns whether a program that opens it will need bytes from the cluster, which can be kept until then.
+    pub(crate) fn lacks_pages(&self) -> bool {
+        self.past.is_none() && self.is_valid() && self.entry.size > 0 && !self.has_pages
     }
 
     /// Returns whether the entry may be used without asking the cluster.
@@ -185,6 +193,12 @@ pub(crate) struct Table {
     has_stream: bool,
     /// The number of the last watch.
     watches: u64,
+    /// All notices up to this LSN have arrived. `None`: there is no stream, or it has not caught up yet.
+    heard: Option<u64>,
+    /// The LSN of the newest change of this mount.
+    last_own: u64,
+    /// Counts how often the watch of the names of a directory has ended.
+    names_ended: u64,
     /// The caller sends these to the stream, in order.
     pub(crate) steps: Vec<Step>,
     /// The caller passes these inodes to the keeper again (MOUNT-M5).
@@ -205,6 +219,9 @@ impl Table {
             nodes: HashMap::from([(ROOT, Node::new(root, past, at))]),
             has_stream: false,
             watches: 0,
+            heard: None,
+            last_own: 0,
+            names_ended: 0,
             steps: Vec::new(),
             unnoted: Vec::new(),
             names: Queue::default(),
@@ -313,6 +330,13 @@ impl Table {
             (node.seen, node.is_exact, node.is_gone) = (answer.lsn, true, false);
             node.entry = slim(answer.value);
         }
+        self.begin_watch(ino);
+    }
+
+    fn begin_watch(&mut self, ino: u64) {
+        let Some(node) = self.nodes.get_mut(&ino) else {
+            return;
+        };
         if node.watch == 0 && self.has_stream && node.seen >= node.floor {
             self.watches += 1;
             // Changes before the watch have no notices.
@@ -325,7 +349,11 @@ impl Table {
     pub(crate) fn accept_bytes(&mut self, ino: u64, answer: Seen<Entry>) {
         let lsn = answer.lsn;
         self.accept(ino, answer);
-        if self.node(ino).is_some_and(|node| lsn < node.floor) {
+        let Some(node) = self.nodes.get_mut(&ino) else {
+            return;
+        };
+        node.has_pages = true;
+        if lsn < node.floor {
             self.invalidate(ino);
         }
     }
@@ -364,6 +392,7 @@ impl Table {
 
     /// Notes a change that this mount has made, so that it reads its own writes.
     pub(crate) fn changed(&mut self, ino: u64, lsn: u64) {
+        self.last_own = self.last_own.max(lsn);
         if let Some(node) = self.nodes.get_mut(&ino) {
             node.is_exact &= node.seen >= lsn;
             (node.seen, node.floor) = (node.seen.max(lsn), node.floor.max(lsn));
@@ -419,7 +448,7 @@ impl Table {
 
     pub(crate) fn begin_store(&mut self, ino: u64) {
         if let Some(node) = self.nodes.get_mut(&ino) {
-            node.is_storing = true;
+            (node.is_storing, node.has_pages) = (true, true);
         }
     }
 
@@ -485,13 +514,21 @@ impl Table {
                 self.steps.push(node.watch_from(lsn));
             }
             Some(lsn) if node.is_storing => node.deferred = Some(lsn),
-            _ => self.distrust(ino),
+            _ => {
+                // The entry was read after this change, as that of a directory in which this mount has made a name.
+                let is_known = node.is_exact && lsn.is_some_and(|lsn| lsn <= node.seen);
+                self.distrust(ino);
+                if is_known {
+                    self.begin_watch(ino);
+                }
+            }
         }
     }
 
     fn distrust(&mut self, ino: u64) {
         if let Some(node) = self.nodes.get_mut(&ino) {
             (node.watch, node.deferred, node.own) = (0, None, Vec::new());
+            node.has_pages = false;
             self.inodes.repeat(Invalidation::Attributes { ino });
             self.invalidate(ino);
         }
@@ -520,6 +557,7 @@ impl Table {
     }
 
     fn distrust_names(&mut self, parent: u64) {
+        self.names_ended += 1;
         let names = self.node(parent).map(|it| it.children.keys().cloned());
         let names: Vec<Bytes> = names.into_iter().flatten().collect();
         for name in names {
@@ -529,7 +567,7 @@ impl Table {
 
     /// Drops everything of the present, because all watches have ended.
     pub(crate) fn reset(&mut self, has_stream: bool) {
-        self.has_stream = has_stream;
+        (self.has_stream, self.heard) = (has_stream, None);
         let present = self.nodes.iter().filter(|(_, node)| node.past.is_none());
         for ino in present.map(|(ino, _)| *ino).collect::<Vec<u64>>() {
             self.distrust_names(ino);

@@ -106,6 +106,53 @@ fn an_open_file_is_found_by_its_name_while_the_name_waits_for_its_invalidation()
 }
 
 #[test]
+fn reads_begin_at_the_heard_and_the_own_changes_once_the_stream_has_caught_up() {
+    let mut table = table();
+    let begins_at = |table: &Table| table.begin_search(ROOT).map(|search| search.lsn);
+    table.heard_until(9);
+    assert_eq!(begins_at(&table), None);
+    table.caught_up(10);
+    table.heard_until(11);
+    assert_eq!(begins_at(&table), Some(11));
+    table.changed(FILE, 12);
+    assert_eq!(begins_at(&table), Some(12));
+    table.reset(true);
+    assert_eq!(begins_at(&table), None);
+}
+
+#[test]
+fn a_search_is_not_trusted_after_a_later_change_of_a_name_or_the_end_of_the_watch() {
+    let mut table = table();
+    table.caught_up(10);
+    let search = table.begin_search(ROOT).unwrap();
+    table.watch_search(search);
+    let (directory, lsn) = (TOP, 10);
+    assert_eq!(table.steps, [Step::Names { directory, lsn }]);
+    table.hear(notice_of("a", 10));
+    let older = found(name(ROOT, "a"), FILE, 10);
+    assert!(table.has_same_names(search) && table.would_watch(&older));
+    table.hear(notice_of("a", 11));
+    assert!(!table.has_same_names(search) && !table.would_watch(&older));
+    table.heard_until(11);
+    let search = table.begin_search(ROOT).unwrap();
+    assert!(table.has_same_names(search));
+    table.hear(Notice::AllNames { directory });
+    assert!(!table.has_same_names(search));
+}
+
+#[test]
+fn an_entry_that_was_read_after_a_change_stays_valid_at_its_notice() {
+    for (lsn, is_valid) in [(Some(12), true), (Some(13), false), (None, false)] {
+        let mut table = table();
+        table.accept(ROOT, seen(TOP, 10));
+        table.accept(ROOT, seen(TOP, 12));
+        table.hear(Notice::Inode { inode: TOP, lsn });
+        assert_eq!(table.node(ROOT).unwrap().is_valid(), is_valid);
+        assert!(!table.inodes.is_empty(), "the kernel may have older ones");
+    }
+}
+
+#[test]
 fn nothing_is_cached_without_the_stream() {
     let mut table = table();
     table.enter(found(name(ROOT, "a"), FILE, 10));

@@ -1,0 +1,82 @@
+//! Releases the holds of closed files in groups. A commit of its own would cost a third of making a small file.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::sync::Notify;
+
+use super::open::same;
+use crate::mount::{Mount, OpenFile, State};
+
+/// A file that another machine removes takes its space for so much longer.
+const COLLECT_FOR: Duration = Duration::from_millis(50);
+
+/// Wakes the task that releases.
+#[derive(Default)]
+pub(crate) struct Releases {
+    due: Notify,
+    /// A file has no name any more, and programs expect its space back.
+    pub(super) urgent: Notify,
+}
+
+/// Drops a file that nothing uses any more.
+fn end_if_unused(state: &mut State, ino: u64) {
+    let is_unused = |file: &OpenFile| {
+        let is_held = file.is_releasing || file.held_in.is_some();
+        file.handles == 0 && !is_held && file.locks.is_empty() && file.unsaved.weight() == 0
+    };
+    state.unnoted.push(ino);
+    if state.files.get(&ino).is_some_and(is_unused) {
+        state.files.remove(&ino);
+    }
+}
+
+impl Mount {
+    /// Ends a file after its last handle, or queues its release.
+    pub(super) fn let_go_later(&self, state: &mut State, ino: u64) {
+        if state.files.get(&ino).is_some_and(|file| file.is_releasing) {
+            state.closed.insert(ino);
+            self.releases.due.notify_one();
+            let table = &state.table;
+            if table.node(ino).and_then(|node| table.child(&node.at)) != Some(ino) {
+                self.releases.urgent.notify_one();
+            }
+        }
+        end_if_unused(state, ino);
+    }
+
+    /// A group takes the slots of the session before later changes do, so the next group cannot grow without a limit.
+    pub(crate) async fn keep_letting_go(self: Arc<Self>) {
+        loop {
+            self.releases.due.notified().await;
+            let urgent = self.releases.urgent.notified();
+            let _ = self.env.timeout(COLLECT_FOR, urgent).await; // both end the wait
+            let mut group = Vec::new();
+            for ino in self.with(|state| std::mem::take(&mut state.closed)) {
+                group.push(self.let_go(ino));
+            }
+            join_all(group).await;
+        }
+    }
+
+    async fn let_go(&self, ino: u64) {
+        let Some(waits) = self.waits(ino) else {
+            return;
+        };
+        let _holding = waits.holding.lock().await;
+        // A writer may have opened and held it again.
+        let is_due = |file: &mut OpenFile| file.is_releasing && file.held_in.is_none();
+        if self.with(|state| same(state, ino, &waits).is_some_and(is_due))
+            && let Err(refusal) = Box::pin(self.fs.release(self.tree(), ino)).await
+        {
+            tracing::warn!(%refusal, "the file is held until the mount ends");
+        }
+        self.with(|state| {
+            if let Some(file) = same(state, ino, &waits) {
+                file.is_releasing = false;
+                end_if_unused(state, ino);
+            }
+        });
+    }
+}
