@@ -1,17 +1,17 @@
 #!/usr/bin/env python3
-"""Runs ordinary programs on two mounts of a cluster of three nodes. Needs /dev/fuse, and root for `pjdfstest`.
+"""Runs checks and faults on two mounts of a cluster of three nodes. Needs /dev/fuse, and root for `pjdfstest`.
 
-    bench/acceptance/mount.py [DFSCTL] [--parts exercise,programs,sharing,expiry,kills,memory,rates] [--pjdfstest DIR]
+    bench/acceptance/mount.py [DFSCTL] [--parts exercise,sharing,expiry,kills,memory] [--pjdfstest DIR]
 
 pjdfstest  runs the tests of a built pjdfstest in DIR, with `prove`.
 exercise   reads, writes, truncates, maps, appends and punches at random, and compares with a local file.
-programs   unpacks a tree, and uses git, SQLite and rsync from both mounts.
 sharing    appends to one file, renames over one name, and counts under locks, from both mounts.
 expiry     stops a mount that has a lock until its session has expired.
 kills      kills the primary, the leading sequencer, another node or a mount process, or replaces one, while files are fsynced and
            names are changed. Each node also has a log unit. Needs Linux 6.9.
 memory     looks at a million files and copies a large sparse file, and shows the memory of the mount process and of its keeper.
-rates      measures the mount beside the local disk.
+
+mount-two-machines.py runs real programs, and bench/load/beside-filesystems.py measures rates.
 """
 import argparse
 import concurrent.futures
@@ -26,7 +26,6 @@ import pathlib
 import random
 import signal
 import socket
-import sqlite3
 import subprocess
 import tempfile
 import time
@@ -133,41 +132,6 @@ def exercise(a, b, local, arguments, _cluster):
     for file in files:
         os.close(file)
     assert (b / "f").read_bytes() == paths[1].read_bytes()
-
-
-def insert(path, mode, count):
-    with contextlib.closing(sqlite3.connect(path, timeout=600, isolation_level=None)) as database:
-        database.execute(f"pragma journal_mode = {mode}")
-        database.execute("create table if not exists rows (bytes blob)")
-        for _ in range(count):
-            database.execute("insert into rows values (randomblob(3000))")
-
-
-def programs(a, b, local, arguments, _cluster):
-    chance = random.Random(arguments.seed)
-    for number in range(arguments.files):
-        path = local / "tree" / str(number // 100) / f"{number}.c"
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(chance.randbytes(chance.choice([50, 2000, 20_000])).hex())
-    run("tar", "cf", local / "tree.tar", "-C", local, "tree")
-    run("tar", "xf", local / "tree.tar", "-C", a)
-    run("diff", "-r", local / "tree", b / "tree")
-    git = ["git", "-c", "user.name=a", "-c", "user.email=a@example.org", "-c", "gc.auto=0"]
-    for words in [["init", "-q"], ["add", "."], ["commit", "-qm", "all"]]:
-        run(*git, *words, cwd=a / "tree")
-    run(*git, "clone", "-q", b / "tree", b / "clone")
-    together([(run, *git, "-C", a / "tree", "gc", "-q"), (run, *git, "-C", b / "clone", "gc", "-q")])
-    for path in [b / "tree", a / "clone"]:
-        assert run(*git, "status", "--porcelain", cwd=path) == ""
-        run(*git, "fsck", "--full", cwd=path)
-    run("rsync", "-a", f"{local}/tree/", a / "copy")
-    assert run("rsync", "-ai", f"{local}/tree/", b / "copy") == "", "the second rsync has moved something"
-    for mode, second in [("delete", b), ("wal", a)]:
-        insert(a / mode, mode, 0)
-        together([(insert, directory / mode, mode, arguments.rounds) for directory in [a, second]])
-        with contextlib.closing(sqlite3.connect(b / mode)) as database:
-            assert database.execute("pragma integrity_check").fetchall() == [("ok",)]
-            assert database.execute("select count(*) from rows").fetchone() == (2 * arguments.rounds,)
 
 
 def share(directory, name, rounds):
@@ -364,60 +328,13 @@ def memory(a, _b, _local, arguments, cluster):
             assert os.pread(file.fileno(), 1 << 20, offset) == random.Random(offset).randbytes(1 << 20), offset
 
 
-def make_files(directory, count, size):
-    directory.mkdir()
-    for number in range(count):
-        with open(directory / str(number), "wb", buffering=0) as file:
-            if size:
-                file.write(bytes(size))
-                os.fsync(file.fileno())
-
-
-def measure(written, read, arguments):
-    """Reads through another mount, whose caches are empty. The local disk reads from its page cache."""
-    each, block = max(1, arguments.files // 8), os.urandom(1 << 20)
-    small = [read / f"4096-{process}" / str(number) for process in range(8) for number in range(each)]
-
-    def create(size):
-        together([(make_files, written / f"{size}-{process}", each, size) for process in range(8)])
-
-    def write_large():
-        with open(written / "large", "wb", buffering=0) as file:
-            for _ in range(arguments.large_mib):
-                file.write(block)
-            os.fsync(file.fileno())
-
-    def read_large():
-        with open(read / "large", "rb", buffering=0) as file:
-            assert sum(map(len, iter(lambda: file.read(1 << 20), b""))) == arguments.large_mib << 20
-
-    for name, amount, work in [
-        ("4 KiB files with fsync, 8 processes, files/s", 8 * each, lambda: create(4096)),
-        ("empty files, 8 processes, files/s", 8 * each, lambda: create(0)),
-        ("first stat, files/s", 8 * each, lambda: [path.stat() for path in small]),
-        ("listing, entries/s", 8 * each, lambda: [os.listdir(read / f"0-{process}") for process in range(8)]),
-        ("reading 4 KiB files, files/s", 8 * each, lambda: [path.read_bytes() for path in small]),
-        ("writing a large file, MiB/s", arguments.large_mib, write_large),
-        ("reading it, MiB/s", arguments.large_mib, read_large),
-    ]:
-        begun = time.monotonic()
-        work()
-        yield name, amount / (time.monotonic() - begun)
-
-
-def rates(a, b, local, arguments, _cluster):
-    print(f"{'':46}{'mount':>10}{'local':>10}")
-    for (name, mounted), (_, disk) in zip(measure(a, b, arguments), measure(local, local, arguments)):
-        print(f"{name:46}{mounted:10.0f}{disk:10.0f}")
-
-
 def main():
-    parts = {part.__name__: part for part in [pjdfstest, exercise, programs, sharing, expiry, kills, memory, rates]}
+    parts = {part.__name__: part for part in [pjdfstest, exercise, sharing, expiry, kills, memory]}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("dfsctl", nargs="?", default=DFSCTL)
     parser.add_argument("--parts", help="default: all, and pjdfstest only with --pjdfstest")
     parser.add_argument("--pjdfstest", type=pathlib.Path, metavar="DIR")
-    sizes = {"steps": 20_000, "file-bytes": 4 << 20, "files": 50_000, "rounds": 500, "kills": 50, "large-mib": 1024, "seed": 1}
+    sizes = {"steps": 20_000, "file-bytes": 4 << 20, "rounds": 500, "kills": 50, "seed": 1}
     sizes |= {"cached-files": 1_000_000, "inodes": 250_000, "sparse-gib": 100, "memory-mib": 1536}
     for name, default in sizes.items():
         parser.add_argument(f"--{name}", type=int, default=default, help=f"default: {default}")

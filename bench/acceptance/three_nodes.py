@@ -70,9 +70,9 @@ class Relay:
 
 class ThreeNodes(Cluster):
     """Security is off at first. `encrypted`: the nodes have a master key from their first start. `recorded`: all traffic
-    to the nodes passes relays. `more`: further lines of their configurations."""
+    to the nodes passes relays. `more`: further lines of their configurations. `host`: their address."""
 
-    def __init__(self, dfsctl, work, *, encrypted=False, recorded=False, more=""):
+    def __init__(self, dfsctl, work, *, encrypted=False, recorded=False, more="", host="127.0.0.1"):
         clean_up_at_sigterm()
         self.dfsctl, self.work = os.path.abspath(dfsctl), pathlib.Path(work).resolve()
         self.work.mkdir()
@@ -84,10 +84,10 @@ class ThreeNodes(Cluster):
         ports = free_ports(3)
         public = free_ports(3) if recorded else ports
         self.relays = [Relay(*pair) for pair in zip(public, ports)] if recorded else []
-        self.addresses = [f"127.0.0.1:{port}" for port in public]
+        self.addresses = [f"{host}:{port}" for port in public]
         self.sequencer, self.others, self.loads = self.addresses[0], [], []
         self.units = [
-            Node(self, f"node-{number}", f"127.0.0.1:{ports[number]}", address, more)
+            Node(self, f"node-{number}", f"{host}:{ports[number]}", address, more)
             for number, address in enumerate(self.addresses)
         ]
         for node in self.nodes:
