@@ -27,7 +27,7 @@ use records::{End, Origin, Record, Report};
 /// The keeper cannot wait for the end of a process in the usual way (MOUNT-M6), so it looks this often.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 const LOOK_AT_START_EVERY: Duration = Duration::from_millis(20);
-/// The pause after a process that did not get as far as serving.
+/// The pause after a process that did not get as far as serving, or that ended by itself within this time.
 const START_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The keeper has just reached the cluster. So a first process that needs longer waits for a file below its own mount.
 const FIRST_SERVES_WITHIN: Duration = Duration::from_secs(60);
@@ -105,6 +105,7 @@ impl Keeper {
     pub(crate) async fn run(&self, ready: impl FnOnce()) -> Outcome {
         let mut ready = Some(ready);
         loop {
+            let began = self.env.now();
             let watched = self.watch_one(&mut ready).await;
             let (has_served, noted) = (self.is_serving(), End::only(&self.notes.lock()));
             let is_final = has_served && noted.as_ref().is_some_and(|end| !end.is_replaced);
@@ -119,8 +120,10 @@ impl Keeper {
             if !end.is_replaced {
                 tracing::warn!(why = %end.why, "the mount process is started again");
             }
+            // The kernel sends a request again that has made the process crash.
+            let was_brief = !end.is_replaced && self.env.now() < began + START_AGAIN_AFTER;
             self.prepare_next(has_served, end);
-            if !has_served {
+            if !has_served || was_brief {
                 self.env.sleep(START_AGAIN_AFTER).await;
             }
         }
