@@ -209,12 +209,11 @@ impl Filesystem for Kernel {
         reply: ReplyCreate,
     ) {
         let making = making_of(name_of(parent, name), mode, umask, owner);
-        let call = self.begin(req, parent, "create");
-        self.serve(
-            call,
-            reply,
-            |m| async move { m.create(&making, flags).await },
-        );
+        let (call, pid) = (self.begin(req, parent, "create"), req.pid());
+        self.serve(call, reply, |m| async move {
+            m.check_directory(pid, making.at.parent)?;
+            m.create(&making, flags).await
+        });
     }
 
     fn tmpfile(

@@ -160,6 +160,14 @@ def paths(a, b):
         os.rename(a / "new", a / "d")
         assert (b / "d" / ("same" if number % 2 else str(number))).read_text() == (str(number) if number % 2 else "")
 
+    moved = os.open(b / "d", os.O_RDONLY)
+    os.rename(a / "d", a / "moved")
+    (a / "d").mkdir()
+    (b / "d/created").write_text("")
+    os.mkdir("made", dir_fd=moved)
+    os.close(moved)
+    assert os.listdir(a / "d") == ["created"] and (a / "moved/made").is_dir()
+
     (a / "f").write_text("whole")
     replacing = start(lambda: [((a / "next").write_text("whole"), os.rename(a / "next", a / "f")) for _ in range(10)])
     assert {(b / "f").read_text() for _ in range(50)} == {"whole"}

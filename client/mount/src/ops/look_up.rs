@@ -10,8 +10,8 @@ use fuser::Errno;
 use super::attributes::{Shown, ttl};
 use super::past::{MOMENTS, is_moments};
 use crate::errno::{Answered, errno};
-use crate::mount::{Mount, State};
-use crate::rules::table::{Found, Name, Past, Search};
+use crate::mount::{Mount, Place, State};
+use crate::rules::table::{Found, Name, Past, ROOT, Search};
 
 /// An entry that the kernel is about to get.
 pub(crate) struct Entered {
@@ -35,16 +35,6 @@ fn found_at(at: Name, past: Option<Past>, entry: Seen<Entry>) -> Found {
     }
 }
 
-/// Returns the error for a name that is missing. Call [`Mount::hear_all`] first.
-fn miss(state: &mut State, pid: u32, parent: u64) -> Errno {
-    state.table.note_look_up(parent, true);
-    let doubts = state.table.doubts(parent);
-    match state.retries.must_repeat(pid, None, doubts) {
-        true => Errno::ESTALE,
-        false => Errno::ENOENT,
-    }
-}
-
 impl Mount {
     pub(crate) async fn look_up(&self, pid: u32, at: Name) -> Answered<Entered> {
         let parent = self.place(at.parent)?;
@@ -55,9 +45,53 @@ impl Mount {
             };
             return Ok(self.with(|state| self.enter(state, found)));
         }
+        match self.find(pid, &at, parent).await {
+            Err(it) if it == Errno::ENOENT => Err(self.miss(pid, &at).await),
+            found => found,
+        }
+    }
+
+    /// Returns the error for a name that its directory lacks. `mkdir` and `link` pass ESTALE on to the program, so it is
+    /// only given if the path may lead to an entry in another directory now. Call [`Mount::hear_all`] first.
+    async fn miss(&self, pid: u32, at: &Name) -> Errno {
+        let doubted = self.with(|state| {
+            state.table.note_look_up(at.parent, true);
+            let has_doubts = !state.table.doubts(at.parent).is_empty();
+            has_doubts.then(|| [&state.table.path_of(at.parent)[..], &at.name[..]].join(&b'/'))
+        });
+        if let Some(path) = doubted
+            && Box::pin(self.may_exist(path)).await
+        {
+            let checked = self.check_directory(pid, at.parent);
+            return checked.err().unwrap_or(Errno::ENOENT);
+        }
+        self.with(|state| state.retries.found_nothing(pid));
+        Errno::ENOENT
+    }
+
+    async fn may_exist(&self, path: Vec<u8>) -> bool {
+        let below = |root: Place| Address::below(self.tree(), root.inode, path).ok();
+        let Some(address) = self.place(ROOT).ok().and_then(below) else {
+            return true;
+        };
+        !matches!(self.fs.find(&address, When::Head).await, Ok(None))
+    }
+
+    /// Answers ESTALE if a name on the way to a directory has changed. A look-up in it must have just found nothing.
+    pub(crate) fn check_directory(&self, pid: u32, directory: u64) -> Answered {
+        self.with(|state| {
+            let doubts = state.table.doubts(directory);
+            match state.retries.must_repeat(pid, None, doubts) {
+                true => Err(Errno::ESTALE),
+                false => Ok(()),
+            }
+        })
+    }
+
+    async fn find(&self, pid: u32, at: &Name, parent: Place) -> Answered<Entered> {
         let (address, past) = (address(self.tree(), parent.inode, &at.name)?, parent.past);
         if let Some(search) = self.with(|state| state.table.begin_search(at.parent))
-            && let Some(entered) = self.search(pid, &at, &address, search).await?
+            && let Some(entered) = self.search(pid, at, &address, search).await?
         {
             return Ok(entered);
         }
@@ -65,11 +99,8 @@ impl Mount {
         // The name may be missing only because another directory has taken the place of this one.
         let hearing = async { past.is_none() && self.hear_all().await.is_some() };
         let (entry, _) = futures::join!(finding, hearing);
-        let entry = entry.map_err(errno)?;
-        self.with(|state| match entry {
-            Some(entry) => Ok(self.hit(state, pid, found_at(at, past, entry))),
-            None => Err(miss(state, pid, at.parent)),
-        })
+        let entry = entry.map_err(errno)?.ok_or(Errno::ENOENT)?;
+        Ok(self.with(|state| self.hit(state, pid, found_at(at.clone(), past, entry))))
     }
 
     /// Finds an entry without asking for the end of the log, because `open` does that. A name is missing only after the
@@ -101,9 +132,7 @@ impl Mount {
                 let is_watched = state.table.would_watch(&found);
                 Ok(is_watched.then(|| self.hit(state, pid, found)))
             }
-            Ok(None) if is_heard && state.table.has_same_names(search) => {
-                Err(miss(state, pid, at.parent))
-            }
+            Ok(None) if is_heard && state.table.has_same_names(search) => Err(Errno::ENOENT),
             Err(refusal) if refusal.code() != Code::Denied => Err(errno(refusal)),
             _ => Ok(None),
         })

@@ -25,6 +25,13 @@ impl Retries {
         }
     }
 
+    /// Ends a repetition that has found no entry.
+    pub(crate) fn found_nothing(&mut self, pid: u32) {
+        if let Some(thread) = self.threads.get_mut(&pid) {
+            thread.reached = None;
+        }
+    }
+
     /// Returns true if the call gets ESTALE. `opened` is `None` for a name that was not found. `doubts` identify the
     /// changes of names on its path.
     pub(crate) fn must_repeat(&mut self, pid: u32, opened: Option<u64>, doubts: Vec<u64>) -> bool {

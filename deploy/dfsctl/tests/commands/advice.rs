@@ -48,6 +48,7 @@ const ADVICE: &[(&str, Tried)] = &[
     ("get", By("a_file_is_stored_again_as_it_is_or_not_at_all")),
     ("gc run", By("deleted_files_give_their_space_back")),
     ("group list", Looks),
+    ("history", Looks),
     ("job cancel", By("a_drain_is_paused_cancelled_and_followed")),
     ("job get", Looks),
     ("job list", Looks),
@@ -109,6 +110,7 @@ const ADVICE: &[(&str, Tried)] = &[
     ("top", Looks),
     ("user", By("users")),
     ("verify digest", Looks),
+    ("whoami", Looks),
     ("xattr list", Looks),
 ];
 
