@@ -35,11 +35,12 @@ const NODE: &[&str] = &["deploy/node"];
 const BACKUP: &[&str] = &["deploy/backup"];
 const LOAD: &[&str] = &["bench/load"];
 const MODEL: &[&str] = &["bench/model"];
+const CHECKER: &[&str] = &["bench/linearizability"];
 
 /// Each crate with the crates that its code may import. Only deploy/node imports all servers, because it combines them.
 /// deploy/backup folds archives with the materializer's rules. Nothing imports dfsctl. A crate that is not listed does
 /// not belong to the workspace.
-const ARROWS: [(&str, &[&[&str]]); 30] = [
+const ARROWS: [(&str, &[&[&str]]); 31] = [
     ("client/wire", &[]),
     ("client/env", &[]),
     ("client/keys", &[&["client/env"]]),
@@ -80,11 +81,12 @@ const ARROWS: [(&str, &[&[&str]]); 30] = [
     ),
     ("bench/tidy", &[]),
     ("bench/model", &[&["client/wire"]]),
+    ("bench/linearizability", &[MODEL, &["client/wire"]]),
     ("bench/protocol", &[]),
     ("bench/load", &[FS, BELOW_FS]),
-    ("bench/sim", &[NODE, MODEL, TRANSFER, FS, BELOW_FS]),
+    ("bench/sim", &[NODE, MODEL, CHECKER, TRANSFER, FS, BELOW_FS]),
     ("bench/seeing", &[FS, BELOW_FS]),
-    ("bench/chaos", &[NODE, MODEL, CLI, FS, BELOW_FS]),
+    ("bench/chaos", &[NODE, MODEL, CHECKER, CLI, FS, BELOW_FS]),
 ];
 
 /// The tests of every crate may also use the reference model and simulated environments.
