@@ -42,33 +42,31 @@ impl Model {
 
     /// Returns the code with which a request would be refused now; `None` if it would succeed.
     pub fn refusal(&self, request: &v1::Mutate) -> Option<Code> {
-        operations::apply(self, request, 0, Who::default()).err()
+        operations::apply(self, self.now(), request, 0, Who::default()).err()
     }
 
     /// Applies a request as the record at `lsn`, which must be above the LSNs of all earlier records.
     pub fn apply(&mut self, request: &v1::Mutate, lsn: u64, who: Who) -> Result<(), Code> {
         assert!(self.states.keys().next_back() < Some(&lsn), "LSNs rise");
-        let tree = operations::apply(self, request, lsn, who)?;
+        let tree = operations::apply(self, self.now(), request, lsn, who)?;
         self.states.insert(lsn, Arc::new(tree));
         Ok(())
     }
 
+    /// Returns any state after a request that has no LSN. Versions and unreachable entries are not kept, so two orders
+    /// of requests with the same result give equal states. The model only supplies the sources of copies from the past.
+    pub fn applied_to(&self, tree: &Tree, request: &v1::Mutate) -> Result<Tree, Code> {
+        let mut tree = operations::apply(self, tree, request, 0, Who::default())?;
+        tree.forget_detached();
+        Ok(tree)
+    }
+
     pub fn stat(&self, lsn: u64, path: &v1::Path) -> Result<Node, Code> {
-        let tree = self.at(lsn).ok_or(Code::NotFound)?;
-        let names = tree.resolve(path)?;
-        tree.node(&names).cloned().ok_or(Code::NotFound)
+        self.at(lsn).ok_or(Code::NotFound)?.stat(path).cloned()
     }
 
     pub fn list(&self, lsn: u64, path: &v1::Path) -> Result<Vec<(Vec<u8>, Node)>, Code> {
-        let tree = self.at(lsn).ok_or(Code::NotFound)?;
-        let names = tree.resolve(path)?;
-        match tree.node(&names) {
-            None => Err(Code::NotFound),
-            Some(node) if node.kind != v1::Kind::Directory => Err(Code::WrongKind),
-            Some(_) => {
-                let children = tree.children(&names).into_iter();
-                Ok(children.map(|(name, node)| (name, node.clone())).collect())
-            }
-        }
+        let children = self.at(lsn).ok_or(Code::NotFound)?.list(path)?.into_iter();
+        Ok(children.map(|(name, node)| (name, node.clone())).collect())
     }
 }

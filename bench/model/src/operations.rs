@@ -21,10 +21,17 @@ struct Doing<'a> {
     who: Who,
 }
 
-pub(crate) fn apply(model: &Model, request: &v1::Mutate, lsn: u64, who: Who) -> Result<Tree, Code> {
+/// Returns the state after `tree`. `model` has the past.
+pub(crate) fn apply(
+    model: &Model,
+    tree: &Tree,
+    request: &v1::Mutate,
+    lsn: u64,
+    who: Who,
+) -> Result<Tree, Code> {
     let mut doing = Doing {
         model,
-        tree: model.now().clone(),
+        tree: tree.clone(),
         lsn,
         who,
     };

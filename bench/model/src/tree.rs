@@ -119,6 +119,22 @@ impl Tree {
         self.detached.push(node);
     }
 
+    pub(crate) fn forget_detached(&mut self) {
+        self.detached.clear();
+    }
+
+    pub fn stat(&self, path: &v1::Path) -> Result<&Node, Code> {
+        self.node(&self.resolve(path)?).ok_or(Code::NotFound)
+    }
+
+    /// Returns the entries of the directory at a path, sorted by name.
+    pub fn list(&self, path: &v1::Path) -> Result<Vec<(Vec<u8>, &Node)>, Code> {
+        match self.stat(path)?.kind {
+            v1::Kind::Directory => Ok(self.children(&names(path)?)),
+            _ => Err(Code::WrongKind),
+        }
+    }
+
     /// Returns the extents that files refer to, including files below removed directories.
     pub fn extents(&self) -> BTreeSet<(u64, u64)> {
         let nodes = self.nodes.values().chain(&self.detached);

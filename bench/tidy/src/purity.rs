@@ -7,6 +7,7 @@ use crate::rust::RustFile;
 
 /// Each is one file (`…/order.rs`), or everything below a directory, or both.
 const ROOMS: &[&str] = &[
+    "bench/linearizability/src",
     "bench/model/src",
     "client/mount/src/rules",
     "log-units/src/unit",
