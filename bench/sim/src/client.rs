@@ -117,8 +117,13 @@ impl Client {
         self.birth_us + self.world.below(known - self.birth_us + 1)
     }
 
-    async fn mutate(&self, op: Op, doing: impl Future<Output = Result<Committed, Refusal>>) {
-        let floor = self.history.known_lsn();
+    /// Makes a change and records it.
+    pub(crate) async fn mutate(
+        &self,
+        op: Op,
+        doing: impl Future<Output = Result<Committed, Refusal>>,
+    ) {
+        let (floor, began) = (self.history.known_lsn(), self.fs.env().now());
         let outcome = doing.await;
         let client = self.name.clone();
         let what = What::Mutation(
@@ -133,11 +138,13 @@ impl Client {
         self.history.add(Done {
             client,
             floor,
+            began,
+            ended: self.fs.env().now(),
             what,
         });
     }
 
-    async fn make_directory(&self, path: &str) {
+    pub(crate) async fn make_directory(&self, path: &str) {
         let parents = self.chance(3);
         let op = Op::MakeDirectory(v1::MakeDirectory {
             path: Some(wire(path)),
@@ -149,7 +156,7 @@ impl Client {
         self.mutate(op, self.fs.mkdir(&at, None, parents)).await;
     }
 
-    async fn write(&self, path: &str, length: usize) {
+    pub(crate) async fn write(&self, path: &str, length: usize) {
         let number = self.history.next_content();
         let create_only = self.chance(3);
         let mode = match create_only {
@@ -276,7 +283,7 @@ impl Client {
 
     /// Makes a read and records it.
     pub(crate) async fn read(&self, path: &str, when: When, asked: Asked) {
-        let floor = self.history.known_lsn();
+        let (floor, began) = (self.history.known_lsn(), self.fs.env().now());
         let at = address(path);
         let answer = match asked {
             Asked::Stat => self.fs.stat_with_xattrs(&at, when).await.map(Answer::Stat),
@@ -295,6 +302,8 @@ impl Client {
         self.history.add(Done {
             client,
             floor,
+            began,
+            ended: self.fs.env().now(),
             what,
         });
     }

@@ -1,7 +1,7 @@
 //! The faults that a seed causes while clients work.
 mod members;
 
-pub(crate) use members::ask;
+pub(crate) use members::{add_learner, ask};
 
 use crate::alarms;
 use crate::cluster::{

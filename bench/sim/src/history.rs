@@ -3,12 +3,15 @@ use bytes::Bytes;
 use dfs_fs::{Committed, Entry, Page, Seen, When};
 use dfs_wire::{Refusal, v1};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 /// An operation of a client.
 pub(crate) struct Done {
     pub(crate) client: String,
     /// The highest LSN that any client knew when the operation began.
     pub(crate) floor: u64,
+    pub(crate) began: Instant,
+    pub(crate) ended: Instant,
     pub(crate) what: What,
 }
 

@@ -18,16 +18,16 @@ struct Refused<'a> {
     explained: bool,
 }
 
-/// Returns all disagreements. `kept` has the µs of history that must stay readable (0: all of it), and the latest log
-/// time that a client knows. `may_be_full`: a mutation may be refused because disks are full, and must not have
-/// happened then.
+/// Returns all disagreements, and the model with the states at all LSNs. `kept` has the µs of history that must stay
+/// readable (0: all of it), and the latest log time that a client knows. `may_be_full`: a mutation may be refused
+/// because disks are full, and must not have happened then.
 pub(crate) fn judge(
     history: &[Done],
     birth_lsn: u64,
     root: v1::Attr,
     kept: (u64, u64),
     may_be_full: bool,
-) -> Vec<String> {
+) -> (Vec<String>, Model) {
     let mut faults = Vec::new();
     let (mut model, born) = (Model::new(birth_lsn, root), birth_lsn);
     let mut mutations: Vec<Acknowledged<'_>> = Vec::new();
@@ -86,7 +86,7 @@ pub(crate) fn judge(
             faults.push(format!("{client}: {asked:?} {:?}: {why}", path.path));
         }
     }
-    faults
+    (faults, model)
 }
 
 fn found_no_room(refusal: &Refusal) -> bool {

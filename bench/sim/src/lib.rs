@@ -7,6 +7,8 @@
 //! - `client.rs`: random operations; `history.rs`: records operations and answers.
 //! - `judge.rs`: compares the history with the reference file system; `ending.rs`: checks at the end of a run;
 //!   `repairs.rs`: checks that units have all extents of their groups again.
+//! - `linearizable.rs`: checks the history without its LSNs; `staged.rs`: the situations in which this check catches
+//!   four unsafe builds.
 //! - `leaving.rs`: drains and removes units, and empties their directories.
 //! - `stores.rs`: stores of materializers, whose disks can fail.
 //! - `states.rs`: damages folded state without its materializer knowing, and compares states row by row.
@@ -32,6 +34,7 @@ mod faults;
 mod history;
 mod judge;
 mod leaving;
+mod linearizable;
 mod network;
 mod quiet;
 mod repairs;
@@ -39,6 +42,7 @@ mod rot;
 mod scenario;
 mod slow_parts;
 mod soak;
+mod staged;
 mod states;
 mod stores;
 mod stuck;

@@ -2,6 +2,7 @@
 use clap::Parser;
 use dfs_env::Env;
 use dfs_sim::{Broken, Options, run, slow_parts, soak};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -33,6 +34,12 @@ struct Arguments {
     /// Run a build that is broken on purpose, which must fail
     #[arg(long)]
     broken: Option<Broken>,
+    /// Stage the situation for --broken with the correct build, which must pass
+    #[arg(long, requires = "broken")]
+    control: bool,
+    /// The directory for timelines of histories that are not linearizable
+    #[arg(long, value_name = "DIR", default_value = "target/timelines")]
+    timelines: PathBuf,
 }
 
 fn main() -> ExitCode {
@@ -43,7 +50,14 @@ fn main() -> ExitCode {
     if arguments.slow_parts {
         return compared(arguments.seed);
     }
+    if arguments.control && !arguments.broken.is_some_and(Broken::is_staged) {
+        let staged = Broken::ALL.into_iter().filter(|broken| broken.is_staged());
+        let names: Vec<&str> = staged.map(Broken::name).collect();
+        eprintln!("error: --control needs a build with a staged situation: use one of {names:?}");
+        return ExitCode::FAILURE;
+    }
     let options = Options {
+        is_control: arguments.control,
         traces: arguments.trace,
         broken: arguments.broken,
         operations: arguments.operations,
@@ -63,6 +77,9 @@ fn main() -> ExitCode {
             Err(failure) => {
                 failed += 1;
                 println!("{failure}");
+                if let Some(timeline) = &failure.timeline {
+                    write_timeline(&arguments.timelines, seed, timeline);
+                }
             }
         }
     }
@@ -73,6 +90,14 @@ fn main() -> ExitCode {
         arguments.seeds
     );
     ExitCode::from(u8::from(failed > 0))
+}
+
+fn write_timeline(dir: &Path, seed: u64, timeline: &str) {
+    let file = dir.join(format!("seed-{seed}.html"));
+    match std::fs::create_dir_all(dir).and_then(|()| std::fs::write(&file, timeline)) {
+        Ok(()) => println!("timeline: {}", file.display()),
+        Err(error) => eprintln!("error: cannot write {}: {error}", file.display()),
+    }
 }
 
 fn soaked(seed: u64, minutes: u64) -> ExitCode {

@@ -3,6 +3,7 @@ mod deletions;
 mod early_seals;
 mod far;
 mod link;
+mod memberships;
 mod peer;
 mod rotten;
 
@@ -22,6 +23,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use link::Link;
+pub(crate) use memberships::Voting;
 
 /// A message takes this many µs, evenly distributed …
 const UNDER_WAY_US: (u64, u64) = (40, 400);
@@ -66,6 +68,8 @@ struct Inner {
     deleted: Mutex<BTreeSet<(u64, u64)>>,
     mends_hollow: AtomicBool,
     mends_rotten: AtomicBool,
+    ends_unconfirmed: AtomicBool,
+    voting: Mutex<Option<Voting>>,
     /// No message is late.
     is_steady: AtomicBool,
     /// Processes whose messages take longer in both directions.
@@ -117,6 +121,8 @@ impl Network {
             deleted: Mutex::default(),
             mends_hollow: AtomicBool::new(false),
             mends_rotten: AtomicBool::new(false),
+            ends_unconfirmed: AtomicBool::new(false),
+            voting: Mutex::default(),
             is_steady: AtomicBool::new(false),
             slowed: Mutex::default(),
             seals: early_seals::EarlySeals::default(),
@@ -200,6 +206,29 @@ impl Network {
 
     fn has_rotten_mends(&self) -> bool {
         self.inner.mends_rotten.load(Ordering::SeqCst)
+    }
+
+    /// From now on, sequencers say where the log ends without confirming that they lead (`Broken::DeposedReads`).
+    pub(crate) fn leave_ends_unconfirmed(&self) {
+        self.inner.ends_unconfirmed.store(true, Ordering::SeqCst);
+    }
+
+    fn confirms_ends(&self) -> bool {
+        !self.inner.ends_unconfirmed.load(Ordering::SeqCst)
+    }
+
+    /// From now on, learners become voters without joint consensus (`Broken::VotingLearners`,
+    /// `Broken::NoJointConsensus`).
+    pub(crate) fn let_learners_vote(&self, voting: Voting) {
+        *self.inner.voting.lock() = Some(voting);
+    }
+
+    /// Returns the entries of a leader as another sequencer receives them.
+    fn replicated(&self, mut request: v1::ReplicateRequest) -> v1::ReplicateRequest {
+        if let Some(voting) = *self.inner.voting.lock() {
+            voting.alter(&mut request);
+        }
+        request
     }
 
     fn has_hollow_copies(&self) -> bool {

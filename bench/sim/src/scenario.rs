@@ -4,25 +4,28 @@ use crate::client::{Client, address};
 use crate::cluster::{self, Cluster, SEQUENCERS};
 use crate::ending;
 use crate::faults::{self, Fault};
-use crate::history::History;
+use crate::history::{Done, History};
 use crate::judge;
 use crate::leaving;
+use crate::linearizable;
 use crate::network::Network;
 use crate::repairs;
 use crate::rot;
+use crate::staged::Stage;
 use crate::states;
 use crate::stuck;
 use crate::trace::Trace;
 use dfs_env::Env;
 use dfs_env::sim::SimWorld;
 use dfs_fs::{Entry, Fs, FsConfig, Seen, When};
+use dfs_model::Model;
 use dfs_wire::{Code, v1};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-const CLIENTS: [&str; 2] = ["c1", "c2"];
+pub(crate) const CLIENTS: [&str; 2] = ["c1", "c2"];
 /// Every eighth operation gets a client of its own, like each command in a shell.
 const NEWCOMER_ONE_IN: u64 = 8;
 /// The tasks that share a client.
@@ -64,11 +67,21 @@ pub enum Broken {
     RottenMends,
     /// The primary does not report to other replicas that their states differ (FOLD-X4b).
     DeafReplicas,
+    /// The other sequencers count learners as voters before the leader has promoted them (LOG.md §6).
+    VotingLearners,
+    /// A promotion makes all learners voters with one entry, without joint consensus (LOG.md §6).
+    NoJointConsensus,
+    /// A sequencer says where the log ends without confirming that it still leads (LOG-I10).
+    DeposedReads,
+    /// A rename makes the new name with one record, and removes the old one with another.
+    TwoStepRename,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     pub broken: Option<Broken>,
+    /// Stages the situation for `broken` with the correct build, which must pass. See [`Broken::is_staged`].
+    pub is_control: bool,
     /// The number of operations of each worker. It is a part of what a seed means.
     pub operations: u32,
     /// Prints every event on standard error, with the warnings of the roles.
@@ -76,7 +89,7 @@ pub struct Options {
 }
 
 impl Broken {
-    pub const ALL: [Broken; 11] = [
+    pub const ALL: [Broken; 15] = [
         Broken::LyingDisks,
         Broken::SkippedFrame,
         Broken::ForgottenSlots,
@@ -88,7 +101,22 @@ impl Broken {
         Broken::HollowMends,
         Broken::RottenMends,
         Broken::DeafReplicas,
+        Broken::VotingLearners,
+        Broken::NoJointConsensus,
+        Broken::DeposedReads,
+        Broken::TwoStepRename,
     ];
+
+    /// Returns true if a run stages one situation for this build, and only checks that the history is linearizable.
+    pub fn is_staged(self) -> bool {
+        matches!(
+            self,
+            Broken::VotingLearners
+                | Broken::NoJointConsensus
+                | Broken::DeposedReads
+                | Broken::TwoStepRename
+        )
+    }
 
     /// Returns the name on the command line.
     pub fn name(self) -> &'static str {
@@ -104,6 +132,10 @@ impl Broken {
             Broken::HollowMends => "hollow-mends",
             Broken::RottenMends => "rotten-mends",
             Broken::DeafReplicas => "deaf-replicas",
+            Broken::VotingLearners => "voting-learners",
+            Broken::NoJointConsensus => "no-joint-consensus",
+            Broken::DeposedReads => "deposed-reads",
+            Broken::TwoStepRename => "two-step-rename",
         }
     }
 }
@@ -121,6 +153,7 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             broken: None,
+            is_control: false,
             operations: OPERATIONS,
             traces: false,
         }
@@ -145,6 +178,8 @@ pub struct Failure {
     pub options: Options,
     pub faults: Vec<String>,
     pub last_lines: Vec<String>,
+    /// A page of HTML, if no order of the operations was found.
+    pub timeline: Option<String>,
 }
 
 impl fmt::Display for Failure {
@@ -160,6 +195,9 @@ impl fmt::Display for Failure {
             f,
             "replay: cargo run --release -p dfs-sim -- --seeds 1 --seed {seed} --operations {operations} --trace"
         )?;
+        if self.options.is_control {
+            write!(f, " --control")?;
+        }
         match self.options.broken {
             Some(broken) => write!(f, " --broken {}", broken.name()),
             None => Ok(()),
@@ -175,12 +213,13 @@ pub fn run(seed: u64, options: &Options) -> Result<Report, Box<Failure>> {
     let options = *options;
     alarms::take();
     let mut remains = None;
-    let (mut faults, last_lines, report) = alarms::listening(options.traces, || {
+    let (played, last_lines, report) = alarms::listening(options.traces, || {
         SimWorld::run(seed, |world| {
             remains = Some(world.remains());
             live(world, options)
         })
     });
+    let mut faults = played.faults;
     faults.extend(alarms::take());
     let held = remains.map_or(0, |remains| remains.holders());
     if held > 0 {
@@ -195,27 +234,67 @@ pub fn run(seed: u64, options: &Options) -> Result<Report, Box<Failure>> {
         options,
         faults,
         last_lines,
+        timeline: played.timeline,
     }))
 }
 
-async fn live(world: SimWorld, options: Options) -> (Vec<String>, Vec<String>, Report) {
-    let env = world.node("judge");
-    let network = Network::new(&world, &env, Trace::new(options.traces));
+/// The result of a scenario.
+#[derive(Default)]
+struct Played {
+    faults: Vec<String>,
+    operations: usize,
+    timeline: Option<String>,
+}
+
+impl Played {
+    fn failed(faults: Vec<String>) -> Played {
+        Played {
+            faults,
+            ..Played::default()
+        }
+    }
+
+    /// Checks that the history is linearizable. `faults` are those that other checks have found.
+    fn checked(history: &[Done], past: Option<&Model>, faults: Vec<String>) -> Played {
+        let mut played = Played {
+            faults,
+            operations: history.len(),
+            timeline: None,
+        };
+        if let Err(violation) = linearizable::check(history, past) {
+            played.faults.insert(0, violation.to_string());
+            played.timeline = Some(violation.timeline());
+        }
+        played
+    }
+}
+
+fn cluster_of(network: &Network, options: Options) -> Cluster {
+    if options.broken.is_some_and(Broken::is_staged) {
+        return Cluster::new(network.clone(), &SEQUENCERS);
+    }
+    let world = network.world();
     let sequencers = match options.broken {
         Some(Broken::ForgetfulVoter) => &SEQUENCERS,
-        _ => faults::sequencers(&world),
+        _ => faults::sequencers(world),
     };
-    let cluster = Cluster {
+    Cluster {
         snapshot_every: match options.broken {
             Some(Broken::EarlyTrim) => TRIM_EVERY,
             Some(Broken::HollowCopies) => 0, // data that is trimmed need not be held
-            _ => cluster::snapshot_every(&world),
+            _ => cluster::snapshot_every(world),
         },
-        retention_s: cluster::retention_s(&world),
-        late_units: cluster::late_units(&world),
+        retention_s: cluster::retention_s(world),
+        late_units: cluster::late_units(world),
         deaf_replicas: options.broken == Some(Broken::DeafReplicas),
         ..Cluster::new(network.clone(), sequencers)
-    };
+    }
+}
+
+async fn live(world: SimWorld, options: Options) -> (Played, Vec<String>, Report) {
+    let env = world.node("judge");
+    let network = Network::new(&world, &env, Trace::new(options.traces));
+    let cluster = cluster_of(&network, options);
     let scenario = Scenario {
         world,
         cluster: cluster.clone(),
@@ -224,25 +303,25 @@ async fn live(world: SimWorld, options: Options) -> (Vec<String>, Vec<String>, R
         history: Arc::default(),
     };
     let task = env.spawn("scenario", scenario.play());
-    let (mut faults, operations) = match env.timeout(WITHIN, task).await {
+    let mut played = match env.timeout(WITHIN, task).await {
         Ok(Ok(played)) => played,
-        Ok(Err(end)) => (vec![end.to_string()], 0),
+        Ok(Err(end)) => Played::failed(vec![end.to_string()]),
         Err(_) => {
             let mut faults = vec![format!("it hangs: not over after {WITHIN:?}")];
             faults.extend(stuck::describe(&cluster, &env).await);
-            (faults, 0)
+            Played::failed(faults)
         }
     };
-    faults.truncate(100); // the description of a run that hangs has up to this many lines
+    played.faults.truncate(100); // the description of a run that hangs has up to this many lines
     let (hash, events) = network.trace().so_far();
     let simulated = Duration::from_micros(network.now_us(&env));
     let report = Report {
         hash,
         events,
-        operations,
+        operations: played.operations,
         simulated,
     };
-    (faults, network.trace().last_lines(), report)
+    (played, network.trace().last_lines(), report)
 }
 
 struct Scenario {
@@ -254,13 +333,15 @@ struct Scenario {
 }
 
 impl Scenario {
-    /// Returns (faults, number of operations).
-    async fn play(self) -> (Vec<String>, usize) {
+    async fn play(self) -> Played {
         self.cluster.start_all();
         let (clients, root) = match self.connect().await {
             Ok(connected) => connected,
-            Err(why) => return (vec![why], 0),
+            Err(why) => return Played::failed(vec![why]),
         };
+        if let Some(broken) = self.options.broken.filter(|broken| broken.is_staged()) {
+            return self.stage(broken, &clients[0]).await;
+        }
         let mut working = Vec::new();
         working.push(self.env.spawn(
             "late unit",
@@ -292,9 +373,21 @@ impl Scenario {
         let kept = (self.cluster.retention_s * 1_000_000, last_us);
         // Disks are filled only if there are other units. For a moment, the cluster may know no unit with space.
         let may_be_full = cluster::has_six_units(&self.world);
-        let judged = judge::judge(&history, birth_lsn, root, kept, may_be_full);
+        let (judged, past) = judge::judge(&history, birth_lsn, root, kept, may_be_full);
         faults.extend(judged);
-        (faults, history.len())
+        Played::checked(&history, Some(&past), faults)
+    }
+
+    async fn stage(&self, broken: Broken, writer: &Client) -> Played {
+        let stage = Stage {
+            cluster: &self.cluster,
+            env: &self.env,
+            writer,
+            broken,
+            is_control: self.options.is_control,
+        };
+        let faults = Vec::from_iter(Box::pin(stage.play()).await.err());
+        Played::checked(&self.history.take(), None, faults)
     }
 
     /// Returns the planned faults, and activates a fault that is caused on purpose.
@@ -344,6 +437,12 @@ impl Scenario {
                 Vec::new()
             }
             Some(Broken::DeafReplicas) => vec![vec![Fault::OddReplica]],
+            Some(
+                Broken::VotingLearners
+                | Broken::NoJointConsensus
+                | Broken::DeposedReads
+                | Broken::TwoStepRename,
+            ) => unreachable!("these builds are staged"),
         }
     }
 

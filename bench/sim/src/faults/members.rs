@@ -93,6 +93,19 @@ async fn admit(
     connector: &Arc<dyn Connector>,
     name: &'static str,
 ) -> u64 {
+    let id = add_learner(cluster, env, connector, name).await;
+    ask(connector, env, Op::Promote(v1::Promote { id })).await;
+    cluster.network.note(env, "voter", name, &id.to_le_bytes());
+    id
+}
+
+/// Seats and adds a sequencer, and waits until it has caught up. Returns its id.
+pub(crate) async fn add_learner(
+    cluster: &Cluster,
+    env: &Env,
+    connector: &Arc<dyn Connector>,
+    name: &'static str,
+) -> u64 {
     let id = id_of(cluster, env, name).await;
     let address = address(name);
     ask(
@@ -107,12 +120,9 @@ async fn admit(
         if let Some(Answer::CaughtUp(there)) = ask(connector, env, asked).await
             && there.caught_up
         {
-            break;
+            return id;
         }
     }
-    ask(connector, env, Op::Promote(v1::Promote { id })).await;
-    cluster.network.note(env, "voter", name, &id.to_le_bytes());
-    id
 }
 
 async fn remove(connector: &Arc<dyn Connector>, env: &Env, id: u64) {

@@ -151,8 +151,9 @@ impl Sequencer for FarSequencer {
     async fn end(
         &self,
         caller: &Caller,
-        request: v1::EndRequest,
+        mut request: v1::EndRequest,
     ) -> Result<v1::EndAnswer, Refusal> {
+        request.linearizable &= self.0.network.confirms_ends();
         let caller = caller.seen_from_afar();
         let act = move |role: Arc<dyn Sequencer>| async move { role.end(&caller, request).await };
         self.0.call("end", &request, sequencer, act).await

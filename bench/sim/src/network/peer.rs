@@ -5,6 +5,7 @@ use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::{Answers, Peer, Requests};
 use dfs_rpc::serve::Roles;
 use dfs_wire::{Refusal, v1};
+use futures::StreamExt;
 use std::sync::Arc;
 
 pub(super) struct FarPeer {
@@ -29,6 +30,9 @@ impl Peer for FarPeer {
         let caller = caller.seen_from_afar();
         self.link.there("replicate").await?;
         let role = self.link.role("replicate", self.pick())?;
+        let network = self.link.network.clone();
+        let altered = move |request| network.replicated(request);
+        let requests = requests.map(altered).boxed();
         let (requests, held) = self.link.outgoing("entries", requests, None);
         let handler = async move { role.replicate(&caller, requests).await };
         self.link.answers("replicated", handler, Some(held)).await

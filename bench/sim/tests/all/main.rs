@@ -10,6 +10,7 @@ mod converted;
 mod encoded;
 mod failed_stores;
 mod full_disks;
+mod linearizable;
 mod merged;
 mod ranges;
 mod seeds;
