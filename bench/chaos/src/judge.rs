@@ -27,6 +27,8 @@ pub(crate) enum Wrong {
     Foreign,
     Stale,
     Torn,
+    /// The checker for linearizability has found no order of the operations.
+    Unordered,
 }
 
 /// A broken promise.

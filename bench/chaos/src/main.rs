@@ -5,6 +5,8 @@
 //! - `scenario.rs`, `faults.rs`, `harm.rs`, `inject.rs`, `dice.rs`: cause faults, from one seed
 //! - `load.rs`, `clients.rs`, `history.rs`: make unique operations through `client/fs`, and record them
 //! - `readers.rs`, `witness.rs`: make millions of reads, and judge each one immediately
+//! - `movers.rs`: renames and lists in several directories; `linearizable.rs`: checks these and the registers without
+//!   their LSNs
 //! - `settle.rs`, `found.rs`: wait until the cluster is healthy, and read everything back; `judge.rs`: finds
 //!   contradictions (pure)
 //! - `gaps.rs`, `fsyncs.rs`, `cpu.rs`, `said.rs`, `report.rs`: results; `run.rs`: makes a run
@@ -24,7 +26,9 @@ mod harm;
 mod history;
 mod inject;
 mod judge;
+mod linearizable;
 mod load;
+mod movers;
 mod network;
 mod readers;
 mod report;
@@ -50,6 +54,8 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
 const EXIT_INTERRUPTED: u8 = 130;
+/// The default number of movers. `healthy` has none, because it measures the CPU of the load.
+const MOVERS: u64 = 4;
 
 /// Starts a cluster of real processes, kills, pauses, cuts off and delays them under load, and checks that every
 /// promise was kept. Exit code 0: they were, or the machine cannot run the scenario (a message says so).
@@ -87,6 +93,10 @@ struct Arguments {
     /// stale-reads 96
     #[arg(long, value_parser = clap::value_parser!(u64).range(0..=1_024))]
     readers: Option<u64>,
+    /// Clients that rename and list in three directories besides the load, each up to 25 times a second; default 4,
+    /// for healthy 0
+    #[arg(long, value_parser = clap::value_parser!(u64).range(0..=16))]
+    movers: Option<u64>,
     /// Operations that may wait at the same time; default 64, for leader-kill 256
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=4_096))]
     workers: Option<u64>,
@@ -273,6 +283,10 @@ fn directory(env: &Env, arguments: &Arguments) -> Result<PathBuf> {
 
 fn options(arguments: &Arguments, size: Size, dir: PathBuf) -> Options {
     let workers = arguments.workers;
+    let movers = match arguments.scenario {
+        Scenario::Healthy => 0,
+        _ => MOVERS,
+    };
     Options {
         scenario: arguments.scenario,
         seconds: arguments.seconds,
@@ -283,6 +297,7 @@ fn options(arguments: &Arguments, size: Size, dir: PathBuf) -> Options {
             per_second: arguments.rate,
         },
         readers: arguments.readers.unwrap_or(arguments.scenario.readers()),
+        movers: arguments.movers.unwrap_or(movers),
         every: arguments.every.map(Duration::from_secs_f64),
         errors: arguments.errors,
         patience: Duration::from_millis(arguments.patience_ms),

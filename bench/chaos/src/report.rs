@@ -30,6 +30,8 @@ pub(crate) struct Report {
     #[serde(flatten)]
     pub(crate) gaps: Gaps,
     pub(crate) reads: Reads,
+    /// The operations that were checked for linearizability.
+    pub(crate) checked_operations: usize,
     pub(crate) latencies: Vec<Latency>,
     pub(crate) phases: Vec<Latency>,
     pub(crate) faults: Vec<Injected>,
@@ -230,7 +232,7 @@ impl Counts {
             lost: count(&[Wrong::Lost]),
             doubled: count(&[Wrong::Doubled]),
             stale: count(&[Wrong::Stale]),
-            otherwise_wrong: count(&[Wrong::Undead, Wrong::Foreign, Wrong::Torn]),
+            otherwise_wrong: count(&[Wrong::Undead, Wrong::Foreign, Wrong::Torn, Wrong::Unordered]),
             pinned_reads: pinned.len() as u64 - pinned_reads_failed,
             pinned_reads_failed,
         }
@@ -291,6 +293,8 @@ impl Report {
             self.counts.pinned_reads, self.counts.pinned_reads_failed
         );
         text.push_str(&self.reads.table());
+        let checked = self.checked_operations;
+        let _ = writeln!(text, "operations checked for linearizability {checked}");
         if let Some((rose, of)) = self.gaps.gaps_with_fsyncs {
             let _ = writeln!(text, "units went on with fsyncs in {rose} of {of} gaps");
         }

@@ -8,7 +8,9 @@ use crate::found::read_back;
 use crate::fsyncs::Fsyncs;
 use crate::history::Operation;
 use crate::judge::{Fault, Wrong, judge};
+use crate::linearizable;
 use crate::load::{Load, Pace};
+use crate::movers::Movers;
 use crate::network::Network;
 use crate::readers;
 use crate::report::{self, Counts, Gaps, Machine, Report};
@@ -43,6 +45,8 @@ pub(crate) struct Options {
     pub(crate) pace: Pace,
     /// The number of reads in flight besides the load.
     pub(crate) readers: u64,
+    /// The number of clients that rename and list besides the load.
+    pub(crate) movers: u64,
     pub(crate) every: Option<Duration>,
     /// The number of calls that must fail.
     pub(crate) errors: Option<u64>,
@@ -61,6 +65,8 @@ pub(crate) struct Stage {
 /// The state after the load has ended and all faults are over.
 struct Ended {
     history: Vec<Operation>,
+    /// The history of the movers.
+    moves: Vec<dfs_linearizability::Operation>,
     witness: Arc<Witness>,
     marks: Vec<Mark>,
     end_us: u64,
@@ -111,7 +117,16 @@ pub(crate) async fn run(stage: &Stage, options: &Options) -> Result<Report> {
         Err(ill) => ended.unexpected.push(format!("all is not well: {ill}")),
     }
     let well_after = settled.ok().map(|settled| settled.seconds);
-    let report = compose(stage, options, &ended, wrong, well_after);
+    let checked = linearizable::check(&ended.history, &ended.moves, &options.dir)?;
+    wrong.extend(checked.faults);
+    let report = compose(
+        stage,
+        options,
+        &ended,
+        wrong,
+        well_after,
+        checked.operations,
+    );
     write_down(options, &ended.history, &report)?;
     Ok(report)
 }
@@ -126,6 +141,7 @@ async fn press(stage: &Stage, options: &Options, clients: &Clients, eye: &Fs) ->
     let length = Duration::from_secs(options.seconds);
     let is_inline = options.scenario.is_inline();
     let load = Load::prepare(&doors[0], stage.env.clone(), length, is_inline).await?;
+    let movers = Movers::begin(&load, &doors, &pinned, options).await?;
     let cpu_before = cpu::used_us(&stage.cluster);
     let mut tasks = load.begin(&doors, options.pace, options.seed);
     for (number, (name, fs)) in pinned.into_iter().enumerate() {
@@ -161,12 +177,13 @@ async fn press(stage: &Stage, options: &Options, clients: &Clients, eye: &Fs) ->
     .await;
     nemesis.heal();
     join(tasks).await?;
+    let moves = movers.end().await?;
     nemesis.look_for_ended();
     let cpu_after = cpu::used_us(&stage.cluster);
     let history = load.history.all();
     let answered = history.iter().filter(|it| it.lsn().is_some()).count();
     let cpu_us_per_operation = match options.scenario {
-        Scenario::Healthy => cpu::each_us(&cpu_before, &cpu_after, answered),
+        Scenario::Healthy => cpu::each_us(&cpu_before, &cpu_after, answered + moves.len()),
         _ => BTreeMap::new(), // for processes that were killed, only the time since the last start is known
     };
     let (marks, unexpected) = (
@@ -175,6 +192,7 @@ async fn press(stage: &Stage, options: &Options, clients: &Clients, eye: &Fs) ->
     );
     Ok(Ended {
         history,
+        moves,
         witness: load.witness.clone(),
         marks,
         end_us: load.now_us(),
@@ -239,6 +257,7 @@ fn compose(
     ended: &Ended,
     wrong: Vec<Fault>,
     well_after_seconds: Option<f64>,
+    checked_operations: usize,
 ) -> Report {
     let (history, marks) = (&ended.history, &ended.marks);
     let rise = |from, until| ended.fsyncs.as_ref()?.rise(from, until);
@@ -261,6 +280,7 @@ fn compose(
         counts: Counts::of(history, &wrong),
         gaps: Gaps::of(history, &faults, ended.end_us),
         reads,
+        checked_operations,
         latencies: report::latencies(history),
         phases: match options.scenario {
             Scenario::SlowUnit => report::phases(history, marks),
