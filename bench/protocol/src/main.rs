@@ -4,10 +4,11 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use dfs_protocol::log::LogModel;
+use dfs_protocol::shards::ShardsModel;
 use dfs_protocol::terms::TermsModel;
 use dfs_protocol::terms::mutant::Refusals;
 use dfs_protocol::verdict::{Search, Size, Verdict, search};
-use dfs_protocol::{log, terms};
+use dfs_protocol::{log, shards, terms};
 
 /// Searches the models of the protocols exhaustively, within bounds
 #[derive(Parser)]
@@ -34,6 +35,14 @@ enum Which {
         /// Leave out a rule, and show the shortest way to a fault
         #[arg(long)]
         mutant: Option<terms::mutant::Mutant>,
+    },
+    /// Locks and splits between shards, which the product does not have: bench/protocol/src/shards.rs
+    Shards {
+        #[command(flatten)]
+        how: How,
+        /// Leave out a rule, and show the shortest way to a fault
+        #[arg(long)]
+        mutant: Option<shards::mutant::Mutant>,
     },
 }
 
@@ -64,6 +73,7 @@ fn main() -> ExitCode {
     let good = match Arguments::parse().model {
         Which::Log { how, mutant: None } => all_of_log(&how),
         Which::Terms { how, mutant: None } => all_of_terms(&how),
+        Which::Shards { how, mutant: None } => all_of_shards(&how),
         Which::Log {
             mutant: Some(mutant),
             ..
@@ -83,6 +93,17 @@ fn main() -> ExitCode {
                 refusals: Refusals::Recorded,
             };
             is_caught(&search(model, Search::ToFirstFault))
+        }
+        Which::Shards {
+            mutant: Some(mutant),
+            ..
+        } => {
+            let scenario = shards::scenario::Scenario::of_mutant(mutant);
+            let mutant = Some(mutant);
+            is_caught(&search(
+                ShardsModel { scenario, mutant },
+                Search::ToFirstFault,
+            ))
         }
     };
     match good {
@@ -120,6 +141,20 @@ fn all_of_terms(how: &How) -> bool {
         };
         let verdict = search(model, how.search());
         println!("{name} {budget:?}\n  {verdict}");
+        verdict.is_good()
+    });
+    verdicts.fold(true, |all, good| all & good)
+}
+
+fn all_of_shards(how: &How) -> bool {
+    let scenarios = shards::scenario::Scenario::all(how.size);
+    let verdicts = scenarios
+        .into_iter()
+        .filter(|scenario| how.includes(scenario.name));
+    let verdicts = verdicts.map(|scenario| {
+        let mutant = None;
+        let verdict = search(ShardsModel { scenario, mutant }, how.search());
+        println!("{scenario:?}\n  {verdict}");
         verdict.is_good()
     });
     verdicts.fold(true, |all, good| all & good)

@@ -2,5 +2,6 @@
 
 mod judge;
 mod log;
+mod shards;
 mod terms;
 mod went_back;
