@@ -6,18 +6,38 @@ the memory of the gateway grows with the keys. Needs the example `s3-load` of df
 """
 import argparse
 import concurrent.futures
+import os
+import pathlib
 import statistics
 import sys
 import tempfile
 import time
 
 from cluster import DFSCTL
+from cluster import Cluster, clean_up_at_sigterm
 from s3_gateways import Gateway
 from three_nodes import ThreeNodes
 
 FIRST_PAGE_MS = 50
 # The allocator keeps some memory that earlier requests have used.
 GROWTH_MIB = 64
+
+
+class OneProcess(Cluster):
+    """The system of `dfsctl dev up`, which needs much less CPU for each key than three nodes."""
+
+    def __init__(self, dfsctl, work):
+        clean_up_at_sigterm()
+        self.dfsctl, self.work, self.loads, self.units, self.others = os.path.abspath(dfsctl), pathlib.Path(work), [], [], []
+        self.work.mkdir()
+        self.environment = {"PATH": os.environ["PATH"], "HOME": work, "DFSCTL_CONFIG": f"{work}/config.toml"}
+
+    def connect(self):
+        self.run("dev", "up", "--dir", self.work / "data", "--port", 0)
+
+    def stop(self):
+        super().stop()
+        self.call("dev", "down", "--dir", self.work / "data")
 
 
 def page_ms(client, query):
@@ -86,10 +106,11 @@ def main():
     parser.add_argument("--per-directory", type=int, default=10_000, help="the keys in each directory; 0: all are in one")
     parser.add_argument("--steps", type=int, default=10, help="the first and the last one end with a full listing")
     parser.add_argument("--connections", type=int, default=64)
+    parser.add_argument("--one-process", action="store_true", help="uses `dev up` instead of three nodes")
     parser.add_argument("--dir", default=".", help="where the cluster keeps its data")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="many-keys-", dir=options.dir) as work:
-        with ThreeNodes(options.dfsctl, f"{work}/dfs") as cluster:
+        with (OneProcess if options.one_process else ThreeNodes)(options.dfsctl, f"{work}/dfs") as cluster:
             is_met = check(cluster, options)
     sys.exit(0 if is_met else 1)
 

@@ -17,6 +17,7 @@ use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
+use socket2::{SockRef, Socket};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::net::TcpStream;
@@ -112,6 +113,8 @@ impl Signer {
 struct Connection {
     /// `None` at first, and after a failure.
     sender: Option<SendRequest<Full<Bytes>>>,
+    /// The socket of `sender`.
+    socket: Option<Socket>,
     signer: Option<Signer>,
 }
 
@@ -162,9 +165,10 @@ impl Load {
         Ok(request.body(Full::new(body))?)
     }
 
-    async fn connect(&self) -> Result<SendRequest<Full<Bytes>>> {
+    async fn connect(&self, socket: &mut Option<Socket>) -> Result<SendRequest<Full<Bytes>>> {
         let stream = TcpStream::connect(self.args.host.as_str()).await?;
         stream.set_nodelay(true)?;
+        *socket = Some(SockRef::from(&stream).try_clone()?);
         let (sender, connection) = http1::handshake::<_, Full<Bytes>>(TokioIo::new(stream)).await?;
         self.env.spawn("s3 connection", connection);
         Ok(sender)
@@ -183,9 +187,13 @@ impl Load {
         }
         let mut sender = match open {
             Some(sender) => sender,
-            None => Box::pin(self.connect()).await?,
+            None => Box::pin(self.connect(&mut connection.socket)).await?,
         };
         let (head, mut body) = sender.send_request(request).await?.into_parts();
+        // A server without TCP_NODELAY holds a small body back until its head is acknowledged, which Linux delays by 40 ms.
+        if let Some(socket) = &connection.socket {
+            socket.set_tcp_quickack(true)?;
+        }
         let mut parts: Vec<Bytes> = Vec::new();
         while let Some(frame) = body.frame().await {
             parts.extend(frame?.into_data().ok());
