@@ -7,6 +7,8 @@
 //! - `client.rs`: random operations; `history.rs`: records operations and answers.
 //! - `judge.rs`: compares the history with the reference file system; `ending.rs`: checks at the end of a run;
 //!   `repairs.rs`: checks that units have all extents of their groups again.
+//! - `linearizable.rs`: checks the history without its LSNs; `staged.rs`: the situations in which this check catches
+//!   four unsafe builds.
 //! - `leaving.rs`: drains and removes units, and empties their directories.
 //! - `splitting.rs`: splits, merges and moves shards in the seeds from [`FIRST_SEED_WITH_SHARDS`] on.
 //! - `stores.rs`: stores of materializers, whose disks can fail.
@@ -33,6 +35,7 @@ mod faults;
 mod history;
 mod judge;
 mod leaving;
+mod linearizable;
 mod network;
 mod quiet;
 mod repairs;
@@ -41,6 +44,7 @@ mod scenario;
 mod slow_parts;
 mod soak;
 mod splitting;
+mod staged;
 mod states;
 mod stores;
 mod stuck;
