@@ -40,7 +40,7 @@ const CHECKER: &[&str] = &["bench/linearizability"];
 /// Each crate with the crates that its code may import. Only deploy/node imports all servers, because it combines them.
 /// deploy/backup and deploy/mirror fold with the materializer's rules. Nothing imports dfsctl. A crate that is not listed does
 /// not belong to the workspace.
-const ARROWS: [(&str, &[&[&str]]); 31] = [
+const ARROWS: [(&str, &[&[&str]]); 32] = [
     ("client/wire", &[]),
     ("client/env", &[]),
     ("client/keys", &[&["client/env"]]),
