@@ -59,13 +59,16 @@ class Process:
     def __init__(self, cluster, role, more="", directory=None, command="dfsctl serve --config FILE"):
         port, self.metrics = free_ports(2)
         self.cluster, self.address, self.child, self.command = cluster, f"127.0.0.1:{port}", None, command
-        self.name = f"{role}-{port}"
+        self.name, listen = f"{role}-{port}", self.address
+        if cluster.link:
+            self.address = f"127.0.0.1:{cluster.link.before(port)}"
+            more = f'advertise = "{self.address}"\n{more}'
         self.directory = pathlib.Path(directory or cluster.work / self.name)
         self.log = cluster.work / f"{self.name}.log"
         self.config = cluster.work / f"{self.name}.toml"
         sequencer = cluster.sequencer or self.address
         self.config.write_text(
-            f'dir = "{self.directory}"\nlisten = "{self.address}"\nroles = ["{role}"]\n'
+            f'dir = "{self.directory}"\nlisten = "{listen}"\nroles = ["{role}"]\n'
             f'sequencers = ["{sequencer}"]\nmetrics = "127.0.0.1:{self.metrics}"\n{more}'
             f"[cluster]\nlog_replicas = {cluster.log_copies[0]}\nlog_write_quorum = {cluster.log_copies[1]}\n"
             f"file_copies = {cluster.file_copies}\nshard_replicas = {cluster.replicas}\n{cluster.more_of_cluster()}"
@@ -100,10 +103,14 @@ class Process:
 class Cluster:
     """A sequencer, one or more materializers, and any number of log units. At the end of a `with` block all processes
     and `loads` stop, and the logs are shown if it has failed. `log_copies`: how many units store each record of the log,
-    and on how many of them it must be before it is acknowledged. `more`: further lines for each materializer."""
+    and on how many of them it must be before it is acknowledged. `more`: further lines for each materializer.
+    `link`: a `Link`, through which all its processes are reached."""
 
-    def __init__(self, dfsctl, work, units, log_copies=(3, 2), materializers=1, file_copies=3, more=""):
+    link = None
+
+    def __init__(self, dfsctl, work, units, log_copies=(3, 2), materializers=1, file_copies=3, more="", link=None):
         clean_up_at_sigterm()
+        self.link = link
         self.log_copies, self.replicas, self.file_copies = log_copies, materializers, file_copies
         self.dfsctl, self.work, self.sequencer = os.path.abspath(dfsctl), pathlib.Path(work), None
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(work), "DFSCTL_CONFIG": str(self.work / "config.toml")}

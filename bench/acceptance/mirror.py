@@ -8,14 +8,16 @@ It needs the example `user-load` (cargo build --release -p dfs-load --example us
 1. The source makes files as fast as it can. All later steps have half of this rate, and a client that stores and deletes
    files with extents.
 2. It measures the source without a mirror, and with one. The mirror must have the same digests at `--samples` moments.
-3. The link is cut: the materializers of the mirror, which alone use it, stand still. Afterwards the mirror must catch up.
-4. Random processes of both clusters are killed. The mirror must never go back, and must show only states of the source.
-5. The source is killed under load, and its directories are emptied. Every file of the mirror is read, and it is promoted.
+3. Random processes of both clusters are killed. The mirror must never go back, and must show only states of the source.
+4. The source is killed under load, and its directories are emptied. Every file of the mirror is read, and it is promoted.
    The recovery point is the time between its last change and the end of the source.
+5. A second source is reached through relays, which cut the link to its mirror. Afterwards the mirror must catch up. The
+   relays slow the source down, so its rate is measured again.
 
 Both clusters share this machine, so the latencies of the source also show the CPU and the disk that the mirror takes.
 """
 import argparse
+import contextlib
 import json
 import pathlib
 import random
@@ -25,6 +27,7 @@ import tempfile
 import time
 
 from cluster import DFSCTL, Client, Cluster, digest, until
+from link import Link
 from three_nodes import Load, Node
 from trees import checksum
 
@@ -36,9 +39,9 @@ CHANGING = "/changing"
 CATCH_UP_SECONDS = 3600
 
 
-def cluster_in(arguments, work, name):
+def cluster_in(arguments, work, name, link=None):
     (work / name).mkdir()
-    return Cluster(arguments.dfsctl, work / name, 3, materializers=arguments.replicas)
+    return Cluster(arguments.dfsctl, work / name, 3, materializers=arguments.replicas, link=link)
 
 
 def processes(cluster):
@@ -112,14 +115,13 @@ def follow(arguments, source, mirror, rate):
 
 
 def cut(arguments, source, mirror, rate):
-    load, lsn = start_load(source, rate), last_lsn(source)
-    try:
-        for process in mirror.materializers:
-            process.child.send_signal(signal.SIGSTOP)
+    mirror.run("repl", "create", "mirror", NAME, "--peer", source.sequencer)
+    catch_up(source, mirror)
+    load = start_load(source, rate)
+    with source.link.cut_for(mirror.materializers):
+        lsn = last_lsn(source)
         time.sleep(arguments.cut_seconds)
-    finally:
-        for process in mirror.materializers:
-            process.child.send_signal(signal.SIGCONT)
+        assert state(mirror)["mirrored_lsn"] <= lsn, "records have passed the cut"
     figures = load.end()
     assert figures["errors"] == 0, figures["first_error"]
     records, seconds = last_lsn(source) - lsn, catch_up(source, mirror)
@@ -173,6 +175,26 @@ def destroy(source, mirror, rate, kept):
     mirror.run("fsck")
 
 
+@contextlib.contextmanager
+def pair(arguments, link=None):
+    """Returns a source, an empty cluster, half of the rate of the source, and its running client."""
+    with (
+        tempfile.TemporaryDirectory(prefix="mirror-", dir=arguments.dir) as work,
+        cluster_in(arguments, pathlib.Path(work), "east", link) as source,
+        cluster_in(arguments, pathlib.Path(work), "west") as mirror,
+    ):
+        source.connect()
+        mirror.connect()
+        kept = source.store_files("/kept", 50, 300_000, arguments.seed)
+        alone = start_load(source, arguments.files).end()
+        most = alone["operations"] / alone["seconds"]
+        print(f"the source alone makes {most:,.0f} files/s{' behind relays' if link else ''}")
+        source.run("mkdir", CHANGING)
+        client = Client(source, CHANGING, kept, arguments.seed)
+        client.start()
+        yield source, mirror, f"{most / 2:.0f}/s", client
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("dfsctl", nargs="?", default=DFSCTL)
@@ -185,28 +207,18 @@ def main():
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--dir", help="the disk that stores everything while the script runs")
     arguments = parser.parse_args()
-    with (
-        tempfile.TemporaryDirectory(prefix="mirror-", dir=arguments.dir) as work,
-        cluster_in(arguments, pathlib.Path(work), "east") as source,
-        cluster_in(arguments, pathlib.Path(work), "west") as mirror,
-    ):
-        source.connect()
-        mirror.connect()
-        kept = source.store_files("/kept", 50, 300_000, arguments.seed)
-        alone = start_load(source, arguments.files).end()
-        most = alone["operations"] / alone["seconds"]
-        print(f"the source alone makes {most:,.0f} files/s")
-        rate = f"{most / 2:.0f}/s"
-        source.run("mkdir", CHANGING)
-        client = Client(source, CHANGING, kept, arguments.seed)
-        client.start()
+    with pair(arguments) as (source, mirror, rate, client):
         follow(arguments, source, mirror, rate)
-        cut(arguments, source, mirror, rate)
         assert not client.failed, "\n".join(client.failed)
         kill(arguments, source, mirror, rate)
         client.over.set()
         client.join()
-        destroy(source, mirror, rate, kept)
+        destroy(source, mirror, rate, client.kept)
+    with Link() as link, pair(arguments, link) as (source, mirror, rate, client):
+        cut(arguments, source, mirror, rate)
+        client.over.set()
+        client.join()
+        assert not client.failed, "\n".join(client.failed)
 
 
 if __name__ == "__main__":

@@ -3,8 +3,8 @@
 
     bench/acceptance/two-way-stream.py [DFSCTL] [--seconds 600]     (DFSCTL: target/release/dfsctl)
 
-The process of the stream is killed at random moments. In the middle fifth of the time it is suspended, so that nothing passes
-between the clusters, and its sessions expire. At the end
+The materializer of the first cluster runs the stream, and is killed at random moments. In the middle fifth of the time, the
+relays before the second cluster cut its link. At the end
 1. both directories must have the same paths, modes and bytes;
 2. each change must have been completed once, and after all earlier ones;
 3. every version that was put must be readable in the history of its cluster.
@@ -14,13 +14,13 @@ import json
 import pathlib
 import random
 import signal
-import subprocess
 import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import DFSCTL, PATIENCE, Cluster, digest
+from cluster import DFSCTL, PATIENCE, Cluster, digest, until
+from link import Link
 
 TOP = "/data"
 # One of this many files is too large for its record.
@@ -74,36 +74,25 @@ class Writer(threading.Thread):
             self.chance.choices(actions, weights)[0]()
 
 
-class Stream:
-    """The process `repl run`."""
+def kill_for(seconds, materializer, chance):
+    """Returns the number of kills."""
+    end, kills = time.monotonic() + seconds, 0
+    while time.monotonic() < end:
+        materializer.stop(signal.SIGKILL)
+        materializer.start()
+        kills += 1
+        time.sleep(chance.uniform(3, max(6, seconds / 10)))
+    return kills
 
-    def __init__(self, cluster):
-        self.cluster, self.child, self.kills = cluster, None, 0
-        self.start()
-        cluster.loads.append(self)
 
-    def start(self):
-        with (self.cluster.work / "stream.log").open("a") as log:
-            command = [self.cluster.dfsctl, "repl", "run", "data"]
-            self.child = subprocess.Popen(command, env=self.cluster.environment, stdout=log, stderr=log)
-
-    def kill(self):
-        assert self.child.poll() is None, "the stream has ended"
-        self.child.kill()
-        self.child.wait()
-
-    def be_killed_for(self, seconds, chance):
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
-            self.kill()
-            self.kills += 1
-            self.start()
-            time.sleep(chance.uniform(1, max(2, seconds / 10)))
-
-    def suspend_for(self, seconds):
-        self.child.send_signal(signal.SIGSTOP)
+def cut_for(seconds, first, second):
+    first.run("put", "-q", first.others[0].config, f"{TOP}/before")
+    until("the stream runs", lambda: second.call("stat", f"{TOP}/before").returncode == 0)
+    with second.link.cut_for(first.materializers):
+        first.run("mkdir", f"{TOP}/during")
         time.sleep(seconds)
-        self.child.send_signal(signal.SIGCONT)
+        assert second.call("stat", f"{TOP}/during").returncode == 3, "a change has passed the cut"
+    until("the same process continues", lambda: second.call("stat", f"{TOP}/during").returncode == 0, PATIENCE + 10 * seconds)
 
 
 def tree(cluster):
@@ -141,22 +130,21 @@ def run(clusters, arguments):
         cluster.run("mkdir", TOP)
     first.run("profile", "add", "other", second.sequencer)
     first.run("repl", "create", "stream", "data", TOP, f"other:{TOP}", "--two-way")
-    stream, chance, fifth = Stream(first), random.Random(arguments.seed), arguments.seconds / 5
+    materializer, chance, fifth = first.materializers[0], random.Random(arguments.seed), arguments.seconds / 5
     writers = [Writer(cluster, chance.random(), arguments.pause) for cluster in clusters]
     for writer in writers:
         writer.start()
-    stream.be_killed_for(2 * fifth, chance)
-    stream.suspend_for(fifth)
-    time.sleep(fifth)  # the same process must continue
-    stream.be_killed_for(fifth, chance)
+    kills = kill_for(2 * fifth, materializer, chance)
+    cut_for(fifth, first, second)
+    kills += kill_for(2 * fifth, materializer, chance)
     for writer in writers:
         writer.over.set()
         writer.join(PATIENCE)
         assert not writer.failed, "\n".join(writer.failed)
-    stream.kill()
+    first.run("repl", "pause", "data")
     begun = time.monotonic()
     left = first.json("repl", "run", "data", "--until-idle")["changes"]
-    print(f"{sum(writer.changes for writer in writers):,} commands, {stream.kills} kills, suspended for {fifth:.0f} s")
+    print(f"{sum(writer.changes for writer in writers):,} commands, {kills} kills, a cut of {fifth:.0f} s")
     print(f"{left:,} changes were left, and took {time.monotonic() - begun:.1f} s")
 
     one, other = map(tree, clusters)
@@ -181,8 +169,9 @@ def main():
         for directory in directories:
             directory.mkdir()
         with (
+            Link() as link,
             Cluster(arguments.dfsctl, directories[0], 1, (1, 1), file_copies=1) as first,
-            Cluster(arguments.dfsctl, directories[1], 1, (1, 1), file_copies=1) as second,
+            Cluster(arguments.dfsctl, directories[1], 1, (1, 1), file_copies=1, link=link) as second,
         ):
             run([first, second], arguments)
 
