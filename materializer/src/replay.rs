@@ -25,7 +25,7 @@ pub use digests::Digests;
 pub use folded::{SnapshotParts, State};
 pub(crate) use frames::up_to;
 pub use frames::{extents_of, placed_extents_of};
-pub use mirrored::{ExtentUse, Sweeper, void_guards};
+pub use mirrored::{ExtentUse, NeededPage, Sweeper, void_guards};
 pub use namer::{NamedChange, Namer};
 pub(crate) use needed::Census;
 pub use needed::NeededExtents;

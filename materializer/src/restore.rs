@@ -11,6 +11,8 @@ mod layout;
 mod target;
 
 pub use in_place::InPlace;
+#[cfg(test)]
+pub(crate) use layout::pins_of_copies;
 pub use layout::{Outline, Weaker, fitted};
 
 use std::sync::Arc;

@@ -17,7 +17,7 @@
 //! - [`room`]: says which disks take new extents
 //! - [`tls`]: encrypts connections, and keeps the certificates of members
 //! - [`trace`]: shows which request caused a piece of work
-//! - [`mirror`]: the connector of a mirror to its source
+//! - [`peer_cluster`]: the connector of a mirror or a stream to the other cluster
 //! - [`status`]: converts a refusal to a gRPC status with `ErrorInfo`, and back
 //!
 //! Invariants: R1 a connection carries nothing before its handshake has succeeded. R2 a refusal that is converted to
@@ -32,7 +32,7 @@ pub mod leading;
 pub mod lineage;
 pub mod members;
 pub mod metrics;
-pub mod mirror;
+pub mod peer_cluster;
 pub mod quorum;
 pub mod remote;
 pub mod roles;

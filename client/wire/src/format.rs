@@ -41,7 +41,8 @@
 //! Format 14 has added:
 //! - shards: `ShardsSet`, `ShardsLocked`, `ShardsUnlocked`, `ShardLoad`; the guard `Unlocked`; terms of other shards than 0
 //! - replication streams: pins of the kind `stream`, `StreamNoted` (FOLD-V1)
-//! - mirrors: the Raft command `SetMirror`, a restore into a closed journal, and the records of that journal (LOG-M1)
+//! - mirrors: the Raft command `SetMirror`, a restore into a closed journal, and the records of that journal (LOG-M1);
+//!   in their sources, pins of the kind `mirror`
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.

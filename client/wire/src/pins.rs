@@ -35,13 +35,14 @@ pub fn check_name(name: &str) -> Result<(), String> {
 }
 
 impl NamedPinKind {
-    pub const ALL: [NamedPinKind; 6] = [
+    pub const ALL: [NamedPinKind; 7] = [
         NamedPinKind::Snapshot,
         NamedPinKind::Branch,
         NamedPinKind::Consumer,
         NamedPinKind::Archive,
         NamedPinKind::Schedule,
         NamedPinKind::Stream,
+        NamedPinKind::Mirror,
     ];
 
     pub fn word(self) -> &'static str {
@@ -53,6 +54,7 @@ impl NamedPinKind {
             NamedPinKind::Archive => "archive",
             NamedPinKind::Schedule => "schedule",
             NamedPinKind::Stream => "stream",
+            NamedPinKind::Mirror => "mirror",
         }
     }
 
@@ -65,7 +67,10 @@ impl NamedPinKind {
     pub fn is_range(self) -> bool {
         matches!(
             self,
-            NamedPinKind::Consumer | NamedPinKind::Archive | NamedPinKind::Stream
+            NamedPinKind::Consumer
+                | NamedPinKind::Archive
+                | NamedPinKind::Stream
+                | NamedPinKind::Mirror
         )
     }
 }

@@ -33,6 +33,8 @@ pub(crate) struct Draft {
     pub(crate) placed: Vec<v1::Group>,
     /// Units may have copies to delete afterwards.
     pub(crate) leaves_garbage: bool,
+    /// The mode of security may be another one afterwards.
+    pub(crate) changes_access: bool,
 }
 
 impl Draft {
@@ -56,6 +58,7 @@ impl Draft {
             lacking: Vec::new(),
             placed: Vec::new(),
             leaves_garbage: false,
+            changes_access: false,
         });
         while let Some(at) = frames.pop_front() {
             let kinds = kinds_of(&at);
@@ -87,6 +90,7 @@ impl Draft {
                 }
                 Kind::ExtentsMoved(moved) => self.add_moves(&moved)?,
                 Kind::ExtentsReaped(_) => self.leaves_garbage = true,
+                Kind::AccessChanged(_) => self.changes_access = true,
                 _ => {}
             }
         }
@@ -124,7 +128,10 @@ impl Draft {
             for counter in (run.first_counter..).take(run.extents as usize) {
                 let session = run.session;
                 let id = v1::ExtentId { session, counter };
-                if self.mirrored.state.use_of(id)? == ExtentUse::Needed(moved.from_group) {
+                let state = &self.mirrored.state;
+                if state.use_of(id)? == ExtentUse::Needed(moved.from_group)
+                    && !state.is_of_snapshot(id)?
+                {
                     self.lacking.push(Lacking::Moved {
                         id,
                         from_group: moved.from_group,

@@ -1,5 +1,5 @@
 //! Follows the source while this materializer is the copier: stores the extents of new frames, and then writes the frames
-//! into the journal (MIRROR-M1). Between batches it writes bases, deletes garbage, and moves the pin.
+//! into the journal (MIRROR-M1). Between batches it writes bases, deletes garbage, completes units, and moves the pin.
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::base::Writing;
 use crate::batch::{Draft, FRAME_BYTES_MAX};
+use crate::completion::Completion;
 use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY, Tasks, changed};
 use crate::journal::{Batch, Entry, Facts, SourceFrame};
 use crate::placement::usable;
@@ -103,6 +104,7 @@ async fn copy(
     failed_seeds: &mut u32,
 ) -> Result<(), Refusal> {
     let source = Box::pin(Source::open(hub.clone(), env, mirror.clone())).await?;
+    source.check_security().await?;
     let Some(base) = mirror.base else {
         return reseed(hub, &source, None, failed_seeds).await;
     };
@@ -203,6 +205,9 @@ async fn follow(
         purge: Some(Purge::new(hub, claim_lsn)),
         purged: hub.env.now(),
         has_garbage: false,
+        completion: None,
+        complete_at: hub.env.now(),
+        suspect_at: hub.env.now(),
         mirrored,
     });
     loop {
@@ -221,7 +226,8 @@ async fn follow(
             tracing::warn!("a unit has a damaged copy, which is fetched from the source again");
             return Ok(());
         }
-        if !is_behind && copier.writing.is_none() {
+        Box::pin(copier.complete()).await;
+        if !is_behind && copier.writing.is_none() && copier.completion.is_none() {
             hub.env.sleep(BATCH_EVERY).await;
         }
     }
@@ -252,6 +258,11 @@ struct Copier {
     purge: Option<Purge>,
     purged: Instant,
     has_garbage: bool,
+    completion: Option<Box<Completion>>,
+    /// No completion begins before this time.
+    complete_at: Instant,
+    /// From this time on, every unit counts as incomplete: an earlier copier may have left it out, or it was slow.
+    suspect_at: Instant,
 }
 
 impl Copier {
@@ -272,9 +283,18 @@ impl Copier {
         }
         Box::pin(self.read_until(goal)).await?;
         let draft = Box::pin(self.draft(goal)).await?;
+        if draft.changes_access {
+            source.check_security().await?;
+        }
         let last_lsn = draft.frames.last().map_or(lsn, FrameAt::last_lsn);
         let storer = Storer::new(&hub, &source, draft.placement.clone());
         let missing = Box::pin(storer.copy(draft.lacking.clone(), last_lsn)).await?;
+        if missing.lost > 0 {
+            tracing::warn!(
+                extents = missing.lost,
+                "extents are lost, and mirroring continues"
+            );
+        }
         if missing.deleted > 0 {
             source.pin_at(lsn).await?; // then only a void frame has named these extents
         }
@@ -399,6 +419,36 @@ impl Copier {
         }
         self.writing = Some(writing);
         Ok(())
+    }
+
+    /// Continues to give units the copies that they have missed. A failure does not keep the mirror from following.
+    async fn complete(&mut self) {
+        let (hub, now) = (self.hub.clone(), self.hub.env.now());
+        let units = usable(&hub.members());
+        if now >= self.suspect_at {
+            hub.incomplete
+                .lock()
+                .extend(units.iter().map(|it| it.unit_id));
+            self.suspect_at = now + CHECK_EVERY;
+        }
+        if self.completion.is_none() && now >= self.complete_at {
+            let mut live = units.into_iter().filter(|it| it.live);
+            let unit = live.find(|it| hub.incomplete.lock().remove(&it.unit_id));
+            self.completion = unit.map(|unit| Completion::new(unit, self.claim_lsn));
+        }
+        let Some(mut completion) = self.completion.take() else {
+            return;
+        };
+        match Box::pin(completion.step(&hub, &self.source, self.mirrored.clone())).await {
+            Ok(true) => {}
+            Ok(false) => self.completion = Some(completion),
+            Err(refusal) => {
+                let unit = completion.unit.unit_id;
+                tracing::warn!(unit, %refusal, "a unit may still lack copies; trying again later");
+                hub.incomplete.lock().insert(unit);
+                self.complete_at = hub.env.now() + PURGE_EVERY;
+            }
+        }
     }
 
     /// Continues the pass through the units. Returns true if it has ended, and has found damage.

@@ -1,5 +1,5 @@
 //! The data that the tasks of the role share.
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -67,6 +67,10 @@ pub(crate) struct Hub {
     /// `None` until a base is loaded and the journal is folded.
     pub(crate) mirrored: watch::Sender<Option<Mirrored>>,
     pub(crate) lag: Mutex<Lag>,
+    /// The elapsed time of the last question that the source has answered, or of the start. `None`: it is a mirror itself.
+    pub(crate) source_heard_us: Mutex<Option<u64>>,
+    /// The units that may lack copies.
+    pub(crate) incomplete: Mutex<BTreeSet<u64>>,
     pub(crate) fetched_bytes: AtomicU64,
     pub(crate) is_seeding: AtomicBool,
     pub(crate) is_stopped: watch::Sender<bool>,
@@ -93,6 +97,8 @@ impl Hub {
             ClusterLog::open(env.clone(), config.connector.clone(), config.owner);
         Hub {
             journal: Writer::new(env.clone(), log.clone(), config.owner),
+            source_heard_us: Mutex::new(Some(env.elapsed_us())),
+            incomplete: Mutex::default(),
             env,
             owner: config.owner,
             connector: config.connector,
@@ -158,7 +164,7 @@ impl Hub {
     }
 
     /// LOG-M2: gives up what the cluster had before it became a mirror of `source`.
-    pub(crate) async fn bind(&self, source: &v1::MirrorSource) -> Result<(), Refusal> {
+    pub(crate) async fn bind(&self, source: &v1::PeerCluster) -> Result<(), Refusal> {
         let mut mirror = self.mirror();
         if mirror.source.as_ref() != Some(source) {
             return Err(changed("it has got another source"));
@@ -236,7 +242,9 @@ impl Hub {
             .find(|it| !it.is_empty())
             .cloned();
         let source_lsn = self.lag.lock().source_lsn();
+        let (heard_us, now_us) = (*self.source_heard_us.lock(), self.env.elapsed_us());
         v1::MirrorReport {
+            source_silent_us: heard_us.map_or(u64::MAX, |it| now_us.saturating_sub(it)),
             name: mirror.name,
             source: mirror.source.unwrap_or_default().sequencers,
             is_copier: self.is_copier(),

@@ -11,20 +11,25 @@
 //! - `copier.rs`: follows the source; `batch.rs`: finds the extents that its frames need; `seed.rs`: begins from its snapshot
 //! - `source.rs`: the connection to the source; `lag.rs`: how old the state is; `metrics.rs`: the figures
 //! - `placement.rs`: chooses units for the source's groups; `units.rs`: stores and lists extents; `purge.rs`: deletes them
+//! - `completion.rs`: gives a unit the copies that it has missed; `listed.rs`: the lists of the units during a seed
 //!
 //! # Invariants
 //! - M1 A batch or a base is written only after the units hold the extents that it needs, unless the source has lost them.
+//!   Units that are away are left out, as long as the next loss of a unit would destroy nothing.
 //! - M2 A batch counts only if it has the epoch of the base, and continues the state exactly. So two copiers do no harm.
 //! - M3 A state is served only while every digest of the source that the journal has is equal to its own.
 //! - M4 The pin on the source moves only to an LSN that the journal has.
 //! - M5 A copy is deleted only if no record can name its extent again, or if no later copier has listed its unit.
 //! - M6 A mirror never drops records that it has. It stops if the source does not continue them.
+//! - M7 A mirror takes no state that requires credentials, unless it requires them too.
 mod base;
 mod batch;
+mod completion;
 mod copier;
 mod hub;
 mod journal;
 mod lag;
+mod listed;
 mod metrics;
 mod placement;
 mod promote;

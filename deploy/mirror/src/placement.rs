@@ -31,6 +31,20 @@ pub(crate) fn shard_at(group: &v1::Group, place: usize) -> u32 {
     }
 }
 
+/// Takes the units that are away out of a group of whole copies, if enough others are left (MIRROR-M1). A group with shards
+/// stays, because its places are the numbers of the shards, and its writer needs only some of them.
+pub(crate) fn leave_out(group: &mut v1::Group, away: &[u64]) {
+    let least = group.redundancy.and_then(|it| it.needs().ok());
+    let left = group
+        .unit_ids
+        .iter()
+        .filter(|id| !away.contains(id))
+        .count();
+    if shard_at(group, 0) == 0 && least.is_some_and(|it| left >= it.least as usize) {
+        group.unit_ids.retain(|id| !away.contains(id));
+    }
+}
+
 impl Placement {
     /// Gives a group of the source its units, and returns it. Units that hold its extents already come first.
     pub(crate) fn place(
@@ -100,12 +114,16 @@ impl Placement {
         })
     }
 
+    /// Returns the shard of the extents of a group that the unit is to hold, if any.
+    pub(crate) fn shard_of(&self, group: u64, unit: u64) -> Option<u32> {
+        let group = self.groups.get(&group)?;
+        let place = group.unit_ids.iter().position(|it| *it == unit)?;
+        Some(shard_at(group, place))
+    }
+
     /// Returns whether the unit is to hold this shard of the extents of a group.
     pub(crate) fn has_place(&self, group: u64, unit: u64, shard: u32) -> bool {
-        self.groups.get(&group).is_some_and(|group| {
-            let place = group.unit_ids.iter().position(|it| *it == unit);
-            place.is_some_and(|place| shard_at(group, place) == shard)
-        })
+        self.shard_of(group, unit) == Some(shard)
     }
 
     /// Answers a request for groups.
@@ -166,6 +184,19 @@ mod tests {
         let placed = placement.place(&group(1, "rs-2-1"), &units(&[1, 3, 4]), &held);
         assert_eq!(placed.unwrap().unit_ids, [4, 3, 1]);
         assert!(placement.has_place(1, 1, 3) && !placement.has_place(1, 1, 1));
+    }
+
+    #[test]
+    fn a_unit_that_is_away_is_left_out_only_if_two_copies_remain() {
+        let left = |redundancy: &str, away: &[u64]| {
+            let mut group = group(1, redundancy);
+            group.unit_ids = vec![1, 2, 3];
+            leave_out(&mut group, away);
+            group.unit_ids
+        };
+        assert_eq!(left("replicated-3", &[2]), [1, 3]);
+        assert_eq!(left("replicated-3", &[2, 3]), [1, 2, 3]);
+        assert_eq!(left("rs-1-2", &[2]), [1, 2, 3]);
     }
 
     #[test]

@@ -2,7 +2,6 @@
 //!
 //! This makes the first copy. It also catches up if the source has not kept its log, and repairs lost units and damage.
 //! Until the new base is complete, the former one can be read and promoted, because nothing is deleted.
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -13,7 +12,8 @@ use dfs_wire::{Code, Refusal, v1};
 
 use crate::base::Writing;
 use crate::hub::{Hub, Job, Mirrored, changed};
-use crate::placement::{Counts, Placement, shard_at, usable};
+use crate::listed::Listed;
+use crate::placement::{Placement, shard_at, usable};
 use crate::source::{OfSnapshot, Source};
 use crate::units::{self, Lacking, Storer};
 
@@ -37,8 +37,13 @@ pub(crate) async fn run(
 ) -> Result<(), Refusal> {
     let _seeding = Seeding(hub);
     hub.is_seeding.store(true, Ordering::Relaxed);
-    let lineage = source.end().await?.lineage;
+    let end = source.end().await?;
+    if let Some(mirrored) = hub.mirrored() {
+        end.check_continues(&mirrored)?;
+    }
+    let lineage = end.lineage;
     let state = Box::pin(fetch_state(hub, source)).await?;
+    source.check_security().await?;
     let lsn = state.stamp().lsn;
     hub.note(Job::Copier, None);
     let (placement, lost_extents) = Box::pin(fill(hub, source, state.clone())).await?;
@@ -87,27 +92,12 @@ async fn fetch_state(hub: &Arc<Hub>, source: &Arc<Source>) -> Result<State, Refu
     hub.env.blocking(move || replay.state()).await
 }
 
-/// An intact copy on a unit. The order of the fields is that of the search.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Held {
-    session: u64,
-    counter: u64,
-    group: u64,
-    unit: u64,
-    shard: u32,
-    /// 0 for a shard, whose checksum no record has.
-    crc32c: u32,
-}
-
 /// Compares the extents of a state with the copies on the units.
 struct Comparison {
     state: State,
     needed: NeededExtents,
     units: Vec<v1::UnitRef>,
-    /// Sorted.
-    held: Vec<Held>,
-    /// By group.
-    counts: BTreeMap<u64, Counts>,
+    listed: Listed,
     placement: Placement,
 }
 
@@ -118,8 +108,8 @@ async fn fill(
     state: State,
 ) -> Result<(Placement, u64), Refusal> {
     let (lsn, units) = (state.stamp().lsn, usable(&hub.members()));
-    let held = list_all(hub, &units).await?;
-    let comparing = move || Comparison::new(state, units, held);
+    let listed = list_all(hub, &units).await?;
+    let comparing = move || Comparison::new(state, units, listed);
     let (mut comparison, mut lost) = (hub.env.blocking(comparing).await?, 0);
     loop {
         let comparing = move || (comparison.next_page(), comparison);
@@ -133,51 +123,39 @@ async fn fill(
     }
 }
 
-async fn list_all(hub: &Hub, units: &[v1::UnitRef]) -> Result<Vec<Held>, Refusal> {
+/// A unit that is away gets its copies later. The first seed waits for it, because it may have other extents with the same
+/// ids, which only this comparison finds.
+async fn list_all(hub: &Hub, units: &[v1::UnitRef]) -> Result<Listed, Refusal> {
     // MIRROR-M5: above the claim of every earlier copier.
     let since_lsn = hub.log.end(true).await?.next_lsn;
-    let mut held = Vec::new();
+    let (dir, is_first) = (hub.dir.clone(), hub.mirror().base.is_none());
+    let mut listed = hub.env.blocking(move || Listed::new(&dir)).await?;
     for unit in units {
         let mut position: Option<v1::ReportPosition> = None;
-        while position.is_none_or(|it| !it.complete) {
-            let part = units::list(hub, unit, position, since_lsn).await?;
+        while (unit.live || is_first) && position.is_none_or(|it| !it.complete) {
+            let (id, part) = (
+                unit.unit_id,
+                units::list(hub, unit, position, since_lsn).await?,
+            );
             position = part.position;
-            for copy in part.list {
-                let id = copy.extent.unwrap_or_default();
-                if copy.state() == v1::ExtentState::Held {
-                    held.push(Held {
-                        session: id.session,
-                        counter: id.counter,
-                        group: copy.group,
-                        unit: unit.unit_id,
-                        shard: copy.shard,
-                        crc32c: if copy.shard == 0 { copy.crc32c } else { 0 },
-                    });
-                }
-            }
+            let adding = move || listed.add(id, &part).map(|()| listed);
+            listed = hub.env.blocking(adding).await?;
         }
     }
-    Ok(held)
+    Ok(listed)
 }
 
 impl Comparison {
     fn new(
         state: State,
         units: Vec<v1::UnitRef>,
-        mut held: Vec<Held>,
+        listed: Listed,
     ) -> Result<Box<Comparison>, Refusal> {
-        held.sort_unstable();
-        let mut counts = BTreeMap::<u64, Counts>::new();
-        for copy in &held {
-            let of_group = counts.entry(copy.group).or_default();
-            *of_group.entry((copy.unit, copy.shard)).or_default() += 1;
-        }
         Ok(Box::new(Comparison {
             needed: state.extents()?,
             state,
             units,
-            held,
-            counts,
+            listed,
             placement: Placement::default(),
         }))
     }
@@ -192,32 +170,34 @@ impl Comparison {
                 let unknown =
                     || Refusal::new(Code::Corrupt, format!("group {id}"), "the state lacks it");
                 let theirs = self.state.group(id)?.ok_or_else(unknown)?;
-                let counts = self.counts.remove(&id).unwrap_or_default();
+                let counts = self.listed.counts.remove(&id).unwrap_or_default();
                 self.placement.place(&theirs, &self.units, &counts)?;
             }
-            if !self.is_held(extent) {
+            if self.is_lacking(extent)? {
                 lacking.push(Lacking::New(*extent));
             }
         }
         Ok((!page.is_empty()).then_some(lacking))
     }
 
-    fn is_held(&self, extent: &v1::ExtentRef) -> bool {
-        let (id, group) = (
-            extent.extent.unwrap_or_default(),
-            &self.placement.groups[&extent.group],
-        );
-        group.unit_ids.iter().enumerate().all(|(place, unit)| {
-            let shard = shard_at(group, place);
-            let copy = Held {
-                session: id.session,
-                counter: id.counter,
+    /// A unit that is away has listed no copies, so an extent is also fetched if its group has too few other units.
+    fn is_lacking(&self, extent: &v1::ExtentRef) -> Result<bool, Refusal> {
+        let (group, mut held) = (&self.placement.groups[&extent.group], 0);
+        for (place, unit) in group.unit_ids.iter().enumerate() {
+            let copy = v1::ReportedExtent {
+                extent: extent.extent,
                 group: extent.group,
-                unit: *unit,
-                shard,
-                crc32c: if shard == 0 { extent.crc32c } else { 0 },
+                shard: shard_at(group, place),
+                crc32c: extent.crc32c,
+                ..v1::ReportedExtent::default()
             };
-            self.held.binary_search(&copy).is_ok()
-        })
+            match self.listed.has(*unit, &copy)? {
+                Some(true) => held += 1,
+                Some(false) => return Ok(true),
+                None => {}
+            }
+        }
+        let least = group.redundancy.unwrap_or_default().needs()?.least as usize;
+        Ok(held < least.min(group.unit_ids.len()))
     }
 }

@@ -28,7 +28,7 @@ pub(crate) struct Source {
     hub: Arc<Hub>,
     /// The group of the tasks that its connections need.
     env: Env,
-    pub(crate) settings: v1::MirrorSource,
+    pub(crate) settings: v1::PeerCluster,
     pub(crate) pin: v1::PinId,
     connector: Arc<NodeConnector>,
     pub(crate) fs: Fs,
@@ -44,6 +44,21 @@ pub(crate) struct End {
 }
 
 impl End {
+    fn of(
+        settings: &v1::PeerCluster,
+        next_lsn: u64,
+        history: &v1::HistoryAnswer,
+    ) -> Result<End, Refusal> {
+        if history.mirror.is_some() {
+            let advice = "Promote one of the two clusters: dfsctl repl promote";
+            return Err(unavailable(settings, "it is a mirror too").advice(advice));
+        }
+        Ok(End {
+            last_lsn: next_lsn.saturating_sub(1),
+            lineage: v1::LogLineage::of(&settings.cluster_id, &history.renewals),
+        })
+    }
+
     /// MIRROR-M6: refuses a log that lacks records of the mirror.
     pub(crate) fn check_continues(&self, mirrored: &Mirrored) -> Result<(), Refusal> {
         let common = self.lineage.common_until(&mirrored.lineage);
@@ -59,7 +74,7 @@ impl End {
 
 pub(crate) fn diverged(why: String) -> Refusal {
     let advice = "Name the right source with dfsctl repl create mirror. To follow this one, keep the other records with \
-                  dfsctl repl promote, and export them with dfsctl repl rewind";
+                  dfsctl repl promote --force, and export them with dfsctl repl rewind";
     Refusal::new(
         Code::Mismatch,
         "the source does not continue the mirror",
@@ -68,31 +83,20 @@ pub(crate) fn diverged(why: String) -> Refusal {
     .advice(advice)
 }
 
-/// Files that need credentials on the source need them on the mirror too.
-fn check_security(theirs: v1::Security, own: Option<v1::Security>) -> Result<(), Refusal> {
-    if theirs != v1::Security::Required || own == Some(theirs) {
-        return Ok(());
-    }
-    let why = "the source requires credentials, and the mirror does not";
-    let advice = "Make a new mirror from a cluster that requires them too";
-    Err(Refusal::new(Code::State, "cannot copy the files", why).advice(advice))
-}
-
-async fn connect(env: &Env, settings: &v1::MirrorSource) -> Result<Arc<NodeConnector>, Refusal> {
+async fn connect(env: &Env, settings: &v1::PeerCluster) -> Result<Arc<NodeConnector>, Refusal> {
     let (own, settings) = (env.clone(), settings.clone());
-    let making = move || dfs_rpc::mirror::connector(&own, &settings);
+    let making = move || dfs_rpc::peer_cluster::connector(&own, &settings);
     let connector = env.blocking(making).await?;
     connector.speak_for(&Caller::asserted(ACTOR, 0, 0));
     Ok(connector)
 }
 
-/// The end includes everything that was acknowledged before this call, and the lineage is not older than the end.
-async fn end_of(
+/// Returns the next LSN of the source, and then its history.
+async fn ask(
     env: &Env,
     connector: &NodeConnector,
-    settings: &v1::MirrorSource,
-) -> Result<End, Refusal> {
-    let what = format!("the source at {}", settings.sequencers.join(", "));
+    settings: &v1::PeerCluster,
+) -> Result<(u64, v1::HistoryAnswer), Refusal> {
     let asking = async {
         let sequencer = connector.sequencer().await?;
         let request = v1::EndRequest { linearizable: true };
@@ -100,22 +104,29 @@ async fn end_of(
         let history = sequencer.history(Caller::own()).await?;
         Ok::<_, Refusal>((end.next_lsn, history))
     };
-    let (next_lsn, history) = match env.timeout(ANSWER_WITHIN, Box::pin(asking)).await {
-        Ok(Ok(answers)) => answers,
-        Ok(Err(refusal)) if !refusal.is_retryable() => return Err(refusal),
+    match env.timeout(ANSWER_WITHIN, Box::pin(asking)).await {
+        Ok(Ok(answers)) => Ok(answers),
+        Ok(Err(refusal)) if !refusal.is_retryable() => Err(refusal),
         _ => {
             let advice = "Check the link to it. Only if it is lost: dfsctl repl promote";
-            return Err(Refusal::new(Code::Unavailable, what, "it does not answer").advice(advice));
+            Err(unavailable(settings, "it does not answer").advice(advice))
         }
-    };
-    if history.mirror.is_some() {
-        let advice = "Promote one of the two clusters: dfsctl repl promote";
-        return Err(Refusal::new(Code::Unavailable, what, "it is a mirror too").advice(advice));
     }
-    Ok(End {
-        last_lsn: next_lsn.saturating_sub(1),
-        lineage: v1::LogLineage::of(&settings.cluster_id, &history.renewals),
-    })
+}
+
+fn unavailable(settings: &v1::PeerCluster, why: &str) -> Refusal {
+    let what = format!("the source at {}", settings.sequencers.join(", "));
+    Refusal::new(Code::Unavailable, what, why)
+}
+
+/// The end includes everything that was acknowledged before this call, and the lineage is not older than the end.
+async fn end_of(
+    env: &Env,
+    connector: &NodeConnector,
+    settings: &v1::PeerCluster,
+) -> Result<End, Refusal> {
+    let (next_lsn, history) = ask(env, connector, settings).await?;
+    End::of(settings, next_lsn, &history)
 }
 
 /// Measures the lag until the role ends.
@@ -133,12 +144,20 @@ pub(crate) async fn watch(hub: Arc<Hub>) {
     }
 }
 
-async fn watch_one(hub: &Hub, settings: v1::MirrorSource) -> Result<(), Refusal> {
+async fn watch_one(hub: &Hub, settings: v1::PeerCluster) -> Result<(), Refusal> {
     let tasks = Tasks(hub.env.group("source"));
     let connector = connect(&tasks.0, &settings).await?;
     while hub.mirror().source.as_ref() == Some(&settings) {
         let (asked_us, mirrored) = (hub.env.elapsed_us(), hub.mirrored());
-        let end = end_of(&hub.env, &connector, &settings).await?;
+        let answer = ask(&hub.env, &connector, &settings).await;
+        // A source that refuses the mirror, or that is being promoted itself, may still take changes from clients.
+        if answer.as_ref().is_err_and(|it| it.code() == Code::Denied) {
+            *hub.source_heard_us.lock() = Some(asked_us);
+        }
+        let (next_lsn, history) = answer?;
+        let takes_changes = history.mirror.as_ref().is_none_or(|it| it.is_closed);
+        *hub.source_heard_us.lock() = takes_changes.then_some(asked_us);
+        let end = End::of(&settings, next_lsn, &history)?;
         if let Some(mirrored) = mirrored {
             end.check_continues(&mirrored)?;
         }
@@ -165,8 +184,6 @@ impl Source {
             ..FsConfig::default()
         };
         let fs = Fs::connect(env.clone(), connector.clone(), config).await?;
-        let own = hub.gate.as_ref().map(|gate| gate.access().security());
-        check_security(Box::pin(fs.access()).await?.security(), own)?;
         let nobody = v1::Owner::default();
         Ok(Arc::new(Source {
             log: ClusterLog::open(env.clone(), connector.clone(), nobody),
@@ -178,6 +195,18 @@ impl Source {
             fs,
             paid_until_us: Mutex::new(0),
         }))
+    }
+
+    /// MIRROR-M7: files that need credentials on the source need them on the mirror too. Call it after they were read.
+    pub(crate) async fn check_security(&self) -> Result<(), Refusal> {
+        let theirs = Box::pin(self.fs.access()).await?.security();
+        let own = self.hub.gate.as_ref().map(|gate| gate.access().security());
+        if theirs != v1::Security::Required || own == Some(theirs) {
+            return Ok(());
+        }
+        let why = "the source requires credentials, and the mirror does not";
+        let advice = "Make a new mirror from a cluster that requires them too";
+        Err(Refusal::new(Code::State, "cannot copy the files", why).advice(advice))
     }
 
     pub(crate) async fn end(&self) -> Result<End, Refusal> {

@@ -14,7 +14,7 @@ use futures::{StreamExt, stream};
 use tokio::sync::Semaphore;
 
 use crate::hub::Hub;
-use crate::placement::{Placement, shard_at};
+use crate::placement::{Placement, leave_out, shard_at};
 use crate::source::Source;
 
 /// The most extents and bytes between the source and the units. Many short extents hide the latency of the link.
@@ -28,7 +28,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 pub(crate) enum Lacking {
     /// The source has it.
     New(v1::ExtentRef),
-    /// The mirror has it in another group (FOLD-B8).
+    /// The mirror has it in another group (FOLD-B8), or on other units of the same group.
     Moved {
         id: v1::ExtentId,
         from_group: u64,
@@ -108,7 +108,7 @@ impl Storer {
                 });
             }
             Err(refusal) if matches!(refusal.code(), Code::Lost | Code::Corrupt) => {
-                tracing::warn!(%refusal, "an extent is lost, and mirroring goes on");
+                tracing::debug!(%refusal, "an extent has no intact copy");
                 return Ok(Missing {
                     deleted: 0,
                     lost: 1,
@@ -157,7 +157,11 @@ impl Storer {
         let what = format!("extent {}/{}", id.session, id.counter);
         let mut failure = Refusal::new(Code::Lost, what, "no unit of the mirror has it");
         for unit in self.placement.answer(&[group], &self.hub.members()).units {
-            match within(&self.hub, Box::pin(load_from(&self.hub, &unit, id))).await {
+            let loaded = match unit.live {
+                true => within(&self.hub, Box::pin(load_from(&self.hub, &unit, id))).await,
+                false => Err(silent()),
+            };
+            match loaded {
                 Ok(bytes) => return Ok(bytes),
                 Err(refusal) if refusal.is_retryable() => failure = refusal,
                 Err(_) => {}
@@ -171,7 +175,7 @@ impl Storer {
         self.hub.bind(&self.source.settings).await?;
         let placed = self.placement.answer(&[extent.group], &self.hub.members());
         let group = placed.groups.first().cloned().unwrap_or_default();
-        for unit in &placed.units {
+        for unit in placed.units.iter().filter(|it| it.live) {
             let place = group.unit_ids.iter().position(|id| *id == unit.unit_id);
             let copy = v1::ExtentCopy {
                 extent: extent.extent,
@@ -266,7 +270,7 @@ pub(crate) async fn delete(
     within(hub, Box::pin(asking)).await
 }
 
-/// The groups of a placement. A mirror makes no extents of its own.
+/// The groups of a placement, without the units that are away. A mirror makes no extents of its own.
 struct Placed {
     hub: Arc<Hub>,
     placement: Arc<Placement>,
@@ -283,7 +287,14 @@ impl Placer for Placed {
     }
 
     async fn groups(&self, ids: Vec<u64>) -> Result<v1::Placement, Refusal> {
-        Ok(self.placement.answer(&ids, &self.hub.members()))
+        let mut placed = self.placement.answer(&ids, &self.hub.members());
+        let away = placed.units.iter().filter(|it| !it.live);
+        let away: Vec<u64> = away.map(|it| it.unit_id).collect();
+        for group in &mut placed.groups {
+            leave_out(group, &away);
+        }
+        self.hub.incomplete.lock().extend(away);
+        Ok(placed)
     }
 
     async fn next_extent(&self) -> Result<v1::ExtentId, Refusal> {

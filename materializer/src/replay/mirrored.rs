@@ -18,8 +18,8 @@ use crate::objects;
 use crate::read::{self, At};
 use crate::state::swept::Sweep;
 use crate::state::walk::store_failed;
-use crate::state::{self, Kept};
-use crate::view::View;
+use crate::state::{self, Kept, keys};
+use crate::view::{Keyspace, Read, View};
 
 /// Returns guards that never hold, so every materializer passes a frame with them as void (FOLD-G1).
 pub fn void_guards() -> Bytes {
@@ -106,6 +106,14 @@ pub enum ExtentUse {
     Gone,
 }
 
+/// A part of the block map.
+pub struct NeededPage {
+    /// The needed extents in the order of their ids, with their groups.
+    pub extents: Vec<(v1::ExtentId, u64)>,
+    /// The next page begins here; `None` at the end.
+    pub next: Option<v1::ExtentId>,
+}
+
 impl State {
     pub fn use_of(&self, id: v1::ExtentId) -> Result<ExtentUse, Refusal> {
         let read = self.snapshot();
@@ -121,6 +129,29 @@ impl State {
         Ok(match session.is_some() || id.session > largest {
             true => ExtentUse::Awaited,
             false => ExtentUse::Gone,
+        })
+    }
+
+    /// Returns whether the extent belongs to a snapshot of the materializers. A mirror holds no such extents.
+    pub fn is_of_snapshot(&self, id: v1::ExtentId) -> Result<bool, Refusal> {
+        let from = [id.session.to_be_bytes(), id.counter.to_be_bytes()].concat();
+        let first = self
+            .snapshot()
+            .scan(Keyspace::Blocks, &from, keys::HOLDS_END)
+            .next();
+        let first = first.transpose().map_err(store_failed)?;
+        Ok(first.is_some_and(|(key, _)| key.starts_with(&from) && keys::is_of_snapshot(&key)))
+    }
+
+    /// Reads about this many rows of the block map from an id on.
+    pub fn needed_from(&self, from: v1::ExtentId, rows: usize) -> Result<NeededPage, Refusal> {
+        let id_of = |(session, counter): (u64, u64)| v1::ExtentId { session, counter };
+        let found = state::extents(self.snapshot(), (from.session, from.counter), rows);
+        let (extents, next) = found.map_err(store_failed)?;
+        let needed = extents.iter().filter(|it| it.is_needed);
+        Ok(NeededPage {
+            extents: needed.map(|it| (id_of(it.id), it.group)).collect(),
+            next: next.map(id_of),
         })
     }
 

@@ -60,11 +60,11 @@ pub(super) struct Layout {
 }
 
 /// A single backup archives its own pin, and a mirror copies its own. No program would remove them from the new cluster.
-fn pins_of_copies(read: &dyn Read) -> Result<Vec<v1::PinId>, Refusal> {
+pub(crate) fn pins_of_copies(read: &dyn Read) -> Result<Vec<v1::PinId>, Refusal> {
     let pins = state::pins::of_kinds(read, v1::NamedPinKind::is_range).map_err(store_failed)?;
     let ids = pins.iter().map(v1::NamedPin::id);
     Ok(ids
-        .filter(|id| id.is_of_backup() || id.mirror().is_some())
+        .filter(|id| id.is_of_backup() || id.kind() == v1::NamedPinKind::Mirror)
         .collect())
 }
 

@@ -92,6 +92,7 @@ impl Fs {
                 NamedPinKind::Branch => "dfsctl branch list shows all branches",
                 NamedPinKind::Consumer => "dfsctl feed consumer list shows all consumers",
                 NamedPinKind::Stream => "dfsctl repl list shows all streams",
+                NamedPinKind::Mirror => "dfsctl repl list shows all mirrors",
                 _ => "dfsctl pin list shows all pins",
             }));
         };

@@ -1,4 +1,5 @@
 //! Mirrors one system in another one, with the commands of the help texts.
+use crate::host::{Host, live_units};
 use crate::system::{System, assert_equal_trees, lsn, until};
 use serde_json::Value;
 
@@ -51,7 +52,7 @@ fn pair() -> (System, System) {
 #[test]
 fn a_mirror_outlives_its_source() {
     let (east, west) = pair();
-    assert_eq!(east.json("repl list")["items"][0]["name"], "west");
+    assert_eq!(east.json("repl list")["items"][0]["pin"], "mirror/west");
     let create = format!("repl create mirror east --peer {}", address(&west));
     assert!(
         east.refused(11, create.split(' '))
@@ -116,8 +117,10 @@ fn roles_are_exchanged_and_a_former_source_is_rewound() {
     assert_has(&west, "second");
     follows(&east, put(&west, "third"));
 
+    let said = east.refused(11, "repl promote east -y".split(' '));
+    assert!(said.contains("its source still answers"), "{said}");
     // Both clusters accept changes now.
-    ok(&east, "repl promote east -y");
+    ok(&east, "repl promote east -y --force");
     put(&west, "late");
     let last = put(&east, "fourth");
     let create = format!("repl create mirror west --peer {at_east}");
@@ -139,4 +142,121 @@ fn roles_are_exchanged_and_a_former_source_is_rewound() {
     assert_eq!(ok(&west, "ls /"), ok(&east, "ls /"));
     assert_eq!(west.json("repl verify west")["contents"]["files"], 4);
     assert_has(&west, "fourth");
+}
+
+#[test]
+fn a_mirror_follows_without_one_of_its_units_and_completes_it_later() {
+    let east = System::new();
+    ok(&east, "dev up --port 0 --units 3");
+    let mut west = Host::with_copies("\"sequencer\", \"materializer\"", 3);
+    west.units(&["one", "two", "three"]);
+    west.until("three units", |status| {
+        status["health"] == "healthy" && live_units(status) == 3
+    });
+    let create = format!("repl create mirror west --peer {} -y", address(&east));
+    let first = put(&east, "first");
+    until("had the mirror the newest format", || {
+        (west.system.run(create.split(' ')).code == 0).then_some(())
+    });
+    follows(&west.system, first);
+
+    west.stop(&["one"]);
+    follows(&west.system, put(&east, "second"));
+    west.units(&["one"]);
+    west.until("all units have both files", |status| {
+        let units = status["units"].as_array().into_iter().flatten();
+        units.filter(|unit| unit["status"]["extents"] == 2).count() == 3
+    });
+    west.stop(&["two"]);
+    assert_has(&west.system, "second");
+}
+
+/// Adds a user to a system with security, and returns the flags with which another one signs in as this user.
+pub(crate) fn signed_in_as(system: &System, user: &str) -> String {
+    if user != "admin" {
+        system.ok(["user", "add", user]);
+    }
+    let key = system.json(&format!("key create {user}"));
+    let secret = system.write(user, key["secret_key"].as_str().expect("a secret"));
+    let mut files = std::fs::read_dir(system.path(""))
+        .expect("listed")
+        .flatten();
+    let ca = files.find(|it| it.file_name().to_string_lossy().starts_with("ca-"));
+    format!(
+        "--peer-ca {} --peer-access-key {} --peer-secret-key-file {}",
+        ca.expect("written").path().display(),
+        key["access_key"].as_str().expect("an id"),
+        secret.display()
+    )
+}
+
+pub(crate) fn require_security(system: &System) {
+    ok(system, "security on");
+    ok(system, "security require");
+}
+
+#[test]
+fn a_mirror_of_a_secured_source_is_only_for_administrators() {
+    let (east, west) = (System::up(), System::up());
+    let (first, at_east) = (put(&east, "first"), address(&east));
+    require_security(&east);
+    let create = |flags: &str| format!("repl create mirror west --peer {at_east} -y {flags}");
+    let (admin, alice) = (signed_in_as(&east, "admin"), signed_in_as(&east, "alice"));
+    let said = west.refused(11, create(&admin).split(' '));
+    assert!(said.contains("this cluster does not"), "{said}");
+    require_security(&west);
+    west.refused(5, create(&alice).split(' '));
+
+    ok(&west, "user add bob");
+    let key = west.json("key create bob");
+    let as_bob = |line: &str| {
+        let mut command = west.command(line.split(' '));
+        command.env(
+            "DFSCTL_ACCESS_KEY",
+            key["access_key"].as_str().expect("an id"),
+        );
+        command.env(
+            "DFSCTL_SECRET_KEY",
+            key["secret_key"].as_str().expect("a secret"),
+        );
+        command.output().expect("it runs").status.code()
+    };
+    assert_eq!(as_bob("ls /"), Some(0));
+    ok(&west, &create(&admin));
+    follows(&west, first);
+    assert_has(&west, "first");
+    for line in ["ls /", "cat /first", "repl promote west -y --force"] {
+        assert_eq!(as_bob(line), Some(5), "{line}");
+    }
+
+    ok(&west, "repl promote west -y --force");
+    std::fs::remove_file(west.path("config.toml")).expect("its key is of no use");
+    until("was an administrator let in", || {
+        let recovered = west.run("security recover admin --dir dev".split(' '));
+        (recovered.code == 0).then_some(())
+    });
+    assert_has(&west, "first");
+    assert!(ok(&west, "user list").contains("alice"));
+    assert_eq!(as_bob("ls /"), Some(5));
+}
+
+#[test]
+fn an_open_mirror_stops_when_its_source_begins_to_require_credentials() {
+    let (east, west) = (System::up(), System::up());
+    let (first, at_east) = (put(&east, "first"), address(&east));
+    ok(&east, "security on");
+    let admin = signed_in_as(&east, "admin");
+    ok(
+        &west,
+        &format!("repl create mirror west --peer {at_east} {admin}"),
+    );
+    follows(&west, first);
+    ok(&east, "security require");
+    put(&east, "secret");
+    mirror(&west, |it| {
+        it["trouble"]
+            .as_str()
+            .is_some_and(|it| it.contains("requires credentials"))
+    });
+    assert_eq!(ok(&west, "ls /"), "first\n");
 }

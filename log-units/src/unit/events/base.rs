@@ -60,7 +60,8 @@ impl Unit {
             let first = self.stamps.runs().from(renewal.from_lsn).first();
             first.is_some_and(|run| run.log_time_us < renewal.log_time_us)
         };
-        // Renewals before the last restore are from other logs. A promoted mirror had its journal at their LSNs (LOG-M3).
+        // Renewals before the last restore are from other logs. A unit of a promoted mirror had its journal at their LSNs
+        // (LOG-M3). A unit of any other restored cluster has no stamp from before the restore.
         let mut restores = renewals.iter();
         let own = restores.rposition(|renewal| !renewal.former_cluster_id.is_empty());
         let Some(renewal) = renewals[own.unwrap_or(0)..].iter().find(is_old) else {
@@ -193,5 +194,20 @@ mod tests {
         assert_eq!(begins(5, 101), Err(Code::Mismatch));
         assert_eq!(begins(5, 100), Ok(()), "it was stamped since");
         assert_eq!(begins(11, 101), Ok(()), "it has stamped nothing there");
+    }
+
+    #[test]
+    fn only_the_last_restore_and_the_renewals_after_it_count() {
+        let renewal = |from_lsn, former: &'static str| v1::Renewal {
+            from_lsn,
+            log_time_us: 100 + from_lsn,
+            former_cluster_id: former.into(),
+            ..v1::Renewal::default()
+        };
+        let is_accepted = |all: &[v1::Renewal]| unit().check_renewals(all).is_ok();
+        assert!(is_accepted(&[renewal(5, ""), renewal(11, "source")]));
+        assert!(!is_accepted(&[renewal(5, ""), renewal(11, "")]));
+        assert!(!is_accepted(&[renewal(11, "source"), renewal(5, "")]));
+        assert!(!is_accepted(&[renewal(5, "source")]));
     }
 }

@@ -5,10 +5,10 @@ pub(super) mod rewind;
 pub(super) mod verify;
 
 use super::Replication;
+use super::peer_files::PeerFiles;
 use crate::status::mirror as shown;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_cli::options::local_path;
 use dfs_cli::output::Item;
 use dfs_cli::profile::{Profile, check_sequencer};
 use dfs_cli::remote::Cluster;
@@ -21,7 +21,6 @@ use dfs_wire::v1::NamedPinKind;
 use dfs_wire::v1::history_change::Change;
 use dfs_wire::{Code, Refusal, v1};
 use serde_json::json;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,26 +36,15 @@ pub struct CreateArgs {
     /// The sequencers of the other cluster
     #[arg(long, value_name = "HOST:PORT", required = true, value_delimiter = ',', value_parser = check_sequencer)]
     peer: Vec<String>,
-    /// The certificate of its CA. This file and the next ones must be here, and on each machine with a materializer
-    #[arg(long, value_name = "FILE", value_parser = local_path())]
-    peer_ca: Option<PathBuf>,
-    /// Sign in there with this access key of an administrator
-    #[arg(long, value_name = "ID", requires_all = ["peer_ca", "peer_secret_key_file"])]
-    peer_access_key: Option<String>,
-    /// The file with the secret of that key
-    #[arg(long, value_name = "FILE", value_parser = local_path(), requires = "peer_access_key")]
-    peer_secret_key_file: Option<PathBuf>,
-    /// Sign in there with the certificate and the key of an administrator in this file
-    #[arg(long, value_name = "FILE", value_parser = local_path(), requires = "peer_ca",
-        conflicts_with = "peer_access_key")]
-    peer_certificate: Option<PathBuf>,
+    #[command(flatten)]
+    files: PeerFiles,
     /// Fetch at most this much in a second: 20MiB; 0: no limit
     #[arg(long, value_name = "SIZE", default_value = "0", value_parser = parse_bytes)]
     bandwidth: u64,
 }
 
 fn mirror_name(name: &str) -> Result<String, String> {
-    dfs_wire::mirror::check_name(name).map(|()| name.to_owned())
+    dfs_wire::pins::check_name(name).map(|()| name.to_owned())
 }
 
 /// The other cluster.
@@ -68,9 +56,9 @@ struct Peer {
 }
 
 impl Peer {
-    async fn open(call: &Call, source: &v1::MirrorSource) -> Outcome<Peer> {
+    async fn open(call: &Call, source: &v1::PeerCluster) -> Outcome<Peer> {
         let config = call.connections.config(&Profile::default());
-        let connector = dfs_rpc::mirror::connector(&call.env, source)?;
+        let connector = dfs_rpc::peer_cluster::connector(&call.env, source)?;
         connector.speak_for(&config.caller());
         let opening = async {
             let fs = Fs::connect(call.env.clone(), connector.clone(), config).await?;
@@ -94,21 +82,7 @@ impl Peer {
 impl CreateArgs {
     /// Returns the settings of a mirror of the other cluster, which must answer.
     async fn resolve(&self, call: &Call, own: &Cluster) -> Outcome<(v1::Mirror, Peer)> {
-        let file = |path: &Option<PathBuf>| -> Outcome<String> {
-            let Some(path) = path else {
-                return Ok(String::new());
-            };
-            let whole = std::path::absolute(path).map_err(|e| Failure::local("find", path, &e))?;
-            Ok(whole.to_string_lossy().into_owned())
-        };
-        let mut source = v1::MirrorSource {
-            sequencers: self.peer.clone(),
-            cluster_id: bytes::Bytes::new(),
-            ca_file: file(&self.peer_ca)?,
-            access_key: self.peer_access_key.clone().unwrap_or_default(),
-            secret_key_file: file(&self.peer_secret_key_file)?,
-            certificate_file: file(&self.peer_certificate)?,
-        };
+        let mut source = self.files.to_cluster(self.peer.clone())?;
         let peer = Box::pin(Peer::open(call, &source)).await?;
         source.cluster_id = bytes::Bytes::copy_from_slice(peer.lineage.cluster_id());
         if source.cluster_id == own.id().await? {
@@ -266,10 +240,19 @@ async fn check_source(args: &CreateArgs, peer: &Peer) -> Outcome {
         ));
     }
     let pin = v1::PinId::of_mirror(&args.name);
-    match peer.fs.pin(&pin).await {
-        Err(refusal) if refusal.code() == Code::NotFound => Ok(()),
-        Err(refusal) => Err(refusal.into()),
-        Ok(_) => {
+    let (trial, root) = (peer.fs.with_dry_run(true), Address::default());
+    let creating = trial.create_pin(&pin, &root, When::Head, v1::PinOptions::default());
+    match Box::pin(creating).await {
+        Ok(_) => Ok(()),
+        Err(refusal) if refusal.code() == Code::Invalid => {
+            let (why, advice) = (
+                "it runs an older build",
+                "Upgrade it first, as deploy/UPGRADE.md shows",
+            );
+            Err(Failure::new(Exit::State, what, why, advice))
+        }
+        Err(refusal) if refusal.code() != Code::Exists => Err(refusal.into()),
+        Err(_) => {
             let why = format!("it has a mirror named {} already", args.name);
             let advice = format!(
                 "Choose another name. If that mirror is gone, run there: dfsctl pin delete {pin}"
@@ -348,7 +331,11 @@ async fn check_empty(own: &Cluster, last_lsn: u64) -> Outcome<bool> {
 /// Returns the mirrors of this cluster.
 pub(super) async fn followers(call: &Call) -> Outcome<Vec<Replication>> {
     let own = call.connections.cluster().await?;
-    let pins = own.fs.pins(NamedPinKind::Consumer).await?;
+    let pins = match own.fs.pins(NamedPinKind::Mirror).await {
+        // An older build has no pins.
+        Err(refusal) if refusal.code() == Code::Mismatch => return Ok(Vec::new()),
+        pins => pins?,
+    };
     Ok(pins
         .value
         .iter()
@@ -421,7 +408,10 @@ fn of_mirror(report: &v1::MirrorReport) -> Replication {
 fn of_source(report: &v1::PinReport, lsn: u64) -> Option<Replication> {
     let pin = report.pin.as_ref()?;
     let id = pin.id();
-    let (name, lag) = (id.mirror()?, Duration::from_secs(report.lag_us / 1_000_000));
+    let (name, lag) = (
+        pin.name.as_str(),
+        Duration::from_secs(report.lag_us / 1_000_000),
+    );
     let json = json!({
         "name": name, "type": "mirror", "direction": "to", "state": pin.state_word(), "pin": id.to_string(),
         "mirrored_lsn": pin.lsn, "lag_records": report.lag_records, "lag_us": report.lag_us,

@@ -9,10 +9,25 @@ use dfs_fs::{Status, When};
 use dfs_wire::{Code, v1};
 use serde_json::json;
 
-pub(crate) async fn run(call: &Call, name: &str) -> Outcome {
-    let own = call.connections.cluster().await?;
+/// A source counts as lost after this time without an answer. The materializers ask it five times a second.
+const SILENT_US: u64 = 3_000_000;
+
+#[derive(clap::Args, Debug)]
+pub struct Args {
+    /// The name of the mirror
+    name: String,
+    /// Promote it although its source still answers; both clusters then accept changes, and differ
+    #[arg(long)]
+    force: bool,
+}
+
+pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    let (own, name) = (call.connections.cluster().await?, args.name.as_str());
     let seen = history(call, &own.connector).await?;
     let mirror = named(&seen, name)?;
+    if !args.force && !mirror.is_closed {
+        Box::pin(check_source_silent(call, &own, name)).await?;
+    }
     if mirror.base.is_none() {
         return Box::pin(take_back(call, &own, &seen, &mirror)).await;
     }
@@ -49,7 +64,49 @@ pub(crate) async fn run(call: &Call, name: &str) -> Outcome {
     let time = calendar::format(time_us);
     let line = format!("{done}: it has all changes up to {time}  lsn {lsn}");
     call.output
-        .result("MirrorPromoted", lsn, fields, name.as_bytes(), &line)
+        .result("MirrorPromoted", lsn, fields, name.as_bytes(), &line)?;
+    if !dry_run && report.source_silent_us != u64::MAX {
+        call.messages.note(
+            "the former source does not know this, and accepts changes whenever it runs\n  do: keep clients away from it, and run there: dfsctl repl rewind",
+        );
+    }
+    Ok(())
+}
+
+/// Refuses if the source answers a question that a materializer has asked after this call began.
+async fn check_source_silent(call: &Call, own: &Cluster, name: &str) -> Outcome {
+    let deadline = call.env.now() + call.options.timeout();
+    let mut begun = None::<u64>;
+    loop {
+        let waited_us = begun.map_or(0, |us| call.env.elapsed_us() - us);
+        let status = Box::pin(own.fs.status()).await?;
+        let silent_us = shown::reports(&status).map(|it| it.source_silent_us).min();
+        // The start of a materializer counts as an answer, so the time begins with the first report.
+        begun = begun.or(silent_us.map(|_| call.env.elapsed_us()));
+        let (exit, why, advice) = match silent_us {
+            Some(us) if us < waited_us => (
+                Exit::State,
+                "its source still answers, so two clusters would accept changes",
+                "Run dfsctl repl demote on the source first. If that cannot work, stop its clients, and add --force",
+            ),
+            Some(us) if us >= SILENT_US => return Ok(()),
+            None if call.env.now() >= deadline => (
+                Exit::Unavailable,
+                "no materializer of the mirror answers",
+                "Start one of them",
+            ),
+            _ => {
+                call.env.sleep(ASK_EVERY).await;
+                continue;
+            }
+        };
+        return Err(Failure::new(
+            exit,
+            format!("cannot promote {name}"),
+            why,
+            advice,
+        ));
+    }
 }
 
 /// Returns the report of the materializer that is furthest. One that was just started has to load its state first.
@@ -94,7 +151,7 @@ async fn take_back(
         Box::pin(serving(call, own)).await?;
         if own.fs.safe_mode().await?.value.is_some() {
             call.messages.note(
-                "the cluster is in safe mode\n  do: accept changes again: dfsctl safemode leave",
+                "the cluster is in safe mode\n  do: unless its peer was promoted, accept changes again: dfsctl safemode leave",
             );
         }
     }

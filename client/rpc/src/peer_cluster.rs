@@ -1,4 +1,4 @@
-//! Makes the connector through which a mirror reaches its source.
+//! Makes the connector through which a mirror or a stream reaches the other cluster.
 use crate::connector::NodeConnector;
 use crate::credentials::Credentials;
 use crate::serve::SharedRoles;
@@ -8,27 +8,27 @@ use dfs_wire::{Code, Refusal, v1};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Reads the files that `source` names, which blocks. No connection is opened yet.
+/// Reads the files that `peer` names, which blocks. No connection is opened yet.
 ///
 /// # Errors
 /// If a file cannot be used.
-pub fn connector(env: &Env, source: &v1::MirrorSource) -> Result<Arc<NodeConnector>, Refusal> {
-    let (roles, sequencers) = (SharedRoles::default(), source.sequencers.clone());
+pub fn connector(env: &Env, peer: &v1::PeerCluster) -> Result<Arc<NodeConnector>, Refusal> {
+    let (roles, sequencers) = (SharedRoles::default(), peer.sequencers.clone());
     let connector = NodeConnector::new(env.clone(), roles, sequencers);
-    if !source.ca_file.is_empty() {
-        let certificate = Some(&source.certificate_file).filter(|file| !file.is_empty());
+    if !peer.ca_file.is_empty() {
+        let certificate = Some(&peer.certificate_file).filter(|file| !file.is_empty());
         let files = CertificateFiles {
-            ca: PathBuf::from(&source.ca_file),
+            ca: PathBuf::from(&peer.ca_file),
             certificate: certificate.map(PathBuf::from),
             key: None,
         };
         connector.tls().set(files.of_client()?);
     }
-    connector.identify(source.cluster_id.clone(), 0, 0, "client");
-    if !source.access_key.is_empty() {
+    connector.identify(peer.cluster_id.clone(), 0, 0, "client");
+    if !peer.access_key.is_empty() {
         connector.sign_in(Credentials::AccessKey {
-            id: source.access_key.clone(),
-            secret: secret_in(&source.secret_key_file)?,
+            id: peer.access_key.clone(),
+            secret: secret_in(&peer.secret_key_file)?,
         });
     }
     Ok(connector)
@@ -45,7 +45,6 @@ fn secret_in(file: &str) -> Result<String, Refusal> {
         }
         Err(error) => error.to_string(),
     };
-    let advice =
-        "Put the secret of the access key there, on each machine with a materializer of the mirror";
+    let advice = "Put the secret of the access key there, on each machine with a materializer";
     Err(Refusal::new(Code::State, format!("cannot use {file}"), why).advice(advice))
 }

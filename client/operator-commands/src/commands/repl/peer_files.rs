@@ -1,0 +1,50 @@
+//! The flags with which the materializers of a cluster sign in to another one.
+use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::options::local_path;
+use dfs_wire::v1;
+use std::path::PathBuf;
+
+// This is no doc comment, because clap would show it as the help of the command.
+#[derive(clap::Args, Debug)]
+pub(super) struct PeerFiles {
+    /// The certificate of the other cluster's CA. This file and the next ones must be here, and on each machine with a
+    /// materializer
+    #[arg(long, value_name = "FILE", value_parser = local_path())]
+    peer_ca: Option<PathBuf>,
+    /// Sign in there with this access key of an administrator
+    #[arg(long, value_name = "ID", requires_all = ["peer_ca", "peer_secret_key_file"])]
+    peer_access_key: Option<String>,
+    /// The file with the secret of that key
+    #[arg(long, value_name = "FILE", value_parser = local_path(), requires = "peer_access_key")]
+    peer_secret_key_file: Option<PathBuf>,
+    /// Sign in there with the certificate and the key of an administrator in this file
+    #[arg(long, value_name = "FILE", value_parser = local_path(), requires = "peer_ca",
+        conflicts_with = "peer_access_key")]
+    peer_certificate: Option<PathBuf>,
+}
+
+impl PeerFiles {
+    /// All other flags need the CA.
+    pub(super) fn is_empty(&self) -> bool {
+        self.peer_ca.is_none()
+    }
+
+    /// Returns the way to the cluster with these sequencers, still without its id.
+    pub(super) fn to_cluster(&self, sequencers: Vec<String>) -> Outcome<v1::PeerCluster> {
+        let file = |path: &Option<PathBuf>| -> Outcome<String> {
+            let Some(path) = path else {
+                return Ok(String::new());
+            };
+            let whole = std::path::absolute(path).map_err(|e| Failure::local("find", path, &e))?;
+            Ok(whole.to_string_lossy().into_owned())
+        };
+        Ok(v1::PeerCluster {
+            sequencers,
+            cluster_id: bytes::Bytes::new(),
+            ca_file: file(&self.peer_ca)?,
+            access_key: self.peer_access_key.clone().unwrap_or_default(),
+            secret_key_file: file(&self.peer_secret_key_file)?,
+            certificate_file: file(&self.peer_certificate)?,
+        })
+    }
+}
