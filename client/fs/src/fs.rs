@@ -17,6 +17,7 @@ use crate::operation::Operation;
 use crate::ops::kept_storage::KnownGroups;
 use crate::ops::policy::KnownPolicies;
 use crate::placing::Placing;
+use crate::replication::Stepping;
 use crate::session::{Session, Succession};
 use crate::uploads::{UploadSession, Uploads};
 use crate::when::Consistency;
@@ -33,7 +34,7 @@ pub struct Fs {
     pub(crate) only_session: Option<u64>,
     pub(crate) operation: Option<Operation>,
     /// Its change is this step of a replication stream.
-    pub(crate) stream_step: Option<Arc<v1::StreamStep>>,
+    pub(crate) stream_step: Option<Arc<Stepping>>,
     /// New extents are stored in this session instead of the client's own.
     pub(crate) upload_session: Option<Arc<UploadSession>>,
     /// New entries get default attributes, even if the caller asks for others.

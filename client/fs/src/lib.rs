@@ -44,6 +44,8 @@
 //! - F11 A stream decides by the state up to which it has read the feed, and its record is refused if the entry has changed
 //!   since. Only names and attributes of an entry that keeps changing are set without this condition. The waiting changes of
 //!   that entry then send its present state.
+//! - F12 Changes of different entries that meet no change of the other cluster are sent together. Each names the position
+//!   that the one before it stores, so the cluster applies them in order, and none after a refused one.
 
 mod acting;
 mod address;
@@ -107,7 +109,7 @@ pub use ops::status::Status;
 pub use ops::undo::{Undo, UndoFilter, UndoTarget, UndoneSteps};
 pub use ops::write::{Source, WriteOptions, source_of};
 pub use ops::write_ranges::{Writes, Written};
-pub use replication::{Stream, StreamConflict, StreamEnd, StreamProgress};
+pub use replication::{Stream, StreamConflict, StreamEnd, StreamOptions, StreamProgress};
 pub use session::{Fate, Journal, Sent, Succession};
 pub use unfinished::{UNFINISHED_PREFIX, is_unfinished};
 pub use walk::Walked;

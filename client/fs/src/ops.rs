@@ -147,8 +147,14 @@ impl Fs {
             if_lsn: self.if_lsn,
             mode_not_chosen: has_defaults || self.mode_not_chosen,
             operation: self.operation.as_ref().map(Operation::id),
-            stream: self.stream_step.as_deref().cloned().map(Box::new),
+            stream: self
+                .stream_step
+                .as_ref()
+                .map(|it| Box::new(it.step.clone())),
         };
+        if let Some(stepping) = &self.stream_step {
+            Box::pin(stepping.turn.take()).await;
+        }
         if !self.dry_run {
             let committed = self.mutate_stored(what, mutate).await?;
             if let Some(operation) = &self.operation {

@@ -4,10 +4,10 @@
 //! the receiving cluster is a later one, which its sender did not know. `deploy/docs/streams.md` has the rule for these.
 //!
 //! - `end.rs`: one cluster, with its pin and its cursor; `changes.rs`: makes changes of single entries from its events
-//! - `backlog.rs`: the changes that wait
+//! - `backlog.rs`: the changes that wait; `spool.rs`: keeps most of them on a disk
 //! - `nodes.rs`: the rows that say which inodes are the same entry, and where they are
 //! - `names.rs`, `obstacles.rs`, `contents.rs`: decide the next write for a change
-//! - `write.rs`: makes it one record with the cursors (FOLD-V2)
+//! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
 
 mod backlog;
 mod changes;
@@ -16,8 +16,11 @@ mod end;
 mod names;
 mod nodes;
 mod obstacles;
+mod run;
+mod spool;
 mod write;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,6 +36,7 @@ use crate::when::When;
 use backlog::{Change, Route};
 use end::End;
 use nodes::Rows;
+pub(crate) use run::Stepping;
 
 /// Writes for one change. Each missing directory above its entry needs one, and so does each name.
 const WRITES_MAX: u32 = 8192;
@@ -55,6 +59,26 @@ pub struct StreamEnd {
     pub cluster: u64,
     /// The other end stores it, so that its users can find this cluster.
     pub profile: String,
+}
+
+/// The parameters of a process that runs a stream.
+#[derive(Clone, Debug)]
+pub struct StreamOptions {
+    /// It must be that of [`v1::StreamSettings`] in the source: 0, unless the process is that of its primary.
+    pub runner: u64,
+    /// The waiting changes of a cluster move to a temporary file in `dir` whenever they have so many bytes.
+    pub memory_bytes: usize,
+    pub dir: PathBuf,
+}
+
+impl Default for StreamOptions {
+    fn default() -> StreamOptions {
+        StreamOptions {
+            runner: 0,
+            memory_bytes: 32 << 20,
+            dir: std::env::temp_dir(),
+        }
+    }
 }
 
 /// A change that has met a change of the other cluster.
@@ -95,10 +119,12 @@ impl Side {
 }
 
 /// The state of the delivery of one change.
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 struct Attempt {
     refusals: u32,
     is_conflict: bool,
+    /// A change of the other cluster waits for the same entry or name, so the order of the two may matter.
+    has_rival: bool,
 }
 
 /// An open stream. After a refusal, or after a call was dropped, continue only with [`Stream::reopen`].
@@ -109,11 +135,14 @@ pub struct Stream {
     /// Its cursors are outdated: the ends have the present ones.
     position: v1::StreamPosition,
     attempt: Attempt,
+    /// The most changes of the next run.
+    run_length: usize,
+    options: StreamOptions,
 }
 
 impl Stream {
-    /// Makes the pins of a stream in both clusters, and returns the record in the source. The entries that exist are its
-    /// first changes. `options` has the budget and the policy of both pins.
+    /// Makes the pins of a stream in both clusters, and returns the record in the source. It is paused, and the entries that
+    /// exist are its first changes. `options` has the budget and the policy of both pins.
     pub async fn create(
         source: &StreamEnd,
         target: &StreamEnd,
@@ -130,6 +159,8 @@ impl Stream {
                 peer_name: peer.name.clone(),
                 peer_profile: peer.profile.clone(),
                 peer_path: peer.top.to_string(),
+                peer: None,
+                runner: 0,
             };
             v1::PinOptions {
                 settings: Some(settings.encode_to_vec().into()),
@@ -161,10 +192,16 @@ impl Stream {
     ///
     /// # Errors
     /// `Mismatch`: `peer` does not have the other end, or a cluster has lost records. `Trimmed`: the stream has lost changes.
-    pub async fn open(fs: &Fs, name: &str, peer: &Fs) -> Result<Stream, Refusal> {
+    /// `State`: it has another runner.
+    pub async fn open(
+        fs: &Fs,
+        name: &str,
+        peer: &Fs,
+        options: &StreamOptions,
+    ) -> Result<Stream, Refusal> {
         let holder = fs.env().random_u64().max(1);
         for _ in 1..TAKE_OVER_ATTEMPTS {
-            let mut stream = Box::pin(Stream::load(fs, name, peer)).await?;
+            let mut stream = Box::pin(Stream::load(fs, name, peer, options)).await?;
             match Box::pin(stream.take_over(holder)).await {
                 Err(it) if it.code() == Code::Conflict => fs.env().sleep(TAKE_OVER_PAUSE).await,
                 taken => return taken.map(|()| stream),
@@ -176,7 +213,13 @@ impl Stream {
     /// Continues after a refusal. `Conflict`: another process has opened the stream since.
     pub async fn reopen(&mut self) -> Result<(), Refusal> {
         let ([source, target], holder) = (&self.ends, self.position.holder);
-        let mut stream = Box::pin(Stream::load(&source.fs, &source.name, &target.fs)).await?;
+        let mut stream = Box::pin(Stream::load(
+            &source.fs,
+            &source.name,
+            &target.fs,
+            &self.options,
+        ))
+        .await?;
         if stream.ends.iter().any(|end| end.stored.holder != holder) {
             return Err(end::in_other_hands(&source.name));
         }
@@ -187,9 +230,14 @@ impl Stream {
         }
     }
 
-    async fn load(fs: &Fs, name: &str, peer: &Fs) -> Result<Stream, Refusal> {
-        let own = Box::pin(End::load(fs, name)).await?;
-        let other = Box::pin(End::load(peer, &own.settings.peer_name)).await?;
+    async fn load(
+        fs: &Fs,
+        name: &str,
+        peer: &Fs,
+        options: &StreamOptions,
+    ) -> Result<Stream, Refusal> {
+        let own = Box::pin(End::load(fs, name, options)).await?;
+        let other = Box::pin(End::load(peer, &own.settings.peer_name, options)).await?;
         let (mine, theirs) = (&own.settings, &other.settings);
         if mine.id != theirs.id || mine.is_target == theirs.is_target {
             let why = "the stream of this name in the other cluster is not its other end";
@@ -199,6 +247,18 @@ impl Stream {
         let mut ends = [own, other];
         ends.sort_by_key(|end| end.settings.is_target);
         let [source, target] = &mut ends;
+        if source.settings.runner != options.runner {
+            let why = match source.settings.runner {
+                0 => "it is paused",
+                _ => "the primary of its source runs it",
+            };
+            let advice = format!(
+                "To run it here, pause it in its source: dfsctl repl pause {}",
+                source.name
+            );
+            let refusal = Refusal::new(Code::State, format!("cannot open stream/{name}"), why);
+            return Err(refusal.advice(advice));
+        }
         (source.peer_cluster, target.peer_cluster) =
             (target.settings.cluster, source.settings.cluster);
         let position = match source.stored.step > target.stored.step {
@@ -212,6 +272,8 @@ impl Stream {
             rows: Rows::default(),
             position,
             attempt: Attempt::default(),
+            run_length: backlog::FRONT_MAX,
+            options: options.clone(),
         })
     }
 
@@ -220,7 +282,7 @@ impl Stream {
         for side in Side::BOTH {
             // A process that still runs may have changed one end after the other one was read.
             let (name, fs) = (&self.end(side).name, &self.end(side).fs);
-            let version = Box::pin(End::load(fs, name)).await?.version;
+            let version = Box::pin(end::active_pin(fs, name)).await?.version;
             if version < self.end(side.other()).stored.peer_version {
                 let why = "its cluster has lost records that the stream had written";
                 return Err(end::lost(name, Code::Mismatch, why));
@@ -266,15 +328,22 @@ impl Stream {
     async fn round(&mut self, most: u64) -> Result<StreamProgress, Refusal> {
         let mut progress = StreamProgress::default();
         Box::pin(self.read_feeds()).await?;
-        for _ in 0..most {
+        let mut left = most;
+        while left > 0 {
             let Some((side, change)) = self.earliest() else {
                 break;
             };
             self.attempt = Attempt::default();
+            let together = Box::pin(self.send_run(side, left)).await?;
+            left -= together.max(1);
+            if together > 0 {
+                progress.changes += together;
+                continue;
+            }
             if change.route != Route::Own {
                 Box::pin(self.deliver(side, &change)).await?;
             }
-            self.end_mut(side).pass();
+            self.end_mut(side).pass().await?;
             progress.changes += u64::from(change.route == Route::Sent);
             if self.attempt.is_conflict {
                 self.position.conflicts += 1;
@@ -321,7 +390,8 @@ impl Stream {
     /// Writes records until one of them completes the change.
     async fn deliver(&mut self, side: Side, change: &Change) -> Result<(), Refusal> {
         for _ in 0..WRITES_MAX {
-            let write = Box::pin(self.decide(side, change)).await?;
+            let (write, attempt) = Box::pin(self.decide(side, change)).await?;
+            self.attempt = attempt;
             let (changed, completes) = (write.side, write.completes);
             match Box::pin(self.write(write, side, change)).await {
                 Ok(lsn) => {

@@ -16,6 +16,7 @@ pub(crate) mod mirror;
 pub(crate) mod problems;
 mod removed;
 mod repairs;
+pub(crate) mod streams;
 mod stripes;
 
 use dfs_cli::calendar;

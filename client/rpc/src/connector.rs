@@ -135,6 +135,11 @@ impl NodeConnector {
         Ok(RemoteCertificates::new(self.open(address).await?))
     }
 
+    /// Returns the sequencers with which it was made.
+    pub fn sequencers(&self) -> &[String] {
+        &self.sequencers
+    }
+
     /// Returns the configured sequencers, and those that this process has heard of.
     pub(crate) fn sequencer_addresses(&self) -> Vec<String> {
         self.leading.addresses(&self.sequencers)

@@ -102,14 +102,15 @@ impl Nodes {
     }
 }
 
-/// Serves and carries out scheduled backups, until a signal comes or a role ends permanently. Then stops in order.
+/// Serves and carries out scheduled backups and streams, until a signal comes or a role ends permanently. Then stops in order.
 pub(crate) async fn serve(nodes: impl Into<Nodes>, signals: &mut Signals) -> Outcome<End> {
     let nodes = nodes.into();
     let ended = tokio::select! {
         biased;
         end = signals.next() => Ok(end),
         refusal = nodes.failed() => Err(Failure::from(refusal)),
-        // This never ends.
+        // These never end.
+        _ = join_all(nodes.all().map(dfs_node::streams::serve)) => Ok(End::Done),
         _ = join_all(nodes.all().map(dfs_backup::serve)) => Ok(End::Done),
     };
     match &ended {

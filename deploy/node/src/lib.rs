@@ -10,6 +10,7 @@
 //! - [`traces`]: sends spans of sampled requests to a collector
 //! - [`offline`]: prepares the log to continue when all sequencers are lost, or salvages what is left of it
 //! - [`restore`]: restores a cluster of one process into a directory
+//! - [`streams`]: runs the streams to other clusters while the process has the primary
 //! - [`port`]: opens the ports of the process
 //! - [`process`]: runs a whole process with its port, from the start to an orderly stop
 //!
@@ -28,6 +29,7 @@ pub mod port;
 pub mod process;
 pub mod restore;
 pub mod roles;
+pub mod streams;
 pub mod traces;
 
 pub use access_file::is_security_off;

@@ -1,5 +1,5 @@
 //! Connects the role with the archivers of its process (`deploy/backup`): they get their pins and the log, and the
-//! status and the metrics get their reports.
+//! status and the metrics get their reports. The streams that its process runs are connected in the same way.
 use std::sync::Arc;
 
 use dfs_log::SharedLog;
@@ -51,6 +51,21 @@ impl MaterializerRole {
     /// Replaces the reports in the status.
     pub fn report_archives(&self, reports: Vec<v1::ArchiveReport>) {
         self.hub.archives.store(Arc::new(reports));
+    }
+
+    /// Returns the pins of all streams, with their settings.
+    pub async fn stream_pins(&self) -> Result<Vec<v1::NamedPin>, Refusal> {
+        let newest = self.hub.published.newest()?;
+        let reading = self.hub.on_store(move || {
+            let is_stream = |kind: v1::NamedPinKind| kind == v1::NamedPinKind::Stream;
+            state::pins::of_kinds(&*newest, is_stream).map_err(view_failed)
+        });
+        reading.await?
+    }
+
+    /// Replaces the reports in the status.
+    pub fn report_streams(&self, reports: Vec<v1::StreamReport>) {
+        self.hub.streams.store(Arc::new(reports));
     }
 }
 

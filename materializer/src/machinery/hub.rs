@@ -118,6 +118,8 @@ pub(crate) struct RoleHub {
     pub(crate) filling_pins: ArcSwap<Vec<v1::PinCost>>,
     /// The latest reports of the archivers of this process.
     pub(crate) archives: ArcSwap<Vec<v1::ArchiveReport>>,
+    /// The same for its streams.
+    pub(crate) streams: ArcSwap<Vec<v1::StreamReport>>,
     pub(crate) converting: Conversions,
     /// The merge that goes on now, by its LSN.
     pub(crate) merging: ArcSwap<BTreeMap<u64, ConversionProgress>>,
@@ -216,6 +218,7 @@ impl RoleHub {
             pinned_bytes: ArcSwap::default(),
             filling_pins: ArcSwap::default(),
             archives: ArcSwap::default(),
+            streams: ArcSwap::default(),
             converting: Conversions::default(),
             merging: ArcSwap::default(),
             // The role leaves the shard to another replica until its state is proved correct.

@@ -80,6 +80,7 @@ impl RoleHub {
             answer.settings_lsn = self.settings_lsn.load(Ordering::Relaxed);
             answer.formats = Some(formats::describe(self, &newest)?);
             answer.archives = super::archives::reports(self);
+            answer.streams = Vec::clone(&self.streams.load());
             answer.pins = read::range_pins(&newest)?;
             super::pins::add_file_bytes(&self.pinned_bytes.load(), &mut answer.pins);
             answer.filling_pins = Vec::clone(&self.filling_pins.load());

@@ -34,6 +34,22 @@ impl Planning<'_> {
         Ok(pins::get(self.folded, id)?)
     }
 
+    /// Returns whether the last change of a pin is an advance to this position, which is in flight and certain to take effect.
+    pub(crate) fn is_advancing_to(
+        &self,
+        id: &v1::PinId,
+        position: &[u8],
+    ) -> Result<bool, Unplanned> {
+        let key = pins::key(id);
+        let is_certain = self.overlay.writer(Keyspace::Control, &key).is_some()
+            && self.overlay.lock(Keyspace::Control, &key).is_none();
+        if position.is_empty() || !is_certain {
+            return Ok(false);
+        }
+        let moving = pins::get(&self.overlay.over(self.folded), id)?;
+        Ok(moving.is_some_and(|pin| pin.position[..] == *position))
+    }
+
     /// Returns the pins of some kinds. The plan is blocked while any pin is made or removed, but not by advances.
     pub(crate) fn pins(
         &self,

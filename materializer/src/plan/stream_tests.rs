@@ -3,7 +3,7 @@ use super::Unplanned;
 use super::pins_tests::{create, unpin};
 use crate::alone::{Alone, inline, make, op, put};
 use crate::state::{self, ROOT_INODE, stream_rows};
-use dfs_wire::format::STREAMS;
+use dfs_wire::format::{MIRRORS, STREAMS};
 use dfs_wire::replication::MADE;
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::{Code, v1};
@@ -81,6 +81,31 @@ fn of_two_steps_from_one_version_only_the_first_takes_effect() {
 }
 
 #[test]
+fn a_step_that_follows_another_one_is_planned_before_that_is_folded() {
+    let (mut alone, version) = with_stream();
+    let between = |follows: &'static str, position: &'static str| v1::StreamStep {
+        follows: follows.into(),
+        to: Some(v1::MovePin {
+            lsn: version,
+            position: position.into(),
+        }),
+        ..step(version)
+    };
+    for (name, step) in [("a", between("", "1")), ("b", between("1", "2"))] {
+        let planned = alone.plan(&request(make(name), step), None, None);
+        alone.fly(planned.unwrap());
+    }
+    let twice = alone.plan(&request(make("c"), between("1", "2")), None, None);
+    assert!(matches!(twice, Err(Unplanned::Blocked(_))));
+    alone.land_all();
+    for gap in [between("1", "2"), between("3", "4")] {
+        assert_eq!(apply(&mut alone, make("c"), gap), Err(Code::Conflict));
+    }
+    apply(&mut alone, make("c"), between("2", "3")).unwrap();
+    assert_eq!(inodes(&alone).len(), 3);
+}
+
+#[test]
 fn a_step_needs_its_entry_unchanged_and_within_its_directory() {
     let (mut alone, version) = with_stream();
     alone.act(make("d")).unwrap();
@@ -145,4 +170,16 @@ fn the_rows_end_with_their_pin() {
 fn an_older_format_has_no_streams() {
     let refused = Alone::in_format(STREAMS - 1).act(create("stream/s", 0));
     assert!(matches!(refused, Err(Unplanned::Refused(it)) if it.code() == Code::State));
+}
+
+#[test]
+fn a_restore_removes_the_pin_of_a_mirror_and_no_consumer_of_a_user() {
+    let refused = Alone::in_format(MIRRORS - 1).act(create("mirror/west", 0));
+    assert!(matches!(refused, Err(Unplanned::Refused(it)) if it.code() == Code::State));
+    let mut alone = Alone::in_format(MIRRORS);
+    for pin in ["mirror/west", "consumer/mirror-west", "stream/west"] {
+        alone.act(create(pin, 0)).unwrap();
+    }
+    let removed = crate::restore::pins_of_copies(alone.snapshot()).unwrap();
+    assert_eq!(removed, [v1::PinId::of_mirror("west")]);
 }

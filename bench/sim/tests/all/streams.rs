@@ -1,15 +1,15 @@
-//! Replicates between two directories while both change, and while the stream is interrupted (FS-F9 to FS-F11).
+//! Replicates between two directories while both change, and while the stream is interrupted (FS-F9 to FS-F12).
 //!
 //! A stream treats its ends as two clusters, so one simulated cluster can have both.
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
 use dfs_fs::v1::{self, FeedAction, PinId};
 use dfs_fs::{
-    Address, AppendOptions, AttrChange, Code, Fs, Part, Refusal, Stream, StreamEnd, When,
-    WriteOptions, Writes, source_of,
+    Address, AppendOptions, AttrChange, Code, Fs, Part, Refusal, Stream, StreamEnd, StreamOptions,
+    When, WriteOptions, Writes, source_of,
 };
 use dfs_sim::quiet_with;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Further seeds are run with `STREAM_SEEDS=N`.
@@ -190,7 +190,12 @@ async fn sites(clients: &[Fs], name: &str) -> [Site; 2] {
 }
 
 async fn open([source, target]: &[Site; 2]) -> Stream {
-    Box::pin(Stream::open(&source.fs, &source.top, &target.fs))
+    // So some of the waiting changes are in files.
+    let options = StreamOptions {
+        memory_bytes: 1000,
+        ..StreamOptions::default()
+    };
+    Box::pin(Stream::open(&source.fs, &source.top, &target.fs, &options))
         .await
         .unwrap()
 }
@@ -377,6 +382,46 @@ fn a_target_gets_the_same_events_and_only_the_written_bytes() {
         target.run_all("mv g h, append h 9").await;
         source.run_all("append g 3").await;
         drain(&mut stream, &sites).await;
+    });
+}
+
+#[test]
+fn changes_that_are_sent_together_share_commits_and_none_passes_a_refused_one() {
+    quiet_with(4, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "runs").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        source.run_all("mkdir a, mkdir b").await;
+        drain(&mut stream, &sites).await;
+        for number in 0..40 {
+            let directory = if number == 20 { "b" } else { "a" };
+            source
+                .run_all(&format!("put {directory}/{number} {number}"))
+                .await;
+        }
+        let set_quota = async |entries: u64| {
+            let limits = v1::QuotaChange {
+                entries_max: Some(entries),
+                bytes_max: None,
+            };
+            Box::pin(target.fs.set_quota(&target.at("b"), limits))
+                .await
+                .unwrap();
+        };
+        target.run_all("put b/own 1").await;
+        set_quota(1).await;
+        let refusal = Box::pin(stream.advance(100)).await.unwrap_err();
+        assert_eq!(refusal.state_cause(), v1::StateCause::QuotaExceeded);
+        let tree = target.tree().await;
+        assert!(tree.contains_key("a/19") && !tree.contains_key("a/21"));
+
+        set_quota(100).await;
+        Box::pin(stream.reopen()).await.unwrap();
+        drain(&mut stream, &sites).await;
+        assert_once_and_in_order(target).await;
+        let events = target.events().await;
+        let commits = BTreeSet::from_iter(events.iter().map(|it| it.log_time_us));
+        assert!(commits.len() < 40, "{} commits", commits.len());
     });
 }
 

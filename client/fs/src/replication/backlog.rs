@@ -1,10 +1,19 @@
-//! The changes of one cluster that a stream has read, and not handled yet.
+//! The changes of one cluster that a stream has read, and not handled yet. They are records of a spool, and each
+//! also sums up the earlier changes of its inode. So memory does not grow with their number.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-use bytes::Bytes;
 use dfs_wire::v1::{self, StreamPlace};
+use dfs_wire::{Code, Refusal};
+use prost::Message;
+
+use super::spool::{Spool, Spooled};
+
+/// The first changes that are kept decoded. At most so many are sent together.
+pub(super) const FRONT_MAX: usize = 64;
+/// A record repeats at most so many earlier names of its inode, and refers to the record that has the others.
+const MARKS_MAX: usize = 8;
 
 /// The parts of an entry. Changes conflict only if they touch the same one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,6 +59,8 @@ pub(super) enum Route {
 /// The effect of one record on one entry.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Change {
+    /// Its offset in the spool.
+    pub(super) at: u64,
     /// The cursor after it.
     pub(super) after: v1::FeedCursor,
     /// Its place among the changes of the other cluster.
@@ -76,27 +87,164 @@ impl Change {
     }
 
     /// Returns the names that it mentions, and whether the entry has each of them afterwards.
-    fn places(&self) -> impl Iterator<Item = (PlaceKey, bool)> {
-        let key = |place: &StreamPlace| (self.inode, place.parent, place.name.clone());
-        let lost = self.from.as_ref().map(|place| (key(place), false));
-        lost.into_iter()
-            .chain(self.to.as_ref().map(|place| (key(place), true)))
+    pub(super) fn places(&self) -> impl Iterator<Item = (&StreamPlace, bool)> {
+        let lost = self.from.iter().map(|place| (place, false));
+        lost.chain(self.to.iter().map(|place| (place, true)))
     }
 }
 
-/// An inode, a directory, and a name in it.
-type PlaceKey = (u64, u64, Bytes);
+/// A [`Change`] in the spool. Only this process reads it.
+#[derive(Clone, PartialEq, Message)]
+struct Record {
+    #[prost(message, optional, tag = "1")]
+    after: Option<v1::FeedCursor>,
+    #[prost(uint64, tag = "2")]
+    order_us: u64,
+    #[prost(uint32, tag = "3")]
+    route: u32,
+    #[prost(fixed64, repeated, tag = "4")]
+    via: Vec<u64>,
+    #[prost(uint64, tag = "5")]
+    inode: u64,
+    #[prost(bool, repeated, tag = "6")]
+    parts: Vec<bool>,
+    #[prost(message, optional, tag = "7")]
+    from: Option<StreamPlace>,
+    #[prost(message, optional, tag = "8")]
+    to: Option<StreamPlace>,
+    #[prost(bool, tag = "9")]
+    is_link: bool,
+    #[prost(uint64, tag = "10")]
+    replaced: u64,
+    #[prost(uint64, tag = "11")]
+    written_from: u64,
+    #[prost(uint64, tag = "12")]
+    written_until: u64,
+    #[prost(message, optional, tag = "13")]
+    last: Option<Last>,
+}
 
-/// The numbers of the last changes of one inode.
-#[derive(Default)]
-struct Last {
-    any: u64,
+impl Record {
+    fn of(change: Change, last: Last) -> Record {
+        let written = change.written.unwrap_or_default();
+        Record {
+            after: Some(change.after),
+            order_us: change.order_us,
+            route: change.route as u32,
+            via: change.via,
+            inode: change.inode,
+            parts: change.parts.each().into(),
+            from: change.from,
+            to: change.to,
+            is_link: change.is_link,
+            replaced: change.replaced,
+            written_from: written.start,
+            written_until: written.end,
+            last: Some(last),
+        }
+    }
+
+    fn read(spooled: &Spooled) -> Result<Record, Refusal> {
+        Record::decode(&spooled.bytes[..]).map_err(|error| {
+            let what = "cannot read a waiting change from its temporary file";
+            Refusal::new(Code::Unavailable, what, error.to_string())
+        })
+    }
+
+    fn into_change(self, at: u64) -> Change {
+        let written = self.written_from..self.written_until;
+        let mut routes = [Route::Sent, Route::Own, Route::Kept].into_iter();
+        Change {
+            at,
+            after: self.after.unwrap_or_default(),
+            order_us: self.order_us,
+            route: routes
+                .find(|it| *it as u32 == self.route)
+                .unwrap_or_default(),
+            via: self.via,
+            inode: self.inode,
+            parts: Parts::of(<[bool; 4]>::try_from(self.parts).unwrap_or_default()),
+            from: self.from,
+            to: self.to,
+            is_link: self.is_link,
+            replaced: self.replaced,
+            written: (!written.is_empty()).then_some(written),
+        }
+    }
+}
+
+/// The last change that mentions a name, and whether the inode has that name afterwards.
+#[derive(Clone, PartialEq, Message)]
+struct Mark {
+    #[prost(uint64, tag = "1")]
+    at: u64,
+    #[prost(message, optional, tag = "2")]
+    place: Option<StreamPlace>,
+    #[prost(bool, tag = "3")]
+    is_there: bool,
+}
+
+/// The offsets of the last changes of one inode; 0: there is none.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Last {
+    #[prost(uint64, tag = "1")]
     unsent: u64,
     /// Only changes that are sent count here, in the order of [`Parts::each`].
-    parts: [u64; 4],
+    #[prost(uint64, repeated, tag = "2")]
+    parts: Vec<u64>,
+    #[prost(uint64, tag = "3")]
     sent_us: u64,
+    #[prost(uint64, tag = "4")]
     sent_bytes_lsn: u64,
+    #[prost(uint64, tag = "5")]
     kept_bytes_lsn: u64,
+    #[prost(message, repeated, tag = "6")]
+    marks: Vec<Mark>,
+    /// The record that has the earlier marks.
+    #[prost(uint64, tag = "7")]
+    more_at: u64,
+}
+
+impl Last {
+    fn note(&mut self, change: &Change) {
+        let at = change.at;
+        for (place, is_there) in change.places() {
+            let place = Some(place.clone());
+            self.marks.retain(|mark| mark.place != place);
+            self.marks.push(Mark {
+                at,
+                place,
+                is_there,
+            });
+        }
+        self.parts.resize(4, 0);
+        if change.route == Route::Sent {
+            self.sent_us = change.order_us;
+            for (part, is_changed) in self.parts.iter_mut().zip(change.parts.each()) {
+                *part = if is_changed { at } else { *part };
+            }
+        } else {
+            self.unsent = at;
+        }
+        match change.route {
+            Route::Sent if change.parts.bytes => self.sent_bytes_lsn = change.lsn(),
+            Route::Kept if change.parts.bytes => self.kept_bytes_lsn = change.lsn(),
+            _ => {}
+        }
+    }
+
+    /// Takes the changes from this offset on together.
+    pub(super) fn since(&self, at: u64) -> Waiting {
+        let is_changed = |part: usize| self.parts.get(part).is_some_and(|it| *it >= at);
+        let parts = Parts::of(std::array::from_fn(is_changed));
+        Waiting {
+            parts,
+            latest_us: (parts != Parts::default()).then_some(self.sent_us),
+            has_unsent: self.unsent >= at,
+            sent_bytes_lsn: if parts.bytes { self.sent_bytes_lsn } else { 0 },
+            kept_bytes_lsn: self.kept_bytes_lsn,
+        }
+    }
 }
 
 /// The waiting changes of one inode, taken together.
@@ -113,104 +261,118 @@ pub(super) struct Waiting {
     pub(super) kept_bytes_lsn: u64,
 }
 
-/// Changes are numbered from 1.
-#[derive(Default)]
 pub(super) struct Backlog {
-    changes: VecDeque<Change>,
-    /// The number of changes that were removed from the front.
-    handled: u64,
-    last: BTreeMap<u64, Last>,
-    /// The last change that mentions each name, and whether the inode has that name afterwards.
-    places: BTreeMap<PlaceKey, (u64, bool)>,
+    spool: Spool,
+    /// The first changes, and the offset of the next one.
+    front: VecDeque<Change>,
+    behind_at: u64,
 }
 
 impl Backlog {
+    pub(super) fn new(spool: Spool) -> Backlog {
+        Backlog {
+            front: VecDeque::new(),
+            behind_at: spool.end(),
+            spool,
+        }
+    }
+
     pub(super) fn first(&self) -> Option<&Change> {
-        self.changes.front()
+        self.front.front()
     }
 
-    pub(super) fn push(&mut self, change: Change) {
-        let number = self.handled + self.changes.len() as u64 + 1;
-        for (key, is_there) in change.places() {
-            self.places.insert(key, (number, is_there));
+    pub(super) fn first_at(&self) -> u64 {
+        self.spool.first_at()
+    }
+
+    /// Returns the first [`FRONT_MAX`] changes.
+    pub(super) fn front(&self) -> &VecDeque<Change> {
+        &self.front
+    }
+
+    pub(super) async fn push(&mut self, mut change: Change) -> Result<(), Refusal> {
+        change.at = self.spool.end();
+        let (inode, former) = (change.inode, self.spool.newest(change.inode).await?);
+        let mut last = last_in(former.as_ref())?;
+        last.marks.retain(|mark| mark.at >= self.first_at());
+        if last.marks.len() >= MARKS_MAX {
+            (last.marks, last.more_at) = (Vec::new(), former.as_ref().map_or(0, |it| it.at));
         }
-        let last = self.last.entry(change.inode).or_default();
-        last.any = number;
-        if change.route == Route::Sent {
-            last.sent_us = change.order_us;
-            for (part, is_changed) in last.parts.iter_mut().zip(change.parts.each()) {
-                *part = if is_changed { number } else { *part };
+        last.note(&change);
+        let is_in_front = self.behind_at == change.at && self.front.len() < FRONT_MAX;
+        self.front.extend(is_in_front.then(|| change.clone()));
+        let bytes = Record::of(change, last).encode_to_vec();
+        self.spool.push(inode, former.as_ref(), &bytes).await?;
+        if is_in_front {
+            self.behind_at = self.spool.end();
+        }
+        Ok(())
+    }
+
+    pub(super) async fn pop(&mut self) -> Result<Option<Change>, Refusal> {
+        if self.behind_at < self.spool.end()
+            && let Some(next) = self.spool.read(self.behind_at).await?
+        {
+            self.front
+                .push_back(Record::read(&next)?.into_change(next.at));
+            self.behind_at = next.next_at;
+        }
+        let change = self.front.pop_front();
+        let first_at = self.first().map_or(self.spool.end(), |it| it.at);
+        self.spool.drop_before(first_at);
+        Ok(change)
+    }
+
+    pub(super) async fn last(&self, inode: u64) -> Result<Last, Refusal> {
+        last_in(self.spool.newest(inode).await?.as_ref())
+    }
+
+    pub(super) async fn waiting(&self, inode: u64) -> Result<Waiting, Refusal> {
+        Ok(self.last(inode).await?.since(self.first_at()))
+    }
+
+    /// Applies the waiting changes of an inode to the names that it had at the cursor, or at any later time.
+    pub(super) async fn update(
+        &self,
+        mut last: Last,
+        places: &mut Vec<StreamPlace>,
+    ) -> Result<(), Refusal> {
+        let mut newest = BTreeMap::new();
+        while !last.marks.is_empty() || last.more_at >= self.first_at() {
+            for mark in last.marks.into_iter().filter(|it| it.at >= self.first_at()) {
+                let place = mark.place.unwrap_or_default();
+                newest
+                    .entry((place.parent, place.name))
+                    .or_insert(mark.is_there);
             }
-        } else {
-            last.unsent = number;
+            last = last_in(self.spool.read(last.more_at).await?.as_ref())?;
         }
-        match change.route {
-            Route::Sent if change.parts.bytes => last.sent_bytes_lsn = change.lsn(),
-            Route::Kept if change.parts.bytes => last.kept_bytes_lsn = change.lsn(),
-            _ => {}
-        }
-        self.changes.push_back(change);
-    }
-
-    pub(super) fn pop(&mut self) -> Option<Change> {
-        let change = self.changes.pop_front()?;
-        self.handled += 1;
-        for (key, _) in change.places() {
-            if self.places.get(&key).is_some_and(|it| it.0 == self.handled) {
-                self.places.remove(&key);
-            }
-        }
-        if (self.last.get(&change.inode)).is_some_and(|last| last.any == self.handled) {
-            self.last.remove(&change.inode);
-        }
-        Some(change)
-    }
-
-    pub(super) fn waiting(&self, inode: u64) -> Waiting {
-        self.waiting_after(inode, self.handled)
-    }
-
-    /// Does the same without the first change of the backlog.
-    pub(super) fn later(&self, inode: u64) -> Waiting {
-        self.waiting_after(inode, self.handled + 1)
-    }
-
-    fn waiting_after(&self, inode: u64, number: u64) -> Waiting {
-        let Some(last) = self.last.get(&inode) else {
-            return Waiting::default();
-        };
-        let parts = Parts::of(last.parts.map(|it| it > number));
-        Waiting {
-            parts,
-            latest_us: (parts != Parts::default()).then_some(last.sent_us),
-            has_unsent: last.unsent > number,
-            sent_bytes_lsn: if parts.bytes { last.sent_bytes_lsn } else { 0 },
-            kept_bytes_lsn: last.kept_bytes_lsn,
-        }
-    }
-
-    /// Applies the waiting changes to the names that an inode had at the cursor, or at any later time.
-    pub(super) fn update(&self, inode: u64, places: &mut Vec<StreamPlace>) {
-        let from = self.places.range((inode, 0, Bytes::new())..);
-        for ((_, parent, name), (_, is_there)) in from.take_while(|(key, _)| key.0 == inode) {
-            let (parent, name) = (*parent, name.clone());
+        for ((parent, name), is_there) in newest {
             let place = StreamPlace { parent, name };
             places.retain(|it| *it != place);
             places.extend(is_there.then_some(place));
         }
+        Ok(())
     }
+}
+
+fn last_in(spooled: Option<&Spooled>) -> Result<Last, Refusal> {
+    let record = spooled.map(Record::read).transpose()?;
+    Ok(record.and_then(|it| it.last).unwrap_or_default())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replication::StreamOptions;
+    use dfs_env::Env;
 
-    fn place(name: &'static str) -> StreamPlace {
-        let name = name.into();
+    fn place(name: &str) -> StreamPlace {
+        let name = name.to_owned().into();
         StreamPlace { parent: 1, name }
     }
 
-    fn moved(from: &'static str, to: &'static str, route: Route) -> Change {
+    fn moved(from: &str, to: &str, route: Route) -> Change {
         Change {
             inode: 7,
             parts: Parts::NAMES,
@@ -221,29 +383,51 @@ mod tests {
         }
     }
 
-    #[test]
-    fn names_follow_from_a_row_of_any_age() {
-        let mut backlog = Backlog::default();
-        backlog.push(moved("a", "b", Route::Sent));
-        backlog.push(moved("b", "a", Route::Own));
-        backlog.push(moved("a", "c", Route::Kept));
-        for noted in ["a", "b", "c"] {
-            let mut places = vec![place("link"), place(noted)];
-            backlog.update(7, &mut places);
-            assert_eq!(places, [place("link"), place("c")], "{noted}");
+    /// Most of its changes are in files.
+    async fn backlog_of(changes: Vec<Change>) -> Backlog {
+        let options = StreamOptions {
+            memory_bytes: 1000,
+            ..StreamOptions::default()
+        };
+        let mut backlog = Backlog::new(Spool::new(Env::real(), &options));
+        for change in changes {
+            backlog.push(change).await.unwrap();
         }
+        backlog
     }
 
-    #[test]
-    fn only_changes_that_are_sent_wait_and_nothing_stays_behind() {
-        let mut backlog = Backlog::default();
-        backlog.push(moved("a", "b", Route::Sent));
-        backlog.push(moved("b", "c", Route::Own));
-        assert_eq!(backlog.waiting(7).parts, Parts::NAMES);
-        let later = backlog.later(7);
+    #[tokio::test]
+    async fn names_follow_from_a_row_of_any_age_and_changes_keep_their_order() {
+        let routes = [Route::Sent, Route::Own, Route::Kept];
+        let step = |it: usize| moved(&it.to_string(), &(it + 1).to_string(), routes[it % 3]);
+        let mut backlog = backlog_of((0..100).map(step).collect()).await;
+        for noted in ["0", "50", "100"] {
+            let (last, mut places) = (
+                backlog.last(7).await.unwrap(),
+                vec![place("link"), place(noted)],
+            );
+            backlog.update(last, &mut places).await.unwrap();
+            assert_eq!(places, [place("link"), place("100")], "{noted}");
+        }
+        for expected in (0..100).map(step) {
+            assert!(backlog.front().len() <= FRONT_MAX);
+            let change = backlog.pop().await.unwrap().unwrap();
+            assert_eq!(
+                (change.to, change.route, change.parts),
+                (expected.to, expected.route, expected.parts)
+            );
+        }
+        assert!(backlog.first().is_none());
+        assert_eq!(backlog.last(7).await.unwrap(), Last::default());
+    }
+
+    #[tokio::test]
+    async fn only_changes_that_are_sent_wait() {
+        let changes = vec![moved("a", "b", Route::Sent), moved("b", "c", Route::Own)];
+        let backlog = backlog_of(changes).await;
+        assert_eq!(backlog.waiting(7).await.unwrap().parts, Parts::NAMES);
+        let later = backlog.last(7).await.unwrap().since(backlog.first_at() + 1);
         assert!(later.latest_us.is_none() && later.has_unsent);
-        assert_eq!(backlog.waiting(8), Waiting::default());
-        while backlog.pop().is_some() {}
-        assert!(backlog.last.is_empty() && backlog.places.is_empty());
+        assert_eq!(backlog.waiting(8).await.unwrap(), Waiting::default());
     }
 }

@@ -33,38 +33,69 @@ impl Move {
     }
 }
 
+/// A part of the changes of a record.
+enum Item {
+    One(Box<Change>),
+    /// The entries below a directory at an LSN, which all enter or leave the directory of the stream.
+    Below {
+        top: u64,
+        lsn: u64,
+        leaves: bool,
+    },
+}
+
+impl Item {
+    fn one(change: Change) -> Item {
+        Item::One(Box::new(change))
+    }
+}
+
+/// The next step of a walk through a tree.
+enum Due {
+    /// The entries of a directory after a name.
+    Page { directory: u64, after: Bytes },
+    /// The change of a directory that leaves, after those of its entries.
+    Leave(Move),
+}
+
 impl End {
-    /// Numbers the changes of one record, and adds those that are not handled.
-    pub(super) fn add(&mut self, changes: Vec<Change>) {
-        for (index, mut change) in (1u32..).zip(changes) {
-            change.after.index = index;
-            if (change.lsn(), index) > (self.cursor.lsn, self.cursor.index) {
-                self.backlog.push(change);
-            }
+    /// Adds the next change of a record, unless it is handled. `shared` has what all changes of the record share, and counts
+    /// them.
+    async fn add(&mut self, shared: &mut Change, own: Change) -> Result<(), Refusal> {
+        shared.after.index += 1;
+        if (shared.lsn(), shared.after.index) <= (self.cursor.lsn, self.cursor.index) {
+            return Ok(());
         }
+        let change = Change {
+            after: shared.after,
+            order_us: shared.order_us,
+            route: shared.route,
+            via: shared.via.clone(),
+            ..own
+        };
+        Box::pin(self.backlog.push(change)).await
     }
 
-    /// Returns the entries that existed when the stream was made. They count as earlier than all other changes, and those
-    /// of the target as earlier than those of the source.
-    pub(super) async fn existing(&self) -> Result<Vec<Change>, Refusal> {
-        let entries = self.entries_below(self.top_inode, self.created_lsn).await?;
-        let after = FeedCursor {
-            lsn: self.created_lsn,
-            log_time_us: self.created_us,
-            ..FeedCursor::default()
-        };
-        let changes = entries.into_iter().map(|entry| Change {
-            after,
+    /// Adds the entries that existed when the stream was made. They count as earlier than all other changes, and those of the
+    /// target as earlier than those of the source.
+    pub(super) async fn add_existing(&mut self) -> Result<(), Refusal> {
+        let (top, lsn) = (self.top_inode, self.created_lsn);
+        let mut shared = Change {
+            after: FeedCursor {
+                lsn,
+                log_time_us: self.created_us,
+                ..FeedCursor::default()
+            },
             order_us: u64::from(!self.settings.is_target),
-            ..entry.change()
-        });
-        Ok(changes.collect())
+            ..Change::default()
+        };
+        Box::pin(self.add_below(&mut shared, top, lsn, false)).await
     }
 
     /// `events` are all events of one record.
-    pub(super) async fn changes_of(&self, events: &[FeedEvent]) -> Result<Vec<Change>, Refusal> {
+    pub(super) async fn add_record(&mut self, events: &[FeedEvent]) -> Result<(), Refusal> {
         let Some(first) = events.first() else {
-            return Ok(Vec::new());
+            return Ok(());
         };
         let origin = first.origin.as_deref().cloned().unwrap_or_default();
         let route = match self.sends() && !origin.via.contains(&self.peer_cluster) {
@@ -72,22 +103,32 @@ impl End {
             false if origin.stream == self.name => Route::Own,
             false => Route::Kept,
         };
-        let mut changes = Vec::new();
+        let mut items = Vec::new();
         for event in events {
             self.check_top(event)?;
-            Box::pin(self.add_event(event, &mut changes)).await?;
+            Box::pin(self.add_event(event, &mut items)).await?;
         }
-        for change in &mut changes {
-            change.after = FeedCursor {
+        let mut shared = Change {
+            after: FeedCursor {
                 lsn: first.lsn,
                 index: 0,
                 log_time_us: first.log_time_us,
                 lineage: first.lineage,
-            };
-            (change.order_us, change.route) = (first.log_time_us, route);
-            change.via.clone_from(&origin.via);
+            },
+            order_us: first.log_time_us,
+            route,
+            via: origin.via,
+            ..Change::default()
+        };
+        for item in items {
+            match item {
+                Item::One(change) => self.add(&mut shared, *change).await?,
+                Item::Below { top, lsn, leaves } => {
+                    Box::pin(self.add_below(&mut shared, top, lsn, leaves)).await?;
+                }
+            }
         }
-        Ok(changes)
+        Ok(())
     }
 
     /// Refuses an event that takes the directory of the stream away. Sending it would empty the other directory.
@@ -117,7 +158,7 @@ impl End {
         Some(StreamPlace { parent, name })
     }
 
-    async fn add_event(&self, event: &FeedEvent, changes: &mut Vec<Change>) -> Result<(), Refusal> {
+    async fn add_event(&self, event: &FeedEvent, items: &mut Vec<Item>) -> Result<(), Refusal> {
         let Some(details) = event.details.as_deref() else {
             let what = format!("cannot continue stream/{}", self.name);
             let refusal = Refusal::new(Code::Denied, what, "the user is no administrator");
@@ -134,28 +175,31 @@ impl End {
             FeedAction::Write | FeedAction::Attributes => {
                 // A change without a path may be about a file of the stream.
                 if moved.to.is_some() || event.path_after.is_empty() {
-                    changes.extend(in_place(event, details, moved.to));
+                    items.extend(in_place(event, details, moved.to).map(Item::one));
                 }
             }
             FeedAction::Link => {
                 let is_known = moved.from.take().is_some();
-                changes.extend(moved.to.is_some().then(|| Change {
+                let linked = moved.to.is_some().then(|| Change {
                     is_link: true,
                     parts: if is_known { Parts::NAMES } else { Parts::ALL },
                     ..moved.change()
-                }));
+                });
+                items.extend(linked.map(Item::one));
             }
-            FeedAction::Exchange => self.add_exchange(event, moved, changes).await?,
+            FeedAction::Exchange => self.add_exchange(event, moved, items).await?,
             _ => {
                 let is_rename = moved.from.is_some() && moved.to.is_some() && !moved.has_entries;
-                let is_replaced = |last: &mut Change| last.to.is_none() && last.from == moved.to;
+                let is_replaced = |last: &mut Item| matches!(last, Item::One(it) if it.to.is_none() && it.from == moved.to);
                 // The rename comes first, so that it can replace the file in the other cluster too.
-                let replaced = changes.pop_if(|last| is_rename && is_replaced(last));
-                self.add_move(event.lsn, moved, changes).await?;
-                if let (Some(replaced), Some(rename)) = (&replaced, changes.last_mut()) {
+                let replaced = items.pop_if(|last| is_rename && is_replaced(last));
+                add_move(event.lsn, moved, items);
+                if let (Some(Item::One(replaced)), Some(Item::One(rename))) =
+                    (&replaced, items.last_mut())
+                {
                     rename.replaced = replaced.inode;
                 }
-                changes.extend(replaced);
+                items.extend(replaced);
             }
         }
         Ok(())
@@ -166,7 +210,7 @@ impl End {
         &self,
         event: &FeedEvent,
         first: Move,
-        changes: &mut Vec<Change>,
+        items: &mut Vec<Item>,
     ) -> Result<(), Refusal> {
         let place = StreamPlace {
             parent: event.details.as_ref().map_or(0, |it| it.parent_before),
@@ -185,60 +229,78 @@ impl End {
         // An entry that leaves makes room for one that enters.
         both.sort_by_key(|it| it.from.is_none());
         for moved in both {
-            self.add_move(event.lsn, moved, changes).await?;
+            add_move(event.lsn, moved, items);
         }
         Ok(())
     }
 
-    async fn add_move(&self, lsn: u64, moved: Move, all: &mut Vec<Change>) -> Result<(), Refusal> {
-        let (inode, has_entries) = (moved.inode, moved.has_entries);
-        match (moved.from.is_some(), moved.to.is_some()) {
-            (false, false) => {}
-            (false, true) if has_entries => {
-                all.push(moved.change());
-                let below = self.entries_below(inode, lsn).await?;
-                all.extend(below.into_iter().map(Move::change));
-            }
-            (true, false) if has_entries => {
-                for mut entry in self.entries_below(inode, lsn - 1).await?.into_iter().rev() {
-                    entry.from = entry.to.take();
-                    all.push(entry.change());
+    /// Adds the entries below a directory: each after its own directory, or before it if they leave. Memory grows only with
+    /// the depth of the tree.
+    async fn add_below(
+        &mut self,
+        shared: &mut Change,
+        top: u64,
+        lsn: u64,
+        leaves: bool,
+    ) -> Result<(), Refusal> {
+        let first_page = |directory: u64| Due::Page {
+            directory,
+            after: Bytes::new(),
+        };
+        let mut due = vec![first_page(top)];
+        while let Some(next) = due.pop() {
+            let (directory, after) = match next {
+                Due::Page { directory, after } => (directory, after),
+                Due::Leave(moved) => {
+                    self.add(shared, moved.change()).await?;
+                    continue;
                 }
-                all.push(moved.change());
-            }
-            _ => all.push(moved.change()),
-        }
-        Ok(())
-    }
-
-    /// Returns all entries below a directory as new ones, each after its own directory.
-    async fn entries_below(&self, top: u64, lsn: u64) -> Result<Vec<Move>, Refusal> {
-        let (mut all, mut unlisted) = (Vec::new(), vec![(top, Bytes::new())]);
-        while let Some((directory, after)) = unlisted.pop() {
+            };
             let at = Address::below(MAIN_TREE, directory, "")?;
-            let listed = self
-                .fs
-                .list_itself(&at, When::Lsn(lsn), &after, PAGE_ENTRIES);
-            let page = match Box::pin(listed).await {
+            let listed = Box::pin(
+                self.fs
+                    .list_itself(&at, When::Lsn(lsn), &after, PAGE_ENTRIES),
+            )
+            .await;
+            let page = match listed {
                 // The same record has made and removed the directory.
                 Err(refusal) if refusal.code() == Code::NotFound => continue,
                 page => page?.value,
             };
-            let last = page.entries.last().filter(|_| page.more);
-            unlisted.extend(last.map(|entry| (directory, entry.name.clone())));
+            if let Some(last) = page.entries.last().filter(|_| page.more) {
+                let after = last.name.clone();
+                due.push(Due::Page { directory, after });
+            }
             for entry in &page.entries {
-                if entry.is_directory() {
-                    unlisted.push((entry.inode, Bytes::new()));
-                }
-                all.push(Move {
+                let moved = Move {
                     inode: entry.inode,
                     has_entries: false,
-                    from: None,
-                    to: Some(place_of(entry)),
-                });
+                    from: leaves.then(|| place_of(entry)),
+                    to: (!leaves).then(|| place_of(entry)),
+                };
+                match leaves && entry.is_directory() {
+                    true => due.push(Due::Leave(moved)),
+                    false => self.add(shared, moved.change()).await?,
+                }
+                due.extend(entry.is_directory().then(|| first_page(entry.inode)));
             }
         }
-        Ok(all)
+        Ok(())
+    }
+}
+
+fn add_move(lsn: u64, moved: Move, items: &mut Vec<Item>) {
+    let (top, leaves) = (moved.inode, moved.to.is_none());
+    match (moved.from.is_some(), moved.to.is_some()) {
+        (false, false) => {}
+        (false, true) if moved.has_entries => {
+            items.extend([Item::one(moved.change()), Item::Below { top, lsn, leaves }]);
+        }
+        (true, false) if moved.has_entries => {
+            let lsn = lsn - 1;
+            items.extend([Item::Below { top, lsn, leaves }, Item::one(moved.change())]);
+        }
+        _ => items.push(Item::one(moved.change())),
     }
 }
 

@@ -6,12 +6,12 @@ use dfs_wire::replication::MADE;
 use dfs_wire::v1::{StreamPlace, StreamRow};
 use dfs_wire::{Code, Refusal, v1};
 
+use super::Side;
 use super::backlog::{Change, Parts};
 use super::end::address;
-use super::names::Placing;
+use super::names::{Decision, Placing};
 use super::nodes::{Node, empty_row};
 use super::write::{Action, Write};
-use super::{Side, Stream};
 use crate::address::Address;
 use crate::entry::Entry;
 use crate::when::When;
@@ -52,7 +52,7 @@ impl Version {
     }
 }
 
-impl Stream {
+impl Decision<'_> {
     async fn version_at(
         &self,
         node: &Node,
@@ -93,7 +93,7 @@ impl Stream {
         own: &Node,
         change: &Change,
     ) -> Result<Option<Version>, Refusal> {
-        let later = self.end(own.side).backlog.later(own.inode());
+        let later = own.later;
         if let Some(place) = &change.to
             && (!later.has_unsent || own.entry.is_none())
             && let Some(version) = self.version_at(own, place, change.lsn()).await?
@@ -135,7 +135,7 @@ impl Stream {
         partner: Node,
         change: &Change,
     ) -> Result<Option<Write>, Refusal> {
-        let theirs = self.waiting(&partner);
+        let theirs = partner.waiting;
         let asked = Parts {
             names: false,
             bytes: change.parts.bytes && own.row.bytes_lsn < change.lsn(),
@@ -179,7 +179,7 @@ impl Stream {
         taken: Node,
     ) -> Result<Option<Write>, Refusal> {
         let Placing { own, completes, .. } = placing;
-        let (winner, loser) = match self.waiting(&taken).latest_us > self.waiting(&own).latest_us {
+        let (winner, loser) = match taken.waiting.latest_us > own.waiting.latest_us {
             true => (taken, own),
             false => (own, taken),
         };

@@ -4,8 +4,9 @@ use dfs_wire::v1::{FeedCursor, PinId, PinState, StreamPlace};
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
 
-use super::Stream;
 use super::backlog::Backlog;
+use super::spool::Spool;
+use super::{Stream, StreamOptions};
 use crate::address::{Address, MAIN_TREE};
 use crate::consumer::{PASS_CHANGES_EVERY_US, PASS_LOG_TIME_US, PASS_RECORDS, checked};
 use crate::entry::Entry;
@@ -36,17 +37,24 @@ pub(super) struct End {
     moved_us: u64,
 }
 
+/// Returns the pin of a stream that can continue.
+pub(super) async fn active_pin(fs: &Fs, name: &str) -> Result<v1::NamedPin, Refusal> {
+    let pin = Box::pin(fs.pin(&PinId::of_stream(name))).await?;
+    let pin = pin.value.pin.unwrap_or_default();
+    if pin.state() != PinState::Active {
+        let range = pin.lost_range().unwrap_or_default();
+        let why = format!("it was {}, so it has not kept {range}", pin.state_word());
+        return Err(lost(name, Code::Trimmed, why));
+    }
+    Stream::settings_of(&pin)?;
+    Ok(pin)
+}
+
 impl End {
-    pub(super) async fn load(fs: &Fs, name: &str) -> Result<End, Refusal> {
+    pub(super) async fn load(fs: &Fs, name: &str, options: &StreamOptions) -> Result<End, Refusal> {
         let fs = fs.with_consistency(Consistency::Linearizable);
         let fs = fs.with_if_lsn(None).with_operation(None);
-        let pin = Box::pin(fs.pin(&PinId::of_stream(name))).await?;
-        let pin = pin.value.pin.unwrap_or_default();
-        if pin.state() != PinState::Active {
-            let range = pin.lost_range().unwrap_or_default();
-            let why = format!("it was {}, so it has not kept {range}", pin.state_word());
-            return Err(lost(name, Code::Trimmed, why));
-        }
+        let pin = Box::pin(active_pin(&fs, name)).await?;
         let stored = v1::StreamPosition::decode(&pin.position[..]);
         let stored = stored.map_err(|_| lost(name, Code::Mismatch, "its position is damaged"))?;
         let cursor = FeedCursor {
@@ -64,7 +72,7 @@ impl End {
             version: pin.version,
             stored,
             cursor,
-            backlog: Backlog::default(),
+            backlog: Backlog::new(Spool::new(fs.env().clone(), options)),
             unread: cursor,
             has_news: false,
             has_passed: false,
@@ -90,7 +98,7 @@ impl End {
 
     /// Refuses if somebody else has changed the pin since the last step.
     pub(super) async fn check_version(&self) -> Result<(), Refusal> {
-        match Box::pin(End::load(&self.fs, &self.name)).await?.version == self.version {
+        match Box::pin(active_pin(&self.fs, &self.name)).await?.version == self.version {
             true => Ok(()),
             false => Err(in_other_hands(&self.name)),
         }
@@ -111,8 +119,7 @@ impl End {
             ..FeedCursor::default()
         };
         if self.cursor.lsn == self.created_lsn && self.sends() {
-            let existing = Box::pin(self.existing()).await?;
-            self.add(existing);
+            Box::pin(self.add_existing()).await?;
         }
         Ok(())
     }
@@ -136,15 +143,13 @@ impl End {
         while let Some(events) = Box::pin(feed.next_page()).await? {
             for event in events {
                 if (record.first()).is_some_and(|it: &v1::FeedEvent| it.lsn != event.lsn) {
-                    let changes = Box::pin(self.changes_of(&record)).await?;
-                    self.add(changes);
+                    Box::pin(self.add_record(&record)).await?;
                     record.clear();
                 }
                 record.push(event);
             }
         }
-        let changes = Box::pin(self.changes_of(&record)).await?;
-        self.add(changes);
+        Box::pin(self.add_record(&record)).await?;
         self.unread = feed.cursor();
         self.has_passed |= feed.passed() > 0;
         if self.backlog.first().is_none() {
@@ -160,13 +165,14 @@ impl End {
     }
 
     /// Moves the cursor past the first change of the backlog.
-    pub(super) fn pass(&mut self) {
-        let passed = self.backlog.pop();
+    pub(super) async fn pass(&mut self) -> Result<(), Refusal> {
+        let passed = Box::pin(self.backlog.pop()).await?;
         self.cursor = match (passed, self.backlog.first()) {
             (Some(passed), Some(_)) => passed.after,
             _ => self.unread,
         };
         self.has_news = true;
+        Ok(())
     }
 
     /// Returns whether the pin needs a record of its own. As for a consumer, its own records are no reason.
@@ -211,7 +217,8 @@ pub(super) fn place_of(entry: &Entry) -> StreamPlace {
 
 fn begin_again(name: &str) -> String {
     format!(
-        "Delete the stream, which leaves all files, and create it again: dfsctl repl delete {name}"
+        "Delete the stream, which leaves all files. A new one overwrites files of its target that differ from those of its \
+         source: dfsctl repl delete {name}"
     )
 }
 

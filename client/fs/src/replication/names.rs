@@ -8,9 +8,10 @@ use dfs_wire::v1::StreamPlace;
 
 use super::backlog::{Change, Parts, Route};
 use super::contents::Version;
+use super::end::End;
 use super::nodes::Node;
 use super::write::{Action, Write};
-use super::{Side, Stream};
+use super::{Attempt, Side, Stream};
 
 /// An entry that is to get a name in the other cluster.
 pub(super) struct Placing {
@@ -42,10 +43,40 @@ struct Difference {
     is_last: bool,
 }
 
+/// Finds the next write for one change. It only reads, so several can run at the same time.
+pub(super) struct Decision<'a> {
+    pub(super) stream: &'a Stream,
+    pub(super) sender: Side,
+    /// The offset of the change in the backlog of the sender.
+    pub(super) change_at: u64,
+    pub(super) attempt: Attempt,
+}
+
 impl Stream {
-    /// `change` is the first one in the backlog of `side`.
-    pub(super) async fn decide(&mut self, side: Side, change: &Change) -> Result<Write, Refusal> {
-        let is_sent = change.route == Route::Sent;
+    /// Returns the write, and the attempt with what the decision has met. No earlier change of the same entry may wait.
+    pub(super) async fn decide(
+        &self,
+        sender: Side,
+        change: &Change,
+    ) -> Result<(Write, Attempt), Refusal> {
+        let mut decision = Decision {
+            stream: self,
+            sender,
+            change_at: change.at,
+            attempt: self.attempt,
+        };
+        let write = Box::pin(decision.next_write(change)).await?;
+        Ok((write, decision.attempt))
+    }
+}
+
+impl<'a> Decision<'a> {
+    pub(super) fn end(&self, side: Side) -> &'a End {
+        self.stream.end(side)
+    }
+
+    async fn next_write(&mut self, change: &Change) -> Result<Write, Refusal> {
+        let (side, is_sent) = (self.sender, change.route == Route::Sent);
         if !is_sent && self.row(side, change.inode).await?.step == 0 {
             return Ok(Write::note(side, Vec::new()));
         }
@@ -65,7 +96,7 @@ impl Stream {
 
     /// Makes the entry in the other cluster, which has never had it or has removed it.
     async fn bring(&mut self, own: &Node, change: &Change) -> Result<Option<Write>, Refusal> {
-        let may_wait = self.end(own.side).backlog.later(own.inode()).parts.names;
+        let may_wait = own.later.parts.names;
         let is_creation = change.parts == Parts::ALL;
         let place = match may_wait {
             true => change.to.as_ref().filter(|_| is_creation),
@@ -95,11 +126,12 @@ impl Stream {
         partner: &Node,
         change: &Change,
     ) -> Result<Option<Write>, Refusal> {
-        if self.waiting(partner).parts.names {
+        self.attempt.has_rival |= partner.waiting.latest_us.is_some();
+        if partner.waiting.parts.names {
             self.attempt.is_conflict |= change.parts == Parts::NAMES;
             return Ok(None);
         }
-        let may_wait = self.end(own.side).backlog.later(own.inode()).parts.names;
+        let may_wait = own.later.parts.names;
         let difference = match may_wait {
             true => self.single_step(own, partner, change).await?,
             false => self.first_difference(own, partner).await?,
@@ -190,7 +222,7 @@ impl Stream {
     /// A removal loses against every change that it did not know: the sender then gets the entry back.
     fn removal(&mut self, partner: &Node, from: StreamPlace, may_wait: bool) -> Option<Write> {
         let entry = partner.entry.as_ref()?;
-        if partner.row.places.len() == 1 && self.waiting(partner).latest_us.is_some() {
+        if partner.row.places.len() == 1 && partner.waiting.latest_us.is_some() {
             self.attempt.is_conflict = true;
             return None;
         }

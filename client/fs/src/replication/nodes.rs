@@ -7,8 +7,11 @@ use dfs_wire::v1::request::Op;
 use dfs_wire::v1::{NamedPinKind, StreamKey, StreamPlace, StreamRow};
 use dfs_wire::{Code, Refusal, v1};
 use futures::future::try_join;
+use parking_lot::Mutex;
 
+use super::backlog::Waiting;
 use super::end::{End, place_of};
+use super::names::Decision;
 use super::{Side, Stream};
 use crate::entry::Entry;
 
@@ -23,7 +26,7 @@ pub(super) type Copies = [Option<StreamRow>; 2];
 /// Only the process that has the stream open writes its rows, so it can remember them.
 #[derive(Default)]
 pub(super) struct Rows {
-    remembered: BTreeMap<(Side, u64), Copies>,
+    remembered: Mutex<BTreeMap<(Side, u64), Copies>>,
     /// Inodes that have ended, and still have rows in both clusters.
     pub(super) ended: BTreeSet<(Side, u64)>,
 }
@@ -31,7 +34,11 @@ pub(super) struct Rows {
 impl Rows {
     /// Notes what one cluster has for a key from now on.
     pub(super) fn written(&mut self, side: Side, key: StreamKey, row: Option<StreamRow>) {
-        if let Some(copies) = self.remembered.get_mut(&(side_of(key), key.inode)) {
+        if let Some(copies) = self
+            .remembered
+            .get_mut()
+            .get_mut(&(side_of(key), key.inode))
+        {
             copies[side as usize] = row;
         }
     }
@@ -45,6 +52,9 @@ pub(super) struct Node {
     pub(super) row: StreamRow,
     /// `None`: it has no name in the directory of the stream.
     pub(super) entry: Option<Entry>,
+    /// Its waiting changes: all of them, and those after the one that is being decided.
+    pub(super) waiting: Waiting,
+    pub(super) later: Waiting,
 }
 
 impl Node {
@@ -115,30 +125,40 @@ impl End {
 }
 
 impl Stream {
-    pub(super) async fn copies(&mut self, side: Side, inode: u64) -> Result<Copies, Refusal> {
-        if let Some(copies) = self.rows.remembered.get(&(side, inode)) {
-            return Ok(copies.clone());
+    pub(super) async fn copies(&self, side: Side, inode: u64) -> Result<Copies, Refusal> {
+        let remembered = self.rows.remembered.lock().get(&(side, inode)).cloned();
+        if let Some(copies) = remembered {
+            return Ok(copies);
         }
         let ([source, target], key) = (&self.ends, key(side, inode));
         let copies: Copies = Box::pin(try_join(source.row(key), target.row(key)))
             .await?
             .into();
-        if self.rows.remembered.len() == REMEMBERED_MAX {
-            self.rows.remembered.clear();
+        let mut remembered = self.rows.remembered.lock();
+        if remembered.len() == REMEMBERED_MAX {
+            remembered.clear();
         }
-        self.rows.remembered.insert((side, inode), copies.clone());
+        remembered.insert((side, inode), copies.clone());
         Ok(copies)
     }
+}
 
-    pub(super) async fn row(&mut self, side: Side, inode: u64) -> Result<StreamRow, Refusal> {
-        let copies = self.copies(side, inode).await?;
+impl Decision<'_> {
+    pub(super) async fn row(&self, side: Side, inode: u64) -> Result<StreamRow, Refusal> {
+        let copies = self.stream.copies(side, inode).await?;
         Ok(newest(&copies).map_or_else(|| empty_row(side, inode), StreamRow::clone))
     }
 
-    pub(super) async fn node(&mut self, side: Side, inode: u64) -> Result<Node, Refusal> {
+    pub(super) async fn node(&self, side: Side, inode: u64) -> Result<Node, Refusal> {
         let (mut row, mut entry) = (self.row(side, inode).await?, None);
         let end = self.end(side);
-        end.backlog.update(inode, &mut row.places);
+        let last = Box::pin(end.backlog.last(inode)).await?;
+        let waiting = last.since(end.backlog.first_at());
+        let later = match side == self.sender {
+            true => last.since(self.change_at + 1),
+            false => waiting,
+        };
+        Box::pin(end.backlog.update(last, &mut row.places)).await?;
         if row.places.len() > NAMES_MAX {
             let why = format!("inode {inode} has more than {NAMES_MAX} names");
             let refusal = Refusal::new(Code::State, format!("stream/{}", end.name), why);
@@ -152,11 +172,17 @@ impl Stream {
                 row.places.push(place);
             }
         }
-        Ok(Node { side, row, entry })
+        Ok(Node {
+            side,
+            row,
+            entry,
+            waiting,
+            later,
+        })
     }
 
     /// Does the same for an entry that was found by its name. In the target of a one-way stream, it may have no row.
-    pub(super) async fn node_of(&mut self, side: Side, entry: Entry) -> Result<Node, Refusal> {
+    pub(super) async fn node_of(&self, side: Side, entry: Entry) -> Result<Node, Refusal> {
         let mut node = self.node(side, entry.inode).await?;
         if !node.row.places.contains(&place_of(&entry)) {
             node.row.places.push(place_of(&entry));
@@ -167,7 +193,7 @@ impl Stream {
 
     /// Returns the inode of the same entry in the other cluster, which may be removed by now.
     pub(super) async fn partner_inode(
-        &mut self,
+        &self,
         side: Side,
         inode: u64,
     ) -> Result<Option<u64>, Refusal> {
@@ -177,11 +203,7 @@ impl Stream {
     }
 
     /// Returns the same entry in the other cluster, if it exists there.
-    pub(super) async fn partner(
-        &mut self,
-        side: Side,
-        inode: u64,
-    ) -> Result<Option<Node>, Refusal> {
+    pub(super) async fn partner(&self, side: Side, inode: u64) -> Result<Option<Node>, Refusal> {
         let Some(partner) = self.partner_inode(side, inode).await? else {
             return Ok(None);
         };
@@ -191,7 +213,7 @@ impl Stream {
 
     /// Returns the same name in the other cluster, if its directory exists there.
     pub(super) async fn same_place(
-        &mut self,
+        &self,
         side: Side,
         place: &StreamPlace,
     ) -> Result<Option<StreamPlace>, Refusal> {

@@ -4,12 +4,11 @@
 use dfs_wire::v1::StreamPlace;
 use dfs_wire::{Code, Refusal};
 
-use super::backlog::Waiting;
+use super::Side;
 use super::end::place_of;
-use super::names::{Arrival, Placing};
+use super::names::{Arrival, Decision, Placing};
 use super::nodes::Node;
 use super::write::{Action, Write};
-use super::{Side, Stream};
 use crate::address::{Address, MAIN_TREE};
 use crate::entry::Entry;
 use crate::when::When;
@@ -19,9 +18,13 @@ const KEPT_NAME_BYTES: usize = 200;
 /// The entries that are looked at in a directory that should be empty. With more, it stays in any case.
 const LEFT_ENTRIES_MAX: u32 = 1024;
 
-impl Stream {
-    pub(super) fn waiting(&self, node: &Node) -> Waiting {
-        self.end(node.side).backlog.waiting(node.inode())
+impl Decision<'_> {
+    /// Returns whether a waiting change will rename or remove this inode.
+    async fn will_move(&self, side: Side, inode: u64) -> Result<bool, Refusal> {
+        Ok(Box::pin(self.end(side).backlog.waiting(inode))
+            .await?
+            .parts
+            .names)
     }
 
     /// Returns `None` if the change is left to a later one.
@@ -104,12 +107,11 @@ impl Stream {
         mut between: Vec<Entry>,
     ) -> Result<Write, Refusal> {
         let (side, other) = (placing.own.side, partner.side);
-        let backlog = &self.end(other).backlog;
-        if between.is_empty()
-            || between
-                .iter()
-                .any(|it| backlog.waiting(it.inode).parts.names)
-        {
+        let mut is_earlier = between.is_empty();
+        for entry in &between {
+            is_earlier |= self.will_move(other, entry.inode).await?;
+        }
+        if is_earlier {
             return Box::pin(self.move_back(placing, partner)).await;
         }
         // A directory makes room, if possible one that a waiting change will move anyway.
@@ -150,7 +152,8 @@ impl Stream {
         to: StreamPlace,
         taken: Node,
     ) -> Result<Option<Write>, Refusal> {
-        let (side, waiting) = (placing.own.side, self.waiting(&taken));
+        let (side, waiting) = (placing.own.side, taken.waiting);
+        self.attempt.has_rival |= waiting.latest_us.is_some();
         let rival = self.partner_inode(taken.side, taken.inode()).await?;
         let is_replaced = matches!(
             &placing.arrival,
@@ -196,7 +199,7 @@ impl Stream {
             .list_itself(&at, When::Lsn(end.seen_lsn()), b"", LEFT_ENTRIES_MAX);
         let entries = Box::pin(listed).await?.value.entries;
         for entry in entries {
-            let is_staying = self.end(side).backlog.waiting(entry.inode).parts.names;
+            let is_staying = self.will_move(side, entry.inode).await?;
             if !is_staying && self.is_moved_later(side.other(), entry.inode).await? {
                 let (from, node) = (place_of(&entry), self.node_of(side, entry).await?);
                 return Box::pin(self.move_aside(&node, from, top)).await.map(Some);
@@ -207,8 +210,10 @@ impl Stream {
 
     /// Returns whether a waiting change of `sender` will rename or remove this inode of the other cluster.
     async fn is_moved_later(&mut self, sender: Side, inode: u64) -> Result<bool, Refusal> {
-        let partner = self.partner_inode(sender.other(), inode).await?;
-        Ok(partner.is_some_and(|it| self.end(sender).backlog.waiting(it).parts.names))
+        match self.partner_inode(sender.other(), inode).await? {
+            Some(partner) => self.will_move(sender, partner).await,
+            None => Ok(false),
+        }
     }
 
     /// Renames an entry of the receiving cluster. The new name is not sent if it is only needed for a while.

@@ -13,6 +13,7 @@ use super::backlog::Change;
 use super::contents::Version;
 use super::end::address;
 use super::nodes::{Node, empty_row, key, newest, side_of};
+use super::run::{Stepping, Turn};
 use super::{Side, Stream};
 use crate::address::Address;
 use crate::entry::{Committed, Kind};
@@ -73,6 +74,21 @@ pub(super) struct Write {
     pub(super) completes: bool,
 }
 
+/// A write with everything else that its record has.
+pub(super) struct Step {
+    write: Write,
+    noted: v1::StreamNoted,
+    pub(super) position: v1::StreamPosition,
+}
+
+/// A step that has its record.
+pub(super) struct Done {
+    side: Side,
+    noted: v1::StreamNoted,
+    position: v1::StreamPosition,
+    committed: Committed,
+}
+
 impl Write {
     pub(super) fn note(side: Side, rows: Vec<StreamRow>) -> Write {
         Write {
@@ -122,6 +138,17 @@ impl Write {
         }
     }
 
+    /// Returns the bytes of files that it sends.
+    pub(super) fn bytes(&self) -> u64 {
+        match &self.action {
+            Action::Fill {
+                range: Some(range), ..
+            } => range.end - range.start,
+            Action::Make { version, .. } | Action::Fill { version, .. } => version.entry.size,
+            _ => 0,
+        }
+    }
+
     fn replaces(&self) -> bool {
         self.expected.len() > 1 || matches!(self.action, Action::Fill { .. } | Action::Remove)
     }
@@ -131,16 +158,33 @@ impl Stream {
     /// Sends a write for the first change of `sender`. Returns the LSN of its record, or 0 if it needs none.
     pub(super) async fn write(
         &mut self,
-        mut write: Write,
+        write: Write,
         sender: Side,
         change: &Change,
     ) -> Result<u64, Refusal> {
+        let number = self.position.step + 1;
+        let Some(step) = Box::pin(self.step_of(write, sender, change, number)).await? else {
+            return Ok(0);
+        };
+        let done = Box::pin(self.send(step, Turn::alone())).await?;
+        Ok(self.note_done(done))
+    }
+
+    /// Makes the step with this number. Returns `None` if the write needs no record.
+    pub(super) async fn step_of(
+        &mut self,
+        mut write: Write,
+        sender: Side,
+        change: &Change,
+        number: u64,
+    ) -> Result<Option<Step>, Refusal> {
         let (side, rows) = (write.side, std::mem::take(&mut write.rows));
-        let handled = write.completes.then_some(sender);
-        let mut noted = Box::pin(self.rows_to_write(side, rows, handled)).await?;
+        let mut waits_at = Side::BOTH.map(|of| self.end(of).backlog.first_at());
+        waits_at[sender as usize] = change.at + u64::from(write.completes);
+        let mut noted = Box::pin(self.rows_to_write(side, rows, waits_at, number)).await?;
         if matches!(write.action, Action::Note) && noted.rows.is_empty() && noted.removed.is_empty()
         {
-            return Ok(0);
+            return Ok(None);
         }
         let mut via: Vec<u64> = Vec::new();
         if !write.is_sent {
@@ -160,7 +204,7 @@ impl Stream {
             is_complete: is_for_change && write.completes,
         });
         let mut position = self.position_for(side);
-        position.step += 1;
+        position.step = number;
         if write.completes {
             position.conflicts += u64::from(self.attempt.is_conflict);
             match sender {
@@ -168,16 +212,21 @@ impl Stream {
                 Side::Target => position.target = Some(change.after),
             }
         }
-        Box::pin(self.send(write, noted, position)).await
+        Ok(Some(Step {
+            write,
+            noted,
+            position,
+        }))
     }
 
     /// Returns the rows that differ from the stored ones. The row of an inode ends when it has no name, and no change of it
-    /// waits to be sent. The first change of `handled` no longer waits.
+    /// waits to be sent. `waits_at` has the offsets in both backlogs from which on changes still wait.
     async fn rows_to_write(
         &mut self,
         side: Side,
         rows: Vec<StreamRow>,
-        handled: Option<Side>,
+        waits_at: [u64; 2],
+        step: u64,
     ) -> Result<v1::StreamNoted, Refusal> {
         let mut noted = v1::StreamNoted::default();
         for mut row in rows {
@@ -186,10 +235,8 @@ impl Stream {
                 MADE => [None, None],
                 _ => self.copies(of, inode).await?,
             };
-            let waiting = match handled == Some(of) {
-                true => self.end(of).backlog.later(inode),
-                false => self.end(of).backlog.waiting(inode),
-            };
+            let last = Box::pin(self.end(of).backlog.last(inode)).await?;
+            let waiting = last.since(waits_at[of as usize]);
             let has_ended = row.places.is_empty() && waiting.latest_us.is_none();
             if has_ended && copies[side.other() as usize].is_none() {
                 noted
@@ -207,7 +254,7 @@ impl Stream {
                 .unwrap_or_else(|| empty_row(of, inode));
             row.step = stored.step;
             if row != stored {
-                row.step = self.position.step + 1;
+                row.step = step;
                 noted.rows.push(row);
             }
         }
@@ -252,8 +299,14 @@ impl Stream {
             rows: Vec::new(),
             removed,
         };
-        let (write, position) = (Write::note(side, Vec::new()), self.position_for(side));
-        Box::pin(self.send(write, noted, position)).await.map(drop)
+        let step = Step {
+            write: Write::note(side, Vec::new()),
+            noted,
+            position: self.position_for(side),
+        };
+        let done = Box::pin(self.send(step, Turn::alone())).await?;
+        self.note_done(done);
+        Ok(())
     }
 
     fn position_for(&self, side: Side) -> v1::StreamPosition {
@@ -261,16 +314,17 @@ impl Stream {
             source: Some(self.end(Side::Source).cursor),
             target: Some(self.end(Side::Target).cursor),
             peer_version: self.end(side.other()).version,
+            run: 0,
             ..self.position
         }
     }
 
-    async fn send(
-        &mut self,
-        write: Write,
-        noted: v1::StreamNoted,
-        position: v1::StreamPosition,
-    ) -> Result<u64, Refusal> {
+    pub(super) async fn send(&self, step: Step, turn: Turn) -> Result<Done, Refusal> {
+        let Step {
+            write,
+            noted,
+            position,
+        } = step;
         let (side, end) = (write.side, self.end(write.side));
         let cursor = match side {
             Side::Source => position.source,
@@ -290,22 +344,41 @@ impl Stream {
             access: write.access.clone(),
             directories: write.directories(),
             top: end.top_inode,
+            follows: turn.follows.clone(),
         };
+        let stepping = Arc::new(Stepping { step, turn });
         let fs = Fs {
-            stream_step: Some(Arc::new(step)),
+            stream_step: Some(stepping.clone()),
             ..end.fs.clone()
         };
-        let done = Box::pin(self.act(&fs, write, to)).await?;
+        let committed = Box::pin(self.act(&fs, write, to)).await;
+        stepping.turn.take().await; // it may have failed before its request
+        Ok(Done {
+            side,
+            noted,
+            position,
+            committed: committed?,
+        })
+    }
+
+    /// Returns the LSN of its record.
+    pub(super) fn note_done(&mut self, done: Done) -> u64 {
+        let Done {
+            side,
+            noted,
+            position,
+            committed,
+        } = done;
         for removed in noted.removed {
             self.rows.written(side, removed, None);
         }
         for row in noted.rows {
-            let row = row.with_made(done.inode);
+            let row = row.with_made(committed.inode);
             self.rows.written(side, row.key(), Some(row));
         }
         self.position.step = position.step;
-        self.end_mut(side).moved(done.lsn, position);
-        Ok(done.lsn)
+        self.end_mut(side).moved(committed.lsn, position);
+        committed.lsn
     }
 
     /// Makes exactly one request that changes something, so that the step is in one record.

@@ -1,5 +1,6 @@
 //! `dfsctl repl`: replicates this cluster to or from another one. Each kind of replication has its own file.
 mod mirror;
+mod peer_files;
 mod stream;
 
 use clap::Subcommand;
@@ -32,9 +33,20 @@ pub enum Args {
         /// The name of the replication
         name: String,
     },
-    /// Send the changes of a stream, until this is interrupted
+    /// Stop sending the changes of a stream; they wait until it is resumed
+    #[command(after_help = "Examples:\n  dfsctl repl pause demo")]
+    Pause {
+        /// The name of the stream, whose source is this cluster
+        name: String,
+    },
+    /// Let the primary of this cluster send the changes of a stream
     ///
-    /// The process stores nothing, and continues where the last one stopped. It retries while a cluster does not answer. A
+    /// Without flags, it reaches the target as before. To change the addresses or the credentials, name all of them again.
+    #[command(after_help = "Examples:\n  dfsctl repl resume demo")]
+    Resume(stream::running::ResumeArgs),
+    /// Send the changes of a paused stream from this machine, until this is interrupted
+    ///
+    /// Use it if the source cannot reach the target. The process stores nothing, and continues where the last one stopped. It retries while a cluster does not answer. A
     /// process that already runs for the stream ends.
     #[command(
         after_help = "Examples:\n  dfsctl repl run demo\n  dfsctl repl run demo --until-idle"
@@ -58,12 +70,9 @@ pub enum Args {
     /// Make this mirror an ordinary cluster, which accepts changes
     ///
     /// It continues after the last record that it has, and needs no source. Changes that it has not received stay on the
-    /// source. To lose none, run `dfsctl repl demote` there first.
+    /// source. It is refused while the source answers: run `dfsctl repl demote` there first, which also loses no change.
     #[command(after_help = "Examples:\n  dfsctl repl promote west -y")]
-    Promote {
-        /// The name of the mirror
-        name: String,
-    },
+    Promote(mirror::promote::Args),
     /// Stop the changes in this cluster, and make it a mirror of its own mirror
     ///
     /// It waits until the peer has every record. Promote the peer afterwards; this cluster then follows it, and keeps the
@@ -92,7 +101,7 @@ pub enum Create {
     Mirror(mirror::CreateArgs),
     /// Replicate a directory to a directory of another cluster, in one direction or in both
     ///
-    /// `dfsctl repl run` then sends the entries that exist, and all later changes. If both clusters change the same thing, the
+    /// The primary of the source sends the entries that exist, and all later changes. If both clusters change the same thing, the
     /// later change wins, and a removal loses against a change that it did not know. The other version stays in the history.
     #[command(after_help = "Examples:
   dfsctl repl create stream demo /demo other:/demo
@@ -114,6 +123,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     match args {
         Args::Create(Create::Mirror(args)) => Box::pin(mirror::create(call, args)).await,
         Args::Create(Create::Stream(args)) => Box::pin(stream::create(call, args)).await,
+        Args::Pause { name } => Box::pin(stream::running::pause(call, &name)).await,
+        Args::Resume(args) => Box::pin(stream::running::resume(call, args)).await,
         Args::Run(args) => Box::pin(stream::run(call, args)).await,
         Args::Delete { name, peer } => Box::pin(stream::delete(call, &name, peer.as_deref())).await,
         Args::List => {
@@ -126,7 +137,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         }
         Args::Get { name } => Box::pin(get(call, &name)).await,
         Args::Verify(args) => Box::pin(mirror::verify::run(call, args)).await,
-        Args::Promote { name } => Box::pin(mirror::promote::run(call, &name)).await,
+        Args::Promote(args) => Box::pin(mirror::promote::run(call, args)).await,
         Args::Demote(args) => Box::pin(mirror::demote::run(call, args)).await,
         Args::Rewind(args) => Box::pin(mirror::rewind::run(call, args)).await,
     }

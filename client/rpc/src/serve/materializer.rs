@@ -57,5 +57,12 @@ fn without_paths(mut status: v1::MaterializerStatusAnswer) -> v1::MaterializerSt
     {
         archive.damage = "an administrator can see where".to_owned();
     }
+    for stream in status
+        .streams
+        .iter_mut()
+        .filter(|it| !it.trouble.is_empty())
+    {
+        stream.trouble = "an administrator can see why".to_owned();
+    }
     status
 }

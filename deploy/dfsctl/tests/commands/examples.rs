@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The examples that no transcript can run, and the test that covers each.
-const ELSEWHERE: [(&str, &str); 103] = [
+const ELSEWHERE: [(&str, &str); 105] = [
     // These never end, or print a link that differs each time.
     ("dfsctl gateway s3", "s3"),
     (
@@ -105,6 +105,8 @@ const ELSEWHERE: [(&str, &str); 103] = [
         "dfsctl repl create stream demo /demo other:/demo --two-way",
         "replicated",
     ),
+    ("dfsctl repl pause demo", "replicated"),
+    ("dfsctl repl resume demo", "replicated"),
     ("dfsctl repl run demo", "replicated"),
     ("dfsctl repl run demo --until-idle", "replicated"),
     ("dfsctl repl delete demo -y", "replicated"),

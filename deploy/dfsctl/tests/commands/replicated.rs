@@ -1,5 +1,6 @@
 //! Tests replication streams between two systems.
 use crate::consumers::rows;
+use crate::mirrors::{require_security, signed_in_as};
 use crate::system::{System, lsn, until};
 use std::process::{Child, Stdio};
 
@@ -23,6 +24,12 @@ fn ok(system: &System, line: &str) -> String {
     system.ok(line.split(' '))
 }
 
+fn arrives(system: &System, path: &str, bytes: &str) {
+    until("has the file arrived", || {
+        (system.run(["cat", path]).stdout == bytes.as_bytes()).then_some(())
+    });
+}
+
 /// Ends `repl run`, even if the test fails.
 struct Running(Child);
 
@@ -44,7 +51,7 @@ fn a_two_way_stream_settles_conflicts_and_keeps_the_other_version() {
     ok(&system, "setfacl -m user:1234:r /demo/large");
     ok(
         &system,
-        "repl create stream demo /demo other:/demo --two-way",
+        "repl create stream demo /demo other:/demo --two-way --paused",
     );
     let idle = ok(&system, "repl run demo --until-idle");
     assert_eq!(
@@ -74,14 +81,18 @@ fn a_two_way_stream_settles_conflicts_and_keeps_the_other_version() {
 #[test]
 fn opposite_streams_do_not_send_a_change_back() {
     let (system, _other) = two_systems();
-    ok(&system, "repl create stream demo /demo other:/demo");
-    ok(&system, "repl create stream back other:/demo /demo");
+    ok(
+        &system,
+        "repl create stream demo /demo other:/demo --paused",
+    );
+    ok(
+        &system,
+        "repl create stream back other:/demo /demo --paused",
+    );
     let mut run = system.command(["repl", "run", "demo"]);
     let mut running = Running(run.stderr(Stdio::null()).spawn().expect("started"));
     let made = put(&system, "/demo/f", "bytes");
-    until("the file has arrived", || {
-        (system.run(["cat", "other:/demo/f"]).stdout == b"bytes").then_some(())
-    });
+    arrives(&system, "other:/demo/f", "bytes");
     let events = rows(&ok(&system, "feed tail other:/demo/f --from 1 -o jsonl"));
     assert_eq!(events.len(), 1);
     assert_eq!(events[0]["origin"]["record_lsn"], made);
@@ -96,4 +107,73 @@ fn opposite_streams_do_not_send_a_change_back() {
     assert_eq!(ended.code(), Some(4));
     assert_eq!(system.json("repl run demo --until-idle")["changes"], 1);
     assert_eq!(ok(&system, "ls other:/demo"), "f\ng\n");
+}
+
+#[test]
+fn the_primary_runs_a_stream_unless_it_is_paused() {
+    let (system, other) = two_systems();
+    ok(
+        &system,
+        "repl create stream demo /demo other:/demo --two-way",
+    );
+    put(&system, "other:/demo/f", "back");
+    arrives(&system, "/demo/f", "back");
+    let said = system.refused(11, "repl run demo --until-idle".split(' '));
+    assert!(said.contains("dfsctl repl pause demo"), "{said}");
+    let said = other.refused(11, "repl pause demo".split(' '));
+    assert!(said.contains("this cluster is its target"), "{said}");
+
+    ok(&system, "repl pause demo");
+    assert_eq!(system.json("repl get demo")["state"], "paused");
+    put(&system, "/demo/g", "by hand");
+    assert_eq!(system.json("repl run demo --until-idle")["changes"], 1);
+    ok(&system, "repl resume demo");
+    ok(&system, "dev down");
+    ok(&system, "dev up");
+    put(&system, "/demo/h", "again");
+    arrives(&system, "other:/demo/h", "again");
+
+    ok(&other, "safemode enter");
+    put(&system, "/demo/i", "later");
+    until("has the status named the stream", || {
+        let problems = system.json_with_any_code("status")["problems"].to_string();
+        problems.contains("stream/demo fails").then_some(())
+    });
+    ok(&other, "safemode leave");
+    ok(&system, "repl resume demo");
+    arrives(&system, "other:/demo/i", "later");
+}
+
+#[test]
+fn a_stream_between_secured_clusters_needs_administrators_and_keeps_permissions() {
+    let (system, other) = two_systems();
+    let at = ok(&other, "dev up -o name");
+    require_security(&system);
+    require_security(&other);
+    let (admin, alice) = (signed_in_as(&other, "admin"), signed_in_as(&other, "alice"));
+    for (name, flags) in [("boss", &admin), ("alice", &alice)] {
+        let flags = flags.replace("--peer-", "--");
+        ok(
+            &system,
+            &format!("profile add {name} {} {flags}", at.trim()),
+        );
+    }
+    for refused in [format!("alice:/demo {admin}"), "boss:/demo".to_owned()] {
+        let create = format!("repl create stream demo /demo {refused}");
+        system.refused(5, create.split(' '));
+    }
+    assert_eq!(ok(&system, "repl list -o name"), "");
+
+    let large = "0123456789".repeat(10_000);
+    put(&system, "/demo/closed", &large);
+    ok(&system, "chmod 600 /demo/closed");
+    ok(&system, "chown 54321 /demo/closed");
+    ok(
+        &system,
+        &format!("repl create stream demo /demo boss:/demo --two-way {admin}"),
+    );
+    arrives(&system, "boss:/demo/closed", &large);
+    system.refused(5, ["cat", "alice:/demo/closed"]);
+    put(&system, "boss:/demo/back", &large);
+    arrives(&system, "/demo/back", &large);
 }

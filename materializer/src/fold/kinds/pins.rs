@@ -1,6 +1,7 @@
 //! `NamedPin`, `PinAdvanced`, `PinId`: make, change, move and remove named pins (FOLD-K1).
 //!
-//! An overlay only notes which rows are being changed. Plans wait for these rows, and then read the folded ones.
+//! An overlay only notes which rows are being changed, and the position of an advance. Plans wait for these rows, and then
+//! read the folded ones.
 use super::branches;
 use crate::fold::Stage;
 use crate::state::keys::letter;
@@ -36,7 +37,11 @@ pub(crate) fn set(stage: &mut Stage<'_>, pin: &v1::NamedPin) -> Result<(), ViewE
 pub(crate) fn advanced(stage: &mut Stage<'_>, advanced: &v1::PinAdvanced) -> Result<(), ViewError> {
     let id = advanced.id.clone().unwrap_or_default();
     if stage.is_overlay() {
-        return stage.put(Keyspace::Control, &pins::key(&id), Some(&()));
+        let moving = v1::NamedPin {
+            position: advanced.position.clone(),
+            ..v1::NamedPin::default()
+        };
+        return stage.put(Keyspace::Control, &pins::key(&id), Some(&moving));
     }
     let pin = pins::get(&stage.read(), &id)?;
     let Some(pin) = pin.filter(|pin| pin.cursor().is_some()) else {

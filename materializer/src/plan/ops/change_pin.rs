@@ -41,7 +41,7 @@ pub(crate) fn plan(plan: &Plan<'_>, op: &v1::ChangePin) -> Result<Planned, Unpla
     let set = |pin| Kind::PinSet(Box::new(pin));
     let kind = match &op.change {
         Some(Change::Create(create)) => set(changing.create(create, &mut draft)?),
-        Some(Change::Set(options)) => set(changing.with_options(changing.own_pin()?, options)?),
+        Some(Change::Set(options)) => set(changing.set(options)?),
         Some(Change::Advance(to)) => Kind::PinAdvanced(changing.advance(to)?),
         Some(Change::Seek(to)) => set(changing.seek(to, &mut draft)?),
         Some(Change::Remove(_)) => Kind::PinRemoved(changing.remove()?),
@@ -90,7 +90,7 @@ impl<'a> Changing<'a> {
         let changing = Changing { plan, id, what };
         match changing.id.kind() {
             NamedPinKind::Unspecified => Err(changing.invalid("this build does not know its kind")),
-            NamedPinKind::Stream => {
+            NamedPinKind::Stream | NamedPinKind::Mirror => {
                 stream_step::check_allowed(plan, &changing.what)?;
                 Ok(changing)
             }
@@ -245,6 +245,17 @@ impl<'a> Changing<'a> {
         let why = format!("LSN {lsn} is in the future: the last record is {last}");
         let refusal = self.refuse(Code::Busy, why);
         Err(refusal.advice("Use an LSN that the log has").into())
+    }
+
+    fn set(&self, options: &v1::PinOptions) -> Result<v1::NamedPin, Unplanned> {
+        let pin = self.own_pin()?;
+        // FOLD-V1: with new settings, it would continue with a part of its rows.
+        if pin.kind() == NamedPinKind::Stream && pin.settings.is_empty() {
+            let advice = format!("Finish that: dfsctl pin delete {}", self.id);
+            let refusal = self.refuse(Code::State, "it is partly deleted");
+            return Err(refusal.advice(advice).into());
+        }
+        self.with_options(pin, options)
     }
 
     fn with_options(

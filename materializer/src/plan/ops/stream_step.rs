@@ -19,11 +19,11 @@ fn invalid(why: impl Into<String>) -> Unplanned {
     Refusal::new(Code::Invalid, WHAT, why).into()
 }
 
-/// Refuses unless the caller and the format allow streams. A stream reads all files, and sets their owners.
+/// Refuses unless the caller and the format allow streams and mirrors. Both read all files.
 pub(super) fn check_allowed(plan: &Plan<'_>, what: &str) -> Result<(), Unplanned> {
     placing::require_format(what, STREAMS, plan.planning.format()?)?;
     let caller = plan.context.caller;
-    Ok(caller.require(v1::UserRole::Administer, "replicate with a stream")?)
+    Ok(caller.require(v1::UserRole::Administer, "replicate to another cluster")?)
 }
 
 pub(super) fn add(
@@ -44,7 +44,7 @@ pub(super) fn add(
         return Err(invalid("one of its lists is too long"));
     }
     let id = v1::PinId::of_stream(&origin.stream);
-    check_version(plan, &id, step.version)?;
+    check_last_step(plan, &id, step)?;
     check_expected(plan, step)?;
     if let Some(access) = &step.access {
         set_access(plan, access, draft)?;
@@ -67,10 +67,17 @@ pub(super) fn add(
     Ok(())
 }
 
-fn check_version(plan: &Plan<'_>, id: &v1::PinId, version: u64) -> Result<(), Unplanned> {
-    let found = plan.planning.pin(id)?.map(|pin| pin.version);
-    let (code, why) = match found {
-        Some(found) if found == version => return Ok(()),
+fn check_last_step(
+    plan: &Plan<'_>,
+    id: &v1::PinId,
+    step: &v1::StreamStep,
+) -> Result<(), Unplanned> {
+    if plan.planning.is_advancing_to(id, &step.follows)? {
+        return Ok(());
+    }
+    let (code, why) = match plan.planning.pin(id)? {
+        Some(pin) if step.follows.is_empty() && pin.version == step.version => return Ok(()),
+        Some(pin) if !step.follows.is_empty() && pin.position == step.follows => return Ok(()),
         Some(_) => (Code::Conflict, "it was moved since the last step"),
         None => (Code::NotFound, "it does not exist"),
     };
@@ -211,6 +218,7 @@ pub(super) fn clear(plan: &Plan<'_>, pin: v1::NamedPin) -> Result<Option<Planned
     if !pin.settings.is_empty() {
         draft.push(Kind::PinSet(Box::new(v1::NamedPin {
             settings: Default::default(),
+            position: Default::default(),
             version: 0,
             ..pin
         })));

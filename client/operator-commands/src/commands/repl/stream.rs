@@ -1,12 +1,16 @@
 //! Makes, runs, shows and deletes streams, which replicate a directory between two clusters.
+pub(super) mod running;
+
 use super::Replication;
+use super::peer_files::PeerFiles;
 use crate::commands::pin::Policy;
+use crate::status::streams;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::output::Item;
 use dfs_cli::{Exit, ask, figures, parse_bytes, pins, quote};
 use dfs_env::Backoff;
-use dfs_fs::{Code, Fs, Refusal, Stream, StreamEnd, StreamProgress};
+use dfs_fs::{Code, Fs, Refusal, Stream, StreamEnd, StreamOptions, StreamProgress};
 use dfs_wire::v1::{self, NamedPinKind, PinId, PinPolicy, StateCause};
 use prost::Message;
 use serde_json::json;
@@ -19,7 +23,7 @@ const BACKOFF: Backoff = Backoff {
     longest: Duration::from_secs(30),
 };
 /// After so many changes, the pins move and the conflicts are printed.
-const ROUND_CHANGES: u64 = 256;
+const ROUND_CHANGES: u64 = 1024;
 
 #[derive(clap::Args, Debug)]
 pub struct CreateArgs {
@@ -38,6 +42,11 @@ pub struct CreateArgs {
     /// The action when a cluster keeps more; default: drop
     #[arg(long, value_enum)]
     policy: Option<Policy>,
+    /// Send nothing until `dfsctl repl resume` or `dfsctl repl run`
+    #[arg(long, conflicts_with = "peer_ca")]
+    paused: bool,
+    #[command(flatten)]
+    files: PeerFiles,
 }
 
 #[derive(clap::Args, Debug)]
@@ -61,21 +70,22 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
         let advice = "Name the other cluster by its profile, as in other:/path";
         return Err(Failure::usage(format!("cannot create {id}"), why, advice));
     }
+    let mut peer = None;
+    if !args.paused {
+        let cluster = Box::pin(call.cluster_with(&args.target)).await?;
+        peer = Some(Box::pin(running::way_to(call, &cluster, &args.files)).await?);
+    }
     let options = v1::PinOptions {
         budget_bytes: args.budget,
         policy: args.policy.map(|policy| PinPolicy::from(policy) as i32),
         ..v1::PinOptions::default()
     };
     let made = Box::pin(Stream::create(&source, &target, args.two_way, options)).await?;
-    let fields = json!({ "two_way": args.two_way });
-    pins::changed(call, "StreamCreated", "created", &id, fields, made.lsn)?;
-    if !call.options.dry_run {
-        let profile = quote::for_shell(source.profile.as_bytes());
-        let run = format!("dfsctl --profile {profile} repl run {}", args.name);
-        call.messages
-            .note(&format!("changes are sent while this runs: {run}"));
+    if !args.paused && !call.options.dry_run {
+        Box::pin(running::start(call, &source.fs, &args.name, peer)).await?;
     }
-    Ok(())
+    let fields = json!({ "two_way": args.two_way, "paused": args.paused });
+    pins::changed(call, "StreamCreated", "created", &id, fields, made.lsn)
 }
 
 async fn end_at(call: &Call, name: &str, address: &OsStr) -> Outcome<StreamEnd> {
@@ -109,7 +119,8 @@ pub(super) async fn run(call: &Call, args: RunArgs) -> Outcome {
         call.messages.note(&format!("would run {id}"));
         return Ok(());
     }
-    let mut stream = Box::pin(Stream::open(&fs, &args.name, &peer)).await?;
+    let options = StreamOptions::default();
+    let mut stream = Box::pin(Stream::open(&fs, &args.name, &peer, &options)).await?;
     call.messages.note(&format!("running {id}"));
     let (mut changes, mut conflicts) = (0, 0);
     loop {
@@ -229,15 +240,20 @@ pub(super) async fn all(call: &Call) -> Outcome<Vec<Replication>> {
         Err(refusal) if refusal.code() == Code::Mismatch => return Ok(Vec::new()),
         seen => seen?,
     };
+    if seen.value.is_empty() {
+        return Ok(Vec::new());
+    }
+    let status = Box::pin(fs.status()).await?;
+    let running: Vec<&v1::StreamReport> = streams::reports(&status).collect();
     Ok(seen
         .value
         .iter()
-        .map(|report| shown(report, seen.lsn))
+        .map(|report| shown(report, &running, seen.lsn))
         .collect())
 }
 
 /// A cluster knows only the lag of its own changes. Users who may only observe see no settings.
-fn shown(report: &v1::PinReport, lsn: u64) -> Replication {
+fn shown(report: &v1::PinReport, running: &[&v1::StreamReport], lsn: u64) -> Replication {
     let pin = report.pin.clone().unwrap_or_default();
     let settings = Stream::settings_of(&pin).ok();
     let direction = settings
@@ -247,9 +263,23 @@ fn shown(report: &v1::PinReport, lsn: u64) -> Replication {
             (false, false) => "out",
             (false, true) => "in",
         });
+    let running = running.iter().find(|it| it.name == pin.name);
+    let trouble = running
+        .map(|it| it.trouble.clone())
+        .filter(|it| !it.is_empty());
+    let is_paused = settings
+        .as_ref()
+        .is_some_and(|it| !it.is_target && it.runner == 0);
+    let state = match pin.state() == v1::PinState::Active && !pin.blocks_writers {
+        true if trouble.is_some() => "failing",
+        true if is_paused => "paused",
+        _ => pin.state_word(),
+    };
     let peer = settings.map(|it| format!("{}:{}", it.peer_profile, it.peer_path));
     let position = v1::StreamPosition::decode(&pin.position[..]).unwrap_or_default();
     let mut json = pins::figures_json(report);
+    json["state"] = state.into();
+    json["trouble"] = trouble.clone().into();
     json["direction"] = direction.into();
     json["peer"] = peer.clone().into();
     json["conflicts"] = position.conflicts.into();
@@ -260,7 +290,7 @@ fn shown(report: &v1::PinReport, lsn: u64) -> Replication {
         pin.name.clone(),
         "stream".to_owned(),
         or_dash(peer.map(|it| quote::one_line(&it))),
-        pin.state_word().to_owned(),
+        state.to_owned(),
         or_dash(sends.then(|| figures::thousands(report.lag_records))),
         or_dash(sends.then(|| figures::span(Duration::from_micros(report.lag_us)))),
     ];
@@ -270,6 +300,7 @@ fn shown(report: &v1::PinReport, lsn: u64) -> Replication {
         ("CONFLICTS", figures::thousands(position.conflicts)),
     ];
     details.extend(pins::loss(&pin).map(|loss| ("LOST", loss)));
+    details.extend(trouble.map(|it| ("TROUBLE", quote::one_line(&it))));
     let name = pin.name.into_bytes();
     Replication {
         item: Item { json, name, cells },

@@ -1,18 +1,35 @@
 //! Finds consumers and archives that lag, are near their budgets, or have exceeded them. Also finds snapshots and
 //! branches that fill the disks (FOLD-K5).
 use super::Problem;
-use crate::status::{Seen, history};
-use dfs_cli::{figures, pins};
+use crate::status::{Seen, history, streams};
+use dfs_cli::{figures, pins, quote};
 use dfs_wire::v1::{self, PinPolicy, PinState};
 use std::time::Duration;
 
 /// The most snapshots and branches that a problem names, so that it fits into a few lines.
 const NAMED_MAX: usize = 3;
+/// A working mirror moves its pin every minute.
+const MIRROR_LAG_US: u64 = 300_000_000;
 
 pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     let reports = history::range_pins(&seen.status);
     let filling = filling(history::filling_pins(&seen.status));
-    reports.iter().filter_map(problem).chain(filling).collect()
+    let failing = streams::reports(&seen.status).filter_map(failing);
+    reports
+        .iter()
+        .filter_map(problem)
+        .chain(filling)
+        .chain(failing)
+        .collect()
+}
+
+fn failing(stream: &v1::StreamReport) -> Option<Problem> {
+    let (name, trouble) = (&stream.name, quote::one_line(&stream.trouble));
+    let act = format!(
+        "fix the cause; the stream then continues by itself, or at once after: dfsctl repl resume {name}"
+    );
+    (!stream.trouble.is_empty())
+        .then(|| Problem::of(format!("stream/{name} fails: {trouble}")).act(act))
 }
 
 fn filling(shares: &[v1::PinCost]) -> Option<Problem> {
@@ -57,7 +74,11 @@ fn problem(report: &v1::PinReport) -> Option<Problem> {
             format!("{id} keeps {used} with a budget of {budget}, so changes of files are refused");
         return Some(Problem::of(what).act(raise).stops(true));
     }
-    if pin.state() != PinState::Active {
+    let is_dropped = pin.state() != PinState::Active;
+    if pin.kind() == v1::NamedPinKind::Mirror && (is_dropped || report.lag_us >= MIRROR_LAG_US) {
+        return Some(unfollowed(pin));
+    }
+    if is_dropped {
         let what = format!(
             "{id} is {}, and has lost {}",
             pin.state_word(),
@@ -82,6 +103,19 @@ fn problem(report: &v1::PinReport) -> Option<Problem> {
     })
 }
 
+/// A source cannot tell a mirror that is away from one that was promoted.
+fn unfollowed(pin: &v1::NamedPin) -> Problem {
+    let what = format!(
+        "the mirror {} lacks the changes after lsn {}; if it was promoted, two clusters accept changes",
+        pin.name, pin.lsn
+    );
+    let id = pin.id();
+    Problem::of(what).act(format!(
+        "run dfsctl repl list there. If it was promoted, stop the clients of this cluster, and use dfsctl repl rewind; \
+         if it is gone: dfsctl pin delete {id}"
+    ))
+}
+
 /// Returns the advice for a pin that has lost changes.
 fn begin_again(pin: &v1::NamedPin) -> String {
     let (name, again) = (
@@ -99,7 +133,9 @@ fn begin_again(pin: &v1::NamedPin) -> String {
             format!("{again}: dfsctl feed consumer seek {name} --from-snapshot")
         }
         v1::NamedPinKind::Stream => {
-            format!("delete it in both clusters, and create it again: dfsctl repl delete {name}")
+            format!(
+                "delete it; a new one overwrites files of its target that differ from those of its source: dfsctl repl delete {name}"
+            )
         }
         _ => again.to_owned(),
     }
@@ -163,6 +199,16 @@ mod tests {
         );
         let lags = judged(|_, report| report.lag_us = 7 * 3_600_000_000).unwrap();
         assert_eq!(lags.what, "consumer/a is 7 h 0 m behind");
+        let unfollowed = judged(|pin, report| {
+            pin.set_kind(v1::NamedPinKind::Mirror);
+            report.lag_us = MIRROR_LAG_US;
+        });
+        assert!(
+            unfollowed
+                .unwrap()
+                .what
+                .contains("two clusters accept changes")
+        );
         assert!(judged(|pin, _| pin.blocks_writers = true).unwrap().stops);
         let dropped = judged(|pin, _| {
             pin.set_state(PinState::Dropped);

@@ -1,0 +1,175 @@
+//! Sends successive changes together, so that they share their round trips and their commits (FS-F12).
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use dfs_wire::{Refusal, v1};
+use futures::future::join_all;
+use prost::Message;
+use tokio::sync::watch;
+
+use super::backlog::{Change, FRONT_MAX, Route};
+use super::write::{Step, Write};
+use super::{Side, Stream};
+
+/// The files of a run have at most so many bytes, unless it has only one. They are in memory on their way.
+const BYTES_MAX: u64 = 64 << 20;
+
+/// The place of a step in its run.
+pub(crate) struct Turn {
+    number: usize,
+    /// The number of steps of the run that were sent, or have failed.
+    sent: watch::Sender<usize>,
+    /// The position that the step before it stores; empty for the first one.
+    pub(super) follows: Bytes,
+}
+
+/// Makes the next change of a client a step of a stream.
+pub(crate) struct Stepping {
+    pub(crate) step: v1::StreamStep,
+    pub(crate) turn: Turn,
+}
+
+impl Turn {
+    pub(super) fn alone() -> Turn {
+        Turn {
+            number: 0,
+            sent: watch::Sender::new(0),
+            follows: Bytes::new(),
+        }
+    }
+
+    /// Waits until the earlier steps are sent, and lets the next one follow. The cluster refuses a step that comes too early,
+    /// so this order is needed only for speed.
+    pub(crate) async fn take(&self) {
+        let mut sent = self.sent.subscribe();
+        let _ = sent.wait_for(|it| *it >= self.number).await; // this has a sender
+        self.sent.send_modify(|it| *it = (*it).max(self.number + 1));
+    }
+}
+
+/// Returns the first changes, as long as none of them names an entry or a name that an earlier one changes.
+fn independent<'a>(changes: impl Iterator<Item = &'a Change>) -> Vec<Change> {
+    let (mut inodes, mut names) = (BTreeSet::new(), BTreeSet::new());
+    let changes = changes.take_while(|change| {
+        let is_plain = change.route == Route::Sent && change.replaced == 0;
+        is_plain
+            && inodes.insert(change.inode)
+            && change.places().all(|(place, _)| {
+                !inodes.contains(&place.parent) && names.insert((place.parent, place.name.clone()))
+            })
+    });
+    changes.cloned().collect()
+}
+
+impl Stream {
+    /// Handles at most this many of the first changes of `sender`, and returns their number. 0: the first one needs to be
+    /// delivered alone.
+    pub(super) async fn send_run(&mut self, sender: Side, most: u64) -> Result<u64, Refusal> {
+        let most = most.min(self.run_length as u64) as usize;
+        let changes = independent(self.end(sender).backlog.front().iter().take(most));
+        if changes.len() < 2 {
+            return Ok(0);
+        }
+        let writes = Box::pin(self.plain_writes(sender, &changes)).await?;
+        let handled = Box::pin(self.send_all(sender, &changes, writes)).await?;
+        for _ in 0..handled {
+            self.end_mut(sender).pass().await?;
+        }
+        // Decisions and steps after the end of a run are in vain.
+        self.run_length = (2 * handled).clamp(2, FRONT_MAX);
+        Ok(handled as u64)
+    }
+
+    /// Returns the writes for the first changes, as long as each needs only one, and meets no change of the other cluster.
+    async fn plain_writes(&self, sender: Side, changes: &[Change]) -> Result<Vec<Write>, Refusal> {
+        let mut deciding = Vec::new();
+        for change in changes {
+            deciding.push(Box::pin(self.decide(sender, change)));
+        }
+        let (mut writes, mut bytes) = (Vec::new(), 0u64);
+        for decided in join_all(deciding).await {
+            let (write, attempt) = match decided {
+                Ok(decided) => decided,
+                Err(refusal) if writes.is_empty() => return Err(refusal),
+                Err(_) => break,
+            };
+            bytes = bytes.saturating_add(write.bytes());
+            let is_plain = write.completes && write.side != sender && !write.is_sent;
+            let fits = bytes <= BYTES_MAX || writes.is_empty();
+            if !is_plain || !fits || attempt.is_conflict || attempt.has_rival {
+                break;
+            }
+            writes.push(write);
+        }
+        Ok(writes)
+    }
+
+    /// Returns the number of changes before the first one that was refused.
+    async fn send_all(
+        &mut self,
+        sender: Side,
+        changes: &[Change],
+        writes: Vec<Write>,
+    ) -> Result<usize, Refusal> {
+        let (mut handled, mut steps) = (writes.len(), Vec::<(usize, Step)>::new());
+        for (index, write) in writes.into_iter().enumerate() {
+            let number = self.position.step + 1 + steps.len() as u64;
+            let step = Box::pin(self.step_of(write, sender, &changes[index], number)).await?;
+            steps.extend(step.map(|step| (index, step)));
+        }
+        let run = self.end(sender).fs.env().random_u64().max(1);
+        let (sent, mut last) = (watch::Sender::new(0), Bytes::new());
+        let (mut indexes, mut sending) = (Vec::new(), Vec::new());
+        for (index, mut step) in steps {
+            step.position.run = run;
+            let turn = Turn {
+                number: indexes.len(),
+                sent: sent.clone(),
+                follows: std::mem::replace(&mut last, step.position.encode_to_vec().into()),
+            };
+            indexes.push(index);
+            sending.push(Box::pin(self.send(step, turn)));
+        }
+        let (outcomes, mut lsn) = (join_all(sending).await, 0);
+        for (index, outcome) in indexes.into_iter().zip(outcomes) {
+            match outcome {
+                Ok(done) => lsn = self.note_done(done),
+                // It may still take effect.
+                Err(refusal) if refusal.is_retryable() => return Err(refusal),
+                // Its delivery alone finds out why.
+                Err(_) => handled = handled.min(index),
+            }
+        }
+        Box::pin(self.end_mut(sender.other()).read_until(lsn)).await?;
+        Ok(handled)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn made(inode: u64, parent: u64, name: &'static str) -> Change {
+        let name = name.into();
+        Change {
+            inode,
+            to: Some(v1::StreamPlace { parent, name }),
+            ..Change::default()
+        }
+    }
+
+    #[test]
+    fn a_run_ends_before_a_change_that_depends_on_an_earlier_one() {
+        let own = Change {
+            route: Route::Own,
+            ..made(9, 1, "c")
+        };
+        let length =
+            |third: Change| independent([made(7, 1, "a"), made(8, 1, "b"), third].iter()).len();
+        assert_eq!(length(made(9, 1, "c")), 3);
+        for third in [made(7, 1, "c"), made(9, 7, "c"), made(9, 1, "b"), own] {
+            assert_eq!(length(third), 2);
+        }
+    }
+}

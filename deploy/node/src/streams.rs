@@ -1,0 +1,203 @@
+//! Runs the streams whose source is this cluster, while this process has the primary (`deploy/docs/streams.md`).
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dfs_env::{Backoff, Env};
+use dfs_fs::{Fs, FsConfig, Stream, StreamOptions};
+use dfs_materializer::MaterializerRole;
+use dfs_rpc::caller::Caller;
+use dfs_rpc::connector::NodeConnector;
+use dfs_wire::{Code, Refusal, v1};
+use futures::future::{LocalBoxFuture, join, join_all};
+use parking_lot::Mutex;
+
+use crate::process::Node;
+
+/// The pause between looks at the pins. A look reads a few rows of this process's own state.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// A stream continues within half a minute after both clusters answer again.
+const AFTER_OUTAGE: Backoff = Backoff {
+    first: Duration::from_millis(100),
+    longest: Duration::from_secs(30),
+};
+/// The pauses after refusals that usually need a person. Each attempt writes records, and reads all waiting changes.
+const AFTER_REFUSAL: Backoff = Backoff {
+    first: Duration::from_secs(5),
+    longest: Duration::from_secs(300),
+};
+/// After so many changes, the pins move and the conflicts are logged.
+const ROUND_CHANGES: u64 = 1024;
+/// The directory for waiting changes, in the data directory of the process.
+const WORK_DIR: &str = "stream-work";
+/// The name in the records of a stream, unless it signs in.
+const ACTOR: &str = "stream";
+
+/// Works for as long as the future is polled. It does nothing unless this process has the primary.
+pub fn serve(node: &Node) -> LocalBoxFuture<'_, ()> {
+    Box::pin(async move {
+        loop {
+            node.env().sleep(LOOK_EVERY).await;
+            if let Some(role) = node.roles().primary() {
+                Box::pin(as_primary(node, role)).await;
+            }
+        }
+    })
+}
+
+/// A stream, which stops when this is dropped.
+struct Running {
+    report: Arc<Mutex<v1::StreamReport>>,
+    work: LocalBoxFuture<'static, ()>,
+}
+
+async fn as_primary(node: &Node, role: Arc<MaterializerRole>) {
+    let mut running = BTreeMap::<String, Running>::new();
+    while node
+        .roles()
+        .primary()
+        .is_some_and(|it| Arc::ptr_eq(&it, &role))
+    {
+        if let Ok(pins) = role.stream_pins().await {
+            let mut before = std::mem::take(&mut running);
+            for pin in pins {
+                let settings = Stream::settings_of(&pin).unwrap_or_default();
+                if settings.runner != 0 {
+                    let known = before.remove(&pin.name);
+                    let known = known.filter(|it| it.report.lock().runner == settings.runner);
+                    let stream = known.unwrap_or_else(|| start(node, &pin.name, settings));
+                    running.insert(pin.name, stream);
+                }
+            }
+        }
+        role.report_streams(
+            running
+                .values()
+                .map(|it| it.report.lock().clone())
+                .collect(),
+        );
+        let works = join_all(running.values_mut().map(|it| &mut it.work));
+        let _ = node
+            .env()
+            .timeout(LOOK_EVERY, join(works, pending::<()>()))
+            .await;
+    }
+    role.report_streams(Vec::new());
+}
+
+fn start(node: &Node, name: &str, settings: v1::StreamSettings) -> Running {
+    let report = Arc::new(Mutex::new(v1::StreamReport {
+        name: name.to_owned(),
+        runner: settings.runner,
+        ..v1::StreamReport::default()
+    }));
+    let runner = Runner {
+        env: node.env().clone(),
+        connector: node.connector(),
+        name: name.to_owned(),
+        options: StreamOptions {
+            runner: settings.runner,
+            dir: node.roles().dir().join(WORK_DIR),
+            ..StreamOptions::default()
+        },
+        peer: settings.peer.unwrap_or_default(),
+        report: report.clone(),
+        failures: 0,
+    };
+    let work = Box::pin(runner.keep_running());
+    Running { report, work }
+}
+
+/// Ends the tasks of the connections of one attempt when it is dropped.
+struct Tasks(Env);
+
+impl Drop for Tasks {
+    fn drop(&mut self) {
+        self.0.crash();
+    }
+}
+
+struct Runner {
+    env: Env,
+    connector: Arc<NodeConnector>,
+    name: String,
+    options: StreamOptions,
+    peer: v1::PeerCluster,
+    report: Arc<Mutex<v1::StreamReport>>,
+    /// The attempts that have failed since the stream has last advanced.
+    failures: u32,
+}
+
+impl Runner {
+    async fn keep_running(mut self) {
+        loop {
+            let tasks = Tasks(self.env.group("stream"));
+            let Err(refusal) = Box::pin(self.run(&tasks.0)).await;
+            drop(tasks);
+            let trouble = format!("{refusal}. {}", refusal.get().advice);
+            if self.failures == 0 {
+                let (stream, trouble) = (self.name.as_str(), trouble.as_str());
+                tracing::warn!(stream, trouble, "a stream has failed, and is tried again");
+            }
+            self.report.lock().trouble = trouble;
+            // After a conflict, the former primary has run it for a moment.
+            let backoff = match refusal.is_retryable() || refusal.code() == Code::Conflict {
+                true => AFTER_OUTAGE,
+                false => AFTER_REFUSAL,
+            };
+            self.env
+                .sleep(backoff.random_pause(self.failures, &self.env))
+                .await;
+            self.failures = self.failures.saturating_add(1);
+        }
+    }
+
+    /// Each attempt reads the files with the credentials again.
+    async fn open(&self, env: &Env) -> Result<Stream, Refusal> {
+        let (for_peer, settings) = (env.clone(), self.peer.clone());
+        let making = move || dfs_rpc::peer_cluster::connector(&for_peer, &settings);
+        let to_peer = env.blocking(making).await?;
+        to_peer.speak_for(&Caller::asserted(ACTOR, 0, 0));
+        let config = FsConfig {
+            actor: ACTOR.to_owned(),
+            ..FsConfig::default()
+        };
+        let own = Box::pin(Fs::connect(
+            env.clone(),
+            self.connector.clone(),
+            config.clone(),
+        ))
+        .await?;
+        let peer = Box::pin(Fs::connect(env.clone(), to_peer, config)).await?;
+        Box::pin(Stream::open(&own, &self.name, &peer, &self.options)).await
+    }
+
+    async fn run(&mut self, env: &Env) -> Result<Infallible, Refusal> {
+        let mut stream = Box::new(Box::pin(self.open(env)).await?);
+        self.report.lock().is_open = true;
+        loop {
+            let progress = Box::pin(stream.advance(ROUND_CHANGES)).await?;
+            self.failures = 0;
+            self.report.lock().trouble.clear();
+            for conflict in &progress.conflicts {
+                let cluster = if conflict.is_of_target {
+                    "target"
+                } else {
+                    "source"
+                };
+                let (name, lsn) = (self.name.as_str(), conflict.lsn);
+                tracing::info!(
+                    stream = name,
+                    cluster,
+                    lsn,
+                    "a change has met a change of the other cluster"
+                );
+            }
+            if progress.is_idle {
+                Box::pin(stream.wait()).await;
+            }
+        }
+    }
+}
