@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `log.rs`, `log/` | the log: lanes, cuts, units, failover (client/log/LOG.md) |
 //! | `terms.rs`, `terms/` | terms, guards and slots of one shard (materializer/FOLD.md) |
-//! | `shards.rs`, `shards/` | locks and splits between shards, which the product does not have |
+//! | `shards.rs`, `shards/` | locks, splits and merges of shards (materializer/FOLD.md) |
 //! | `went_back.rs` | a journal that goes back (LOG-U9) |
 //! | `verdict.rs` | runs a search, and reports its result |
 //! | `main.rs` | `dfs-protocol log --size large` |

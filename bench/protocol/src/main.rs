@@ -36,7 +36,7 @@ enum Which {
         #[arg(long)]
         mutant: Option<terms::mutant::Mutant>,
     },
-    /// Locks and splits between shards, which the product does not have: bench/protocol/src/shards.rs
+    /// Locks, splits and merges of shards: materializer/FOLD.md
     Shards {
         #[command(flatten)]
         how: How,

@@ -1,120 +1,96 @@
-//! The small tree of the model: its keys, the shards that have them, and the operations.
+//! The small tree of the model, its operations, and the shards that they need (FOLD-L2).
+//!
+//! The entry of the *directory* is in shard 0. Below it, shard 1 has the file *source* and the directories *left* and
+//! *right*. The name *target* is below it too: in shard 2 after a split, and otherwise in shard 1.
 
-/// Host 0 has shard 0, host 1 has shard 1, and host 2 has shard 2 or its children.
-pub(crate) const HOSTS: usize = 3;
-/// The shard that is split, and its host.
-pub(crate) const PARENT: usize = 2;
-pub(crate) const CHILDREN: [usize; 2] = [3, 4];
+pub(crate) const SHARDS: usize = 3;
 
-/// A part of the tree that can be locked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Key {
-    /// The name of a file.
-    Source,
-    /// A free name in `Directory`. It stands for everything below that directory.
-    Target,
-    Directory,
-    /// A directory that can move into `Right`.
-    Left,
-    /// A directory that can move into `Left`.
-    Right,
-    /// The parents of all directories.
-    Skeleton,
-}
-
-impl Key {
-    pub(crate) const ALL: [Key; 6] = [
-        Key::Source,
-        Key::Target,
-        Key::Directory,
-        Key::Left,
-        Key::Right,
-        Key::Skeleton,
-    ];
-
-    pub(crate) fn host(self) -> usize {
-        match self {
-            Key::Skeleton => 0,
-            Key::Source | Key::Directory | Key::Left => 1,
-            Key::Target | Key::Right => PARENT,
-        }
-    }
-
-    pub(crate) fn shard(self, is_split: bool) -> usize {
-        match self {
-            Key::Target if is_split => CHILDREN[0],
-            Key::Right if is_split => CHILDREN[1],
-            _ => self.host(),
-        }
-    }
-}
-
-pub(crate) fn host_of(shard: usize) -> usize {
-    shard.min(PARENT)
-}
+/// A set of shards, with one bit for each.
+pub(crate) type Shards = u8;
+pub(crate) const FIRST: Shards = 0b001;
+const SECOND: Shards = 0b010;
+const THIRD: Shards = 0b100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// Makes a file at `Target`. Only this operation needs a single shard.
+    /// Makes the target, which must not exist.
     Create,
-    /// Renames `Source` to `Target`, and replaces nothing.
+    /// Removes the target.
+    Unlink,
+    /// Changes the target, and is never refused.
+    Append,
+    /// Renames the source to the target, and replaces nothing.
     Rename,
-    /// Removes `Directory` with its content.
+    /// Removes the directory with its content.
     Remove,
-    MoveLeft,
-    MoveRight,
+    MoveLeftIntoRight,
+    MoveRightIntoLeft,
+    /// Writes the row of the target without having its shard, as the end of a dead session's locks does. The fold keeps
+    /// the rest of the row, but the overlay has the whole row as the plan has seen it.
+    Release,
+    Split,
+    Merge,
 }
 
 impl Operation {
-    /// Returns the keys in the order in which they are locked. Each is on another host.
-    pub(crate) fn keys(self) -> &'static [Key] {
+    pub(crate) fn needs(self, is_split: bool) -> Shards {
+        let target = if is_split { THIRD } else { SECOND };
         match self {
-            Operation::Create => &[Key::Target],
-            Operation::Rename => &[Key::Source, Key::Target],
-            Operation::Remove => &[Key::Directory, Key::Target, Key::Skeleton],
-            Operation::MoveLeft => &[Key::Left, Key::Skeleton],
-            Operation::MoveRight => &[Key::Right, Key::Skeleton],
+            Operation::Create | Operation::Unlink | Operation::Append => target,
+            Operation::Rename => SECOND | target,
+            Operation::Remove => FIRST | SECOND | target,
+            Operation::MoveLeftIntoRight | Operation::MoveRightIntoLeft => SECOND,
+            Operation::Release => FIRST,
+            Operation::Split | Operation::Merge => FIRST | SECOND | THIRD,
         }
     }
 
-    /// Returns the host that plans the operation and appends its frame.
-    pub(crate) fn coordinator(self) -> usize {
-        self.keys()[0].host()
+    pub(crate) fn sets_map(self) -> bool {
+        matches!(self, Operation::Split | Operation::Merge)
     }
+}
+
+/// Returns the shards of the map, without shard 0.
+pub(crate) fn other_shards(is_split: bool) -> Shards {
+    if is_split { SECOND | THIRD } else { SECOND }
 }
 
 /// The folded tree. The default is the tree at the start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Names {
     source_is_gone: bool,
-    target_exists: bool,
+    pub(crate) target_exists: bool,
     directory_is_gone: bool,
     left_is_in_right: bool,
     right_is_in_left: bool,
 }
 
 impl Names {
-    /// Checks the entry of one key, as its shard does.
-    pub(crate) fn allows(self, operation: Operation, key: Key) -> bool {
-        match key {
-            Key::Source => !self.source_is_gone,
-            Key::Target if operation == Operation::Remove => true,
-            Key::Target => !self.target_exists && !self.directory_is_gone,
-            Key::Directory => !self.directory_is_gone,
-            Key::Left | Key::Right | Key::Skeleton => true,
+    /// Makes the checks of a plan.
+    pub(crate) fn allows(self, operation: Operation) -> bool {
+        let is_free = !self.target_exists && !self.directory_is_gone;
+        match operation {
+            Operation::Create => is_free,
+            Operation::Rename => is_free && !self.source_is_gone,
+            Operation::Unlink => self.target_exists,
+            Operation::Remove => !self.directory_is_gone,
+            Operation::MoveLeftIntoRight => !self.right_is_in_left,
+            Operation::MoveRightIntoLeft => !self.left_is_in_right,
+            Operation::Append | Operation::Release | Operation::Split | Operation::Merge => true,
         }
     }
 
     /// Applies an operation without a check, because mutations are facts.
-    pub(crate) fn after(mut self, operation: Operation) -> Names {
+    pub(crate) fn apply(&mut self, operation: Operation) {
         match operation {
             Operation::Create => self.target_exists = true,
+            Operation::Unlink => self.target_exists = false,
             Operation::Rename => (self.source_is_gone, self.target_exists) = (true, true),
             Operation::Remove => (self.directory_is_gone, self.target_exists) = (true, false),
-            Operation::MoveLeft => self.left_is_in_right = true,
-            Operation::MoveRight => self.right_is_in_left = true,
+            Operation::MoveLeftIntoRight => self.left_is_in_right = true,
+            Operation::MoveRightIntoLeft => self.right_is_in_left = true,
+            Operation::Append | Operation::Release | Operation::Split | Operation::Merge => {}
         }
-        self
     }
 
     pub(crate) fn has_cycle(self) -> bool {

@@ -1,68 +1,96 @@
-//! The scenarios of the model of shards: the operations that compete, and how often terms change.
+//! The scenarios of the model of shards: the operations that compete, and how often shards are locked and terms change.
 
 use crate::shards::mutant::Mutant;
-use crate::shards::names::Operation::{self, Create, MoveLeft, MoveRight, Remove, Rename};
+use crate::shards::names::Operation::{
+    self, Append, Create, Merge, MoveLeftIntoRight, MoveRightIntoLeft, Release, Remove, Rename,
+    Split, Unlink,
+};
 use crate::verdict::Size;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
     pub name: &'static str,
-    /// Each is requested once.
+    /// Each is one request. There are at most four.
     pub operations: &'static [Operation],
-    /// The number of terms that may be started, besides those of a split.
+    /// Shard 2 exists at the start.
+    pub begins_split: bool,
+    /// How often a request may be planned.
+    pub attempts: u8,
+    /// The number of records that may lock shards.
+    pub locks: u8,
+    /// The number of terms that may be started.
     pub terms: u8,
-    /// Shard 2 may be split at any time.
-    pub splits: bool,
 }
 
 /// A file is renamed to a name that another shard creates.
 const RENAME: Scenario = Scenario {
     name: "rename",
     operations: &[Rename, Create],
+    begins_split: true,
+    attempts: 1,
+    locks: 1,
     terms: 1,
-    splits: false,
 };
 
-/// Two coordinators move two directories into each other.
+/// Two primaries move two directories into each other.
 const CYCLE: Scenario = Scenario {
     name: "cycle",
-    operations: &[MoveLeft, MoveRight],
+    operations: &[MoveLeftIntoRight, MoveRightIntoLeft],
+    begins_split: false,
     ..RENAME
 };
 
-/// A directory is removed while another shard creates a file in it.
+/// A directory is removed while another shard makes and removes a file in it.
 const REMOVAL: Scenario = Scenario {
     name: "removal",
-    operations: &[Remove, Create],
-    ..RENAME
+    operations: &[Remove, Create, Unlink],
+    terms: 0,
+    ..CYCLE
 };
 
-/// A participant of a rename is split.
+/// The attempts of one request reach different primaries.
+const RETRY: Scenario = Scenario {
+    name: "retry",
+    operations: &[Append],
+    attempts: 2,
+    locks: 2,
+    ..CYCLE
+};
+
+const RELEASE: Scenario = Scenario {
+    name: "release",
+    operations: &[Release, Rename, Create],
+    ..REMOVAL
+};
+
+/// The target of a rename moves to a new shard.
 const SPLIT: Scenario = Scenario {
     name: "split",
-    terms: 0,
-    splits: true,
-    ..RENAME
+    operations: &[Split, Rename, Create],
+    ..REMOVAL
+};
+
+const MERGE: Scenario = Scenario {
+    name: "merge",
+    operations: &[Merge, Rename, Create],
+    begins_split: true,
+    ..REMOVAL
 };
 
 impl Scenario {
     /// Returns all scenarios of a size. CI searches the small ones.
     pub fn all(size: Size) -> Vec<Self> {
         match size {
-            Size::Small => vec![RENAME, CYCLE, REMOVAL, SPLIT],
+            Size::Small => vec![RENAME, CYCLE, REMOVAL, RETRY, RELEASE, SPLIT, MERGE],
             Size::Large => vec![
+                Self { locks: 2, ..RENAME },
                 Self { terms: 2, ..CYCLE },
                 Self {
-                    name: "three operations",
-                    operations: &[Rename, Remove, Create],
-                    ..RENAME
+                    terms: 1,
+                    ..REMOVAL
                 },
                 Self { terms: 1, ..SPLIT },
-                Self {
-                    name: "split of a coordinator",
-                    operations: CYCLE.operations,
-                    ..SPLIT
-                },
+                Self { terms: 1, ..MERGE },
             ],
         }
     }
@@ -70,15 +98,17 @@ impl Scenario {
     /// Returns a small scenario in which the search finds the fault of this mutant.
     pub fn of_mutant(mutant: Mutant) -> Self {
         match mutant {
-            Mutant::PrepareWithoutWaiting | Mutant::AppendAfterUnlock => RENAME,
-            Mutant::CycleCheckBeforeAt => CYCLE,
-            Mutant::SplitWithoutPins => SPLIT,
+            Mutant::LockVoidsNothing | Mutant::PlanAfterUnlock => RENAME,
+            Mutant::PlanBeforeLockIsFolded => CYCLE,
+            Mutant::SplitWithoutLock => SPLIT,
+            Mutant::RemovalWithoutShardsBelow | Mutant::OverlayKept => REMOVAL,
+            Mutant::SlotNotReadAgain => RETRY,
+            Mutant::ReleaseDuringLock => RELEASE,
         }
     }
 
-    /// Returns true if an operation has a key on this host. Other hosts take no steps, which would only add states.
-    pub(crate) fn uses(&self, host: usize) -> bool {
-        let mut keys = self.operations.iter().flat_map(|it| it.keys());
-        keys.any(|key| key.host() == host)
+    /// Without shard 2, the steps of its host would only add states.
+    pub(crate) fn hosts(&self) -> usize {
+        2 + usize::from(self.begins_split || self.operations.contains(&Split))
     }
 }

@@ -1,99 +1,81 @@
-//! The state of the model of shards: the log, how far each host has folded it, locks, requests and pins.
+//! The state of the model of shards: the log, the lanes, and how far each host has folded.
 
-use crate::shards::fold::{Frame, Guards, Lsn};
-use crate::shards::names::{HOSTS, Key};
+use crate::shards::names::{SHARDS, Shards};
+use crate::shards::only_if;
 use crate::shards::scenario::Scenario;
-use crate::shards::split::Splitting;
+
+/// The first frame has LSN 1. The first terms and the first unlocks have LSN 0.
+pub(crate) type Lsn = u8;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State {
     pub(crate) log: Vec<Frame>,
-    pub(crate) applied: [Lsn; HOSTS],
-    /// Sorted by key. Each lock is in the memory of the host that has its key.
-    pub(crate) locks: Vec<Lock>,
-    pub(crate) requests: Vec<Request>,
-    pub(crate) splitting: Splitting,
-    /// The number of terms that may still be started.
-    pub(crate) terms_left: u8,
+    /// The frames of each host that have no LSN yet.
+    pub(crate) lanes: [Vec<Frame>; SHARDS],
+    /// The number of frames that each host has folded.
+    pub(crate) applied: [usize; SHARDS],
+    /// How often each request may still be planned.
+    pub(crate) attempts_left: Vec<u8>,
+    pub(crate) locks_left: u8,
+    terms_left: u8,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Lock {
-    pub(crate) key: Key,
-    pub(crate) request: usize,
-    /// The terms of this participant and of those before it.
-    pub(crate) guards: Guards,
+pub(crate) struct Frame {
+    pub(crate) host: usize,
+    /// The guard `Term`.
+    pub(crate) term: Lsn,
+    /// The guard `Unlocked`. Host 0 has none.
+    pub(crate) unlocked: Option<Lsn>,
+    pub(crate) record: Record,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Request {
-    pub(crate) phase: Phase,
-    /// The number of keys that are prepared.
-    pub(crate) prepared: usize,
-    pub(crate) guards: Guards,
-    /// The largest `at` of the answers.
-    pub(crate) at: Lsn,
-    /// The coordinator has sent `Unlock` to all participants.
-    pub(crate) has_unlocked: bool,
-    /// The result of a check for cycles that was made too early. Only a mutant sets it.
-    pub(crate) early_cycle: Option<bool>,
-}
-
-/// The progress of a request. The first three phases repeat for each key.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) enum Phase {
-    #[default]
-    Sent,
-    /// The participant has the request, which waits for the lock.
-    Queued,
-    Locked,
-    /// All keys are prepared.
-    Ready,
-    /// The frame is appended, and has no LSN yet.
-    InFlight,
-    Cut,
-    Refused,
-    Abandoned,
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Record {
+    Change {
+        request: usize,
+        /// For a release: the row that the overlay has.
+        saw_target: bool,
+    },
+    ShardsLocked(Shards),
+    ShardsUnlocked(Shards),
+    TermStarted,
 }
 
 impl State {
     pub(crate) fn at_start(scenario: &Scenario) -> State {
         State {
             log: Vec::new(),
-            applied: [0; HOSTS],
-            locks: Vec::new(),
-            requests: vec![Request::default(); scenario.operations.len()],
-            splitting: Splitting::default(),
+            lanes: Default::default(),
+            applied: [0; SHARDS],
+            attempts_left: vec![scenario.attempts; scenario.operations.len()],
+            locks_left: scenario.locks,
             terms_left: scenario.terms,
         }
     }
 
-    /// Returns the last LSN.
-    pub(crate) fn end(&self) -> Lsn {
-        self.log.len() as Lsn
+    /// Gives the oldest frame of a lane its LSN. Frames of different lanes are cut in any order, however late.
+    pub(crate) fn cut(&mut self, host: usize) -> Option<()> {
+        only_if(!self.lanes[host].is_empty())?;
+        self.log.push(self.lanes[host].remove(0));
+        Some(())
     }
 
-    /// Returns the request that has locked this key.
-    pub(crate) fn holder(&self, key: Key) -> Option<usize> {
-        let lock = self.locks.iter().find(|lock| lock.key == key)?;
-        Some(lock.request)
-    }
-}
-
-impl Request {
-    pub(crate) fn is_preparing(&self) -> bool {
-        matches!(
-            self.phase,
-            Phase::Sent | Phase::Queued | Phase::Locked | Phase::Ready
-        )
+    pub(crate) fn fold_next(&mut self, host: usize) -> Option<()> {
+        only_if(self.applied[host] < self.log.len())?;
+        self.applied[host] += 1;
+        Some(())
     }
 
-    /// Ends a request that has no frame. It forgets its progress, so that equal states are recognized.
-    pub(crate) fn end(&mut self, phase: Phase) {
-        *self = Request {
-            phase,
-            has_unlocked: self.has_unlocked,
-            ..Request::default()
-        };
+    /// Another process takes the shard. This does not change whether the shard is locked (FOLD-L6).
+    pub(crate) fn start_term(&mut self, host: usize) -> Option<()> {
+        self.terms_left = self.terms_left.checked_sub(1)?;
+        self.log.push(Frame {
+            host,
+            term: 0,
+            unlocked: None,
+            record: Record::TermStarted,
+        });
+        Some(())
     }
 }

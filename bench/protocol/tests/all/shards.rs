@@ -27,26 +27,46 @@ fn the_rules_hold() {
 }
 
 #[test]
-fn prepare_without_waiting_for_frames_in_flight() {
-    caught(Mutant::PrepareWithoutWaiting, "what its plan relied on");
+fn a_lock_that_does_not_void_the_frames_in_flight() {
+    caught(Mutant::LockVoidsNothing, "what its plan relied on");
 }
 
 #[test]
-fn cycle_check_before_at() {
-    caught(Mutant::CycleCheckBeforeAt, "below itself");
+fn a_check_for_cycles_before_the_lock_is_folded() {
+    caught(Mutant::PlanBeforeLockIsFolded, "below itself");
 }
 
 #[test]
-fn append_after_unlock() {
-    caught(Mutant::AppendAfterUnlock, "what its plan relied on");
+fn a_plan_after_the_unlock() {
+    caught(Mutant::PlanAfterUnlock, "what its plan relied on");
 }
 
 #[test]
-fn split_without_the_pins_of_the_children() {
-    caught(Mutant::SplitWithoutPins, "can be rebuilt");
+fn a_split_without_a_lock() {
+    caught(Mutant::SplitWithoutLock, "what its plan relied on");
+}
+
+#[test]
+fn a_removal_without_the_shards_below() {
+    caught(Mutant::RemovalWithoutShardsBelow, "what its plan relied on");
+}
+
+#[test]
+fn void_frames_that_stay_in_the_overlay() {
+    caught(Mutant::OverlayKept, "what its plan relied on");
+}
+
+#[test]
+fn a_slot_that_is_not_read_again() {
+    caught(Mutant::SlotNotReadAgain, "at most once");
+}
+
+#[test]
+fn a_release_while_a_lock_is_in_flight() {
+    caught(Mutant::ReleaseDuringLock, "what its plan relied on");
 }
 
 #[test]
 fn every_mutant_is_tested_above() {
-    assert_eq!(Mutant::all().len(), 4, "a new one needs its test");
+    assert_eq!(Mutant::all().len(), 8, "a new one needs its test");
 }
