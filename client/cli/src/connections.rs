@@ -193,6 +193,7 @@ impl Connections {
         let asked = self.options.consistency.or(profile.consistency);
         let consistency = match asked.unwrap_or_default() {
             Consistency::Linearizable => dfs_fs::Consistency::Linearizable,
+            Consistency::Leased => dfs_fs::Consistency::Leased,
             Consistency::AtLeast(lsn) => dfs_fs::Consistency::AtLeast(lsn),
             Consistency::Bounded(us) => dfs_fs::Consistency::BoundedUs(us),
         };

@@ -10,6 +10,7 @@ use std::time::Duration;
 pub enum Consistency {
     #[default]
     Linearizable,
+    Leased,
     AtLeast(u64),
     /// µs
     Bounded(u64),
@@ -20,6 +21,7 @@ impl FromStr for Consistency {
 
     fn from_str(text: &str) -> Result<Consistency, String> {
         let known = match text.split_once(':') {
+            None if text == "leased" => Some(Consistency::Leased),
             None => (text == "linearizable").then_some(Consistency::Linearizable),
             Some(("at-least", lsn)) => lsn.parse().ok().map(Consistency::AtLeast),
             Some(("bounded", age)) => {
@@ -29,7 +31,7 @@ impl FromStr for Consistency {
             }
             Some(_) => None,
         };
-        known.ok_or_else(|| "write linearizable, at-least:1219 or bounded:500ms".into())
+        known.ok_or_else(|| "write linearizable, at-least:1219, bounded:500ms or leased".into())
     }
 }
 
@@ -47,6 +49,7 @@ impl Display for Consistency {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Consistency::Linearizable => f.write_str("linearizable"),
+            Consistency::Leased => f.write_str("leased"),
             Consistency::AtLeast(lsn) => write!(f, "at-least:{lsn}"),
             Consistency::Bounded(us) => {
                 let age = humantime::format_duration(Duration::from_micros(*us)).to_string();
@@ -81,7 +84,7 @@ mod tests {
         ] {
             assert!(bad.parse::<Consistency>().is_err(), "{bad}");
         }
-        for typed in ["linearizable", "at-least:7", "bounded:1m500ms"] {
+        for typed in ["linearizable", "leased", "at-least:7", "bounded:1m500ms"] {
             let parsed: Consistency = typed.parse().expect("known");
             assert_eq!(parsed.to_string(), typed);
         }

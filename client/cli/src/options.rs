@@ -43,7 +43,7 @@ pub struct GlobalOptions {
     /// Read the state at this moment: an LSN, a time, -5m (five minutes ago), or head (now)
     #[arg(long, global = true, value_name = "WHEN", allow_hyphen_values = true)]
     pub at: Option<Moment>,
-    /// How fresh reads must be: linearizable (the default), at-least:LSN, or bounded:500ms
+    /// How fresh reads must be: linearizable (the default), at-least:LSN, bounded:500ms, or leased
     #[arg(
         long,
         global = true,

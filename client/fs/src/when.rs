@@ -22,6 +22,9 @@ pub enum Consistency {
     /// Everything that was acknowledged to any client before the read began.
     #[default]
     Linearizable,
+    /// The same for the path of the read, which is faster if that has a lease (FOLD-L10). For other paths, the LSN of the
+    /// answer may then be 100 ms old.
+    Leased,
     /// At least everything up to this LSN: a client then reads its own writes.
     AtLeast(u64),
     /// At most this many µs old.
@@ -35,6 +38,7 @@ impl When {
             (When::TimeUs(time), _) => View::AtTimeUs(time),
             (When::AgoUs(ago), _) => View::AgoUs(ago),
             (When::Head, Consistency::Linearizable) => View::Linearizable(true),
+            (When::Head, Consistency::Leased) => View::Leased(true),
             (When::Head, Consistency::AtLeast(lsn)) => View::AtLeastLsn(lsn),
             (When::Head, Consistency::BoundedUs(us)) => View::BoundedUs(us),
         };

@@ -2,7 +2,8 @@
 //! that need a person.
 //!
 //! - `gather.rs`, `losses.rs`: ask the members; `problems.rs`, `repairs.rs`, `drains.rs`, `health.rs`: judge the answers (pure)
-//! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`, `mirror.rs`: parts of the screen; `json.rs`: the same in raw numbers
+//! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`, `mirror.rs`, `shards.rs`: parts of the screen
+//! - `json.rs`: the same in raw numbers
 mod backups;
 pub(crate) mod drains;
 mod formats;
@@ -16,6 +17,7 @@ pub(crate) mod mirror;
 pub(crate) mod problems;
 mod removed;
 mod repairs;
+mod shards;
 mod stripes;
 
 use dfs_cli::calendar;
@@ -65,6 +67,7 @@ pub(crate) fn to_text(seen: &Seen, wide: bool) -> String {
     let _ = writeln!(text, "log           {}", log(seen));
     history::to_text(&mut text, &seen.status, &problems::log::unreadable(seen));
     mirror::to_text(&mut text, &seen.status);
+    shards::to_text(&mut text, shards::all(seen));
     let capacity = members::Capacity::of(seen);
     let _ = writeln!(text, "capacity      {}", capacity.line());
     text.push_str(&stripes::lines(sequencer, wide));

@@ -40,6 +40,7 @@
 //!
 //! Format 14 has added:
 //! - shards: `ShardsSet`, `ShardsLocked`, `ShardsUnlocked`, `ShardLoad`; the guard `Unlocked`; terms of other shards than 0
+//! - leases for reads: `ShardMap.read_leases` (FOLD-L10)
 //! - replication streams: pins of the kind `stream`, `StreamNoted` (FOLD-V1)
 //! - mirrors: the Raft command `SetMirror`, a restore into a closed journal, and the records of that journal (LOG-M1)
 use crate::{Code, Refusal};

@@ -11,6 +11,10 @@ use crate::v1::{self, change_object, change_pin, change_rules, mutate, put_objec
 pub const SHARDS_MAX: u64 = 32;
 /// The longest path at which a shard can begin. Each lock of a shard writes the whole map again.
 pub const FIRST_PATH_BYTES_MAX: usize = 1024;
+/// The most leases for reads. Each change is compared with all of them.
+pub const READ_LEASES_MAX: usize = 16;
+/// A replica uses a lease for this long after it has asked for the end of the log (FOLD-L10).
+pub const READ_LEASE_US: u64 = 100_000;
 /// The bits of an id that its shard counts. At a million ids a second they last for more than eight years.
 const COUNTED_BITS: u32 = 48;
 /// Keeps the highest bit of every id free. The mount uses it for the past.
@@ -83,6 +87,11 @@ fn is_at_or_below(path: &[u8], directory: &[u8]) -> bool {
     names(directory).all(|name| rest.next() == Some(name))
 }
 
+/// Returns whether the paths are equal, or one is below the other.
+pub fn overlap(one: &[u8], other: &[u8]) -> bool {
+    names(one).zip(names(other)).all(|(a, b)| a == b)
+}
+
 impl v1::ShardMap {
     /// Returns the map of a cluster that was never split.
     pub fn undivided() -> v1::ShardMap {
@@ -110,6 +119,12 @@ impl v1::ShardMap {
         first.into_iter().chain(below).map(|it| it.id).collect()
     }
 
+    /// Returns whether replicas may answer reads of this path under a lease.
+    pub fn is_leased(&self, path: &[u8]) -> bool {
+        let mut all = self.read_leases.iter();
+        all.any(|it| it.state() == v1::ReadLeaseState::Held && is_at_or_below(path, &it.path))
+    }
+
     /// Returns the shards for which the primary of the cluster may not plan.
     pub fn unlocked(&self) -> ShardSet {
         let unlocked = self.shards.iter().filter(|it| it.unlocked_lsn != 0);
@@ -117,10 +132,28 @@ impl v1::ShardMap {
     }
 }
 
+impl v1::ReadLease {
+    pub fn state_word(&self) -> &'static str {
+        match self.state() {
+            v1::ReadLeaseState::Paused => "paused",
+            v1::ReadLeaseState::Held => "held",
+            v1::ReadLeaseState::Ending => "ending",
+        }
+    }
+}
+
 impl v1::ShardList {
     /// Returns the primary of a shard, unless the primary of the cluster plans for it in place of one.
     pub fn primary(&self, shard: u64) -> Option<&v1::ShardPrimary> {
         self.primaries.iter().find(|it| it.shard == shard)
+    }
+}
+
+impl v1::MaterializerStatusAnswer {
+    /// Returns the shard that this materializer leads, unless that is shard 0.
+    pub fn other_shard(&self) -> Option<u64> {
+        let own = self.shards.iter().find(|it| it.node_id == self.node_id);
+        own.map(|it| it.shard).filter(|id| *id != CONTROL_SHARD)
     }
 }
 
@@ -210,9 +243,7 @@ impl v1::Mutate {
             Op::ChangePin(op) if !matches!(op.change, Some(change_pin::Change::Create(_))) => {
                 Scope::WithControl(Vec::new())
             }
-            Op::Release(_) | Op::ChangeAccess(_) | Op::CancelJob(_) => {
-                Scope::WithControl(Vec::new())
-            }
+            Op::Release(_) | Op::CancelJob(_) => Scope::WithControl(Vec::new()),
             _ => Scope::Everything,
         }
     }

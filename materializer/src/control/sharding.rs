@@ -60,6 +60,25 @@ pub(crate) fn list(read: &dyn Read, members: &v1::Members) -> Result<v1::ShardLi
     })
 }
 
+/// Returns all shards for the status, or nothing if there is only one. Their paths are not for every user.
+pub(crate) fn for_status(
+    read: &dyn Read,
+    members: &v1::Members,
+) -> Result<Vec<v1::ShardPrimary>, ViewError> {
+    let Some(map) = state::shards::map(read)?.filter(|map| map.shards.len() > 1) else {
+        return Ok(Vec::new());
+    };
+    let primaries = primaries(read, &map, members)?;
+    let of = |shard: &v1::Shard| match primaries.iter().find(|it| it.shard == shard.id) {
+        Some(primary) => primary.clone(),
+        None => v1::ShardPrimary {
+            shard: shard.id,
+            ..v1::ShardPrimary::default()
+        },
+    };
+    Ok(map.shards.iter().map(of).collect())
+}
+
 /// The reports of load since the map was last set.
 #[derive(Default)]
 pub(crate) struct Sharding {

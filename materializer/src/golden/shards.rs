@@ -14,6 +14,14 @@ pub(super) fn records() -> Vec<(&'static str, Kind)> {
         shards: vec![v1::Shard::default(), second],
         lsn: 4,
         split_per_s: 5,
+        read_leases: Vec::new(),
+    };
+    let leased = v1::ShardMap {
+        read_leases: vec![v1::ReadLease {
+            path: "d".into(),
+            state: v1::ReadLeaseState::Held as i32,
+        }],
+        ..v1::ShardMap::default()
     };
     let named = v1::ShardIds { ids: vec![1, 2] };
     let load = v1::ShardLoad {
@@ -26,5 +34,6 @@ pub(super) fn records() -> Vec<(&'static str, Kind)> {
         ("shards_locked", Kind::ShardsLocked(named.clone())),
         ("shards_unlocked", Kind::ShardsUnlocked(named)),
         ("shard_load", Kind::ShardLoad(load)),
+        ("shards_leased", Kind::ShardsSet(leased)),
     ]
 }

@@ -66,6 +66,8 @@ pub(crate) struct RoleHub {
     pub(crate) gate: Option<Gate>,
     pub(crate) published: Published,
     pub(crate) gathered: Gathered,
+    /// The map with the leases for reads. It is never older than the published state.
+    pub(crate) shard_map: ArcSwap<v1::ShardMap>,
     pub(crate) watched: Arc<Watched>,
     /// Limits the number of streams of the feed and of caches.
     pub(crate) pushed_streams: Arc<Semaphore>,
@@ -188,6 +190,7 @@ impl RoleHub {
             gate: opening.gate,
             published: Published::default(),
             gathered: Gathered::default(),
+            shard_map: ArcSwap::default(),
             watched: Arc::default(),
             pushed_streams: Arc::new(Semaphore::new(super::config::PUSHED_STREAMS_MAX)),
             lineage: Mutex::new(None),

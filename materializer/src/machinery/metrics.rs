@@ -93,6 +93,9 @@ pub(crate) struct Metrics {
     pub(crate) bytes: Tally,
     digests_checked: Tally,
     digests_differ: Tally,
+    pub(crate) shard_locks: Tally,
+    redirects: Tally,
+    pub(crate) leased_reads: Tally,
     /// The current values that only the shard loop knows.
     pub(crate) queued: Tally,
     pub(crate) in_flight: Tally,
@@ -110,6 +113,9 @@ impl Default for Metrics {
             bytes: Tally::default(),
             digests_checked: Tally::default(),
             digests_differ: Tally::default(),
+            shard_locks: Tally::default(),
+            redirects: Tally::default(),
+            leased_reads: Tally::default(),
             queued: Tally::default(),
             in_flight: Tally::default(),
         }
@@ -154,7 +160,7 @@ impl Counted {
 
 fn consistency(view: v1::View) -> usize {
     match view.view {
-        None | Some(Wanted::Linearizable(_)) => 0,
+        None | Some(Wanted::Linearizable(_) | Wanted::Leased(_)) => 0,
         Some(Wanted::AtLeastLsn(_)) => 1,
         Some(Wanted::BoundedUs(_)) => 2,
         Some(Wanted::AtLsn(_) | Wanted::AtTimeUs(_) | Wanted::AgoUs(_)) => 3,
@@ -281,6 +287,9 @@ impl Metrics {
             ("dfs_materializer_folded_frames_total", &self.frames),
             ("dfs_materializer_void_frames_total", &self.void_frames),
             ("dfs_materializer_folded_bytes_total", &self.bytes),
+            ("dfs_materializer_shard_locks_total", &self.shard_locks),
+            ("dfs_materializer_redirects_total", &self.redirects),
+            ("dfs_materializer_leased_reads_total", &self.leased_reads),
             (
                 "dfs_materializer_digests_checked_total",
                 &self.digests_checked,
@@ -306,6 +315,10 @@ impl Metrics {
             Some(v1::answer::Body::Refusal(refusal)) => {
                 Some(Code::try_from(refusal.code).unwrap_or(Code::Unspecified))
             }
+            Some(v1::answer::Body::Redirect(_)) => {
+                self.redirects.add(1);
+                None
+            }
             _ => None,
         };
         self.calls.ended(counted.kind, took, refused);
@@ -325,6 +338,12 @@ pub const METRICS: &[Metric] = &[
     Metric::of("dfs_materializer_read_seconds", Histogram, &["node", "consistency"], "Time from the arrival of a read to its answer, by consistency: linearizable, at_least, bounded, past."),
     Metric::of("dfs_materializer_role", Gauge, &["node", "role"], "1 for the present role: primary, replica, catching up."),
     Metric::of("dfs_materializer_term", Gauge, NODE, "The term of the shard: the LSN of its TermStarted record."),
+    Metric::of("dfs_materializer_shards", Gauge, NODE, "Shards of the cluster."),
+    Metric::of("dfs_materializer_shards_without_primary", Gauge, NODE, "Shards for which the primary of the cluster plans, because they have no primary of their own."),
+    Metric::of("dfs_materializer_leads_shard", Gauge, NODE, "1 if this materializer is the primary of a shard, including shard 0."),
+    Metric::of("dfs_materializer_shard_locks_total", Counter, NODE, "Folded records that lock shards for changes across them."),
+    Metric::of("dfs_materializer_redirects_total", Counter, NODE, "Changes that were sent on to the primary of another shard."),
+    Metric::of("dfs_materializer_leased_reads_total", Counter, NODE, "Reads that were answered under a lease, without asking the sequencer."),
     Metric::of("dfs_materializer_applied_lsn", Gauge, NODE, "The last LSN that was folded and is visible to readers."),
     Metric::of("dfs_materializer_durable_lsn", Gauge, NODE, "The last LSN whose result is on disk."),
     Metric::of("dfs_materializer_floor_lsn", Gauge, NODE, "The oldest LSN that can be read; 0: all can."),
@@ -428,9 +447,19 @@ fn describe_filling(costs: &[v1::PinCost], samples: &mut Samples) {
     );
 }
 
+fn describe_shards(status: &v1::MaterializerStatusAnswer, samples: &mut Samples) {
+    let all = &status.shards;
+    let without = all.iter().filter(|it| it.node_id == 0).count();
+    let leads = status.shard_role() == Some(ShardRole::Primary) || status.other_shard().is_some();
+    samples.level("dfs_materializer_shards", all.len().max(1) as u64);
+    samples.level("dfs_materializer_shards_without_primary", without as u64);
+    samples.level("dfs_materializer_leads_shard", u64::from(leads));
+}
+
 /// Adds the figures of a status.
 pub(crate) fn describe(status: &v1::MaterializerStatusAnswer, samples: &mut Samples) {
     describe_jobs(status, samples);
+    describe_shards(status, samples);
     describe_pins(&status.pins, samples);
     describe_filling(&status.filling_pins, samples);
     super::archives::describe(&status.archives, samples);

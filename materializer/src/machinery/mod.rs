@@ -15,6 +15,7 @@
 //!
 //! **Tasks beside the loop**
 //! - `reads.rs`, `views.rs`, `refold.rs`: reads; `status.rs`: the status, and the values of all metrics
+//! - `leased.rs`: finds the reads that have a lease
 //! - `feed.rs`: reads the log for the change feed; `feed_stream.rs`: sends its pages in a stream
 //! - `watching.rs`: tells a cache what has changed; `pushed.rs`: what both streams share
 //! - `locks.rs`: tests locks of files, and waits for their end
@@ -82,6 +83,7 @@ mod ignored_settings;
 mod inventory;
 mod kept_stores;
 mod lanes;
+mod leased;
 mod lineage;
 mod locks;
 mod merging;

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::gathered::{Batch, Group, Read};
 use super::hub::RoleHub;
+use super::leased;
 use super::open::view_failed;
 use super::permitted;
 use super::records::record_at;
@@ -45,7 +46,10 @@ struct Unanswered {
 }
 
 /// Serves the reads of one message. Reads that need the same state get it together.
-pub(crate) fn serve(hub: &Arc<RoleHub>, reads: Vec<Read>) {
+pub(crate) fn serve(hub: &Arc<RoleHub>, mut reads: Vec<Read>) {
+    for read in &mut reads {
+        leased::apply(hub, &mut read.asked);
+    }
     let mut by_view: Vec<(v1::View, Vec<Read>)> = Vec::new();
     let (linearizable, others): (Vec<_>, Vec<_>) =
         reads.into_iter().partition(Read::is_linearizable);
@@ -395,7 +399,7 @@ impl Read {
     fn is_linearizable(&self) -> bool {
         matches!(
             view_of(&self.asked).view,
-            None | Some(Wanted::Linearizable(_))
+            None | Some(Wanted::Linearizable(_) | Wanted::Leased(_))
         )
     }
 

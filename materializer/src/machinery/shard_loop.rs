@@ -19,6 +19,7 @@ use super::expiry::Expiry;
 use super::hub::{Command, RoleHub};
 use super::ignored_settings::ConfiguredSettings;
 use super::lanes::Lanes;
+use super::leased;
 use super::metrics::CommittedBatch;
 use super::open::view_failed;
 use super::promoted_log;
@@ -87,6 +88,7 @@ impl ShardLoop {
         let settings_lsn = state::settings_lsn(&folded).map_err(view_failed)?;
         hub.settings_lsn.store(settings_lsn, Ordering::Relaxed);
         access::tell_gate(&hub, &folded)?;
+        leased::note(&hub, &folded)?;
         hub.watched.add(folded.stamp.lsn, None);
         hub.published.publish(folded.clone());
         hub.note_replica(&folded)?;
@@ -395,6 +397,10 @@ impl ShardLoop {
         if control.clone().next().is_some() {
             self.hub.note_replica(&newest)?;
             access::tell_gate(&self.hub, &newest)?;
+            leased::note(&self.hub, &newest)?;
+            let all = control.clone();
+            let locks = all.filter(|(_, it)| matches!(it.kind, Some(Kind::ShardsLocked(_))));
+            self.hub.metrics.shard_locks.add(locks.count() as u64);
         }
         let mut kinds = control.map(|(_, mutation)| &mutation.kind);
         let is_setting = kinds.any(|kind| matches!(kind, Some(Kind::SettingChanged(_))));

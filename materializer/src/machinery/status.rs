@@ -11,6 +11,7 @@ use super::hub::RoleHub;
 use super::open::view_failed;
 use super::store_watchdog::answer_within;
 use super::{empty_groups, file_jobs, formats, inventory, metrics};
+use crate::control::sharding;
 use crate::shard::{IN_FLIGHT_MAX, QUEUE_FULL};
 use crate::{read, state};
 
@@ -83,6 +84,7 @@ impl RoleHub {
             answer.pins = read::range_pins(&newest)?;
             super::pins::add_file_bytes(&self.pinned_bytes.load(), &mut answer.pins);
             answer.filling_pins = Vec::clone(&self.filling_pins.load());
+            answer.shards = sharding::for_status(&*newest, &self.members()).map_err(view_failed)?;
             answer.begun_lsn = self.begun_lsn();
             answer.digests_told = state::digests_told(&*newest, self.shard).map_err(view_failed)?;
         }

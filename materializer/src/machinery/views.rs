@@ -105,7 +105,7 @@ impl RoleHub {
     /// Waits for the state that `view` requests. The caller limits the wait.
     pub(crate) async fn seen(&self, view: &v1::View, deadline: Instant) -> Result<Seen, Refusal> {
         match view.view {
-            None | Some(Wanted::Linearizable(_)) => self.linearizable().await,
+            None | Some(Wanted::Linearizable(_) | Wanted::Leased(_)) => self.linearizable().await,
             Some(Wanted::AtLeastLsn(lsn)) => Ok(Seen::head(self.published.at_least(lsn).await?, 0)),
             Some(Wanted::BoundedUs(us)) => self.bounded(Duration::from_micros(us)).await,
             Some(Wanted::AtLsn(lsn)) => self.at_lsn(lsn).await,

@@ -31,6 +31,8 @@ mod quota_tests;
 #[cfg(test)]
 mod ranges_tests;
 #[cfg(test)]
+mod reach_tests;
+#[cfg(test)]
 mod settings_tests;
 #[cfg(test)]
 mod stream_tests;

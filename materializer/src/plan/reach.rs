@@ -5,7 +5,8 @@
 use super::totals::Bound;
 use super::{Planning, Unplanned};
 use crate::state::walk::Names;
-use crate::state::{ROOT_INODE, totals};
+use crate::state::{ROOT_INODE, held, totals};
+use crate::view::Keyspace;
 use bytes::Bytes;
 use dfs_wire::limits::PATH_BYTES_MAX;
 use dfs_wire::shards::{Scope, ShardSet, names};
@@ -92,7 +93,13 @@ fn from_root(planning: Planning<'_>, path: v1::Path) -> Result<Place, Unplanned>
 
 fn is_unnamed(planning: Planning<'_>, inode: u64) -> Result<bool, Unplanned> {
     let own = planning.entry(0, inode, &[])?;
-    Ok(own.is_some_and(|own| own.value.is_unnamed))
+    if !own.is_some_and(|own| own.value.is_unnamed) {
+        return Ok(false);
+    }
+    // A release in flight may delete the file. The overlay does not show that if the file had a name at that plan.
+    let holders = held::holders_key(0, inode);
+    let releasing = planning.overlay.writer(Keyspace::Control, &holders);
+    releasing.map_or(Ok(true), |ticket| Err(Unplanned::Blocked(ticket)))
 }
 
 /// Shortens the path to its first directory with rules, because all changes below that one share its totals (FOLD-Q4), or

@@ -8,7 +8,7 @@ use crate::state::{self, shards};
 use crate::view::Keyspace;
 use bytes::Bytes;
 use dfs_wire::format::SHARDS;
-use dfs_wire::shards::{FIRST_PATH_BYTES_MAX, SHARDS_MAX, ShardSet};
+use dfs_wire::shards::{FIRST_PATH_BYTES_MAX, READ_LEASES_MAX, SHARDS_MAX, ShardSet, compare};
 use dfs_wire::v1::change_shards::Change;
 use dfs_wire::v1::guard::Guard;
 use dfs_wire::v1::mutation::Kind;
@@ -32,6 +32,8 @@ pub(super) fn what(change: &Change) -> String {
         Change::Merge(shard) => format!("cannot merge shard {shard}"),
         Change::MoveTo(to) => format!("cannot move shard {}", to.shard),
         Change::SplitPerS(_) => "cannot change when shards are split".to_owned(),
+        Change::AddLease(_) => "cannot add a lease".to_owned(),
+        Change::RemoveLease(_) => "cannot remove a lease".to_owned(),
     }
 }
 
@@ -67,9 +69,66 @@ pub(super) fn changed(
             map.split_per_s = *per_s;
             CONTROL_SHARD
         }
+        Change::AddLease(path) => {
+            add_lease(&mut map, what, path)?;
+            CONTROL_SHARD
+        }
+        Change::RemoveLease(path) => {
+            remove_lease(&mut map, what, path)?;
+            CONTROL_SHARD
+        }
     };
     let map = (map != before).then_some(map);
     Ok(Changed { map, shard })
+}
+
+/// Returns a path in the form that the map has.
+fn in_map(what: &str, operation: Operation<'_>) -> Result<Bytes, Refusal> {
+    let joined = Bytes::from(walk::names(operation)?.join(&b'/'));
+    if joined.len() <= FIRST_PATH_BYTES_MAX {
+        return Ok(joined);
+    }
+    let why = format!(
+        "the path has {} bytes, and at most {FIRST_PATH_BYTES_MAX} are allowed",
+        joined.len()
+    );
+    Err(Refusal::new(Code::Invalid, what, why).advice("Choose a directory above it"))
+}
+
+fn from_root(path: &Bytes) -> v1::Path {
+    v1::Path {
+        path: path.clone(),
+        ..v1::Path::default()
+    }
+}
+
+/// FOLD-L10: a new lease is paused, because plans that follow this record do not know it yet.
+fn add_lease(map: &mut v1::ShardMap, what: &str, path: &Bytes) -> Result<(), Refusal> {
+    let (verb, path) = ("lease", &from_root(path));
+    let path = in_map(what, Operation { verb, path })?;
+    if map.read_leases.iter().any(|it| it.path == path) {
+        return Ok(());
+    }
+    if map.read_leases.len() >= READ_LEASES_MAX {
+        let why = format!("a cluster can have at most {READ_LEASES_MAX} leases");
+        let advice = "Remove one first: dfsctl shard lease --remove PATH";
+        return Err(Refusal::new(Code::State, what, why).advice(advice));
+    }
+    let state = v1::ReadLeaseState::Paused as i32;
+    map.read_leases.push(v1::ReadLease { path, state });
+    Ok(())
+}
+
+/// The request has waited for the pause of the lease, like a change of its path.
+fn remove_lease(map: &mut v1::ShardMap, what: &str, path: &Bytes) -> Result<(), Refusal> {
+    let is_it = |it: &v1::ReadLease| compare(&it.path, path).is_eq();
+    let Some(place) = map.read_leases.iter().position(is_it) else {
+        let why = format!("{} has no lease", walk::show(&from_root(path)));
+        let advice = "See all leases: dfsctl shard lease";
+        return Err(Refusal::new(Code::NotFound, what, why).advice(advice));
+    };
+    map.read_leases.remove(place);
+    Ok(())
 }
 
 /// Returns the id of the new shard. The primary of the cluster then looks for a node for it.
@@ -79,20 +138,8 @@ fn split(
     path: &Bytes,
     is_automatic: bool,
 ) -> Result<u64, Refusal> {
-    let path = &v1::Path {
-        path: path.clone(),
-        ..v1::Path::default()
-    };
-    let verb = "split a shard at";
-    let first_path = Bytes::from(walk::names(Operation { verb, path })?.join(&b'/'));
-    if first_path.len() > FIRST_PATH_BYTES_MAX {
-        let why = format!(
-            "the path has {} bytes, and at most {FIRST_PATH_BYTES_MAX} are allowed",
-            first_path.len()
-        );
-        let advice = "Split at a directory above it";
-        return Err(Refusal::new(Code::Invalid, what, why).advice(advice));
-    }
+    let (verb, path) = ("split a shard at", &from_root(path));
+    let first_path = in_map(what, Operation { verb, path })?;
     if let Some(other) = map.shards.iter().find(|it| it.first_path == first_path) {
         let why = format!("shard {} already begins at {}", other.id, walk::show(path));
         return Err(Refusal::new(Code::Exists, what, why).advice(SEE_ALL));
@@ -146,7 +193,11 @@ pub(crate) fn change(
     context: &Context<'_>,
 ) -> Result<Option<Planned>, Unplanned> {
     let map = changed(planning, change, true)?.map;
-    Ok(map.map(|map| fact(context, Kind::ShardsSet(map))))
+    Ok(map.map(|map| set(context, map)))
+}
+
+pub(crate) fn set(context: &Context<'_>, map: v1::ShardMap) -> Planned {
+    fact(context, Kind::ShardsSet(map))
 }
 
 pub(crate) fn locked(context: &Context<'_>, shards: ShardSet) -> Planned {

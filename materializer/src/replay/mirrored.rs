@@ -196,7 +196,7 @@ impl State {
     fn lsn_of(&self, asked: &Asked, now_us: u64, lag_us: u64) -> Result<u64, Refusal> {
         let stamp = self.stamp();
         let time_us = match view_of(asked) {
-            None | Some(Wanted::Linearizable(_)) => return Ok(stamp.lsn),
+            None | Some(Wanted::Linearizable(_) | Wanted::Leased(_)) => return Ok(stamp.lsn),
             Some(Wanted::BoundedUs(us)) if lag_us <= us => return Ok(stamp.lsn),
             Some(Wanted::AtLeastLsn(lsn)) if lsn <= stamp.lsn => return Ok(stamp.lsn),
             Some(Wanted::AtLsn(lsn)) if lsn <= stamp.lsn => return Ok(lsn),

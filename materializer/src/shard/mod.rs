@@ -12,6 +12,7 @@
 //! - `digests.rs`: what replicas have reported about their state; `votes.rs`: decides which replica is wrong
 //! - `snapshots.rs`: when a snapshot is due; `release.rs`: when the extents of removed files are released
 //! - `division.rs`: the map of shards; `rounds.rs`: locks of other shards; `load.rs`: where this one could be split
+//! - `read_leases.rs`: when leases for reads are held, end and pause
 //! - [`crate::control`]: the decisions for the whole cluster, if this shard contains CONTROL
 //!
 //! An input can change several parts. Each kind of input has a file in `events/`:
@@ -22,6 +23,7 @@
 //! - `refuse.rs`: lets a refusal wait until it is certainly true
 //! - `campaign.rs`: this node takes the shard; `leave.rs`: this node leaves the shard
 //! - `route.rs`: decides which primary plans a request; `shards.rs`: follows the map of shards, and changes it
+//! - `read_leases.rs`: keeps changes of leased paths back
 //! - `compare.rs`: compares digests; `doubt.rs`: handles a difference
 //! - `pins.rs`: records what policies and schedules of pins do, and blocks writers for a pin
 //! - `snapshot.rs`: lets snapshots be taken and registered; `turn.rs`: the regular checks
@@ -34,6 +36,7 @@ mod load;
 mod newcomers;
 mod node_role;
 mod note;
+mod read_leases;
 mod records;
 mod refusals;
 mod release;
@@ -70,6 +73,7 @@ use division::Division;
 use load::Load;
 use newcomers::Newcomers;
 use node_role::{Candidacy, NodeRole, Primary};
+use read_leases::ReadLeases;
 use records::{PendingAnswer, Records};
 use refusals::Refusals;
 use release::Release;
@@ -124,6 +128,7 @@ pub(crate) struct Shard<A> {
     division: Option<Division>,
     rounds: Rounds,
     load: Load,
+    read_leases: ReadLeases,
     digests: Digests,
     snapshots: Snapshots,
     turned_us: u64,
@@ -195,6 +200,7 @@ impl<A> Shard<A> {
             division,
             rounds: Rounds::default(),
             load: Load::default(),
+            read_leases: ReadLeases::default(),
             digests,
             snapshots: Snapshots::default(),
             turned_us: clocks.now_us,

@@ -58,6 +58,8 @@ pub(crate) enum ShardDuty {
     /// Unlocks all shards that have a primary of their own.
     Unlock,
     Change(v1::change_shards::Change),
+    /// Gives leases for reads the states that are due.
+    ReadLeases,
     Report(v1::ShardLoad),
 }
 

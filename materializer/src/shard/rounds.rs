@@ -76,6 +76,10 @@ impl Rounds {
         Some(next)
     }
 
+    pub(crate) fn is_locking(&self) -> bool {
+        self.phase == Phase::Locking
+    }
+
     /// Returns the requests for which the shards may stay locked.
     pub(crate) fn awaited(&self, now_us: u64) -> &[OpId] {
         match now_us.saturating_sub(self.since_us) < HOLD_MAX_US {
@@ -117,7 +121,9 @@ mod tests {
         rounds.wait(OpId(3), ShardSet::of(2));
         rounds.finished(OpId(9));
         assert_eq!(rounds.next(false, 200), None);
+        assert!(rounds.is_locking());
         rounds.finished(OpId(2));
+        assert!(!rounds.is_locking());
         let both = vec![OpId(1), OpId(3)];
         assert_eq!(rounds.next(true, 400), Some(Next::Unlock(both)));
         rounds.op = Some(OpId(4));

@@ -2,8 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
 use dfs_fs::{
-    Address, AppendOptions, Code, Committed, Fs, Refusal, UndoFilter, UndoTarget, When,
-    WriteOptions, source_of,
+    Address, AppendOptions, Code, Committed, Consistency, Fs, Refusal, UndoFilter, UndoTarget,
+    When, WriteOptions, source_of,
 };
 use dfs_sim::{FIRST_SEED_WITH_SHARDS, Options, Processes, quiet_with, run};
 use dfs_wire::v1;
@@ -196,4 +196,39 @@ fn a_busy_shard_is_split_and_merged_again_when_it_is_idle() {
         until_served(&fs, 2).await;
         until_served(&fs, 1).await;
     });
+}
+
+#[test]
+fn leased_reads_see_every_change_also_after_the_primary_has_crashed() {
+    quiet_with(SEED, |processes, [writer, reader, _]| async move {
+        divide(&processes, &writer).await;
+        let reader = reader.with_consistency(Consistency::Leased);
+        let leased = Change::AddLease("d/q".into());
+        writer.change_shards(leased).await.unwrap();
+        for made in 0..3 {
+            until_leased(&writer, "d/q").await;
+            if made == 1 {
+                processes.crash_primary().await;
+            }
+            assert_eq!(names(&reader, "d/q").await.len(), made);
+            put(&writer, &format!("d/q/{made}"), 1).await.unwrap();
+            assert_eq!(names(&reader, "d/q").await.len(), made + 1);
+        }
+        until_leased(&writer, "d/q").await;
+        assert_eq!(names(&reader, "d/q").await.len(), 3);
+        writer.rename(&at("d"), &at("e"), true).await.unwrap();
+        let gone = reader.stat(&at("d/q"), When::Head).await;
+        assert_eq!(gone.err().map(|it| it.code()), Some(Code::NotFound));
+    });
+}
+
+async fn until_leased(fs: &Fs, path: &str) {
+    for _ in 0..LOOKS {
+        let map = fs.shards().await.unwrap().value.map.unwrap();
+        if map.is_leased(path.as_bytes()) {
+            return;
+        }
+        fs.env().sleep(LOOK_EVERY).await;
+    }
+    panic!("{path} is not leased");
 }

@@ -33,7 +33,9 @@ impl Newest {
         let (lsn, passes) = match view_of(op) {
             None | Some(Wanted::AtLsn(_) | Wanted::AtTimeUs(_) | Wanted::AgoUs(_)) => (0, None),
             Some(Wanted::Linearizable(_)) => (self.lsn(), None),
-            Some(Wanted::AtLeastLsn(_) | Wanted::BoundedUs(_)) => (self.lsn(), Some(replicas)),
+            Some(Wanted::Leased(_) | Wanted::AtLeastLsn(_) | Wanted::BoundedUs(_)) => {
+                (self.lsn(), Some(replicas))
+            }
         };
         Floor { lsn, passes }
     }

@@ -69,6 +69,20 @@ pub enum Args {
         #[arg(value_name = "CHANGES|off", value_parser = per_second)]
         per_s: u64,
     },
+    /// Speed up reads of a directory that rarely changes, or list such directories
+    ///
+    /// Materializers then answer reads with `--consistency leased` at and below this path without asking the sequencer. These
+    /// reads still see every acknowledged change there, because a change waits until the lease has ended.
+    #[command(
+        after_help = "Examples:\n  dfsctl shard lease /projects\n  dfsctl shard lease\n  dfsctl shard lease --remove /projects"
+    )]
+    Lease {
+        #[arg(value_name = "PATH", value_parser = absolute, help = "The directory; without it, all leases are listed")]
+        path: Option<String>,
+        /// Remove the lease of this path
+        #[arg(long, requires = "path")]
+        remove: bool,
+    },
 }
 
 fn absolute(text: &str) -> Result<String, String> {
@@ -105,6 +119,11 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             node_id: node,
         }),
         Args::Auto { per_s } => Change::SplitPerS(per_s),
+        Args::Lease { path, remove } => match path {
+            None => return list_leases(call, &seen.value, seen.lsn),
+            Some(path) if remove => Change::RemoveLease(path.into()),
+            Some(path) => Change::AddLease(path.into()),
+        },
     };
     let dry_run = call.options.dry_run;
     let fs = fs.with_dry_run(dry_run);
@@ -114,6 +133,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         Change::SplitAt(path) => format!("split off shard {shard} at {}", quote::shown(&path)),
         Change::Merge(_) => format!("merged shard {shard}"),
         Change::MoveTo(to) => format!("moved shard {shard} to node/{}", to.node_id),
+        Change::AddLease(path) => format!("leased {}", quote::shown(&path)),
+        Change::RemoveLease(path) => format!("removed the lease of {}", quote::shown(&path)),
         Change::SplitPerS(0) => "turned automatic splits off".to_owned(),
         Change::SplitPerS(per_s) => {
             format!("turned automatic splits on, from {per_s} changes per second")
@@ -134,6 +155,19 @@ fn list(call: &Call, all: &v1::ShardList, lsn: u64) -> Outcome {
     let mut list = call.output.list("ShardList", COLUMNS.to_vec());
     for place in 0..map.shards.len() {
         list.push(lsn, item(all, &map, place))?;
+    }
+    list.end(lsn, false)
+}
+
+fn list_leases(call: &Call, all: &v1::ShardList, lsn: u64) -> Outcome {
+    let columns = vec![Column::text("PATH"), Column::text("STATE")];
+    let mut list = call.output.list("LeaseList", columns);
+    for lease in all.map.iter().flat_map(|map| &map.read_leases) {
+        let (name, state) = ([&b"/"[..], &lease.path[..]].concat(), lease.state_word());
+        let mut json = json!({ "state": state });
+        put_bytes(&mut json, "path", &name);
+        let cells = vec![quote::shown(&name), state.to_owned()];
+        list.push(lsn, Item { json, name, cells })?;
     }
     list.end(lsn, false)
 }

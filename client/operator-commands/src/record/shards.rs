@@ -12,13 +12,15 @@ pub(super) fn set(map: &v1::ShardMap) -> String {
         }
     };
     let shards: Vec<String> = map.shards.iter().map(shown).collect();
-    match map.split_per_s {
-        0 => format!("ShardsSet: {}", shards.join(", ")),
-        per_s => format!(
-            "ShardsSet: {}; split from {per_s} changes/s",
-            shards.join(", ")
-        ),
+    let mut parts = vec![shards.join(", ")];
+    if map.split_per_s > 0 {
+        parts.push(format!("split from {} changes/s", map.split_per_s));
     }
+    for lease in &map.read_leases {
+        let (leased, state) = (path(&lease.path), lease.state_word());
+        parts.push(format!("lease of {leased} {state}"));
+    }
+    format!("ShardsSet: {}", parts.join("; "))
 }
 
 pub(super) fn load(load: &v1::ShardLoad) -> String {

@@ -1,6 +1,8 @@
 //! Shows the state of a cluster in raw numbers.
 use super::problems::{Problem, problems};
-use super::{Health, Seen, formats, history, members, mirror, removed, repairs, unit_state};
+use super::{
+    Health, Seen, formats, history, members, mirror, removed, repairs, shards, unit_state,
+};
 use crate::record;
 use dfs_env::hex;
 use dfs_wire::v1;
@@ -46,6 +48,9 @@ pub(crate) fn to_json(seen: &Seen) -> Value {
     });
     if let Some(report) = mirror::report(&seen.status) {
         fields["mirror"] = mirror::to_json(report);
+    }
+    if let all @ [_, ..] = shards::all(seen) {
+        fields["shards"] = shards::to_json(all);
     }
     fields
 }

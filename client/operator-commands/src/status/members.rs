@@ -134,16 +134,19 @@ fn materializer(
     answer: Option<&v1::MaterializerStatusAnswer>,
 ) -> Row {
     let state = match answer {
-        None => "silent",
-        Some(answer) if !answer.halted.is_empty() => "halted",
-        Some(answer) if !answer.doubt.is_empty() => "doubted",
-        Some(answer) => answer.role.as_str(),
+        None => "silent".to_owned(),
+        Some(answer) if !answer.halted.is_empty() => "halted".to_owned(),
+        Some(answer) if !answer.doubt.is_empty() => "doubted".to_owned(),
+        Some(answer) => match answer.other_shard() {
+            Some(shard) => format!("leads shard {shard}"),
+            None => answer.role.clone(),
+        },
     };
     // If the member does not answer, uses the value from its last heartbeat.
     let applied = answer.map_or(member.applied_lsn, |answer| answer.applied_lsn);
     Row {
         name: format!("materializer/{}", member.node_id),
-        state: state.into(),
+        state,
         live: seen.is_led().then_some(!member.gone),
         end: Some(applied),
         lag: Some(seen.last_lsn().saturating_sub(applied)),

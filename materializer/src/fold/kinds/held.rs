@@ -23,7 +23,7 @@ pub(crate) fn let_go(stage: &mut Stage<'_>, gone: v1::LetGo) -> Result<(), ViewE
     let (tree, inode) = (gone.tree, gone.inode);
     let key = key(gone.session, tree, inode);
     if stage.value::<()>(Keyspace::Control, &key)?.is_none() {
-        return Ok(());
+        return note_in_overlay(stage, &holders_key(tree, inode));
     }
     stage.put::<()>(Keyspace::Control, &key, None)?;
     let sessions = holders(&stage.read(), tree, inode)?.saturating_sub(1);
@@ -39,4 +39,13 @@ pub(crate) fn let_go(stage: &mut Stage<'_>, gone: v1::LetGo) -> Result<(), ViewE
     };
     file_content::drop_all(stage, tree, &row.value)?;
     stage.put_row::<EntryValue>(Versioned::Namespace, &key, None)
+}
+
+/// FOLD-L2: another primary may have planned the hold. So the overlay shows this release in flight in any case.
+fn note_in_overlay(stage: &mut Stage<'_>, key: &[u8]) -> Result<(), ViewError> {
+    if !stage.is_overlay() {
+        return Ok(());
+    }
+    let same = stage.value::<HoldersValue>(Keyspace::Control, key)?;
+    stage.put(Keyspace::Control, key, same.as_ref())
 }

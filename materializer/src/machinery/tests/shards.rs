@@ -1,8 +1,12 @@
-//! Tests two shards with single requests: redirects, locks, and attempts that reach different primaries (FOLD-L2 to L9).
+//! Tests two shards with single requests: redirects, locks, and attempts that reach different primaries (FOLD-L2 to L10).
 use super::formats::{in_force, says, uses};
 use super::*;
 use dfs_wire::format::FORMAT;
+use dfs_wire::limits::SESSION_SLOTS;
+use dfs_wire::shards::READ_LEASE_US;
 use dfs_wire::v1::change_shards::Change;
+use dfs_wire::v1::view::View as Wanted;
+use std::time::Duration;
 
 /// Node 1 has `/a`, and node 2 has `/b`. Both clients use the same session.
 struct Two {
@@ -189,7 +193,7 @@ fn the_primary_of_the_cluster_plans_for_a_shard_whose_node_is_gone() {
         two.nodes[1].role.stop().await;
         two.cluster.set_gone(2, true);
         let env = two.nodes[0].env.clone();
-        env.sleep(std::time::Duration::from_secs(1)).await;
+        env.sleep(Duration::from_secs(1)).await;
         let request = two.routed(0, 1, create("b/f", b"x"));
         let answer = two.first.ask(request).await.unwrap();
         assert!(matches!(answer.body, Some(Body::Done(_))), "{answer:?}");
@@ -197,5 +201,100 @@ fn the_primary_of_the_cluster_plans_for_a_shard_whose_node_is_gone() {
 
         let _again = two.cluster.start(2).await;
         assert!(unlocked(&mut two.first).await > two.term);
+    });
+}
+
+#[test]
+fn the_status_names_the_shards_and_their_primaries() {
+    SimWorld::run(2605, |world| async move {
+        let mut two = Two::start(&world).await;
+        unlocked(&mut two.second).await;
+        for (node, other_shard) in two.nodes.iter().zip([None, Some(1)]) {
+            let status = node.role.status().await.unwrap();
+            let all = status.shards.iter().map(|it| (it.shard, it.node_id));
+            assert_eq!(all.collect::<Vec<_>>(), [(0, 1), (1, 2)]);
+            assert_eq!(status.other_shard(), other_shard);
+        }
+    });
+}
+
+/// Leases `/b`, and returns when the second node has just learnt that its state with this lease is the newest.
+async fn lease(two: &mut Two) {
+    let add = change(Change::AddLease("/b".into()));
+    two.first.mutate(60, 1, add).await.unwrap();
+    for _ in 0..PATIENCE_MS {
+        let map = shards(&mut two.second).await.map.unwrap();
+        if map.is_leased(b"b/f") && map.unlocked().has(1) {
+            return;
+        }
+        tick(&two.second.env).await;
+    }
+    panic!("the lease is not held");
+}
+
+const LEASED: Option<Wanted> = Some(Wanted::Leased(true));
+
+#[test]
+fn a_lease_replaces_the_sequencer_only_for_its_paths_and_its_time() {
+    SimWorld::run(2606, |world| async move {
+        let mut two = Two::start(&world).await;
+        lease(&mut two).await;
+        let _silent = two.cluster.log.hold_ends().await;
+        assert!(two.second.names("b", LEASED).await.unwrap().is_empty());
+        let missing = two.second.stat("b/f", LEASED).await.unwrap_err();
+        assert_eq!(missing.code(), Code::NotFound);
+        let env = two.second.env.clone();
+        let time = Duration::from_micros(READ_LEASE_US);
+        for (path, view) in [("a", LEASED), ("b", None)] {
+            let read = env.timeout(time / 4, two.second.stat(path, view)).await;
+            assert!(read.is_err(), "{path} was read without the sequencer");
+        }
+        env.sleep(time / 2).await;
+        let late = two.second.stat("b", LEASED).await.unwrap_err();
+        assert_eq!(late.code(), Code::Unavailable);
+    });
+}
+
+#[test]
+fn a_change_of_a_leased_file_waits_also_under_another_name() {
+    SimWorld::run(2607, |world| async move {
+        let mut two = Two::start(&world).await;
+        two.first.mutate(0, 1, create("b/f", b"x")).await.unwrap();
+        let (from, to) = (Some(at("b/f")), Some(at("a/same")));
+        let link = v1::mutate::Op::Link(v1::Link { from, to });
+        two.first.mutate(1, 1, link).await.unwrap();
+        lease(&mut two).await;
+        let own = two.routed(1, 2, create("b/g", b"x"));
+        assert_eq!(redirect(two.second.ask(own).await.unwrap()), (0, true));
+
+        let (env, time) = (two.first.env.clone(), Duration::from_micros(READ_LEASE_US));
+        let begun = env.now();
+        two.first.mutate(3, 1, create("a/g", b"x")).await.unwrap();
+        assert!(env.now() - begun < time, "another path has waited");
+        let write = commit("a/same", b"new", v1::CommitMode::Replace);
+        two.first.mutate(4, 1, write).await.unwrap();
+        assert!(env.now() - begun >= time * 2, "FOLD-L10");
+        assert_eq!(two.second.stat("b/f", LEASED).await.unwrap().size, 3);
+    });
+}
+
+#[test]
+fn a_node_that_is_no_replica_any_more_leaves_its_shard() {
+    SimWorld::run(2608, |world| async move {
+        let mut two = Two::start(&world).await;
+        let member = two.cluster.member(2);
+        two.cluster.set_member(v1::Member {
+            removed: true,
+            gone: true,
+            ..member
+        });
+        for slot in 0..SESSION_SLOTS - 1 {
+            let own = two.routed(1, slot, create(&format!("b/{slot}"), b"x"));
+            if code(&two.second.ask(own).await) == Some(Code::Moved) {
+                return;
+            }
+            two.second.env.sleep(Duration::from_millis(100)).await;
+        }
+        panic!("it still plans");
     });
 }

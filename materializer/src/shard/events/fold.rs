@@ -140,6 +140,7 @@ impl<A> Shard<A> {
             Work::Control(duty) => self.control.finished(duty),
             Work::ReleaseContent => self.release.finished(),
             Work::Shards(ShardDuty::Change(_)) => self.control.sharding.finished(),
+            Work::Shards(ShardDuty::ReadLeases) => self.read_leases.finished(),
             Work::Shards(_) => self.rounds.finished(id),
             _ => {}
         }

@@ -5,6 +5,7 @@ use crate::plan::PlanId;
 use crate::shard::load::Load;
 use crate::shard::newcomers::Newcomers;
 use crate::shard::node_role::{NodeRole, Standing};
+use crate::shard::read_leases::ReadLeases;
 use crate::shard::release::Release;
 use crate::shard::rounds::Rounds;
 use crate::shard::slots::Slots;
@@ -31,6 +32,7 @@ impl<A> Shard<A> {
                 self.control = Control::default();
                 self.release = Release::default();
                 (self.rounds, self.load) = (Rounds::default(), Load::default());
+                self.read_leases = ReadLeases::default();
                 self.requests.leave();
                 self.refusals.clear();
                 self.stand();

@@ -10,6 +10,7 @@ mod fold;
 mod leave;
 mod pins;
 mod plan;
+mod read_leases;
 mod reap;
 mod refuse;
 mod route;

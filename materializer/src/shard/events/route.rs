@@ -3,13 +3,16 @@
 use super::arrive::{behind, stored};
 use crate::control::Duty;
 use crate::failure::Failure;
+use crate::plan::reap::Reaping;
 use crate::plan::{Planning, Reach, Unplanned};
 use crate::shard::Shard;
 use crate::shard::node_role::Lock;
 use crate::shard::requests::{Arrival, OpId, ShardDuty, Work};
 use crate::state;
+use crate::view::Keyspace;
 use dfs_wire::shards::ShardSet;
 use dfs_wire::v1::answer::Body;
+use dfs_wire::v1::mutate::Op;
 use dfs_wire::{CONTROL_SHARD, v1};
 
 impl<A> Shard<A> {
@@ -53,6 +56,9 @@ impl<A> Shard<A> {
                 return Ok(false);
             }
         };
+        if self.waits_for_lock(id) || self.waits_for_read_leases(id, &reach) {
+            return Ok(false);
+        }
         let slot = self.requests.get(id).and_then(|op| op.work.slot());
         let is_routed = slot.is_some_and(|it| it.follows_redirects && it.newcomer.is_none());
         let only = reach.shards.only().filter(|_| is_routed);
@@ -83,6 +89,28 @@ impl<A> Shard<A> {
         }
     }
 
+    /// FOLD-L3: a release changes the holders or locks of a file without having its shard. If it followed a lock that is
+    /// not folded, its rows in the overlay would hide the last changes of that shard from the plans under the lock.
+    fn waits_for_lock(&mut self, id: OpId) -> bool {
+        let op = self.requests.get(id).filter(|_| self.rounds.is_locking());
+        let is_release = op.is_some_and(|op| match &op.work {
+            Work::Mutate { request, .. } => matches!(request.op, Some(Op::Release(_))),
+            work => matches!(work, Work::ReleaseContent),
+        });
+        is_release && self.waits_for_map(id)
+    }
+
+    /// Lets the request wait if a record in flight changes the map. Returns false if there is none.
+    pub(super) fn waits_for_map(&mut self, id: OpId) -> bool {
+        let overlay = self.node_role.primary().map(|primary| &primary.overlay);
+        let Some(ticket) = overlay.and_then(|it| it.writer(Keyspace::Control, state::shards::KEY))
+        else {
+            return false;
+        };
+        self.requests.block(id, ticket);
+        true
+    }
+
     fn reach_of(&self, id: OpId) -> Result<Reach, Unplanned> {
         let (Some(division), Some(primary), Some(op)) = (
             &self.division,
@@ -104,7 +132,11 @@ impl<A> Shard<A> {
             // Plans of all shards rely on their sessions (FOLD-N8) and on the format.
             Work::Control(Duty::EndSessions(_) | Duty::RaiseFormat(_))
             | Work::Merge(_)
-            | Work::Shards(ShardDuty::Change(_)) => Ok(Reach::everything()),
+            | Work::Shards(ShardDuty::Change(_) | ShardDuty::ReadLeases) => Ok(Reach::everything()),
+            // Such a file may have further names in any directory.
+            Work::Reap(Reaping::Entries(_, all)) if all.iter().any(|it| it.value.linked) => {
+                Ok(Reach::everything())
+            }
             _ => Ok(Reach::default()),
         }
     }
@@ -138,11 +170,12 @@ impl<A> Shard<A> {
         let Some(primary) = self.node_role.primary().filter(|_| self.division.is_some()) else {
             return false;
         };
-        if !primary.overlay.take_linked_read() || self.lacking(ShardSet::ALL).is_empty() {
+        if !primary.overlay.take_linked_read() {
             return false;
         }
-        if let Some(op) = self.requests.get_mut(id) {
-            op.needs_all_shards = true;
+        match self.requests.get_mut(id) {
+            Some(op) if !op.needs_all_shards => op.needs_all_shards = true,
+            _ => return false,
         }
         self.requests.put_back(id);
         true

@@ -24,15 +24,22 @@ impl<A> Shard<A> {
             return Ok(());
         };
         let all = &division.map.shards;
+        let node_id = self.own.owner.node_id;
+        // FOLD-X4b: only replicas compare their digests, so no other node may plan.
+        let is_replica = state::is_replica(&self.folded, self.own.shard, node_id)?;
         let is_own = |it: &v1::Shard| {
             it.id == primary.shard
-                && (it.id == self.own.shard || it.node_id == self.own.owner.node_id)
+                && (it.id == self.own.shard || (is_replica && it.node_id == node_id))
         };
         let Some(place) = all.iter().position(is_own) else {
             self.leave();
             return Ok(());
         };
         primary.ids.interleave(&self.folded, place, all.len())?;
+        let (leases, now_us) = (&division.map.read_leases, self.clocks.now_us);
+        for id in self.read_leases.follow(leases, now_us) {
+            self.requests.queue_again(id);
+        }
         let lsn = all[place].unlocked_lsn;
         match primary.lock {
             Lock::Never => return Ok(()),
@@ -65,6 +72,9 @@ impl<A> Shard<A> {
         let Some(shard) = given.filter(|_| may).map(|it| it.id) else {
             return Ok(Claim::Wait);
         };
+        if !state::is_replica(&self.folded, self.own.shard, self.own.owner.node_id)? {
+            return Ok(Claim::Wait);
+        }
         let prev_term = state::term(&self.folded, shard)?.map_or(0, |term| term.lsn);
         Ok(Claim::OtherShard { shard, prev_term })
     }
@@ -108,6 +118,9 @@ impl<A> Shard<A> {
         if let Some(duty) = duty {
             self.submit(Work::Shards(duty));
         }
+        if self.is_primary() && self.read_leases.begin_change(now_us) {
+            self.submit(Work::Shards(ShardDuty::ReadLeases));
+        }
         Ok(())
     }
 
@@ -135,6 +148,9 @@ impl<A> Shard<A> {
     }
 
     pub(super) fn do_shard_duty(&mut self, id: OpId, duty: &ShardDuty) {
+        if matches!(duty, ShardDuty::ReadLeases) && self.waits_for_map(id) {
+            return;
+        }
         let (Some(division), Some(primary)) = (&self.division, self.node_role.primary()) else {
             return self.finish_now(id, Body::Done(v1::Done::default()));
         };
@@ -150,12 +166,17 @@ impl<A> Shard<A> {
             }
             self.rounds.unlocking = to_unlock;
         }
+        let advanced = match duty {
+            ShardDuty::ReadLeases => self.read_leases.advanced(&division.map, self.clocks.now_us),
+            _ => None,
+        };
         let folded = self.folded.clone();
         let planned = self.planned(id, |_, primary, context| match duty {
             ShardDuty::Lock => Ok((!to_lock.is_empty()).then(|| shards::locked(context, to_lock))),
             ShardDuty::Unlock => {
                 Ok((!to_unlock.is_empty()).then(|| shards::unlocked(context, to_unlock)))
             }
+            ShardDuty::ReadLeases => Ok(advanced.map(|map| shards::set(context, map))),
             ShardDuty::Report(load) => Ok(Some(shards::load(context, load.clone()))),
             ShardDuty::Change(change) => {
                 let planning = Planning {

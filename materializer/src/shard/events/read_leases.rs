@@ -1,0 +1,52 @@
+//! Keeps changes back while replicas may read their paths under a lease (FOLD-L10).
+use crate::plan::{Reach, safe_mode};
+use crate::shard::Shard;
+use crate::shard::read_leases::Met;
+use crate::shard::requests::{OpId, Work};
+use bytes::Bytes;
+use dfs_wire::shards::ShardSet;
+use dfs_wire::v1;
+use dfs_wire::v1::change_shards::Change;
+use dfs_wire::v1::mutate::Op;
+
+impl<A> Shard<A> {
+    /// Returns true if the request now waits, or has its answer.
+    pub(super) fn waits_for_read_leases(&mut self, id: OpId, reach: &Reach) -> bool {
+        let Some(op) = self
+            .requests
+            .get(id)
+            .filter(|_| !self.read_leases.is_empty())
+        else {
+            return false;
+        };
+        let paths = changed_paths(&op.work, reach);
+        match self.read_leases.meet(&paths, self.clocks.now_us) {
+            Met::NoLease => return false,
+            // A record in flight may end the pause.
+            Met::OnlyPaused => return self.waits_for_map(id),
+            Met::InUse if self.leads_other_shard() => self.pass_on(id),
+            Met::InUse => self.read_leases.wait(id),
+        }
+        true
+    }
+}
+
+/// Returns the paths at and below which the work may change what a stat or a listing shows.
+fn changed_paths(work: &Work, reach: &Reach) -> Vec<Bytes> {
+    let changes_files = match work {
+        Work::Mutate { slot: None, .. } => false,
+        Work::Mutate { request, .. } => match &request.op {
+            Some(Op::ChangeShards(v1::ChangeShards {
+                change: Some(Change::RemoveLease(path)),
+            })) => return vec![path.clone()],
+            op => op.as_ref().is_some_and(safe_mode::changes_files),
+        },
+        Work::Merge(_) | Work::Reap(_) => true,
+        _ => false,
+    };
+    match changes_files {
+        false => Vec::new(),
+        true if reach.shards == ShardSet::ALL => vec![Bytes::new()],
+        true => reach.paths.clone(),
+    }
+}
