@@ -10,7 +10,8 @@ costs:    Eight materializers lead 1, 2, 4 and 8 shards, while one client for ea
 split:    A shard with `--files` files is split and merged under load. No request may fail. It prints the longest time
           between two changes of one writer, from the log.
 released: The released build writes a cluster. This build opens it and splits it into eight shards. All earlier states must
-          stay the same, and the commands of the released client must work within and across shards.
+          stay the same. Every command of the released client must work, within and across shards, except for those that
+          start servers.
 """
 import argparse
 import json
@@ -138,29 +139,88 @@ def split(arguments, work):
         cluster.run("verify", "digest", "--refold", "--timeout", "10m")
 
 
-def use_released(cluster, released):
-    def old(*words, data=None):
-        done = subprocess.run([released, *map(str, words)], env=cluster.environment, input=data, capture_output=True)
-        assert done.returncode == 0, f"released dfsctl {' '.join(map(str, words))}: {done.stderr.decode()}"
+class Released:
+    """The released client. It notes which of its commands were run."""
+
+    # These start processes of their own, and are no clients of this cluster.
+    SERVERS = {"dev", "serve", "bench"}
+
+    def __init__(self, cluster, dfsctl):
+        self.cluster, self.dfsctl, self.used = cluster, os.path.abspath(dfsctl), set()
+
+    def __call__(self, *words, data=None, codes=(0,)):
+        words = [str(word) for word in words]
+        done = subprocess.run([self.dfsctl, *words], env=self.cluster.environment, input=data, capture_output=True)
+        assert done.returncode in codes, f"released dfsctl {' '.join(words)}: {done.returncode}: {done.stderr.decode()}"
+        self.used.add(words[0])
         return done.stdout
 
-    content = os.urandom(100_000)
+    def unused(self):
+        listed = self("--help").decode().partition("Commands:\n")[2].partition("\n\n")[0]
+        return set(re.findall(r"^  (\S+)", listed, re.M)) - self.used - self.SERVERS
+
+
+def use_files(old, here, there):
+    """Runs the commands for files within and across the shards of two directories."""
+    content, local = os.urandom(100_000), old.cluster.work / f"local-{here[1:]}"
+    old("mkdir", "-p", f"{here}/new/deep")
+    old("put", "-", f"{here}/new/deep/f", data=content)
+    old("cp", f"{here}/new/deep/f", f"{there}/copy")
+    old("mv", f"{here}/new", f"{there}/moved")
+    old("test", "-e", f"{here}/new", codes=(1,))
+    assert old("cat", f"{there}/moved/deep/f") == old("cat", f"{there}/copy") == content, "other bytes"
+    assert old("head", "-c", 9, f"{there}/copy") + old("tail", "-c", "+10", f"{there}/copy") == content, "other parts"
+    old("get", f"{there}/moved", local)
+    old("sync", f"file:{local}", f"{here}/synced")
+    old("diff", "--checksum", f"{here}/synced", f"{there}/moved")
+    old("chmod", "600", f"{there}/copy")
+    old("chown", "1000:1000", f"{there}/copy")
+    old("setfacl", "-m", "u:1001:r", f"{there}/copy")
+    old("touch", f"{there}/empty")
+    old("ln", f"{there}/copy", f"{here}/link")
+    old("ln", "-s", f"{there}/copy", f"{here}/symlink")
+    old("xattr", "set", f"{here}/link", "user.a=b")
+    assert old("xattr", "get", f"{there}/copy", "user.a").strip() == b"b", "the names of one file differ"
+    old("xattr", "list", f"{there}/copy")
+    old("xattr", "remove", f"{there}/copy", "user.a")
+    old("append", "-", f"{here}/symlink", data=b"more")
+    assert old("cat", f"{here}/link") == content + b"more", "the append has not followed the symlink"
+    old("truncate", "-s", "10", f"{there}/copy")
+    assert old("cat", f"{here}/link") == content[:10], "the names of one file differ"
+    old("run", data=f"mkdir {here}/ran\nmkdir {there}/ran-too\n".encode())
+    old("hdfs", "dfs", "-mv", f"{here}/ran", f"{there}/ran-too")
+    old("test", "-d", f"{there}/ran-too/ran")
+    for looks in ("ls", "stat", "find", "du", "tree", "getfacl", "why"):
+        old(looks, there)
+    old("checksum", f"{there}/copy")
+    old("rm", "-r", "-y", f"{there}/moved")
+
+
+def use_cluster(old):
+    """Runs the commands for operators, and those that need no cluster."""
+    cluster = old.cluster
+    old("connect", cluster.sequencer)
+    old("config", "set", "name_bytes_max", 200)
+    assert b"200" in old("config", "get", "name_bytes_max"), "the setting has not changed"
+    old("config", "unset", "name_bytes_max")
+    node = old("node", "list", "-o", "name").split()[0].decode()
+    lines = [
+        "df", "status", "top -n 1", "version", "help", "man put", "completions bash", "profile list", "profile test",
+        "config history", "config settings", f"node get {node}", "log tail --from 1", f"log show {last_lsn(cluster)}",
+        "log usage", "log snapshot", "verify digest --refold",
+    ]
+    for line in lines:
+        old(*line.split())
+    # It also judges the machine, and a cluster that stores everything once.
+    assert json.loads(old("doctor", "-o", "json", codes=(0, 1))), "doctor has printed nothing"
+
+
+def use_released(cluster, released):
+    old = Released(cluster, released)
     for here, there in zip(DIRECTORIES, DIRECTORIES[1:] + DIRECTORIES[:1]):
-        old("mkdir", "-p", f"{here}/new/deep")
-        old("put", "-", f"{here}/new/deep/f", data=content)
-        old("cp", f"{here}/new/deep/f", f"{there}/copy")
-        old("mv", f"{here}/new", f"{there}/moved")
-        old("chmod", "600", f"{there}/copy")
-        old("touch", f"{there}/empty")
-        assert old("cat", f"{there}/moved/deep/f") == old("cat", f"{there}/copy") == content, "other bytes"
-        old("ln", f"{there}/copy", f"{here}/link")
-        old("append", "-", f"{here}/link", data=b"more")
-        old("truncate", "-s", "10", f"{there}/copy")
-        assert old("cat", f"{here}/link") == content[:10], "the names of one file differ"
-        for looks in ("ls", "stat", "find", "du", "tree", "checksum", "getfacl"):
-            old(looks, there)
-        old("rm", "-r", "-y", f"{there}/moved")
-    old("status")
+        use_files(old, here, there)
+    use_cluster(old)
+    assert not old.unused(), f"these commands were not run: {old.unused()}"
 
 
 def released(arguments, work):
@@ -182,7 +242,7 @@ def released(arguments, work):
         assert len(shards(cluster)) == 1, "it does not open as one shard"
         before = [checksum(cluster, f"/@{lsn}") for lsn in moments]
         divide(cluster, DIRECTORIES[1:])
-        use_released(cluster, os.path.abspath(arguments.released))
+        use_released(cluster, arguments.released)
         assert [checksum(cluster, f"/@{lsn}") for lsn in moments] == before, "the past has changed"
         for version, lsn in enumerate(moments):
             for directory in DIRECTORIES:

@@ -236,13 +236,20 @@ impl Nemesis {
         voters.first().copied()
     }
 
-    /// Returns the materializer that may append, or the first one if none is known.
+    /// Returns the primary, or that of a random shard if there are several. If none is known, returns the first materializer.
     pub(crate) async fn primary(&self) -> Option<&Process> {
         let said = self.status().await.and_then(|status| {
             let mut answers = status.materializers.iter();
             let is_primary = |answer: &dfs_wire::v1::MaterializerStatusAnswer| answer.is_primary();
             let found = answers.find(|(_, answer)| answer.as_ref().is_ok_and(is_primary));
-            found.and_then(|(member, _)| self.cluster.at(&member.address))
+            let (member, answer) = found?;
+            let mut led = answer.as_ref().ok()?.shards.clone();
+            led.retain(|shard| shard.node_id != 0);
+            if led.len() < 2 {
+                return self.cluster.at(&member.address);
+            }
+            let drawn = self.dice.lock().one_of(&led)?;
+            self.cluster.at(&drawn.address)
         });
         said.or(self.cluster.of(Role::Materializer).first().copied())
     }

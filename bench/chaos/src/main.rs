@@ -7,6 +7,7 @@
 //! - `readers.rs`, `witness.rs`: make millions of reads, and judge each one immediately
 //! - `movers.rs`: renames and lists in several directories; `linearizable.rs`: checks these and the registers without
 //!   their LSNs
+//! - `sharding.rs`: splits, merges and moves shards during the load
 //! - `settle.rs`, `found.rs`: wait until the cluster is healthy, and read everything back; `judge.rs`: finds
 //!   contradictions (pure)
 //! - `gaps.rs`, `fsyncs.rs`, `cpu.rs`, `said.rs`, `report.rs`: results; `run.rs`: makes a run
@@ -36,6 +37,7 @@ mod run;
 mod said;
 mod scenario;
 mod settle;
+mod sharding;
 mod witness;
 
 use anyhow::{Context, Result, bail};
@@ -86,9 +88,12 @@ struct Arguments {
     /// Log units, each in its own process
     #[arg(long, default_value_t = 4)]
     units: usize,
-    /// Materializers. Each holds the shard
+    /// Materializers; there are at least as many as shards
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=5))]
     materializers: u64,
+    /// Shards at the start. With several, the movers rename across them, while they are split, merged and moved
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=5))]
+    shards: u64,
     /// Linearizable reads in flight besides the load, by clients that know one materializer each; default 0, for
     /// stale-reads 96
     #[arg(long, value_parser = clap::value_parser!(u64).range(0..=1_024))]
@@ -156,7 +161,7 @@ async fn whole(arguments: &Arguments) -> Result<ExitCode> {
     let size = Size {
         sequencers: arguments.sequencers.unwrap_or(scenario.sequencers()),
         units: arguments.units,
-        materializers: arguments.materializers as usize,
+        materializers: arguments.materializers.max(arguments.shards) as usize,
     };
     cluster::check(size)?;
     if size.sequencers < scenario.sequencers() {
@@ -298,6 +303,7 @@ fn options(arguments: &Arguments, size: Size, dir: PathBuf) -> Options {
         },
         readers: arguments.readers.unwrap_or(arguments.scenario.readers()),
         movers: arguments.movers.unwrap_or(movers),
+        shards: arguments.shards as usize,
         every: arguments.every.map(Duration::from_secs_f64),
         errors: arguments.errors,
         patience: Duration::from_millis(arguments.patience_ms),

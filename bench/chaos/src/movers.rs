@@ -8,7 +8,7 @@ use crate::run::Options;
 use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
 use dfs_env::Task;
-use dfs_fs::{Address, Committed, Fs, Refusal, When, WriteOptions, source_of};
+use dfs_fs::{Address, Committed, Consistency, Fs, Refusal, When, WriteOptions, source_of};
 use dfs_linearizability::{Call, Operation, Shape, evidence, path};
 use dfs_wire::v1;
 use dfs_wire::v1::mutate::Op;
@@ -32,7 +32,7 @@ pub(crate) struct Movers {
 struct Mover {
     load: Arc<Load>,
     fs: Fs,
-    /// A client that knows only one materializer. It makes half of the listings.
+    /// A client that knows only one materializer. It makes half of the listings, and accepts leases if there are shards.
     pinned: Fs,
     name: String,
     dice: Dice,
@@ -58,11 +58,16 @@ impl Movers {
             made.context("cannot make a directory")?;
             operations.push(before_the_run(mkdir(directory)));
         }
+        let consistency = match options.shards {
+            1 => Consistency::Linearizable,
+            _ => Consistency::Leased,
+        };
         for number in 0..options.movers {
+            let (_, pinned) = &pinned[number as usize % pinned.len()];
             let mover = Mover {
                 load: load.clone(),
                 fs: clients[number as usize % clients.len()].clone(),
-                pinned: pinned[number as usize % pinned.len()].1.clone(),
+                pinned: pinned.with_consistency(consistency),
                 name: format!("mover-{number}"),
                 dice: Dice::new(!options.seed.wrapping_mul(1_009).wrapping_add(number)),
             };

@@ -17,6 +17,7 @@ use crate::report::{self, Counts, Gaps, Machine, Report};
 use crate::said::said;
 use crate::scenario::{Scenario, play};
 use crate::settle::{Calm, Settled, settle};
+use crate::sharding::{self, Sharding};
 use crate::witness::Witness;
 use anyhow::{Context, Result, anyhow};
 use dfs_env::{Env, Task};
@@ -47,6 +48,8 @@ pub(crate) struct Options {
     pub(crate) readers: u64,
     /// The number of clients that rename and list besides the load.
     pub(crate) movers: u64,
+    /// The number of shards at the start.
+    pub(crate) shards: usize,
     pub(crate) every: Option<Duration>,
     /// The number of calls that must fail.
     pub(crate) errors: Option<u64>,
@@ -98,6 +101,7 @@ pub(crate) async fn run(stage: &Stage, options: &Options) -> Result<Report> {
         .context("the cluster does not come up")?;
     let settled = Box::pin(settle(&stage.env, &eye, &stage.cluster, Calm::Quiet)).await;
     settled.map_err(|ill| anyhow!("the cluster does not come up: {ill}"))?;
+    Box::pin(sharding::divide(&stage.env, &eye, options.shards)).await?;
     let mut ended = Box::pin(press(stage, options, &clients, &eye)).await?;
     let settled = Box::pin(settle(&stage.env, &eye, &stage.cluster, Calm::Quiet)).await;
     let mut wrong = ended.witness.wrong();
@@ -142,6 +146,7 @@ async fn press(stage: &Stage, options: &Options, clients: &Clients, eye: &Fs) ->
     let is_inline = options.scenario.is_inline();
     let load = Load::prepare(&doors[0], stage.env.clone(), length, is_inline).await?;
     let movers = Movers::begin(&load, &doors, &pinned, options).await?;
+    let sharding = Sharding::begin(&load, &doors[0], options);
     let cpu_before = cpu::used_us(&stage.cluster);
     let mut tasks = load.begin(&doors, options.pace, options.seed);
     for (number, (name, fs)) in pinned.into_iter().enumerate() {
@@ -168,13 +173,8 @@ async fn press(stage: &Stage, options: &Options, clients: &Clients, eye: &Fs) ->
         marks: Mutex::default(),
         unexpected: Mutex::default(),
     };
-    Box::pin(play(
-        &nemesis,
-        options.scenario,
-        options.every,
-        options.errors,
-    ))
-    .await;
+    let playing = play(&nemesis, options.scenario, options.every, options.errors);
+    Box::pin(playing).await;
     nemesis.heal();
     join(tasks).await?;
     let moves = movers.end().await?;
@@ -186,10 +186,9 @@ async fn press(stage: &Stage, options: &Options, clients: &Clients, eye: &Fs) ->
         Scenario::Healthy => cpu::each_us(&cpu_before, &cpu_after, answered + moves.len()),
         _ => BTreeMap::new(), // for processes that were killed, only the time since the last start is known
     };
-    let (marks, unexpected) = (
-        nemesis.marks.lock().clone(),
-        nemesis.unexpected.lock().clone(),
-    );
+    let mut unexpected = sharding.end().await?;
+    unexpected.append(&mut nemesis.unexpected.lock());
+    let marks = nemesis.marks.lock().clone();
     Ok(Ended {
         history,
         moves,
@@ -272,7 +271,7 @@ fn compose(
         command: options.command.clone(),
         date: date(&stage.env),
         machine: Machine::here(),
-        system: system(stage, options.size),
+        system: system(stage, options),
         scenario: format!("{:?}", options.scenario),
         seed: options.seed,
         seconds: options.seconds,
@@ -296,17 +295,23 @@ fn compose(
     }
 }
 
-fn system(stage: &Stage, size: Size) -> String {
+fn system(stage: &Stage, options: &Options) -> String {
     let Size {
         sequencers,
         units,
         materializers,
-    } = size;
+    } = options.size;
     let place = match stage.network {
         Some(_) => "a network namespace each",
         None => "on loopback",
     };
-    format!("sequencers {sequencers}, units {units}, materializers {materializers}, {place}")
+    let shards = match options.shards {
+        1 => String::new(),
+        shards => format!(", shards {shards}"),
+    };
+    format!(
+        "sequencers {sequencers}, units {units}, materializers {materializers}{shards}, {place}"
+    )
 }
 
 fn date(env: &Env) -> String {
