@@ -32,11 +32,10 @@ pub fn is_empty_variable(name: &str) -> bool {
 }
 
 /// Replaces a leading `~` by the home directory: shells do not expand it in `--dir=~/x`, in variables and in files.
-/// If the path exists as written, it is returned unchanged.
+/// If the path exists as written, it is returned unchanged. Other paths are not looked up, because a mount may not answer.
 pub fn expanded(path: &Path) -> PathBuf {
-    let home = variable("HOME").filter(|_| !path.exists());
-    match (path.strip_prefix("~"), home) {
-        (Ok(below), Some(home)) => Path::new(&home).join(below),
+    match (path.strip_prefix("~"), variable("HOME")) {
+        (Ok(below), Some(home)) if !path.exists() => Path::new(&home).join(below),
         _ => path.to_path_buf(),
     }
 }

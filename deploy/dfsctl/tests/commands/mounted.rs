@@ -60,6 +60,7 @@ fn every_promise_of_the_mount_holds() {
         .env_clear()
         .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
     system.settle(&mut command);
+    command.env("HOME", system.path("home")); // with it, paths of options are expanded
     command.args([SCRIPT, env!("CARGO_BIN_EXE_dfsctl"), &server.to_string()]);
     command.stdin(Stdio::null()).process_group(0);
     command
