@@ -462,7 +462,9 @@ impl Filesystem for Kernel {
     ) {
         let (name, value) = (bytes_of(name), Some(Bytes::copy_from_slice(value)));
         let call = self.begin(req, ino, "setxattr");
+        let process = call.process();
         self.serve(call, reply, |m| async move {
+            m.prepare_acl(ino.0, &name, process).await?;
             m.set_xattr(ino.0, name, value, flags).await
         });
     }

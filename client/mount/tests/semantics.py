@@ -295,7 +295,7 @@ def kinds(a, b):
 
 @promise
 def holes(a, b):
-    """Files can be sparse. `fallocate` extends a file and punches holes, `lseek` finds them, and `copy_file_range` copies ranges."""
+    """Files can be sparse. `fallocate` extends a file and punches holes, `lseek` finds them, and `copy_file_range` copies ranges. If `fallocate` would add 64 MiB or more, and the disks have less free, it gets ENOSPC."""
     file, megabyte = opened(a / "f"), 1 << 20
     os.write(file, b"x" * 3 * megabyte)
     keep_size, punch = 1, 2
@@ -308,6 +308,10 @@ def holes(a, b):
     assert (b / "g").read_bytes() == (b"x" * megabyte + bytes(megabyte)) * 2
     os.ftruncate(file, 100 << 30)
     assert os.fstat(file).st_blocks * 512 < 1 << 30 and os.pread(file, 2, 50 << 30) == b"\0\0"
+    space = os.statvfs(a)
+    if (too_much := space.f_blocks * space.f_frsize + 128 * megabyte) < 1 << 44:
+        assert error_of(os.posix_fallocate, copy, 0, too_much) == errno.ENOSPC and os.fstat(copy).st_size == 4 * megabyte
+    os.posix_fallocate(copy, 0, 70 * megabyte)
 
 
 @promise
@@ -631,16 +635,20 @@ def bounded(a, _):
 
 @promise
 def all_users(a, _):
-    """With `--allow-other`, each user of the machine has their own permissions, and owns the files that they make. Their writes clear set-uid, and they cannot enter `.at`."""
+    """With `--allow-other`, each user of the machine has their own permissions, and owns the files that they make. Their writes clear set-uid, their ACLs clear set-gid unless they are in the group, and they cannot enter `.at`."""
     def as_other():
         os.chdir(own)
-        os.setgroups([])
+        os.setgroups([77])
         os.setgid(4321)
         os.setuid(4321)
         assert error_of(opened, "private") == errno.EACCES and error_of(os.unlink, "private") == errno.EPERM
         opened("own")
         os.write(os.open("program", os.O_WRONLY | os.O_APPEND), b"changed")
         assert os.stat("program").st_mode & 0o7777 == 0o777 and error_of(os.stat, ".at/head") == errno.EACCES
+        acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", tag, 7, -1) for tag in [1, 4, 32])
+        for name, mode in [("77", 0o2777), ("78", 0o777)]:
+            os.setxattr(name, "system.posix_acl_access", acl)
+            assert os.stat(name).st_mode & 0o7777 == mode
 
     if os.geteuid() != 0:
         return print("skipped the users of one machine: it needs root", flush=True)
@@ -648,10 +656,36 @@ def all_users(a, _):
     (a / "private").touch(0o600)
     (a / "program").touch()
     (a / "program").chmod(0o6777)
+    for gid in [77, 78]:
+        (a / str(gid)).touch()
+        os.chown(a / str(gid), 4321, gid)
+        (a / str(gid)).chmod(0o2755)
     own, _ = mount("all-users", "--allow-other", f"/{a.name}")
     assert code_of(start(as_other)) == 0 and (a / "own").stat().st_uid == 4321
     assert (own / ".at" / "head" / "program").stat().st_mode & 0o7777 == 0o777
     return umount(own)
+
+
+@promise
+def fstab(a, _):
+    """`mount.dfs` takes its arguments as `mount` passes them from `/etc/fstab`. It can make a mount read-only, and writable again."""
+    def helper(options):
+        script = pathlib.Path(__file__).parents[3] / "deploy/debian/mount.dfs"
+        path = f"{os.path.dirname(os.path.abspath(sys.argv[1]))}:{os.environ['PATH']}"
+        subprocess.run(["sh", script, f"/{a.name}", own, "-n", "-o", options], env={**os.environ, "PATH": path}, check=True)
+
+    own, is_root = MOUNTS / "fstab", os.geteuid() == 0
+    own.mkdir()
+    helper("rw,_netdev,nofail,log=mounts.log" + ",with=suid" * is_root)
+    own.with_suffix(".pid").write_text(str(state_of(own)["keeper"]))
+    if is_root:
+        assert os.statvfs(own).f_flag & (os.ST_NOSUID | os.ST_NODEV) == os.ST_NODEV
+        helper("ro,remount,nosuid,nodev")
+        assert error_of(os.mkdir, own / "d") == errno.EROFS
+        helper("rw,remount,nosuid,nodev")
+    (own / "d").mkdir()
+    assert (a / "d").is_dir()
+    umount(own)
 
 
 def locked(file, flags, mode):

@@ -64,6 +64,13 @@ pub(super) struct Call {
     pub(super) changes: Vec<Name>,
 }
 
+impl Call {
+    pub(super) fn process(&self) -> Process {
+        let (pid, uid, gid) = (self.pid, self.uid, self.gid);
+        Process { pid, uid, gid }
+    }
+}
+
 impl Kernel {
     pub(super) fn begin(&self, request: &Request, ino: INodeNo, name: &'static str) -> Call {
         let (sender, receiver) = watch::channel(false);
@@ -110,10 +117,7 @@ impl Kernel {
         F: Future<Output = Answered<T>> + Send + 'static,
     {
         let work = for_request(call.id, work(self.0.clone())).boxed();
-        let (pid, uid, gid) = (call.pid, call.uid, call.gid);
-        let work = self
-            .0
-            .for_caller(call.name, Process { pid, uid, gid }, work);
+        let work = self.0.for_caller(call.name, call.process(), work);
         let is_often_ready = OFTEN_READY.contains(&call.name);
         let task = run(self.0.clone(), call, reply, work);
         if is_often_ready {

@@ -88,12 +88,17 @@ impl Mount {
         acting.boxed()
     }
 
-    async fn user_of(&self, process: Process) -> ActingFor {
-        let owners = self.owners_with(Some(process.uid), None).await;
-        // A process that this mount cannot see has the id 0, for which there is no file.
+    /// A process that this mount cannot see has the id 0, for which the text is empty.
+    pub(super) async fn status_of(&self, process: Process) -> String {
         let path = format!("/proc/{}/status", process.pid);
         let status = self.env.blocking(move || std::fs::read(path)).await;
-        let groups = process.groups(&String::from_utf8_lossy(&status.unwrap_or_default()));
+        String::from_utf8_lossy(&status.unwrap_or_default()).into_owned()
+    }
+
+    async fn user_of(&self, process: Process) -> ActingFor {
+        let owners = self.owners_with(Some(process.uid), None).await;
+        let status = self.status_of(process).await;
+        let groups = process.groups(&status);
         let groups = groups.into_iter().flatten().take(GROUPS_OF_PROCESS_MAX);
         ActingFor {
             uid: owners.user.of_caller(process.uid),

@@ -11,6 +11,8 @@ use crate::mount::Mount;
 
 /// The answer of FUSE has 32 bits.
 const COPIED_BYTES_MAX: u64 = 1 << 31;
+/// Smaller allocations are not compared with the free space, because that question reaches every member.
+const COMPARED_BYTES_MIN: u64 = 64 << 20;
 
 pub(crate) struct Copying {
     pub(crate) from: Opened,
@@ -30,6 +32,19 @@ impl Mount {
     fn check_size(&self, size: u64) -> Answered {
         let fits = size <= self.options.file_bytes_max;
         fits.then_some(()).ok_or(Errno::EFBIG)
+    }
+
+    /// Refuses to allocate more than the disks have free, so that a program learns it before it writes. Only the part beyond
+    /// the end counts, because the mount does not know how much of the rest is in holes.
+    async fn check_room(&self, ino: u64, range: Range<u64>) -> Answered {
+        let size = self.with(|state| self.shown(state, ino))?.attr.size;
+        let added = range.end.saturating_sub(range.start.max(size));
+        if added < COMPARED_BYTES_MIN {
+            return Ok(());
+        }
+        let disks = Box::pin(self.disks()).await?;
+        let fits = disks.count == 0 || added <= disks.usable;
+        fits.then_some(()).ok_or(Errno::ENOSPC)
     }
 
     /// Unsaved bytes are cut and not stored, so this also works on full disks.
@@ -56,6 +71,12 @@ impl Mount {
         if mode & !(zeroing | libc::FALLOC_FL_KEEP_SIZE) != 0 {
             return Err(Errno::EOPNOTSUPP);
         }
+        if mode & libc::FALLOC_FL_KEEP_SIZE == 0 {
+            self.check_size(range.end)?;
+        }
+        if mode & zeroing == 0 {
+            self.check_room(opened.ino, range.clone()).await?;
+        }
         if mode == libc::FALLOC_FL_KEEP_SIZE {
             return Ok(());
         }
@@ -64,7 +85,6 @@ impl Mount {
             _ => Writes::at(range.start, Part::Hole(range.end - range.start)),
         };
         if mode & libc::FALLOC_FL_KEEP_SIZE == 0 {
-            self.check_size(range.end)?;
             writes.min_size = range.end;
         }
         self.sync(opened).await?;

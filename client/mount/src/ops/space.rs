@@ -44,7 +44,7 @@ impl Mount {
         })
     }
 
-    async fn disks(&self) -> Answered<Disks> {
+    pub(super) async fn disks(&self) -> Answered<Disks> {
         let now_us = self.env.elapsed_us();
         if let Some((read_us, disks)) = self.with(|state| state.space)
             && now_us < read_us + KEPT_FOR_US

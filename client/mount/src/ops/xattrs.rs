@@ -1,13 +1,14 @@
 //! Serves extended attributes. Linux also reads and sets ACLs as such attributes.
 
 use bytes::Bytes;
-use dfs_fs::Entry;
+use dfs_fs::{AttrChange, Entry};
 use dfs_wire::{Code, v1};
 use fuser::Errno;
 
 use crate::errno::{Answered, errno, errno_of_owner};
 use crate::mount::Mount;
 use crate::rules::acl;
+use crate::rules::processes::Process;
 use crate::rules::table::ROOT;
 
 const USER: &[u8] = b"user.";
@@ -100,6 +101,35 @@ impl Mount {
             done => done.map_err(errno),
         }?;
         self.changed(ino, done.lsn);
+        Ok(())
+    }
+
+    /// Clears set-gid before a caller outside the file's group sets its ACL, as Linux does at `chmod`. The kernel leaves this
+    /// to the mount. The cluster does it only for users that it knows.
+    pub(crate) async fn prepare_acl(&self, ino: u64, name: &[u8], process: Process) -> Answered {
+        let is_known = self.options.restricted.is_some() || self.options.is_machine;
+        if name != ACCESS || process.uid == 0 || is_known {
+            return Ok(());
+        }
+        let at = self.changeable(ino)?.at;
+        let attr = self.attributes(ino).await?.attr;
+        let mode = u32::from(attr.perm);
+        if mode & libc::S_ISGID == 0 {
+            return Ok(());
+        }
+        let status = self.status_of(process).await;
+        if process.has_group(attr.gid, &status) {
+            return Ok(());
+        }
+        self.store(ino).await?;
+        let change = AttrChange {
+            mode: Some(mode & !libc::S_ISGID),
+            uid: None,
+            gid: None,
+            mtime_ns: None,
+        };
+        let done = Box::pin(self.fs.set_attr(&at, change)).await;
+        self.changed(ino, done.map_err(errno_of_owner)?.lsn);
         Ok(())
     }
 

@@ -14,6 +14,11 @@ fn numbers(status: &str, label: &str) -> Option<Vec<u32>> {
 }
 
 impl Process {
+    /// Returns whether it has a group of this machine, as the kernel sees it.
+    pub(crate) fn has_group(self, gid: u32, status: &str) -> bool {
+        self.gid == gid || numbers(status, "Groups:").is_some_and(|all| all.contains(&gid))
+    }
+
     /// Returns its groups, the primary one first. `None`: it runs in a container, where groups have other meanings, or the
     /// text is about a process of another user.
     pub(crate) fn groups(self, status: &str) -> Option<Vec<u32>> {
@@ -43,5 +48,13 @@ mod tests {
         assert_eq!(groups(&status.replace("\t9", "\t9\t1")), None);
         assert_eq!(groups(&status.replace("1000", "1001")), None);
         assert_eq!(groups(""), None);
+    }
+
+    #[test]
+    fn a_process_that_cannot_be_seen_has_only_its_primary_group() {
+        let (pid, uid, gid) = (9, 1000, 27);
+        let (process, status) = (Process { pid, uid, gid }, "Groups:\t4 100 \nNSpid:\t9\t1\n");
+        assert!(process.has_group(100, status) && !process.has_group(5, status));
+        assert!(process.has_group(27, "") && !process.has_group(100, ""));
     }
 }
