@@ -21,8 +21,19 @@ impl Fs {
     pub(crate) async fn mutate_known(&self, at: &Address, op: Op) -> Result<Committed, Refusal> {
         let newest = self.with_consistency(Consistency::Linearizable);
         let mut refused: Option<(u64, Refusal)> = None;
+        // An outdated version only causes a conflict, so the first one need not wait for the end of the log.
+        let mut first = match self.consistency {
+            Consistency::AtLeast(_) => Box::pin(self.find(at, When::Head)).await?,
+            _ => None,
+        };
         for _ in 0..TRIES_MAX {
-            let entry = newest.stat(at, When::Head).await?.value;
+            let entry = match first
+                .take()
+                .filter(|it| is_found_by_place(it) && it.links > 0)
+            {
+                Some(first) => first.value,
+                None => newest.stat(at, When::Head).await?.value,
+            };
             match refused {
                 // The version has not changed, so the condition of the request itself has failed.
                 Some((version, refusal)) if version == entry.lsn => return Err(refusal),

@@ -26,7 +26,7 @@ pub(crate) use calls::{Begun, Running, Signal};
 pub(crate) use greeting::{Device, Greeter};
 
 use crate::keeper::records::Greeting;
-use crate::mount::{Mount, State};
+use crate::mount::Mount;
 use crate::noting::first_id;
 use crate::ops::attributes::Change;
 use crate::ops::list::Wanted;
@@ -142,9 +142,8 @@ impl Filesystem for Kernel {
         });
     }
 
-    fn readlink(&self, _: &Request, ino: INodeNo, reply: ReplyData) {
-        let target = |state: &mut State| state.node(ino.0).map(|it| it.entry.link_target.clone());
-        match self.0.with(target) {
+    fn readlink(&self, req: &Request, ino: INodeNo, reply: ReplyData) {
+        match self.0.follow(req.pid(), ino.0) {
             Ok(target) => reply.data(&target),
             Err(errno) => reply.error(errno),
         }

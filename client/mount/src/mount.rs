@@ -184,6 +184,19 @@ impl State {
         self.files.get_mut(&ino).ok_or(Errno::EBADF)
     }
 
+    /// Returns the changes of names that a thread may have missed on its way to an inode, also through symlinks.
+    pub(crate) fn doubts(&mut self, pid: u32, ino: u64) -> Vec<u64> {
+        let mut doubts = self.table.doubts(ino);
+        for link in self.retries.take_links(pid) {
+            match self.table.node(link) {
+                Some(_) => doubts.extend(self.table.doubts(link)),
+                // An invalidation may have made the kernel forget it.
+                None => doubts.extend(Some(self.table.names.done).filter(|done| *done > 0)),
+            }
+        }
+        doubts
+    }
+
     /// Returns a file for a change that the keeper has to know.
     pub(crate) fn noted_file(&mut self, ino: u64) -> Answered<&mut OpenFile> {
         self.unnoted.push(ino);

@@ -159,6 +159,10 @@ def paths(a, b):
             os.rename(a / "d", a / f"old-{number}")
         os.rename(a / "new", a / "d")
         assert (b / "d" / ("same" if number % 2 else str(number))).read_text() == (str(number) if number % 2 else "")
+    for number in range(9):
+        os.symlink(f"old-{number % 3 + 1}", a / "next")
+        os.rename(a / "next", a / "link")
+        assert (b / "link/same").read_text() == str(number % 3)
 
     moved = os.open(b / "d", os.O_RDONLY)
     os.rename(a / "d", a / "moved")
@@ -201,7 +205,9 @@ def unsaved(a, b):
     os.link(a / "g", a / "h")
     assert (b / "h").read_bytes().endswith(b"two")
     os.pwrite(file, b"six", 5000)
-    until(lambda: (b / "h").read_bytes().endswith(b"six"))
+    os.fchown(file, os.getuid(), os.getgid())
+    os.fchmod(file, 0o600)
+    until(lambda: (b / "h").read_bytes().endswith(b"six") and (b / "h").stat().st_mode & 0o777 == 0o600)
 
 
 @promise

@@ -10,8 +10,9 @@ use fuser::{Errno, FileAttr, FileType, INodeNo};
 
 use super::open::Opened;
 use crate::errno::{Answered, errno, errno_of_owner};
-use crate::mount::{Mount, State};
+use crate::mount::{Mount, Place, State};
 use crate::rules::acl::permits;
+use crate::rules::owners::Owners;
 use crate::rules::unsaved::{Pending, Unsaved};
 
 /// Notices end cached answers. This limit only guards against an invalidation that the kernel has missed.
@@ -143,7 +144,7 @@ impl Mount {
         } = change;
         let has_times = pending.atime_ns.or(pending.mtime_ns).is_some();
         let has_more = pending.mode.or(uid).or(gid).is_some();
-        if !(has_times || has_more) || uid.or(gid).is_none() && self.defer(ino, pending) {
+        if !(has_times || has_more) || self.keeps_owners(ino, change) && self.defer(ino, pending) {
             return self.attributes(ino).await;
         }
         self.store(ino).await?;
@@ -153,7 +154,6 @@ impl Mount {
         {
             return Err(Errno::EINVAL);
         }
-        let at = self.place(ino)?.at;
         if has_more {
             let change = AttrChange {
                 mode: pending.mode,
@@ -161,11 +161,13 @@ impl Mount {
                 gid: gid.map(|gid| owners.group.meant(gid)),
                 mtime_ns: None,
             };
-            let done = Box::pin(self.fs.set_attr(&at, change)).await;
+            let Place { at, fs, .. } = self.place(ino)?;
+            let done = Box::pin(fs.set_attr(&at, change)).await;
             self.changed(ino, done.map_err(errno_of_owner)?.lsn);
         }
         if has_times {
-            let done = Box::pin(self.fs.set_times(&at, pending.atime_ns, pending.mtime_ns)).await;
+            let Place { at, fs, .. } = self.place(ino)?;
+            let done = Box::pin(fs.set_times(&at, pending.atime_ns, pending.mtime_ns)).await;
             self.changed(ino, done.map_err(errno_of_owner)?.lsn);
         }
         self.attributes(ino).await
@@ -173,6 +175,22 @@ impl Mount {
 
     pub(crate) fn changed(&self, ino: u64, lsn: u64) {
         self.with(|state| state.table.changed(ino, lsn));
+    }
+
+    /// Returns whether a change names no other owners than the present ones, as `tar` and `cp -p` often do.
+    fn keeps_owners(&self, ino: u64, change: Change) -> bool {
+        let keeps = |state: &mut State| {
+            let (node, Owners { user, group }) = (state.table.node(ino)?, &*state.owners);
+            let (uid, gid) = (node.entry.uid, node.entry.gid);
+            let keeps_user = change
+                .uid
+                .is_none_or(|it| !user.is_taken(it) && user.meant(it) == uid);
+            let keeps_group = change
+                .gid
+                .is_none_or(|it| !group.is_taken(it) && group.meant(it) == gid);
+            Some(node.is_valid() && keeps_user && keeps_group)
+        };
+        change.uid.or(change.gid).is_none() || self.with(keeps) == Some(true)
     }
 
     /// Adds the change to unsaved bytes, which saves a commit. Returns false if there are none, or it may be refused.

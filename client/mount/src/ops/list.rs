@@ -56,7 +56,7 @@ pub(crate) struct Wanted {
 impl Mount {
     pub(crate) async fn open_directory(&self, pid: u32, ino: u64) -> Answered<OpenedDirectory> {
         if self.place(ino)?.past.is_none() {
-            self.hear_all_above(ino).await;
+            self.hear_all_above(pid, ino).await;
             self.check_path(pid, ino).await?;
         }
         self.check_access(ino, 4).await?;

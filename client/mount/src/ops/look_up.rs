@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use dfs_fs::{Address, Consistency, Entry, Kind, Seen, When};
 use dfs_wire::Code;
 use dfs_wire::limits::NAME_BYTES_MAX;
@@ -80,7 +81,7 @@ impl Mount {
     /// Answers ESTALE if a name on the way to a directory has changed. A look-up in it must have just found nothing.
     pub(crate) fn check_directory(&self, pid: u32, directory: u64) -> Answered {
         self.with(|state| {
-            let doubts = state.table.doubts(directory);
+            let doubts = state.doubts(pid, directory);
             match state.retries.must_repeat(pid, None, doubts) {
                 true => Err(Errno::ESTALE),
                 false => Ok(()),
@@ -126,7 +127,7 @@ impl Mount {
             (answer, is_missing && confirming.await)
         };
         self.with(|state| match answer {
-            // `open` checks only the names that lead to its inode, and that of a symlink is not among them.
+            // Below an outdated symlink, a name could be missing without a reason to repeat the call.
             Ok(Some(entry)) if entry.kind != Kind::Symlink => {
                 let found = found_at(at.clone(), None, entry);
                 let is_watched = state.table.would_watch(&found);
@@ -158,11 +159,24 @@ impl Mount {
         }
     }
 
+    /// Returns the target of a symlink. The kernel does not cache it, so the mount learns which links a call has followed.
+    pub(crate) fn follow(&self, pid: u32, ino: u64) -> Answered<Bytes> {
+        self.with(|state| {
+            let node = state.node(ino)?;
+            let target = node.entry.link_target.clone();
+            if node.past.is_none() {
+                state.retries.followed(pid, ino);
+            }
+            Ok(target)
+        })
+    }
+
     /// Does the same as [`Mount::hear_all`], unless no name on the way to the directory can change.
-    pub(super) async fn hear_all_above(&self, directory: u64) {
+    pub(super) async fn hear_all_above(&self, pid: u32, directory: u64) {
         let can_change = |state: &mut State| {
             let node = state.table.node(directory);
             node.is_some_and(|node| node.past.is_none() && node.at.parent != directory)
+                || state.retries.has_followed(pid)
         };
         if self.with(can_change) {
             self.hear_all().await;

@@ -10,7 +10,7 @@ use fuser::Errno;
 use super::locks::{LockOwner, NO_HANDLE};
 use crate::errno::{Answered, errno};
 use crate::keeper::records::Handle;
-use crate::mount::{Mount, OpenFile, State, Waits};
+use crate::mount::{Mount, OpenFile, Place, State, Waits};
 use crate::noting;
 
 /// The kernel adds this flag when it opens a program for `execve`.
@@ -138,7 +138,7 @@ impl Mount {
     /// Answers ESTALE if a name on the way to an inode has changed. Call [`Mount::hear_all`] first.
     pub(super) async fn check_path(&self, pid: u32, ino: u64) -> Answered {
         let ticket = self.with(|state| {
-            let doubts = state.table.doubts(ino);
+            let doubts = state.doubts(pid, ino);
             let ticket = doubts.iter().copied().fold(0, u64::max);
             let must_repeat = state.retries.must_repeat(pid, Some(ino), doubts);
             must_repeat.then_some(ticket)
@@ -162,8 +162,8 @@ impl Mount {
         if !self.with(|state| same(state, ino, &waits).is_some_and(is_needed)) {
             return Ok(());
         }
-        let at = self.place(ino)?.at;
-        let held = Box::pin(self.fs.hold(&at)).await.map_err(errno)?;
+        let Place { at, fs, .. } = self.place(ino)?;
+        let held = Box::pin(fs.hold(&at)).await.map_err(errno)?;
         self.note_held(ino, held.entries).await
     }
 

@@ -5,10 +5,14 @@ use std::collections::HashMap;
 
 /// Threads that are remembered. The mount does not learn when one ends.
 const THREADS_MAX: usize = 1 << 16;
+/// The symlinks that are remembered for a thread: as many as Linux follows in one path.
+const LINKS_MAX: usize = 40;
 
 #[derive(Default)]
 pub(crate) struct Retries {
     threads: HashMap<u32, Thread>,
+    /// The symlinks that each thread has read since its path was last checked, the newest first.
+    links: HashMap<u32, Vec<u64>>,
 }
 
 struct Thread {
@@ -19,6 +23,24 @@ struct Thread {
 }
 
 impl Retries {
+    pub(crate) fn followed(&mut self, pid: u32, link: u64) {
+        if self.links.len() >= THREADS_MAX {
+            self.links.clear();
+        }
+        let links = self.links.entry(pid).or_default();
+        links.retain(|other| *other != link);
+        links.truncate(LINKS_MAX - 1);
+        links.insert(0, link);
+    }
+
+    pub(crate) fn has_followed(&self, pid: u32) -> bool {
+        self.links.contains_key(&pid)
+    }
+
+    pub(crate) fn take_links(&mut self, pid: u32) -> Vec<u64> {
+        self.links.remove(&pid).unwrap_or_default()
+    }
+
     pub(crate) fn looked_up(&mut self, pid: u32, ino: u64) {
         if let Some(thread) = self.threads.get_mut(&pid) {
             thread.reached = thread.reached.map(|_| ino);
