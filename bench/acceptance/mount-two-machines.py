@@ -6,12 +6,14 @@ Needs root, and these packages of Debian: linux-source make gcc flex bison bc gi
 unpack    Each machine unpacks half of the sources of Linux, and tar compares it on the other machine.
 build     One machine builds lib/ of the smallest configuration while the other builds mm/. Then each finds nothing to build
           in the part of the other. The whole kernel is not built.
-git       One machine commits the tree. The other clones it while the first runs `git gc`. Each checks the other's repository.
+git       One machine clones a repository of the tree, and the other changes and commits files. `git gc` and `git fsck` run
+          on one machine while `git status` runs on the other. Git does not look for deltas.
 rsync     One machine copies the tree from the local disk with `rsync -a`. The same command on the other moves nothing.
 sqlite    Both machines write one database with a rollback journal, and two processes of one machine write another with WAL.
 postgres  PostgreSQL is killed under load, and started on the other machine. The second time, its mount is killed with it.
 
-`build` and `git` need `unpack`. With --only, the tree is smaller, and cannot be built.
+Each change of a file waits for a commit, so tar, the checkout of git and the first rsync run as several processes.
+`build` needs `unpack`. With --only, the tree is smaller, and cannot be built.
 """
 import argparse
 import concurrent.futures
@@ -23,6 +25,7 @@ import signal
 import subprocess
 import tempfile
 import time
+from functools import partial
 
 from cluster import DFSCTL, PATIENCE, until
 from mount import Mount, run
@@ -30,7 +33,7 @@ from own_network import enter_own_network, ip
 from three_nodes import ThreeNodes
 
 CLUSTER = "10.27.0.1"
-GIT = ["git", "-c", "user.name=a", "-c", "user.email=a@example.org", "-c", "gc.auto=0", "-c", "core.compression=1"]
+GIT = ["git", "-c", "user.name=a", "-c", "user.email=a@example.org", "-c", "gc.auto=0", "-c", "core.compression=1", "-c", "pack.window=0"]
 ACCOUNTS = """create table accounts (id integer primary key, balance integer);
 insert into accounts with recursive ids(id) as (select 0 union all select id + 1 from ids where id < 999) select id, 0 from ids;
 create table transfers (number integer, note text);
@@ -118,30 +121,32 @@ def local_tree(arguments, local):
         tree.mkdir()
         wanted = ["--wildcards", "--no-wildcards-match-slash", *(f"*/{it}" for it in arguments.only)]
         run("tar", "xf", arguments.source, "-C", tree, "--strip-components=1", *wanted)
-        count = sum(len(files) for _, _, files in os.walk(tree))
-        print(f"  {arguments.source.name}: {count} files, {run('du', '-sm', '--apparent-size', tree).split()[0]} MiB", flush=True)
-        assert arguments.only or count >= 50_000, "the tree is too small"
+        files = [path for path in tree.rglob("*") if path.is_symlink() or not path.is_dir()]
+        spare = [path for path in files if path.suffix in (".c", ".h") and path.is_relative_to(tree / "drivers")]
+        spare = sorted(spare)[: max(0, len(files) - arguments.files)]
+        for path in spare:
+            path.unlink()
+        size = run("du", "-sm", "--apparent-size", tree).split()[0]
+        print(f"  {arguments.source.name}: {len(files) - len(spare)} files, {size} MiB", flush=True)
     return tree
 
 
 def unpack(a, b, local, arguments):
-    tree = local_tree(arguments, local)
-    names = sorted(os.listdir(tree))
-    halves = [[it for it in names if it == "drivers"] or names[:1]]
-    halves.append([it for it in names if it not in halves[0]])
-    for number, half in enumerate(halves):
-        run("tar", "cf", local / f"{number}.tar", "-C", tree, *half)
+    tree, machines = local_tree(arguments, local), [a, b] * arguments.jobs
+    # Each directory is in one archive, with its files. So both machines make entries in the upper directories.
+    lists, archives = [[] for _ in machines], [local / f"{number}.tar" for number in range(len(machines))]
+    for directory, below, files in os.walk(tree):
+        names = [".", *files, *(it for it in below if os.path.islink(f"{directory}/{it}"))]
+        min(lists, key=len).extend(os.path.relpath(f"{directory}/{name}", tree) for name in names)
+    for archive, names in zip(archives, lists):
+        (local / "names").write_text("".join(f"{name}\n" for name in names))
+        run("tar", "cf", archive, "-C", tree, "--no-recursion", "--verbatim-files-from", "-T", local / "names")
     (a.path / "tree").mkdir()
-
-    def tar(machine, action, number):
-        return lambda: machine.shell("tar", action, "-f", local / f"{number}.tar", within="tree")
-
-    with timed("tar --extract"):
-        at_once(tar(a, "--extract", 0), tar(b, "--extract", 1))
-    with timed("tar --compare"):
-        at_once(tar(b, "--compare", 0), tar(a, "--compare", 1))
-    for number in range(2):
-        (local / f"{number}.tar").unlink()
+    for action, by in [("--extract", machines), ("--compare", machines[::-1])]:
+        with timed(f"tar {action}"):
+            at_once(*(partial(machine.shell, "tar", action, "-f", archive, within="tree") for machine, archive in zip(by, archives)))
+    for archive in archives:
+        archive.unlink()
 
 
 def build(a, b, _local, _arguments):
@@ -157,35 +162,46 @@ def build(a, b, _local, _arguments):
         assert " CC " not in (said := make(machine, part)), said
 
 
-def git(a, b, _local, _arguments):
-    def of(machine, repository, *words):
-        return machine.shell(*GIT, *words, within=repository)
+def git(a, b, local, arguments):
+    def on(machine, *words, within="clone"):
+        return machine.shell(*GIT, "-c", f"checkout.workers={2 * arguments.jobs}", *words, within=within)
 
-    def check(machine, repository):
-        assert (status := of(machine, repository, "status", "--porcelain")) == "", status[:1000]
+    def check(machine):
+        assert (status := on(machine, "--no-optional-locks", "status", "--porcelain")) == "", status[:1000]
 
-    with timed("git add and commit"):
-        of(a, "tree", "init", "-q")
-        of(a, "tree", "add", "--force", ".")
-        of(a, "tree", "commit", "-qm", "all")
-    with timed("git gc"):
-        of(b, "tree", "gc", "-q")
-    with timed("git clone beside git status"):
-        at_once(lambda: of(b, ".", "clone", "-q", "--no-hardlinks", "tree", "clone"), lambda: check(a, "tree"))
-    with timed("git status of the other machine's tree"):
-        at_once(lambda: check(a, "clone"), lambda: check(b, "tree"))
-    with timed("git status again"):
-        check(a, "clone")
-    with timed("git gc and fsck"):
-        at_once(lambda: of(a, "clone", "gc", "-q"), lambda: of(b, "tree", "fsck", "--full"))
+    origin, tree = local / "origin.git", local_tree(arguments, local)
+    run(*GIT, "init", "-q", "--bare", origin)
+    for words in [["add", "--force", "."], ["commit", "-qm", "all"]]:
+        run(*GIT, "-c", "core.bigFileThreshold=1", "--git-dir", origin, "--work-tree", tree, *words, cwd=tree)
+    with timed("git clone"):
+        on(a, "clone", "-q", f"file://{origin}", "clone", within=".")
+    for name in ["git status on the other machine", "git status again"]:
+        with timed(name):
+            check(b)
+    changed = on(b, "ls-files", "mm/*.c").split()
+    with timed(f"git commit of {len(changed)} files"):
+        b.shell("sed", "-i", "$a/* changed */", *changed, within="clone")
+        on(b, "commit", "-qam", "changed")
+    with timed("git gc beside git status"):
+        at_once(partial(on, a, "gc", "-q"), partial(check, b))
+    with timed("git fsck beside git status"):
+        at_once(partial(on, b, "fsck", "--full"), partial(check, a))
+    assert on(a, "diff", "--name-only", "HEAD~", "HEAD").split() == changed
 
 
 def rsync(a, b, local, arguments):
-    source = f"{local_tree(arguments, local)}/"
+    tree = local_tree(arguments, local)
+    directories = [os.path.relpath(directory, tree) for directory, _, files in sorted(os.walk(tree), key=lambda it: -len(it[2]))]
+    count = min(2 * arguments.jobs, len(directories))
+    for number in range(count):
+        (local / f"{number}.list").write_text("".join(f"{it}/\n" for it in directories[number::count]))
+    (a.path / "copy").mkdir()
     with timed("the first rsync"):
-        a.shell("rsync", "-a", source, "copy")
+        at_once(*(partial(a.shell, "rsync", "-a", f"--files-from={local}/{number}.list", tree, ".", within="copy") for number in range(count)))
+        # The processes have made entries in each other's directories, which has changed their times.
+        a.shell("rsync", "-a", "--include=*/", "--exclude=*", f"{tree}/", "copy")
     with timed("the second rsync"):
-        assert (moved := b.shell("rsync", "-ai", source, "copy")) == "", moved[:1000]
+        assert (moved := b.shell("rsync", "-ai", f"{tree}/", "copy")) == "", moved[:1000]
 
 
 def transfer(number):
@@ -261,7 +277,9 @@ def main():
     parser.add_argument("--parts", default=",".join(parts), help="default: all")
     newest = max(pathlib.Path("/usr/src").glob("linux-source-*.tar.xz"), default=None)
     parser.add_argument("--source", type=pathlib.Path, default=newest, required=not newest, help="an archive of the sources of Linux")
-    parser.add_argument("--only", nargs="+", default=[], metavar="DIR", help="two or more of its directories, such as mm lib")
+    parser.add_argument("--only", nargs="+", default=[], metavar="DIR", help="some of its directories, among them mm")
+    parser.add_argument("--files", type=int, default=50_000, help="sources in drivers/ are left out until so many files remain")
+    parser.add_argument("--jobs", type=int, default=16, help="the processes of tar on each machine; git and rsync get twice as many")
     parser.add_argument("--transactions", type=int, default=500, help="for each database, and before each kill")
     parser.add_argument("--dir", "--directory", help="the disk that stores everything while the script runs")
     arguments = parser.parse_args()
