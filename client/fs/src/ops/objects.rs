@@ -84,6 +84,17 @@ impl Fs {
         found: Seen<v1::ObjectPage>,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, Refusal>> {
+        self.object_bytes_in_steps(at, found, range, u64::MAX)
+    }
+
+    /// Does the same, but loads at most `step_bytes` at a time, so that a reader who pauses keeps little memory.
+    pub fn object_bytes_in_steps(
+        &self,
+        at: &ObjectAddress,
+        found: Seen<v1::ObjectPage>,
+        range: Range<u64>,
+        step_bytes: u64,
+    ) -> BoxStream<'static, Result<Bytes, Refusal>> {
         let reader = ObjectReader {
             fs: self.clone(),
             at: at.clone(),
@@ -91,7 +102,9 @@ impl Fs {
             info: info_of(&found).cloned().unwrap_or_default(),
             file: found.value.file.unwrap_or_default(),
             left: range,
+            step_bytes: step_bytes.max(1),
             parts: None,
+            parts_end: 0,
             is_fresh: false,
         };
         let parts = stream::try_unfold(Box::new(reader), |mut reader| async move {
@@ -197,7 +210,10 @@ struct ObjectReader {
     file: v1::Entry,
     /// The bytes that were not delivered yet.
     left: Range<u64>,
+    step_bytes: u64,
     parts: Option<Parts>,
+    /// The offset at which `parts` ends.
+    parts_end: u64,
     /// The extents were looked up again, and nothing has been delivered since.
     is_fresh: bool,
 }
@@ -222,6 +238,11 @@ impl ObjectReader {
                     }
                     return Ok(Some(part));
                 }
+                // The extents of the next step may be known too.
+                Ok(None) if self.parts.is_some() && self.left.start == self.parts_end => {
+                    self.parts = None;
+                    continue;
+                }
                 Ok(None) if self.is_fresh => {
                     let why = "its extents end before its size";
                     return Err(Refusal::new(Code::Corrupt, self.at.to_string(), why));
@@ -241,7 +262,7 @@ impl ObjectReader {
     }
 
     /// Begins to read the next bytes, if their extents are known.
-    fn known_parts(&self) -> Result<Option<Parts>, Refusal> {
+    fn known_parts(&mut self) -> Result<Option<Parts>, Refusal> {
         let Some(content) = &self.file.content else {
             return Ok(None);
         };
@@ -251,7 +272,9 @@ impl ObjectReader {
         if !known.contains(&self.left.start) {
             return Ok(None);
         }
-        let range = self.left.start..self.left.end.min(known.end);
+        let step_end = self.left.start.saturating_add(self.step_bytes);
+        self.parts_end = self.left.end.min(known.end).min(step_end);
+        let range = self.left.start..self.parts_end;
         let parts = self.fs.read_known(&self.at.to_string(), &self.file, range);
         parts.map(Some)
     }

@@ -1,5 +1,6 @@
 //! The state that all requests of one gateway share.
 use crate::authorize::KnownRules;
+use crate::downloads::Downloads;
 use crate::http::host::Domains;
 use crate::http::traces::Traces;
 use crate::lifecycle::Lifecycle;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 /// The list of 10,000 parts with their checksums fits, and so do 1,000 long keys.
-const XML_BYTES_MAX: usize = 4 << 20;
+pub(crate) const XML_BYTES_MAX: usize = 4 << 20;
 /// `s3s` keeps the file of a form in memory.
 const FORM_FILE_BYTES_MAX: u64 = 64 << 20;
 const FORMS_AT_ONCE: usize = 8;
@@ -35,6 +36,7 @@ pub(crate) struct Gateway {
     pub(crate) limits: Arc<dyn S3ConfigProvider>,
     pub(crate) form_limits: Arc<dyn S3ConfigProvider>,
     pub(crate) forms: Semaphore,
+    pub(crate) downloads: Downloads,
 }
 
 impl Gateway {
@@ -57,6 +59,7 @@ impl Gateway {
             limits: Arc::new(StaticConfigProvider::new(Arc::new(limits))),
             form_limits: Arc::new(StaticConfigProvider::new(Arc::new(form_limits))),
             forms: Semaphore::new(FORMS_AT_ONCE),
+            downloads: Downloads::new(),
         }
     }
 

@@ -73,6 +73,11 @@ pub(crate) struct Found {
 }
 
 impl Found {
+    /// Returns true for a file with bytes that S3 did not write, and for a copy of one.
+    pub(crate) fn is_plain_file(&self) -> bool {
+        self.details.part_sizes.is_empty() && self.info.etag.contains('-')
+    }
+
     /// A bucket that never had versions shows none.
     pub(crate) fn version_id(&self) -> Option<String> {
         (self.page.versioning() != v1::Versioning::Off).then(|| version_text(self.info.version))

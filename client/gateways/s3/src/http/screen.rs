@@ -8,6 +8,7 @@ use dfs_fs::Consistency;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method};
+use s3s::dto::{Range, Timestamp, TimestampFormat};
 use s3s::region::Region;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
@@ -104,7 +105,27 @@ pub(crate) fn request(head: &mut Parts) -> S3Result<Reading> {
             feature(name.as_str(), &String::from_utf8_lossy(value.as_bytes()))?;
         }
     }
+    drop_unusable(&mut head.headers, &query);
     reading(head)
+}
+
+/// HTTP lets a server ignore these headers, and S3 does so if it cannot use them, as with several ranges. `s3s` refuses
+/// the request. A signed header must stay for the check of the signature.
+fn drop_unusable(headers: &mut HeaderMap, query: &Query) {
+    for name in ["range", "if-modified-since"] {
+        let text = |name: &str| Some(headers.get(name)?.to_str().unwrap_or_default());
+        let is_usable = text(name).is_none_or(|value| match name {
+            "range" => Range::parse(value).is_ok(),
+            _ => Timestamp::parse(TimestampFormat::HttpDate, value).is_ok(),
+        });
+        if is_usable {
+            continue;
+        }
+        let signed = text("authorization").or(parameter(query, "X-Amz-SignedHeaders"));
+        if !signed.is_some_and(|it| it.contains(name)) {
+            headers.remove(name);
+        }
+    }
 }
 
 pub(crate) fn old_signature() -> S3Error {

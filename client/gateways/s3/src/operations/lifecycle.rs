@@ -112,7 +112,7 @@ impl Visit {
         }
         let mut created_us = found.object.mtime_ns.max(0).cast_unsigned() / 1000;
         // A file that S3 did not write has such an ETag, and ages from its last change.
-        if found.details.part_sizes.is_empty() && found.info.etag.contains('-') {
+        if found.is_plain_file() {
             created_us = created_us.max(found.page.file.as_ref()?.log_time_us);
         }
         let subject = Subject {

@@ -3,6 +3,7 @@ use super::locks;
 use crate::checksums::{self, Algorithm, with_fields};
 use crate::details::{condition_text, etag, http_date, tags_of, version_of, whole_seconds};
 use crate::errors::{Answer, error, invalid, refused, unmet_condition};
+use crate::media_types;
 use crate::visit::{Found, Visit, set_header};
 use dfs_wire::Code;
 use futures::stream::{self, StreamExt, TryStreamExt};
@@ -29,7 +30,11 @@ pub(super) struct Conditions {
 impl Conditions {
     /// Returns false if the client has this version already. A condition on the ETag replaces the one on the time.
     pub(super) fn is_wanted(&self, found: &Found) -> S3Result<bool> {
-        let matches = |it: &ETagCondition| it.is_any() || condition_text(it) == found.info.etag;
+        // `s3s` takes a list of ETags for one, and removes only its outer quotes.
+        let matches = |it: &ETagCondition| {
+            let text = condition_text(it);
+            it.is_any() || text.split('"').step_by(2).any(|it| it == found.info.etag)
+        };
         let modified = whole_seconds(found.object.mtime_ns);
         let is_expected = match (&self.if_match, &self.if_unmodified_since) {
             (Some(condition), _) => matches(condition),
@@ -49,6 +54,8 @@ impl Conditions {
 struct Asked {
     conditions: Conditions,
     range: Option<dto::Range>,
+    /// The ETag or the time of the version whose download the range continues.
+    if_range: Option<HeaderValue>,
     part: Option<i32>,
     wants_checksum: bool,
     /// Headers that replace the stored ones.
@@ -57,7 +64,7 @@ struct Asked {
 
 /// Takes an [`Asked`] from the input of GET or HEAD, which have the same fields.
 macro_rules! asked {
-    ($input:expr) => {
+    ($input:expr, $headers:expr) => {
         Asked {
             conditions: Conditions {
                 if_match: $input.if_match,
@@ -66,6 +73,7 @@ macro_rules! asked {
                 if_unmodified_since: $input.if_unmodified_since,
             },
             range: $input.range,
+            if_range: $headers.get("if-range").cloned(),
             part: $input.part_number,
             wants_checksum: $input.checksum_mode.is_some(),
             overrides: [
@@ -115,6 +123,14 @@ impl Asked {
         }
     }
 
+    /// Returns true if the client has the beginning of another version than the one with these headers.
+    fn continues_another(&self, headers: &HeaderMap) -> bool {
+        let Some(had) = self.if_range.as_ref().filter(|_| self.range.is_some()) else {
+            return false;
+        };
+        headers.get("etag") != Some(had) && headers.get("last-modified") != Some(had)
+    }
+
     /// Checks the conditions. Returns the bytes to send, and all headers but the metadata.
     fn answer(&self, found: &Found) -> S3Result<(Range<u64>, HeaderMap)> {
         let (mut headers, size) = (HeaderMap::new(), found.object.size);
@@ -128,11 +144,20 @@ impl Asked {
             set_header(&mut headers, "x-amz-version-id", &version);
         }
         if !self.conditions.is_wanted(found)? {
+            // A cache takes the new lifetime of its copy from these.
+            for name in ["cache-control", "expires"] {
+                if let Some(field) = found.details.headers.iter().find(|it| it.name == name) {
+                    set_header(&mut headers, name, &field.value);
+                }
+            }
             let mut unchanged = S3Error::new(S3ErrorCode::NotModified);
             unchanged.set_headers(headers);
             return Err(unchanged);
         }
-        let partial = self.range_in(found)?;
+        let partial = match self.continues_another(&headers) {
+            true => None,
+            false => self.range_in(found)?,
+        };
         if let Some(Range { start, end }) = partial.as_ref().filter(|it| !it.is_empty()) {
             set_header(
                 &mut headers,
@@ -149,7 +174,11 @@ impl Asked {
 
     fn add_details(&self, found: &Found, headers: &mut HeaderMap) -> S3Result {
         let (details, parts) = (&found.details, found.details.part_sizes.len());
-        set_header(headers, "content-type", "binary/octet-stream");
+        let media_type = match found.is_plain_file() {
+            true => media_types::of(&found.object.key),
+            false => media_types::UNKNOWN,
+        };
+        set_header(headers, "content-type", media_type);
         for field in &details.headers {
             if let (Ok(name), Ok(value)) = (
                 HeaderName::try_from(&field.name),
@@ -243,7 +272,7 @@ impl Visit {
             self.address(&input.bucket, &input.key)?,
             version_of(input.version_id.as_deref())?,
         );
-        let (asked, mut lookups) = (asked!(input), 0);
+        let (asked, mut lookups) = (asked!(input, request.headers), 0);
         let offset = match asked.range {
             Some(dto::Range::Int { first, .. }) => first,
             _ => 0,
@@ -254,7 +283,12 @@ impl Visit {
             let ((range, headers), metadata) = (asked.answer(&found)?, metadata(&found));
             let length = range.end - range.start;
             let expiration = self.expiration_of(&input.bucket, &found, version).await;
-            let mut bytes = self.fs()?.object_bytes(&at, found.page, range);
+            let sent = &self.gateway.metrics.sent_bytes;
+            let download = self.gateway.downloads.begin(length, sent);
+            let step = download.step_bytes();
+            let mut bytes = self
+                .fs()?
+                .object_bytes_in_steps(&at, found.page, range, step);
             // After the headers, an error can only end the connection.
             let first = match bytes.try_next().await {
                 Err(refusal) if refusal.code() == Code::Trimmed && lookups < LOOKUPS_MAX => {
@@ -262,12 +296,11 @@ impl Visit {
                 }
                 first => first.map_err(refused)?.unwrap_or_default(),
             };
-            let sent = self.gateway.metrics.sent_bytes.clone();
-            sent.inc_by(first.len() as u64);
+            download.count(&first);
             let body = match first.len() as u64 == length {
                 true => Body::from(first),
                 false => {
-                    let rest = bytes.inspect_ok(move |bytes| sent.inc_by(bytes.len() as u64));
+                    let rest = bytes.inspect_ok(move |bytes| download.count(bytes));
                     let all = stream::iter([Ok(first)]).chain(rest).map_ok(Frame::data);
                     Body::http_body_unsync(StreamBody::new(all.map_err(broken_off)))
                 }
@@ -292,7 +325,7 @@ impl Visit {
             version_of(input.version_id.as_deref())?,
         );
         let found = self.find(&at, version, None).await?;
-        let (_, headers) = asked!(input).answer(&found)?;
+        let (_, headers) = asked!(input, request.headers).answer(&found)?;
         let expiration = self.expiration_of(&input.bucket, &found, version).await;
         let output = dto::HeadObjectOutput {
             expiration,
