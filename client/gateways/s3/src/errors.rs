@@ -6,6 +6,46 @@ use s3s::{S3Error, S3ErrorCode, S3Response, S3Result};
 /// The result of an operation.
 pub(crate) type Answer<T> = S3Result<S3Response<T>>;
 
+/// The errors to which `s3s` gives no message.
+const MESSAGES: [(&str, &str); 6] = [
+    (
+        "SignatureDoesNotMatch",
+        "The signature is wrong. Check the secret of the key. A proxy must not change the host or the path.",
+    ),
+    (
+        "InvalidBucketName",
+        "The name of a bucket has 3 to 63 small letters, digits, dots and dashes, and a letter or digit at each end.",
+    ),
+    ("KeyTooLongError", "A key has at most 1,024 bytes."),
+    (
+        "InvalidURI",
+        "The URL is not valid. Its path must be UTF-8.",
+    ),
+    (
+        "MalformedXML",
+        "The XML is not well-formed, or does not have the elements of this request.",
+    ),
+    ("MissingRequestBodyError", "This request needs a body."),
+];
+const VERSIONS_TAKE_SPACE: &str =
+    "In a bucket with versioning, a deletion frees space only if it names a version";
+const POLICIES_ALLOW: &str = "A policy can also let a user reach some keys of a private bucket";
+
+/// Improves the XML of an error that `s3s` has made.
+pub(crate) fn explained(xml: &str) -> String {
+    for (code, message) in MESSAGES {
+        let bare = format!("<Code>{code}</Code></Error>");
+        if xml.contains(&bare) {
+            let full = format!("<Code>{code}</Code><Message>{message}</Message></Error>");
+            return xml.replace(&bare, &full);
+        }
+    }
+    xml.replace(
+        " is not implemented yet</Message>",
+        " is not supported by this gateway.</Message>",
+    )
+}
+
 /// Returns an error. XML cannot contain control characters, so the message loses them.
 pub(crate) fn error(code: S3ErrorCode, message: impl AsRef<str>) -> S3Error {
     S3Error::with_message(code, message.as_ref().replace(char::is_control, "?"))
@@ -41,12 +81,22 @@ pub(crate) fn unmet_condition() -> S3Error {
     error(S3ErrorCode::PreconditionFailed, message)
 }
 
+/// The advice of the cluster is for files, so this adds what is different for objects.
+fn message_of(refusal: &Refusal) -> String {
+    let advice = refusal.get().advice.as_str();
+    let is_locked = refusal.state_cause() == v1::StateCause::ObjectLocked;
+    let more = match refusal.code() {
+        Code::NoSpace => VERSIONS_TAKE_SPACE,
+        Code::Denied if !is_locked => POLICIES_ALLOW,
+        _ => "",
+    };
+    let sentences = [advice, more].into_iter().filter(|it| !it.is_empty());
+    sentences.fold(refusal.to_string(), |text, it| format!("{text}. {it}"))
+}
+
 /// Use this after the refusals with a meaning for the operation are handled.
 pub(crate) fn refused(refusal: Refusal) -> S3Error {
-    let message = match &refusal.get().advice[..] {
-        "" => refusal.to_string(),
-        advice => format!("{refusal}. {advice}"),
-    };
+    let message = message_of(&refusal);
     let code = match refusal.code() {
         Code::Denied => S3ErrorCode::AccessDenied,
         Code::NotFound => return no_such_bucket(),

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dfs_env::{Env, hex};
 use dfs_fs::{ObjectAddress, Part};
+use dfs_wire::limits::FILE_BYTES_MAX;
 use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use hyper::{HeaderMap, StatusCode};
@@ -101,6 +102,11 @@ impl Incoming {
             Some(_) => text("x-amz-decoded-content-length"),
             None => text("content-length"),
         };
+        let length = length.and_then(|text| text.parse::<u64>().ok());
+        if length.is_some_and(|length| length > FILE_BYTES_MAX) {
+            let message = format!("An object has at most {FILE_BYTES_MAX} bytes.");
+            return Err(error(S3ErrorCode::EntityTooLarge, message));
+        }
         let md5 = md5.map(|text| STANDARD.decode(text).unwrap_or_default());
         if md5.as_ref().is_some_and(|md5| md5.len() != MD5_BYTES) {
             return Err(error(
@@ -120,7 +126,7 @@ impl Incoming {
         }
         Ok(Incoming {
             bytes: stream::iter(body).flatten().map_err(body_error).boxed(),
-            length: length.and_then(|text| text.parse().ok()),
+            length,
             md5,
             algorithm: trailing.or(Algorithm::of(checksum.as_ref())),
             checksum,

@@ -1,6 +1,8 @@
 //! Uses gateways for S3 over HTTP: that of `dfsctl dev up`, and those of `dfsctl gateway s3`.
+mod downloads;
 mod lifecycle;
 mod locks;
+mod messages;
 mod policies;
 pub(crate) mod wire;
 

@@ -41,6 +41,8 @@ const RENAMED: &[(&str, &str)] = &[
     ("GetObjectLockConfiguration", "GetBucketObjectLockConfiguration"),
     ("PutObjectLockConfiguration", "PutBucketObjectLockConfiguration"),
     ("GetBucketEncryption", "GetEncryptionConfiguration"),
+    ("DeleteBucketEncryption", "PutEncryptionConfiguration"),
+    ("DeleteBucketReplication", "PutReplicationConfiguration"),
     ("GetBucketReplication", "GetReplicationConfiguration"),
     ("GetBucketAccelerateConfiguration", "GetAccelerateConfiguration"),
 ];

@@ -157,15 +157,19 @@ async fn check_access(cluster: &Cluster, cluster_id: &str) -> Outcome<Option<Loc
 
 /// A user with the role `gateway` need not be able to reach the root itself.
 async fn check_root(cluster: &Cluster, root: &Address) -> Outcome {
+    let what = format!("cannot serve the buckets in {root}");
     match cluster.fs.stat(root, When::Head).await {
-        Ok(entry) if !entry.is_directory() => {
-            let what = format!("cannot serve the buckets in {root}");
-            Err(Failure::usage(
-                what,
-                "it is not a directory",
-                "Choose another --root",
-            ))
-        }
+        Ok(entry) if !entry.is_directory() => Err(Failure::usage(
+            what,
+            "it is not a directory",
+            "Choose another --root",
+        )),
+        Err(refusal) if refusal.code() == Code::NotFound => Err(Failure::new(
+            Exit::NotFound,
+            what,
+            "there is no such directory",
+            "Create it with dfsctl mkdir -p, or choose another --root",
+        )),
         Err(refusal) if refusal.code() != Code::Denied => Err(refusal.into()),
         _ => Ok(()),
     }

@@ -1,4 +1,5 @@
 //! `dfsctl share`: prints a link with which anybody can read or write one file for some time.
+use super::development::BUCKET;
 use super::gateway::stored_profile;
 use crate::local::{LastGateway, LocalKey};
 use crate::presign::{LIFETIME_MAX, Link};
@@ -6,8 +7,8 @@ use dfs_cli::{Call, Doing, Exit, Failure, Outcome, ResolvedAddress};
 use dfs_env::hex;
 use dfs_fs::{Address, Credentials, ObjectAddress, When};
 use dfs_wire::objects::KEY_BYTES_MAX;
-use dfs_wire::v1;
 use dfs_wire::v1::object_request::Wanted;
+use dfs_wire::{Code, v1};
 use futures::future::LocalBoxFuture;
 use s3s::path::check_bucket_name;
 use serde_json::json;
@@ -121,6 +122,43 @@ async fn key(call: &Call, place: &ResolvedAddress, cluster_id: &str) -> Outcome<
     ))
 }
 
+/// Checks that a link can read or write the file at this place. Returns the LSN of that state.
+async fn check_object(place: &ResolvedAddress, at: &ObjectAddress, is_put: bool) -> Outcome<u64> {
+    let what = format!("cannot share {}", place.at);
+    let wanted = match is_put {
+        true => Wanted::Policy(true),
+        false => Wanted::Get(v1::GetObject::default()),
+    };
+    let page = match place.fs.objects(at, When::Head, wanted).await {
+        Err(refusal) if refusal.code() == Code::NotFound => {
+            // The gateway of a development system makes its bucket with the first write.
+            if is_put && at.bucket.path() == BUCKET.as_bytes() {
+                return Ok(refusal.get().lsn);
+            }
+            let why = format!("the bucket {} does not exist", at.bucket);
+            let advice = "Check the path with dfsctl ls, or create the bucket with dfsctl mkdir";
+            return Err(Failure::new(Exit::NotFound, what, why, advice));
+        }
+        page => page?,
+    };
+    if !is_put && page.file.is_some() {
+        return Ok(page.lsn);
+    }
+    let (why, advice) = match place.fs.stat(&place.at, When::Head).await {
+        Ok(entry) if entry.is_directory() => (
+            "it is a directory, and a link is for one file",
+            "Add the name of a file to the path",
+        ),
+        _ if is_put => return Ok(page.lsn),
+        Ok(_) => (
+            "S3 does not serve it: it is no regular file, or its path has a symlink",
+            "Share the file under its own path",
+        ),
+        Err(_) => ("there is no such file", "Check the path with dfsctl ls"),
+    };
+    Err(Failure::new(Exit::NotFound, what, why, advice))
+}
+
 async fn share(call: &Call, args: Args) -> Outcome {
     let place = call.place(&args.path).await?;
     let what = format!("cannot share {}", place.at);
@@ -152,19 +190,8 @@ async fn share(call: &Call, args: Args) -> Outcome {
     };
     let (scheme, host) = scheme_and_host(&gateway.endpoint)?;
     let (bucket, at) = object_at(&place.at, &Address::new(&gateway.root)?)?;
-    let (method, wanted) = match args.put {
-        true => ("PUT", Wanted::Policy(true)),
-        false => ("GET", Wanted::Get(v1::GetObject::default())),
-    };
-    let page = place.fs.objects(&at, When::Head, wanted).await?;
-    if page.file.is_none() {
-        return Err(Failure::new(
-            Exit::NotFound,
-            what,
-            "there is no such file",
-            "Check the path with dfsctl ls",
-        ));
-    }
+    let lsn = Box::pin(check_object(&place, &at, args.put)).await?;
+    let method = if args.put { "PUT" } else { "GET" };
     let (id, secret) = key(call, &place, &cluster_id).await?;
     let link = Link {
         method,
@@ -176,6 +203,5 @@ async fn share(call: &Call, args: Args) -> Outcome {
     let url = format!("{scheme}{host}{}", link.signed(&id, &secret));
     let expires = dfs_cli::format_time((link.now_s + link.lifetime_s) * 1_000_000);
     let fields = json!({ "url": url, "method": method, "expires": expires });
-    call.output
-        .data("Link", page.lsn, fields, url.as_bytes(), &url)
+    call.output.data("Link", lsn, fields, url.as_bytes(), &url)
 }

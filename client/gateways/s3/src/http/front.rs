@@ -1,8 +1,8 @@
 //! Handles one request: checks it, passes it to `s3s`, and completes the answer.
 use super::{body, cors, screen};
 use crate::authorize::Peer;
-use crate::errors::error;
-use crate::gateway::Gateway;
+use crate::errors::{error, explained};
+use crate::gateway::{Gateway, XML_BYTES_MAX};
 use crate::presign::REGION;
 use crate::visit::{Handler, Visit, set_header};
 use crate::{sessions, sts};
@@ -90,6 +90,10 @@ async fn serve(
     if let Some(error) = visit.body_error.lock().take() {
         return Err(error);
     }
+    if visit.xml.lock().len() > XML_BYTES_MAX {
+        let message = format!("The XML has more than {XML_BYTES_MAX} bytes.");
+        return Err(error(S3ErrorCode::MaxMessageLengthExceeded, message));
+    }
     let response = response.ok_or(S3ErrorCode::InternalError)?;
     if response.status() == StatusCode::INTERNAL_SERVER_ERROR
         && !visit.is_parsed.load(Ordering::Relaxed)
@@ -106,6 +110,10 @@ fn response_of(error: S3Error) -> Response<Body> {
         *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
         response
     })
+}
+
+fn shows_keys(operation: &str) -> bool {
+    operation.starts_with("List") || matches!(operation, "DeleteObjects" | "CreateMultipartUpload")
 }
 
 fn complete(visit: &Visit, request_id: &str, response: &mut Response<Body>) {
@@ -132,7 +140,7 @@ fn complete(visit: &Visit, request_id: &str, response: &mut Response<Body>) {
             false => String::new(),
         };
         let end = format!("{region}<RequestId>{request_id}</RequestId></Error>");
-        let mut text = String::from_utf8_lossy(&text).replace("</Error>", &end);
+        let mut text = explained(&String::from_utf8_lossy(&text)).replace("</Error>", &end);
         if visit.operation.get().is_some_and(|it| it == sts::OPERATION) {
             text = text.replace("<Error>", "<ErrorResponse><Error>") + "</ErrorResponse>";
         }
@@ -141,6 +149,12 @@ fn complete(visit: &Visit, request_id: &str, response: &mut Response<Body>) {
         }
         *response.body_mut() = text.into();
         set_header(response.headers_mut(), "content-type", "application/xml");
+    } else if visit.operation.get().is_some_and(|it| shows_keys(it)) {
+        // `s3s` does not escape a carriage return in a key, and a parser of XML turns it into a line feed.
+        let text = response.body().bytes().unwrap_or_default();
+        if text.contains(&b'\r') {
+            *response.body_mut() = String::from_utf8_lossy(&text).replace('\r', "&#13;").into();
+        }
     }
     let headers = response.headers_mut();
     set_header(headers, "x-amz-request-id", request_id);

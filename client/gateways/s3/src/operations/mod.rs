@@ -120,5 +120,8 @@ operations! {
         get_bucket_logging(GetBucketLoggingInput) -> GetBucketLoggingOutput,
         get_bucket_accelerate_configuration(GetBucketAccelerateConfigurationInput)
             -> GetBucketAccelerateConfigurationOutput,
+        delete_bucket_encryption(DeleteBucketEncryptionInput) -> DeleteBucketEncryptionOutput,
+        delete_bucket_website(DeleteBucketWebsiteInput) -> DeleteBucketWebsiteOutput,
+        delete_bucket_replication(DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput,
     }
 }

@@ -17,7 +17,7 @@ const COUNTED_NAMES_MAX: usize = 256;
 
 pub(crate) fn refusal(why: impl Into<String>) -> Refusal {
     let advice = "`aws s3api head-object` shows the lock of an object. Wait until its retention has passed, \
-                  or ask the owner of the bucket to end its legal hold";
+                  or ask the owner of the bucket to end its legal hold or its retention in governance mode";
     let refusal = Refusal::new(Code::Denied, "", why).advice(advice);
     refusal.because(StateCause::ObjectLocked)
 }
