@@ -184,8 +184,8 @@ impl Counts {
             (
                 self.denied,
                 Exit::Denied,
-                "you lack a permission that this needs",
-                "Ask an administrator to run this command",
+                "you lack a permission that this needs, or an object is locked",
+                "Ask an administrator to run this command. Nobody can undo the put of an object while it is locked",
             ),
             (
                 self.too_old,
@@ -233,7 +233,7 @@ fn words_of(outcome: UndoOutcome) -> (&'static str, &'static str) {
             "its directory was removed, or moved into it",
         ),
         UndoOutcome::NotEmpty => ("not-empty", "there are later changes below it"),
-        UndoOutcome::Denied => ("denied", "you lack the permission"),
+        UndoOutcome::Denied => ("denied", "you lack the permission, or an object is locked"),
         UndoOutcome::Collected => ("collected", "its contents are no longer kept"),
         UndoOutcome::Unspecified => ("unknown", "this version does not know the reason"),
     }

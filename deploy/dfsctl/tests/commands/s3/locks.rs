@@ -35,6 +35,8 @@ fn a_locked_version_stays_for_every_interface() {
             "{said}"
         );
     }
+    let undone = system.run(["undo", put.header("x-dfs-lsn"), "-y"]);
+    assert!(undone.stderr.contains("is locked"), "{}", undone.stderr);
     s3.ok("PUT /vault/d/k?legal-hold=", &hold("ON"));
     assert_eq!(s3.with(&delete, &BYPASS, "").error(), "403 AccessDenied");
     s3.ok("PUT /vault/d/k?legal-hold=", &hold("OFF"));
