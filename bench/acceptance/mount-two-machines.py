@@ -131,9 +131,17 @@ def local_tree(arguments, local):
     return tree
 
 
+def make_directories(machines, tree, name):
+    """Processes of tar or rsync fail if they make the same directory, also on a local disk. Those of `mkdir -p` must not."""
+    directories, count = [f"{name}/{os.path.relpath(it, tree)}" for it, _, _ in os.walk(tree)], len(machines)
+    parts = [directories[len(directories) * number // count : len(directories) * (number + 1) // count] for number in range(count)]
+    with timed(f"mkdir -p of {len(directories)} directories"):
+        at_once(*(partial(machine.shell, "mkdir", "-p", name, *part) for machine, part in zip(machines, parts)))
+
+
 def unpack(a, b, local, arguments):
     tree, machines = local_tree(arguments, local), [a, b] * arguments.jobs
-    # Each directory is in one archive, with its files. So both machines make entries in the upper directories.
+    # Each directory is in one archive, with its files.
     lists, archives = [[] for _ in machines], [local / f"{number}.tar" for number in range(len(machines))]
     for directory, below, files in os.walk(tree):
         names = [".", *files, *(it for it in below if os.path.islink(f"{directory}/{it}"))]
@@ -141,7 +149,7 @@ def unpack(a, b, local, arguments):
     for archive, names in zip(archives, lists):
         (local / "names").write_text("".join(f"{name}\n" for name in names))
         run("tar", "cf", archive, "-C", tree, "--no-recursion", "--verbatim-files-from", "-T", local / "names")
-    (a.path / "tree").mkdir()
+    make_directories(machines, tree, "tree")
     for action, by in [("--extract", machines), ("--compare", machines[::-1])]:
         with timed(f"tar {action}"):
             at_once(*(partial(machine.shell, "tar", action, "-f", archive, within="tree") for machine, archive in zip(by, archives)))
@@ -195,11 +203,11 @@ def rsync(a, b, local, arguments):
     count = min(2 * arguments.jobs, len(directories))
     for number in range(count):
         (local / f"{number}.list").write_text("".join(f"{it}/\n" for it in directories[number::count]))
-    (a.path / "copy").mkdir()
+    make_directories([a] * count, tree, "copy")
     with timed("the first rsync"):
-        at_once(*(partial(a.shell, "rsync", "-a", f"--files-from={local}/{number}.list", tree, ".", within="copy") for number in range(count)))
-        # The processes have made entries in each other's directories, which has changed their times.
-        a.shell("rsync", "-a", "--include=*/", "--exclude=*", f"{tree}/", "copy")
+        lists = [f"--files-from={local}/{number}.list" for number in range(count)]
+        at_once(*(partial(a.shell, "rsync", "-a", "--omit-dir-times", it, tree, "copy") for it in lists))
+        a.shell("rsync", "-a", "--include=*/", "--exclude=*", f"{tree}/", "copy")  # the times of the directories
     with timed("the second rsync"):
         assert (moved := b.shell("rsync", "-ai", f"{tree}/", "copy")) == "", moved[:1000]
 
