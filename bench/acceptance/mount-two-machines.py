@@ -4,8 +4,8 @@
 Needs root, and these packages of Debian: linux-source make gcc flex bison bc git rsync sqlite3 postgresql
 
 unpack    Each machine unpacks half of the sources of Linux, and tar compares it on the other machine.
-build     One machine builds lib/ of the smallest configuration while the other builds mm/. Then each finds nothing to build
-          in the part of the other. The whole kernel is not built.
+build     One machine builds init/ in the smallest configuration while the other builds kernel/time/. Then each finds nothing
+          to build in the part of the other. The whole kernel is not built.
 git       One machine clones a repository of the tree, and the other changes and commits files. `git gc` and `git fsck` run
           on one machine while `git status` runs on the other. Git does not look for deltas.
 rsync     One machine copies the tree from the local disk with `rsync -a`. The same command on the other moves nothing.
@@ -33,6 +33,7 @@ from own_network import enter_own_network, ip
 from three_nodes import ThreeNodes
 
 CLUSTER = "10.27.0.1"
+BUILT = ["init/", "kernel/time/"]
 GIT = ["git", "-c", "user.name=a", "-c", "user.email=a@example.org", "-c", "gc.auto=0", "-c", "core.compression=1", "-c", "pack.window=0"]
 ACCOUNTS = """create table accounts (id integer primary key, balance integer);
 insert into accounts with recursive ids(id) as (select 0 union all select id + 1 from ids where id < 999) select id, 0 from ids;
@@ -158,16 +159,17 @@ def unpack(a, b, local, arguments):
 
 
 def build(a, b, _local, _arguments):
-    def make(machine, *targets):
-        return machine.shell("make", "O=../built", "ARCH=x86", "KCFLAGS=-w", *targets, within="tree")
+    def make(machine, number, *targets):
+        # Below the sources, all paths are relative, and so the same on both machines.
+        return machine.shell("make", "-j8", f"O=built-{number}", "ARCH=x86", "KCFLAGS=-w", *targets, within="tree")
 
-    with timed("make tinyconfig prepare"):
-        make(a, "tinyconfig")
-        make(b, "-j2", "prepare")
-    with timed("make lib/ and mm/"):
-        at_once(lambda: make(a, "lib/"), lambda: make(b, "mm/"))
-    for machine, part in [(b, "lib/"), (a, "mm/")]:
-        assert " CC " not in (said := make(machine, part)), said
+    with timed("make tinyconfig"):
+        at_once(partial(make, a, 0, "tinyconfig"), partial(make, b, 1, "tinyconfig"))
+    with timed(f"make {' and '.join(BUILT)}"):
+        first = at_once(partial(make, a, 0, BUILT[0]), partial(make, b, 1, BUILT[1]))
+    with timed("make on the other machine"):
+        second = at_once(partial(make, b, 0, BUILT[0]), partial(make, a, 1, BUILT[1]))
+    assert all(" CC " in said for said in first) and not any(" CC " in said for said in second), second
 
 
 def git(a, b, local, arguments):
