@@ -263,7 +263,7 @@ impl<'a> Stage<'a> {
             largest_id,
             entries: before.saturating_add_signed(entries),
         };
-        self.put_derived(&[keys::letter::COUNTS], &counted);
+        self.put_derived(&keys::counts(CONTROL_SHARD), &counted);
         Ok(())
     }
 
@@ -273,7 +273,7 @@ impl<'a> Stage<'a> {
             largest_id: state::largest_id(&self.read(), shard)?.max(id),
             entries: 0,
         };
-        self.put_derived(&keys::control(keys::letter::COUNTS, &[shard]), &counted);
+        self.put_derived(&keys::counts(shard), &counted);
         Ok(())
     }
 }

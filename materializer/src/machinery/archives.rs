@@ -7,7 +7,7 @@ use dfs_rpc::metrics::{Figure, Samples};
 use dfs_wire::{Refusal, v1};
 
 use super::hub::RoleHub;
-use super::inventory::is_primary;
+use super::inventory::is_control_primary;
 use super::open::view_failed;
 use super::role::MaterializerRole;
 use crate::{read, state};
@@ -15,7 +15,7 @@ use crate::{read, state};
 impl MaterializerRole {
     /// Returns whether this is the primary of the shard with CONTROL.
     pub fn is_primary(&self) -> bool {
-        is_primary(&self.hub)
+        is_control_primary(&self.hub)
     }
 
     /// Returns the log of this process. A reader that shares it costs no second stream of cuts.

@@ -17,7 +17,7 @@ use super::checkpoint_key::signer;
 use super::file_jobs::{AGAIN, EVERY, look};
 use super::gathered::Read;
 use super::hub::RoleHub;
-use super::inventory::is_primary;
+use super::inventory::is_control_primary;
 use super::own_extents::ask;
 use super::reads::records_too_late;
 use super::streams::Body;
@@ -121,7 +121,7 @@ impl Schedule {
     /// Makes a checkpoint if one is due. Returns true if it did.
     async fn turn(&mut self) -> Result<bool, Refusal> {
         let hub = &*self.hub;
-        if !is_primary(hub) {
+        if !is_control_primary(hub) {
             return Ok(false);
         }
         let lsn = hub.published.applied_lsn();
@@ -211,7 +211,7 @@ pub(super) async fn answer(hub: Arc<RoleHub>, through_lsn: u64, read: Read) {
 }
 
 async fn on_request(hub: &RoleHub, through_lsn: u64) -> Result<Bytes, Refusal> {
-    if !is_primary(hub) {
+    if !is_control_primary(hub) {
         return Err(not_primary(hub));
     }
     let facts = look(hub, Facts::of).await?;

@@ -24,7 +24,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::file_jobs::{self, AGAIN, ASK_MAX, EVERY, another_attempt, look};
 use super::hub::{ConversionProgress, RoleHub};
-use super::inventory::is_primary;
+use super::inventory::is_control_primary;
 use crate::control::Duty;
 use crate::control::placing::{self, Units};
 use crate::plan::moves::Move;
@@ -86,7 +86,7 @@ struct Converting {
 impl Converting {
     /// Does the next part of the oldest conversion. Returns the pause that has to follow.
     async fn turn(&mut self) -> Result<Duration, Refusal> {
-        let next = match is_primary(&self.hub) {
+        let next = match is_control_primary(&self.hub) {
             true => look(&self.hub, next).await?,
             false => Next::default(),
         };

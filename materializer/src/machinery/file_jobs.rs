@@ -8,7 +8,7 @@ use dfs_wire::v1::request::Op as Asked;
 use dfs_wire::{Code, Refusal, v1};
 
 use super::hub::RoleHub;
-use super::inventory::is_primary;
+use super::inventory::is_control_primary;
 use super::open::view_failed;
 use super::reads;
 use crate::state::{self, JobFiles};
@@ -63,7 +63,7 @@ pub(super) async fn goes_on(hub: &RoleHub, lsn: u64) -> Result<bool, Refusal> {
         let may_run = |begun: v1::ConversionBegun| !begun.job().is_paused(&settings);
         Ok(!settings.safe_mode && state::conversion(read, lsn)?.is_some_and(may_run))
     });
-    Ok(is_wanted.await? && is_primary(hub))
+    Ok(is_wanted.await? && is_control_primary(hub))
 }
 
 /// Finds the files of the job that began at this LSN. Returns `None` if its file or directory does not exist any more.

@@ -102,7 +102,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
     let (mut repairing, mut notes_again) = (Repairing::default(), hub.env.now());
     loop {
         hub.env.sleep(TURN).await;
-        if !is_primary(&hub) {
+        if !is_control_primary(&hub) {
             if hub.env.now() >= notes_again {
                 note_closed(&hub, &mut repairing).await;
                 notes_again = hub.env.now() + NOTES_EVERY;
@@ -149,7 +149,7 @@ async fn note_closed(hub: &RoleHub, repairing: &mut Repairing) {
 
 /// FOLD-L4: returns whether this node is the primary of the shard with CONTROL. Only that node runs the tasks for the
 /// whole cluster.
-pub(crate) fn is_primary(hub: &RoleHub) -> bool {
+pub(crate) fn is_control_primary(hub: &RoleHub) -> bool {
     hub.shard == CONTROL_SHARD && hub.standing.load().is_serving_primary()
 }
 
@@ -213,7 +213,7 @@ impl Inventory {
 
     /// Runs until another node is the primary.
     async fn serve(&mut self) -> Result<(), Refusal> {
-        while is_primary(&self.hub) {
+        while is_control_primary(&self.hub) {
             let members = self.hub.members();
             self.changes += self.listening.turn(&mut self.comparisons, &members);
             self.take_changes().await?;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::file_jobs::{self, AGAIN, EVERY, another_attempt, goes_on, look};
 use super::hub::{ConversionProgress, RoleHub};
-use super::inventory::is_primary;
+use super::inventory::is_control_primary;
 use super::own_extents::{OwnSession, ask};
 use crate::control::Duty;
 use crate::plan::Merged;
@@ -89,7 +89,7 @@ impl Merging {
 
     /// Does one round of the oldest merge, or ends it.
     async fn turn(&mut self) -> Result<(), Refusal> {
-        let oldest = match is_primary(&self.hub) {
+        let oldest = match is_control_primary(&self.hub) {
             true => look(&self.hub, |read| file_jobs::oldest(read, Kind::Merge)).await?,
             false => None,
         };

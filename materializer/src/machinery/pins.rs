@@ -11,7 +11,7 @@ use dfs_wire::{Refusal, v1};
 use tokio::time::Instant;
 
 use super::hub::RoleHub;
-use super::inventory::is_primary;
+use super::inventory::is_control_primary;
 use super::open::view_failed;
 use super::trim_pins;
 use crate::plan::pins::{Due, PinDuty, is_due};
@@ -47,7 +47,7 @@ async fn next_turn(hub: &RoleHub) -> bool {
     let mut has_stayed = true;
     loop {
         hub.env.sleep(EVERY).await;
-        if is_primary(hub) {
+        if is_control_primary(hub) {
             return has_stayed;
         }
         hub.pinned_bytes.store(Arc::default());

@@ -12,7 +12,7 @@ use dfs_wire::jobs::keeps_garbage;
 use tokio::time::Instant;
 
 use super::hub::RoleHub;
-use super::inventory::is_primary;
+use super::inventory::is_control_primary;
 use super::open::view_failed;
 use crate::plan::reap::{ENTRIES_PER_RECORD, EXTENTS_PER_RECORD, Reaping, of_extents};
 use crate::shard::Work;
@@ -87,7 +87,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
 
 impl Reaper {
     async fn turn(&mut self) -> Result<(), Stop> {
-        if !is_primary(&self.hub) || self.hub.start_up.borrow().holds_back {
+        if !is_control_primary(&self.hub) || self.hub.start_up.borrow().holds_back {
             (self.done, self.again) = (Basis::default(), None);
             return Ok(());
         }

@@ -14,7 +14,7 @@ use dfs_wire::v1::history_change::Change;
 use dfs_wire::{Code, Refusal, v1};
 
 use super::hub::RoleHub;
-use super::inventory::is_primary;
+use super::inventory::is_control_primary;
 use super::open::view_failed;
 use crate::state::{self, LogKept};
 use crate::view::{Read, ViewError};
@@ -28,7 +28,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
     let mut done_lsn = 0;
     loop {
         hub.env.sleep(EVERY).await;
-        if !is_primary(&hub) {
+        if !is_control_primary(&hub) {
             continue;
         }
         match follow(&hub, done_lsn).await {

@@ -279,15 +279,12 @@ pub fn digest(read: &dyn Read, lsn: u64) -> Result<Option<u64>, ViewError> {
 }
 
 pub(crate) fn counts(read: &dyn Read) -> Result<CountsValue, ViewError> {
-    Ok(value(read, &[letter::COUNTS])?.unwrap_or_default())
+    Ok(value(read, &keys::counts(CONTROL_SHARD))?.unwrap_or_default())
 }
 
 /// Returns the largest id of a shard that took effect, or 0 if there is none.
 pub(crate) fn largest_id(read: &dyn Read, shard: u64) -> Result<u64, ViewError> {
-    let counted: CountsValue = match shard {
-        CONTROL_SHARD => counts(read)?,
-        _ => value(read, &keys::control(letter::COUNTS, &[shard]))?.unwrap_or_default(),
-    };
+    let counted: CountsValue = value(read, &keys::counts(shard))?.unwrap_or_default();
     Ok(counted.largest_id)
 }
 

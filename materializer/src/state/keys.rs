@@ -13,7 +13,9 @@
 //! | blocks | 2^64 − 1, session, counter / 256 | the groups that contain extents; no session has that number |
 //! | control | a letter, then as below | |
 use crate::view::REMEMBERED;
+use dfs_wire::CONTROL_SHARD;
 use dfs_wire::v1::ExtentId;
+use std::borrow::Cow;
 
 /// Comes before every name of an entry.
 pub(crate) const FIRST_NAME: &[u8] = &[1];
@@ -174,6 +176,15 @@ pub(crate) fn split_history(key: &[u8]) -> Option<(&[u8], u64)> {
 /// Returns the key of a row of control.
 pub(crate) fn control(letter: u8, numbers: &[u64]) -> Vec<u8> {
     join(&[letter], numbers, &[])
+}
+
+/// Returns the key of the row with the largest id of a shard. That of the shard with CONTROL has no number.
+pub(crate) fn counts(shard: u64) -> Cow<'static, [u8]> {
+    const OF_CONTROL: &[u8] = &[letter::COUNTS];
+    match shard {
+        CONTROL_SHARD => Cow::Borrowed(OF_CONTROL),
+        _ => Cow::Owned(control(letter::COUNTS, &[shard])),
+    }
 }
 
 /// Returns the range of all rows of control with this letter: [from, to).
