@@ -115,6 +115,7 @@ fn words_of(outcome: MergeOutcome) -> (&'static str, &'static str) {
         MergeOutcome::NoDirectory => ("no-directory", "the main tree lacks its directory"),
         MergeOutcome::NotEmpty => ("not-empty", "entries below it stay in the main tree"),
         MergeOutcome::IntoItself => ("into-itself", "its new place is below it in the main tree"),
+        MergeOutcome::Locked => ("locked", "an object lock protects it in the main tree"),
         MergeOutcome::NotRenamed => (
             "not-renamed",
             "it was renamed, and its new name was skipped",

@@ -47,6 +47,8 @@ pub enum MergeOutcome {
     Parked,
     /// The branch has renamed the file, and its new name has a conflict. So it keeps the old one.
     NotRenamed,
+    /// An object lock protects the entry, or an object below it.
+    Locked,
 }
 
 impl MergeOutcome {
@@ -313,7 +315,7 @@ impl BranchMerge {
         // The same request now finds the directory in its place, and gives it its attributes.
         let again = self.send(step, &to).await?;
         let outcome = match again.outcome {
-            MergeOutcome::Changed => MergeOutcome::Changed,
+            MergeOutcome::Changed | MergeOutcome::Locked => again.outcome,
             _ => MergeOutcome::Merged,
         };
         Ok(Tried {
@@ -398,6 +400,7 @@ impl BranchMerge {
                 MergeOutcome::Already
             }
             UndoOutcome::Moved => MergeOutcome::Gone,
+            UndoOutcome::Denied => MergeOutcome::Locked,
             UndoOutcome::NameTaken => MergeOutcome::NameTaken,
             UndoOutcome::NoDirectory => MergeOutcome::NoDirectory,
             UndoOutcome::NotEmpty if step.action == MergeAction::Move => MergeOutcome::IntoItself,

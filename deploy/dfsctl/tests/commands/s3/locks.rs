@@ -1,10 +1,31 @@
 //! Locks objects through a gateway, tries to change them with commands, and fills the quota of a bucket.
 use super::wire::Client;
+use crate::system::System;
 
 const RULE: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
     <Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
 const BYPASS: [(&str, &str); 1] = [("x-amz-bypass-governance-retention", "true")];
 const FAR: &str = "2999-01-01T00:00:00.000Z";
+const LOCKED: [(&str, &str); 3] = [
+    ("x-amz-object-lock-mode", "COMPLIANCE"),
+    ("x-amz-object-lock-retain-until-date", FAR),
+    ("x-amz-object-lock-legal-hold", "ON"),
+];
+
+/// Starts a system whose bucket `vault` retains new objects for a day, in governance mode.
+fn with_vault() -> (System, Client) {
+    let (system, s3) = Client::up();
+    let enabled = [("x-amz-bucket-object-lock-enabled", "true")];
+    assert_eq!(s3.with("PUT /vault", &enabled, "").status, 200);
+    s3.ok("PUT /vault?object-lock=", RULE);
+    (system, s3)
+}
+
+/// Returns the values that an object has for the headers of [`LOCKED`].
+fn lock_of(s3: &Client, object: &str) -> [String; 3] {
+    let head = s3.ok(&format!("HEAD {object}"), "");
+    LOCKED.map(|header| head.header(header.0).to_owned())
+}
 
 fn hold(status: &str) -> String {
     format!("<LegalHold><Status>{status}</Status></LegalHold>")
@@ -12,12 +33,9 @@ fn hold(status: &str) -> String {
 
 #[test]
 fn a_locked_version_stays_for_every_interface() {
-    let (system, s3) = Client::up();
+    let (system, s3) = with_vault();
     let without = s3.with("PUT /my-bucket?object-lock=", &[], RULE);
     assert_eq!(without.error(), "409 InvalidBucketState");
-    let enabled = [("x-amz-bucket-object-lock-enabled", "true")];
-    assert_eq!(s3.with("PUT /vault", &enabled, "").status, 200);
-    s3.ok("PUT /vault?object-lock=", RULE);
     assert_eq!(s3.ok("GET /vault?object-lock=", "").all("Days"), ["1"]);
 
     let put = s3.ok("PUT /vault/d/k", "kept");
@@ -63,4 +81,83 @@ fn a_locked_version_stays_for_every_interface() {
         s3.with("PUT /vault/more", &[], "x").error(),
         "403 QuotaExceeded"
     );
+}
+
+#[test]
+fn uploads_and_copies_get_the_lock_that_their_request_names() {
+    let (_system, s3) = with_vault();
+    let begin = || {
+        let begun = s3.with("POST /vault/big?uploads=", &LOCKED, "");
+        assert_eq!(begun.status, 200, "{}", begun.text());
+        begun.all("UploadId").concat()
+    };
+    let (aborted, id) = (begin(), begin());
+    // The lock does not protect the upload itself.
+    s3.ok(&format!("DELETE /vault/big?uploadId={aborted}"), "");
+    let part = s3.ok(
+        &format!("PUT /vault/big?partNumber=1&uploadId={id}"),
+        "kept",
+    );
+    let parts = format!(
+        "<CompleteMultipartUpload><Part><ETag>{}</ETag><PartNumber>1</PartNumber></Part></CompleteMultipartUpload>",
+        part.header("etag")
+    );
+    s3.ok(&format!("POST /vault/big?uploadId={id}"), &parts);
+    assert_eq!(lock_of(&s3, "/vault/big"), ["COMPLIANCE", FAR, "ON"]);
+
+    let source = [("x-amz-copy-source", "/vault/big")];
+    assert_eq!(s3.with("PUT /vault/default", &source, "").status, 200);
+    let [mode, until, legal_hold] = lock_of(&s3, "/vault/default");
+    assert_eq!([mode, legal_hold], ["GOVERNANCE", "OFF"]);
+    assert_ne!(until, FAR);
+    assert_eq!(s3.with("PUT /my-bucket/free", &source, "").status, 200);
+    assert_eq!(lock_of(&s3, "/my-bucket/free"), ["", "", ""]);
+
+    let mut locking = LOCKED.to_vec();
+    locking.push(("x-amz-copy-source", "/my-bucket/free"));
+    assert_eq!(s3.with("PUT /vault/named", &locking, "").status, 200);
+    assert_eq!(lock_of(&s3, "/vault/named"), ["COMPLIANCE", FAR, "ON"]);
+    let refused = s3.with("PUT /my-bucket/other", &locking, "");
+    assert_eq!(refused.error(), "400 InvalidRequest");
+    let refused = s3.with("POST /my-bucket/other?uploads=", &LOCKED, "");
+    assert_eq!(refused.error(), "400 InvalidRequest");
+    for key in ["big", "named"] {
+        let found = s3.ok(&format!("GET /vault/{key}"), "");
+        assert_eq!(found.text(), "kept");
+        let version = found.header("x-amz-version-id");
+        let delete = format!("DELETE /vault/{key}?versionId={version}");
+        assert_eq!(s3.with(&delete, &BYPASS, "").error(), "403 AccessDenied");
+    }
+}
+
+#[test]
+fn a_merge_skips_locked_objects_and_stops_at_a_quota() {
+    let (system, s3) = with_vault();
+    let keys = ["written", "removed", "d/moved"];
+    for key in keys {
+        s3.ok(&format!("PUT /vault/{key}"), "kept");
+    }
+    system.write("file", "branch");
+    // The objects have 12 bytes, and the new file has 6.
+    let steps = "quota set /vault --bytes 17, branch create trial, put file trial:/vault/written, \
+        rm trial:/vault/removed, mv trial:/vault/d trial:/vault/e, put file trial:/vault/new";
+    for step in steps.split(", ") {
+        system.ok(step.split(' '));
+    }
+    let stopped = system.run(["branch", "merge", "trial"]);
+    assert_eq!(stopped.code, 10, "{}", stopped.stderr);
+    assert!(stopped.stderr.contains("17 bytes"), "{}", stopped.stderr);
+    system.refused(3, ["stat", "/vault/new"]);
+
+    system.ok("quota set /vault --bytes 18".split(' '));
+    let merged = system.run(["branch", "merge", "trial"]);
+    assert_eq!(merged.code, 4, "{}", merged.stderr);
+    let listed = String::from_utf8_lossy(&merged.stdout);
+    assert_eq!(listed.matches("an object lock").count(), 3, "{listed}");
+    assert_eq!(system.ok(["cat", "/vault/new"]), "branch");
+    for key in keys {
+        let found = s3.ok(&format!("GET /vault/{key}"), "");
+        assert_eq!(found.text(), "kept");
+        assert_eq!(found.header("x-amz-object-lock-mode"), "GOVERNANCE");
+    }
 }

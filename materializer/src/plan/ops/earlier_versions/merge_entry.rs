@@ -4,7 +4,7 @@ use super::bring_back::Subject;
 use super::parts::{Changed, has_no_conflicting_attributes, with_time_of};
 use super::{Stop, check_cluster, has_bytes_of, is_unchanged, with_own_time};
 use crate::plan::draft::RecordDraft;
-use crate::plan::ops::{Plan, is_regular, place};
+use crate::plan::ops::{Plan, is_regular, place, rules};
 use crate::plan::{Planned, Unplanned};
 use crate::read::{Name, Version};
 use crate::state::values::EntryValue;
@@ -52,7 +52,8 @@ pub(crate) fn plan(
                 to,
                 draft: RecordDraft::default(),
             };
-            (merging.run(versions), merging.draft)
+            let merged = merging.run(versions).and_then(|()| merging.check_locks());
+            (merged, merging.draft)
         }
         Err(Unplanned::Refused(refusal)) if refusal.code() == Code::NotFound => {
             let outcome = match &versions.after {
@@ -127,6 +128,16 @@ impl Merging<'_, '_> {
             None if old.entry.kind == new.entry.kind => Err(UndoOutcome::Moved.into()),
             present => self.replace(present.as_ref(), before, after),
         }
+    }
+
+    /// FOLD-Q8: skips a change that a lock refuses. A refusal would end the merge at this step each time it is run.
+    fn check_locks(&mut self) -> Result<(), Stop> {
+        if !rules::is_locked(self.plan, &self.draft)? {
+            return Ok(());
+        }
+        self.draft = RecordDraft::default();
+        self.draft.done.inode = self.to.entry.as_ref().map_or(0, |row| row.value.inode);
+        Err(UndoOutcome::Denied.into())
     }
 
     /// Gives an entry the bytes and the attributes that the branch has changed, and keeps the others.
