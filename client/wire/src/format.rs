@@ -19,7 +19,7 @@
 //! | 10 | the tenth release | `ConversionBegun.merges` and `.modified_before_ns`, `ConversionEnded.is_cancelled`; the setting `repair_mib_per_s` |
 //! | 11 | the eleventh release | `AccessChanged`; `SessionOpened.uid`, `Done.rights`; `Record.verified` |
 //! | 12 | the twelfth release | the forms in the first list below |
-//! | 13 | not released | the forms in the second list below |
+//! | 13 | the thirteenth release | the forms in the second list below |
 //!
 //! Format 12 has added:
 //! - `Content.patches` and references to them, `Spliced.keeps_bytes`, `Locked`; `Refusal.state_cause` in slots

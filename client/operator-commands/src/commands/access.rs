@@ -19,7 +19,7 @@ pub enum Role {
     Operate,
     /// Also users and keys, the log, and all files
     Administer,
-    /// Only files, and the secrets of access keys: for a gateway
+    /// The secrets of all access keys, and acting for the owners of directories: for a gateway
     Gateway,
     /// All files, and acting for users: for the mount of a trusted machine
     Machine,
