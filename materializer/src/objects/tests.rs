@@ -248,6 +248,24 @@ fn conditions_see_the_plans_in_flight() {
 }
 
 #[test]
+fn a_deletion_adds_no_marker_unless_its_condition_holds() {
+    let mut rig = Rig::new();
+    rig.set_versioning(objects::ENABLED);
+    let if_match = |etag: &str| v1::ChangeObject {
+        condition: Some(v1::ObjectCondition {
+            if_match: Some(etag.to_owned()),
+            ..v1::ObjectCondition::default()
+        }),
+        ..request("k", Change::Delete(v1::DeleteObject::default()))
+    };
+    assert!(!rig.change(if_match("e1")).unwrap().is_delete_marker);
+    assert!(rig.tree("/b").is_empty());
+    rig.put("k", "1");
+    assert!(rig.change(if_match("e1")).unwrap().is_delete_marker);
+    assert_eq!(rig.change(if_match("e1")), Err(Code::Conflict));
+}
+
+#[test]
 fn an_upload_is_joined_by_reference_and_its_directory_waits_for_it() {
     let mut rig = Rig::new();
     rig.put("d/old", "1");

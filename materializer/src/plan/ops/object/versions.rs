@@ -183,6 +183,12 @@ pub(super) fn delete(
     let standing = Standing::find(edit)?;
     if let Some(current) = standing.current() {
         check(edit, op, current)?;
+    } else if op.condition.is_some() {
+        // The condition is about the latest version, which is a delete marker or does not exist.
+        match edit.bucket.version(edit.path, &edit.above, None)? {
+            Some(marker) => check(edit, op, &marker)?,
+            None => return Ok(ObjectDone::default()),
+        }
     }
     let version = standing.end(edit)?;
     if edit.bucket.versioning() == Versioning::Off {
