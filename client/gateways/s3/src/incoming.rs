@@ -107,6 +107,8 @@ impl Incoming {
             let message = format!("An object has at most {FILE_BYTES_MAX} bytes.");
             return Err(error(S3ErrorCode::EntityTooLarge, message));
         }
+        // `s3s` leaves out a header that is empty.
+        let md5 = md5.or(text("content-md5"));
         let md5 = md5.map(|text| STANDARD.decode(text).unwrap_or_default());
         if md5.as_ref().is_some_and(|md5| md5.len() != MD5_BYTES) {
             return Err(error(

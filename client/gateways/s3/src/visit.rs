@@ -56,6 +56,8 @@ pub(crate) struct Visit {
     pub(crate) xml: parking_lot::Mutex<Vec<u8>>,
     /// The name of the file in a form.
     pub(crate) file_name: OnceLock<String>,
+    /// The field `tagging` of a form.
+    pub(crate) form_tags: OnceLock<String>,
     /// The newest LSN that the request has read or written.
     pub(crate) lsn: AtomicU64,
 }
@@ -108,6 +110,7 @@ impl Visit {
             body_error: parking_lot::Mutex::new(None),
             xml: parking_lot::Mutex::default(),
             file_name: OnceLock::new(),
+            form_tags: OnceLock::new(),
             lsn: AtomicU64::new(0),
         }
     }

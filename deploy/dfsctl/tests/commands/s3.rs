@@ -183,6 +183,8 @@ fn a_body_that_is_wrong_or_cut_off_stores_nothing() {
     };
     assert_eq!(chunked("AAAAAA==", "9").error(), "400 BadDigest");
     assert_eq!(chunked("y/Q5Jg==", "10").error(), "400 IncompleteBody");
+    let empty = s3.with("PUT /my-bucket/k", &[("content-md5", "")], "other");
+    assert_eq!(empty.error(), "400 InvalidDigest");
     let md5 = [("content-md5", "XUFAKrxLKna5cZ2REBfFkg==")];
     assert_eq!(
         s3.with("PUT /my-bucket/k", &md5, "other").error(),
@@ -272,13 +274,15 @@ fn a_form_allows_only_what_its_policy_says() {
         .map(|(name, value)| format!(r#"{{"{name}":"{value}"}}"#))
         .join(",");
     let policy = format!(
-        r#"{{"expiration":"2999-01-01T00:00:00Z","conditions":[{conditions},["starts-with","$key","up/"]]}}"#
+        r#"{{"expiration":"2999-01-01T00:00:00Z","conditions":[{conditions},["starts-with","$key","up/"],["starts-with","$tagging",""]]}}"#
     );
     let policy = base64::engine::general_purpose::STANDARD.encode(policy);
     let signature = s3.signature(&credential, &policy);
+    let tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
     let post = |key: &str| {
         let own = [
             ("key", key),
+            ("tagging", tags),
             ("policy", &policy),
             ("x-amz-signature", &signature),
         ];
@@ -298,8 +302,10 @@ fn a_form_allows_only_what_its_policy_says() {
         )
         .status
     };
-    assert_eq!([post("up/${filename}"), post("elsewhere")], [204, 400]);
+    assert_eq!([post("up/${filename}"), post("elsewhere")], [204, 403]);
     assert_eq!(system.ok(["cat", "/my-bucket/up/f.txt"]), "posted");
+    let stored = s3.ok("GET /my-bucket/up/f.txt?tagging=", "");
+    assert_eq!(stored.all("Value"), ["b"]);
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Passes the body of a request to `s3s`, and ends it before `s3s` waits for ever or keeps too much of it.
 use super::chunks::Chunks;
 use super::listener::SILENCE_MAX;
+use super::screen;
 use crate::errors::error;
 use crate::sessions::TOKEN;
 use crate::visit::Visit;
@@ -82,6 +83,9 @@ impl Guarded {
         }
         if let Some(token) = token_in(&String::from_utf8_lossy(&head)) {
             let _ = self.visit.token.set(token.to_owned());
+        }
+        if let Some(tags) = tags_in(&String::from_utf8_lossy(&head))? {
+            let _ = self.visit.form_tags.set(tags.to_owned());
         }
         self.ready.push_back(head.freeze());
         self.is_form = true;
@@ -177,4 +181,56 @@ fn token_in(form: &str) -> Option<&str> {
         .find(&format!("name=\"{TOKEN}\""))?;
     let (_, value) = fields[at..].split_once("\r\n\r\n")?;
     value.lines().next()
+}
+
+/// Returns the field `tagging`, which `s3s` compares with the policy of the form and then drops. Only its plain form is
+/// accepted, so that no other field, which the policy may not bind, can be taken for it.
+fn tags_in(form: &str) -> S3Result<Option<&str>> {
+    let lower = form.to_ascii_lowercase();
+    let before_file = lower.split("name=\"file\"").next().unwrap_or_default();
+    let name = "; name=\"tagging\"";
+    if !before_file.contains(name) {
+        return Ok(None);
+    }
+    let boundary = form.trim_start().lines().next().unwrap_or_default();
+    let (all, separator) = (&form[..before_file.len()], format!("\r\n{boundary}\r\n"));
+    let fields = all.trim_start().split(separator.as_str());
+    let mut values = fields.filter_map(|field| {
+        let (head, value) = field.split_once("\r\n\r\n")?;
+        let head = head.strip_prefix(&separator[2..]).unwrap_or(head);
+        let head = head.to_ascii_lowercase();
+        let rest = head.strip_prefix("content-disposition: form-data")?;
+        (rest.starts_with(name) && !rest.contains('\n')).then_some(value)
+    });
+    // A boundary with a colon could also be a header of a field.
+    let is_plain = !boundary.contains(':') && before_file.matches(name).count() == 1;
+    let Some(tags) = values.next().filter(|_| is_plain) else {
+        let message = "A form can have one field tagging, with no header but Content-Disposition.";
+        return Err(error(S3ErrorCode::MalformedPOSTRequest, message));
+    };
+    screen::xml(tags.as_bytes())?;
+    Ok(Some(tags))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn field(name: &str, value: &str) -> String {
+        format!("--B\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
+    }
+
+    #[test]
+    fn only_a_real_field_gives_tags() {
+        let (key, tags) = (field("key", "k"), field("tagging", "<Tagging/>"));
+        let file = field("file", "bytes");
+        for form in [format!("{key}{tags}{file}"), format!("{tags}{key}{file}")] {
+            assert_eq!(tags_in(&form).unwrap(), Some("<Tagging/>"));
+        }
+        assert_eq!(tags_in(&format!("{key}{file}{tags}")).unwrap(), None);
+        let hidden = field("x-ignore-this", &tags.replace("--B", "--C"));
+        for wrong in [hidden, tags.repeat(2)] {
+            assert!(tags_in(&format!("{key}{wrong}{file}")).is_err());
+        }
+    }
 }

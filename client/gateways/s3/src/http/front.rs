@@ -101,7 +101,18 @@ async fn serve(
         let message = "The body cannot be read, or does not match the header x-amz-content-sha256.";
         return Err(error(S3ErrorCode::InvalidRequest, message));
     }
+    if is_form && is_against_policy(&response) {
+        let message = "A field of the form does not meet a condition of its policy.";
+        return Err(error(S3ErrorCode::AccessDenied, message));
+    }
     Ok(response)
+}
+
+/// `s3s` has one code for a policy that is malformed and for one that is not met, so only the text tells them apart.
+fn is_against_policy(response: &Response<Body>) -> bool {
+    let text = response.body().bytes().unwrap_or_default();
+    response.status() == StatusCode::BAD_REQUEST
+        && String::from_utf8_lossy(&text).contains("<Message>Policy condition ")
 }
 
 fn response_of(error: S3Error) -> Response<Body> {

@@ -95,6 +95,7 @@ impl Visit {
             }
             let file_name = self.file_name.get().map_or("", String::as_str);
             input.key = input.key.replace("${filename}", file_name);
+            input.tagging = self.form_tags.get().cloned().or(input.tagging.take());
             check_form(&input)?;
             Box::pin(self.authorize_form(&input)).await?;
             // They describe the form, and not its file.
