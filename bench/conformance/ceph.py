@@ -2,6 +2,7 @@
 """Runs Ceph's public test suite for S3 against a gateway that this script starts on loopback, and sums it up by feature.
 
 Fetch the suite yourself (the repository ceph/s3-tests), and name its directory. Its requirements are installed from PyPI.
+`ceph.toml` says which cases are left out, and why some of the others fail. A failure without a reason there fails the run.
 """
 import argparse
 import collections
@@ -10,21 +11,16 @@ import re
 import subprocess
 import sys
 import tempfile
+import tomllib
 import xml.etree.ElementTree
 
 from gateway import Gateway, environment, pip_install, python_in
 
-# The first pattern that the name of a test matches gives its feature. The gateway does not have those in LACKING.
-LACKING = {
-    "ACLs that grant, and accounts": "canned_(public|auth)|grant|access_bucket|raw_get$|raw_get_(bucket|object)|raw_put$"
-    "|cors_origin|cors_header|owner_preferred|object_writer|deny_self",
-    "storage classes": "transition|restore_|read_through",
-    "encryption": "sse_|encrypt|kms|noenc|_enc\\b|_enc_",
-    "signatures of version 2": "aws2|_v2$|post_object",
-    "logging, notifications and others": "logging|notification|torrent|website|usage|tenant|unordered|append|select",
-}
-# Some tests of other features set such an ACL first, and end there.
-REFUSALS = {"(AccessControlListNotSupported)": "ACLs that grant, and accounts"}
+HERE = pathlib.Path(__file__).resolve().parent
+CASES = tomllib.loads((HERE / "ceph.toml").read_text())
+# The other files test IAM, roles of STS that IAM makes, SNS and S3 Select.
+FILES = ("test_s3.py", "test_headers.py")
+# The first pattern that is found in the name of a case gives its feature.
 FEATURES = {
     "object lock": "object_lock",
     "policies": "policy|public_block|block_public|ignore_public|tags_(acl|obj)_public",
@@ -38,6 +34,7 @@ FEATURES = {
     "listings": "list|key_count",
     "tags": "tag",
     "CORS and links": "cors|presign|raw_",
+    "headers": "create_bad_|_date|contentlength|100_continue",
     "buckets": "bucket",
     "objects": "",
 }
@@ -70,35 +67,52 @@ def configure(gateway, day_seconds):
     return text
 
 
-def feature_of(name):
-    return next(it for it, pattern in (LACKING | FEATURES).items() if re.search(pattern, name))
+def name_of(case):
+    """Returns the name of a case without its file, its prefix and its parameters."""
+    return case.split("::")[-1].split("[")[0].removeprefix("test_")
 
 
-def quick_cases(tests):
-    names = dict.fromkeys(re.findall(r"^def (test_\w+)", tests.read_text(), re.MULTILINE))
-    return [f"{tests}::{name}" for name in names if feature_of(name) in FEATURES and not re.search(SLOW, name)]
+def why_left_out(name):
+    return next((it["reason"] for it in CASES["left_out"] if re.search(it["pattern"], name)), None)
 
 
-def sum_up(report):
-    """Prints the results, and returns the share of the cases for existing features that have passed."""
-    counts, failures = collections.defaultdict(collections.Counter), []
+def choose(cases, args):
+    """Returns the cases to run, and prints how many are left out."""
+    chosen, left_out = [], collections.Counter()
+    for case in cases:
+        reason = why_left_out(name_of(case)) or (args.quick and re.search(SLOW, name_of(case)) and "slow cases")
+        if reason:
+            left_out[reason] += 1
+        else:
+            chosen.append(case)
+    print(f"{len(chosen)} of {len(cases)} cases are run. Left out:")
+    print(*(f"{count:4}  {reason}" for reason, count in left_out.items()), "", sep="\n", flush=True)
+    # One case needs a system without buckets, and others leave some behind.
+    return sorted(chosen, key=lambda case: name_of(case) != "list_buckets_paginated")
+
+
+def sum_up(report, at_least):
+    """Prints the results, and returns whether they are good enough. A case that skips itself has not passed."""
+    counts, adapted, unexplained = collections.defaultdict(collections.Counter), collections.Counter(), 0
     for case in xml.etree.ElementTree.parse(report).iter("testcase"):
-        name = case.get("name")
-        feature = feature_of(name)
-        problem = next((it for it in case if it.tag in ("failure", "error")), None)
-        message = "" if problem is None else problem.get("message") or "?"
-        feature = next((it for refusal, it in REFUSALS.items() if refusal in message), feature)
-        if case.find("skipped") is None:
-            counts[feature][problem is None] += 1
-        if problem is not None and feature in FEATURES:
-            failures.append(f"{name}: {message.splitlines()[0][:160]}")
-    print(*failures, "", sep="\n")
-    for feature in FEATURES | LACKING:
-        note = "  (the gateway lacks this)" if feature in LACKING else ""
-        print(f"{feature:36} {counts[feature][True]:4} of {sum(counts[feature].values()):4}{note}")
-    passed, cases = sum(counts[it][True] for it in FEATURES), sum(sum(counts[it].values()) for it in FEATURES)
-    print(f"{'features that it has':36} {passed:4} of {cases:4}")
-    return passed / max(cases, 1)
+        name = name_of(case.get("name"))
+        problem = next((it for it in case if it.tag in ("failure", "error", "skipped")), None)
+        feature = next(it for it, pattern in FEATURES.items() if re.search(pattern, name))
+        (adapted if re.search(CASES["adapted"], name) else counts[feature])[problem is None] += 1
+        reason = next((it["reason"] for it in CASES["failures"] if name in it["cases"]), None)
+        if problem is None and reason:
+            print(f"{name}: has passed, so ceph.toml need not name it")
+        elif problem is not None:
+            unexplained += not reason
+            print(f"{name}: {reason or 'NO REASON: ' + (problem.get('message') or '?').splitlines()[0][:200]}")
+    unchanged = sum(counts.values(), collections.Counter())
+    rows = {it: counts[it] for it in FEATURES} | {"all unchanged cases": unchanged, "adapted cases": adapted}
+    print()
+    for name, count in rows.items():
+        if count:
+            print(f"{name:36} {count[True]:4} of {count.total():4}  {100 * count[True] / count.total():5.1f} %")
+    print(f"{unexplained} failures have no reason")
+    return not unexplained and all(100 * it[True] >= at_least * it.total() for it in (unchanged, unchanged + adapted))
 
 
 def main():
@@ -106,7 +120,7 @@ def main():
     parser.add_argument("suite", type=pathlib.Path, help="the directory of the suite")
     parser.add_argument("--dfsctl", default="target/release/dfsctl")
     parser.add_argument("-k", default="", help="runs only the tests that match, as in pytest")
-    parser.add_argument("--quick", action="store_true", help="leaves out slow cases, and features that the gateway lacks")
+    parser.add_argument("--quick", action="store_true", help="also leaves out slow cases")
     parser.add_argument("--report", type=pathlib.Path, help="keeps the results and the tracebacks in this file, as JUnit XML")
     parser.add_argument("--tools", default="target/s3-clients", help="where the requirements are installed and kept")
     parser.add_argument("--day-seconds", type=int, default=4, help="the length of a day for lifecycle rules")
@@ -122,16 +136,19 @@ def main():
     with tempfile.TemporaryDirectory() as work, Gateway(args.dfsctl, work) as gateway:
         config, report = gateway.work / "s3tests.conf", (args.report or gateway.work / "report.xml").resolve()
         config.write_text(configure(gateway, args.day_seconds))
-        # The suite marks the tests that S3 itself fails, because they are about extensions of Ceph. Those of expiry have
-        # this mark only because they need short days.
-        command = [python, "-m", "pytest", *(quick_cases(tests) if args.quick else [tests])]
-        command += ["-q", "--tb=short", "-p", "no:cacheprovider", "--timeout=120"]
-        command += ["-m", "(not fails_on_aws or lifecycle_expiration) and not lifecycle_transition"]
-        command += ["-k", args.k, f"--junitxml={report}"]
-        done = subprocess.run(command, cwd=suite, env=environment(work) | {"S3TEST_CONF": str(config)}, capture_output=True)
-        if done.returncode > 1 or not report.exists():
-            sys.exit(f"the suite has not run:\n{done.stdout.decode()[-2000:]}{done.stderr.decode()[-2000:]}")
-        sys.exit(0 if 100 * sum_up(report) >= args.at_least else 1)
+
+        def pytest(*words):
+            command = [python, "-B", "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider", "--timeout=180", *words]
+            variables = environment(work) | {"S3TEST_CONF": str(config), "PYTHONPATH": str(HERE), "PYTEST_PLUGINS": "ceph_adapter"}
+            done = subprocess.run(command, cwd=suite, env=variables, capture_output=True, text=True)
+            if done.returncode > 1:
+                sys.exit(f"the suite has not run:\n{done.stdout[-2000:]}{done.stderr[-2000:]}")
+            return done.stdout
+
+        found = pytest("--collect-only", "-k", args.k, *(tests.with_name(it) for it in FILES))
+        chosen = choose([line for line in found.splitlines() if re.match(r"\S+::test_", line)], args)
+        pytest(f"--junitxml={report}", *chosen or sys.exit("no case is left"))
+        sys.exit(0 if sum_up(report, args.at_least) else 1)
 
 
 if __name__ == "__main__":
