@@ -110,9 +110,10 @@ async fn serve(
 
 /// `s3s` has one code for a policy that is malformed and for one that is not met, so only the text tells them apart.
 fn is_against_policy(response: &Response<Body>) -> bool {
-    let text = response.body().bytes().unwrap_or_default();
-    response.status() == StatusCode::BAD_REQUEST
-        && String::from_utf8_lossy(&text).contains("<Message>Policy condition ")
+    let bytes = response.body().bytes().unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    let mut starts = ["<Message>Policy condition ", "<Message>Bucket in form "].into_iter();
+    response.status() == StatusCode::BAD_REQUEST && starts.any(|start| text.contains(start))
 }
 
 fn response_of(error: S3Error) -> Response<Body> {
