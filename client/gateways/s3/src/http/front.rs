@@ -94,7 +94,7 @@ async fn serve(
         let message = format!("The XML has more than {XML_BYTES_MAX} bytes.");
         return Err(error(S3ErrorCode::MaxMessageLengthExceeded, message));
     }
-    let response = response.ok_or(S3ErrorCode::InternalError)?;
+    let mut response = response.ok_or(S3ErrorCode::InternalError)?;
     if response.status() == StatusCode::INTERNAL_SERVER_ERROR
         && !visit.is_parsed.load(Ordering::Relaxed)
     {
@@ -105,7 +105,27 @@ async fn serve(
         let message = "A field of the form does not meet a condition of its policy.";
         return Err(error(S3ErrorCode::AccessDenied, message));
     }
+    if let Some(name) = visit.file_name.get() {
+        name_file(&mut response, name);
+    }
     Ok(response)
+}
+
+/// `s3s` answers a form with its key as it was sent, although the object has the name of the file for `${filename}`.
+fn name_file(response: &mut Response<Body>, name: &str) {
+    if response.status() == StatusCode::CREATED {
+        let bytes = response.body().bytes().unwrap_or_default();
+        let name = name.replace('&', "&amp;").replace('<', "&lt;");
+        let text = String::from_utf8_lossy(&bytes).replace("${filename}", &name);
+        *response.body_mut() = text.into();
+    }
+    let location = response.headers().get("location");
+    let location = location.and_then(|it| it.to_str().ok()?.rsplit_once("&key="));
+    if let Some((before, key)) = location {
+        let name: String = form_urlencoded::byte_serialize(name.as_bytes()).collect();
+        let location = format!("{before}&key={}", key.replace("%24%7Bfilename%7D", &name));
+        set_header(response.headers_mut(), "location", &location);
+    }
 }
 
 /// `s3s` has one code for a policy that is malformed and for one that is not met, so only the text tells them apart.
@@ -173,5 +193,22 @@ fn complete(visit: &Visit, request_id: &str, response: &mut Response<Body>) {
     let lsn = visit.lsn.load(Ordering::Relaxed);
     if lsn > 0 {
         headers.insert("x-dfs-lsn", lsn.into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_answer_to_a_form_has_the_real_key() {
+        let mut response = Response::new(Body::from("<Key>up/${filename}</Key>".to_owned()));
+        *response.status_mut() = StatusCode::CREATED;
+        let location = "/done?bucket=b&key=up%2F%24%7Bfilename%7D&etag=0";
+        set_header(response.headers_mut(), "location", location);
+        name_file(&mut response, "a&b");
+        assert_eq!(response.body().bytes().unwrap(), "<Key>up/a&amp;b</Key>");
+        let location = &response.headers()["location"];
+        assert_eq!(location, "/done?bucket=b&key=up%2Fa%26b&etag=0");
     }
 }
