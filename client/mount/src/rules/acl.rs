@@ -39,16 +39,20 @@ pub(crate) fn encode(entries: &[AclEntry], owners: &Owners) -> Vec<u8> {
     bytes
 }
 
-/// Returns `None` if the bytes are no ACL.
+/// Returns `None` if the bytes are no ACL, or have a number that the cluster uses for somebody else.
 pub(crate) fn decode(bytes: &[u8], owners: &Owners) -> Option<Vec<AclEntry>> {
     let (entries, rest) = bytes.strip_prefix(&VERSION)?.as_chunks::<ENTRY_BYTES>();
     let entry = |it: &[u8; ENTRY_BYTES]| {
         let bit = u16::from_le_bytes([it[0], it[1]]).trailing_zeros();
         let tag = *TAGS.get(bit as usize)?;
         let id = u32::from_le_bytes([it[4], it[5], it[6], it[7]]);
+        let numbers = numbers_of(tag, owners);
+        if numbers.is_some_and(|numbers| numbers.is_taken(id)) {
+            return None;
+        }
         Some(AclEntry {
             tag: tag as i32,
-            id: numbers_of(tag, owners).map_or(0, |numbers| numbers.meant(id)),
+            id: numbers.map_or(0, |numbers| numbers.meant(id)),
             perms: it[2].into(),
         })
     };
@@ -87,6 +91,7 @@ mod tests {
     use dfs_wire::v1;
 
     use super::*;
+    use crate::rules::owners::Named;
 
     fn named(tag: AclTag, id: u32, perms: u32) -> AclEntry {
         let tag = tag as i32;
@@ -124,5 +129,15 @@ mod tests {
         assert_eq!(bytes[12..20], [2, 0, 7, 0, 9, 0, 0, 0]);
         assert_eq!(decode(&bytes, owners), Some(file().access_acl()));
         assert_eq!(decode(&bytes[..9], owners), None);
+    }
+
+    #[test]
+    fn an_entry_without_a_local_number_is_not_given_to_somebody_else() {
+        let (cluster, local) = (7, None);
+        let owners = &Owners {
+            user: Numbers::by_names(&[Named { cluster, local }]),
+            ..Owners::default()
+        };
+        assert_eq!(decode(&encode(&file().access_acl(), owners), owners), None);
     }
 }

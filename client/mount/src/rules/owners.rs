@@ -32,7 +32,8 @@ impl Numbers {
 
     /// The same number with different meanings on both sides becomes [`NOBODY`]. 0 always stays the same.
     pub(crate) fn by_names(names: &[Named]) -> Numbers {
-        let (mut shown, mut meant) = (BTreeMap::new(), BTreeMap::new());
+        // A program that passes on the number that it was shown must not give a file away.
+        let (mut shown, mut meant) = (BTreeMap::new(), BTreeMap::from([(NOBODY, NOBODY)]));
         let names = names.iter().filter(|it| it.cluster != 0).map(|it| Named {
             cluster: it.cluster,
             local: it.local.filter(|local| *local != 0),
@@ -74,9 +75,9 @@ impl Numbers {
         local == 0 || self.meant.get(&local).is_some_and(|it| *it != NOBODY)
     }
 
-    /// Returns whether the cluster uses a number of this machine for somebody else.
+    /// Returns whether the cluster uses a number of this machine for somebody else, or the number is [`NOBODY`].
     pub(crate) fn is_taken(&self, local: u32) -> bool {
-        local != NOBODY && self.meant(local) == NOBODY
+        self.meant.get(&local) == Some(&NOBODY)
     }
 }
 
@@ -112,6 +113,7 @@ mod tests {
         assert_eq!(meant, [2001, 2002, NOBODY, NOBODY, 0, 7]);
         assert!(numbers.has_name(2002) && !numbers.has_name(1005) && !numbers.has_name(7));
         assert!(numbers.is_taken(1005) && !numbers.is_taken(7));
+        assert!(numbers.is_taken(NOBODY) && !Numbers::default().is_taken(NOBODY));
     }
 
     #[test]
