@@ -18,6 +18,7 @@ use dfs_rpc::connector::NodeConnector;
 use profile::{Profile, Profiles, SEQUENCER_DEFAULT};
 use remote::Cluster;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// The clusters that a command uses.
@@ -116,6 +117,12 @@ impl Connections {
                 ..Profile::default()
             }),
         }
+    }
+
+    /// Returns the certificates and the key with which a profile connects.
+    pub(crate) fn tls_files_of(&self, name: Option<&str>) -> Outcome<Vec<PathBuf>> {
+        let files = self.profile(name)?.tls.in_use();
+        Ok(files.into_iter().flatten().collect())
     }
 
     /// Returns the profile for commands without an address, after its name if it is a stored one.

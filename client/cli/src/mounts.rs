@@ -62,22 +62,36 @@ pub fn find(directory: &Path, what: &str) -> Outcome<PathBuf> {
     mounted_at(directory).ok_or_else(missing)
 }
 
-/// The directory itself is not touched first, because its process may hang.
-fn mounted_at(directory: &Path) -> Option<PathBuf> {
-    let mounts = std::fs::read("/proc/self/mounts").ok()?;
-    let is_mount = |path: &PathBuf| {
-        let mut lines = mounts.split(|byte| *byte == b'\n').rev();
-        let top = lines.find_map(|line| {
-            let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
-            (fields.len() > 2 && fields[1] == escaped(path)).then(|| fields[2] == b"fuse.dfs")
-        });
-        top == Some(true)
-    };
+/// Does the same for any path in a mount. It is first compared as it is written, because the mount may hang.
+pub fn find_above(path: &Path, what: &str) -> Outcome<PathBuf> {
+    let written = std::path::absolute(path).unwrap_or_default();
+    let absolute: PathBuf = written.components().collect(); // without a slash at its end
+    // A `..` has no name, and may lead out of a mount.
+    let mut above = absolute
+        .ancestors()
+        .take_while(|it| it.file_name().is_some());
+    let nearest = above.find(|it| is_mount(it)).unwrap_or(path);
+    find(nearest, what)
+}
+
+/// Looks only at the table of the kernel.
+fn is_mount(path: &Path) -> bool {
+    let mounts = std::fs::read("/proc/self/mounts").unwrap_or_default();
+    let mut lines = mounts.split(|byte| *byte == b'\n').rev();
+    let top = lines.find_map(|line| {
+        let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
+        (fields.len() > 2 && fields[1] == escaped(path)).then(|| fields[2] == b"fuse.dfs")
+    });
+    top == Some(true)
+}
+
+/// Returns the absolute path if dfs is mounted there. The directory itself is not touched first, because its process may hang.
+pub fn mounted_at(directory: &Path) -> Option<PathBuf> {
     let absolute = std::path::absolute(directory).ok()?;
     let in_parent = absolute.parent().zip(absolute.file_name());
     let in_parent = in_parent.and_then(|(above, name)| Some(above.canonicalize().ok()?.join(name)));
-    let followed = || absolute.canonicalize().ok().filter(is_mount);
-    in_parent.filter(is_mount).or_else(followed)
+    let followed = || absolute.canonicalize().ok().filter(|it| is_mount(it));
+    in_parent.filter(|it| is_mount(it)).or_else(followed)
 }
 
 /// Writes a path as the kernel does in its table of mounts.
@@ -92,29 +106,32 @@ fn escaped(path: &Path) -> Vec<u8> {
 
 /// Asks the keeper of a directory from [`find`]. `what` begins the message of a failure.
 pub async fn ask(call: &Call, directory: &Path, request: Request, what: &str) -> Outcome<Value> {
+    check_user(directory, what)?;
     let asked = call.env.timeout(ANSWERS_WITHIN, talk(directory, request));
     let answer = asked.await.map_err(io::Error::other).flatten();
-    answer.map_err(|error| match error.kind() {
-        io::ErrorKind::PermissionDenied => {
-            let advice = "Run the command as the user who has mounted it, or as root";
-            Failure::new(Exit::Denied, what, "it belongs to another user", advice)
-        }
-        _ => {
-            let why = format!("its keeper does not answer: {error}");
-            let advice = format!(
-                "If programs get ENOTCONN, run dfsctl umount {}, and mount it again",
-                directory.display()
-            );
-            Failure::new(Exit::Unavailable, what, why, advice)
-        }
+    answer.map_err(|error| {
+        let why = format!("its keeper does not answer: {error}");
+        let advice = format!(
+            "If programs get ENOTCONN, run dfsctl umount {}, and mount it again",
+            directory.display()
+        );
+        Failure::new(Exit::Unavailable, what, why, advice)
     })
+}
+
+/// Refuses everybody but root and the user who has made the mount.
+pub fn check_user(directory: &Path, what: &str) -> Outcome {
+    let user = rustix::process::geteuid().as_raw();
+    if Connection::of(directory).is_none_or(|it| [0, it.owner].contains(&user)) {
+        return Ok(());
+    }
+    let advice = "Run the command as the user who has mounted it, or as root";
+    let why = "it belongs to another user";
+    Err(Failure::new(Exit::Denied, what, why, advice))
 }
 
 async fn talk(directory: &Path, request: Request) -> io::Result<Value> {
     let connection = Connection::of(directory).ok_or(io::ErrorKind::NotFound)?;
-    if ![0, connection.owner].contains(&rustix::process::geteuid().as_raw()) {
-        return Err(io::ErrorKind::PermissionDenied.into());
-    }
     let mut stream = UnixStream::connect(connection.socket()).await?;
     // Every user can take such a name.
     if stream.peer_cred()?.uid() != connection.owner {

@@ -9,6 +9,7 @@ use crate::moment::Moment;
 use crate::place::{ResolvedAddress, lsn_at};
 use dfs_fs::{Code, Fs};
 use std::ffi::OsStr;
+use std::path::PathBuf;
 
 impl Call {
     /// Resolves an address to read, with its moment if it has one.
@@ -83,6 +84,17 @@ impl Call {
         let (profile, branch) = self.prefixes_of(&typed)?;
         let cluster = self.connections.cluster_of(profile.as_deref()).await;
         cluster.inspect_err(|_| self.note_no_profile(&typed, branch))
+    }
+
+    /// Returns the local files that [`Call::cluster_with`] looks for. They need not exist.
+    pub fn files_for(&self, argument: &OsStr) -> Outcome<Vec<PathBuf>> {
+        let typed = parse(argument)?;
+        let (name, _) = self.prefixes_of(&typed)?;
+        let mut files = self.connections.tls_files_of(name.as_deref())?;
+        if self.options.sequencers.is_empty() || !typed.prefixes.is_empty() {
+            files.extend(profile::path().ok());
+        }
+        Ok(files)
     }
 
     /// A mistyped profile leads to the cluster in use. Its failure must not seem to be that of the intended one.

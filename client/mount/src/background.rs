@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use dfs_env::Task;
 use dfs_fs::{News, Notices};
+use dfs_wire::Code;
 use fuser::{INodeNo, Notifier};
 
 use crate::mount::{Lane, Mount, State};
@@ -25,6 +26,13 @@ const UNSAVED_FOR_US: u64 = 3_000_000;
 pub(crate) async fn listen(mount: Arc<Mount>, mut notices: Notices) {
     loop {
         let news = notices.next().await;
+        let denied = match &news {
+            News::Lost(refusal) if refusal.code() == Code::Denied => Some(refusal.to_string()),
+            _ => None,
+        };
+        if !matches!(news, News::Changed { .. }) {
+            mount.with(|state| state.denied = denied);
+        }
         mount.with(|state| match news {
             News::Changed { notices, lsn } => {
                 for notice in notices {

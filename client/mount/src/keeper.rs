@@ -109,7 +109,7 @@ impl Keeper {
             let watched = self.watch_one(&mut ready).await;
             let (has_served, noted) = (self.is_serving(), End::only(&self.notes.lock()));
             let is_final = has_served && noted.as_ref().is_some_and(|end| !end.is_replaced);
-            let end = noted.unwrap_or_else(|| self.sudden_end(watched.err()));
+            let end = noted.unwrap_or_else(|| self.sudden_end(watched.err(), ready.is_none()));
             let is_over = self.state.lock().is_ending || !self.is_connected();
             if is_final || is_over || ready.is_some() || !self.can_resend() {
                 return match end.why.is_empty() {
@@ -129,14 +129,17 @@ impl Keeper {
         }
     }
 
-    fn sudden_end(&self, error: Option<io::Error>) -> End {
+    fn sudden_end(&self, error: Option<io::Error>, was_ready: bool) -> End {
+        let advice = match was_ready {
+            true => "Check the files that were open; all that was fsynced or closed is stored",
+            false => "Try an empty directory, and add --foreground to see all messages",
+        };
         End {
             what: format!("cannot serve {}", self.launch.mounted.display()),
             why: error.map_or("its process has ended without a message".into(), |it| {
                 it.to_string()
             }),
-            advice: "Check the files that were open; all that was fsynced or closed is stored"
-                .into(),
+            advice: advice.into(),
             ..End::default()
         }
     }
@@ -166,7 +169,7 @@ impl Keeper {
                 continue;
             }
             if ready.is_some() && self.env.now() >= first_until {
-                let why = "its process does not start; the profile may be below this directory";
+                let why = "its process does not start; it may need a file below this directory";
                 watched = Err(io::Error::other(why));
             }
             if watched.is_err() || self.state.lock().is_ending || !self.is_connected() {

@@ -81,6 +81,8 @@ pub(crate) struct State {
     pub(crate) unnoted: Vec<u64>,
     /// Writes wait, because this process is about to leave them to the next one.
     pub(crate) is_leaving: bool,
+    /// The reason why the cluster denies the stream of changes. It then denies all calls too.
+    pub(crate) denied: Option<String>,
     /// The memory of the unsaved bytes of all files.
     pub(crate) unsaved_bytes: u64,
     pub(crate) owners: Arc<Owners>,
@@ -256,6 +258,7 @@ impl Mount {
                 adopted_until: 0,
                 unnoted: Vec::new(),
                 is_leaving: false,
+                denied: None,
                 unsaved_bytes: 0,
                 owners: Arc::default(),
                 groups: Vec::new(),

@@ -81,8 +81,9 @@ fn fields(mount: &Mount, directory: &Path, cause: Option<&Stop>) -> Value {
     let refused = || mount.fs.held_up().map(|refusal| refusal.to_string());
     let why = cause.map(|it| it.what.clone()).or_else(refused);
     let (act, unsaved) = (cause.map(|it| &it.act), mount.with(|it| it.unsaved_bytes));
+    let denied = mount.with(|state| state.denied.clone());
     json!({
         "calls": listed, "waiting": calls.len(), "waiting_for_cluster": stuck,
-        "why": why, "do": act, "unsaved_bytes": unsaved,
+        "why": why, "do": act, "unsaved_bytes": unsaved, "denied": denied,
     })
 }

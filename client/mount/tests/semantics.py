@@ -472,8 +472,9 @@ def failed_store(a, b):
 
 @promise
 def outage(a, b):
-    """While the cluster does not answer, calls wait, and a process that waits can be killed. On a mount with `--soft`, they fail with EIO."""
+    """While the cluster does not answer, calls wait, and a process that waits can be killed. On a mount with `--soft`, they fail with EIO. A mount without unsaved bytes can still be unmounted."""
     soft, _ = mount("soft", "--soft", "--timeout", "5s", f"/{a.name}")
+    idle, _ = mount("idle", f"/{a.name}")
     os.kill(int(sys.argv[2]), signal.SIGSTOP)
     try:
         until(lambda: is_stopped(sys.argv[2]))
@@ -481,6 +482,7 @@ def outage(a, b):
         assert error_of(os.stat, soft / "missing") == errno.EIO
         os.kill(killed, signal.SIGTERM)
         assert code_of(killed) == -signal.SIGTERM
+        umount(idle)
     finally:
         os.kill(int(sys.argv[2]), signal.SIGCONT)
     assert code_of(waiting) == 0 and (b / "d").is_dir()
@@ -542,7 +544,7 @@ def resent(a, b):
     assert try_flock(holder) == 0
     locking = start(lambda: fcntl.flock(opened(own / "locked"), fcntl.LOCK_EX))
     until(lambda: waits("lock", "a lock"))
-    assert f"lock {own}/locked" in dfsctl("why", "--mount", own)
+    assert f"lock {own}/locked" in dfsctl("why", "--mount", own / "locked")
     (own / "f").touch()
     os.stat(own / "f")
     os.kill(int(sys.argv[2]), signal.SIGSTOP)
@@ -610,12 +612,14 @@ def killed(a, b):
 
 @promise
 def terminated(a, b):
-    """At SIGTERM, a mount stores its unsaved bytes and is unmounted, even if programs still use it."""
-    own, pid = mount("terminated", f"/{a.name}")
-    os.write(opened(own / "f"), b"unsaved")
-    os.kill(pid, signal.SIGTERM)
-    until(lambda: f" {own} " not in pathlib.Path("/proc/self/mounts").read_text() and (b / "f").read_bytes() == b"unsaved")
-    own.with_suffix(".pid").unlink()
+    """At SIGTERM or SIGHUP, a mount stores its unsaved bytes and is unmounted, even if programs still use it."""
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
+    for sent in [signal.SIGTERM, signal.SIGHUP]:
+        own, pid = mount(sent.name, f"/{a.name}")
+        os.write(opened(own / sent.name), b"unsaved")
+        os.kill(pid, sent)
+        until(lambda: f" {own} " not in pathlib.Path("/proc/self/mounts").read_text() and (b / sent.name).read_bytes() == b"unsaved")
+        own.with_suffix(".pid").unlink()
 
 
 @promise
@@ -634,6 +638,7 @@ def bounded(a, _):
     described = (pathlib.Path(__file__).parents[3] / "deploy/METRICS.md").read_text()
     assert exported == {line.split()[1] for line in described.splitlines() if line.startswith("| dfs_mount_")}
     dfsctl("umount", own, code=11)
+    dfsctl("mount", own, code=11)
     os.close(file)
     umount(own)
     dfsctl("umount", own, code=3)
@@ -682,7 +687,7 @@ def fstab(a, _):
 
     own, is_root = MOUNTS / "fstab", os.geteuid() == 0
     own.mkdir()
-    helper("rw,_netdev,nofail,log=mounts.log" + ",with=suid" * is_root)
+    helper("ro,rw,_netdev,nofail,timeout=9s,timeout=60s,log=mounts.log" + ",with=suid" * is_root)
     own.with_suffix(".pid").write_text(str(state_of(own)["keeper"]))
     if is_root:
         assert os.statvfs(own).f_flag & (os.ST_NOSUID | os.ST_NODEV) == os.ST_NODEV
@@ -819,6 +824,10 @@ def trusted_machine(a, _):
         finally:
             dfsctl("role", "set", "box", "machine")
         assert passes(1, [2], refused)
+    assert error_of(os.chown, own / "shared", 2**32 - 2, -1) == errno.EINVAL
+    dfsctl("key", "delete", key["access_key"], "-y")
+    until(lambda: state_of(own).get("denied"))
+    assert "mount --replace" in dfsctl("why", "--mount", own, code=5)
     return umount(own)
 
 

@@ -50,15 +50,22 @@ impl TlsFiles {
         })
     }
 
-    /// Makes the connector use TLS if a CA is named. Variables have priority over these files.
-    pub(super) fn apply_to(&self, connector: &NodeConnector) -> Outcome {
+    /// Returns the CA, the certificate and its key. Variables have priority over these files.
+    pub(super) fn in_use(&self) -> [Option<PathBuf>; 3] {
         let given = |name: &str| variable(name).map(|path| expanded(Path::new(&path)));
         let own = |path: &Option<PathBuf>| path.as_deref().map(expanded);
         let (certificate, key) = match given(CERTIFICATE) {
             Some(certificate) => (Some(certificate), given("DFSCTL_CERTIFICATE_KEY")),
             None => (own(&self.certificate), own(&self.certificate_key)),
         };
-        let Some(ca) = given("DFSCTL_CA").or_else(|| own(&self.ca)) else {
+        let ca = given("DFSCTL_CA").or_else(|| own(&self.ca));
+        [ca, certificate, key]
+    }
+
+    /// Makes the connector use TLS if a CA is named.
+    pub(super) fn apply_to(&self, connector: &NodeConnector) -> Outcome {
+        let [ca, certificate, key] = self.in_use();
+        let Some(ca) = ca else {
             return match certificate {
                 None => Ok(()),
                 Some(_) => Err(Failure::usage(

@@ -21,6 +21,7 @@ use super::umount;
 use crate::fuse::Greeter;
 use crate::keeper::records::Origin;
 use crate::keeper::{Keeper, Launch, control};
+use crate::rules::processes::ignores_hang_up;
 
 /// After a signal, programs have this long to close their files.
 const CLOSES_WITHIN: Duration = Duration::from_secs(2);
@@ -40,6 +41,19 @@ impl Signals {
             _ = interrupt.recv() => {}
         }
     }
+}
+
+/// Waits for SIGHUP, unless `nohup` has turned it off. It is not one of [`Signals`], because a closed terminal can send it
+/// twice, and the second one must not end the wait for unsaved bytes.
+async fn hang_up() {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    if !ignores_hang_up(&status)
+        && let Ok(mut hang_ups) = signal(SignalKind::hangup())
+    {
+        hang_ups.recv().await;
+        return;
+    }
+    std::future::pending().await
 }
 
 /// Calls `ready` once programs can use the directory.
@@ -108,6 +122,7 @@ async fn keep(
         tokio::select! {
             kept = &mut keeping => return kept,
             () = signals.next() => {}
+            () = hang_up() => {}
         }
         let is_mounted = call
             .env

@@ -49,7 +49,7 @@ pub struct Args {
     /// Append the log of the background process to this file
     #[arg(long, value_name = "FILE", value_parser = local_path(), conflicts_with = "foreground")]
     pub(super) log: Option<PathBuf>,
-    /// Keep running until the directory is unmounted, or this process gets SIGINT or SIGTERM
+    /// Keep running until the directory is unmounted, or this process gets SIGINT, SIGTERM or SIGHUP
     #[arg(long)]
     foreground: bool,
     /// This is the background process of another `dfsctl mount`

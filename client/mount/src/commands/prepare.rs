@@ -1,11 +1,12 @@
 //! Checks that a directory can be mounted, and finds the properties of the mount.
 
 use std::ffi::OsString;
+use std::io::ErrorKind;
 use std::os::unix::ffi::OsStringExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use dfs_cli::remote::Cluster;
-use dfs_cli::{Call, Exit, Failure, Outcome};
+use dfs_cli::{Call, Exit, Failure, Outcome, mounts};
 use dfs_fs::{Address, Entry, Fs, MAIN_TREE, When};
 use dfs_wire::limits::FILE_BYTES_MAX;
 use dfs_wire::{Code, format, v1};
@@ -47,6 +48,13 @@ fn address_of(args: &Args) -> OsString {
 
 async fn find(call: &Call, args: &Args) -> Outcome<Target> {
     let (directory, address) = (local_directory(args)?, address_of(args));
+    let needed = call.files_for(&address)?;
+    if let Some(file) = needed.iter().find(|file| leads_through(file, &directory)) {
+        let file = file.display();
+        let why = format!("the mount would hide {file}, which it needs to reach the cluster");
+        let advice = "Mount at another directory, or keep the profiles and certificates elsewhere; DFSCTL_CONFIG names the file with the profiles";
+        return Err(cannot_mount(args, Exit::Usage, why, advice));
+    }
     let place = Box::pin(call.place(&address)).await?;
     let cluster = Box::pin(call.cluster_with(&address)).await?;
     let (path, root) = Box::pin(cluster.fs.follow_links(&place.at, place.when)).await?;
@@ -169,16 +177,33 @@ pub(super) async fn prepare(
 
 fn local_directory(args: &Args) -> Outcome<PathBuf> {
     let path = &args.directory;
+    // The first mount would stay below the second one, and could no longer be asked or replaced.
+    if mounts::mounted_at(path).is_some() {
+        let shown = path.display();
+        let advice =
+            format!("To mount it again, also after ENOTCONN, run dfsctl umount {shown} first");
+        let why = "dfs is already mounted there";
+        return Err(cannot_mount(args, Exit::State, why, &advice));
+    }
     // The second call reaches the process of a mount even if the kernel has cached its root.
     let found = path.canonicalize().and_then(|it| it.read_dir().map(|_| it));
-    found.map_err(|error| match error.raw_os_error() {
-        Some(libc::ENOTCONN) => {
-            let why = "the process of an earlier mount there has ended";
-            let advice = format!("Run dfsctl umount {} first", path.display());
-            cannot_mount(args, Exit::State, why, &advice)
+    found.map_err(|error| {
+        let mut failure = Failure::local("mount at", path, &error);
+        if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) {
+            failure.advice = "Name an existing local directory as the last argument".into();
         }
-        _ => Failure::local("mount at", path, &error),
+        failure
     })
+}
+
+/// Returns whether a search for the file would enter the directory. A mount process would then wait for itself.
+fn leads_through(file: &Path, directory: &Path) -> bool {
+    let file = std::path::absolute(file).unwrap_or_default();
+    let is_inside = |path: &Path| {
+        path.canonicalize()
+            .is_ok_and(|it| it.starts_with(directory))
+    };
+    file.ancestors().any(is_inside)
 }
 
 /// Plans an unlock, which needs the same format as writes. Unlike the status of the cluster, this is open to every user.

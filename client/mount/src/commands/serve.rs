@@ -28,6 +28,8 @@ use crate::{accounts, background, metrics, report};
 const WITHOUT_LIMIT: Duration = Duration::from_secs(365 * 24 * 3600);
 /// A process that is being replaced has this long to store its unsaved bytes, while writers wait.
 const LEAVES_WITHIN: Duration = Duration::from_secs(10);
+/// A session that is not closed in this time ends with its lease.
+const CLOSES_WITHIN: Duration = Duration::from_secs(3);
 const BIND_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The descriptors and the notes that the process gets from its keeper.
@@ -239,7 +241,8 @@ pub(super) fn unsaved(exit: Exit, why: impl Into<String>) -> Failure {
 /// Stores what is left. Locks and held files end with the session.
 async fn finish(mount: &Mount) -> Outcome {
     let stored = mount.store_all().await;
-    if let Err(refusal) = Box::pin(mount.fs.close()).await {
+    let closing = Box::pin(mount.fs.close());
+    if let Ok(Err(refusal)) = mount.env.timeout(CLOSES_WITHIN, closing).await {
         tracing::debug!(%refusal, "the session ends with its lease");
     }
     stored.map_err(|errno| {

@@ -30,16 +30,13 @@ pub struct Args {
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let what = format!("cannot unmount {}", args.directory.display());
     let directory = mounts::find(&args.directory, &what)?;
+    mounts::check_user(&directory, &what)?;
     let shown = directory.display().to_string();
     let mut line = format!("would unmount {shown}");
     if !call.options.dry_run {
         let pid = match args.force {
             true => None,
-            false => store_all(&directory).map_err(|error| {
-                let why = format!("unsaved bytes cannot be stored: {error}");
-                let advice = "See with dfsctl status what stops the cluster, and try again";
-                Failure::new(Exit::State, &what, why, advice)
-            })?,
+            false => store_in_time(call, &directory, &what).await?,
         };
         if args.force {
             abort(abort_file(&directory));
@@ -55,7 +52,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         };
         if call.env.timeout(ENDS_WITHIN, ended).await.is_err() {
             call.messages
-                .note("the process of the mount still runs; it may also be mounted elsewhere");
+                .note("the process of the mount still runs; it may wait for the cluster, or also be mounted elsewhere");
         }
         line = format!("unmounted {shown}");
     }
@@ -77,10 +74,34 @@ pub(super) fn abort(file: Option<PathBuf>) {
     }
 }
 
+/// Does the same as [`store_all`], but waits only until the timeout of the command.
+async fn store_in_time(call: &Call, directory: &Path, what: &str) -> Outcome<Option<String>> {
+    let (own, timeout) = (directory.to_path_buf(), call.options.timeout());
+    let storing = call.env.blocking(move || store_all(&own));
+    let (exit, why) = match call.env.timeout(timeout, storing).await {
+        Ok(Ok(pid)) => return Ok(pid),
+        Ok(Err(error)) => (
+            Exit::State,
+            format!("unsaved bytes cannot be stored: {error}"),
+        ),
+        Err(_) => (
+            Exit::TimedOut,
+            "its unsaved bytes were not stored in time".to_owned(),
+        ),
+    };
+    let advice = "See with dfsctl status what stops the cluster, and try again. With --force, the unsaved bytes may be lost";
+    Err(Failure::new(exit, what, why, advice))
+}
+
 /// Returns the process id of the keeper. `None`: it has ended, or does not answer this user.
 fn store_all(directory: &Path) -> std::io::Result<Option<String>> {
     let mut pid = [0u8; 16];
-    match rustix::fs::getxattr(directory, STORE_ALL, &mut pid[..]) {
+    let mut read = |name: &[u8]| rustix::fs::getxattr(directory, name, &mut pid[..]);
+    let answer = match read(STORE_ALL[0]) {
+        Err(Errno::NODATA) => read(STORE_ALL[1]),
+        answer => answer,
+    };
+    match answer {
         Ok(length) => Ok(Some(String::from_utf8_lossy(&pid[..length]).into_owned())),
         Err(Errno::NOTCONN | Errno::CONNABORTED | Errno::ACCESS) => Ok(None),
         Err(errno) => Err(errno.into()),

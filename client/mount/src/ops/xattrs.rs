@@ -14,12 +14,13 @@ use crate::rules::table::ROOT;
 const USER: &[u8] = b"user.";
 const ACCESS: &[u8] = b"system.posix_acl_access";
 const DEFAULT: &[u8] = b"system.posix_acl_default";
-/// Reading this attribute of the root stores all unsaved bytes. Its value is the process id of the keeper.
-pub(crate) const STORE_ALL: &str = "dfs.store_all";
+/// Reading one of these attributes of the root stores all unsaved bytes. Its value is the process id of the keeper. Earlier
+/// builds know only the second name, for which the kernel first checks permissions, and so waits for the cluster.
+pub(crate) const STORE_ALL: [&[u8]; 2] = [b"system.dfs_store_all", b"dfs.store_all"];
 
 /// Returns false for attributes that no file has. The kernel asks for one of them before each write.
 pub(crate) fn is_supported(name: &[u8]) -> bool {
-    name.starts_with(USER) || [ACCESS, DEFAULT, STORE_ALL.as_bytes()].contains(&name)
+    name.starts_with(USER) || [ACCESS, DEFAULT].contains(&name) || STORE_ALL.contains(&name)
 }
 
 impl Mount {
@@ -34,7 +35,7 @@ impl Mount {
     }
 
     pub(crate) async fn xattr(&self, ino: u64, name: &[u8]) -> Answered<Vec<u8>> {
-        if ino == ROOT && name == STORE_ALL.as_bytes() {
+        if ino == ROOT && STORE_ALL.contains(&name) {
             self.store_all().await?;
             return Ok(std::os::unix::process::parent_id().to_string().into_bytes());
         }

@@ -1,4 +1,4 @@
-//! Finds the groups of a calling process in the text of `/proc/PID/status`.
+//! Finds the groups and the ignored signals of a process in the text of `/proc/PID/status`.
 
 /// The numbers that the kernel sends with a request.
 #[derive(Clone, Copy)]
@@ -11,6 +11,13 @@ pub(crate) struct Process {
 fn numbers(status: &str, label: &str) -> Option<Vec<u32>> {
     let line = status.lines().find_map(|line| line.strip_prefix(label))?;
     line.split_whitespace().map(|it| it.parse().ok()).collect()
+}
+
+/// The lowest bit of the mask stands for SIGHUP.
+pub(crate) fn ignores_hang_up(status: &str) -> bool {
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|it| u64::from_str_radix(it.trim(), 16).ok());
+    mask.is_some_and(|it| it & 1 == 1)
 }
 
 impl Process {
@@ -48,6 +55,12 @@ mod tests {
         assert_eq!(groups(&status.replace("\t9", "\t9\t1")), None);
         assert_eq!(groups(&status.replace("1000", "1001")), None);
         assert_eq!(groups(""), None);
+    }
+
+    #[test]
+    fn the_mask_shows_whether_a_process_runs_under_nohup() {
+        assert!(ignores_hang_up("SigBlk:\t00\nSigIgn:\t000000000000100b\n"));
+        assert!(!ignores_hang_up("SigBlk:\t01\nSigIgn:\t0000000000001000\n"));
     }
 
     #[test]

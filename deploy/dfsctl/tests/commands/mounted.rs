@@ -101,3 +101,19 @@ fn only_a_directory_is_mounted_and_only_a_mount_is_unmounted() {
     let said = system.ok(["mount", "local", "--dry-run"]);
     assert!(said.starts_with("would mount / at /"), "{said}");
 }
+
+#[test]
+fn a_mount_that_would_hide_its_profile_or_its_ca_is_refused_at_once() {
+    let system = System::new();
+    system.write("local/file", "bytes");
+    std::os::unix::fs::symlink("local", system.path("link")).expect("made");
+    let profile = "[profiles.own]\nsequencers = ['127.0.0.1:1']\ntls.ca = 'link/ca.pem'\n";
+    system.write("config.toml", profile);
+    for (address, directory, hidden) in [("/", ".", "config.toml"), ("own:/", "local", "ca.pem")] {
+        let said = system.refused(2, ["mount", address, directory, "--dry-run"]);
+        assert!(
+            said.contains("would hide") && said.contains(hidden),
+            "{said}"
+        );
+    }
+}

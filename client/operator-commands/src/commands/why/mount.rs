@@ -12,12 +12,22 @@ const SILENT_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) async fn why(call: &Call, directory: &Path) -> Outcome {
     let what = format!("cannot look at {}", directory.display());
-    let directory = mounts::find(directory, &what)?;
+    let directory = mounts::find_above(directory, &what)?;
     let mut state = mounts::ask(call, &directory, Request::State, &what).await?;
     let name = directory.as_os_str().as_encoded_bytes();
-    let problem = problem(&state);
-    if problem.is_some() {
+    let mut problem = problem(&state);
+    if let Some(why) = text(&state["denied"]) {
+        call.exit.add(Exit::Denied);
+        problem = Some(format!("the cluster refuses its calls: {why}"));
+        state["do"] = json!(format!(
+            "put valid credentials of the same user into its profile, then run dfsctl mount --replace {}",
+            quote::shown(name)
+        ));
+    } else if problem.is_some() {
         call.exit.add(Exit::Unavailable);
+        if number(&state["waiting_for_cluster"]) > 0 && state["do"].is_null() {
+            state["do"] = json!("see with dfsctl status whether the cluster can be reached");
+        }
     }
     let verdict = problem.unwrap_or_else(|| match number(&state["waiting"]) {
         0 => "no call has waited for a second".to_owned(),
