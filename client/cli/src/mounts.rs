@@ -62,7 +62,7 @@ pub fn find(directory: &Path, what: &str) -> Outcome<PathBuf> {
     mounted_at(directory).ok_or_else(missing)
 }
 
-/// Does the same for any path in a mount. It is first compared as it is written, because the mount may hang.
+/// Does the same for any path in a mount. It looks the path up only as a last resort, because the mount may hang.
 pub fn find_above(path: &Path, what: &str) -> Outcome<PathBuf> {
     let written = std::path::absolute(path).unwrap_or_default();
     let absolute: PathBuf = written.components().collect(); // without a slash at its end
