@@ -317,7 +317,31 @@ pub(crate) fn sub_resources(operation: &str, query: &str) -> S3Result {
     Ok(())
 }
 
-/// `s3s` skips CDATA, and text where it expects elements. A lifecycle rule would lose its prefix, and delete all objects.
+/// The documents that delete or protect objects: their root, and all other elements that they can have.
+#[rustfmt::skip]
+const ELEMENTS: [(&str, &[&str]); 4] = [
+    ("Delete", &["Quiet", "Object", "Key", "VersionId", "ETag", "LastModifiedTime", "Size"]),
+    ("LifecycleConfiguration", &[
+        "Rule", "ID", "Status", "Prefix", "Filter", "And", "Tag", "Key", "Value", "ObjectSizeGreaterThan", "ObjectSizeLessThan",
+        "Expiration", "Date", "Days", "ExpiredObjectDeleteMarker", "Transition", "StorageClass", "NoncurrentVersionTransition",
+        "NoncurrentVersionExpiration", "NoncurrentDays", "NewerNoncurrentVersions", "AbortIncompleteMultipartUpload",
+        "DaysAfterInitiation",
+    ]),
+    ("ObjectLockConfiguration", &["ObjectLockEnabled", "Rule", "DefaultRetention", "Mode", "Days", "Years"]),
+    ("Retention", &["Mode", "RetainUntilDate"]),
+];
+
+fn unknown_element(body: &[u8]) -> Option<&[u8]> {
+    let ends_name = |byte: &u8| byte.is_ascii_whitespace() || b"/>?!".contains(byte);
+    let pieces = body.split(|byte| *byte == b'<').skip(1);
+    let names = pieces.filter_map(|piece| piece.split(ends_name).next());
+    let mut names = names.filter(|name| !name.is_empty());
+    let root = names.next()?;
+    let (_, known) = ELEMENTS.iter().find(|it| it.0.as_bytes() == root)?;
+    names.find(|name| known.iter().all(|it| it.as_bytes() != *name))
+}
+
+/// `s3s` skips CDATA, unknown elements, and text where it expects elements. A lifecycle rule would lose its prefix, and delete all objects.
 pub(crate) fn xml(body: &[u8]) -> S3Result {
     let is_skipped = |piece: &[u8]| {
         let text = piece
@@ -327,6 +351,11 @@ pub(crate) fn xml(body: &[u8]) -> S3Result {
     };
     if body.split(|byte| *byte == b'<').any(is_skipped) {
         let message = "The XML has CDATA, or text directly in a filter. Write each value as plain text in its own element.";
+        return Err(error(S3ErrorCode::MalformedXML, message));
+    }
+    if let Some(name) = unknown_element(body) {
+        let name = String::from_utf8_lossy(name);
+        let message = format!("The XML has the unknown element {name:.64}.");
         return Err(error(S3ErrorCode::MalformedXML, message));
     }
     Ok(())
@@ -380,6 +409,18 @@ mod tests {
         }
         let long = LINK.replace("=60", "=604801");
         assert_eq!(code("GET", &long, &[]), "AuthorizationQueryParametersError");
+    }
+
+    #[test]
+    fn a_misspelt_element_cannot_widen_a_rule() {
+        let rule = |filter: &str| {
+            let rule = format!("<Rule><Filter>{filter}</Filter></Rule>");
+            let root = "LifecycleConfiguration";
+            xml(format!("<?xml version='1.0'?><{root} xmlns='x'>{rule}</{root}>").as_bytes())
+        };
+        assert!(rule("<Prefix>logs/</Prefix>").is_ok() && rule("<Prefix/>").is_ok());
+        assert!(rule("<Prefx>logs/</Prefx>").is_err());
+        assert!(xml(b"<Retention><mode>GOVERNANCE</mode></Retention>").is_err());
     }
 
     #[test]
