@@ -210,7 +210,9 @@ impl Filesystem for Kernel {
         let making = making_of(name_of(parent, name), mode, umask, owner);
         let (call, pid) = (self.begin(req, parent, "create"), req.pid());
         self.serve(call, reply, |m| async move {
-            m.check_directory(pid, making.at.parent)?;
+            if !m.noting.has_earlier() {
+                m.check_directory(pid, making.at.parent)?;
+            }
             m.create(&making, flags).await
         });
     }
