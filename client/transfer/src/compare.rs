@@ -3,10 +3,12 @@
 mod local;
 mod node;
 mod remote;
+mod spared;
 mod walk;
 
 pub(crate) use node::Unfinished;
 pub use node::{Changes, Node, is_below};
+pub use spared::Spared;
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -17,7 +17,7 @@ use super::TransferOptions;
 use super::progress::{Progress, Summary, add};
 use super::schedule::Aborting;
 use crate::compare::{
-    Changes, CompareOptions, Keep, Node, Pair, Side, Unfinished, compare_for_sync, is_below,
+    Changes, CompareOptions, Keep, Node, Pair, Side, Spared, Unfinished, compare_for_sync, is_below,
 };
 use act::Act;
 use going::Going;
@@ -33,6 +33,7 @@ pub struct SyncOptions {
     /// Compares files of the same size by checksum instead of mtime.
     pub checksum: bool,
     /// Removes entries that exist only at the target, and entries of another kind than at the source.
+    /// The versions and uploads of a bucket are removed only with the bucket.
     pub delete: bool,
     /// Entries that this leaves out are neither transferred nor removed.
     pub keep: Option<Keep>,
@@ -56,6 +57,7 @@ pub async fn sync(
         checksum: options.checksum,
         keep: options.keep.clone(),
     };
+    let spared = Spared::at(&to);
     let mut pairs = compare_for_sync(env, from, to, comparing, act.opened());
     let mut sync = Sync {
         act: act.clone(),
@@ -65,6 +67,7 @@ pub async fn sync(
         done_below: None,
         gone_below: None,
         going: None,
+        spared,
         open: Vec::new(),
         to_finish: Vec::new(),
         to_empty: Vec::new(),
@@ -128,6 +131,7 @@ struct Sync {
     gone_below: Option<Vec<u8>>,
     /// Counts the entries that are removed with `gone_below` while the walk is still below it.
     going: Option<Arc<Going>>,
+    spared: Spared,
     /// The open directories, from the root down.
     open: Vec<Open>,
     /// The directories that are still to be finished. Their number is bounded by the directories that change.
@@ -172,6 +176,9 @@ impl Sync {
             self.done_below = Some(pair.path);
             return;
         }
+        if self.spared.has(pair.left.as_ref(), pair.right.as_ref()) {
+            return self.spare(pair);
+        }
         let is_equal = pair.is_equal();
         let is_cut = pair.left.as_ref().is_some_and(|node| node.time_cut);
         add(&self.act.progress.times_cut, u64::from(is_cut));
@@ -190,6 +197,18 @@ impl Sync {
             (Some(left), None) => self.only_left(pair.path, left).await,
             (Some(left), Some(_)) => self.both(pair.path, left, is_equal, &pair.changes),
         }
+    }
+
+    /// Leaves versions or uploads of a bucket as they are. It is a failure if the source has another entry there.
+    fn spare(&mut self, pair: Pair) {
+        let refusal = pair.left.map(|left| {
+            left.unreadable.unwrap_or_else(|| {
+                let why = "it has versions or uploads of a bucket, and the source has another type of entry there";
+                let refusal = Refusal::new(Code::WrongKind, self.act.shown(&pair.path), why);
+                refusal.advice("Add --exclude .s3").about(Subject::Entry)
+            })
+        });
+        self.refuse(&pair.path, refusal);
     }
 
     /// Closes the directories that the walk has left.

@@ -7,7 +7,7 @@ use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::output::Column;
 use dfs_cli::quote;
-use dfs_transfer::compare::{CompareOptions, Pair, Side, compare, is_below};
+use dfs_transfer::compare::{CompareOptions, Pair, Side, Spared, compare, is_below};
 use dfs_transfer::{Special, Specials};
 use futures::TryStreamExt;
 use std::ffi::OsString;
@@ -83,6 +83,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let shown = Shown {
         attributes: args.attributes,
         removals: true,
+        is_for_sync: false,
     };
     let found = print(call, left, right, options, shown).await?;
     call.messages.note(&sides::sum(found));
@@ -132,6 +133,8 @@ pub(crate) struct Shown {
     pub(crate) attributes: bool,
     /// Entries that are only on the left side.
     pub(crate) removals: bool,
+    /// The left side is the target of a sync, so the entries that it spares are not shown.
+    pub(crate) is_for_sync: bool,
 }
 
 /// Prints every difference when it is found, and a summary at the end.
@@ -143,6 +146,7 @@ pub(crate) async fn print(
     shown: Shown,
 ) -> Outcome<Differences> {
     let mut list = call.output.list("DifferenceList", vec![Column::text("")]);
+    let mut spared = Spared::at(&left);
     let mut pairs = compare(&call.env, left, right, options);
     let (mut found, mut lsn, mut untold) = (Differences::default(), 0, None);
     let mut specials = Specials::default();
@@ -158,6 +162,9 @@ pub(crate) async fn print(
             call.failed(&failure);
             found.unread += 1;
             untold = Some(pair.path);
+            continue;
+        }
+        if shown.is_for_sync && spared.has(pair.right.as_ref(), pair.left.as_ref()) {
             continue;
         }
         let nodes = [&pair.left, &pair.right].into_iter().flatten();

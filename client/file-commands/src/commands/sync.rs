@@ -11,7 +11,7 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
-use dfs_transfer::compare::{CompareOptions, compare, is_below};
+use dfs_transfer::compare::{CompareOptions, Spared, compare, is_below};
 use dfs_transfer::{Progress, SyncOptions, TransferOptions, sync};
 use futures::TryStreamExt;
 use std::ffi::OsString;
@@ -20,7 +20,8 @@ use std::sync::Arc;
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "DST becomes equal to SRC: contents, links, modes, owners and times, and with \
-        --xattrs also extended attributes and ACLs. Without --delete, entries that only DST has are kept.
+        --xattrs also extended attributes and ACLs. Without --delete, entries that only DST has are kept. \
+        In a cluster, --delete removes the versions and uploads in a directory .s3 only together with their bucket.
 
 SRC and DST are addresses, which begin with / or with a name and :/, or local paths. Write file:/PATH for a \
         local path that begins with /. At least one of them must be an address.
@@ -105,6 +106,7 @@ async fn ask_about_removals(call: &Call, from: &Named, to: &Named, args: &Args) 
     };
     let mut pairs = compare(&call.env, to.side(), from.side(), options);
     let (mut removals, mut first, mut unreadable) = (0, Vec::new(), None);
+    let mut spared = Spared::at(&to.side());
     while let Some(pair) = pairs.try_next().await? {
         if is_below(&pair.path, &unreadable) {
             continue;
@@ -112,6 +114,9 @@ async fn ask_about_removals(call: &Call, from: &Named, to: &Named, args: &Args) 
         let mut nodes = [&pair.left, &pair.right].into_iter().flatten();
         if nodes.any(|node| node.unreadable.is_some()) {
             unreadable = Some(pair.path); // a sync does not change this entry or anything below it
+            continue;
+        }
+        if spared.has(pair.right.as_ref(), pair.left.as_ref()) {
             continue;
         }
         if pair.right.is_none() || pair.changes.kind {
@@ -159,6 +164,7 @@ async fn show(call: &Call, from: &Named, to: &Named, args: &Args) -> Outcome {
     let shown = diff::Shown {
         attributes: true,
         removals: args.delete,
+        is_for_sync: true,
     };
     let found = diff::print(call, to.side(), from.side(), options, shown).await?;
     call.messages

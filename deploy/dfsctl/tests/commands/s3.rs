@@ -3,6 +3,7 @@ mod downloads;
 mod lifecycle;
 mod locks;
 mod messages;
+mod mirrors;
 mod policies;
 pub(crate) mod wire;
 
