@@ -119,6 +119,11 @@ impl Shared {
         reserved.map_err(|_| stopped())
     }
 
+    /// Returns true if no further byte may be in flight. This is always so while a writer waits.
+    pub(crate) fn is_write_budget_used_up(&self) -> bool {
+        self.write_budget.available_permits() == 0
+    }
+
     /// EXTENTS-R3: returns a share of the read-ahead budget, if one is free.
     pub(crate) fn try_ahead(&self, bytes: u64) -> Option<OwnedSemaphorePermit> {
         let budget = self.ahead_budget.clone();

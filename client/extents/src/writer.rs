@@ -132,6 +132,16 @@ impl Writer {
         Ok(())
     }
 
+    /// Ends the current extent early if other writers need its memory. Call it while the source of the bytes pauses.
+    pub async fn give_way(&mut self) -> Result<(), Refusal> {
+        if !self.shared.is_write_budget_used_up() {
+            return Ok(());
+        }
+        let unused = self.filling.as_ref().map_or(0, |filling| filling.room);
+        self.announced = self.announced.saturating_add(unused);
+        self.send_begun().await
+    }
+
     /// Waits until everything is stored.
     pub async fn finish(mut self) -> Result<Stored, Refusal> {
         self.send_begun().await?;

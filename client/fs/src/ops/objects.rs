@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dfs_extents::{Parts, filled};
@@ -21,6 +22,9 @@ use crate::fs::Fs;
 use crate::ops::policy::Storage;
 use crate::ops::write::{First, Source, inline, inline_bytes_max};
 use crate::when::When;
+
+/// The bytes of an object come from a client that may stall. A shorter time would cut the extents of healthy uploads.
+const GIVE_WAY_AFTER: Duration = Duration::from_secs(1);
 
 /// A key in a bucket. Any directory can be a bucket.
 #[derive(Clone, Debug)]
@@ -163,7 +167,8 @@ impl Fs {
         };
         let settings = self.settings_in_force().await?;
         let span = self.shared.dialog.step("fs.store");
-        let storing = self.store_in_extents(first.parts, source, size, storage, &settings);
+        let pause = Some(GIVE_WAY_AFTER);
+        let storing = self.store_in_extents(first.parts, source, size, storage, &settings, pause);
         span.covers(Box::pin(storing)).await
     }
 

@@ -1,5 +1,7 @@
 //! Writes a whole file. Small contents are stored in the record. Larger ones are first stored in extents.
 
+use std::time::Duration;
+
 use bytes::{Bytes, BytesMut};
 use dfs_extents::{Part, Parts, Writer};
 use dfs_wire::limits::INLINE_BYTES_DEFAULT;
@@ -155,7 +157,7 @@ impl Fs {
         }
         let storage = Box::pin(self.storage_for(at, purpose)).await?;
         let span = self.shared.dialog.step("fs.store");
-        let storing = self.store_in_extents(first.parts, source, size, storage, &settings);
+        let storing = self.store_in_extents(first.parts, source, size, storage, &settings, None);
         span.covers(Box::pin(storing)).await
     }
 
@@ -170,6 +172,7 @@ impl Fs {
         })
     }
 
+    /// `give_way_after`: a source that pauses for this long keeps no memory that other writers need.
     pub(super) async fn store_in_extents(
         &self,
         first: Vec<Part>,
@@ -177,13 +180,25 @@ impl Fs {
         size: Option<u64>,
         storage: Storage,
         settings: &v1::Settings,
+        give_way_after: Option<Duration>,
     ) -> Result<v1::Content, Refusal> {
         let (mut length, codec) = (0, storage.codec);
         let mut writer = self.writer(storage, size);
         for part in first {
             take(&mut writer, part, &mut length, settings).await?;
         }
-        while let Some(part) = source.try_next().await? {
+        loop {
+            let next = match give_way_after {
+                Some(pause) => self.env().timeout(pause, source.try_next()).await.ok(),
+                None => Some(source.try_next().await),
+            };
+            let Some(next) = next else {
+                writer.give_way().await?;
+                continue;
+            };
+            let Some(part) = next? else {
+                break;
+            };
             take(&mut writer, part, &mut length, settings).await?;
             fits_record(writer.references_bytes(), length, codec)?;
         }

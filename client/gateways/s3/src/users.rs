@@ -25,7 +25,7 @@ const LENT_FOR: Duration = Duration::from_secs(12 * 3600);
 /// Each key in use has its own connections to the cluster, and so has each pair of an owner and a borrower.
 const KEYS_MAX: usize = 1024;
 const KEY_ID_BYTES: usize = 20;
-/// A large upload takes a whole extent of this while its bytes arrive.
+/// A large upload takes a whole extent of this while its bytes arrive. One that stalls gives it to the others.
 const WRITE_BYTES: u64 = 256 << 20;
 
 /// Returns the profile of the gateway itself. It is read for each new connection, because it may have changed.

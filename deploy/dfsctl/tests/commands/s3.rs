@@ -5,6 +5,7 @@ mod locks;
 mod messages;
 mod mirrors;
 mod policies;
+mod uploads;
 pub(crate) mod wire;
 
 use self::wire::{Client, UNSIGNED_CHUNKS, gateway, send};
