@@ -39,7 +39,9 @@ pub(super) async fn answer(
         }
     };
     let mut response = answered.unwrap_or_else(response_of);
-    complete(&visit, &format!("{:032x}", trace.id), &mut response);
+    let request_id = format!("{:032x}", trace.id);
+    complete(&visit, &request_id, &mut response);
+    gateway.traces.log_refusal(&visit, &request_id, &response);
     // The rest of a body would be taken for the next request.
     if is_last || !visit.is_body_read.load(Ordering::Relaxed) {
         set_header(response.headers_mut(), "connection", "close");

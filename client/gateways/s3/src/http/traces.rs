@@ -2,8 +2,9 @@
 use crate::visit::Visit;
 use dfs_env::Env;
 use dfs_rpc::trace::{Span, TraceContext, Who, ring};
-use hyper::StatusCode;
+use hyper::{Response, StatusCode};
 use parking_lot::Mutex;
+use s3s::Body;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -13,6 +14,8 @@ use tokio::time::Instant;
 const TRACED_PER_SECOND: u32 = 100;
 /// From this duration on people ask for the reason.
 const SLOW: Duration = Duration::from_millis(100);
+/// Anybody can cause a refusal, and must not be able to fill the disk of the log.
+const LOGGED_PER_SECOND: u32 = 10;
 const HANDED_OVER_AT_ONCE: usize = 4;
 const HANDED_OVER_WITHIN: Duration = Duration::from_secs(1);
 
@@ -20,6 +23,31 @@ pub(crate) struct Traces {
     /// The beginning of this second, and the requests that were traced in it.
     second: Mutex<(Instant, u32)>,
     handing_over: Arc<Semaphore>,
+    refusals: Mutex<Refusals>,
+}
+
+/// Limits the lines about refusals in the log.
+#[derive(Default)]
+struct Refusals {
+    /// The end of this second, and the lines that were written in it.
+    until: Option<Instant>,
+    logged: u32,
+    left_out: u64,
+}
+
+impl Refusals {
+    /// Returns `None` if this refusal gets no line. Otherwise returns how many have got none since the last line.
+    fn admit(&mut self, now: Instant) -> Option<u64> {
+        if self.until.is_none_or(|until| until <= now) {
+            (self.until, self.logged) = (Some(now + Duration::from_secs(1)), 0);
+        }
+        if self.logged == LOGGED_PER_SECOND {
+            self.left_out += 1;
+            return None;
+        }
+        self.logged += 1;
+        Some(std::mem::take(&mut self.left_out))
+    }
 }
 
 /// The trace of one request.
@@ -39,6 +67,7 @@ impl Traces {
         Traces {
             second: Mutex::new((env.now(), 0)),
             handing_over: Arc::new(Semaphore::new(HANDED_OVER_AT_ONCE)),
+            refusals: Mutex::default(),
         }
     }
 
@@ -57,6 +86,35 @@ impl Traces {
             Span::left_out()
         };
         Trace { id, began, span }
+    }
+
+    /// Logs a request that was refused before it acted for a user, because no member of the cluster knows its id.
+    /// The message of the error is left out, since it can repeat what the client has sent.
+    pub(super) fn log_refusal(&self, visit: &Visit, request_id: &str, response: &Response<Body>) {
+        let status = response.status().as_u16();
+        if status < 400 || visit.client.get().is_some() {
+            return;
+        }
+        let Some(left_out) = self.refusals.lock().admit(visit.gateway.env.now()) else {
+            return;
+        };
+        let bytes = response.body().bytes().unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes);
+        let code = text
+            .split_once("<Code>")
+            .and_then(|it| it.1.split_once('<'));
+        let code = code.map_or("", |it| it.0);
+        let operation = visit.operation.get().map_or("unknown", String::as_str);
+        let peer = visit.peer.address.to_string();
+        tracing::warn!(
+            request_id,
+            status,
+            code,
+            operation,
+            peer = peer.as_str(),
+            left_out,
+            "the gateway has refused a request"
+        );
     }
 
     /// Hands the spans to the cluster if the request was slow or has failed, also if its steps were not traced.

@@ -89,3 +89,19 @@ fn share_and_gateway_say_what_is_wrong_with_a_path() {
         assert!(refused.contains(reason), "{refused}");
     }
 }
+
+#[test]
+fn a_refusal_of_the_gateway_is_in_its_log() {
+    let (system, s3) = Client::up();
+    let wrong = Client {
+        secret: "wrong".to_owned(),
+        ..s3
+    };
+    let refused = wrong.ask("GET /");
+    let id = refused.header("x-amz-request-id");
+    let log = std::fs::read_to_string(system.path("dev/dev.log")).unwrap();
+    let is_it = |line: &str| line.contains(id) && line.contains("SignatureDoesNotMatch");
+    assert!(log.lines().any(is_it), "{log}");
+    let unknown = system.refused(3, ["why", "0af7651916cd43dd8448eb211c80319c"]);
+    assert!(unknown.contains("the log of its gateway"), "{unknown}");
+}
