@@ -76,7 +76,7 @@ pub(crate) fn texts(name: &str, element: &Value) -> Result<Vec<String>, String> 
     texts.ok_or_else(|| format!("{name} must be a text, or a list of at least one text"))
 }
 
-fn listed(element: &Value) -> &[Value] {
+pub(crate) fn listed(element: &Value) -> &[Value] {
     match element {
         Value::Array(values) => values,
         value => std::slice::from_ref(value),
@@ -243,6 +243,13 @@ impl Policy {
     /// # Errors
     /// The reason why this is not a policy for such a holder.
     pub fn parse(text: &[u8], holder: Holder) -> Result<Policy, String> {
+        let policy = Policy::read(text, holder)?;
+        crate::actions::check(text)?;
+        Ok(policy)
+    }
+
+    /// Accepts unknown actions, because earlier builds have stored policies with them.
+    fn read(text: &[u8], holder: Holder) -> Result<Policy, String> {
         let (bytes, most) = (text.len(), holder.bytes_max());
         if bytes > most {
             return Err(format!(
@@ -282,7 +289,7 @@ impl Policy {
 
     /// Reads a policy that is in force. If it is not valid, or a newer build has written it, it denies everything.
     pub fn stored(text: &[u8], holder: Holder) -> Policy {
-        Policy::parse(text, holder).unwrap_or_else(|_| Policy {
+        Policy::read(text, holder).unwrap_or_else(|_| Policy {
             holder,
             statements: vec![Statement {
                 name: "a part that this build cannot read".to_owned(),

@@ -246,3 +246,20 @@ fn a_denial_that_is_too_costly_to_check_applies() {
     assert_eq!(case.ask(OWNER, "GetObject", &"a".repeat(100)), AsUser);
     assert_eq!(case.ask(OWNER, "GetObject", &"a".repeat(3000)), Denied);
 }
+
+#[test]
+fn an_unknown_action_is_refused_unless_it_is_stored() {
+    let denial = |action: &str| statement("Deny", "", action, "b/*");
+    for known in [
+        "s3:getobject",
+        "s3:PutBucketLogging",
+        "s3:Other*",
+        "kms:Decrypt",
+    ] {
+        assert!(parse(Holder::User, denial(known)).is_ok(), "{known}");
+    }
+    let why = parse(Holder::User, denial("s3:GetObjekt")).unwrap_err();
+    assert!(why.contains("`s3:GetObjekt`"), "{why}");
+    let text = json!({ "Statement": statement("Allow", "", "s3:GetObjekt", "b/*") }).to_string();
+    assert!(Policy::stored(text.as_bytes(), Holder::User).statements[0].allows);
+}
