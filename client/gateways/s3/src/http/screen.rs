@@ -112,7 +112,7 @@ pub(crate) fn request(head: &mut Parts) -> S3Result<Reading> {
 /// HTTP lets a server ignore these headers, and S3 does so if it cannot use them, as with several ranges. `s3s` refuses
 /// the request. A signed header must stay for the check of the signature.
 fn drop_unusable(headers: &mut HeaderMap, query: &Query) {
-    for name in ["range", "if-modified-since"] {
+    for name in ["range", "if-modified-since", "expires"] {
         let text = |name: &str| Some(headers.get(name)?.to_str().unwrap_or_default());
         let is_usable = text(name).is_none_or(|value| match name {
             "range" => Range::parse(value).is_ok(),

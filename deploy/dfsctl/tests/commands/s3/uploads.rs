@@ -1,5 +1,5 @@
 //! Uploads objects as browsers and slow clients do.
-use super::wire::Client;
+use super::wire::{Client, send};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
@@ -33,4 +33,13 @@ fn uploads_go_on_while_others_of_their_key_stall() {
     stalled[0].read_exact(&mut status).unwrap();
     assert_eq!(&status, b"HTTP/1.1 200");
     assert!(s3.ok("GET /my-bucket/slow", "").body == bytes);
+}
+
+#[test]
+fn a_link_ignores_an_expiry_that_is_no_date() {
+    let (system, s3) = Client::up();
+    let link = system.ok(["share", "/my-bucket/k", "--put"]);
+    let put = send("PUT", link.trim(), &[("expires", "0")], b"sent");
+    assert_eq!(put.status, 200, "{}", put.text());
+    assert_eq!(s3.ok("GET /my-bucket/k", "").header("expires"), "");
 }
