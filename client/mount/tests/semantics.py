@@ -687,7 +687,7 @@ def fstab(a, _):
 
     own, is_root = MOUNTS / "fstab", os.geteuid() == 0
     own.mkdir()
-    helper("ro,rw,_netdev,nofail,timeout=9s,timeout=60s,log=mounts.log" + ",with=suid" * is_root)
+    helper("ro,rw,_netdev,nofail,timeout=9s,timeout=60s,log=mounts.log" + ",with=suid,with=dev,nodev" * is_root)
     own.with_suffix(".pid").write_text(str(state_of(own)["keeper"]))
     if is_root:
         assert os.statvfs(own).f_flag & (os.ST_NOSUID | os.ST_NODEV) == os.ST_NODEV
