@@ -638,7 +638,6 @@ def bounded(a, _):
     described = (pathlib.Path(__file__).parents[3] / "deploy/METRICS.md").read_text()
     assert exported == {line.split()[1] for line in described.splitlines() if line.startswith("| dfs_mount_")}
     dfsctl("umount", own, code=11)
-    dfsctl("mount", own, code=11)
     os.close(file)
     umount(own)
     dfsctl("umount", own, code=3)

@@ -177,17 +177,18 @@ pub(super) async fn prepare(
 
 fn local_directory(args: &Args) -> Outcome<PathBuf> {
     let path = &args.directory;
-    // The first mount would stay below the second one, and could no longer be asked or replaced.
+    // Scripts may rely on this, so it is not refused.
     if mounts::mounted_at(path).is_some() {
-        let shown = path.display();
-        let advice =
-            format!("To mount it again, also after ENOTCONN, run dfsctl umount {shown} first");
-        let why = "dfs is already mounted there";
-        return Err(cannot_mount(args, Exit::State, why, &advice));
+        tracing::warn!("dfs is already mounted there; the new mount hides the earlier one");
     }
     // The second call reaches the process of a mount even if the kernel has cached its root.
     let found = path.canonicalize().and_then(|it| it.read_dir().map(|_| it));
     found.map_err(|error| {
+        if error.raw_os_error() == Some(libc::ENOTCONN) {
+            let why = "the process of an earlier mount there has ended";
+            let advice = format!("Run dfsctl umount {} first", path.display());
+            return cannot_mount(args, Exit::State, why, &advice);
+        }
         let mut failure = Failure::local("mount at", path, &error);
         if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) {
             failure.advice = "Name an existing local directory as the last argument".into();
