@@ -3,7 +3,7 @@
 
 Needs root, and these packages of Debian: linux-source make gcc flex bison bc git rsync sqlite3 postgresql
 
-unpack    Each machine unpacks half of the sources of Linux, and tar compares it on the other machine.
+unpack    Each machine unpacks half of the sources of Linux, and tar compares that half on the other machine.
 build     One machine builds init/ in the smallest configuration while the other builds kernel/time/. Then each finds nothing
           to build in the part of the other. The whole kernel is not built.
 git       One machine clones a repository of the tree, and the other changes and commits files. `git gc` and `git fsck` run
@@ -104,8 +104,10 @@ def kill_with_children(child):
 
 
 def at_once(*calls):
-    with concurrent.futures.ThreadPoolExecutor(len(calls)) as pool:
-        return [job.result() for job in [pool.submit(call) for call in calls]]
+    pool = concurrent.futures.ThreadPoolExecutor(len(calls))
+    jobs = [pool.submit(call) for call in calls]
+    pool.shutdown(wait=False)  # after a failure or a signal, the other programs may end only with their mount
+    return [job.result() for job in jobs]
 
 
 @contextlib.contextmanager
@@ -132,24 +134,31 @@ def local_tree(arguments, local):
     return tree
 
 
+def divided(tree, count, *tests):
+    """Returns the paths that pass these tests of `find`, in equal parts. Neighbours are mostly in the same part."""
+    paths = run("find", ".", *tests, cwd=tree).splitlines()
+    return [paths[len(paths) * number // count : len(paths) * (number + 1) // count] for number in range(count)]
+
+
+def lists_of_files(tree, count):
+    lists = [tree.parent / f"{number}.list" for number in range(count)]
+    for path, names in zip(lists, divided(tree, count, "!", "-type", "d")):
+        path.write_text("".join(f"{name}\n" for name in names))
+    return lists
+
+
 def make_directories(machines, tree, name):
-    """Processes of tar or rsync fail if they make the same directory, also on a local disk. Those of `mkdir -p` must not."""
-    directories, count = [f"{name}/{os.path.relpath(it, tree)}" for it, _, _ in os.walk(tree)], len(machines)
-    parts = [directories[len(directories) * number // count : len(directories) * (number + 1) // count] for number in range(count)]
-    with timed(f"mkdir -p of {len(directories)} directories"):
+    """Processes of tar can fail if they make the same directory. Those of `mkdir -p` must not."""
+    parts = [[f"{name}/{it}" for it in part] for part in divided(tree, len(machines), "-type", "d")]
+    with timed(f"mkdir -p of {sum(map(len, parts))} directories"):
         at_once(*(partial(machine.shell, "mkdir", "-p", name, *part) for machine, part in zip(machines, parts)))
 
 
 def unpack(a, b, local, arguments):
     tree, machines = local_tree(arguments, local), [a, b] * arguments.jobs
-    # Each directory is in one archive, with its files.
-    lists, archives = [[] for _ in machines], [local / f"{number}.tar" for number in range(len(machines))]
-    for directory, below, files in os.walk(tree):
-        names = [".", *files, *(it for it in below if os.path.islink(f"{directory}/{it}"))]
-        min(lists, key=len).extend(os.path.relpath(f"{directory}/{name}", tree) for name in names)
-    for archive, names in zip(archives, lists):
-        (local / "names").write_text("".join(f"{name}\n" for name in names))
-        run("tar", "cf", archive, "-C", tree, "--no-recursion", "--verbatim-files-from", "-T", local / "names")
+    archives = [local / f"{number}.tar" for number in range(len(machines))]
+    for archive, names in zip(archives, lists_of_files(tree, len(machines))):
+        run("tar", "cf", archive, "-C", tree, "--verbatim-files-from", "-T", names)
     make_directories(machines, tree, "tree")
     for action, by in [("--extract", machines), ("--compare", machines[::-1])]:
         with timed(f"tar {action}"):
@@ -200,14 +209,10 @@ def git(a, b, local, arguments):
 
 
 def rsync(a, b, local, arguments):
-    tree = local_tree(arguments, local)
-    directories = [os.path.relpath(directory, tree) for directory, _, files in sorted(os.walk(tree), key=lambda it: -len(it[2]))]
-    count = min(2 * arguments.jobs, len(directories))
-    for number in range(count):
-        (local / f"{number}.list").write_text("".join(f"{it}/\n" for it in directories[number::count]))
+    tree, count = local_tree(arguments, local), 2 * arguments.jobs
+    lists = [f"--files-from={it}" for it in lists_of_files(tree, count)]
     make_directories([a] * count, tree, "copy")
     with timed("the first rsync"):
-        lists = [f"--files-from={local}/{number}.list" for number in range(count)]
         at_once(*(partial(a.shell, "rsync", "-a", "--omit-dir-times", it, tree, "copy") for it in lists))
         a.shell("rsync", "-a", "--include=*/", "--exclude=*", f"{tree}/", "copy")  # the times of the directories
     with timed("the second rsync"):
