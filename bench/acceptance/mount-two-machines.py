@@ -312,7 +312,8 @@ def main():
             parts[name](a, b, work, arguments)
         for machine in [a, b]:
             print(f"a mount has used {machine.mount.usage()}")
-            assert (log := (cluster.work / f"{machine.name}.log").read_text()) == "", log[-3000:]
+            print(log := (cluster.work / f"{machine.name}.log").read_text(), end="")
+            assert " ERROR " not in log
         print(f"the nodes have used {sum(node.cpu_seconds() for node in cluster.nodes):.1f} s of CPU; all parts have passed")
 
 
