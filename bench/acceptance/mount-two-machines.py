@@ -79,12 +79,11 @@ class Machine:
         return child
 
     def lose_mount(self):
-        """Does to the mount what a loss of power does, and mounts again."""
+        """Does to the mount what a loss of power does."""
         os.kill(self.mount.pid, signal.SIGKILL)
-        until("the mount has ended", lambda: subprocess.run(["ls", self.path], capture_output=True).returncode)
+        self.run("umount", "--force", self.path)
 
     def mount_again(self):
-        self.run("umount", "--force", self.path)
         self.path.rmdir()
         self.mount.__init__(self, self.name, "--allow-other")
 
