@@ -56,6 +56,8 @@ pub(crate) struct Visit {
     pub(crate) xml: parking_lot::Mutex<Vec<u8>>,
     /// The name of the file in a form.
     pub(crate) file_name: OnceLock<String>,
+    /// The field `tagging` of a form.
+    pub(crate) form_tags: OnceLock<String>,
     /// The newest LSN that the request has read or written.
     pub(crate) lsn: AtomicU64,
 }
@@ -73,6 +75,11 @@ pub(crate) struct Found {
 }
 
 impl Found {
+    /// Returns true for a file with bytes that S3 did not write, and for a copy of one.
+    pub(crate) fn is_plain_file(&self) -> bool {
+        self.details.part_sizes.is_empty() && self.info.etag.contains('-')
+    }
+
     /// A bucket that never had versions shows none.
     pub(crate) fn version_id(&self) -> Option<String> {
         (self.page.versioning() != v1::Versioning::Off).then(|| version_text(self.info.version))
@@ -103,6 +110,7 @@ impl Visit {
             body_error: parking_lot::Mutex::new(None),
             xml: parking_lot::Mutex::default(),
             file_name: OnceLock::new(),
+            form_tags: OnceLock::new(),
             lsn: AtomicU64::new(0),
         }
     }

@@ -1,24 +1,26 @@
 //! Serves extended attributes. Linux also reads and sets ACLs as such attributes.
 
 use bytes::Bytes;
-use dfs_fs::Entry;
+use dfs_fs::{AttrChange, Entry};
 use dfs_wire::{Code, v1};
 use fuser::Errno;
 
 use crate::errno::{Answered, errno, errno_of_owner};
 use crate::mount::Mount;
 use crate::rules::acl;
+use crate::rules::processes::Process;
 use crate::rules::table::ROOT;
 
 const USER: &[u8] = b"user.";
 const ACCESS: &[u8] = b"system.posix_acl_access";
 const DEFAULT: &[u8] = b"system.posix_acl_default";
-/// Reading this attribute of the root stores all unsaved bytes. Its value is the process id of the keeper.
-pub(crate) const STORE_ALL: &str = "dfs.store_all";
+/// Reading one of these attributes of the root stores all unsaved bytes. Its value is the process id of the keeper. Earlier
+/// builds know only the second name, for which the kernel first checks permissions, and so waits for the cluster.
+pub(crate) const STORE_ALL: [&[u8]; 2] = [b"system.dfs_store_all", b"dfs.store_all"];
 
 /// Returns false for attributes that no file has. The kernel asks for one of them before each write.
 pub(crate) fn is_supported(name: &[u8]) -> bool {
-    name.starts_with(USER) || [ACCESS, DEFAULT, STORE_ALL.as_bytes()].contains(&name)
+    name.starts_with(USER) || [ACCESS, DEFAULT].contains(&name) || STORE_ALL.contains(&name)
 }
 
 impl Mount {
@@ -33,7 +35,7 @@ impl Mount {
     }
 
     pub(crate) async fn xattr(&self, ino: u64, name: &[u8]) -> Answered<Vec<u8>> {
-        if ino == ROOT && name == STORE_ALL.as_bytes() {
+        if ino == ROOT && STORE_ALL.contains(&name) {
             self.store_all().await?;
             return Ok(std::os::unix::process::parent_id().to_string().into_bytes());
         }
@@ -100,6 +102,35 @@ impl Mount {
             done => done.map_err(errno),
         }?;
         self.changed(ino, done.lsn);
+        Ok(())
+    }
+
+    /// Clears set-gid before a caller outside the file's group sets its ACL, as Linux does at `chmod`. The kernel leaves this
+    /// to the mount. The cluster does it only for users that it knows.
+    pub(crate) async fn prepare_acl(&self, ino: u64, name: &[u8], process: Process) -> Answered {
+        let is_known = self.options.restricted.is_some() || self.options.is_machine;
+        if name != ACCESS || process.uid == 0 || is_known {
+            return Ok(());
+        }
+        let at = self.changeable(ino)?.at;
+        let attr = self.attributes(ino).await?.attr;
+        let mode = u32::from(attr.perm);
+        if mode & libc::S_ISGID == 0 {
+            return Ok(());
+        }
+        let status = self.status_of(process).await;
+        if process.has_group(attr.gid, &status) {
+            return Ok(());
+        }
+        self.store(ino).await?;
+        let change = AttrChange {
+            mode: Some(mode & !libc::S_ISGID),
+            uid: None,
+            gid: None,
+            mtime_ns: None,
+        };
+        let done = Box::pin(self.fs.set_attr(&at, change)).await;
+        self.changed(ino, done.map_err(errno_of_owner)?.lsn);
         Ok(())
     }
 

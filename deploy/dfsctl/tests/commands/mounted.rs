@@ -60,6 +60,7 @@ fn every_promise_of_the_mount_holds() {
         .env_clear()
         .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
     system.settle(&mut command);
+    command.env("HOME", system.path("home")); // with it, paths of options are expanded
     command.args([SCRIPT, env!("CARGO_BIN_EXE_dfsctl"), &server.to_string()]);
     command.stdin(Stdio::null()).process_group(0);
     command
@@ -99,4 +100,20 @@ fn only_a_directory_is_mounted_and_only_a_mount_is_unmounted() {
     system.refused(3, ["umount", "local"]);
     let said = system.ok(["mount", "local", "--dry-run"]);
     assert!(said.starts_with("would mount / at /"), "{said}");
+}
+
+#[test]
+fn a_mount_that_would_hide_its_profile_or_its_ca_is_refused_at_once() {
+    let system = System::new();
+    system.write("local/file", "bytes");
+    std::os::unix::fs::symlink("local", system.path("link")).expect("made");
+    let profile = "[profiles.own]\nsequencers = ['127.0.0.1:1']\ntls.ca = 'link/ca.pem'\n";
+    system.write("config.toml", profile);
+    for (address, directory, hidden) in [("/", ".", "config.toml"), ("own:/", "local", "ca.pem")] {
+        let said = system.refused(2, ["mount", address, directory, "--dry-run"]);
+        assert!(
+            said.contains("would hide") && said.contains(hidden),
+            "{said}"
+        );
+    }
 }

@@ -1,8 +1,8 @@
 //! Handles one request: checks it, passes it to `s3s`, and completes the answer.
 use super::{body, cors, screen};
 use crate::authorize::Peer;
-use crate::errors::error;
-use crate::gateway::Gateway;
+use crate::errors::{error, explained};
+use crate::gateway::{Gateway, XML_BYTES_MAX};
 use crate::presign::REGION;
 use crate::visit::{Handler, Visit, set_header};
 use crate::{sessions, sts};
@@ -39,7 +39,9 @@ pub(super) async fn answer(
         }
     };
     let mut response = answered.unwrap_or_else(response_of);
-    complete(&visit, &format!("{:032x}", trace.id), &mut response);
+    let request_id = format!("{:032x}", trace.id);
+    complete(&visit, &request_id, &mut response);
+    gateway.traces.log_refusal(&visit, &request_id, &response);
     // The rest of a body would be taken for the next request.
     if is_last || !visit.is_body_read.load(Ordering::Relaxed) {
         set_header(response.headers_mut(), "connection", "close");
@@ -90,14 +92,50 @@ async fn serve(
     if let Some(error) = visit.body_error.lock().take() {
         return Err(error);
     }
-    let response = response.ok_or(S3ErrorCode::InternalError)?;
+    if visit.xml.lock().len() > XML_BYTES_MAX {
+        let message = format!("The XML has more than {XML_BYTES_MAX} bytes.");
+        return Err(error(S3ErrorCode::MaxMessageLengthExceeded, message));
+    }
+    let mut response = response.ok_or(S3ErrorCode::InternalError)?;
     if response.status() == StatusCode::INTERNAL_SERVER_ERROR
         && !visit.is_parsed.load(Ordering::Relaxed)
     {
         let message = "The body cannot be read, or does not match the header x-amz-content-sha256.";
         return Err(error(S3ErrorCode::InvalidRequest, message));
     }
+    if is_form && is_against_policy(&response) {
+        let message = "A field of the form does not meet a condition of its policy.";
+        return Err(error(S3ErrorCode::AccessDenied, message));
+    }
+    if let Some(name) = visit.file_name.get() {
+        name_file(&mut response, name);
+    }
     Ok(response)
+}
+
+/// `s3s` answers a form with its key as it was sent, although the object has the name of the file for `${filename}`.
+fn name_file(response: &mut Response<Body>, name: &str) {
+    if response.status() == StatusCode::CREATED {
+        let bytes = response.body().bytes().unwrap_or_default();
+        let name = name.replace('&', "&amp;").replace('<', "&lt;");
+        let text = String::from_utf8_lossy(&bytes).replace("${filename}", &name);
+        *response.body_mut() = text.into();
+    }
+    let location = response.headers().get("location");
+    let location = location.and_then(|it| it.to_str().ok()?.rsplit_once("&key="));
+    if let Some((before, key)) = location {
+        let name: String = form_urlencoded::byte_serialize(name.as_bytes()).collect();
+        let location = format!("{before}&key={}", key.replace("%24%7Bfilename%7D", &name));
+        set_header(response.headers_mut(), "location", &location);
+    }
+}
+
+/// `s3s` has one code for a policy that is malformed and for one that is not met, so only the text tells them apart.
+fn is_against_policy(response: &Response<Body>) -> bool {
+    let bytes = response.body().bytes().unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    let mut starts = ["<Message>Policy condition ", "<Message>Bucket in form "].into_iter();
+    response.status() == StatusCode::BAD_REQUEST && starts.any(|start| text.contains(start))
 }
 
 fn response_of(error: S3Error) -> Response<Body> {
@@ -106,6 +144,10 @@ fn response_of(error: S3Error) -> Response<Body> {
         *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
         response
     })
+}
+
+fn shows_keys(operation: &str) -> bool {
+    operation.starts_with("List") || matches!(operation, "DeleteObjects" | "CreateMultipartUpload")
 }
 
 fn complete(visit: &Visit, request_id: &str, response: &mut Response<Body>) {
@@ -132,7 +174,7 @@ fn complete(visit: &Visit, request_id: &str, response: &mut Response<Body>) {
             false => String::new(),
         };
         let end = format!("{region}<RequestId>{request_id}</RequestId></Error>");
-        let mut text = String::from_utf8_lossy(&text).replace("</Error>", &end);
+        let mut text = explained(&String::from_utf8_lossy(&text)).replace("</Error>", &end);
         if visit.operation.get().is_some_and(|it| it == sts::OPERATION) {
             text = text.replace("<Error>", "<ErrorResponse><Error>") + "</ErrorResponse>";
         }
@@ -141,11 +183,34 @@ fn complete(visit: &Visit, request_id: &str, response: &mut Response<Body>) {
         }
         *response.body_mut() = text.into();
         set_header(response.headers_mut(), "content-type", "application/xml");
+    } else if visit.operation.get().is_some_and(|it| shows_keys(it)) {
+        // `s3s` does not escape a carriage return in a key, and a parser of XML turns it into a line feed.
+        let text = response.body().bytes().unwrap_or_default();
+        if text.contains(&b'\r') {
+            *response.body_mut() = String::from_utf8_lossy(&text).replace('\r', "&#13;").into();
+        }
     }
     let headers = response.headers_mut();
     set_header(headers, "x-amz-request-id", request_id);
     let lsn = visit.lsn.load(Ordering::Relaxed);
     if lsn > 0 {
         headers.insert("x-dfs-lsn", lsn.into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_answer_to_a_form_has_the_real_key() {
+        let mut response = Response::new(Body::from("<Key>up/${filename}</Key>".to_owned()));
+        *response.status_mut() = StatusCode::CREATED;
+        let location = "/done?bucket=b&key=up%2F%24%7Bfilename%7D&etag=0";
+        set_header(response.headers_mut(), "location", location);
+        name_file(&mut response, "a&b");
+        assert_eq!(response.body().bytes().unwrap(), "<Key>up/a&amp;b</Key>");
+        let location = &response.headers()["location"];
+        assert_eq!(location, "/done?bucket=b&key=up%2Fa%26b&etag=0");
     }
 }
