@@ -41,8 +41,8 @@ pub(crate) fn explained(xml: &str) -> String {
         }
     }
     xml.replace(
-        " is not implemented yet</Message>",
-        " is not supported by this gateway.</Message>",
+        " implemented yet</Message>",
+        " supported by this gateway.</Message>",
     )
 }
 

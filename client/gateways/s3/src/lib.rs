@@ -17,6 +17,7 @@
 mod authorize;
 mod checksums;
 mod commands;
+mod content_type;
 mod details;
 mod downloads;
 mod errors;
@@ -25,7 +26,6 @@ mod http;
 mod incoming;
 mod lifecycle;
 mod local;
-mod media_types;
 mod metrics;
 mod operations;
 mod presign;

@@ -4,7 +4,8 @@ use super::{Plan, content, convert, file, path_of, rules, safe_mode};
 use crate::control::placing;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Context, Ids, Planned, Planning, Unplanned};
-use crate::state::walk::{self, Operation};
+use crate::state::values::EntryValue;
+use crate::state::walk::{self, Located, Operation};
 use crate::state::{self, ShortRun, extent_groups};
 use dfs_wire::contents::patches_in;
 use dfs_wire::format::MERGES;
@@ -95,10 +96,15 @@ pub(crate) fn replace_extents(
         crc32c,
     };
     splice::push(plan, &mut draft, &at, &entry, change)?;
+    keep_object(&mut draft, &at, &entry, crc32c);
+    plan.finish(operation, draft)
+}
+
+/// Sets the metadata of an object again if the fold takes the change for a write, and removes it (FOLD-O3).
+fn keep_object(draft: &mut RecordDraft, at: &Located, entry: &EntryValue, crc32c: u32) {
     let is_replaced = |kind: &Kind| matches!(kind, Kind::ContentSet(_));
     let looks_written = crc32c == 0 || draft.mutations.iter().any(is_replaced);
     if looks_written && let Some(info) = entry.xattrs.iter().find(|it| it.name == INFO) {
-        // FOLD-O3: the fold takes the change for a write, and removes this attribute.
         draft.push(Kind::XattrSet(v1::XattrSet {
             tree: at.tree,
             parent: at.parent,
@@ -108,5 +114,4 @@ pub(crate) fn replace_extents(
             removed: Vec::new(),
         }));
     }
-    plan.finish(operation, draft)
 }

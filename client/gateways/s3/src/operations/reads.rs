@@ -1,9 +1,9 @@
 //! Reads an object, its attributes and its tags.
 use super::locks;
 use crate::checksums::{self, Algorithm, with_fields};
+use crate::content_type;
 use crate::details::{condition_text, etag, http_date, tags_of, version_of, whole_seconds};
 use crate::errors::{Answer, error, invalid, refused, unmet_condition};
-use crate::media_types;
 use crate::visit::{Found, Visit, set_header};
 use dfs_wire::Code;
 use futures::stream::{self, StreamExt, TryStreamExt};
@@ -175,8 +175,8 @@ impl Asked {
     fn add_details(&self, found: &Found, headers: &mut HeaderMap) -> S3Result {
         let (details, parts) = (&found.details, found.details.part_sizes.len());
         let media_type = match found.is_plain_file() {
-            true => media_types::of(&found.object.key),
-            false => media_types::UNKNOWN,
+            true => content_type::of(&found.object.key),
+            false => content_type::UNKNOWN,
         };
         set_header(headers, "content-type", media_type);
         for field in &details.headers {
