@@ -119,7 +119,7 @@ def run(name, system, work, args):
     variables = {
         "PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
         "HOME": "/root",
-        "DFSCTL_CONFIG": "/root/profiles.toml",
+        "DFSCTL_CONFIG": "/run/profiles.toml",
         "TEST_DIR": "/mnt/test",
         "SCRATCH_MNT": "/mnt/scratch",
         "RESULT_BASE": "/results",
