@@ -8,7 +8,7 @@ use dfs_env::Backoff;
 use dfs_rpc::roles::{Answers, Requests};
 use dfs_wire::limits::WATCH_STEPS_MAX;
 use dfs_wire::v1::NoticeKind;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -137,18 +137,17 @@ impl Notices {
     async fn open(&mut self) -> Result<News, Refusal> {
         let dialog = self.fs.shared.dialog.clone();
         let env = &dialog.env;
-        let shard = dialog.shards.of_namespace();
         if let Some(why) = self.failed.take() {
             env.sleep(BACKOFF.random_pause(self.failures - 1, env))
                 .await;
             // The choice of a replica also applies to requests, so it changes only if this one has failed.
             if !matches!(why.code(), Code::Mismatch | Code::Denied | Code::Invalid) {
                 dialog
-                    .look_elsewhere(shard, &self.address, &why, dialog.deadline())
+                    .look_elsewhere(CONTROL_SHARD, &self.address, &why, dialog.deadline())
                     .await;
             }
         }
-        let place = env.timeout(SILENCE_MAX, dialog.place(shard)).await;
+        let place = env.timeout(SILENCE_MAX, dialog.place(CONTROL_SHARD)).await;
         self.address = place.unwrap_or_else(|_| Err(silent("the sequencer")))?;
         let (queue, queued) = mpsc::channel(QUEUE_MAX);
         let (address, requests) = (self.address.as_str(), requests(self.tree, queued));
