@@ -109,16 +109,20 @@ class Cluster:
     link = None
 
     def __init__(self, dfsctl, work, units, log_copies=(3, 2), materializers=1, file_copies=3, more="", link=None):
-        clean_up_at_sigterm()
+        self.prepare(dfsctl, work)
         self.link = link
         self.log_copies, self.replicas, self.file_copies = log_copies, materializers, file_copies
-        self.dfsctl, self.work, self.sequencer = os.path.abspath(dfsctl), pathlib.Path(work), None
-        self.environment = {"PATH": os.environ["PATH"], "HOME": str(work), "DFSCTL_CONFIG": str(self.work / "config.toml")}
-        self.loads = []
         self.others = [Process(self, "sequencer")]
         self.sequencer = self.others[0].address
         self.others += [Process(self, "materializer", more) for _ in range(materializers)]
         self.units = [Process(self, "unit") for _ in range(units)]
+
+    def prepare(self, dfsctl, work):
+        """Sets up a cluster without processes. A subclass that starts its own calls this instead of `__init__`."""
+        clean_up_at_sigterm()
+        self.dfsctl, self.work, self.sequencer = os.path.abspath(dfsctl), pathlib.Path(work), None
+        self.environment = {"PATH": os.environ["PATH"], "HOME": str(work), "DFSCTL_CONFIG": str(self.work / "config.toml")}
+        self.loads, self.others, self.units = [], [], []
 
     def more_of_cluster(self):
         """Further lines for the section [cluster] of every process."""

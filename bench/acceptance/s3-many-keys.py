@@ -6,15 +6,12 @@ the memory of the gateway grows with the keys. Needs the example `s3-load` of df
 """
 import argparse
 import concurrent.futures
-import os
-import pathlib
 import statistics
 import sys
 import tempfile
 import time
 
-from cluster import DFSCTL
-from cluster import Cluster, clean_up_at_sigterm
+from cluster import DFSCTL, Cluster
 from s3_gateways import Gateway
 from three_nodes import ThreeNodes
 
@@ -27,10 +24,8 @@ class OneProcess(Cluster):
     """The system of `dfsctl dev up`, which needs much less CPU for each key than three nodes."""
 
     def __init__(self, dfsctl, work):
-        clean_up_at_sigterm()
-        self.dfsctl, self.work, self.loads, self.units, self.others = os.path.abspath(dfsctl), pathlib.Path(work), [], [], []
+        self.prepare(dfsctl, work)
         self.work.mkdir()
-        self.environment = {"PATH": os.environ["PATH"], "HOME": work, "DFSCTL_CONFIG": f"{work}/config.toml"}
 
     def connect(self):
         self.run("dev", "up", "--dir", self.work / "data", "--port", 0)

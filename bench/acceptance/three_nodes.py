@@ -9,7 +9,7 @@ import subprocess
 import threading
 import time
 
-from cluster import PATIENCE, RELEASE, Cluster, Process, clean_up_at_sigterm
+from cluster import PATIENCE, RELEASE, Cluster, Process
 from free_ports import free_ports
 
 USER_LOAD = pathlib.Path(os.environ.get("EXAMPLES", RELEASE / "examples")).resolve() / "user-load"
@@ -73,10 +73,8 @@ class ThreeNodes(Cluster):
     to the nodes passes relays. `more`: further lines of their configurations. `host`: their address."""
 
     def __init__(self, dfsctl, work, *, encrypted=False, recorded=False, more="", host="127.0.0.1"):
-        clean_up_at_sigterm()
-        self.dfsctl, self.work = os.path.abspath(dfsctl), pathlib.Path(work).resolve()
+        self.prepare(dfsctl, pathlib.Path(work).resolve())
         self.work.mkdir()
-        self.environment = {"PATH": os.environ["PATH"], "HOME": str(self.work), "DFSCTL_CONFIG": str(self.work / "config.toml")}
         self.master_key = self.work / "master.key"
         if encrypted:
             self.run("encrypt", "new-key", "--to", self.master_key)
@@ -85,7 +83,7 @@ class ThreeNodes(Cluster):
         public = free_ports(3) if recorded else ports
         self.relays = [Relay(*pair) for pair in zip(public, ports)] if recorded else []
         self.addresses = [f"{host}:{port}" for port in public]
-        self.sequencer, self.others, self.loads = self.addresses[0], [], []
+        self.sequencer = self.addresses[0]
         self.units = [
             Node(self, f"node-{number}", f"{host}:{ports[number]}", address, more)
             for number, address in enumerate(self.addresses)
