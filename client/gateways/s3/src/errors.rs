@@ -6,45 +6,9 @@ use s3s::{S3Error, S3ErrorCode, S3Response, S3Result};
 /// The result of an operation.
 pub(crate) type Answer<T> = S3Result<S3Response<T>>;
 
-/// The errors to which `s3s` gives no message.
-const MESSAGES: [(&str, &str); 6] = [
-    (
-        "SignatureDoesNotMatch",
-        "The signature is wrong. Check the secret of the key. A proxy must not change the host or the path.",
-    ),
-    (
-        "InvalidBucketName",
-        "The name of a bucket has 3 to 63 small letters, digits, dots and dashes, and a letter or digit at each end.",
-    ),
-    ("KeyTooLongError", "A key has at most 1,024 bytes."),
-    (
-        "InvalidURI",
-        "The URL is not valid. Its path must be UTF-8.",
-    ),
-    (
-        "MalformedXML",
-        "The XML is not well-formed, or does not have the elements of this request.",
-    ),
-    ("MissingRequestBodyError", "This request needs a body."),
-];
 const VERSIONS_TAKE_SPACE: &str =
     "In a bucket with versioning, a deletion frees space only if it names a version";
 const POLICIES_ALLOW: &str = "A policy can also let a user reach some keys of a private bucket";
-
-/// Improves the XML of an error that `s3s` has made.
-pub(crate) fn explained(xml: &str) -> String {
-    for (code, message) in MESSAGES {
-        let bare = format!("<Code>{code}</Code></Error>");
-        if xml.contains(&bare) {
-            let full = format!("<Code>{code}</Code><Message>{message}</Message></Error>");
-            return xml.replace(&bare, &full);
-        }
-    }
-    xml.replace(
-        " implemented yet</Message>",
-        " supported by this gateway.</Message>",
-    )
-}
 
 /// Returns an error. XML cannot contain control characters, so the message loses them.
 pub(crate) fn error(code: S3ErrorCode, message: impl AsRef<str>) -> S3Error {

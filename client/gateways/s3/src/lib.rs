@@ -10,6 +10,7 @@
 //! 4. `authorize/` decides by policies whether it may go on, and as which user. The cluster then checks the permissions
 //!    of files.
 //! 5. `operations/` answers it, with the helpers of `visit.rs`.
+//! 6. `http/rewrite.rs` corrects the text that `s3s` has made of the answer.
 //!
 //! `lifecycle/` applies the lifecycle rules of the buckets in the background.
 //! `sts.rs` answers requests for temporary credentials, which `sessions.rs` derives.

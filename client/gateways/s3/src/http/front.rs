@@ -1,9 +1,8 @@
 //! Handles one request: checks it, passes it to `s3s`, and completes the answer.
-use super::{body, cors, screen};
+use super::{body, cors, rewrite, screen};
 use crate::authorize::Peer;
-use crate::errors::{error, explained};
+use crate::errors::error;
 use crate::gateway::{Gateway, XML_BYTES_MAX};
-use crate::presign::REGION;
 use crate::visit::{Handler, Visit, set_header};
 use crate::{sessions, sts};
 use hyper::body::{Body as _, Incoming};
@@ -103,39 +102,14 @@ async fn serve(
         let message = "The body cannot be read, or does not match the header x-amz-content-sha256.";
         return Err(error(S3ErrorCode::InvalidRequest, message));
     }
-    if is_form && is_against_policy(&response) {
+    if is_form && rewrite::is_against_policy(&response) {
         let message = "A field of the form does not meet a condition of its policy.";
         return Err(error(S3ErrorCode::AccessDenied, message));
     }
     if let Some(name) = visit.file_name.get() {
-        name_file(&mut response, name);
+        rewrite::name_file(&mut response, name);
     }
     Ok(response)
-}
-
-/// `s3s` answers a form with its key as it was sent, although the object has the name of the file for `${filename}`.
-fn name_file(response: &mut Response<Body>, name: &str) {
-    if response.status() == StatusCode::CREATED {
-        let bytes = response.body().bytes().unwrap_or_default();
-        let name = name.replace('&', "&amp;").replace('<', "&lt;");
-        let text = String::from_utf8_lossy(&bytes).replace("${filename}", &name);
-        *response.body_mut() = text.into();
-    }
-    let location = response.headers().get("location");
-    let location = location.and_then(|it| it.to_str().ok()?.rsplit_once("&key="));
-    if let Some((before, key)) = location {
-        let name: String = form_urlencoded::byte_serialize(name.as_bytes()).collect();
-        let location = format!("{before}&key={}", key.replace("%24%7Bfilename%7D", &name));
-        set_header(response.headers_mut(), "location", &location);
-    }
-}
-
-/// `s3s` has one code for a policy that is malformed and for one that is not met, so only the text tells them apart.
-fn is_against_policy(response: &Response<Body>) -> bool {
-    let bytes = response.body().bytes().unwrap_or_default();
-    let text = String::from_utf8_lossy(&bytes);
-    let mut starts = ["<Message>Policy condition ", "<Message>Bucket in form "].into_iter();
-    response.status() == StatusCode::BAD_REQUEST && starts.any(|start| text.contains(start))
 }
 
 fn response_of(error: S3Error) -> Response<Body> {
@@ -146,71 +120,17 @@ fn response_of(error: S3Error) -> Response<Body> {
     })
 }
 
-fn shows_keys(operation: &str) -> bool {
-    operation.starts_with("List") || matches!(operation, "DeleteObjects" | "CreateMultipartUpload")
-}
-
 fn complete(visit: &Visit, request_id: &str, response: &mut Response<Body>) {
     let status = response.status();
     if status == StatusCode::OK && response.headers().contains_key("content-range") {
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
-    if status == StatusCode::NOT_MODIFIED {
-        *response.body_mut() = Body::empty();
-    } else if status == StatusCode::OK
-        && visit
-            .operation
-            .get()
-            .is_some_and(|it| it == "GetObjectAttributes")
-    {
-        // This is the only answer of S3 whose ETag has no quotes, and `s3s` always writes them.
-        let text = response.body().bytes().unwrap_or_default();
-        let text = String::from_utf8_lossy(&text).replace("<ETag>\"", "<ETag>");
-        *response.body_mut() = text.replace("\"</ETag>", "</ETag>").into();
-    } else if status.is_client_error() || status.is_server_error() {
-        let text = response.body().bytes().unwrap_or_default();
-        let region = match response.headers().contains_key(screen::RIGHT_REGION) {
-            true => format!("<Region>{REGION}</Region>"),
-            false => String::new(),
-        };
-        let end = format!("{region}<RequestId>{request_id}</RequestId></Error>");
-        let mut text = explained(&String::from_utf8_lossy(&text)).replace("</Error>", &end);
-        if visit.operation.get().is_some_and(|it| it == sts::OPERATION) {
-            text = text.replace("<Error>", "<ErrorResponse><Error>") + "</ErrorResponse>";
-        }
-        if status == StatusCode::INTERNAL_SERVER_ERROR {
-            tracing::warn!(request_id, answer = text, "a request for S3 has failed");
-        }
-        *response.body_mut() = text.into();
-        set_header(response.headers_mut(), "content-type", "application/xml");
-    } else if visit.operation.get().is_some_and(|it| shows_keys(it)) {
-        // `s3s` does not escape a carriage return in a key, and a parser of XML turns it into a line feed.
-        let text = response.body().bytes().unwrap_or_default();
-        if text.contains(&b'\r') {
-            *response.body_mut() = String::from_utf8_lossy(&text).replace('\r', "&#13;").into();
-        }
-    }
+    let operation = visit.operation.get().map_or("", String::as_str);
+    rewrite::body(response, operation, request_id);
     let headers = response.headers_mut();
     set_header(headers, "x-amz-request-id", request_id);
     let lsn = visit.lsn.load(Ordering::Relaxed);
     if lsn > 0 {
         headers.insert("x-dfs-lsn", lsn.into());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_answer_to_a_form_has_the_real_key() {
-        let mut response = Response::new(Body::from("<Key>up/${filename}</Key>".to_owned()));
-        *response.status_mut() = StatusCode::CREATED;
-        let location = "/done?bucket=b&key=up%2F%24%7Bfilename%7D&etag=0";
-        set_header(response.headers_mut(), "location", location);
-        name_file(&mut response, "a&b");
-        assert_eq!(response.body().bytes().unwrap(), "<Key>up/a&amp;b</Key>");
-        let location = &response.headers()["location"];
-        assert_eq!(location, "/done?bucket=b&key=up%2Fa%26b&etag=0");
     }
 }

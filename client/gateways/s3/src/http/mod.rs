@@ -5,5 +5,6 @@ pub(crate) mod cors;
 mod front;
 pub(crate) mod host;
 pub(crate) mod listener;
+mod rewrite;
 pub(crate) mod screen;
 pub(crate) mod traces;

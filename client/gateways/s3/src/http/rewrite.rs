@@ -1,0 +1,129 @@
+//! Corrects the texts of answers that `s3s` has made. Check these replacements when `s3s` gets another version.
+use super::screen;
+use crate::presign::REGION;
+use crate::sts;
+use crate::visit::set_header;
+use hyper::{Response, StatusCode};
+use s3s::Body;
+
+/// The errors to which `s3s` gives no message.
+const MESSAGES: [(&str, &str); 6] = [
+    (
+        "SignatureDoesNotMatch",
+        "The signature is wrong. Check the secret of the key. A proxy must not change the host or the path.",
+    ),
+    (
+        "InvalidBucketName",
+        "The name of a bucket has 3 to 63 small letters, digits, dots and dashes, and a letter or digit at each end.",
+    ),
+    ("KeyTooLongError", "A key has at most 1,024 bytes."),
+    (
+        "InvalidURI",
+        "The URL is not valid. Its path must be UTF-8.",
+    ),
+    (
+        "MalformedXML",
+        "The XML is not well-formed, or does not have the elements of this request.",
+    ),
+    ("MissingRequestBodyError", "This request needs a body."),
+];
+
+/// Corrects the body of any answer. `operation` is empty if the request was refused before that was known.
+pub(super) fn body(response: &mut Response<Body>, operation: &str, request_id: &str) {
+    let status = response.status();
+    if status == StatusCode::NOT_MODIFIED {
+        *response.body_mut() = Body::empty();
+    } else if status == StatusCode::OK && operation == "GetObjectAttributes" {
+        // This is the only answer of S3 whose ETag has no quotes, and `s3s` always writes them.
+        let text = response.body().bytes().unwrap_or_default();
+        let text = String::from_utf8_lossy(&text).replace("<ETag>\"", "<ETag>");
+        *response.body_mut() = text.replace("\"</ETag>", "</ETag>").into();
+    } else if status.is_client_error() || status.is_server_error() {
+        complete_error(response, operation, request_id);
+    } else if shows_keys(operation) {
+        // `s3s` does not escape a carriage return in a key, and a parser of XML turns it into a line feed.
+        let text = response.body().bytes().unwrap_or_default();
+        if text.contains(&b'\r') {
+            *response.body_mut() = String::from_utf8_lossy(&text).replace('\r', "&#13;").into();
+        }
+    }
+}
+
+fn shows_keys(operation: &str) -> bool {
+    operation.starts_with("List") || matches!(operation, "DeleteObjects" | "CreateMultipartUpload")
+}
+
+fn complete_error(response: &mut Response<Body>, operation: &str, request_id: &str) {
+    let text = response.body().bytes().unwrap_or_default();
+    let region = match response.headers().contains_key(screen::RIGHT_REGION) {
+        true => format!("<Region>{REGION}</Region>"),
+        false => String::new(),
+    };
+    let end = format!("{region}<RequestId>{request_id}</RequestId></Error>");
+    let mut text = explained(&String::from_utf8_lossy(&text)).replace("</Error>", &end);
+    if operation == sts::OPERATION {
+        text = text.replace("<Error>", "<ErrorResponse><Error>") + "</ErrorResponse>";
+    }
+    if response.status() == StatusCode::INTERNAL_SERVER_ERROR {
+        tracing::warn!(request_id, answer = text, "a request for S3 has failed");
+    }
+    *response.body_mut() = text.into();
+    set_header(response.headers_mut(), "content-type", "application/xml");
+}
+
+/// Improves the XML of an error that `s3s` has made.
+fn explained(xml: &str) -> String {
+    for (code, message) in MESSAGES {
+        let bare = format!("<Code>{code}</Code></Error>");
+        if xml.contains(&bare) {
+            let full = format!("<Code>{code}</Code><Message>{message}</Message></Error>");
+            return xml.replace(&bare, &full);
+        }
+    }
+    xml.replace(
+        " implemented yet</Message>",
+        " supported by this gateway.</Message>",
+    )
+}
+
+/// `s3s` answers a form with its key as it was sent, although the object has the name of the file for `${filename}`.
+pub(super) fn name_file(response: &mut Response<Body>, name: &str) {
+    if response.status() == StatusCode::CREATED {
+        let bytes = response.body().bytes().unwrap_or_default();
+        let name = name.replace('&', "&amp;").replace('<', "&lt;");
+        let text = String::from_utf8_lossy(&bytes).replace("${filename}", &name);
+        *response.body_mut() = text.into();
+    }
+    let location = response.headers().get("location");
+    let location = location.and_then(|it| it.to_str().ok()?.rsplit_once("&key="));
+    if let Some((before, key)) = location {
+        let name: String = form_urlencoded::byte_serialize(name.as_bytes()).collect();
+        let location = format!("{before}&key={}", key.replace("%24%7Bfilename%7D", &name));
+        set_header(response.headers_mut(), "location", &location);
+    }
+}
+
+/// `s3s` has one code for a policy that is malformed and for one that is not met, so only the text tells them apart.
+pub(super) fn is_against_policy(response: &Response<Body>) -> bool {
+    let bytes = response.body().bytes().unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    let mut starts = ["<Message>Policy condition ", "<Message>Bucket in form "].into_iter();
+    response.status() == StatusCode::BAD_REQUEST && starts.any(|start| text.contains(start))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_answer_to_a_form_has_the_real_key() {
+        let mut response = Response::new(Body::from("<Key>up/${filename}</Key>".to_owned()));
+        *response.status_mut() = StatusCode::CREATED;
+        let location = "/done?bucket=b&key=up%2F%24%7Bfilename%7D&etag=0";
+        set_header(response.headers_mut(), "location", location);
+        name_file(&mut response, "a&b");
+        assert_eq!(response.body().bytes().unwrap(), "<Key>up/a&amp;b</Key>");
+        let location = &response.headers()["location"];
+        assert_eq!(location, "/done?bucket=b&key=up%2Fa%26b&etag=0");
+    }
+}
