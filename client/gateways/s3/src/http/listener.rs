@@ -1,5 +1,5 @@
 //! Accepts connections, and serves HTTP/1.1 on them with limits for everything that a client can make wait or grow.
-use super::front;
+use super::{front, screen};
 use crate::authorize::Peer;
 use crate::gateway::Gateway;
 use hyper::server::conn::http1;
@@ -19,7 +19,8 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(60);
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// The buffer of a connection. The head of a request must fit.
 const BUFFER_BYTES: usize = 256 << 10;
-const HEADERS_MAX: usize = 256;
+/// `hyper` refuses more headers with an answer that has no request id, so its limit is far above ours.
+const PARSED_HEADERS_MAX: usize = 4 * screen::HEADERS_MAX;
 /// If a connection is closed while the client still sends, the client may lose the answer.
 const LINGER: Duration = Duration::from_secs(2);
 /// Running requests get this time when the gateway stops.
@@ -130,7 +131,9 @@ async fn requests<S>(
     builder
         .timer(TokioTimer::new())
         .header_read_timeout(SILENCE_MAX);
-    builder.max_buf_size(BUFFER_BYTES).max_headers(HEADERS_MAX);
+    builder
+        .max_buf_size(BUFFER_BYTES)
+        .max_headers(PARSED_HEADERS_MAX);
     {
         let mut serving = pin!(builder.serve_connection(TokioIo::new(&mut stream), service));
         let must_stop = tokio::select! {

@@ -14,6 +14,8 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 
 /// The names and values of all headers. S3 allows half of this.
 const HEADER_BYTES_MAX: usize = 16 << 10;
+/// The number of headers. Ordinary requests have about ten.
+pub(super) const HEADERS_MAX: usize = 256;
 const AT: &str = "x-dfs-at";
 const AT_LEAST: &str = "x-dfs-at-least";
 /// An error with this header tells the client to sign again for that region.
@@ -88,6 +90,10 @@ pub(crate) fn request(head: &mut Parts) -> S3Result<Reading> {
         .map(|(name, value)| name.as_str().len() + value.len());
     if bytes.sum::<usize>() > HEADER_BYTES_MAX {
         let message = format!("The headers have more than {HEADER_BYTES_MAX} bytes.");
+        return Err(error(S3ErrorCode::RequestHeaderSectionTooLarge, message));
+    }
+    if head.headers.len() > HEADERS_MAX {
+        let message = format!("The request has more than {HEADERS_MAX} headers.");
         return Err(error(S3ErrorCode::RequestHeaderSectionTooLarge, message));
     }
     let query = parse(head.uri.query().unwrap_or_default());
@@ -436,6 +442,16 @@ mod tests {
         assert!(sub_resources("PutObject", "uploadId=1").is_err());
         assert!(sub_resources("ListObjects", "something").is_err());
         assert!(sub_resources("GetObject", "v=2&x-id=GetObject&versionId=null").is_ok());
+    }
+
+    #[test]
+    fn too_many_headers_get_an_error_of_s3() {
+        let headers = vec![("a", "b"); HEADERS_MAX + 1];
+        assert_eq!(
+            code("GET", "/b/k", &headers),
+            "RequestHeaderSectionTooLarge"
+        );
+        assert!(request(&mut head("GET", "/b/k", &headers[1..])).is_ok());
     }
 
     #[test]
