@@ -111,12 +111,18 @@ impl Drop for Place<'_> {
     }
 }
 
-/// Puts all requests that are queued when the stream is ready into one message. Never waits for more requests.
+/// Puts all requests that are queued when the stream is ready into one message. Waits only for tasks that can run now.
 fn batches(queued: mpsc::Receiver<v1::Request>) -> BoxStream<'static, v1::RequestBatch> {
     let state = (queued, Vec::new());
     let batches = stream::unfold(state, |(mut queued, mut requests)| async move {
-        if requests.is_empty() && queued.recv_many(&mut requests, BATCH_REQUESTS_MAX).await == 0 {
-            return None;
+        if requests.is_empty() {
+            requests.push(queued.recv().await?);
+            // Answers wake many callers at once, and the first of them would send its next request alone.
+            // A message costs much more than a request in it, because its reads ask the sequencer.
+            tokio::task::yield_now().await;
+            requests.reserve(queued.len().min(BATCH_REQUESTS_MAX - 1));
+            let others = std::iter::from_fn(|| queued.try_recv().ok());
+            requests.extend(others.take(BATCH_REQUESTS_MAX - 1));
         }
         let later = requests.split_off(fitting(&requests));
         Some((v1::RequestBatch { requests }, (queued, later)))
@@ -163,4 +169,23 @@ fn ended() -> Refusal {
         "the request stream",
         "the materializer ended it",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BATCH_REQUESTS_MAX, QUEUE_MAX, StreamExt, batches, mpsc, v1};
+
+    #[tokio::test]
+    async fn the_first_request_waits_for_those_of_running_tasks() {
+        let (queue, queued) = mpsc::channel(QUEUE_MAX);
+        let mut messages = batches(queued);
+        queue.try_send(v1::Request::default()).unwrap();
+        assert!(futures::poll!(messages.next()).is_pending());
+        for _ in 0..BATCH_REQUESTS_MAX {
+            queue.try_send(v1::Request::default()).unwrap();
+        }
+        drop(queue);
+        let sizes: Vec<usize> = messages.map(|it| it.requests.len()).collect().await;
+        assert_eq!(sizes, [BATCH_REQUESTS_MAX, 1]);
+    }
 }
