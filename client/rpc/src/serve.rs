@@ -22,6 +22,7 @@ use crate::access::Gate;
 use crate::caller::Caller;
 use crate::credentials::Verifier;
 use crate::encryption::Encryption;
+use crate::long_load;
 use crate::roles::{Answers, Figures, LogUnit, Materializer, Peer, Requests, Sequencer};
 use crate::status::to_status;
 use crate::tls::{Keyring, Tls, accepted, rejection};
@@ -177,11 +178,11 @@ async fn serve_until(
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX),
         )
-        .add_service(
+        .add_service(long_load::send::service(
             LogUnitServer::new(front.clone())
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX),
-        )
+        ))
         .add_service(
             MaterializerServer::new(front.clone())
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)

@@ -2,6 +2,7 @@
 use super::admit::{ADMINISTER, OPERATE};
 use super::{Awaited, Front, Needs, Outbound, answer, inbound};
 use crate::audit::note_denial;
+use crate::long_load;
 use crate::roles::Requests;
 use crate::status::to_status;
 use crate::trace::within;
@@ -73,6 +74,7 @@ impl LogUnit for Front {
         request: Request<v1::LoadRequest>,
     ) -> Result<Response<Self::LoadStream>, Status> {
         let (call, message) = self.admit(request, Needs::SignedIn, "load an extent")?;
+        let is_long = long_load::is_long(&message);
         let asked = async {
             call.outbound(
                 self.unit(message.unit_id)?
@@ -81,7 +83,11 @@ impl LogUnit for Front {
                     .inspect_err(|why| note_denial(&call.caller, "load", why)),
             )
         };
-        within(call.trace, asked).await
+        let parts = within(call.trace, asked).await?;
+        Ok(match is_long {
+            true => long_load::send::answer(parts),
+            false => parts,
+        })
     }
 
     async fn unit_status(

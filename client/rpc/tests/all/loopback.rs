@@ -5,6 +5,10 @@ use dfs_rpc::caller::Caller;
 use dfs_rpc::connector::NodeConnector;
 use dfs_rpc::roles::{Answers, Connector, LogUnit, Requests};
 use dfs_rpc::serve::{Roles, SharedRoles, serve};
+use dfs_rpc::status::from_status;
+use dfs_wire::limits::{BLOCK_BYTES, PART_BYTES_MAX};
+use dfs_wire::v1::load_part::Part;
+use dfs_wire::v1::log_unit_client::LogUnitClient;
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
 use parking_lot::RwLock;
@@ -13,11 +17,41 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
-/// Credits every frame it is sent; refuses everything else.
+/// Credits every frame it is sent, and has one extent; refuses everything else.
 struct Echo;
 
 fn refused() -> Refusal {
     Refusal::new(Code::Corrupt, "extent 1/2", "block 3 is damaged").at(9)
+}
+
+/// Returns an extent with a full part and a short one.
+fn extent() -> Vec<u8> {
+    (0..PART_BYTES_MAX + 100)
+        .map(|at| (at % 251) as u8)
+        .collect()
+}
+
+fn parts_of_extent() -> Vec<v1::LoadPart> {
+    let header = v1::LoadHeader {
+        block_bytes: BLOCK_BYTES as u32,
+        ..Default::default()
+    };
+    let mut parts = vec![Part::Header(header)];
+    for data in extent().chunks(PART_BYTES_MAX) {
+        parts.push(Part::Data(data.to_vec().into()));
+    }
+    let parts = parts.into_iter();
+    parts.map(|it| v1::LoadPart { part: Some(it) }).collect()
+}
+
+/// A load from the beginning ends well, and every other one with a refusal.
+fn long_load(offset: u32) -> v1::LoadRequest {
+    v1::LoadRequest {
+        unit_id: 7,
+        offset,
+        length: 2 << 20,
+        ..Default::default()
+    }
 }
 
 #[async_trait]
@@ -62,8 +96,16 @@ impl LogUnit for Echo {
         })
     }
 
-    async fn load(&self, _: &Caller, _: v1::LoadRequest) -> Result<Answers<v1::LoadPart>, Refusal> {
-        Err(refused())
+    async fn load(
+        &self,
+        _: &Caller,
+        request: v1::LoadRequest,
+    ) -> Result<Answers<v1::LoadPart>, Refusal> {
+        let mut parts: Vec<_> = parts_of_extent().into_iter().map(Ok).collect();
+        if request.offset > 0 {
+            parts.push(Err(refused()));
+        }
+        Ok(futures::stream::iter(parts).boxed())
     }
 
     async fn status(&self, _: v1::UnitStatusRequest) -> Result<v1::UnitStatusAnswer, Refusal> {
@@ -138,6 +180,25 @@ async fn streams_and_refusals_arrive_as_they_were_sent() {
     let batch = fetched.next().await.expect("an answer").expect("a batch");
     assert_eq!(batch.bytes_left, 7);
     assert!(fetched.next().await.expect("the refusal").is_err());
+}
+
+#[tokio::test]
+async fn an_ordinary_client_of_grpc_reads_a_long_load() {
+    let url = format!("http://{}", listen(b"one").await);
+    let mut client = Box::pin(LogUnitClient::connect(url))
+        .await
+        .expect("it listens");
+    for offset in [0, 1] {
+        let answer = client.load(long_load(offset)).await.expect("taken");
+        let mut parts = answer.into_inner();
+        for expected in parts_of_extent() {
+            assert!(parts.message().await.expect("a part") == Some(expected));
+        }
+        match parts.message().await {
+            Ok(end) => assert!(end.is_none() && offset == 0),
+            Err(status) => assert!(from_status(&status, "load") == refused() && offset == 1),
+        }
+    }
 }
 
 #[tokio::test]
