@@ -2,6 +2,7 @@
 //!
 //! The bytes on the wire are ordinary gRPC, so the other side may use any library. tonic still makes and admits the
 //! call. Only the body of the answer bypasses it, in an extension of the response.
+pub(crate) mod receive;
 pub(crate) mod send;
 
 use dfs_wire::limits::BLOCK_BYTES;

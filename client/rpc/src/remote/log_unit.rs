@@ -1,11 +1,13 @@
 //! A log unit at the other end of a connection.
 use super::{Connection, Outgoing};
 use crate::caller::Caller;
+use crate::long_load::{self, receive};
 use crate::roles::{Answers, LogUnit, Requests};
 use async_trait::async_trait;
 use dfs_wire::limits::MESSAGE_BYTES_MAX;
 use dfs_wire::v1::log_unit_client::LogUnitClient;
 use dfs_wire::{Refusal, v1};
+use futures::StreamExt;
 use tonic::transport::Channel;
 
 pub(crate) struct RemoteLogUnit {
@@ -58,8 +60,17 @@ impl LogUnit for RemoteLogUnit {
         caller: &Caller,
         request: v1::LoadRequest,
     ) -> Result<Answers<v1::LoadPart>, Refusal> {
+        let is_long = long_load::is_long(&request);
         let request = self.connection.opening(caller, request);
-        self.connection.answers(self.client().load(request).await)
+        if !is_long {
+            return self.connection.answers(self.client().load(request).await);
+        }
+        let connection = self.connection.clone();
+        let mut client = LogUnitClient::new(receive::channel(connection.channel.clone()));
+        let answer = client.load(request).await;
+        let parts = receive::parts(answer.map_err(|status| connection.refusal(&status))?);
+        let parts = parts.map(move |part| part.map_err(|status| connection.refusal(&status)));
+        Ok(parts.boxed())
     }
 
     async fn status(

@@ -202,6 +202,28 @@ async fn an_ordinary_client_of_grpc_reads_a_long_load() {
 }
 
 #[tokio::test]
+async fn a_long_load_arrives_in_whole_blocks_and_with_its_refusal() {
+    let address = listen(b"one").await;
+    let unit = connector().unit(7, &address).await.expect("it answers");
+    for offset in [0, 1] {
+        let parts = unit.load(Caller::own(), long_load(offset)).await;
+        let (mut parts, mut bytes, mut end) = (parts.expect("taken"), Vec::<u8>::new(), None);
+        while let Some(part) = parts.next().await {
+            match part.map(|it| it.part) {
+                Ok(Some(Part::Data(data))) => {
+                    assert!(bytes.len().is_multiple_of(BLOCK_BYTES));
+                    bytes.extend_from_slice(&data);
+                }
+                Ok(_) => assert!(bytes.is_empty(), "only the header has no data"),
+                Err(refusal) => end = Some(refusal),
+            }
+        }
+        assert!(bytes == extent());
+        assert!(end == (offset > 0).then(refused));
+    }
+}
+
+#[tokio::test]
 async fn a_unit_that_is_not_here_is_unavailable() {
     let address = listen(b"one").await;
     let unit = connector().unit(8, &address).await.expect("connected");

@@ -1,0 +1,223 @@
+//! Receives the parts of a load. Their data stays in the buffers of HTTP/2, so one part may become several shorter ones.
+//! Each still has whole blocks. Only a block that lies in two frames is copied.
+use super::{Bypass, Exchanging, before_data};
+use bytes::{Buf, Bytes, BytesMut};
+use dfs_wire::limits::MESSAGE_BYTES_MAX;
+use dfs_wire::v1;
+use dfs_wire::v1::load_part::Part;
+use futures::stream::{self, BoxStream, StreamExt};
+use http_body_util::BodyExt;
+use hyper::{Response, StatusCode};
+use prost::Message;
+use tonic::body::Body;
+use tonic::transport::Channel;
+use tonic::{Code, Status, Streaming};
+
+/// The flag for compression, and the length of the message.
+const PREFIX_BYTES: usize = 5;
+/// The length of [`before_data`] for data from 16 KiB up to 2 MiB. Other messages are decoded as usual.
+const BEFORE_DATA_BYTES: usize = 4;
+
+type Parts = BoxStream<'static, Result<v1::LoadPart, Status>>;
+
+/// Wraps the channel whose answers are read by [`parts`].
+pub(crate) fn channel(service: Channel) -> Exchanging<Channel> {
+    Exchanging { service, exchange }
+}
+
+fn exchange(mut response: Response<Body>) -> Response<Body> {
+    if response.status() == StatusCode::OK {
+        let body = std::mem::take(response.body_mut());
+        response.extensions_mut().insert(Bypass::new(body));
+    }
+    response
+}
+
+/// Returns the parts of an answer that came through [`channel`].
+pub(crate) fn parts(mut answer: tonic::Response<Streaming<v1::LoadPart>>) -> Parts {
+    let bypass = answer.extensions_mut().remove::<Bypass>();
+    match bypass {
+        Some(bypass) => decoded(bypass.into_body()),
+        None => answer.into_inner().boxed(),
+    }
+}
+
+fn decoded(body: Body) -> Parts {
+    let receiving = Receiving {
+        body,
+        arrived: Bytes::new(),
+        data_left: 0,
+        block_bytes: usize::MAX,
+    };
+    let parts = stream::try_unfold(receiving, |mut receiving| async move {
+        let part = receiving.next_part().await?;
+        Ok::<_, Status>(part.map(|part| (part, receiving)))
+    });
+    parts.boxed()
+}
+
+struct Receiving {
+    body: Body,
+    /// The rest of the last frame.
+    arrived: Bytes,
+    /// The data of the current message that was not returned yet.
+    data_left: usize,
+    /// Comes from the header. Until then, no part is divided.
+    block_bytes: usize,
+}
+
+impl Receiving {
+    async fn next_part(&mut self) -> Result<Option<v1::LoadPart>, Status> {
+        if self.data_left == 0 {
+            if !self.fill().await? {
+                return Ok(None);
+            }
+            if let Some(part) = self.begin_message().await? {
+                return Ok(Some(part));
+            }
+        }
+        self.fill_within_message().await?;
+        let (arrived, block) = (self.arrived.len(), self.block_bytes);
+        let length = match arrived >= self.data_left {
+            true => self.data_left,
+            false => (arrived - arrived % block).max(block).min(self.data_left),
+        };
+        self.data_left -= length;
+        let part = Some(Part::Data(self.exactly(length).await?));
+        Ok(Some(v1::LoadPart { part }))
+    }
+
+    /// Returns the next message, or `None` if it has nothing but `data_left` bytes of data, which follow.
+    async fn begin_message(&mut self) -> Result<Option<v1::LoadPart>, Status> {
+        let mut prefix = self.exactly(PREFIX_BYTES).await?;
+        let (is_compressed, length) = (prefix.get_u8() != 0, prefix.get_u32() as usize);
+        if is_compressed || length > MESSAGE_BYTES_MAX {
+            return Err(Status::out_of_range("a message is compressed or too long"));
+        }
+        let start = self.exactly(length.min(BEFORE_DATA_BYTES)).await?;
+        let left = length - start.len();
+        if left > 0 && start == before_data(left) {
+            self.data_left = left;
+            return Ok(None);
+        }
+        let rest = self.exactly(left).await?;
+        let part = v1::LoadPart::decode(Buf::chain(start, rest));
+        let part = part.map_err(|error| Status::internal(error.to_string()))?;
+        if let Some(Part::Header(header)) = &part.part
+            && header.block_bytes > 0
+        {
+            self.block_bytes = header.block_bytes as usize;
+        }
+        Ok(Some(part))
+    }
+
+    /// Returns the next bytes. They are copied only if they lie in several frames.
+    async fn exactly(&mut self, length: usize) -> Result<Bytes, Status> {
+        if length <= self.arrived.len() {
+            return Ok(self.arrived.split_to(length));
+        }
+        let mut joined = BytesMut::with_capacity(length);
+        while joined.len() < length {
+            self.fill_within_message().await?;
+            let piece = self.arrived.len().min(length - joined.len());
+            joined.extend_from_slice(&self.arrived.split_to(piece));
+        }
+        Ok(joined.freeze())
+    }
+
+    async fn fill_within_message(&mut self) -> Result<(), Status> {
+        match self.fill().await? {
+            true => Ok(()),
+            false => Err(Status::internal("the answer ends within a message")),
+        }
+    }
+
+    /// Waits until some bytes have arrived. Returns false if the call has ended well instead.
+    async fn fill(&mut self) -> Result<bool, Status> {
+        while self.arrived.is_empty() {
+            let frame = self.body.frame().await.transpose()?;
+            let status = match frame.map(|frame| frame.into_data()) {
+                Some(Ok(data)) => {
+                    self.arrived = data;
+                    continue;
+                }
+                Some(Err(frame)) => frame.trailers_ref().and_then(Status::from_header_map),
+                None => None,
+            };
+            return match status {
+                Some(status) if status.code() == Code::Ok => Ok(false),
+                Some(status) => Err(status),
+                None => Err(Status::unknown("the answer ends without a status")),
+            };
+        }
+        Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Body, Bytes, Message, Part, Status, StreamExt, decoded, stream, v1};
+    use http_body_util::StreamBody;
+    use hyper::HeaderMap;
+    use hyper::body::Frame;
+
+    const BLOCK: usize = 4096;
+
+    fn data() -> Vec<u8> {
+        (0..20 * BLOCK + 7).map(|at| (at % 251) as u8).collect()
+    }
+
+    /// Encodes a header, two long parts and a short one as any library for gRPC does.
+    fn wire() -> Vec<u8> {
+        let header = v1::LoadHeader {
+            block_bytes: BLOCK as u32,
+            ..v1::LoadHeader::default()
+        };
+        let mut parts = vec![Part::Header(header)];
+        for piece in data().chunks(9 * BLOCK) {
+            parts.push(Part::Data(Bytes::copy_from_slice(piece)));
+        }
+        let mut wire = Vec::new();
+        for part in parts {
+            let message = v1::LoadPart { part: Some(part) }.encode_to_vec();
+            wire.push(0);
+            wire.extend((message.len() as u32).to_be_bytes());
+            wire.extend(message);
+        }
+        wire
+    }
+
+    async fn received(wire: &[u8], frame_bytes: usize) -> Result<Vec<u8>, Status> {
+        let mut frames: Vec<Result<Frame<Bytes>, Status>> = Vec::new();
+        for piece in wire.chunks(frame_bytes) {
+            frames.push(Ok(Frame::data(Bytes::copy_from_slice(piece))));
+        }
+        let mut trailers = HeaderMap::new();
+        Status::ok("").add_header(&mut trailers)?;
+        frames.push(Ok(Frame::trailers(trailers)));
+        let mut parts = decoded(Body::new(StreamBody::new(stream::iter(frames))));
+        let mut all = Vec::new();
+        while let Some(part) = parts.next().await {
+            if let Some(Part::Data(data)) = part?.part {
+                assert!(all.len().is_multiple_of(BLOCK) && !data.is_empty());
+                all.extend_from_slice(&data);
+            }
+        }
+        Ok(all)
+    }
+
+    #[tokio::test]
+    async fn parts_have_whole_blocks_wherever_frames_end() {
+        for frame_bytes in [3, 1000, BLOCK, 2 * BLOCK + 1, 1 << 20] {
+            assert!(received(&wire(), frame_bytes).await.unwrap() == data());
+        }
+    }
+
+    #[tokio::test]
+    async fn an_answer_that_ends_within_a_message_is_an_error() {
+        let wire = wire();
+        for length in [2, 7, 3 * BLOCK, wire.len() - 1] {
+            assert!(received(&wire[..length], BLOCK).await.is_err());
+        }
+    }
+}
