@@ -10,6 +10,8 @@ use dfs_wire::v1;
 
 /// The size of the frames that are kept in memory for followers: some seconds of a busy log.
 const CACHE_BYTES: usize = 64 << 20;
+/// A credit then covers several frames of a single writer, and is still far too early to look like a stall.
+const CREDIT_DELAY: Duration = Duration::from_millis(20);
 /// The size of an extent file. It is so large that a full disk has only some thousand of them.
 const EXTENT_FILE_BYTES: u64 = 1 << 30;
 /// The speed at which the log is read in the background to find damage: a tenth of a slow disk.
@@ -47,6 +49,8 @@ pub struct UnitConfig {
     pub log_directory: String,
     /// The number of bytes of frames that are kept in memory.
     pub cache_bytes: usize,
+    /// The longest delay of a credit that only reports progress (LOG.md §3).
+    pub credit_delay: Duration,
     /// The log's first segment, and the size up to which each next one doubles (LOG.md §7).
     pub segment_bytes_min: u64,
     pub segment_bytes_max: u64,
@@ -91,6 +95,7 @@ impl UnitConfig {
             extents_directory: String::new(),
             log_directory: String::new(),
             cache_bytes: CACHE_BYTES,
+            credit_delay: CREDIT_DELAY,
             segment_bytes_min: 8 << 20,
             segment_bytes_max: 256 << 20,
             extent_file_bytes: EXTENT_FILE_BYTES,

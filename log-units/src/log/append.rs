@@ -27,10 +27,11 @@ pub(crate) fn append(
         requests,
     };
     env.spawn("append", intake.run());
-    let listening = Listening(board);
-    stream::unfold(listening, |listening| async move {
-        let next = listening.0.next().await?;
-        Some((next, listening))
+    let delay = ledger.config.credit_delay;
+    let state = (Listening(board), env.clone());
+    stream::unfold(state, move |(listening, env)| async move {
+        let next = listening.0.next(&env, delay).await?;
+        Some((next, (listening, env)))
     })
     .boxed()
 }

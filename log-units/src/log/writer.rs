@@ -228,7 +228,7 @@ impl LogWriter {
         }
         drop(state);
         self.ledger.now_readable();
-        self.post_credits(vec![mend.lane]);
+        self.post_credits(vec![mend.lane], 0);
     }
 
     /// LOG-U1, LOG-U5, LOG-U8: stages the frames that fit. Otherwise, reports what is expected.
@@ -240,6 +240,7 @@ impl LogWriter {
             board,
             room,
         } = append;
+        let (bytes, mut refused) = (room.num_permits(), None);
         let room = Arc::new(StagingPermit {
             _permit: room,
             _done: None,
@@ -248,7 +249,6 @@ impl LogWriter {
             lane,
             ..Default::default()
         };
-        let mut refused = None;
         {
             let mut state = self.ledger.state.lock();
             let agreed_before = state.lane(lane).map_or(0, |lane| lane.agreed_idx());
@@ -291,7 +291,7 @@ impl LogWriter {
         if !credit.unknown_lane {
             self.boards.insert(lane, Arc::downgrade(&board));
         }
-        board.post(credit);
+        board.post(credit, bytes);
         if let Some(refusal) = refused {
             match refusal.code() {
                 // The owner does not know yet that the lane is sealed. Records after its end continue in another lane
@@ -421,12 +421,13 @@ impl LogWriter {
             self.ledger.metrics.mended_frames.add(mended);
             self.ledger.now_readable();
         }
-        self.post_credits(lanes.into_keys().collect());
+        let sizes = round.frames.iter().map(|staged| staged.frame.bytes().len());
+        self.post_credits(lanes.into_keys().collect(), sizes.sum());
         // Woken last, because tokio runs this task first: callers wait for the report, and not for the credit.
         self.ledger.now_tellable();
     }
 
-    fn post_credits(&mut self, lanes: Vec<u64>) {
+    fn post_credits(&mut self, lanes: Vec<u64>, bytes: usize) {
         let state = self.ledger.state.lock();
         for lane in lanes {
             let board = self.boards.get(&lane).and_then(Weak::upgrade);
@@ -439,7 +440,7 @@ impl LogWriter {
                 ..Default::default()
             };
             fill_credit(&mut credit, &state);
-            board.post(credit);
+            board.post(credit, bytes);
         }
     }
 
@@ -460,7 +461,7 @@ impl LogWriter {
             ),
         }
         self.ledger.now_tellable();
-        self.post_credits(self.boards.keys().copied().collect());
+        self.post_credits(self.boards.keys().copied().collect(), 0);
     }
 }
 

@@ -316,3 +316,25 @@ fn a_silent_conversation_is_opened_anew_only_while_a_cut_is_expected() {
         assert!((4..8).contains(&hellos), "{hellos} Hellos"); // there are fewer and fewer
     });
 }
+
+#[test]
+fn small_frames_share_a_credit_but_many_bytes_and_gaps_are_reported_at_once() {
+    run(13, |world| async move {
+        let delay = Duration::from_secs(2);
+        let (rig, mut appender) = one_lane(&world, |config| config.credit_delay = delay).await;
+        appender.append(1, 10).await;
+        appender.append(1, 10).await;
+        let credit = appender.credit().await.expect("credit");
+        assert_eq!((credit.staged_idx, credit.durable_idx), (3, 3));
+
+        let begun = rig.now();
+        for _ in 0..6 {
+            appender.append(1, 200_000).await;
+        }
+        assert!(appender.credit().await.expect("credit").staged_idx > 3);
+        appender.make(1, 10, Tag::shard(0)); // it is never sent
+        appender.append(1, 10).await;
+        appender.until(|credit| credit.gap).await;
+        assert!(rig.now() - begun < delay);
+    });
+}

@@ -168,6 +168,7 @@ pub(super) async fn start_unit(
         incarnation: env.random_u64(),
     };
     let mut config = UnitConfig::new(unit_id, identity.nonce, cluster, node, log, extents);
+    config.credit_delay = Duration::ZERO; // tests use credits to act right after a sync
     change(&mut config);
     UnitRole::start(&env, config, Arc::new(FakeSequencer(fake.clone()))).await
 }
