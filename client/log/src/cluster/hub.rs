@@ -95,6 +95,11 @@ impl CutHub {
         (self.node.node_id == 0).then(|| self.denied.wait())
     }
 
+    /// Returns the id of this process; 0 for a client.
+    pub(super) fn node_id(&self) -> u64 {
+        self.node.node_id
+    }
+
     pub(super) fn known(&self) -> Option<Known> {
         self.state.lock().known
     }

@@ -94,8 +94,9 @@ impl StripeScan {
         stripe: Arc<v1::StripeState>,
         wanted: Wanted,
     ) -> StripeScan {
-        // Processes that scan the same stripe begin with different units.
-        let turn = (hub.env.random_u64() % stripe.units.len().max(1) as u64) as usize;
+        // The past is not read from a unit of this process first: after a restart, that unit lacks it too.
+        let node_id = Some(hub.node_id()).filter(|id| *id != 0 && wanted.last_lsn == 0);
+        let turn = first_turn(&stripe.units, node_id, hub.env.random_u64());
         StripeScan {
             hub,
             stripe,
@@ -419,5 +420,32 @@ impl StripeScan {
             }
         }
         answered
+    }
+}
+
+/// Returns the position of the unit that is asked first. A unit of the process `node_id` needs no messages (LOG-R3).
+/// Otherwise, processes that scan the same stripe begin with different units.
+fn first_turn(units: &[v1::UnitRef], node_id: Option<u64>, chance: u64) -> usize {
+    let random = (chance % units.len().max(1) as u64) as usize;
+    let mut turns = (random..units.len()).chain(0..random);
+    let own = turns.find(|turn| Some(units[*turn].node_id) == node_id);
+    own.unwrap_or(random)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{first_turn, v1};
+
+    #[test]
+    fn a_unit_of_the_same_process_is_asked_first() {
+        let units = [7, 8, 9].map(|node_id| v1::UnitRef {
+            node_id,
+            ..Default::default()
+        });
+        let turns = |node_id: Option<u64>| [0, 1, 2].map(|n| first_turn(&units, node_id, n));
+        assert_eq!(turns(Some(8)), [1, 1, 1]);
+        assert_eq!(turns(Some(4)), [0, 1, 2]);
+        assert_eq!(turns(None), [0, 1, 2]);
+        assert_eq!(first_turn(&[], Some(8), 5), 0);
     }
 }
