@@ -42,7 +42,8 @@ const REACH_WITHIN: Duration = Duration::from_secs(1);
 
 /// Followers learn at most this much later that an entry is committed. Under load, the next entry carries this
 /// information, which saves each follower every second message. Nothing waits for it: the leader answers all callers.
-const COMMIT_WITHIN: Duration = Duration::from_millis(5);
+/// It is longer than a commit on a slow disk takes, so that a single writer gains too.
+const COMMIT_WITHIN: Duration = Duration::from_millis(20);
 
 /// The connections to all other voters. Clones share them.
 #[derive(Clone)]
