@@ -190,7 +190,8 @@ fn hear(lane: &Lane, unit: usize, credits: &[v1::Credit]) {
 /// Detects a unit that stages nothing.
 struct Watch {
     staged_idx: u64,
-    since: Instant,
+    /// The begin of the wait for the unit; `None` while it has staged everything.
+    since: Option<Instant>,
     /// Set when the hold begins. It is not extended, because a busy lane wakes its streams more often than any hold
     /// lasts.
     held_until: Option<Instant>,
@@ -201,7 +202,7 @@ impl Watch {
         let staged_idx = lane.with(|machine| machine.staged_idx(unit));
         Watch {
             staged_idx,
-            since: lane.hub.env.now(),
+            since: None,
             held_until: None,
         }
     }
@@ -222,12 +223,16 @@ impl Watch {
         }
         self.held_until = None;
         if !awaits || staged_idx != self.staged_idx {
-            (self.staged_idx, self.since) = (staged_idx, now);
+            (self.staged_idx, self.since) = (staged_idx, None);
         }
-        let left = STALL_TIME.saturating_sub(now - self.since);
+        if !awaits {
+            return Ok(None);
+        }
+        let since = *self.since.get_or_insert(now);
+        let left = STALL_TIME.saturating_sub(now - since);
         if left.is_zero() {
             return Err(broken("the unit has received no frames for a long time"));
         }
-        Ok(awaits.then_some(left))
+        Ok(Some(left))
     }
 }

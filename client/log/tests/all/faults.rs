@@ -72,6 +72,17 @@ async fn own_frames_are_folded_without_a_read() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_idle_lane_keeps_its_streams() {
+    let mut world = World::new(1, 3, 2).await;
+    world.append(1).await;
+    world.env.sleep(std::time::Duration::from_secs(61)).await;
+    let begun = world.env.now();
+    world.append(1).await;
+    let took = world.env.now() - begun;
+    assert!(took.as_millis() < 5, "a new stream needs a pause: {took:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_unit_that_was_away_gets_what_it_missed() {
     let mut world = World::new(1, 3, 2).await;
     world.append(20).await;
