@@ -78,7 +78,7 @@ impl Filesystem for Kernel {
     }
 
     fn forget(&self, _: &Request, ino: INodeNo, lookups: u64) {
-        self.0.with(|state| state.table.forget(ino.0, lookups));
+        self.0.forget(ino.0, lookups);
     }
 
     fn getattr(&self, req: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {

@@ -19,6 +19,7 @@ use crate::fuse::Running;
 use crate::metrics::Metrics;
 use crate::noting::Noting;
 use crate::ops::callers::Openers;
+use crate::ops::forgotten::Forgotten;
 use crate::ops::let_go::Releases;
 use crate::ops::list::Listing;
 use crate::ops::locks::LockOwner;
@@ -60,6 +61,7 @@ pub(crate) struct Mount {
     pub(crate) blocks_ahead: Arc<Semaphore>,
     pub(crate) missed: Missed,
     pub(crate) releases: Releases,
+    pub(crate) forgotten: Forgotten,
     /// Orders the requests that replace reservations.
     pub(crate) reserving: tokio::sync::Mutex<()>,
     runtime: Handle,
@@ -246,6 +248,7 @@ impl Mount {
             blocks_ahead: Arc::new(Semaphore::new(BLOCKS_AHEAD_MAX)),
             missed: Missed::default(),
             releases: Releases::default(),
+            forgotten: Forgotten::default(),
             reserving: tokio::sync::Mutex::default(),
             runtime: Handle::current(),
             state: Mutex::new(State {

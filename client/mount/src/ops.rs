@@ -2,6 +2,7 @@
 
 pub(crate) mod attributes;
 pub(crate) mod callers;
+pub(crate) mod forgotten;
 pub(crate) mod let_go;
 pub(crate) mod list;
 pub(crate) mod locks;

@@ -357,6 +357,38 @@ def listings(a, b):
 
 
 @promise
+def handles(a, _):
+    """A handle of `name_to_handle_at` opens its entry after the kernel has forgotten it, also after a rename and in a later mount. It gets ESTALE if the entry was removed, or is outside the mount."""
+    def handle_of(path):
+        handle = ctypes.create_string_buffer(struct.pack("I", 128), 136)
+        assert libc("name_to_handle_at", -100, bytes(path), handle, ctypes.byref(ctypes.c_int()), 0) == 0
+        return handle
+
+    def through(directory, name, read=lambda it: os.read(it, 9)):
+        top = os.open(directory, os.O_RDONLY)
+        found = LIBC.open_by_handle_at(top, known[name], os.O_RDONLY)
+        result = read(found) if found >= 0 else ctypes.get_errno()
+        for descriptor in {top, found} - {-1}:
+            os.close(descriptor)
+        return result
+
+    (a / "in/d/e").mkdir(parents=True)
+    for name in ["in/d/e/f", "in/d/removed", "outside"]:
+        (a / name).write_text("bytes")
+    known = {name: handle_of(a / name) for name in [".", "in/d/e", "in/d/e/f", "in/d/removed", "outside"]}
+    if through(a, "outside") == errno.EPERM:
+        return print("skipped the handles: they need CAP_DAC_READ_SEARCH", flush=True)
+    own, _ = mount("handles", f"/{a.name}/in")
+    assert through(own, "in/d/e/f") == through(own, "in/d/removed") == b"bytes"
+    assert through(own, "in/d/e", lambda it: os.readlink(f"/proc/self/fd/{it}")) == str(own / "d/e")
+    os.rename(own / "d/e/f", own / "moved")
+    os.unlink(own / "d/removed")
+    assert through(own, "in/d/e/f") == b"bytes"
+    assert {through(own, name) for name in [".", "in/d/removed", "outside"]} == {errno.ESTALE}
+    return umount(own)
+
+
+@promise
 def locks(a, b):
     """Locks of `flock` and `fcntl` hold across machines, and end when their file is closed. What was written before an unlock is read after the next lock."""
     here, there = opened(a / "f"), opened(b / "f")

@@ -37,6 +37,7 @@ impl Greeter {
     pub(crate) fn new(options: &Options) -> Greeter {
         let mut needed = InitFlags::FUSE_DO_READDIRPLUS | InitFlags::FUSE_DONT_MASK;
         let mut wanted = InitFlags::FUSE_PARALLEL_DIROPS | InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP;
+        wanted |= InitFlags::FUSE_EXPORT_SUPPORT;
         if options.shares_locks {
             needed |= InitFlags::FUSE_POSIX_LOCKS | InitFlags::FUSE_FLOCK_LOCKS;
         }

@@ -38,6 +38,9 @@ fn found_at(at: Name, past: Option<Past>, entry: Seen<Entry>) -> Found {
 
 impl Mount {
     pub(crate) async fn look_up(&self, pid: u32, at: Name) -> Answered<Entered> {
+        if at.name == "." || at.name == ".." {
+            return Box::pin(self.look_up_dots(at.parent, &at.name)).await;
+        }
         let parent = self.place(at.parent)?;
         if is_moments(&at) || parent.past == Some(MOMENTS) {
             let found = match is_moments(&at) {

@@ -3,6 +3,7 @@
 //! An `ino` is the number that the kernel uses, and an `inode` that of the cluster. They differ for the root and for
 //! entries below `.at`.
 
+mod handles;
 mod handover;
 mod searches;
 #[cfg(test)]
@@ -14,6 +15,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use bytes::Bytes;
 use dfs_fs::{Committed, Entry, Notice, Seen, Written};
 
+pub(crate) use handles::is_below_moments;
 pub(crate) use handover::Passed;
 pub(crate) use searches::Search;
 
@@ -24,7 +26,7 @@ pub(crate) const ROOT: u64 = 1;
 /// No inode of the cluster has this bit.
 const OF_PAST: u64 = 1 << 63;
 /// Renames on other machines can make a circle of the parents that are known here.
-const DEPTH_MAX: usize = 4096;
+pub(crate) const DEPTH_MAX: usize = 4096;
 
 /// The moment of an entry that never changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -371,23 +373,23 @@ impl Table {
         }
     }
 
-    pub(crate) fn forget(&mut self, ino: u64, lookups: u64) {
-        let Some(node) = self.nodes.get_mut(&ino).filter(|_| ino != ROOT) else {
-            return;
-        };
+    /// Returns the last entry of the inode if the kernel no longer knows it.
+    pub(crate) fn forget(&mut self, ino: u64, lookups: u64) -> Option<Entry> {
+        let node = self.nodes.get_mut(&ino).filter(|_| ino != ROOT)?;
         node.lookups = node.lookups.saturating_sub(lookups);
         self.unnoted.push(ino);
         if node.lookups > 0 {
-            return;
+            return None;
         }
         let at = node.at.clone();
         if node.past.is_none() {
             self.steps.push(Step::End(node.entry.inode));
         }
-        self.nodes.remove(&ino);
+        let node = self.nodes.remove(&ino)?;
         if self.child(&at) == Some(ino) {
             self.take_name(&at, 0);
         }
+        Some(node.entry)
     }
 
     /// Notes a change that this mount has made, so that it reads its own writes.
