@@ -32,7 +32,6 @@ EXCEPTIONS = {
     "reads do not set the access time": "003",
     "the names and values of a file's attributes have 64 KiB together, and the test stores a value of that size": "020 486",
     "/proc/locks does not list the locks of a mount": "504",
-    "on FUSE, the kernel keeps the set-gid bit of a file that its group cannot execute": "683 684 685",
 }
 TWO_MOUNTS = "locktest"
 

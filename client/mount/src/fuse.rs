@@ -130,7 +130,9 @@ impl Filesystem for Kernel {
             pending,
         };
         let call = self.begin(req, ino, "setattr");
+        let process = call.process();
         self.serve(call, reply, |m| async move {
+            let change = m.without_set_gid(ino.0, change, process).await;
             m.set_attributes(ino.0, change).await
         });
     }

@@ -709,6 +709,39 @@ def all_users(a, _):
 
 
 @promise
+def set_gid(a, _):
+    """A write, a truncate or an `fallocate` by a user outside the group of a file clears set-gid, even if the group cannot execute the file."""
+    def as_other():
+        os.chdir(own)
+        os.setgroups([77])
+        os.setgid(4321)
+        os.setuid(4321)
+        for name, (_, _, change, after) in enumerate(cases):
+            file = os.open(str(name), os.O_WRONLY)
+            change(file)
+            assert os.fstat(file).st_mode & 0o7777 == after, name
+            os.close(file)
+
+    if os.geteuid() != 0:
+        return print("skipped set-gid: it needs root", flush=True)
+    cases = [
+        (78, 0o6666, lambda it: os.posix_fallocate(it, 0, 9), 0o666),
+        (78, 0o2666, lambda it: os.write(it, b"x"), 0o666),
+        (78, 0o2666, lambda it: os.ftruncate(it, 9), 0o666),
+        (78, 0o2666, os.utime, 0o2666),
+        (77, 0o6666, lambda it: os.write(it, b"x"), 0o2666),
+    ]
+    a.chmod(0o755)
+    for name, (gid, mode, _, _) in enumerate(cases):
+        (a / str(name)).touch()
+        os.chown(a / str(name), 0, gid)
+        (a / str(name)).chmod(mode)
+    own, _ = mount("set-gid", "--allow-other", f"/{a.name}")
+    assert code_of(start(as_other)) == 0
+    return umount(own)
+
+
+@promise
 def fstab(a, _):
     """`mount.dfs` takes its arguments as `mount` passes them from `/etc/fstab`. It can make a mount read-only, and writable again."""
     def helper(options):

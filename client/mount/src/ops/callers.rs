@@ -6,9 +6,11 @@ use std::sync::Arc;
 use dfs_fs::{act_for, acting_for};
 use dfs_wire::access::GROUPS_OF_PROCESS_MAX;
 use dfs_wire::v1::ActingFor;
+use fuser::FileType;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
+use super::attributes::Change;
 use super::open::Opened;
 use crate::errno::{Answered, errno};
 use crate::mount::Mount;
@@ -139,6 +141,34 @@ impl Mount {
         };
         let answer = act_for(Some(Arc::new(user)), asked).await;
         answer.map(drop).map_err(errno)
+    }
+
+    /// Adds the removal of set-gid to a change by a caller outside the file's group. The kernel sends a change before each
+    /// write that has to clear the bit, even an empty one, but itself clears it only if the group may execute the file.
+    pub(crate) async fn without_set_gid(&self, ino: u64, change: Change, by: Process) -> Change {
+        let mut pending = change.pending;
+        // The cluster clears it for a restricted user.
+        let is_exempt = by.uid == 0 || self.options.restricted.is_some();
+        if is_exempt || pending.atime_ns.or(pending.mtime_ns).is_some() {
+            return change;
+        }
+        let file = self.with(|state| {
+            let attr = self.shown(state, ino).ok()?.attr;
+            let mode = u32::from(attr.perm);
+            let is_kept = mode & (libc::S_ISGID | libc::S_IXGRP) == libc::S_ISGID
+                && attr.kind == FileType::RegularFile
+                && pending.mode.is_none_or(|it| it == mode & !libc::S_ISUID);
+            // Every user can cause an empty change, with a `chown` that names no owner.
+            let is_written = state.file(ino).is_ok_and(|file| file.held_in.is_some());
+            let is_checked = change.size.is_some() || pending.mode.is_some() || attr.uid == by.uid;
+            (is_kept && (is_written || is_checked)).then_some(attr)
+        });
+        if let Some(attr) = file
+            && !by.has_group(attr.gid, &self.status_of(by).await)
+        {
+            pending.mode = Some(pending.mode.unwrap_or(attr.perm.into()) & !libc::S_ISGID);
+        }
+        Change { pending, ..change }
     }
 
     /// Returns who changes the mode of an inode. Before a write of another user than the owner, the kernel itself removes
