@@ -30,7 +30,6 @@ LEFT_OUT = {
 # These tests are expected to fail.
 EXCEPTIONS = {
     "reads do not set the access time": "003",
-    "the names and values of a file's attributes have 64 KiB together, and the test stores a value of that size": "020 486",
     "/proc/locks does not list the locks of a mount": "504",
 }
 TWO_MOUNTS = "locktest"

@@ -460,7 +460,8 @@ impl Doing<'_> {
             .xattrs
             .iter()
             .map(|(name, value)| name.len() + value.len());
-        if bytes.sum::<usize>() > XATTR_BYTES_MAX {
+        let longest = node.xattrs.keys().map(|name| name.len()).max();
+        if bytes.sum::<usize>() > XATTR_BYTES_MAX + longest.unwrap_or(0) {
             return Err(Code::Invalid);
         }
         node.lsn = lsn;

@@ -322,7 +322,7 @@ def holes(a, b):
 
 @promise
 def attributes(a, b):
-    """Files have extended attributes whose names begin with `user.`, and ACLs. A default ACL replaces the umask."""
+    """Files have extended attributes whose names begin with `user.`, and ACLs. A value can have 64 KiB. A default ACL replaces the umask."""
     entries = [(1, 7, -1), (2, 6, 4321), (4, 5, -1), (16, 7, -1), (32, 0, -1)]
     os.setxattr(a, "system.posix_acl_default", struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *it) for it in entries))
     os.umask(0o077)
@@ -334,6 +334,8 @@ def attributes(a, b):
     os.removexattr(b / "f", "user.colour")
     assert os.listxattr(b / "f") == ["system.posix_acl_access"]
     assert error_of(os.getxattr, b / "f", "user.colour") == errno.ENODATA
+    os.setxattr(a / "f", "user.large", bytes(65536))
+    assert os.getxattr(a / "f", "user.large") == bytes(65536) and error_of(os.setxattr, a / "f", "user.more", b"") == errno.ENOSPC
 
 
 @promise

@@ -53,8 +53,8 @@ pub const FILE_LOCKS_MAX: usize = 1024;
 pub const SESSION_LOCKS_MAX: u64 = 1 << 16;
 /// The name of an extended attribute, in bytes, with its `user.` (as in Linux).
 pub const XATTR_NAME_BYTES_MAX: usize = 255;
-/// Names and values of all extended attributes of an inode, which are stored in its row. Linux has this limit for one
-/// value.
+/// Names and values of all extended attributes of an inode, which are stored in its row. The longest name does not count,
+/// because Linux has this limit for one value. Only plans check it, so older builds fold larger rows in the same way.
 pub const XATTR_BYTES_MAX: usize = 64 << 10;
 /// Entries of an ACL (as in HDFS). They are part of every page of a listing.
 pub const ACL_ENTRIES_MAX: usize = 32;

@@ -62,13 +62,14 @@ fn attributes_have_names_bounds_and_a_past() {
     assert_eq!(code(alone.act(twice)), Some(Code::Invalid));
     let absent = alone.act(xattrs("f", &[], &["user.a"]));
     assert_eq!(code(absent), Some(Code::NotFound));
-    let (room, large) = (XATTR_BYTES_MAX - 18, vec![7; XATTR_BYTES_MAX - 17]);
+    // The other attributes have 13 bytes, and one name does not count.
+    let (room, large) = (XATTR_BYTES_MAX - 13, vec![7; XATTR_BYTES_MAX - 12]);
     assert_eq!(
         code(alone.act(xattrs("f", &[("user.d", &large)], &[]))),
         Some(Code::Invalid)
     );
     alone
-        .act(xattrs("f", &[("user.d", &large[..room - 1])], &[]))
+        .act(xattrs("f", &[("user.d", &large[..room])], &[]))
         .unwrap();
 }
 

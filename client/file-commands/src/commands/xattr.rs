@@ -14,7 +14,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::slice;
 
 const BOUNDS: &str = "Names begin with `user.` and have at most 255 bytes. All names and values of an entry together have at most \
-     64 KiB. Hard links of a file share its attributes. mv and cp keep them; put, get and sync copy them with --xattrs.";
+     64 KiB, without the longest name. Hard links of a file share its attributes. mv and cp keep them; put, get and sync copy them with --xattrs.";
 
 const EXAMPLES: &str = "
 

@@ -11,8 +11,8 @@ use crate::fs::Fs;
 impl Fs {
     /// Sets some attributes and removes others, of the entry itself, also if it is a symlink. Names begin with
     /// `user.` and have at most [`dfs_wire::limits::XATTR_NAME_BYTES_MAX`] bytes. All attributes of an inode have at
-    /// most [`dfs_wire::limits::XATTR_BYTES_MAX`] bytes together. `NotFound` if an attribute to remove does not
-    /// exist.
+    /// most [`dfs_wire::limits::XATTR_BYTES_MAX`] bytes together, without the longest name. `NotFound` if an
+    /// attribute to remove does not exist.
     pub async fn set_xattrs(
         &self,
         at: &Address,

@@ -174,16 +174,15 @@ pub(super) fn check_name(operation: Operation<'_>, name: &[u8]) -> Result<(), Re
 }
 
 pub(super) fn check_room(operation: Operation<'_>, after: &[v1::Xattr]) -> Result<(), Refusal> {
-    let bytes = after
-        .iter()
-        .filter(|xattr| xattr.name != objects::INFO)
-        .map(|xattr| xattr.name.len() + xattr.value.len());
-    let bytes: usize = bytes.sum();
+    let counted = after.iter().filter(|xattr| xattr.name != objects::INFO);
+    let longest = counted.clone().map(|xattr| xattr.name.len()).max();
+    let bytes = counted.map(|xattr| xattr.name.len() + xattr.value.len());
+    let bytes = bytes.sum::<usize>() - longest.unwrap_or(0);
     if bytes <= XATTR_BYTES_MAX {
         return Ok(());
     }
     let why = format!(
-        "the names and values of its attributes would have {bytes} bytes, and at most {XATTR_BYTES_MAX} are allowed"
+        "the names and values of its attributes would have {bytes} bytes without the longest name, and at most {XATTR_BYTES_MAX} are allowed"
     );
     Err(operation.refuse(Code::Invalid, why))
 }
