@@ -93,6 +93,8 @@ pub struct Entry {
     pub crc32c: u32,
     /// The number of extents that hold the content; 0 if the record holds it.
     pub extents: u32,
+    /// At least so many bytes are in holes. Exact for a file of at most 64 extents; 0 from older servers.
+    pub hole_bytes: u64,
     /// The number of names of this entry. Names below a directory that was removed as a whole count until the cluster
     /// deletes them. 0 only for an entry that was requested by its inode ([`crate::Address::of_entry`]) and has no
     /// name any more.
@@ -181,6 +183,7 @@ impl Entry {
             log_time_us: self.log_time_us,
             crc32c: self.crc32c,
             extents: self.extents,
+            hole_bytes: self.hole_bytes,
             links: self.links,
             children: self.children,
             subdirectories: self.subdirectories,
@@ -220,6 +223,7 @@ impl Entry {
             log_time_us: wire.log_time_us,
             crc32c: wire.crc32c,
             extents: wire.extents,
+            hole_bytes: wire.hole_bytes,
             links: wire.links,
             children: wire.children,
             subdirectories: wire.subdirectories,

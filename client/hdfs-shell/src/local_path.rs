@@ -226,6 +226,7 @@ fn entry_of(path: &Path, metadata: &Metadata) -> Entry {
         links: metadata.nlink(),
         children: 0,
         subdirectories: None,
+        hole_bytes: 0,
         link_target: Bytes::new(),
         content: None,
         capabilities: Vec::new(),

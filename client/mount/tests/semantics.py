@@ -301,7 +301,7 @@ def kinds(a, b):
 
 @promise
 def holes(a, b):
-    """Files can be sparse. `fallocate` extends a file and punches holes, `lseek` finds them, and `copy_file_range` copies ranges. If `fallocate` would add 64 MiB or more, and the disks have less free, it gets ENOSPC."""
+    """Files can be sparse. `fallocate` extends a file and punches holes, `lseek` finds them, `st_blocks` does not count them, and `copy_file_range` copies ranges. If `fallocate` would add 64 MiB or more, and the disks have less free, it gets ENOSPC."""
     file, megabyte = opened(a / "f"), 1 << 20
     os.write(file, b"x" * 3 * megabyte)
     keep_size, punch = 1, 2
@@ -312,6 +312,7 @@ def holes(a, b):
     while copied < 4 * megabyte:
         copied += os.copy_file_range(file, copy, 4 * megabyte, copied, copied)
     assert (b / "g").read_bytes() == (b"x" * megabyte + bytes(megabyte)) * 2
+    assert os.fstat(file).st_blocks * 512 == (b / "g").stat().st_blocks * 512 == 2 * megabyte
     os.ftruncate(file, 100 << 30)
     assert os.fstat(file).st_blocks * 512 < 1 << 30 and os.pread(file, 2, 50 << 30) == b"\0\0"
     space = os.statvfs(a)

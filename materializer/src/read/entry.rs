@@ -1,10 +1,12 @@
 //! Converts an entry to the form that answers contain.
 use super::At;
+use crate::state::content::bytes_in_rows;
 use crate::state::keys;
 use crate::state::rows::{Row, Versioned};
 use crate::state::values::{DirectoryValue, EntryValue};
 use crate::view::ViewError;
 use bytes::Bytes;
+use dfs_wire::limits::EXTENT_BYTES_MAX;
 use dfs_wire::{Code, Refusal, v1};
 
 /// How much of a file's content the answer contains.
@@ -35,6 +37,14 @@ impl<'a> Wanted<'a> {
 pub(crate) fn extents(value: &EntryValue) -> u32 {
     let content = value.content.as_ref();
     value.chunked_extents + content.map_or(0, |content| content.extents.len() as u32)
+}
+
+/// Returns a lower bound, because it reads no chunk rows: their extents count as full ones.
+fn hole_bytes(value: &EntryValue) -> u64 {
+    let last = value.content.iter().flat_map(|content| &content.extents);
+    let holes = last.filter(|it| it.is_hole()).map(|it| u64::from(it.length));
+    let full = u64::from(value.chunked_extents) * EXTENT_BYTES_MAX as u64;
+    holes.sum::<u64>() + bytes_in_rows(value).saturating_sub(full)
 }
 
 pub(crate) fn entry(
@@ -80,6 +90,7 @@ pub(crate) fn entry(
         compression: None,
         history: None,
         ruled: None,
+        hole_bytes: hole_bytes(value),
     };
     match (value.kind(), wanted) {
         (v1::Kind::Directory, _) => add_own(at, tree, &mut entry)?,

@@ -22,6 +22,7 @@ fn entry() -> Entry {
         extents: 0,
         children: 0,
         subdirectories: None,
+        hole_bytes: 0,
         link_target: Bytes::new(),
         content: None,
         capabilities: Vec::new(),

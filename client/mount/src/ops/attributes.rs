@@ -19,6 +19,8 @@ use crate::rules::unsaved::{Pending, Unsaved};
 const CACHED_FOR: Duration = Duration::from_secs(60);
 /// Programs choose the size of their buffers by it.
 const BLOCK_BYTES: u32 = 128 << 10;
+/// Some programs take a file without blocks for one hole, but a mapping may have bytes that the mount has not got yet.
+const USED_BYTES_MIN: u64 = 4096;
 
 /// Attributes, and how long the kernel may cache them.
 pub(crate) struct Shown {
@@ -49,6 +51,12 @@ fn time_of(ns: i64) -> SystemTime {
     }
 }
 
+/// Returns an upper bound. Older servers report no holes, but few extents show that a large file is sparse.
+fn bytes_outside_holes(entry: &Entry) -> u64 {
+    let most = u64::from(entry.extents) * EXTENT_BYTES_MAX as u64 + INLINE_BYTES_MAX as u64;
+    most.min(entry.size.saturating_sub(entry.hole_bytes))
+}
+
 fn kind_of(entry: &Entry) -> FileType {
     match (entry.kind, entry.special.unwrap_or_default().kind()) {
         (Kind::Directory, _) => FileType::Directory,
@@ -72,9 +80,7 @@ impl Mount {
             Kind::Symlink => (entry.link_target.len() as u64, entry.links),
             Kind::Directory => (0, entry.subdirectories.map_or(1, |count| count + 2)),
         };
-        // An upper bound, which is low enough for programs to look for the holes of a very sparse file.
-        let in_extents = u64::from(entry.extents) * EXTENT_BYTES_MAX as u64;
-        let used = in_extents + INLINE_BYTES_MAX as u64 + unsaved.weight();
+        let used = USED_BYTES_MIN.max(bytes_outside_holes(entry) + unsaved.weight());
         let Special { major, minor, .. } = entry.special.unwrap_or_default();
         let attr = FileAttr {
             ino: INodeNo(ino),

@@ -461,7 +461,7 @@ impl Table {
         };
         if written.lsn > node.seen {
             let entry = &mut node.entry;
-            entry.size = written.size;
+            (entry.size, entry.hole_bytes) = (written.size, 0);
             entry.mode = pending.mode.unwrap_or(entry.mode);
             entry.mtime_ns = pending.mtime_ns.unwrap_or(entry.mtime_ns);
         }
