@@ -360,6 +360,20 @@ def listings(a, b):
 
 
 @promise
+def positions(a, _):
+    """`seekdir` returns to any position of an open directory."""
+    # These are more than one page of entries.
+    pathlib.Path("many").mkdir()
+    for number in range(1030):
+        pathlib.Path(f"many/{number:04}").touch()
+    dfsctl("put", "-r", "many", f"/{a.name}/many")
+    directory, buffer = os.open(a / "many", os.O_RDONLY), ctypes.create_string_buffer(24)
+    for number in [1029, 3, 1024, 1023, 0, 1025]:
+        os.lseek(directory, number + 2, os.SEEK_SET)
+        assert LIBC.getdents64(directory, buffer, len(buffer)) == 24 and int(buffer.raw[19:23]) == number
+
+
+@promise
 def handles(a, _):
     """A handle of `name_to_handle_at` opens its entry after the kernel has forgotten it, also after a rename and in a later mount. It gets ESTALE if the entry was removed, or is outside the mount."""
     def handle_of(path):

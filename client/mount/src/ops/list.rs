@@ -1,5 +1,7 @@
 //! Lists a directory as it was at one LSN. A position is the number of entries before it, so it stays valid.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use dfs_fs::{Entry, Seen, When};
 use dfs_wire::Code;
@@ -12,6 +14,8 @@ use crate::rules::table::{Found, Name};
 
 /// The entries that an open directory keeps in memory.
 const PAGE_ENTRIES: u32 = 1024;
+/// The further pages that it keeps if its reader jumps between them.
+const LEFT_PAGES_MAX: usize = 7;
 /// The positions of `.` and `..`.
 pub(crate) const DOTS: u64 = 2;
 
@@ -24,9 +28,47 @@ pub(crate) struct Listing {
     before: u64,
     last: Bytes,
     is_complete: bool,
+    /// For each page that was read: the number of entries before it, and the last of their names.
+    starts: BTreeMap<u64, Bytes>,
+    /// The pages that a `seekdir` has left, the oldest first.
+    left: Vec<Page>,
+}
+
+/// Has the same fields as the current page of a [`Listing`].
+#[derive(Default)]
+struct Page {
+    entries: Vec<Entry>,
+    before: u64,
+    last: Bytes,
+    is_complete: bool,
 }
 
 impl Listing {
+    /// Moves to the last known page that begins at or before an entry. If it is not in memory, it is read next.
+    fn seek(&mut self, index: u64) {
+        let start = self.starts.range(..=index).next_back();
+        let before = start.map_or(0, |(before, _)| *before);
+        if (before..=index).contains(&self.before) {
+            return;
+        }
+        let mut page = match self.left.iter().position(|page| page.before == before) {
+            Some(at) => self.left.remove(at),
+            None => Page {
+                before,
+                last: start.map(|(_, name)| name.clone()).unwrap_or_default(),
+                ..Page::default()
+            },
+        };
+        std::mem::swap(&mut page.entries, &mut self.entries);
+        std::mem::swap(&mut page.before, &mut self.before);
+        std::mem::swap(&mut page.last, &mut self.last);
+        std::mem::swap(&mut page.is_complete, &mut self.is_complete);
+        if self.left.len() == LEFT_PAGES_MAX {
+            self.left.remove(0);
+        }
+        self.left.push(page);
+    }
+
     /// Continues a listing of an earlier process.
     pub(crate) fn at(lsn: u64) -> Listing {
         Listing {
@@ -80,13 +122,13 @@ impl Mount {
         let mut listing = listing.lock().await;
         let noted = listing.lsn;
         let index = position.saturating_sub(DOTS);
-        if position == 0 || index < listing.before || noted.is_none() {
+        if position == 0 || noted.is_none() {
             *listing = Listing {
-                lsn: listing.lsn.filter(|_| position > 0),
                 is_complete: place.past == Some(MOMENTS),
                 ..Listing::default()
             };
         }
+        listing.seek(index);
         while !listing.is_complete && index >= listing.before + listing.entries.len() as u64 {
             Box::pin(self.next_page(directory, &place, &mut listing)).await?;
         }
@@ -129,8 +171,16 @@ impl Mount {
             page => page,
         };
         let page = page.map_err(errno)?;
-        listing.lsn = Some(page.lsn);
+        if listing.lsn.replace(page.lsn) != Some(page.lsn) {
+            listing.starts.clear();
+            listing.left.clear();
+        }
         listing.before += listing.entries.len() as u64;
+        if listing.before > 0 {
+            // A slice would keep the whole page in memory.
+            let name = Bytes::copy_from_slice(&last);
+            listing.starts.insert(listing.before, name);
+        }
         listing.is_complete = !page.more;
         listing.last = page.entries.last().map_or(last, |it| it.name.clone());
         listing.entries = page.value.entries;
@@ -143,4 +193,27 @@ impl Mount {
 fn name_of(parent: u64, entry: &Entry) -> Name {
     let name = entry.name.clone();
     Name { parent, name }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_seek_returns_to_a_kept_page_or_to_the_name_before_another() {
+        let mut listing = Listing::at(1);
+        let name = |before: u64| Bytes::from(before.to_string());
+        listing.starts = (1..10).map(|it| (it * 10, name(it * 10))).collect();
+        (listing.before, listing.is_complete) = (90, true);
+        listing.seek(25);
+        assert_eq!((listing.before, &listing.last), (20, &name(20)));
+        assert!(!listing.is_complete);
+        listing.seek(1000);
+        assert!(listing.before == 90 && listing.is_complete);
+        for index in (0..90).rev() {
+            listing.seek(index);
+            assert_eq!(listing.before, index - index % 10);
+        }
+        assert!(listing.last.is_empty() && listing.left.len() == LEFT_PAGES_MAX);
+    }
 }
