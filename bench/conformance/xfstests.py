@@ -29,8 +29,8 @@ LEFT_OUT = {
 }
 # These tests are expected to fail.
 EXCEPTIONS = {
-    "reads do not set the access time": "003",
-    "/proc/locks does not list the locks of a mount": "504",
+    "reads do not set the access time, and a record that sets it would also change the time of change": "003",
+    "/proc/locks lists only locks that the kernel keeps itself, and those hold only on one machine": "504",
 }
 TWO_MOUNTS = "locktest"
 

@@ -164,6 +164,14 @@ impl Lane {
     }
 }
 
+/// A change of a name that a thread may have missed.
+pub(crate) struct Doubt {
+    /// The ticket of its invalidation.
+    ticket: u64,
+    /// The name was on the way to this inode: the end of the path, or a symlink.
+    pub(crate) through: u64,
+}
+
 /// How to reach an inode.
 pub(crate) struct Place {
     pub(crate) at: Address,
@@ -189,16 +197,26 @@ impl State {
     }
 
     /// Returns the changes of names that a thread may have missed on its way to an inode, also through symlinks.
-    pub(crate) fn doubts(&mut self, pid: u32, ino: u64) -> Vec<u64> {
-        let mut doubts = self.table.doubts(ino);
-        for link in self.retries.take_links(pid) {
-            match self.table.node(link) {
-                Some(_) => doubts.extend(self.table.doubts(link)),
-                // An invalidation may have made the kernel forget it.
-                None => doubts.extend(Some(self.table.names.done).filter(|done| *done > 0)),
+    pub(crate) fn doubts(&self, pid: u32, ino: u64) -> Vec<Doubt> {
+        let mut doubts = Vec::new();
+        for &through in [ino].iter().chain(self.retries.links(pid)) {
+            let mut tickets = self.table.doubts(through);
+            // An invalidation may have made the kernel forget a symlink.
+            if through != ino && self.table.node(through).is_none() {
+                tickets.extend(Some(self.table.names.done).filter(|done| *done > 0));
             }
+            doubts.extend(tickets.into_iter().map(|ticket| Doubt { ticket, through }));
         }
         doubts
+    }
+
+    /// Returns the newest of these changes if the call gets ESTALE. `opened` is `None` for a name that a directory lacks.
+    pub(crate) fn must_repeat(&mut self, pid: u32, ino: u64, opened: Option<u64>) -> Option<u64> {
+        let tickets: Vec<u64> = self.doubts(pid, ino).iter().map(|it| it.ticket).collect();
+        let newest = tickets.iter().copied().max();
+        self.retries.forget_links(pid);
+        let must_repeat = self.retries.must_repeat(pid, opened, tickets);
+        newest.filter(|_| must_repeat)
     }
 
     /// Returns a file for a change that the keeper has to know.

@@ -163,6 +163,12 @@ def paths(a, b):
         os.symlink(f"old-{number % 3 + 1}", a / "next")
         os.rename(a / "next", a / "link")
         assert (b / "link/same").read_text() == str(number % 3)
+    for number in range(6):
+        (a / f"release-{number}/sub").mkdir(parents=True)
+        (a / f"release-{number}/sub/{number}").write_text("only here")
+        os.symlink(f"release-{number}", a / "next")
+        os.rename(a / "next", a / "current")
+        assert (b / f"current/sub/{number}").read_text() == "only here"
 
     moved = os.open(b / "d", os.O_RDONLY)
     os.rename(a / "d", a / "moved")

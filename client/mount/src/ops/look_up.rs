@@ -60,14 +60,16 @@ impl Mount {
     async fn miss(&self, pid: u32, at: &Name) -> Errno {
         let doubted = self.with(|state| {
             state.table.note_look_up(at.parent, true);
-            let has_doubts = !state.table.doubts(at.parent).is_empty();
-            has_doubts.then(|| [&state.table.path_of(at.parent)[..], &at.name[..]].join(&b'/'))
+            let mut doubts = state.doubts(pid, at.parent);
+            doubts.dedup_by_key(|doubt| doubt.through);
+            let paths = doubts.iter().filter_map(|it| state.table.path_through(it.through, at));
+            paths.collect::<Vec<Vec<u8>>>()
         });
-        if let Some(path) = doubted
-            && Box::pin(self.may_exist(path)).await
-        {
-            let checked = self.check_directory(pid, at.parent);
-            return checked.err().unwrap_or(Errno::ENOENT);
+        for path in doubted {
+            if Box::pin(self.may_exist(path)).await {
+                let checked = self.check_directory(pid, at.parent);
+                return checked.err().unwrap_or(Errno::ENOENT);
+            }
         }
         self.with(|state| state.retries.found_nothing(pid));
         Errno::ENOENT
@@ -83,13 +85,10 @@ impl Mount {
 
     /// Answers ESTALE if a name on the way to a directory has changed. A look-up in it must have just found nothing.
     pub(crate) fn check_directory(&self, pid: u32, directory: u64) -> Answered {
-        self.with(|state| {
-            let doubts = state.doubts(pid, directory);
-            match state.retries.must_repeat(pid, None, doubts) {
-                true => Err(Errno::ESTALE),
-                false => Ok(()),
-            }
-        })
+        match self.with(|state| state.must_repeat(pid, directory, None)) {
+            Some(_) => Err(Errno::ESTALE),
+            None => Ok(()),
+        }
     }
 
     async fn find(&self, pid: u32, at: &Name, parent: Place) -> Answered<Entered> {

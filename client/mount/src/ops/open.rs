@@ -137,12 +137,7 @@ impl Mount {
 
     /// Answers ESTALE if a name on the way to an inode has changed. Call [`Mount::hear_all`] first.
     pub(super) async fn check_path(&self, pid: u32, ino: u64) -> Answered {
-        let ticket = self.with(|state| {
-            let doubts = state.doubts(pid, ino);
-            let ticket = doubts.iter().copied().fold(0, u64::max);
-            let must_repeat = state.retries.must_repeat(pid, Some(ino), doubts);
-            must_repeat.then_some(ticket)
-        });
+        let ticket = self.with(|state| state.must_repeat(pid, ino, Some(ino)));
         let Some(ticket) = ticket else {
             return Ok(());
         };

@@ -37,8 +37,12 @@ impl Retries {
         self.links.contains_key(&pid)
     }
 
-    pub(crate) fn take_links(&mut self, pid: u32) -> Vec<u64> {
-        self.links.remove(&pid).unwrap_or_default()
+    pub(crate) fn links(&self, pid: u32) -> &[u64] {
+        self.links.get(&pid).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    pub(crate) fn forget_links(&mut self, pid: u32) {
+        self.links.remove(&pid);
     }
 
     pub(crate) fn looked_up(&mut self, pid: u32, ino: u64) {

@@ -1,6 +1,6 @@
 //! Decides when a read need not ask for the end of the log, because the stream reports what its answer lacks.
 
-use super::{Found, Node, Step, Table};
+use super::{Found, Name, Node, Step, Table};
 
 /// A look-up that begins at the LSN up to which changes were heard.
 #[derive(Clone, Copy)]
@@ -66,6 +66,23 @@ impl Table {
         let parent = self.node(search.parent);
         self.names_ended == search.names_ended
             && parent.is_some_and(|it| it.names_lsn <= search.lsn)
+    }
+
+    /// Returns the path that has led to a name through its directory or through a symlink. `None`: the target of the
+    /// symlink ends with no name on the way, so it belongs to another call.
+    pub(crate) fn path_through(&self, ino: u64, at: &Name) -> Option<Vec<u8>> {
+        let mut path = self.path_of(ino);
+        if ino != at.parent {
+            let target = &self.node(ino)?.entry.link_target;
+            let end = target.split(|byte| *byte == b'/').rfind(|it| !it.is_empty())?;
+            let way: Vec<&[u8]> = self.way_up(at.parent).map(|it| &it.at.name[..]).collect();
+            let depth = way.iter().position(|name| *name == end)?;
+            for name in way[..depth].iter().rev() {
+                path.push(b'/');
+                path.extend_from_slice(name);
+            }
+        }
+        Some([&path[..], &at.name[..]].join(&b'/'))
     }
 
     pub(crate) fn note_look_up(&mut self, parent: u64, has_missed: bool) {
