@@ -29,11 +29,8 @@ LEFT_OUT = {
 }
 # These tests are expected to fail.
 EXCEPTIONS = {
-    "reads do not set the access time": "003",
-    "the names and values of a file's attributes have 64 KiB together, and the test stores a value of that size": "020 486",
-    "/proc/locks does not list the locks of a mount": "504",
-    "a handle of `open_by_handle_at` is stale once the kernel has forgotten its inode": "426 467 477 756 777",
-    "on FUSE, the kernel keeps the set-gid bit of a file that its group cannot execute": "683 684 685",
+    "reads do not set the access time, and a record that sets it would also change the time of change": "003",
+    "/proc/locks lists only locks that the kernel keeps itself, and those hold only on one machine": "504",
 }
 TWO_MOUNTS = "locktest"
 

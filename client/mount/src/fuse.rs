@@ -78,7 +78,7 @@ impl Filesystem for Kernel {
     }
 
     fn forget(&self, _: &Request, ino: INodeNo, lookups: u64) {
-        self.0.with(|state| state.table.forget(ino.0, lookups));
+        self.0.forget(ino.0, lookups);
     }
 
     fn getattr(&self, req: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
@@ -130,7 +130,9 @@ impl Filesystem for Kernel {
             pending,
         };
         let call = self.begin(req, ino, "setattr");
+        let process = call.process();
         self.serve(call, reply, |m| async move {
+            let change = m.without_set_gid(ino.0, change, process).await;
             m.set_attributes(ino.0, change).await
         });
     }

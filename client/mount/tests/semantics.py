@@ -163,6 +163,12 @@ def paths(a, b):
         os.symlink(f"old-{number % 3 + 1}", a / "next")
         os.rename(a / "next", a / "link")
         assert (b / "link/same").read_text() == str(number % 3)
+    for number in range(6):
+        (a / f"release-{number}/sub").mkdir(parents=True)
+        (a / f"release-{number}/sub/{number}").write_text("only here")
+        os.symlink(f"release-{number}", a / "next")
+        os.rename(a / "next", a / "current")
+        assert (b / f"current/sub/{number}").read_text() == "only here"
 
     moved = os.open(b / "d", os.O_RDONLY)
     os.rename(a / "d", a / "moved")
@@ -301,7 +307,7 @@ def kinds(a, b):
 
 @promise
 def holes(a, b):
-    """Files can be sparse. `fallocate` extends a file and punches holes, `lseek` finds them, and `copy_file_range` copies ranges. If `fallocate` would add 64 MiB or more, and the disks have less free, it gets ENOSPC."""
+    """Files can be sparse. `fallocate` extends a file and punches holes, `lseek` finds them, `st_blocks` does not count them, and `copy_file_range` copies ranges. If `fallocate` would add 64 MiB or more, and the disks have less free, it gets ENOSPC."""
     file, megabyte = opened(a / "f"), 1 << 20
     os.write(file, b"x" * 3 * megabyte)
     keep_size, punch = 1, 2
@@ -312,6 +318,7 @@ def holes(a, b):
     while copied < 4 * megabyte:
         copied += os.copy_file_range(file, copy, 4 * megabyte, copied, copied)
     assert (b / "g").read_bytes() == (b"x" * megabyte + bytes(megabyte)) * 2
+    assert os.fstat(file).st_blocks * 512 == (b / "g").stat().st_blocks * 512 == 2 * megabyte
     os.ftruncate(file, 100 << 30)
     assert os.fstat(file).st_blocks * 512 < 1 << 30 and os.pread(file, 2, 50 << 30) == b"\0\0"
     space = os.statvfs(a)
@@ -322,7 +329,7 @@ def holes(a, b):
 
 @promise
 def attributes(a, b):
-    """Files have extended attributes whose names begin with `user.`, and ACLs. A default ACL replaces the umask."""
+    """Files have extended attributes whose names begin with `user.`, and ACLs. A value can have 64 KiB. A default ACL replaces the umask."""
     entries = [(1, 7, -1), (2, 6, 4321), (4, 5, -1), (16, 7, -1), (32, 0, -1)]
     os.setxattr(a, "system.posix_acl_default", struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *it) for it in entries))
     os.umask(0o077)
@@ -334,6 +341,8 @@ def attributes(a, b):
     os.removexattr(b / "f", "user.colour")
     assert os.listxattr(b / "f") == ["system.posix_acl_access"]
     assert error_of(os.getxattr, b / "f", "user.colour") == errno.ENODATA
+    os.setxattr(a / "f", "user.large", bytes(65536))
+    assert os.getxattr(a / "f", "user.large") == bytes(65536) and error_of(os.setxattr, a / "f", "user.more", b"") == errno.ENOSPC
 
 
 @promise
@@ -354,6 +363,52 @@ def listings(a, b):
     assert listed == [".", "..", *expected]
     os.lseek(directory, 0, os.SEEK_SET)
     assert os.listdir(directory) == ["z"] and not (a / expected[-1]).exists()
+
+
+@promise
+def positions(a, _):
+    """`seekdir` returns to any position of an open directory."""
+    # These are more than one page of entries.
+    pathlib.Path("many").mkdir()
+    for number in range(1030):
+        pathlib.Path(f"many/{number:04}").touch()
+    dfsctl("put", "-r", "many", f"/{a.name}/many")
+    directory, buffer = os.open(a / "many", os.O_RDONLY), ctypes.create_string_buffer(24)
+    for number in [1029, 3, 1024, 1023, 0, 1025]:
+        os.lseek(directory, number + 2, os.SEEK_SET)
+        assert LIBC.getdents64(directory, buffer, len(buffer)) == 24 and int(buffer.raw[19:23]) == number
+
+
+@promise
+def handles(a, _):
+    """A handle of `name_to_handle_at` opens its entry after the kernel has forgotten it, also after a rename and in a later mount. It gets ESTALE if the entry was removed, or is outside the mount."""
+    def handle_of(path):
+        handle = ctypes.create_string_buffer(struct.pack("I", 128), 136)
+        assert libc("name_to_handle_at", -100, bytes(path), handle, ctypes.byref(ctypes.c_int()), 0) == 0
+        return handle
+
+    def through(directory, name, read=lambda it: os.read(it, 9)):
+        top = os.open(directory, os.O_RDONLY)
+        found = LIBC.open_by_handle_at(top, known[name], os.O_RDONLY)
+        result = read(found) if found >= 0 else ctypes.get_errno()
+        for descriptor in {top, found} - {-1}:
+            os.close(descriptor)
+        return result
+
+    (a / "in/d/e").mkdir(parents=True)
+    for name in ["in/d/e/f", "in/d/removed", "outside"]:
+        (a / name).write_text("bytes")
+    known = {name: handle_of(a / name) for name in [".", "in/d/e", "in/d/e/f", "in/d/removed", "outside"]}
+    if through(a, "outside") == errno.EPERM:
+        return print("skipped the handles: they need CAP_DAC_READ_SEARCH", flush=True)
+    own, _ = mount("handles", f"/{a.name}/in")
+    assert through(own, "in/d/e/f") == through(own, "in/d/removed") == b"bytes"
+    assert through(own, "in/d/e", lambda it: os.readlink(f"/proc/self/fd/{it}")) == str(own / "d/e")
+    os.rename(own / "d/e/f", own / "moved")
+    os.unlink(own / "d/removed")
+    assert through(own, "in/d/e/f") == b"bytes"
+    assert {through(own, name) for name in [".", "in/d/removed", "outside"]} == {errno.ESTALE}
+    return umount(own)
 
 
 @promise
@@ -673,6 +728,39 @@ def all_users(a, _):
     own, _ = mount("all-users", "--allow-other", f"/{a.name}")
     assert code_of(start(as_other)) == 0 and (a / "own").stat().st_uid == 4321
     assert (own / ".at" / "head" / "program").stat().st_mode & 0o7777 == 0o777
+    return umount(own)
+
+
+@promise
+def set_gid(a, _):
+    """A write, a truncate or an `fallocate` by a user outside the group of a file clears set-gid, even if the group cannot execute the file."""
+    def as_other():
+        os.chdir(own)
+        os.setgroups([77])
+        os.setgid(4321)
+        os.setuid(4321)
+        for name, (_, _, change, after) in enumerate(cases):
+            file = os.open(str(name), os.O_WRONLY)
+            change(file)
+            assert os.fstat(file).st_mode & 0o7777 == after, name
+            os.close(file)
+
+    if os.geteuid() != 0:
+        return print("skipped set-gid: it needs root", flush=True)
+    cases = [
+        (78, 0o6666, lambda it: os.posix_fallocate(it, 0, 9), 0o666),
+        (78, 0o2666, lambda it: os.write(it, b"x"), 0o666),
+        (78, 0o2666, lambda it: os.ftruncate(it, 9), 0o666),
+        (78, 0o2666, os.utime, 0o2666),
+        (77, 0o6666, lambda it: os.write(it, b"x"), 0o2666),
+    ]
+    a.chmod(0o755)
+    for name, (gid, mode, _, _) in enumerate(cases):
+        (a / str(name)).touch()
+        os.chown(a / str(name), 0, gid)
+        (a / str(name)).chmod(mode)
+    own, _ = mount("set-gid", "--allow-other", f"/{a.name}")
+    assert code_of(start(as_other)) == 0
     return umount(own)
 
 
