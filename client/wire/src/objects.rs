@@ -28,7 +28,7 @@ pub const PARTS_MAX: u32 = 10_000;
 pub const PAGE_OBJECTS_MAX: u32 = 1000;
 /// An encoded [`v1::ObjectInfo`]. It has room for the sizes of all parts.
 pub const INFO_BYTES_MAX: usize = 160 << 10;
-/// The extents of an object that is made from parts. One record names all of them.
+/// The extents of an object that is made from parts without steps. One record names all of them.
 pub const JOINED_EXTENTS_MAX: usize = 1 << 15;
 /// The newer versions that a lifecycle rule can keep, as in S3.
 pub const NEWER_VERSIONS_MAX: usize = 100;
@@ -39,6 +39,7 @@ pub const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 
 const IS_DELETE_MARKER: u64 = 1;
 const IS_VERSIONED: u64 = 2;
+const IS_UNFINISHED: u64 = 4;
 
 /// The result of a [`v1::ChangeObject`]. It is stored in a [`v1::Done`], so a retry gets it too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,6 +49,8 @@ pub struct ObjectDone {
     pub is_delete_marker: bool,
     /// The bucket has versions, or had them.
     pub is_versioned: bool,
+    /// The request has only joined more parts, and must be sent again. `number` counts the bytes that are joined so far.
+    pub is_unfinished: bool,
 }
 
 impl From<ObjectDone> for v1::Done {
@@ -55,7 +58,8 @@ impl From<ObjectDone> for v1::Done {
         v1::Done {
             inode: done.number,
             entries: (u64::from(done.is_delete_marker) * IS_DELETE_MARKER)
-                | (u64::from(done.is_versioned) * IS_VERSIONED),
+                | (u64::from(done.is_versioned) * IS_VERSIONED)
+                | (u64::from(done.is_unfinished) * IS_UNFINISHED),
             ..v1::Done::default()
         }
     }
@@ -67,6 +71,7 @@ impl From<v1::Done> for ObjectDone {
             number: done.inode,
             is_delete_marker: done.entries & IS_DELETE_MARKER != 0,
             is_versioned: done.entries & IS_VERSIONED != 0,
+            is_unfinished: done.entries & IS_UNFINISHED != 0,
         }
     }
 }

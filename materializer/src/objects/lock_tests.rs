@@ -288,7 +288,14 @@ fn an_upload_has_the_lock_that_it_began_with_and_a_copy_has_the_default() {
     });
     let upload = rig.change(request("d/k", begin)).unwrap().number;
     let parts = Vec::new();
-    rig.put_from("d/k", Source::PartsOf(v1::UploadedParts { upload, parts }));
+    rig.put_from(
+        "d/k",
+        Source::PartsOf(v1::UploadedParts {
+            upload,
+            parts,
+            may_take_steps: true,
+        }),
+    );
     assert_eq!(rig.lock_of("d/k"), lock);
     let copied = v1::CopiedObject {
         bucket: "/b".into(),

@@ -129,6 +129,9 @@ pub(crate) fn numbered(stem: &[u8]) -> [Vec<u8>; 2] {
     [NUMBERED, NUMBERED + 1].map(|byte| [stem, &[byte]].concat())
 }
 
+/// The file in the directory of an upload that collects the extents of its parts. It is no number, so it is no part.
+pub(crate) const JOINED: &[u8] = b"joined";
+
 /// Returns the name of a part in the directory of its upload.
 pub(crate) fn part(number: u32) -> Bytes {
     format!("{number:05}").into()

@@ -133,7 +133,7 @@ impl Rig {
         all
     }
 
-    fn begin_upload(&mut self, key: &str) -> u64 {
+    pub(super) fn begin_upload(&mut self, key: &str) -> u64 {
         let begin = Change::BeginUpload(v1::BeginUpload::default());
         self.change(request(key, begin)).unwrap().number
     }
@@ -291,7 +291,11 @@ fn an_upload_is_joined_by_reference_and_its_directory_waits_for_it() {
     assert_eq!(rig.keys("").unwrap(), ["d/old"]);
     parts.remove(1);
     let complete = |parts| {
-        let source = Some(Source::PartsOf(v1::UploadedParts { upload, parts }));
+        let source = Some(Source::PartsOf(v1::UploadedParts {
+            upload,
+            parts,
+            may_take_steps: false,
+        }));
         request(
             "d/big",
             Change::Put(v1::PutObject {

@@ -8,8 +8,9 @@ use crate::incoming::{Incoming, Purpose};
 use crate::presign::escaped;
 use crate::visit::{Visit, details_of};
 use dfs_env::hex;
-use dfs_fs::ObjectAddress;
-use dfs_wire::objects::PARTS_MAX;
+use dfs_fs::{ObjectAddress, Seen};
+use dfs_wire::limits::FILE_BYTES_MAX;
+use dfs_wire::objects::{ObjectDone, PARTS_MAX};
 use dfs_wire::v1;
 use dfs_wire::v1::change_object::Change;
 use dfs_wire::v1::object_request::Wanted;
@@ -140,6 +141,10 @@ fn joined_details(upload: &Upload, named: &[Named]) -> S3Result<v1::ObjectDetail
             S3ErrorCode::EntityTooSmall,
             "Every part but the last must have at least 5 MiB.",
         ));
+    }
+    if details.part_sizes.iter().sum::<u64>() > FILE_BYTES_MAX {
+        let message = format!("An object has at most {FILE_BYTES_MAX} bytes.");
+        return Err(error(S3ErrorCode::EntityTooLarge, message));
     }
     let wanted = details.checksum.take();
     details.checksum =
@@ -369,13 +374,37 @@ impl Visit {
             source: Some(v1::put_object::Source::PartsOf(v1::UploadedParts {
                 upload: number,
                 parts,
+                may_take_steps: true,
             })),
             // The lock of the upload applies.
             lock: None,
         });
         let condition = details::condition(input.if_match.as_ref(), input.if_none_match.as_ref());
-        let done = self.change(at, put, condition, None).await?;
+        let done = Box::pin(self.put_in_steps(at, put, condition)).await?;
         Ok(done.map(|done| (details, new_version(&done))))
+    }
+
+    /// Repeats the request until the cluster has joined all parts. A later completion continues one that was cut off.
+    async fn put_in_steps(
+        &self,
+        at: &ObjectAddress,
+        put: Change,
+        condition: Option<v1::ObjectCondition>,
+    ) -> S3Result<Option<Seen<ObjectDone>>> {
+        let mut joined_bytes = 0;
+        loop {
+            let done = self
+                .change(at, put.clone(), condition.clone(), None)
+                .await?;
+            let Some(step) = done.as_ref().filter(|done| done.value.is_unfinished) else {
+                return Ok(done);
+            };
+            if step.value.number <= joined_bytes {
+                let message = "Another request has replaced a part, or completes the upload with other parts.";
+                return Err(error(S3ErrorCode::SlowDown, message));
+            }
+            joined_bytes = step.value.number;
+        }
     }
 
     /// A client that has lost the answer asks again, and then finds the object that the upload has made.

@@ -2,10 +2,12 @@
 //!
 //! - `edit`: the mutations, with the directories that they need and those that they leave empty
 //! - `versions`: puts, deletions and tags; `sources`: the content of a copy or an upload; `uploads`: uploads and parts
+//! - `joining`: joins the parts of an upload, in several records if they have many extents
 //! - `expire`: what a lifecycle rule has judged
 //! - `locks`: retentions and legal holds
 mod edit;
 mod expire;
+mod joining;
 mod locks;
 mod sources;
 mod uploads;

@@ -1,6 +1,7 @@
 //! Puts, deletes and tags objects, and keeps their earlier versions (FOLD-O4).
 use super::edit::Edit;
-use super::{locks, sources, uploads};
+use super::sources::{self, Found};
+use super::{locks, uploads};
 use crate::objects::names::{Area, Ending};
 use crate::objects::{self, Version};
 use crate::plan::Unplanned;
@@ -142,7 +143,16 @@ pub(super) fn put(
         _ => put.lock,
     };
     let lock = locks::of_new(edit, asked)?;
-    let given = sources::content(edit, op, put)?;
+    let given = match sources::content(edit, op, put)? {
+        Found::Content(given) => given,
+        Found::Step { joined_bytes } => {
+            return Ok(ObjectDone {
+                number: joined_bytes,
+                is_unfinished: true,
+                ..ObjectDone::default()
+            });
+        }
+    };
     let path = edit.path;
     // A directory cannot have bytes or earlier versions.
     let may_be_directory =
