@@ -1,10 +1,9 @@
 //! Makes clients for a run: ordinary ones, and clients that know only one materializer.
-use async_trait::async_trait;
 use dfs_env::Env;
 use dfs_fs::{Fs, FsConfig};
 use dfs_rpc::connector::NodeConnector;
 use dfs_rpc::leading::Dial;
-use dfs_rpc::roles::{Connector, LogUnit, Materializer, Sequencer};
+use dfs_rpc::pinned::Pinned;
 use dfs_rpc::serve::SharedRoles;
 use dfs_wire::Refusal;
 use std::sync::Arc;
@@ -80,25 +79,5 @@ fn config(actor: &str) -> FsConfig {
     FsConfig {
         actor: actor.to_string(),
         ..FsConfig::default()
-    }
-}
-
-struct Pinned {
-    all: Arc<NodeConnector>,
-    materializer: String,
-}
-
-#[async_trait]
-impl Connector for Pinned {
-    async fn sequencer(&self) -> Result<Arc<dyn Sequencer>, Refusal> {
-        self.all.sequencer().await
-    }
-
-    async fn unit(&self, unit_id: u64, address: &str) -> Result<Arc<dyn LogUnit>, Refusal> {
-        self.all.unit(unit_id, address).await
-    }
-
-    async fn materializer(&self, _address: &str) -> Result<Arc<dyn Materializer>, Refusal> {
-        self.all.materializer(&self.materializer).await
     }
 }

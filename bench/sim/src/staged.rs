@@ -9,13 +9,13 @@ use crate::faults;
 use crate::history::Asked;
 use crate::network::Voting;
 use crate::scenario::{Broken, CLIENTS};
-use async_trait::async_trait;
 use dfs_env::Env;
 use dfs_fs::{Fs, FsConfig, When};
-use dfs_rpc::roles::{Connector, LogUnit, Materializer, Sequencer};
+use dfs_rpc::pinned::Pinned;
+use dfs_rpc::roles::Connector;
+use dfs_wire::v1;
 use dfs_wire::v1::admin_request;
 use dfs_wire::v1::mutate::Op;
-use dfs_wire::{Refusal, v1};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -194,25 +194,4 @@ struct Learner {
 fn other_than(names: &[&'static str], name: &str) -> &'static str {
     let other = names.iter().copied().find(|other| *other != name);
     other.expect("a staged cluster has several processes of each role")
-}
-
-/// Connects to the same materializer for every address.
-struct Pinned {
-    all: Arc<dyn Connector>,
-    materializer: String,
-}
-
-#[async_trait]
-impl Connector for Pinned {
-    async fn sequencer(&self) -> Result<Arc<dyn Sequencer>, Refusal> {
-        self.all.sequencer().await
-    }
-
-    async fn unit(&self, unit_id: u64, address: &str) -> Result<Arc<dyn LogUnit>, Refusal> {
-        self.all.unit(unit_id, address).await
-    }
-
-    async fn materializer(&self, _address: &str) -> Result<Arc<dyn Materializer>, Refusal> {
-        self.all.materializer(&self.materializer).await
-    }
 }

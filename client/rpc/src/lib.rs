@@ -14,6 +14,7 @@
 //! - [`leading`]: finds the sequencer that leads
 //! - [`lineage`]: distinguishes the system that a process uses from a running copy of its directories
 //! - `long_load`: passes the data of long loads to and from HTTP/2 without copying it
+//! - [`pinned`]: a connector that knows only one materializer
 //! - [`quorum`]: rules for which sequencer may leave, and which may lead
 //! - [`room`]: says which disks take new extents
 //! - [`tls`]: encrypts connections, and keeps the certificates of members
@@ -35,6 +36,7 @@ mod long_load;
 pub mod members;
 pub mod metrics;
 pub mod peer_cluster;
+pub mod pinned;
 pub mod quorum;
 pub mod remote;
 pub mod roles;
