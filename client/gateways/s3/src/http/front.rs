@@ -40,7 +40,7 @@ pub(super) async fn answer(
     let mut response = answered.unwrap_or_else(response_of);
     let request_id = format!("{:032x}", trace.id);
     complete(&visit, &request_id, &mut response);
-    gateway.traces.log_refusal(&visit, &request_id, &response);
+    let refusal = gateway.traces.log_refusal(&visit, &request_id, &response);
     // The rest of a body would be taken for the next request.
     if is_last || !visit.is_body_read.load(Ordering::Relaxed) {
         set_header(response.headers_mut(), "connection", "close");
@@ -50,7 +50,7 @@ pub(super) async fn answer(
     gateway.metrics.answered(operation, response.status(), took);
     gateway
         .traces
-        .end(&visit, trace, operation, response.status());
+        .end(&visit, trace, response.status(), refusal);
     response
 }
 

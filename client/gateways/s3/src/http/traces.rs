@@ -14,7 +14,7 @@ use tokio::time::Instant;
 const TRACED_PER_SECOND: u32 = 100;
 /// From this duration on people ask for the reason.
 const SLOW: Duration = Duration::from_millis(100);
-/// Anybody can cause a refusal, and must not be able to fill the disk of the log.
+/// Anybody can cause a refusal, and must not be able to fill the disk of the log, or the memory for traces.
 const LOGGED_PER_SECOND: u32 = 10;
 const HANDED_OVER_AT_ONCE: usize = 4;
 const HANDED_OVER_WITHIN: Duration = Duration::from_secs(1);
@@ -88,16 +88,19 @@ impl Traces {
         Trace { id, began, span }
     }
 
-    /// Logs a request that was refused before it acted for a user, because no member of the cluster knows its id.
+    /// Logs a request that was refused before it acted for a user, and returns its error code if it got a line.
     /// The message of the error is left out, since it can repeat what the client has sent.
-    pub(super) fn log_refusal(&self, visit: &Visit, request_id: &str, response: &Response<Body>) {
+    pub(super) fn log_refusal(
+        &self,
+        visit: &Visit,
+        request_id: &str,
+        response: &Response<Body>,
+    ) -> Option<String> {
         let status = response.status().as_u16();
         if status < 400 || visit.client.get().is_some() {
-            return;
+            return None;
         }
-        let Some(left_out) = self.refusals.lock().admit(visit.gateway.env.now()) else {
-            return;
-        };
+        let left_out = self.refusals.lock().admit(visit.gateway.env.now())?;
         let bytes = response.body().bytes().unwrap_or_default();
         let text = String::from_utf8_lossy(&bytes);
         let code = text
@@ -115,33 +118,54 @@ impl Traces {
             left_out,
             "the gateway has refused a request"
         );
+        Some(code.to_owned())
     }
 
     /// Hands the spans to the cluster if the request was slow or has failed, also if its steps were not traced.
-    pub(super) fn end(&self, visit: &Visit, trace: Trace, operation: &str, status: StatusCode) {
+    /// `refusal` is the result of [`Traces::log_refusal`]. The gateway hands such a request over in its own name.
+    pub(super) fn end(
+        &self,
+        visit: &Visit,
+        trace: Trace,
+        status: StatusCode,
+        refusal: Option<String>,
+    ) {
         let (env, Trace { id, began, span }) = (visit.gateway.env.clone(), trace);
         let has_failed = status.is_server_error() || status == StatusCode::FORBIDDEN;
         let client = visit
             .client
             .get()
             .filter(|_| has_failed || began + SLOW <= env.now());
-        let span = match client {
-            Some(_) if !span.is_kept() => root(&env, id, began),
-            _ => span,
+        let is_handed_over = client.is_some() || refusal.is_some();
+        let span = match is_handed_over && !span.is_kept() {
+            true => root(&env, id, began),
+            false => span,
         };
+        if let Some(code) = refusal {
+            span.set("cause", format!("the gateway has answered {code}"));
+        }
+        let operation = visit.operation.get().map_or("unknown", String::as_str);
         drop(
             span.with("operation", operation)
                 .with("status", status.as_u16()),
         );
-        let Some(connector) = client.map(|client| client.connector.clone()) else {
+        if !is_handed_over {
             return;
-        };
+        }
         let Ok(permit) = self.handing_over.clone().try_acquire_owned() else {
             return;
         };
         let spans = ring::last_spans_of(id, env.now());
+        let connector = client.map(|client| client.connector.clone());
+        let gateway = visit.gateway.clone();
         visit.gateway.env.spawn("s3 spans", async move {
-            let leaving = Box::pin(connector.leave_spans(id, &spans));
+            let leaving = Box::pin(async {
+                let connector = match connector {
+                    Some(connector) => connector,
+                    None => Box::pin(gateway.users.own()).await.ok()?.connector.clone(),
+                };
+                Box::pin(connector.leave_spans(id, &spans)).await.ok()
+            });
             let _ = env.timeout(HANDED_OVER_WITHIN, leaving).await;
             drop(permit);
         });

@@ -32,8 +32,8 @@ pub(super) async fn why(call: &Call, trace_id: u128) -> Outcome {
     }
     let Some(tree) = Tree::of(spans) else {
         let why = "no member has steps of this request: they keep only the newest 4,096, and none of commands that \
-                   succeeded within 100 ms or failed before they reached the cluster. The cluster never sees a \
-                   request that a gateway for S3 refuses itself, for example for a wrong signature";
+                   succeeded within 100 ms or failed before they reached the cluster. A gateway for S3 reports \
+                   at most 10 of its own refusals per second";
         let advice = "Check the id; or run the command again, and then dfsctl why immediately. For a request \
                       of S3, search for the id in the log of its gateway, which is its standard error";
         return Err(Failure::new(

@@ -1,6 +1,7 @@
 //! Checks that answers name the right keys, and that refusals say what is wrong.
 use super::VERSIONS_ON;
 use super::wire::{Client, send};
+use crate::system::until;
 
 #[test]
 fn a_carriage_return_in_a_key_survives_the_xml() {
@@ -91,7 +92,7 @@ fn share_and_gateway_say_what_is_wrong_with_a_path() {
 }
 
 #[test]
-fn a_refusal_of_the_gateway_is_in_its_log() {
+fn a_refusal_of_the_gateway_is_in_its_log_and_why_explains_it() {
     let (system, s3) = Client::up();
     let wrong = Client {
         secret: "wrong".to_owned(),
@@ -102,6 +103,10 @@ fn a_refusal_of_the_gateway_is_in_its_log() {
     let log = std::fs::read_to_string(system.path("dev/dev.log")).unwrap();
     let is_it = |line: &str| line.contains(id) && line.contains("SignatureDoesNotMatch");
     assert!(log.lines().any(is_it), "{log}");
+    until("why names the error", || {
+        let why = String::from_utf8(system.run(["why", id]).stdout).unwrap();
+        why.contains("SignatureDoesNotMatch").then_some(())
+    });
     let unknown = system.refused(3, ["why", "0af7651916cd43dd8448eb211c80319c"]);
     assert!(unknown.contains("the log of its gateway"), "{unknown}");
 }
