@@ -42,7 +42,9 @@ pub(crate) fn extents(value: &EntryValue) -> u32 {
 /// Returns a lower bound, because it reads no chunk rows: their extents count as full ones.
 fn hole_bytes(value: &EntryValue) -> u64 {
     let last = value.content.iter().flat_map(|content| &content.extents);
-    let holes = last.filter(|it| it.is_hole()).map(|it| u64::from(it.length));
+    let holes = last
+        .filter(|it| it.is_hole())
+        .map(|it| u64::from(it.length));
     let full = u64::from(value.chunked_extents) * EXTENT_BYTES_MAX as u64;
     holes.sum::<u64>() + bytes_in_rows(value).saturating_sub(full)
 }

@@ -19,7 +19,7 @@ use crate::rules::table::Name;
 /// The kernel reports only the first signal of a call, so a later one that kills has to be looked for.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// These calls are mostly answered from memory, which takes less time than waking another thread.
-const OFTEN_READY: [&str; 4] = ["read", "release", "getxattr", "access"];
+const OFTEN_READY: [&str; 5] = ["read", "readdir", "release", "getxattr", "access"];
 
 /// Tells a call that its process has got a signal.
 #[derive(Clone)]

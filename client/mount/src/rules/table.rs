@@ -314,7 +314,9 @@ impl Table {
             directory: parent.entry.inode,
             lsn: child.lsn,
         };
-        if is_current && !self.steps.iter().rev().take(2).any(|it| *it == step) {
+        // All entries of a listing need the same watch, and only the watches of their inodes come in between.
+        let is_of_inode = |it: &&Step| matches!(it, Step::Inode { .. });
+        if is_current && self.steps.iter().rfind(|it| !is_of_inode(it)) != Some(&step) {
             self.steps.push(step);
         }
         is_current

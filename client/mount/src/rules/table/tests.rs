@@ -121,6 +121,17 @@ fn reads_begin_at_the_heard_and_the_own_changes_once_the_stream_has_caught_up() 
 }
 
 #[test]
+fn a_listing_asks_once_for_the_watch_of_its_names() {
+    let mut table = table();
+    for (inode, text) in (FILE..).zip(["a", "b", "c", "d", "e"]) {
+        table.enter(found(name(ROOT, text), inode, 10));
+    }
+    let (directory, lsn) = (TOP, 10);
+    assert_eq!(table.steps[0], Step::Names { directory, lsn });
+    assert_eq!(table.steps.len(), 1 + 5);
+}
+
+#[test]
 fn a_search_is_not_trusted_after_a_later_change_of_a_name_or_the_end_of_the_watch() {
     let mut table = table();
     table.caught_up(10);
