@@ -255,7 +255,10 @@ fn mounts_wait_for_their_format() -> bool {
             ..v1::SetTimes::default()
         }),
         Op::Hold(v1::Hold { path: path("f") }),
-        Op::Release(v1::Release { tree: 0, inode: 2 }),
+        Op::Release(v1::Release {
+            inode: 2,
+            ..v1::Release::default()
+        }),
         Op::MakeUnnamed(v1::MakeUnnamed {
             path: path(""),
             attr: None,

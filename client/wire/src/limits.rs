@@ -4,6 +4,8 @@
 pub const RECORD_BYTES_MAX: usize = 1 << 20;
 /// Records in a frame. Bounds the work of one fold step.
 pub const FRAME_RECORDS_MAX: usize = 512;
+/// The files of one `Release`. Each may free extents, so this bounds the fold of its record.
+pub const RELEASED_FILES_MAX: usize = 16;
 /// The body of a frame with more than one record. Writing this much still costs about one fdatasync.
 pub const FRAME_BODY_BYTES: usize = 64 << 10;
 /// Tags of a frame. A record may need tags for shards, CONTROL, SKELETON and block-map buckets.

@@ -194,7 +194,10 @@ pub(super) fn story_of_held() -> u64 {
     for step in story {
         alone.act(step).unwrap();
     }
-    let release = v1::Release { tree: 0, inode };
+    let release = v1::Release {
+        inode,
+        ..v1::Release::default()
+    };
     alone.act_in_session(Op::Release(release)).unwrap();
     let expiry = control::expire_session(&alone.context(), alone.session);
     alone.fly(expiry);

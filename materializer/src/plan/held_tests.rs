@@ -57,7 +57,15 @@ fn hold(at: &str) -> Op {
 }
 
 fn release(inode: u64) -> Op {
-    Op::Release(v1::Release { tree: 0, inode })
+    release_with(inode, Vec::new())
+}
+
+fn release_with(inode: u64, others: Vec<u64>) -> Op {
+    Op::Release(v1::Release {
+        tree: 0,
+        inode,
+        others,
+    })
 }
 
 fn make_unnamed() -> Op {
@@ -98,6 +106,25 @@ fn a_removed_file_is_read_and_written_until_its_session_releases_it() {
     assert_eq!(stat(&alone, inode), Err(Code::NotFound));
     assert_eq!(needed(&alone), 0);
     assert_eq!(alone.stat("f").unwrap().size, 5);
+}
+
+#[test]
+fn one_request_releases_several_files() {
+    let mut alone = Alone::in_format(FORMAT);
+    let [a, b, c, d] = [("a", 1), ("b", 2), ("c", 3), ("d", 4)].map(|(name, counter)| {
+        alone.act(put(name, an_extent(&alone, counter))).unwrap();
+        alone.act_in_session(hold(name)).unwrap().inode
+    });
+    for name in ["a", "b", "d"] {
+        alone.act(remove(name)).unwrap();
+    }
+    let too_many = alone.act_in_session(release_with(a, vec![b; 16]));
+    assert_eq!(code(too_many), Some(Code::Invalid));
+    let done = alone.act_in_session(release_with(a, vec![b, c, a]));
+    assert_eq!((done.unwrap().entries, needed(&alone)), (3, 2));
+    alone.act(remove("c")).unwrap();
+    let exist = [a, b, c, d].map(|inode| stat(&alone, inode).is_ok());
+    assert_eq!((exist, needed(&alone)), ([false, false, false, true], 1));
 }
 
 #[test]

@@ -102,7 +102,10 @@ fn a_file_without_a_name_waits_for_a_release_whose_hold_was_not_folded() {
         session: alone.open_session(2),
         ..alone.slot()
     };
-    let release = op(Op::Release(v1::Release { tree: 0, inode }));
+    let release = op(Op::Release(v1::Release {
+        inode,
+        ..v1::Release::default()
+    }));
     let planned = alone.plan(&release, None, Some(slot)).unwrap();
     let ticket = PlanId(alone.fly(planned));
     assert_eq!(reach(&alone, link.clone()), Err(Unplanned::Blocked(ticket)));

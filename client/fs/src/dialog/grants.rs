@@ -124,6 +124,14 @@ impl Grants {
         }
     }
 
+    /// Drops the grants of files that were released together with another one.
+    pub(crate) fn forget(&self, inodes: &[u64]) {
+        let mut kept = self.kept.lock();
+        for inode in inodes {
+            kept.by_inode.remove(inode);
+        }
+    }
+
     /// Takes the grants out of an answer.
     pub(super) fn hear(&self, answer: &mut v1::Answer, holding: Holding) {
         let Some(role) = answer.role else {

@@ -1,8 +1,10 @@
 //! Holds files, as processes hold open files: a held file stays after its last name is removed, until this client
 //! releases it or the session ends.
 
+use dfs_wire::limits::RELEASED_FILES_MAX;
 use dfs_wire::v1::mutate;
 use dfs_wire::{Refusal, v1};
+use futures::future::join_all;
 
 use crate::address::Address;
 use crate::entry::Committed;
@@ -47,8 +49,42 @@ impl Fs {
 
     /// Stops holding the file. If it has no name, and no other client holds it, it is deleted.
     pub async fn release(&self, tree: u64, inode: u64) -> Result<Committed, Refusal> {
-        let what = format!("inode {inode}");
-        let release = v1::Release { tree, inode };
+        self.release_with(tree, inode, &[]).await
+    }
+
+    /// Does the same for several files, with one record for up to [`RELEASED_FILES_MAX`] of them.
+    pub async fn release_all(&self, tree: u64, inodes: &[u64]) -> Result<(), Refusal> {
+        for group in inodes.chunks(RELEASED_FILES_MAX) {
+            let (first, others) = (group[0], &group[1..]);
+            let done = Box::pin(self.release_with(tree, first, others)).await?;
+            if done.entries > 0 {
+                self.shared.dialog.grants.forget(others);
+                continue;
+            }
+            // An older primary releases only the first file.
+            let mut releases = Vec::new();
+            for inode in others {
+                releases.push(Box::pin(self.release(tree, *inode)));
+            }
+            for released in join_all(releases).await {
+                released?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn release_with(
+        &self,
+        tree: u64,
+        inode: u64,
+        others: &[u64],
+    ) -> Result<Committed, Refusal> {
+        let (what, others) = (format!("inode {inode}"), others.to_vec());
+        let release = v1::Release {
+            tree,
+            inode,
+            others,
+        };
         self.mutate_there(&what, mutate::Op::Release(release)).await
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dfs_wire::limits::RELEASED_FILES_MAX;
 use futures::future::join_all;
 use tokio::sync::Notify;
 
@@ -52,31 +53,41 @@ impl Mount {
             self.releases.due.notified().await;
             let urgent = self.releases.urgent.notified();
             let _ = self.env.timeout(COLLECT_FOR, urgent).await; // both end the wait
+            let closed = Vec::from_iter(self.with(|state| std::mem::take(&mut state.closed)));
             let mut group = Vec::new();
-            for ino in self.with(|state| std::mem::take(&mut state.closed)) {
-                group.push(self.let_go(ino));
+            for inodes in closed.chunks(RELEASED_FILES_MAX) {
+                group.push(self.let_go(inodes));
             }
             join_all(group).await;
         }
     }
 
-    async fn let_go(&self, ino: u64) {
-        let Some(waits) = self.waits(ino) else {
-            return;
-        };
-        let _holding = waits.holding.lock().await;
-        // A writer may have opened and held it again.
-        let is_due = |file: &mut OpenFile| file.is_releasing && file.held_in.is_none();
-        if self.with(|state| same(state, ino, &waits).is_some_and(is_due))
-            && let Err(refusal) = Box::pin(self.fs.release(self.tree(), ino)).await
-        {
-            tracing::warn!(%refusal, "the file is held until the mount ends");
+    /// Releases files with one record. No other task waits for `holding` of one file while it has that of another.
+    async fn let_go(&self, inodes: &[u64]) {
+        let mut files = Vec::new();
+        for &ino in inodes {
+            files.extend(self.waits(ino).map(|waits| (ino, waits)));
+        }
+        let (mut holding, mut due) = (Vec::new(), Vec::new());
+        for (ino, waits) in &files {
+            holding.push(waits.holding.lock().await);
+            // A writer may have opened and held it again.
+            let is_due = |file: &mut OpenFile| file.is_releasing && file.held_in.is_none();
+            if self.with(|state| same(state, *ino, waits).is_some_and(is_due)) {
+                due.push(*ino);
+            }
+        }
+        if let Err(refusal) = Box::pin(self.fs.release_all(self.tree(), &due)).await {
+            tracing::warn!(%refusal, "files are held until the mount ends");
         }
         self.with(|state| {
-            if let Some(file) = same(state, ino, &waits) {
-                file.is_releasing = false;
-                end_if_unused(state, ino);
+            for (ino, waits) in &files {
+                if let Some(file) = same(state, *ino, waits) {
+                    file.is_releasing = false;
+                    end_if_unused(state, *ino);
+                }
             }
         });
+        drop(holding);
     }
 }

@@ -7,8 +7,10 @@ use crate::plan::{Planned, Unplanned};
 use crate::state::values::EntryValue;
 use crate::state::walk::{Located, Names, Operation};
 use bytes::Bytes;
+use dfs_wire::limits::RELEASED_FILES_MAX;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, v1};
+use std::collections::BTreeSet;
 
 pub(crate) fn hold(plan: &mut Plan<'_>, op: &v1::Hold) -> Result<Planned, Unplanned> {
     let path = path_of(&op.path);
@@ -128,20 +130,27 @@ pub(crate) fn release(plan: &mut Plan<'_>, op: &v1::Release) -> Result<Planned, 
         path: &path,
     };
     plan.check_posix(operation)?;
-    let (tree, inode, session) = (op.tree, op.inode, session(plan));
-    let mut draft = RecordDraft::default();
-    draft.done.inode = inode;
-    // For a directory, this key has another row. Sessions do not hold directories.
-    if plan.planning.place(tree, inode)?.is_none()
-        && (tree == 0 || plan.planning.branch(tree)?.is_some())
-        && let Some(entry) = plan.planning.entry(tree, inode, &[])?
-    {
-        plan.release(&mut draft, tree, &entry.value)?;
+    if op.others.len() >= RELEASED_FILES_MAX {
+        let why = format!("the request names more than {RELEASED_FILES_MAX} files");
+        return Err(operation.refuse(Code::Invalid, why).into());
     }
-    draft.push(Kind::LetGo(v1::LetGo {
-        tree,
-        inode,
-        session,
-    }));
+    let (tree, session) = (op.tree, session(plan));
+    let mut draft = RecordDraft::default();
+    (draft.done.inode, draft.done.entries) = (op.inode, op.others.len() as u64);
+    let inodes: BTreeSet<u64> = op.others.iter().copied().chain([op.inode]).collect();
+    for inode in inodes {
+        // For a directory, this key has another row. Sessions do not hold directories.
+        if plan.planning.place(tree, inode)?.is_none()
+            && (tree == 0 || plan.planning.branch(tree)?.is_some())
+            && let Some(entry) = plan.planning.entry(tree, inode, &[])?
+        {
+            plan.release(&mut draft, tree, &entry.value)?;
+        }
+        draft.push(Kind::LetGo(v1::LetGo {
+            tree,
+            inode,
+            session,
+        }));
+    }
     plan.finish(operation, draft)
 }
