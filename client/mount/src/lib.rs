@@ -18,7 +18,7 @@
 //! - M2 A written byte is in the unsaved bytes of its file, or in the version that the table asks for. One lock covers both.
 //! - M3 The threads that invalidate hold no lock and serve no call. The kernel blocks them while a call holds a directory
 //!   or a page, so a call never waits for them while the kernel holds such a lock for it.
-//! - M4 A call runs to its end, even if its process was killed. So no change is left half done. Only a write
+//! - M4 A call runs to its end, even if a signal has ended it for its process. So no change is left half done. Only a write
 //!   that has not been taken yet is dropped.
 //! - M5 Before the kernel gets an answer, the keeper has the inodes, handles, holds and locks that it depends on, and knows
 //!   which files have unsaved bytes.

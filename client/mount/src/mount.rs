@@ -15,7 +15,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::accounts::Missed;
 use crate::errno::Answered;
-use crate::fuse::Running;
+use crate::fuse::{Running, is_call_abandoned};
 use crate::metrics::Metrics;
 use crate::noting::Noting;
 use crate::ops::callers::Openers;
@@ -212,6 +212,10 @@ impl State {
 
     /// Returns the newest of these changes if the call gets ESTALE. `opened` is `None` for a name that a directory lacks.
     pub(crate) fn must_repeat(&mut self, pid: u32, ino: u64, opened: Option<u64>) -> Option<u64> {
+        // The thread gets ESTALE only once, and needs it for the call that it repeats after EINTR.
+        if is_call_abandoned() {
+            return None;
+        }
         let tickets: Vec<u64> = self.doubts(pid, ino).iter().map(|it| it.ticket).collect();
         let newest = tickets.iter().copied().max();
         self.retries.forget_links(pid);

@@ -26,6 +26,7 @@ import struct
 import subprocess
 import sys
 import termios
+import threading
 import time
 import traceback
 import urllib.request
@@ -527,20 +528,50 @@ def failed_store(a, b):
 
 @promise
 def outage(a, b):
-    """While the cluster does not answer, calls wait, and a process that waits can be killed. On a mount with `--soft`, they fail with EIO. A mount without unsaved bytes can still be unmounted."""
+    """While the cluster does not answer, calls wait, and a process that waits can be killed. A caught signal ends a call with EINTR once it has waited for 5 s, if the call can be repeated safely and the signal is not routine, as SIGURG is. On a mount with `--soft`, they fail with EIO. A mount without unsaved bytes can still be unmounted."""
+    def signalled(number, expected, *call):
+        def check():
+            signal.signal(number, lambda *_: None)
+            begun = time.monotonic()
+            threading.Timer(0.5, signal.pthread_kill, [threading.get_ident(), number]).start()
+            assert libc(*call) == expected and time.monotonic() - begun >= 5, call
+        return start(check)
+
+    def sync_late():
+        file = opened(a / "synced")
+        os.write(file, b"once")
+        os.write(ready, b"!")
+        until(lambda: is_stopped(sys.argv[2]))
+        signal.signal(signal.SIGALRM, lambda *_: None)
+        signal.alarm(1)
+        assert libc("fsync", file) == errno.EINTR
+        os.write(ready, b"!")
+        os.fsync(file)
+
     soft, _ = mount("soft", "--soft", "--timeout", "5s", f"/{a.name}")
     idle, _ = mount("idle", f"/{a.name}")
+    (a / "changed").mkdir()
+    changed = os.open(a / "changed", os.O_RDONLY)
+    os.stat(b)  # otherwise calls below it would wait for each other in the kernel
+    is_ready, ready = os.pipe()
+    syncing = start(sync_late)
+    os.close(ready)
+    assert os.read(is_ready, 1)
     os.kill(int(sys.argv[2]), signal.SIGSTOP)
     try:
         until(lambda: is_stopped(sys.argv[2]))
         waiting, killed = start((a / "d").mkdir), start((b / "missing").exists)
+        interrupted = signalled(signal.SIGINT, errno.EINTR, "access", bytes(b / "other"), 0)
+        patient = [signalled(signal.SIGURG, errno.ENOENT, "access", bytes(b / "third"), 0), signalled(signal.SIGINT, 0, "fchmod", changed, 0o700)]
         assert error_of(os.stat, soft / "missing") == errno.EIO
+        assert code_of(interrupted) == 0 and os.read(is_ready, 1)
         os.kill(killed, signal.SIGTERM)
         assert code_of(killed) == -signal.SIGTERM
         umount(idle)
     finally:
         os.kill(int(sys.argv[2]), signal.SIGCONT)
     assert code_of(waiting) == 0 and (b / "d").is_dir()
+    assert [code_of(it) for it in [syncing, *patient]] == [0, 0, 0] and (b / "synced").read_bytes() == b"once"
     umount(soft)
 
 

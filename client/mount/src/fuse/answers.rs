@@ -38,7 +38,7 @@ pub(super) trait Fail: Send + 'static {
 pub(super) trait Answer<T>: Fail {
     fn send(self, mount: &Arc<Mount>, value: T);
 
-    /// Gives back what the call has taken for a process that was killed.
+    /// Gives back what the call has taken if a signal has ended it.
     fn undo(_mount: &Arc<Mount>, _value: T) {}
 }
 

@@ -1,4 +1,4 @@
-//! Runs the requests of the kernel as tasks, and answers early if its process is killed (MOUNT-M4).
+//! Runs the requests of the kernel as tasks, and answers early if a signal ends a call (MOUNT-M4).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +12,43 @@ use super::Kernel;
 use super::answers::Answer;
 use crate::errno::Answered;
 use crate::mount::Mount;
-use crate::noting::for_request;
-use crate::rules::processes::Process;
+use crate::noting::{first_id, for_request};
+use crate::rules::processes::{Process, has_interrupting_signal, is_dying};
 use crate::rules::table::Name;
 
 /// The kernel reports only the first signal of a call, so a later one that kills has to be looked for.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// These calls are mostly answered from memory, which takes less time than waking another thread.
 const OFTEN_READY: [&str; 4] = ["read", "release", "getxattr", "access"];
+/// A caught signal ends only a call that has waited this long. Few programs expect EINTR from a disk, and `SA_RESTART` has no
+/// effect on FUSE, so neither a slow call nor a usual failover may cause it.
+const INTERRUPTS_AFTER_US: u64 = 5_000_000;
+/// A program can repeat these calls after EINTR without making a change twice. `read` is not among them, because the kernel
+/// turns its error into SIGBUS for a mapping.
+const REPEATABLE: [&str; 12] = [
+    "lookup",
+    "getattr",
+    "access",
+    "open",
+    "opendir",
+    "readdir",
+    "statfs",
+    "getxattr",
+    "listxattr",
+    "getlk",
+    "lseek",
+    "fsync",
+];
+
+tokio::task_local! {
+    /// Set while a call runs on after an early answer.
+    static ABANDONED: ();
+}
+
+/// Returns whether the call of this task was answered early. Its thread may be in another call by now.
+pub(crate) fn is_call_abandoned() -> bool {
+    ABANDONED.try_with(|_| ()).is_ok()
+}
 
 /// Tells a call that its process has got a signal.
 #[derive(Clone)]
@@ -30,7 +59,7 @@ impl Signal {
         let _ = self.0.wait_for(|has_arrived| *has_arrived).await; // an error: the call has ended
     }
 
-    /// Returns whether the call was answered early, because its process was killed.
+    /// Returns whether the call was answered early, because of a signal.
     pub(crate) fn is_abandoned(&self) -> bool {
         self.0.has_changed().is_err()
     }
@@ -41,6 +70,17 @@ pub(crate) struct Running {
     /// Becomes true when its process gets a signal.
     pub(super) signal: watch::Sender<bool>,
     pub(crate) begun: Begun,
+    /// A caught signal may end it.
+    is_repeatable: bool,
+}
+
+impl Mount {
+    /// Keeps caught signals from ending a call, because the program would make its change again.
+    pub(crate) fn forbid_interrupt(&self, id: u64) {
+        if let Some(running) = self.calls.lock().get_mut(&id) {
+            running.is_repeatable = false;
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -85,6 +125,8 @@ impl Kernel {
         let running = Running {
             signal: sender,
             begun,
+            // An earlier process may have stored a write that the kernel sends again.
+            is_repeatable: REPEATABLE.contains(&name) || (name == "write" && first_id(id) == id),
         };
         self.0.calls.lock().insert(id, running);
         Call {
@@ -138,7 +180,7 @@ async fn run<T: Send + 'static, R: Answer<T>>(
     let ended = tokio::select! {
         biased;
         ended = &mut work => Some(ended),
-        () = killed(&mount, &call) => None,
+        () = interrupted(&mount, &call, begun_us) => None,
     };
     mount.calls.lock().remove(&call.id);
     let (us, is_ok) = (
@@ -151,7 +193,7 @@ async fn run<T: Send + 'static, R: Answer<T>>(
         Some(Err(errno)) => reply.fail(errno),
         None => {
             reply.fail(Errno::EINTR);
-            if let Ok(value) = work.await {
+            if let Ok(value) = ABANDONED.scope((), work).await {
                 R::undo(&mount, value);
             }
             for at in &call.changes {
@@ -162,29 +204,28 @@ async fn run<T: Send + 'static, R: Answer<T>>(
     mount.noting.end_request(call.id);
 }
 
-/// Waits until the process of a call is being killed. Other signals do not end a call, because programs do not expect EINTR
-/// from a disk.
-async fn killed(mount: &Mount, call: &Call) {
+/// Waits until a signal ends a call. It runs in the task of the call, so the work cannot go on between its decision and the answer.
+async fn interrupted(mount: &Mount, call: &Call, begun_us: u64) {
     call.signal.clone().arrives().await;
     loop {
         mount.env.sleep(LOOK_EVERY).await;
         let path = format!("/proc/{}/status", call.pid);
         let status = mount.env.blocking(|| std::fs::read_to_string(path)).await;
-        // A process in another namespace cannot be seen, and has to stay killable.
-        if status.ok().is_none_or(|status| is_dying(&status)) {
+        let is_late = mount.env.elapsed_us() >= begun_us + INTERRUPTS_AFTER_US;
+        let is_repeatable = mount
+            .calls
+            .lock()
+            .get(&call.id)
+            .is_some_and(|it| it.is_repeatable);
+        let ends = match status {
+            Ok(status) => {
+                is_dying(&status) || (is_late && is_repeatable && has_interrupting_signal(&status))
+            }
+            // A process in another namespace cannot be seen, and has to stay killable.
+            Err(_) => is_late,
+        };
+        if ends {
             return;
         }
     }
-}
-
-/// Linux adds SIGKILL to the pending signals of each thread for any signal that ends the process.
-fn is_dying(status: &str) -> bool {
-    let mask = |line: &str| {
-        let hex = line
-            .strip_prefix("SigPnd:")
-            .or(line.strip_prefix("ShdPnd:"))?;
-        u64::from_str_radix(hex.trim(), 16).ok()
-    };
-    let mut masks = status.lines().filter_map(mask);
-    masks.any(|mask| mask & (1 << (libc::SIGKILL - 1)) != 0)
 }

@@ -62,7 +62,9 @@ impl Mount {
             state.table.note_look_up(at.parent, true);
             let mut doubts = state.doubts(pid, at.parent);
             doubts.dedup_by_key(|doubt| doubt.through);
-            let paths = doubts.iter().filter_map(|it| state.table.path_through(it.through, at));
+            let paths = doubts
+                .iter()
+                .filter_map(|it| state.table.path_through(it.through, at));
             paths.collect::<Vec<Vec<u8>>>()
         });
         for path in doubted {

@@ -144,6 +144,7 @@ impl Mount {
                 Next::Reach(ticket) => break ticket,
             }
         };
+        self.forbid_interrupt(write.request);
         self.inodes.reach(ticket).await;
         if write.is_durable() {
             self.sync(write.opened).await?;

@@ -1,4 +1,4 @@
-//! Finds the groups and the ignored signals of a process in the text of `/proc/PID/status`.
+//! Finds the groups and the signals of a process in the text of `/proc/PID/status`.
 
 /// The numbers that the kernel sends with a request.
 #[derive(Clone, Copy)]
@@ -13,11 +13,46 @@ fn numbers(status: &str, label: &str) -> Option<Vec<u32>> {
     line.split_whitespace().map(|it| it.parse().ok()).collect()
 }
 
-/// The lowest bit of the mask stands for SIGHUP.
+/// Shells, runtimes and profilers catch these signals all the time, and do not mean to end a call. The C library uses 32 and 33.
+const ROUTINE_SIGNALS: [i32; 9] = [
+    libc::SIGCHLD,
+    libc::SIGCONT,
+    libc::SIGURG,
+    libc::SIGWINCH,
+    libc::SIGIO,
+    libc::SIGPROF,
+    libc::SIGVTALRM,
+    32,
+    33,
+];
+
+fn bit(signal: i32) -> u64 {
+    1 << (signal - 1)
+}
+
+fn signals(status: &str, label: &str) -> u64 {
+    let mask = status.lines().find_map(|line| line.strip_prefix(label));
+    mask.and_then(|it| u64::from_str_radix(it.trim(), 16).ok())
+        .unwrap_or(0)
+}
+
+fn pending(status: &str) -> u64 {
+    signals(status, "SigPnd:") | signals(status, "ShdPnd:")
+}
+
 pub(crate) fn ignores_hang_up(status: &str) -> bool {
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|it| u64::from_str_radix(it.trim(), 16).ok());
-    mask.is_some_and(|it| it & 1 == 1)
+    signals(status, "SigIgn:") & bit(libc::SIGHUP) != 0
+}
+
+/// Linux adds SIGKILL to the pending signals of each thread for any signal that ends the process.
+pub(crate) fn is_dying(status: &str) -> bool {
+    pending(status) & bit(libc::SIGKILL) != 0
+}
+
+/// Returns whether a handler waits to run, for a signal that is not routine.
+pub(crate) fn has_interrupting_signal(status: &str) -> bool {
+    let routine: u64 = ROUTINE_SIGNALS.into_iter().map(bit).sum();
+    pending(status) & signals(status, "SigCgt:") & !(signals(status, "SigBlk:") | routine) != 0
 }
 
 impl Process {
@@ -61,6 +96,20 @@ mod tests {
     fn the_mask_shows_whether_a_process_runs_under_nohup() {
         assert!(ignores_hang_up("SigBlk:\t00\nSigIgn:\t000000000000100b\n"));
         assert!(!ignores_hang_up("SigBlk:\t01\nSigIgn:\t0000000000001000\n"));
+    }
+
+    #[test]
+    fn a_signal_interrupts_if_it_is_caught_and_neither_blocked_nor_routine() {
+        let interrupts = |sent: i32, caught: u64, blocked: u64| {
+            let sent = bit(sent);
+            has_interrupting_signal(&format!(
+                "ShdPnd:\t{sent:x}\nSigBlk:\t{blocked:x}\nSigCgt:\t{caught:x}\n"
+            ))
+        };
+        assert!(interrupts(libc::SIGINT, u64::MAX, 0));
+        assert!(!interrupts(libc::SIGINT, u64::MAX, bit(libc::SIGINT)));
+        assert!(!interrupts(libc::SIGTSTP, bit(libc::SIGINT), 0));
+        assert!(!interrupts(libc::SIGURG, u64::MAX, 0));
     }
 
     #[test]

@@ -74,7 +74,9 @@ impl Table {
         let mut path = self.path_of(ino);
         if ino != at.parent {
             let target = &self.node(ino)?.entry.link_target;
-            let end = target.split(|byte| *byte == b'/').rfind(|it| !it.is_empty())?;
+            let end = target
+                .split(|byte| *byte == b'/')
+                .rfind(|it| !it.is_empty())?;
             let way: Vec<&[u8]> = self.way_up(at.parent).map(|it| &it.at.name[..]).collect();
             let depth = way.iter().position(|name| *name == end)?;
             for name in way[..depth].iter().rev() {
