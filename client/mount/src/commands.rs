@@ -1,6 +1,7 @@
 //! The commands `mount` and `umount`.
 
 mod detach;
+mod guard;
 mod keep;
 mod mount;
 mod prepare;

@@ -32,9 +32,21 @@ const START_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The keeper has just reached the cluster. So a first process that needs longer waits for a file below its own mount.
 const FIRST_SERVES_WITHIN: Duration = Duration::from_secs(60);
 /// The build of the keeper, even if its file was replaced.
-const OWN_BUILD: &str = "/proc/self/exe";
-/// Makes the kernel send all requests again that were read and not answered.
+pub(crate) const OWN_BUILD: &str = "/proc/self/exe";
 const NOTIFY_RESEND: i32 = 7;
+
+/// Returns a message to the kernel without a body: the error of a request, or a notification if `id` is 0.
+pub(crate) fn header(code: i32, id: u64) -> Vec<u8> {
+    let mut header = 16u32.to_ne_bytes().to_vec();
+    header.extend(code.to_ne_bytes());
+    header.extend(id.to_ne_bytes());
+    header
+}
+
+/// Makes the kernel send all requests again that were read and not answered.
+pub(crate) fn resend(mut device: &File) -> io::Result<()> {
+    device.write_all(&header(NOTIFY_RESEND, 0))
+}
 
 /// The local files from which mount processes are started.
 pub(crate) struct Launch {
@@ -198,10 +210,7 @@ impl Keeper {
             (state.origin.clone(), state.uses_own_build)
         };
         if origin.generation > 0 {
-            let mut header = [0; 16];
-            header[..4].copy_from_slice(&16u32.to_ne_bytes());
-            header[4..8].copy_from_slice(&NOTIFY_RESEND.to_ne_bytes());
-            (&self.device).write_all(&header)?;
+            resend(&self.device)?;
         }
         let origin = origin.encode_to_vec();
         self.notes.lock().set(Origin::key(0), Some(&origin[..]));

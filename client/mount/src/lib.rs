@@ -1,8 +1,8 @@
 //! The mount makes the tree a local directory, through FUSE. SEMANTICS.md has its promises.
 //!
 //! # Map
-//! - `commands/`: `dfsctl mount` and `dfsctl umount`. A mount has two processes: `keep.rs` runs the keeper, and `serve.rs` the
-//!   mount process.
+//! - `commands/`: `dfsctl mount` and `dfsctl umount`. A mount has three processes: `keep.rs` runs the keeper, `serve.rs` the
+//!   mount process, and `guard.rs` the guard.
 //! - `keeper.rs`: holds the connection to the kernel and the notes of the mount process, and starts that process again
 //! - `noting.rs`: writes these notes, and continues from them; `report.rs`: notes which calls wait
 //! - `fuse.rs`: translates the requests of the kernel. In its directory, `calls.rs` runs each as a task, and `answers.rs`

@@ -684,12 +684,42 @@ def replaced(a, b):
 
 @promise
 def killed(a, b):
-    """If the keeper of a mount is killed, all that was fsynced is in the cluster. Calls fail with ENOTCONN until the directory is unmounted."""
+    """If the keeper of a mount is killed, all that was fsynced is in the cluster. Calls fail with ENOTCONN until the directory is unmounted, also those that were waiting."""
+    def sleeps(task, states):
+        return (task / "stat").read_text().rpartition(") ")[2][0] in states
+
+    def make():
+        assert error_of(os.mkdir, own / "d") == errno.ENOTCONN
+
     own, pid = mount("killed", f"/{a.name}")
     file = opened(own / "f")
     os.write(file, b"safe")
     os.fsync(file)
-    os.kill(pid, signal.SIGKILL)
+    making = None
+    if can_restart(own):
+        (own / "g").touch()
+        os.stat(own)
+        process = state_of(own)["process"]
+        threads = [it for it in pathlib.Path(f"/proc/{process}/task").iterdir() if "invalidate" in (it / "comm").read_text()]
+        # The kernel holds the directory for a call, and the invalidation of a name in it waits for that call.
+        os.kill(process, signal.SIGSTOP)
+        until(lambda: is_stopped(process))
+        os.unlink(a / "g")
+        making = start(make)
+        until(lambda: sleeps(pathlib.Path(f"/proc/{making}"), "SD"))
+        until(lambda: not (b / "g").exists())
+        os.kill(int(sys.argv[2]), signal.SIGSTOP)
+        try:
+            until(lambda: is_stopped(sys.argv[2]))
+            os.kill(process, signal.SIGCONT)
+            deadline = time.monotonic() + 2  # the cluster may have stopped before it sent the notice
+            until(lambda: any(sleeps(it, "D") for it in threads) or time.monotonic() > deadline)
+            os.kill(pid, signal.SIGKILL)
+        finally:
+            os.kill(int(sys.argv[2]), signal.SIGCONT)
+    else:
+        os.kill(pid, signal.SIGKILL)
+    assert not making or code_of(making) == 0
     until(lambda: error_of(os.listdir, own) == errno.ENOTCONN)
     assert error_of(os.close, file) == errno.ENOTCONN and (b / "f").read_bytes() == b"safe"
     dfsctl("mount", own, code=11)

@@ -17,7 +17,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::mount::{Args, cannot_mount};
 use super::prepare::{Prepared, origin_of};
 use super::serve::{kernel_config, unsaved};
-use super::umount;
+use super::{guard, umount};
 use crate::fuse::Greeter;
 use crate::keeper::records::Origin;
 use crate::keeper::{Keeper, Launch, control};
@@ -175,6 +175,8 @@ async fn attach(
     let session = call.env.blocking(attach).await?;
     origin.greeting = *greeting.lock();
     let device = session.as_fd().try_clone_to_owned()?;
+    // Only the end of this process may close the socket, because the mount process can serve until then.
+    std::mem::forget(guard::start(&launch.program, device.try_clone()?)?);
     let keeper = Keeper::new(call.env.clone(), device.into(), origin, launch);
     Ok((session, Arc::new(keeper)))
 }

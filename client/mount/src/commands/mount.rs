@@ -9,7 +9,7 @@ use dfs_cli::{Call, Exit, Failure, Outcome};
 use serde_json::json;
 
 use super::prepare::prepare;
-use super::{detach, keep, replace, serve};
+use super::{detach, guard, keep, replace, serve};
 
 #[derive(clap::Args, Debug)]
 #[command(
@@ -61,6 +61,9 @@ pub struct Args {
     /// This is the mount process of a keeper
     #[arg(long, hide = true)]
     kept: bool,
+    /// This is the guard of a keeper
+    #[arg(long, hide = true)]
+    guard: bool,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -87,6 +90,11 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     }
     if args.kept {
         return Box::pin(serve::run(call, &args)).await;
+    }
+    if args.guard {
+        let env = call.env.clone();
+        let guarded = call.env.blocking(move || guard::run(&env)).await;
+        return guarded.map_err(|error| Failure::local("guard", &args.directory, &error));
     }
     if args.detached {
         return Box::pin(serve_detached(call, &args)).await;
