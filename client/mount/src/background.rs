@@ -129,6 +129,7 @@ pub(crate) async fn tick(mount: Arc<Mount>) {
                 tend(&mount, state, ino);
             }
             mount.release_idle(state);
+            mount.measure_if_due(state);
         });
     }
 }

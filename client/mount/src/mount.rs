@@ -27,6 +27,7 @@ use crate::ops::quota::Reservation;
 use crate::ops::read::{BLOCKS_AHEAD_MAX, Reader};
 use crate::rules::owners::Owners;
 use crate::rules::retries::Retries;
+use crate::rules::room::Room;
 use crate::rules::table::{Node, Past, Step, Table};
 use crate::rules::unsaved::Unsaved;
 
@@ -64,6 +65,8 @@ pub(crate) struct Mount {
     pub(crate) forgotten: Forgotten,
     /// Orders the requests that replace reservations.
     pub(crate) reserving: tokio::sync::Mutex<()>,
+    /// Orders the measurements of free space.
+    pub(crate) measuring: tokio::sync::Mutex<()>,
     runtime: Handle,
     state: Mutex<State>,
 }
@@ -92,6 +95,7 @@ pub(crate) struct State {
     pub(crate) groups: Vec<u32>,
     /// The space of the cluster, and when it was read.
     pub(crate) space: Option<(u64, Disks)>,
+    pub(crate) room: Room,
     /// By the inodes of their directories.
     pub(crate) reservations: HashMap<u64, Reservation>,
 }
@@ -272,6 +276,7 @@ impl Mount {
             releases: Releases::default(),
             forgotten: Forgotten::default(),
             reserving: tokio::sync::Mutex::default(),
+            measuring: tokio::sync::Mutex::default(),
             runtime: Handle::current(),
             state: Mutex::new(State {
                 table,
@@ -288,6 +293,7 @@ impl Mount {
                 owners: Arc::default(),
                 groups: Vec::new(),
                 space: None,
+                room: Room::default(),
                 reservations: HashMap::new(),
             }),
         }

@@ -14,6 +14,7 @@ mod past;
 pub(crate) mod quota;
 pub(crate) mod ranges;
 pub(crate) mod read;
+mod room;
 pub(crate) mod space;
 mod store;
 pub(crate) mod write;

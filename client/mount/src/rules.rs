@@ -6,5 +6,6 @@ pub(crate) mod notes;
 pub(crate) mod owners;
 pub(crate) mod processes;
 pub(crate) mod retries;
+pub(crate) mod room;
 pub(crate) mod table;
 pub(crate) mod unsaved;

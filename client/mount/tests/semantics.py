@@ -502,6 +502,36 @@ def quota(a, b):
 
 
 @promise
+def full(*_):
+    """If the disks of the cluster are full, `write` itself gets ENOSPC, and all earlier writes are stored. Writes succeed again once there is space."""
+    def fill(free):
+        space = os.statvfs(disk)
+        os.posix_fallocate(opened(disk / "ballast"), 0, space.f_bavail * space.f_frsize - free)
+
+    disk, megabyte = pathlib.Path("small").resolve(), 1 << 20
+    disk.mkdir()
+    if libc("mount", b"small", bytes(disk), b"tmpfs", 0, b"size=384m"):
+        return print("skipped a full disk: it needs root", flush=True)
+    os.environ.update(DFSCTL_CONFIG=os.path.abspath("small.toml"), DFSCTL_DEV_DIR=str(disk / "dev"))
+    try:
+        dfsctl("dev", "up", "--port", 0)
+        own, _ = mount("full")
+        file, block, count = opened(own / "f"), os.urandom(megabyte // 4), 0
+        fill(84 * megabyte)  # a unit keeps 64 MiB free
+        while not (error := error_of(os.write, file, block)):
+            count += 1
+        os.fsync(file)
+        assert error == errno.ENOSPC and count > 0 and (own / ".at/head/f").read_bytes() == block * count
+        os.truncate(disk / "ballast", 0)
+        until(lambda: error_of(os.write, file, block) == 0)
+        os.close(file)
+        return umount(own)
+    finally:
+        subprocess.run([sys.argv[1], "dev", "down"], capture_output=True, check=False)
+        libc("umount2", bytes(disk), 2)  # MNT_DETACH
+
+
+@promise
 def probes(a, _):
     """`ioctl` gets ENOTTY, `poll` finds every file ready, and `statx` works without a time of birth. The mount logs no warning for them."""
     file = opened(a / "f")

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use dfs_fs::{Writes, Written, act_for};
-use dfs_wire::v1::ActingFor;
+use dfs_wire::v1::{ActingFor, StateCause};
 use dfs_wire::{Code, Refusal};
 use fuser::Errno;
 use futures::future::join_all;
@@ -194,6 +194,12 @@ impl Mount {
             Err(_) => self.check_session(state, ino),
         }
         state.table.end_store(ino);
+        let is_full = written.as_ref().is_err_and(|it| {
+            it.code() == Code::NoSpace && it.state_cause() != StateCause::QuotaExceeded
+        });
+        if is_full {
+            state.room.note_full(self.env.elapsed_us());
+        }
         written.map(drop).map_err(errno_of_bytes)
     }
 }

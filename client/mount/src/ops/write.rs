@@ -68,6 +68,7 @@ enum Next {
     Wait,
     Store,
     Reserve(u64),
+    FindRoom,
     /// It is taken, and waits for this invalidation.
     Reach(u64),
 }
@@ -83,6 +84,14 @@ fn growth(state: &State, write: &Write) -> u64 {
         (Some(_), length) if write.appends() => length,
         (Some(size), length) => write.offset.saturating_add(length).saturating_sub(size),
     }
+}
+
+/// The pages of a mapping cannot be refused, and neither can a write that an earlier process has stored.
+fn fits_on_disks(state: &State, write: &Write, now_us: u64) -> bool {
+    let is_taken = |file: &OpenFile| file.last_write == write.request;
+    state.room.fits(write.bytes.len() as u64, now_us)
+        || write.is_of_mapping
+        || state.files.get(&write.opened.ino).is_some_and(is_taken)
 }
 
 fn is_full(file: &OpenFile) -> bool {
@@ -119,6 +128,7 @@ impl Mount {
             });
             let has_room = state.unsaved_bytes < UNSAVED_BYTES_MAX
                 && !state.is_leaving
+                && fits_on_disks(state, write, self.env.elapsed_us())
                 && state.has_credit(write.opened.ino, growth(state, write));
             let is_plain = !(write.is_durable() || needs_watch(state, write.opened.ino))
                 && mode_after(state, write).is_none();
@@ -141,6 +151,7 @@ impl Mount {
                 Next::Wait => self.env.sleep(LOOK_EVERY).await,
                 Next::Store => self.store(ino).await?,
                 Next::Reserve(bytes) => Box::pin(self.reserve(ino, bytes)).await?,
+                Next::FindRoom => Box::pin(self.find_room(write.bytes.len() as u64)).await?,
                 Next::Reach(ticket) => break ticket,
             }
         };
@@ -159,6 +170,9 @@ impl Mount {
         }
         if needs_store {
             return Ok(Next::Store);
+        }
+        if !fits_on_disks(state, write, self.env.elapsed_us()) {
+            return Ok(Next::FindRoom);
         }
         let bytes = growth(state, write);
         match state.has_credit(write.opened.ino, bytes) {
@@ -223,6 +237,7 @@ impl Mount {
             true => unsaved.append(offset, bytes, self.now_ns()),
             false => unsaved.write(offset, bytes, self.now_ns()),
         });
+        state.room.take(length);
         if added > 0 {
             state.use_credit(ino, added, self.env.elapsed_us());
         }
