@@ -17,7 +17,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use crate::keeper::{OWN_BUILD, header, resend};
 
-/// The mount process is killed a moment after the keeper, and may read requests until then. So they are asked for repeatedly.
+/// The mount process is killed a moment after the keeper, and may read requests until then. So each round ends with a resend.
 const ROUNDS: u32 = 10;
 const ROUND_MS: u8 = 200;
 /// The kernel refuses a buffer that could not hold the largest write.
