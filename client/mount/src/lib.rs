@@ -1,8 +1,8 @@
 //! The mount makes the tree a local directory, through FUSE. SEMANTICS.md has its promises.
 //!
 //! # Map
-//! - `commands/`: `dfsctl mount` and `dfsctl umount`. A mount has two processes: `keep.rs` runs the keeper, and `serve.rs` the
-//!   mount process.
+//! - `commands/`: `dfsctl mount` and `dfsctl umount`. A mount has three processes: `keep.rs` runs the keeper, `serve.rs` the
+//!   mount process, and `guard.rs` the guard.
 //! - `keeper.rs`: holds the connection to the kernel and the notes of the mount process, and starts that process again
 //! - `noting.rs`: writes these notes, and continues from them; `report.rs`: notes which calls wait
 //! - `fuse.rs`: translates the requests of the kernel. In its directory, `calls.rs` runs each as a task, and `answers.rs`
@@ -18,7 +18,7 @@
 //! - M2 A written byte is in the unsaved bytes of its file, or in the version that the table asks for. One lock covers both.
 //! - M3 The threads that invalidate hold no lock and serve no call. The kernel blocks them while a call holds a directory
 //!   or a page, so a call never waits for them while the kernel holds such a lock for it.
-//! - M4 A call runs to its end, even if its process was killed. So no change is left half done. Only a write
+//! - M4 A call runs to its end, even if a signal has ended it for its process. So no change is left half done. Only a write
 //!   that has not been taken yet is dropped.
 //! - M5 Before the kernel gets an answer, the keeper has the inodes, handles, holds and locks that it depends on, and knows
 //!   which files have unsaved bytes.

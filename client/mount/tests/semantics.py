@@ -26,6 +26,7 @@ import struct
 import subprocess
 import sys
 import termios
+import threading
 import time
 import traceback
 import urllib.request
@@ -501,6 +502,36 @@ def quota(a, b):
 
 
 @promise
+def full(*_):
+    """If the disks of the cluster are full, `write` itself gets ENOSPC, and all earlier writes are stored. Writes succeed again once there is space."""
+    def fill(free):
+        space = os.statvfs(disk)
+        os.posix_fallocate(opened(disk / "ballast"), 0, space.f_bavail * space.f_frsize - free)
+
+    disk, megabyte = pathlib.Path("small").resolve(), 1 << 20
+    disk.mkdir()
+    if libc("mount", b"small", bytes(disk), b"tmpfs", 0, b"size=384m"):
+        return print("skipped a full disk: it needs root", flush=True)
+    os.environ.update(DFSCTL_CONFIG=os.path.abspath("small.toml"), DFSCTL_DEV_DIR=str(disk / "dev"))
+    try:
+        dfsctl("dev", "up", "--port", 0)
+        own, _ = mount("full")
+        file, block, count = opened(own / "f"), os.urandom(megabyte // 4), 0
+        fill(84 * megabyte)  # a unit keeps 64 MiB free
+        while not (error := error_of(os.write, file, block)):
+            count += 1
+        os.fsync(file)
+        assert error == errno.ENOSPC and count > 0 and (own / ".at/head/f").read_bytes() == block * count
+        os.truncate(disk / "ballast", 0)
+        until(lambda: error_of(os.write, file, block) == 0)
+        os.close(file)
+        return umount(own)
+    finally:
+        subprocess.run([sys.argv[1], "dev", "down"], capture_output=True, check=False)
+        libc("umount2", bytes(disk), 2)  # MNT_DETACH
+
+
+@promise
 def probes(a, _):
     """`ioctl` gets ENOTTY, `poll` finds every file ready, and `statx` works without a time of birth. The mount logs no warning for them."""
     file = opened(a / "f")
@@ -527,20 +558,49 @@ def failed_store(a, b):
 
 @promise
 def outage(a, b):
-    """While the cluster does not answer, calls wait, and a process that waits can be killed. On a mount with `--soft`, they fail with EIO. A mount without unsaved bytes can still be unmounted."""
+    """While the cluster does not answer, calls wait, and a process that waits can be killed. A caught signal ends a call with EINTR once it has waited for 5 s, if the call can be repeated safely and the signal is not routine, as SIGURG is. On a mount with `--soft`, they fail with EIO. A mount without unsaved bytes can still be unmounted."""
+    def signalled(number, expected, *call):
+        def check():
+            signal.signal(number, lambda *_: None)
+            begun = time.monotonic()
+            threading.Timer(0.5, signal.pthread_kill, [threading.get_ident(), number]).start()
+            assert libc(*call) == expected and time.monotonic() - begun >= 5, call
+        return start(check)
+
+    def sync_late():
+        file = opened(a / "synced")
+        os.write(file, b"once")
+        os.write(ready, b"!")
+        until(lambda: is_stopped(sys.argv[2]))
+        signal.signal(signal.SIGALRM, lambda *_: None)
+        signal.alarm(1)
+        assert libc("fsync", file) == 0
+
     soft, _ = mount("soft", "--soft", "--timeout", "5s", f"/{a.name}")
     idle, _ = mount("idle", f"/{a.name}")
+    (a / "changed").mkdir()
+    changed = os.open(a / "changed", os.O_RDONLY)
+    os.stat(b)  # otherwise calls below it would wait for each other in the kernel
+    is_ready, ready = os.pipe()
+    syncing = start(sync_late)
+    os.close(ready)
+    assert os.read(is_ready, 1)
     os.kill(int(sys.argv[2]), signal.SIGSTOP)
     try:
         until(lambda: is_stopped(sys.argv[2]))
         waiting, killed = start((a / "d").mkdir), start((b / "missing").exists)
+        interrupted = signalled(signal.SIGINT, errno.EINTR, "access", bytes(b / "other"), 0)
+        patient = [signalled(signal.SIGURG, errno.ENOENT, "access", bytes(b / "third"), 0), signalled(signal.SIGINT, 0, "fchmod", changed, 0o700)]
         assert error_of(os.stat, soft / "missing") == errno.EIO
+        assert code_of(interrupted) == 0
+        time.sleep(1.5)  # now the signal of the fsync is as old
         os.kill(killed, signal.SIGTERM)
         assert code_of(killed) == -signal.SIGTERM
         umount(idle)
     finally:
         os.kill(int(sys.argv[2]), signal.SIGCONT)
     assert code_of(waiting) == 0 and (b / "d").is_dir()
+    assert [code_of(it) for it in [syncing, *patient]] == [0, 0, 0] and (b / "synced").read_bytes() == b"once"
     umount(soft)
 
 
@@ -653,12 +713,42 @@ def replaced(a, b):
 
 @promise
 def killed(a, b):
-    """If the keeper of a mount is killed, all that was fsynced is in the cluster. Calls fail with ENOTCONN until the directory is unmounted."""
+    """If the keeper of a mount is killed, all that was fsynced is in the cluster. Calls fail with ENOTCONN until the directory is unmounted, also those that were waiting."""
+    def sleeps(task, states):
+        return (task / "stat").read_text().rpartition(") ")[2][0] in states
+
+    def make():
+        assert error_of(os.mkdir, own / "d") == errno.ENOTCONN
+
     own, pid = mount("killed", f"/{a.name}")
     file = opened(own / "f")
     os.write(file, b"safe")
     os.fsync(file)
-    os.kill(pid, signal.SIGKILL)
+    making = None
+    if can_restart(own):
+        (own / "g").touch()
+        os.stat(own)
+        process = state_of(own)["process"]
+        threads = [it for it in pathlib.Path(f"/proc/{process}/task").iterdir() if "invalidate" in (it / "comm").read_text()]
+        # The kernel holds the directory for a call, and the invalidation of a name in it waits for that call.
+        os.kill(process, signal.SIGSTOP)
+        until(lambda: is_stopped(process))
+        os.unlink(a / "g")
+        making = start(make)
+        until(lambda: sleeps(pathlib.Path(f"/proc/{making}"), "SD"))
+        until(lambda: not (b / "g").exists())
+        os.kill(int(sys.argv[2]), signal.SIGSTOP)
+        try:
+            until(lambda: is_stopped(sys.argv[2]))
+            os.kill(process, signal.SIGCONT)
+            deadline = time.monotonic() + 2  # the cluster may have stopped before it sent the notice
+            until(lambda: any(sleeps(it, "D") for it in threads) or time.monotonic() > deadline)
+            os.kill(pid, signal.SIGKILL)
+        finally:
+            os.kill(int(sys.argv[2]), signal.SIGCONT)
+    else:
+        os.kill(pid, signal.SIGKILL)
+    assert not making or code_of(making) == 0
     until(lambda: error_of(os.listdir, own) == errno.ENOTCONN)
     assert error_of(os.close, file) == errno.ENOTCONN and (b / "f").read_bytes() == b"safe"
     dfsctl("mount", own, code=11)
