@@ -24,6 +24,7 @@ import mmap
 import os
 import pathlib
 import random
+import re
 import signal
 import socket
 import subprocess
@@ -33,6 +34,7 @@ import urllib.request
 
 from cluster import DFSCTL, PATIENCE, until
 from three_nodes import ThreeNodes
+from trees import FILES_PER_DIRECTORY, make_tree, store_sample
 
 
 def state_of(cluster, directory):
@@ -87,7 +89,15 @@ def together(calls):
 
 def pjdfstest(a, _b, _local, arguments, _cluster):
     assert arguments.pjdfstest, "name its directory with --pjdfstest"
-    print(run("prove", "-r", arguments.pjdfstest.resolve() / "tests", cwd=a).strip().splitlines()[-2])
+
+    def prove(tests):
+        (a / tests.name).mkdir()
+        return int(re.search(r"Tests=(\d+)", run("prove", "-r", tests, cwd=a / tests.name))[1])
+
+    # The tests often sleep until a time has changed. Some look at the times of their directory, so they cannot share one.
+    groups = sorted({it.parent for it in arguments.pjdfstest.resolve().glob("tests/*/*.t")})
+    with concurrent.futures.ThreadPoolExecutor(len(groups)) as pool:
+        print(f"{sum(pool.map(prove, groups))} checks")
 
 
 def change(path, file, kind, offset, content):
@@ -292,12 +302,6 @@ def kills(a, b, local, arguments, cluster):
     print(f"{saved} files were fsynced during {arguments.kills} turns; {failed} got EIO from {sum(killed.values())} kills of a mount process")
 
 
-def make_nodes(directory, numbers):
-    for number in numbers:
-        (directory / str(number // 1000)).mkdir(exist_ok=True)
-        os.mknod(directory / str(number // 1000) / str(number))
-
-
 def memory(a, _b, _local, arguments, cluster):
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
@@ -307,7 +311,8 @@ def memory(a, _b, _local, arguments, cluster):
             return int(answer.read().split(b"\ndfs_mount_inodes ")[1].split()[0])
 
     count, size = arguments.cached_files, arguments.sparse_gib << 30
-    together([(make_nodes, a, range(count * part // 8, count * (part + 1) // 8)) for part in range(8)])
+    store_sample(cluster, "sample")
+    make_tree(cluster, "sample", f"/{a.name}/files", count)
     places = [size * part // 16 for part in range(16)] + [size - (1 << 20)]
     with open(a / "sparse", "wb") as file:
         for offset in places:
@@ -315,11 +320,12 @@ def memory(a, _b, _local, arguments, cluster):
             file.write(random.Random(offset).randbytes(1 << 20))
     with Mount(cluster, "measured", "--inodes", str(arguments.inodes), "--metrics", address) as mount:
         own, process = mount.path / a.name, mount.process()
-        directories = [it for it in own.iterdir() if it.is_dir()]
-        assert sum(path.is_file() for directory in directories for path in directory.iterdir()) == count
-        until("the kernel has forgotten files", lambda: inodes() <= max(arguments.inodes, len(directories) + 3))
+        directories = list((own / "files").iterdir())
+        assert len({entry.stat().st_ino for directory in directories for entry in os.scandir(directory)}) == count
+        until("the kernel has forgotten files", lambda: inodes() <= max(arguments.inodes, len(directories) + 4))
         print(f"after {count} files, of which {inodes()} are cached, the mount has used {mount.usage()}")
-        run("dd", f"if={own / 'sparse'}", f"of={own / 'copy'}", "bs=1M", "conv=sparse,fsync")  # it reads every byte
+        # dd reads every byte. In the page cache, they would make the kernel forget the cached files.
+        run("dd", f"if={own / 'sparse'}", f"of={own / 'copy'}", "bs=1M", "iflag=direct", "conv=sparse,fsync")
         print(f"after a copy of {arguments.sparse_gib} GiB, it has used {mount.usage()}")
         assert mount.process() == process and peak_mib(process) + peak_mib(mount.pid) <= arguments.memory_mib
     with open(a / "copy", "rb") as file:
@@ -342,6 +348,8 @@ def main():
     chosen = arguments.parts.split(",") if arguments.parts else list(parts)[0 if arguments.pjdfstest else 1:]
     if unknown := set(chosen) - set(parts):
         parser.error(f"there is no part {unknown.pop()}")
+    if arguments.cached_files % FILES_PER_DIRECTORY:
+        parser.error(f"--cached-files must be a multiple of {FILES_PER_DIRECTORY}")
     options = ["--allow-other", "--with", "suid,dev"] if os.geteuid() == 0 else []
     with tempfile.TemporaryDirectory() as work, ThreeNodes(arguments.dfsctl, pathlib.Path(work) / "cluster") as cluster:
         os.chmod(work, 0o755)  # pjdfstest acts as other users
