@@ -7,6 +7,8 @@ The exit code is 1 if a test fails that is not among the exceptions in this scri
 """
 import argparse
 import collections
+import functools
+import multiprocessing
 import os
 import pathlib
 import shutil
@@ -130,7 +132,7 @@ def run(name, system, work, args):
     command += [args.suite, results, str(args.disk_gib), PREPARE[system] + RUN]
     done = subprocess.run(command, cwd=work, env=variables, stdin=subprocess.DEVNULL, capture_output=True, text=True)
     if not (results / "out").exists():
-        sys.exit(f"cannot prepare the test {name}:\n{done.stdout}{done.stderr}")
+        raise RuntimeError(f"cannot prepare the test {name}:\n{done.stdout}{done.stderr}")
     if (results / f"{name}.notrun").exists():
         return "not run", " ".join((results / f"{name}.notrun").read_text().split())
     if done.returncode in (124, 137):
@@ -166,11 +168,17 @@ def judge(name, work, args):
     return outcome, reason
 
 
+def timed(name, work, args):
+    begun = time.monotonic()
+    outcome, reason = judge(name, work, args)
+    return name, time.monotonic() - begun, outcome, reason
+
+
 def sum_up(outcomes):
     for outcome in ["not run", "left out", "failed as expected", "failed", "passed"]:
         print(f"\n{outcome}: {sum(map(len, outcomes[outcome].values()))}")
         for reason, names in sorted(outcomes[outcome].items(), key=lambda it: -len(it[1])):
-            print(f"{len(names):5}  {reason}{': ' if reason else ''}{' '.join(names)}")
+            print(f"{len(names):5}  {reason}{': ' if reason else ''}{' '.join(sorted(names))}")
 
 
 def main():
@@ -180,20 +188,22 @@ def main():
     parser.add_argument("--dfsctl", default="target/release/dfsctl")
     parser.add_argument("--group", default="quick", help="a group of the suite, such as `auto`; default: quick")
     parser.add_argument("--seconds", type=int, default=300, help="the time limit of each test; default: 300")
+    parser.add_argument("--jobs", type=int, default=1, help="the tests that run at once, each with its own disk; default: 1")
     parser.add_argument("--disk-gib", type=int, default=4, help="the size of the disk in memory; default: 4")
     parser.add_argument("--ext4", action="store_true", help="repeats each test that fails on ext4 in a loop file")
     parser.add_argument("--results", type=lambda it: pathlib.Path(it).resolve(), default="target/xfstests", help="keeps outputs and logs")
     args = parser.parse_args()
     clean_up_at_sigterm()
     outcomes = collections.defaultdict(lambda: collections.defaultdict(list))
-    with tempfile.TemporaryDirectory() as work:
+    with tempfile.TemporaryDirectory() as work, multiprocessing.Pool(args.jobs, clean_up_at_sigterm) as pool:
         make_tools(pathlib.Path(work, "tools"), args.dfsctl)
         os.mkdir(f"{work}/root")
-        for name in args.tests or [TWO_MOUNTS, *tests_of(args.suite, args.group)]:
-            begun = time.monotonic()
-            outcome, reason = judge(name, work, args)
+        names = args.tests or [TWO_MOUNTS, *tests_of(args.suite, args.group)]
+        for name, seconds, outcome, reason in pool.imap_unordered(functools.partial(timed, work=work, args=args), names):
             outcomes[outcome][reason].append(name)
-            print(f"{name} {time.monotonic() - begun:5.1f} s  {outcome}  {reason}", flush=True)
+            print(f"{name} {seconds:5.1f} s  {outcome}  {reason}", flush=True)
+        pool.close()
+        pool.join()
     sum_up(outcomes)
     sys.exit(1 if outcomes["failed"] else 0)
 
