@@ -179,6 +179,8 @@ fn contents_are_the_models_and_the_same_in_every_format() {
                     entry.map(|entry| v1::Entry {
                         inode: 0,
                         log_time_us: 0,
+                        // It is a lower bound, which depends on the rows that hold the extents.
+                        hole_bytes: 0,
                         ..entry
                     })
                 };

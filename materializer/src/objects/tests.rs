@@ -332,9 +332,8 @@ fn an_upload_is_joined_by_reference_and_its_directory_waits_for_it() {
         .plan(&op(Op::ChangeObject(Box::new(stored))), None, None);
     rig.alone.fly(stored.unwrap());
     let delete = request("d/old", Change::Delete(v1::DeleteObject::default()));
-    let delete = rig
-        .alone
-        .plan(&op(Op::ChangeObject(Box::new(delete))), None, None);
+    let delete = op(Op::ChangeObject(Box::new(delete)));
+    let delete = rig.alone.plan(&delete, None, None);
     assert!(matches!(delete, Err(Unplanned::Blocked(_))), "{delete:?}");
 }
 

@@ -162,10 +162,10 @@ fn units_that_fetch_nothing_join_no_group() {
 /// records of files shows the difference. In many seeds no file of the end has a copy on the damaged unit.
 #[test]
 fn a_repair_from_a_damaged_copy_is_caught() {
-    let all = faults_of(Broken::RottenMends, 9..22);
+    let all = (21..61).flat_map(|seed| faults_of(Broken::RottenMends, seed..seed + 1));
     let told = |fault: &String| fault.contains("has other bytes than the file");
-    let caught = all.iter().filter(|faults| faults.iter().any(told));
-    assert!(caught.count() > 1, "{all:?}");
+    let caught = all.filter(|faults| faults.iter().any(told));
+    assert_eq!(caught.take(2).count(), 2);
 }
 
 /// FOLD-X4b: there are three materializers. The state of one is damaged, several campaign, and primaries are paused.

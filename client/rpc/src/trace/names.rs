@@ -27,7 +27,7 @@ const fn of(
 #[rustfmt::skip]
 pub const NAMES: &[Name] = &[
     of("cli.command", "cli", "command, exit, cause", "A whole command: the root of its trace. If it failed, the cause is the problem that stopped the cluster."),
-    of("s3.request", "client", "operation, status", "A request to a gateway for S3, until its answer begins: the root of its trace."),
+    of("s3.request", "client", "operation, status, cause", "A request to a gateway for S3, until its answer begins: the root of its trace. It has a cause if the gateway has refused it."),
     of("fs.operation", "client", "kind", "An operation of the library that takes several steps. It is present only if it begins the trace."),
     of("fs.write", "client", "path", "Writes a whole file: stores its contents, and then commits it."),
     of("fs.read", "client", "kind", "A read request to a materializer, with all its attempts."),
