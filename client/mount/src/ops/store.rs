@@ -194,11 +194,11 @@ impl Mount {
             Err(_) => self.check_session(state, ino),
         }
         state.table.end_store(ino);
-        let is_full = written.as_ref().is_err_and(|it| {
+        let lacks_space = written.as_ref().is_err_and(|it| {
             it.code() == Code::NoSpace && it.state_cause() != StateCause::QuotaExceeded
         });
-        if is_full {
-            state.room.note_full(self.env.elapsed_us());
+        if lacks_space {
+            state.room.distrust();
         }
         written.map(drop).map_err(errno_of_bytes)
     }

@@ -40,8 +40,14 @@ impl Room {
         (self.measured_us, self.is_used) = (now_us, false);
     }
 
-    pub(crate) fn note_full(&mut self, now_us: u64) {
+    /// Makes the next write measure again. A refused store does not show that other files lack space: its policy may need
+    /// more units than theirs.
+    pub(crate) fn distrust(&mut self) {
         (self.limit, self.is_used) = (0, false);
+    }
+
+    pub(crate) fn note_full(&mut self, now_us: u64) {
+        self.distrust();
         self.full_until_us = now_us + FULL_FOR_US;
     }
 
@@ -70,10 +76,14 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_store_stops_writes_for_a_moment_even_if_the_disks_are_not_known() {
+    fn a_refused_store_asks_for_a_measurement_and_only_a_refused_write_stops_others() {
         let mut room = Room::default();
         room.note_measured(0, None, 0);
         assert!(room.fits(1 << 50, 0));
+        room.distrust();
+        assert!(!room.fits(1, 0) && !room.is_full(0));
+        room.note_measured(0, Some(SHARE), 0);
+        assert!(room.fits(1, 0));
         room.note_full(0);
         assert!(!room.fits(1, 0) && room.is_full(0) && !room.is_full(FULL_FOR_US));
     }
