@@ -384,14 +384,6 @@ impl Filesystem for Kernel {
 
     fn fsync(&self, req: &Request, ino: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
         let (call, opened) = (self.begin(req, ino, "fsync"), opened_of(ino, handle));
-        // The kernel ends a synchronous write through its pages with this request, and an append must not be repeated.
-        if !opened.is_direct()
-            && self
-                .0
-                .with(|state| state.file(ino.0).is_ok_and(|it| it.unsaved.has_appended()))
-        {
-            self.0.forbid_interrupt(req.request_id().0);
-        }
         self.serve(call, reply, |m| async move { m.sync(opened).await });
     }
 

@@ -572,6 +572,7 @@ def outage(a, b):
         os.write(file, b"once")
         os.write(ready, b"!")
         until(lambda: is_stopped(sys.argv[2]))
+        pathlib.Path("/proc/self/comm").write_bytes(b"cut \xc3")  # the kernel may cut a name inside a character
         signal.signal(signal.SIGALRM, lambda *_: None)
         signal.alarm(1)
         assert libc("fsync", file) == 0

@@ -208,20 +208,19 @@ async fn interrupted(mount: &Mount, call: &Call, begun_us: u64) {
     call.signal.clone().arrives().await;
     loop {
         mount.env.sleep(LOOK_EVERY).await;
-        let path = format!("/proc/{}/status", call.pid);
-        let status = mount.env.blocking(|| std::fs::read_to_string(path)).await;
+        let status = mount.status_of(call.process()).await;
         let is_late = mount.env.elapsed_us() >= begun_us + INTERRUPTS_AFTER_US;
         let is_repeatable = mount
             .calls
             .lock()
             .get(&call.id)
             .is_some_and(|it| it.is_repeatable);
-        let ends = match status {
-            Ok(status) => {
+        let ends = match status.is_empty() {
+            false => {
                 is_dying(&status) || (is_late && is_repeatable && has_interrupting_signal(&status))
             }
             // A process in another namespace cannot be seen, and has to stay killable.
-            Err(_) => is_late,
+            true => is_late,
         };
         if ends {
             return;

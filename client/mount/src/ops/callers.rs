@@ -91,7 +91,7 @@ impl Mount {
     }
 
     /// A process that this mount cannot see has the id 0, for which the text is empty.
-    pub(super) async fn status_of(&self, process: Process) -> String {
+    pub(crate) async fn status_of(&self, process: Process) -> String {
         let path = format!("/proc/{}/status", process.pid);
         let status = self.env.blocking(move || std::fs::read(path)).await;
         String::from_utf8_lossy(&status.unwrap_or_default()).into_owned()
