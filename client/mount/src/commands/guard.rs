@@ -13,6 +13,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use dfs_env::Env;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use crate::keeper::{OWN_BUILD, header, resend};
@@ -44,20 +45,54 @@ pub(super) fn run(env: &Env) -> io::Result<()> {
     let device = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     let mut channel = UnixStream::from(io::stdout().as_fd().try_clone_to_owned()?);
     channel.read_to_end(&mut Vec::new())?;
+    stop_blocking(&device)?;
     let mut request = vec![0; REQUEST_BYTES];
     for _ in 0..ROUNDS {
         let until = env.now() + Duration::from_millis(u64::from(ROUND_MS));
         while env.now() < until {
             let mut waiting = [PollFd::new(device.as_fd(), PollFlags::POLLIN)];
-            // Reading fails once the directory is unmounted.
-            if poll(&mut waiting, PollTimeout::from(ROUND_MS)) == Ok(1)
-                && (&device).read(&mut request)? >= 16
-            {
-                let id = u64::from_ne_bytes(std::array::from_fn(|at| request[8 + at]));
-                let _ = (&device).write_all(&header(-libc::ENOTCONN, id)); // some requests take no answer
+            if poll(&mut waiting, PollTimeout::from(ROUND_MS)) == Ok(1) {
+                refuse_next(&device, &mut request)?;
             }
         }
         let _ = resend(&device); // Linux before 6.9 cannot
     }
     Ok(())
+}
+
+/// The mount process may take a request between `poll` and `read`. A read that waits would then prevent its resend.
+fn stop_blocking(device: &File) -> io::Result<()> {
+    fcntl(device, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+    Ok(())
+}
+
+/// Answers one request, if there is one. Fails once the directory is unmounted.
+fn refuse_next(mut device: &File, request: &mut [u8]) -> io::Result<()> {
+    match device.read(request) {
+        Ok(16..) => {
+            let id = u64::from_ne_bytes(std::array::from_fn(|at| request[8 + at]));
+            let _ = device.write_all(&header(-libc::ENOTCONN, id)); // some requests take no answer
+            Ok(())
+        }
+        Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_guard_does_not_wait_for_a_request_that_another_process_has_taken() {
+        let (mut kernel, device) = UnixStream::pair().unwrap();
+        let (device, mut request) = (File::from(OwnedFd::from(device)), [0; 64]);
+        stop_blocking(&device).unwrap();
+        refuse_next(&device, &mut request).unwrap();
+        kernel.write_all(&header(1, 7)).unwrap();
+        refuse_next(&device, &mut request).unwrap();
+        let mut answer = [0; 16];
+        kernel.read_exact(&mut answer).unwrap();
+        assert_eq!(answer.to_vec(), header(-libc::ENOTCONN, 7));
+    }
 }
