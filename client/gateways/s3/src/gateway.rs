@@ -2,6 +2,7 @@
 use crate::authorize::KnownRules;
 use crate::downloads::Downloads;
 use crate::http::host::Domains;
+use crate::http::kept::KeptBodies;
 use crate::http::traces::Traces;
 use crate::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
@@ -36,6 +37,7 @@ pub(crate) struct Gateway {
     pub(crate) limits: Arc<dyn S3ConfigProvider>,
     pub(crate) form_limits: Arc<dyn S3ConfigProvider>,
     pub(crate) forms: Semaphore,
+    pub(crate) kept_bodies: KeptBodies,
     pub(crate) downloads: Downloads,
 }
 
@@ -59,6 +61,7 @@ impl Gateway {
             limits: Arc::new(StaticConfigProvider::new(Arc::new(limits))),
             form_limits: Arc::new(StaticConfigProvider::new(Arc::new(form_limits))),
             forms: Semaphore::new(FORMS_AT_ONCE),
+            kept_bodies: KeptBodies::new(),
             downloads: Downloads::new(),
         }
     }

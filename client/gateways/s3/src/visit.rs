@@ -3,6 +3,7 @@ use crate::authorize::{Peer, Requester, Signer};
 use crate::details::version_text;
 use crate::errors::{error, no_such_bucket, no_such_key, refused, unmet_condition};
 use crate::gateway::Gateway;
+use crate::http::kept::Share;
 use crate::users::Client;
 use bytes::Bytes;
 use dfs_cli::moment::Moment;
@@ -54,6 +55,7 @@ pub(crate) struct Visit {
     pub(crate) body_error: parking_lot::Mutex<Option<S3Error>>,
     /// The body of a request with XML, as it was sent.
     pub(crate) xml: parking_lot::Mutex<Vec<u8>>,
+    pub(crate) kept_body: parking_lot::Mutex<Share>,
     /// The name of the file in a form.
     pub(crate) file_name: OnceLock<String>,
     /// The field `tagging` of a form.
@@ -109,6 +111,7 @@ impl Visit {
             is_body_read: AtomicBool::new(false),
             body_error: parking_lot::Mutex::new(None),
             xml: parking_lot::Mutex::default(),
+            kept_body: parking_lot::Mutex::default(),
             file_name: OnceLock::new(),
             form_tags: OnceLock::new(),
             lsn: AtomicU64::new(0),

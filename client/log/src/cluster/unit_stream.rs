@@ -190,7 +190,7 @@ fn hear(lane: &Lane, unit: usize, credits: &[v1::Credit]) {
 /// Detects a unit that stages nothing.
 struct Watch {
     staged_idx: u64,
-    /// The begin of the wait for the unit; `None` while it has staged everything.
+    /// The start of the wait for the unit; `None` while it has staged everything.
     since: Option<Instant>,
     /// Set when the hold begins. It is not extended, because a busy lane wakes its streams more often than any hold
     /// lasts.

@@ -18,6 +18,8 @@ use std::sync::atomic::Ordering;
 
 /// The fields before the file of a form must fit. No more is read without a right signature.
 const FORM_HEAD_BYTES: usize = 128 << 10;
+/// `s3s` reads the whole body of any other operation before it calls it.
+const STREAMED: [&str; 2] = ["PutObject", "UploadPart"];
 /// The XML of these operations is checked as it was sent. `s3s` limits its size.
 const WITH_XML: [&str; 16] = [
     "CompleteMultipartUpload",
@@ -44,6 +46,7 @@ pub(super) struct Guarded {
     ready: VecDeque<Bytes>,
     chunks: Option<Chunks>,
     is_form: bool,
+    received_bytes: u64,
 }
 
 impl Guarded {
@@ -57,6 +60,7 @@ impl Guarded {
             ready: VecDeque::new(),
             chunks: None,
             is_form: false,
+            received_bytes: 0,
         }
     }
 
@@ -123,10 +127,18 @@ impl Guarded {
             if WITH_XML.contains(&operation) {
                 self.visit.xml.lock().extend_from_slice(&bytes);
             }
+            self.received_bytes += bytes.len() as u64;
             match &mut self.chunks {
                 Some(chunks) => chunks.take(bytes, &mut self.ready)?,
                 None => self.ready.push_back(bytes),
             }
+            // Forms have a limit of their own.
+            let kept = match self.is_form || STREAMED.contains(&operation) {
+                true => self.chunks.as_ref().map_or(0, Chunks::kept_bytes),
+                false => self.received_bytes,
+            };
+            let all = &self.visit.gateway.kept_bodies;
+            all.grow(&mut self.visit.kept_body.lock(), kept)?;
         }
         Ok(self.ready.pop_front())
     }

@@ -27,6 +27,8 @@ pub(crate) struct Chunks {
     is_signed: bool,
     expected: Expected,
     line: Vec<u8>,
+    /// The size of the newest chunk.
+    size: u64,
 }
 
 fn malformed() -> S3Error {
@@ -45,7 +47,17 @@ impl Chunks {
                 .starts_with(b"UNSIGNED-"),
             expected: Expected::Size,
             line: Vec::new(),
+            size: 0,
         })
+    }
+
+    /// Returns the bytes that have arrived of a signed chunk that is not complete.
+    pub(crate) fn kept_bytes(&self) -> u64 {
+        match self.expected {
+            Expected::Data(left) if self.is_signed => self.size - left,
+            Expected::End if self.is_signed => self.size,
+            _ => 0,
+        }
     }
 
     /// Takes the next bytes of the body, and adds those that `s3s` is to see.
@@ -112,8 +124,26 @@ impl Chunks {
                     &message,
                 ));
             }
-            Some(size) => self.expected = Expected::Data(size),
+            Some(size) => (self.size, self.expected) = (size, Expected::Data(size)),
         }
         Ok(Vec::new())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_incomplete_part_of_a_signed_chunk_is_kept() {
+        let kept = |payload: &[u8]| {
+            let mut chunks = Chunks::of(payload).unwrap();
+            ["a;s\r\n", "0123", "456789", "\r\n2;s\r\n0"].map(|piece| {
+                chunks.take(piece.into(), &mut VecDeque::new()).unwrap();
+                chunks.kept_bytes()
+            })
+        };
+        assert_eq!(kept(b"STREAMING-AWS4-HMAC-SHA256-PAYLOAD"), [0, 4, 10, 1]);
+        assert_eq!(kept(b"STREAMING-UNSIGNED-PAYLOAD-TRAILER"), [0; 4]);
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod chunks;
 pub(crate) mod cors;
 mod front;
 pub(crate) mod host;
+pub(crate) mod kept;
 pub(crate) mod listener;
 mod rewrite;
 pub(crate) mod screen;
