@@ -419,9 +419,17 @@ impl Stream {
 impl StreamEnd {
     async fn make_pin(&self, fs: &Fs, options: v1::PinOptions) -> Result<Committed, Refusal> {
         let is_in_main = self.top.tree() == MAIN_TREE;
-        if !is_in_main || !fs.stat_itself(&self.top, When::Head).await?.is_directory() {
+        let what = format!("cannot replicate {}:{}", self.profile, self.top);
+        let is_directory = match Box::pin(fs.stat_itself(&self.top, When::Head)).await {
+            Err(refusal) if refusal.code() == Code::NotFound => {
+                let refusal = Refusal::new(Code::NotFound, what, "there is no such directory");
+                return Err(refusal.advice("Create it first; both directories must exist"));
+            }
+            found => found?.is_directory(),
+        };
+        if !is_in_main || !is_directory {
             let why = "a stream needs a directory of the main tree";
-            return Err(Refusal::new(Code::WrongKind, self.top.to_string(), why));
+            return Err(Refusal::new(Code::WrongKind, what, why));
         }
         let id = PinId::of_stream(&self.name);
         Box::pin(fs.create_pin(&id, &self.top, When::Head, options)).await

@@ -31,7 +31,7 @@ pub(super) struct End {
     pub(super) backlog: Backlog,
     /// The feed continues here, at the beginning of a record.
     unread: FeedCursor,
-    /// Since the pin was moved, changes were handled, or changes of other directories were passed.
+    /// Since the pin was moved, changes were handled, or changes that are not sent were passed.
     has_news: bool,
     has_passed: bool,
     moved_us: u64,
@@ -141,6 +141,8 @@ impl End {
         let feed = self.fs.resume_feed(&self.top, self.unread);
         let (mut feed, mut record) = (feed.until(lsn).with_details(), Vec::new());
         while let Some(events) = Box::pin(feed.next_page()).await? {
+            // The pin must also pass events that are not sent, or they would count as waiting.
+            self.has_passed |= !events.is_empty();
             for event in events {
                 if (record.first()).is_some_and(|it: &v1::FeedEvent| it.lsn != event.lsn) {
                     Box::pin(self.add_record(&record)).await?;

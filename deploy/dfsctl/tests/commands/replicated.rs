@@ -45,6 +45,8 @@ fn a_two_way_stream_settles_conflicts_and_keeps_the_other_version() {
     let (system, _other) = two_systems();
     let said = system.refused(2, "repl create stream demo /demo /".split(' '));
     assert!(said.contains("in the same cluster"), "{said}");
+    let said = system.refused(3, "repl create stream demo /demo other:/no".split(' '));
+    assert!(said.contains("cannot replicate other:/no"), "{said}");
     let large = "0123456789".repeat(10_000);
     put(&system, "/demo/large", &large);
     put(&system, "other:/demo/f", "old");
@@ -53,7 +55,10 @@ fn a_two_way_stream_settles_conflicts_and_keeps_the_other_version() {
         &system,
         "repl create stream demo /demo other:/demo --two-way --paused",
     );
+    let behind = || system.json("repl get demo")["lag_records"].clone();
+    assert_ne!(behind(), 0, "the entries that exist are not sent");
     let idle = ok(&system, "repl run demo --until-idle");
+    assert_eq!(behind(), 0);
     assert_eq!(
         idle,
         "stream/demo is idle after 2 changes and 0 conflicts\n"
@@ -62,6 +67,7 @@ fn a_two_way_stream_settles_conflicts_and_keeps_the_other_version() {
     assert!(ok(&system, "getfacl other:/demo/large").contains("user:1234:r"));
 
     let earlier = put(&system, "/demo/f", "earlier");
+    assert_ne!(behind(), 0);
     put(&system, "other:/demo/f", "later");
     ok(&system, "mv /demo/f /demo/g");
     // It also runs from the other end.
@@ -72,6 +78,7 @@ fn a_two_way_stream_settles_conflicts_and_keeps_the_other_version() {
     let shown = system.json("repl get demo");
     assert_eq!(shown["peer"], "other:/demo");
     assert_eq!(shown["conflicts"], 1);
+    assert_eq!(shown["lag_us"], 0);
 
     ok(&system, "repl delete demo -y");
     assert_eq!(ok(&system, "--profile other repl list -o name"), "");

@@ -1,4 +1,5 @@
 //! Makes, runs, shows and deletes streams, which replicate a directory between two clusters.
+mod lag;
 pub(super) mod running;
 
 use super::Replication;
@@ -12,6 +13,7 @@ use dfs_cli::{Exit, ask, figures, parse_bytes, pins, quote};
 use dfs_env::Backoff;
 use dfs_fs::{Code, Fs, Refusal, Stream, StreamEnd, StreamOptions, StreamProgress};
 use dfs_wire::v1::{self, NamedPinKind, PinId, PinPolicy, StateCause};
+use lag::Lag;
 use prost::Message;
 use serde_json::json;
 use std::ffi::{OsStr, OsString};
@@ -245,15 +247,22 @@ pub(super) async fn all(call: &Call) -> Outcome<Vec<Replication>> {
     }
     let status = Box::pin(fs.status()).await?;
     let running: Vec<&v1::StreamReport> = streams::reports(&status).collect();
-    Ok(seen
-        .value
-        .iter()
-        .map(|report| shown(report, &running, seen.lsn))
-        .collect())
+    let mut all = Vec::new();
+    for report in &seen.value {
+        let pin = report.pin.clone().unwrap_or_default();
+        let lag = Box::pin(lag::at(&fs, &pin, seen.lsn, call.env.wall_us())).await;
+        let lag = lag.unwrap_or(Lag {
+            records: report.lag_records,
+            us: report.lag_us,
+            is_copying: false,
+        });
+        all.push(shown(report, lag, &running, seen.lsn));
+    }
+    Ok(all)
 }
 
 /// A cluster knows only the lag of its own changes. Users who may only observe see no settings.
-fn shown(report: &v1::PinReport, running: &[&v1::StreamReport], lsn: u64) -> Replication {
+fn shown(report: &v1::PinReport, lag: Lag, running: &[&v1::StreamReport], lsn: u64) -> Replication {
     let pin = report.pin.clone().unwrap_or_default();
     let settings = Stream::settings_of(&pin).ok();
     let direction = settings
@@ -273,12 +282,15 @@ fn shown(report: &v1::PinReport, running: &[&v1::StreamReport], lsn: u64) -> Rep
     let state = match pin.state() == v1::PinState::Active && !pin.blocks_writers {
         true if trouble.is_some() => "failing",
         true if is_paused => "paused",
+        true if lag.is_copying => "copying",
         _ => pin.state_word(),
     };
     let peer = settings.map(|it| format!("{}:{}", it.peer_profile, it.peer_path));
     let position = v1::StreamPosition::decode(&pin.position[..]).unwrap_or_default();
     let mut json = pins::figures_json(report);
     json["state"] = state.into();
+    json["lag_records"] = lag.records.into();
+    json["lag_us"] = lag.us.into();
     json["trouble"] = trouble.clone().into();
     json["direction"] = direction.into();
     json["peer"] = peer.clone().into();
@@ -291,8 +303,8 @@ fn shown(report: &v1::PinReport, running: &[&v1::StreamReport], lsn: u64) -> Rep
         "stream".to_owned(),
         or_dash(peer.map(|it| quote::one_line(&it))),
         state.to_owned(),
-        or_dash(sends.then(|| figures::thousands(report.lag_records))),
-        or_dash(sends.then(|| figures::span(Duration::from_micros(report.lag_us)))),
+        or_dash(sends.then(|| figures::thousands(lag.records))),
+        or_dash(sends.then(|| figures::span(Duration::from_micros(lag.us)))),
     ];
     let mut details = vec![
         ("PATH", pins::path(&pin)),

@@ -26,7 +26,7 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
 fn failing(stream: &v1::StreamReport) -> Option<Problem> {
     let (name, trouble) = (&stream.name, quote::one_line(&stream.trouble));
     let act = format!(
-        "fix the cause; the stream then continues by itself, or at once after: dfsctl repl resume {name}"
+        "follow this advice; unless you must delete the stream, it then continues by itself, or at once after: dfsctl repl resume {name}"
     );
     (!stream.trouble.is_empty())
         .then(|| Problem::of(format!("stream/{name} fails: {trouble}")).act(act))
