@@ -32,6 +32,7 @@ LEFT_OUT = {
 # These tests are expected to fail.
 EXCEPTIONS = {
     "reads do not set the access time, and a record that sets it would also change the time of change": "003",
+    "all attributes of a file share 64 KiB, and on FUSE the test stores a value of that size beside another one": "020",
     "/proc/locks lists only locks that the kernel keeps itself, and those hold only on one machine": "504",
 }
 TWO_MOUNTS = "locktest"
