@@ -11,6 +11,7 @@ use dfs_cli::quote;
 use dfs_cli::remote::Cluster;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::{Entry, Seen, Status};
+use dfs_wire::CONTROL_SHARD;
 use dfs_wire::roles::ShardRole;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -65,7 +66,8 @@ async fn hangs(call: &Call, typed: &OsStr, cluster: &Cluster, status: &Status) -
     let waits = waits.unwrap_or_else(|| "the reason is not known".into());
     let path = quote::shown(typed.as_encoded_bytes());
     let verdict = format!("{path} cannot be read now: {waits}");
-    let (owner, owned) = owner(status);
+    // The map of shards could not be read either.
+    let (owner, owned) = owner(status, CONTROL_SHARD);
     let mut lines = vec![verdict.clone(), format!("  {owner}")];
     lines.extend(owned["why"].as_str().map(|why| format!("  {why}")));
     lines.dedup();
@@ -88,7 +90,7 @@ async fn there(call: &Call, place: ResolvedAddress, seen: Seen<Entry>, status: &
         .into_iter()
         .map(|(group, extents)| held(status, group, extents))
         .collect();
-    let (owner, owned) = owner(status);
+    let (owner, owned) = owner(status, shard_of(&place, status).await?);
     let mut away: Vec<String> = held.iter().flat_map(Held::problems).collect();
     let mut is_readable = held.iter().all(Held::is_readable);
     if is_readable && seen.value.is_file() {
@@ -218,26 +220,36 @@ fn to_json(held: &Held) -> Value {
     json!({ "group": held.group, "extents": held.extents, "units": held.units, "away": held.away })
 }
 
-/// Returns the primary of the shard that has the path. There is only one shard so far.
-fn owner(status: &Status) -> (String, Value) {
+/// Returns the shard that has the path. It asks only a cluster with several shards, because older ones refuse the request.
+async fn shard_of(place: &ResolvedAddress, status: &Status) -> Outcome<u64> {
+    let is_divided = (status.materializers.iter())
+        .any(|(_, answer)| answer.as_ref().is_ok_and(|it| !it.shards.is_empty()));
+    // FOLD-L1: all branches belong to shard 0.
+    if !is_divided || place.at.tree() != 0 {
+        return Ok(CONTROL_SHARD);
+    }
+    let map = place.fs.shards().await?.value.map.unwrap_or_default();
+    let shard = map.shards.get(map.place_of(place.at.path()));
+    Ok(shard.map_or(CONTROL_SHARD, |it| it.id))
+}
+
+/// Returns the materializer that plans for a shard: its own primary, or else that of the cluster.
+fn owner(status: &Status, shard: u64) -> (String, Value) {
     let end = status.sequencer.next_lsn;
     let mut answers = status
         .materializers
         .iter()
         .filter_map(|(member, answer)| Some((member, answer.as_ref().ok()?)));
+    let own = (answers.clone()).find(|(_, answer)| answer.other_shard() == Some(shard));
     let primary = answers.clone().find(|(_, answer)| answer.is_primary());
-    let Some((member, answer)) = primary else {
+    let Some((member, answer)) = own.or(primary) else {
         let why = "no primary materializer answers: nothing can be written";
-        // Replicas also know their shard.
-        let shard = answers.next().map(|(_, answer)| answer.shard);
+        let shard = answers.next().map(|_| shard);
         return (why.to_owned(), json!({ "shard": shard, "why": why }));
     };
-    let (shard, term, applied, node) = (
-        answer.shard,
-        answer.term,
-        answer.applied_lsn,
-        member.node_id,
-    );
+    let (applied, node) = (answer.applied_lsn, member.node_id);
+    let led = answer.shards.iter().find(|it| it.node_id == node);
+    let term = led.map_or(answer.term, |it| it.term);
     let line = format!(
         "shard {shard}, primary materializer {node} at {}, term {term}, folded up to {applied}; the log ends before {end}",
         member.address
