@@ -26,7 +26,7 @@ use dfs_wire::{Code, Refusal, v1};
 use futures::future::BoxFuture;
 use prost::Message;
 
-use crate::read::moment_of;
+use crate::read::predates_renewal;
 use crate::replay::{Census, ExtentSource, State};
 use crate::state::walk::store_failed;
 use copy::{Copier, Earlier};
@@ -226,9 +226,8 @@ fn lineage_of(
 ) -> Result<v1::LogLineage, Refusal> {
     let lineage = whole.until(origin.lsn);
     let mut fits = lineage.cluster_id() == &origin.cluster_id[..];
-    for part in lineage.parts.iter().filter(|it| it.from_lsn <= origin.lsn) {
-        let time_us = moment_of(state.snapshot(), part.from_lsn)?.log_time_us;
-        fits &= !(1..part.log_time_us).contains(&time_us);
+    for part in &lineage.parts {
+        fits &= !predates_renewal(state.snapshot(), part.from_lsn, part.log_time_us)?;
     }
     if fits {
         return Ok(lineage);

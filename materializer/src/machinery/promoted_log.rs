@@ -49,12 +49,7 @@ pub(super) async fn run(hub: Arc<RoleHub>) {
 
 fn check_against(history: &v1::HistoryAnswer, folded: &Snapshot) -> Result<(), Refusal> {
     for renewal in &history.renewals {
-        if folded.stamp.lsn < renewal.from_lsn {
-            continue;
-        }
-        let moment = read::moment_of(folded, renewal.from_lsn)?;
-        // 0 means that the time is older than the kept history, so the record was folded long after it.
-        if (1..renewal.log_time_us).contains(&moment.log_time_us) {
+        if read::predates_renewal(folded, renewal.from_lsn, renewal.log_time_us)? {
             let why = format!(
                 "the sequencers were lost and recovered, and the log has other records from LSN {} on",
                 renewal.from_lsn

@@ -286,6 +286,26 @@ fn a_snapshot_keeps_exactly_one_lsn_until_it_is_removed() {
     assert_eq!(rig.stored(), [10]);
 }
 
+/// FOLD-K2: the index of times keeps the row of a snapshot, which says nothing about a later promotion or restore.
+#[test]
+fn a_snapshot_before_a_renewal_does_not_contradict_it_below_the_floor() {
+    let mut rig = Rig::new();
+    rig.act(create("snapshot/a", 0));
+    let lsns: Vec<u64> = (0..18).map(|_| rig.write("f", 1)).collect();
+    let renewed = lsns[9];
+    let predates =
+        |rig: &Rig, time_us| read::predates_renewal(rig.alone.snapshot(), renewed, time_us);
+    let time_us = log_time_us(renewed);
+    assert_eq!(predates(&rig, time_us), Ok(false));
+    assert_eq!(predates(&rig, time_us + 1), Ok(true));
+
+    rig.forget_all();
+    let swept = read::moment_of(rig.alone.snapshot(), renewed).unwrap();
+    assert!((1..time_us).contains(&swept.log_time_us), "{swept:?}");
+    assert_eq!(predates(&rig, time_us), Ok(false));
+    assert_eq!(predates(&rig, log_time_us(rig.last()) + 1), Ok(true));
+}
+
 /// FOLD-W5: the rows and extents of the source stay until the copy has its own.
 #[test]
 fn a_large_copy_survives_the_removal_of_its_snapshot() {

@@ -38,7 +38,7 @@ pub(crate) use known::{EXTENTS_MAX, known};
 pub use list::list;
 pub(crate) use list::list_located;
 pub use moment::{Moment, moment_of, resolve_time};
-pub(crate) use moment::{check_floor, check_readable, readable_at};
+pub(crate) use moment::{check_floor, check_readable, predates_renewal, readable_at};
 pub(crate) use pins::{pins, range_pins};
 pub(crate) use references::references;
 pub(crate) use same_bytes::sum_of;

@@ -115,6 +115,24 @@ pub fn moment_of(snapshot: &Snapshot, lsn: u64) -> Result<Moment, Refusal> {
     })
 }
 
+/// Returns whether the state contradicts a log whose records have at least this log time from `from_lsn` on (LOG.md §6).
+///
+/// An LSN below the floor may have lost its row of time, and would then show that of an earlier pinned LSN. So the floor
+/// is checked in its place.
+pub(crate) fn predates_renewal(
+    snapshot: &Snapshot,
+    from_lsn: u64,
+    log_time_us: u64,
+) -> Result<bool, Refusal> {
+    if snapshot.stamp.lsn < from_lsn {
+        return Ok(false);
+    }
+    let floor = floor(snapshot).map_err(store_failed)?;
+    let lsn = floor.clamp(from_lsn, snapshot.stamp.lsn);
+    // 0 means that the index has no time for it.
+    Ok((1..log_time_us).contains(&moment_of(snapshot, lsn)?.log_time_us))
+}
+
 fn number(row: &Bytes) -> Result<u64, ViewError> {
     let bytes = row
         .first_chunk()
