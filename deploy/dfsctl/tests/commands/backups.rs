@@ -177,7 +177,7 @@ fn a_backup_is_restored_as_a_path_and_as_a_cluster_without_its_source() {
 }
 
 /// Flips a bit in each stored copy of the extents that have this text.
-fn damage(dir: &std::path::Path, text: &str) {
+pub(crate) fn damage(dir: &std::path::Path, text: &str) {
     for entry in std::fs::read_dir(dir).expect("listed") {
         let path = entry.expect("read").path();
         if path.is_dir() {

@@ -1,4 +1,5 @@
 //! Mirrors one system in another one, with the commands of the help texts.
+use crate::backups::damage;
 use crate::host::{Host, live_units};
 use crate::system::{System, assert_equal_trees, lsn, until};
 use serde_json::Value;
@@ -105,6 +106,23 @@ fn a_mirror_outlives_its_source() {
     assert_has(&west, "third");
     assert!(ok(&west, &format!("cat /first@{before}")) == "first".repeat(50_000));
     assert_eq!(ok(&west, "repl list -o name"), "");
+}
+
+#[test]
+fn a_damaged_file_of_a_mirror_is_named() {
+    let (east, west) = pair();
+    // Without the source, the mirror cannot repair the file first.
+    ok(&east, "dev down");
+    ok(&west, "dev down");
+    damage(&west.path("dev"), "firstfirst");
+    ok(&west, "dev up");
+    let verified = west.run("repl verify west --only contents".split(' '));
+    assert_eq!(verified.code, 13, "{}", verified.stderr);
+    assert!(
+        verified.stderr.contains("cannot read /first"),
+        "{}",
+        verified.stderr
+    );
 }
 
 #[test]

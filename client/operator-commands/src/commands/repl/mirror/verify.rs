@@ -126,10 +126,14 @@ async fn compare(call: &Call, source: &Peer, own: &Fs, args: &Args) -> Outcome<V
 /// Reads every file of the main tree. The client compares the bytes with the checksums in the records of the source.
 async fn read_all(call: &Call, fs: &Fs, lsn: u64, name: &str) -> Outcome<Contents> {
     let walk = fs.walk(&Address::default(), When::Lsn(lsn));
-    let reads = walk.map(|found| async move { read(fs, found?).await });
+    let reads = walk.map(|found| async move {
+        let found = found?;
+        let outcome = read(fs, &found).await;
+        Ok::<_, Refusal>((found.address, outcome))
+    });
     let mut reads = reads.buffer_unordered(FILES_AT_ONCE).boxed_local();
     let mut contents = Contents::default();
-    while let Some(outcome) = reads.next().await {
+    while let Some((address, outcome)) = reads.try_next().await? {
         match outcome {
             Ok(None) => continue,
             Ok(Some(bytes)) => contents.bytes += bytes,
@@ -137,6 +141,7 @@ async fn read_all(call: &Call, fs: &Fs, lsn: u64, name: &str) -> Outcome<Content
                 contents.unreadable += 1;
                 call.failed(&Failure {
                     exit: Exit::Violation,
+                    what: format!("cannot read {address}"),
                     advice: format!(
                         "Fetch it from the source again: dfsctl repl verify {name} --repair"
                     ),
@@ -151,7 +156,7 @@ async fn read_all(call: &Call, fs: &Fs, lsn: u64, name: &str) -> Outcome<Content
 }
 
 /// Returns the size of a file, and `None` for other entries.
-async fn read(fs: &Fs, found: Walked) -> Result<Option<u64>, Refusal> {
+async fn read(fs: &Fs, found: &Walked) -> Result<Option<u64>, Refusal> {
     if found.entry.kind != Kind::File || found.entry.special.is_some() {
         return Ok(None);
     }
