@@ -122,9 +122,9 @@ def cut(arguments, source, mirror, rate):
         lsn = last_lsn(source)
         time.sleep(arguments.cut_seconds)
         assert state(mirror)["mirrored_lsn"] <= lsn, "records have passed the cut"
+    records, seconds = last_lsn(source) - lsn, catch_up(source, mirror)
     figures = load.end()
     assert figures["errors"] == 0, figures["first_error"]
-    records, seconds = last_lsn(source) - lsn, catch_up(source, mirror)
     compare(mirror, 1)
     print(f"after a cut of {arguments.cut_seconds} s, the mirror caught up with {records:,} records in {seconds:.1f} s")
 
