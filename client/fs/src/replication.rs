@@ -8,6 +8,7 @@
 //! - `nodes.rs`: the rows that say which inodes are the same entry, and where they are
 //! - `names.rs`, `obstacles.rs`, `contents.rs`: decide the next write for a change
 //! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
+//! - `overlap.rs`: refuses a second stream for the same entries
 
 mod backlog;
 mod changes;
@@ -16,6 +17,7 @@ mod end;
 mod names;
 mod nodes;
 mod obstacles;
+mod overlap;
 mod run;
 mod spool;
 mod write;
@@ -142,7 +144,8 @@ pub struct Stream {
 
 impl Stream {
     /// Makes the pins of a stream in both clusters, and returns the record in the source. It is paused, and the entries that
-    /// exist are its first changes. `options` has the budget and the policy of both pins.
+    /// exist are its first changes. `options` has the budget and the policy of both pins. `Conflict`: another stream
+    /// between these clusters has some of its entries, in the same direction.
     pub async fn create(
         source: &StreamEnd,
         target: &StreamEnd,
@@ -171,6 +174,7 @@ impl Stream {
         let of_target = options_of(target, source, Side::Target);
         // Most refusals then come before anything is written.
         Box::pin(source.make_pin(&source.fs.with_dry_run(true), of_source.clone())).await?;
+        Box::pin(overlap::check(source, target, is_two_way)).await?;
         Box::pin(target.make_pin(&target.fs, of_target)).await?;
         let made = Box::pin(source.make_pin(&source.fs, of_source)).await;
         if made.as_ref().is_err_and(|refusal| refusal.get().not_done) {

@@ -117,6 +117,30 @@ fn opposite_streams_do_not_send_a_change_back() {
 }
 
 #[test]
+fn a_second_stream_for_the_same_entries_is_refused() {
+    let (system, _other) = two_systems();
+    ok(&system, "mkdir /demo/in /demo2");
+    ok(&system, "mkdir other:/demo/in other:/demo2");
+    let create = |rest: &str| format!("repl create stream {rest} --paused");
+    ok(&system, &create("demo /demo other:/demo"));
+    for directories in [
+        "/demo other:/demo",
+        "/demo/in other:/demo2",
+        "/ other:/demo2",
+        "/demo2 other:/demo/in",
+        "other:/demo /demo --two-way",
+    ] {
+        let said = system.refused(4, create(&format!("second {directories}")).split(' '));
+        assert!(said.contains("stream/demo between the same"), "{said}");
+    }
+    assert_eq!(ok(&system, "--profile other repl list -o name"), "demo\n");
+    ok(&system, &create("beside other:/demo2 /demo2 --two-way"));
+    system.refused(4, create("second /demo2 other:/demo2").split(' '));
+    ok(&system, "repl delete demo -y");
+    ok(&system, &create("second /demo/in other:/demo/in"));
+}
+
+#[test]
 fn the_primary_runs_a_stream_unless_it_is_paused() {
     let (system, other) = two_systems();
     ok(
