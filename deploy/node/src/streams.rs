@@ -141,6 +141,7 @@ impl Runner {
                 let (stream, trouble) = (self.name.as_str(), trouble.as_str());
                 tracing::warn!(stream, trouble, "a stream has failed, and is tried again");
             }
+            self.report.lock().set_code(refusal.code());
             self.report.lock().trouble = trouble;
             // After a conflict, the former primary has run it for a moment.
             let backoff = match refusal.is_retryable() || refusal.code() == Code::Conflict {
@@ -176,6 +177,8 @@ impl Runner {
 
     async fn run(&mut self, env: &Env) -> Result<Infallible, Refusal> {
         let mut stream = Box::new(Box::pin(self.open(env)).await?);
+        // Only the waiting changes show that a directory was moved, and `repl resume` must hear of that.
+        Box::pin(stream.advance(0)).await?;
         self.report.lock().is_open = true;
         loop {
             let progress = Box::pin(stream.advance(ROUND_CHANGES)).await?;

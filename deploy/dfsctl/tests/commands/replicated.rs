@@ -173,6 +173,12 @@ fn the_primary_runs_a_stream_unless_it_is_paused() {
     ok(&other, "safemode leave");
     ok(&system, "repl resume demo");
     arrives(&system, "other:/demo/i", "later");
+
+    ok(&system, "repl pause demo");
+    ok(&system, "mv /demo /moved");
+    let said = system.refused(11, "repl resume demo".split(' '));
+    assert!(said.contains("/demo was moved or removed"), "{said}");
+    assert!(said.contains("dfsctl repl delete demo"), "{said}");
 }
 
 #[test]

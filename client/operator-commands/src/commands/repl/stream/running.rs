@@ -114,16 +114,16 @@ pub(super) async fn start(
     let has_tried =
         |it: &v1::StreamReport| it.runner == runner && (it.is_open || !it.trouble.is_empty());
     let report = report_when(call, fs, name, |report| report.is_some_and(has_tried)).await?;
-    // Without trouble, it is still listing a large directory.
-    let Some(failing) = report.filter(|it| has_tried(it) && !it.is_open) else {
+    // Without trouble, it runs, or is still reading many waiting changes.
+    let Some(failing) = report.filter(|it| it.runner == runner && !it.trouble.is_empty()) else {
         return Ok(lsn);
     };
     let what = format!("stream/{name} exists, but the primary of its source cannot run it");
     let advice = format!(
-        "It keeps trying. Fix the cause, or name other credentials: dfsctl repl resume {name}"
+        "Follow that advice; the primary keeps trying. Unless you must delete the stream, this tries again at once, and can name other credentials: dfsctl repl resume {name}"
     );
     Err(Failure::new(
-        Exit::Unavailable,
+        Exit::of(failing.code()),
         what,
         quote::one_line(&failing.trouble),
         advice,
