@@ -120,6 +120,16 @@ struct Replication {
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    let for_streams = match &args {
+        Args::Pause { name } => Some(("pause", name)),
+        Args::Resume(args) => Some(("resume", &args.name)),
+        Args::Run(args) => Some(("run", &args.name)),
+        Args::Delete { name, .. } => Some(("delete", name)),
+        _ => None,
+    };
+    if let Some((verb, name)) = for_streams {
+        Box::pin(mirror::check_is_stream(call, verb, name)).await?;
+    }
     match args {
         Args::Create(Create::Mirror(args)) => Box::pin(mirror::create(call, args)).await,
         Args::Create(Create::Stream(args)) => Box::pin(stream::create(call, args)).await,

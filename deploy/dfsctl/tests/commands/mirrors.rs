@@ -54,6 +54,13 @@ fn pair() -> (System, System) {
 fn a_mirror_outlives_its_source() {
     let (east, west) = pair();
     assert_eq!(east.json("repl list")["items"][0]["pin"], "mirror/west");
+    for verb in ["pause", "resume", "run", "delete"] {
+        for system in [&east, &west] {
+            let said = system.refused(11, ["repl", verb, "west"]);
+            assert!(said.contains("dfsctl pin delete mirror/west"), "{said}");
+        }
+    }
+    east.refused(3, ["repl", "pause", "north"]);
     let create = format!("repl create mirror east --peer {}", address(&west));
     assert!(
         east.refused(11, create.split(' '))

@@ -328,6 +328,32 @@ async fn check_empty(own: &Cluster, last_lsn: u64) -> Outcome<bool> {
     ))
 }
 
+/// Refuses a command for streams in a mirror, and for the name of a mirror of this cluster.
+pub(super) async fn check_is_stream(call: &Call, verb: &str, name: &str) -> Outcome {
+    let own = call.connections.cluster().await?;
+    let what = format!("cannot {verb} {name}");
+    if let Some(mirror) = history(call, &own.connector).await?.mirror {
+        let (name, pin) = (&mirror.name, v1::PinId::of_mirror(&mirror.name));
+        let why = format!("this cluster is the mirror {name}, and the command is only for streams");
+        let advice = format!(
+            "A mirror follows while its cluster runs. To end it, stop this cluster, or keep its files with: dfsctl repl promote {name} --force. Then run in its source: dfsctl pin delete {pin}"
+        );
+        return Err(Failure::new(Exit::State, what, why, advice));
+    }
+    // The command itself reports all other refusals.
+    let (stream, pin) = (v1::PinId::of_stream(name), v1::PinId::of_mirror(name));
+    let found = Box::pin(own.fs.pin(&stream)).await;
+    let is_missing = found.is_err_and(|it| it.code() == Code::NotFound);
+    if !is_missing || Box::pin(own.fs.pin(&pin)).await.is_err() {
+        return Ok(());
+    }
+    let why = "it is a mirror of this cluster, and the command is only for streams";
+    let advice = format!(
+        "A mirror follows while its cluster runs. To end it, stop or promote that cluster. Then run here: dfsctl pin delete {pin}"
+    );
+    Err(Failure::new(Exit::State, what, why, advice))
+}
+
 /// Returns the mirrors of this cluster.
 pub(super) async fn followers(call: &Call) -> Outcome<Vec<Replication>> {
     let own = call.connections.cluster().await?;

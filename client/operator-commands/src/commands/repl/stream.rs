@@ -54,7 +54,7 @@ pub struct CreateArgs {
 #[derive(clap::Args, Debug)]
 pub struct RunArgs {
     /// The name of the stream
-    name: String,
+    pub(super) name: String,
     /// The profile of the other cluster; default: the one with which the stream was created
     #[arg(long, value_name = "PROFILE")]
     peer: Option<String>,
