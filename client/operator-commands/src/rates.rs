@@ -103,7 +103,7 @@ fn row(role: &Role, id: &str, before: &Book, now: &Book, seconds: f64) -> Row {
     let bytes = role.bytes.iter().map(|name| grown(name, &own));
     Row {
         name: format!("{word}/{id}"),
-        state: now.state(&format!("dfs_{word}_role"), &own),
+        state: state(now, role, id),
         requests,
         kinds,
         refused: (requests - grown(&total, &[own[0], ("outcome", "ok")])).max(0.0),
@@ -113,6 +113,17 @@ fn row(role: &Role, id: &str, before: &Book, now: &Book, seconds: f64) -> Row {
         queue: fullest(now, role, id),
         lag: (role.name == RoleName::Unit).then(|| now.sum("dfs_unit_records_behind", &own)),
         memory: now.one("dfs_node_resident_bytes", &[]),
+    }
+}
+
+/// The metric for roles calls the primary of a further shard a replica, which it is for shard 0.
+fn state(now: &Book, role: &Role, id: &str) -> String {
+    let own = [(role.label, id)];
+    let state = now.state(&format!("dfs_{}_role", role.name.as_str()), &own);
+    let leads = now.sum("dfs_materializer_leads_shard", &own) > 0.0;
+    match leads && state == "replica" {
+        true => "leads a shard".to_owned(),
+        false => state,
     }
 }
 

@@ -97,6 +97,25 @@ fn a_role_that_was_opened_anew_counts_from_nothing() {
 }
 
 #[test]
+fn the_primary_of_a_further_shard_is_no_replica() {
+    let state = |role: &str, leads: f64| {
+        let (own, with_role) = ([("node", "4")], [("node", "4"), ("role", role)]);
+        let answer = v1::FiguresAnswer {
+            figures: vec![
+                figure("dfs_materializer_requests_total", &own, Value::Count(1)),
+                figure("dfs_materializer_role", &with_role, Value::Level(1.0)),
+                figure("dfs_materializer_leads_shard", &own, Value::Level(leads)),
+            ],
+            ..Default::default()
+        };
+        rows(&answer, &answer, 2.0).remove(0).state
+    };
+    assert_eq!(state("replica", 1.0), "leads a shard");
+    assert_eq!(state("replica", 0.0), "replica");
+    assert_eq!(state("primary", 1.0), "primary");
+}
+
+#[test]
 fn lag_is_against_whoever_is_furthest() {
     let level = |name: &str, label: &str, id: &str, level: f64| v1::FiguresAnswer {
         figures: vec![figure(name, &[(label, id)], Value::Level(level))],
