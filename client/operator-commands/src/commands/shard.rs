@@ -6,6 +6,7 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::json::put_bytes;
 use dfs_cli::output::{Column, Item};
 use dfs_cli::quote;
+use dfs_fs::Address;
 use dfs_wire::v1::change_shards::Change;
 use dfs_wire::{CONTROL_SHARD, v1};
 use serde_json::json;
@@ -175,7 +176,7 @@ fn list_leases(call: &Call, all: &v1::ShardList, lsn: u64) -> Outcome {
 fn get(call: &Call, all: &v1::ShardList, lsn: u64, named: &str) -> Outcome {
     let map = all.map.clone().unwrap_or_else(v1::ShardMap::undivided);
     let place = match named.starts_with('/') {
-        true => Some(map.place_of(named.as_bytes())),
+        true => Some(map.place_of(Address::new(named)?.path())),
         false => (map.shards.iter()).position(|it| named.parse::<u64>() == Ok(it.id)),
     };
     let Some(place) = place else {
