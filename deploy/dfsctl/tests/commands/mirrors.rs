@@ -147,6 +147,10 @@ fn roles_are_exchanged_and_a_former_source_is_rewound() {
     // Both clusters accept changes now.
     ok(&east, "repl promote east -y --force");
     put(&west, "late");
+    put(&west, "gone");
+    ok(&west, "branch create trial");
+    ok(&west, "rm /gone");
+    ok(&west, "put late trial:/own");
     let last = put(&east, "fourth");
     let create = format!("repl create mirror west --peer {at_east}");
     assert!(west.refused(11, create.split(' ')).contains("it has files"));
@@ -162,6 +166,10 @@ fn roles_are_exchanged_and_a_former_source_is_rewound() {
             .contains("/late")
     );
     assert!(exported("files/third").is_err());
+    for (name, is_exported) in [("own", true), ("gone", true), ("late", false)] {
+        let found = exported(&format!("branches/trial/{name}"));
+        assert_eq!(found.is_ok(), is_exported, "{name}");
+    }
 
     follows(&west, last);
     assert_eq!(ok(&west, "ls /"), ok(&east, "ls /"));

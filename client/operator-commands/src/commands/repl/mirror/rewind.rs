@@ -7,9 +7,10 @@ use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::options::local_path;
 use dfs_cli::{Exit, ask, events, figures};
-use dfs_fs::{Address, Fs, Kind, When};
+use dfs_fs::{Address, Fs, Kind, MAIN_TREE, When};
 use dfs_wire::{Code, v1};
 use futures::TryStreamExt;
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, File};
 use std::io::{self, BufWriter, Write};
@@ -138,11 +139,13 @@ impl Export<'_> {
                 "the oldest of these records are no longer kept, so the export has all files, but not all changes",
             );
         }
-        let mut files = Box::pin(self.files(0, self.dir.join("files"))).await?;
+        let (top, mut in_main) = (self.dir.join("files"), BTreeSet::new());
+        let mut files = Box::pin(self.files(MAIN_TREE, top, &mut in_main)).await?;
         let branches = self.fs.pins(v1::NamedPinKind::Branch).await?.value;
         for pin in branches.into_iter().filter_map(|report| report.pin) {
             let tree = self.fs.branch(&pin.name).await?.tree;
-            files += Box::pin(self.files(tree, self.dir.join("branches").join(&pin.name))).await?;
+            let top = self.dir.join("branches").join(&pin.name);
+            files += Box::pin(self.files(tree, top, &mut in_main)).await?;
         }
         let synced = File::open(self.dir).and_then(|dir| Ok(rustix::fs::syncfs(dir)?));
         synced.map_err(|error| Failure::local("sync", self.dir, &error))?;
@@ -168,12 +171,25 @@ impl Export<'_> {
     }
 
     /// Writes the last version of each file of a tree that these records have changed, and returns their number.
-    async fn files(&self, tree: u64, top: PathBuf) -> Outcome<u64> {
+    /// The main tree adds the inodes and LSNs of its versions to `in_main`, and a branch leaves these out. Other versions that
+    /// a branch has inherited are written, because the main tree no longer has them.
+    async fn files(
+        &self,
+        tree: u64,
+        top: PathBuf,
+        in_main: &mut BTreeSet<(u64, u64)>,
+    ) -> Outcome<u64> {
         let (when, mut count) = (When::Lsn(self.lsns.end - 1), 0);
         let mut walk = self.fs.walk(&Address::root(tree), when);
         while let Some(found) = walk.try_next().await? {
             let entry = &found.entry;
             if entry.kind != Kind::File || entry.special.is_some() || entry.lsn < self.lsns.start {
+                continue;
+            }
+            let version = (entry.inode, entry.lsn);
+            if tree == MAIN_TREE {
+                in_main.insert(version);
+            } else if in_main.contains(&version) {
                 continue;
             }
             let mut file = Written::create(top.join(OsStr::from_bytes(found.address.path())))?;
