@@ -20,6 +20,9 @@ use crate::lag::Lag;
 use crate::placement::Placement;
 use crate::role::MirrorConfig;
 
+/// Replaces the advice of a source that denies a request, which is meant for a person with a profile.
+const NEW_CREDENTIALS: &str = "Give the mirror the credentials of an administrator of the source: run `dfsctl repl create mirror` here again, with --peer-ca and the flags after it";
+
 /// The pause between looks at the settings, the members and the end of the source.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// The pause after a failure.
@@ -206,7 +209,10 @@ impl Hub {
 
     /// Notes why a task has failed, or that it works.
     pub(crate) fn note(&self, job: Job, refusal: Option<&Refusal>) {
-        let trouble = refusal.map(|it| format!("{it}. {}", it.get().advice));
+        let trouble = refusal.map(|it| match it.code() {
+            Code::Denied => format!("{it}. {NEW_CREDENTIALS}"),
+            _ => format!("{it}. {}", it.get().advice),
+        });
         let trouble = trouble.unwrap_or_default();
         let mut troubles = self.troubles.lock();
         if troubles[job as usize].is_empty() && !trouble.is_empty() {

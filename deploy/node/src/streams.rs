@@ -136,6 +136,14 @@ impl Runner {
             let tasks = Tasks(self.env.group("stream"));
             let Err(refusal) = Box::pin(self.run(&tasks.0)).await;
             drop(tasks);
+            // The advice of the target is meant for a person with a profile.
+            let refusal = match refusal.code() {
+                Code::Denied => refusal.advice(format!(
+                    "Give the source the credentials of an administrator of the target, with --peer-ca and the flags after it: dfsctl repl resume {}",
+                    self.name
+                )),
+                _ => refusal,
+            };
             let trouble = format!("{refusal}. {}", refusal.get().advice);
             if self.failures == 0 {
                 let (stream, trouble) = (self.name.as_str(), trouble.as_str());
@@ -177,7 +185,7 @@ impl Runner {
 
     async fn run(&mut self, env: &Env) -> Result<Infallible, Refusal> {
         let mut stream = Box::new(Box::pin(self.open(env)).await?);
-        // Only the waiting changes show that a directory was moved, and `repl resume` must hear of that.
+        // Only the waiting changes show that a directory was moved, and `repl resume` must report that.
         Box::pin(stream.advance(0)).await?;
         self.report.lock().is_open = true;
         loop {

@@ -6,7 +6,7 @@ use dfs_wire::{Code, Refusal, v1};
 use super::{Stream, StreamEnd};
 use crate::address::Address;
 
-/// One end of an existing stream.
+/// The pin of an existing stream in one cluster.
 struct Existing {
     name: String,
     top: Address,

@@ -239,6 +239,8 @@ fn a_mirror_of_a_secured_source_is_only_for_administrators() {
     assert!(said.contains("this cluster does not"), "{said}");
     require_security(&west);
     west.refused(5, create(&alice).split(' '));
+    let said = west.refused(5, create("").split_whitespace());
+    assert!(said.contains("with --peer-ca"), "{said}");
 
     ok(&west, "user add bob");
     let key = west.json("key create bob");
@@ -292,4 +294,11 @@ fn an_open_mirror_stops_when_its_source_begins_to_require_credentials() {
             .is_some_and(|it| it.contains("requires credentials"))
     });
     assert_eq!(ok(&west, "ls /"), "first\n");
+
+    ok(&west, "dev down");
+    east.write("admin", "wrong");
+    ok(&west, "dev up");
+    mirror(&west, |it| {
+        it["trouble"].to_string().contains("with --peer-ca")
+    });
 }

@@ -213,4 +213,9 @@ fn a_stream_between_secured_clusters_needs_administrators_and_keeps_permissions(
     system.refused(5, ["cat", "alice:/demo/closed"]);
     put(&system, "boss:/demo/back", &large);
     arrives(&system, "/demo/back", &large);
+
+    ok(&system, "repl pause demo");
+    other.write("admin", "wrong");
+    let said = system.refused(5, "repl resume demo".split(' '));
+    assert!(said.contains("with --peer-ca"), "{said}");
 }

@@ -70,6 +70,12 @@ impl Peer {
         };
         Box::pin(opening).await.map_err(|refusal| {
             let why = refusal.to_string();
+            let refusal = match refusal.code() {
+                Code::Denied => refusal.advice(
+                    "Name the credentials of an administrator there, with --peer-ca and the flags after it",
+                ),
+                _ => refusal,
+            };
             Failure {
                 what: format!("cannot use the cluster at {}", source.sequencers.join(", ")),
                 why,

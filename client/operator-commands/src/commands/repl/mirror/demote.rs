@@ -40,5 +40,10 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     call.messages.note(&format!(
         "neither cluster accepts changes now\n  do: run on the peer: dfsctl repl promote {name}"
     ));
+    if !args.files.is_empty() {
+        call.messages.note(
+            "the promotion ends the credentials that this cluster has for the peer\n  do: afterwards, make new ones there, and name them here with: dfsctl repl create mirror",
+        );
+    }
     Ok(())
 }

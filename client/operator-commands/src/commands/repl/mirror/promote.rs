@@ -172,7 +172,7 @@ async fn serving(call: &Call, own: &Cluster) -> Outcome {
             // FOLD-Y6: the users of the source are in force now.
             Err(refusal) if refusal.code() == Code::Denied => {
                 call.messages.note(
-                    "the users of the source are in force now, without their access keys\n  do: get a new one: dfsctl security recover",
+                    "the users of the source are in force now, without their access keys\n  do: get a new one, on the machine of a sequencer: dfsctl security recover USER --dir DIR",
                 );
                 return Ok(());
             }
