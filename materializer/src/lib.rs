@@ -8,7 +8,7 @@
 //! - `objects`: the keys of buckets as entries, for plans and reads
 //! - `permit`: decides what a verified user may do, for plans and reads
 //! - `snapshot`: converts a complete state to bytes and back (SNAPSHOT.md)
-//! - `shard`: the rules for a replica of one shard and for its primary, which turn an input into actions
+//! - `shard`: the rules for a replica and for the primary of a shard, which turn an input into actions
 //! - `control`: the decisions for the whole cluster, which the shard that contains CONTROL makes
 //! - `access`: the rules for changes of users, groups and keys
 //! - [`replay`]: folds frames without a cluster, and reads the result; [`restore`]: founds a cluster from such a state

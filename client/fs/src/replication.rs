@@ -1,4 +1,4 @@
-//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F11).
+//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F12).
 //!
 //! The stream reads the feeds of both clusters, and handles the earliest waiting change first. So every change that waits in
 //! the receiving cluster is a later one, which its sender did not know. `deploy/docs/streams.md` has the rule for these.

@@ -198,7 +198,7 @@ impl PinReport {
         self.budget_bytes > 0 && self.used_bytes() >= self.budget_bytes - self.budget_bytes / 5
     }
 
-    /// Returns the lag of a consumer. An archive reports its own age, because its pin rests while nothing changes.
+    /// Returns the lag of a consumer, a stream or a mirror. An archive reports its own age, because its pin rests while nothing changes.
     pub fn consumer_lag_us(&self) -> u64 {
         let is_archive = |pin: &NamedPin| pin.kind() == NamedPinKind::Archive;
         match self.pin.as_ref().is_some_and(is_archive) {

@@ -1,4 +1,4 @@
-//! The rules for a replica of one shard, and for its primary. They do no I/O: they turn an input into actions.
+//! The rules for a materializer: a replica of the whole tree, and the primary of at most one shard. They do no I/O.
 //!
 //! [`Shard::step`] takes an [`Input`] with the time, and returns [`Action`]s. `machinery/` waits for events, folds
 //! the log and carries out the actions. [`Shard`] consists of parts. Each part keeps one kind of facts and does not
@@ -99,7 +99,7 @@ pub(crate) struct Own {
     pub(crate) dir: Option<PathBuf>,
 }
 
-/// A replica of one shard. `A` identifies who waits for an answer.
+/// A replica of the whole tree, which may lead a shard. `A` identifies who waits for an answer.
 pub(crate) struct Shard<A> {
     own: Own,
     clocks: Clocks,

@@ -26,7 +26,7 @@ const PAGE_ENTRIES: u32 = 1_000;
 #[derive(Default)]
 pub(crate) struct Forgotten {
     places: Mutex<Places>,
-    /// One search runs at a time.
+    /// Lets only one search run at a time.
     searching: tokio::sync::Mutex<()>,
 }
 

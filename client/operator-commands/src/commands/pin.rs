@@ -1,4 +1,4 @@
-//! `dfsctl pin`: shows, changes and deletes the pins of snapshots, consumers and archives.
+//! `dfsctl pin`: shows, changes and deletes pins of all kinds.
 use clap::{Subcommand, ValueEnum};
 use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;

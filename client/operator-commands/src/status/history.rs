@@ -23,7 +23,7 @@ fn log_bytes(status: &Status) -> u64 {
     bytes.sum()
 }
 
-/// Returns the pins of consumers and archives. Only the primary counts their files.
+/// Returns the pins of consumers, archives, streams and mirrors. Only the primary counts their files.
 pub(super) fn range_pins(status: &Status) -> &[v1::PinReport] {
     let answers = status.materializers.iter();
     let answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());

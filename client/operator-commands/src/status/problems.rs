@@ -8,7 +8,7 @@
 //! - `mirror.rs`: a mirror that fails, or is behind
 //! - `outdated.rs`: units that wait for a person to choose their directory
 //! - `backups.rs`: scheduled backups that fail, are behind, or are damaged
-//! - `pins.rs`: consumers and archives that lag, or exceed their budgets; snapshots that fill the disks
+//! - `pins.rs`: pins that lag, or exceed their budgets; snapshots that fill the disks; streams that fail
 //! - `room.rs`: too few members, or full ones
 //! - `sequencers.rs`: a missing leader, and voters that are away
 //! - `starting.rs`: roles that will serve soon

@@ -1,4 +1,4 @@
-//! Finds consumers and archives that lag, are near their budgets, or have exceeded them. Also finds snapshots and
+//! Finds pins that lag, are near their budgets, or have exceeded them. Also finds streams that fail, and snapshots and
 //! branches that fill the disks (FOLD-K5).
 use super::Problem;
 use crate::status::{Seen, history, streams};
