@@ -89,8 +89,9 @@ fn a_mirror_outlives_its_source() {
 
     ok(&east, "dev down");
     mirror(&west, |it| it["state"] == "failing");
+    // A mirror without its source is older, so the read waits until its time-out.
     let stale = west.run("ls / --consistency bounded:1ms --timeout 1s".split(' '));
-    assert_ne!(stale.code, 0, "a mirror without its source is older");
+    assert!(matches!(stale.code, 6 | 7), "{}", stale.stderr);
     ok(&west, "get /demo copy");
     assert_equal_trees(&east.path("copy"), &west.path("copy"));
 
