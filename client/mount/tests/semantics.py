@@ -869,9 +869,12 @@ def fstab(a, _):
     own.with_suffix(".pid").write_text(str(state_of(own)["keeper"]))
     if is_root:
         assert os.statvfs(own).f_flag & (os.ST_NOSUID | os.ST_NODEV) == os.ST_NODEV
-        helper("ro,remount,nosuid,nodev")
+        helper("ro,remount,_netdev,nofail")
+        assert os.statvfs(own).f_flag & (os.ST_NOSUID | os.ST_NODEV) == os.ST_NODEV
         assert error_of(os.mkdir, own / "d") == errno.EROFS
-        helper("rw,remount,nosuid,nodev")
+        helper("rw,remount,nosuid")
+        helper("rw,remount")
+        assert os.statvfs(own).f_flag & (os.ST_NOSUID | os.ST_NODEV) == os.ST_NOSUID | os.ST_NODEV
     (own / "d").mkdir()
     assert (a / "d").is_dir()
     umount(own)
