@@ -858,13 +858,17 @@ def set_gid(a, _):
 @promise
 def fstab(a, _):
     """`mount.dfs` takes its arguments as `mount` passes them from `/etc/fstab`. It can make a mount read-only, and writable again."""
-    def helper(options):
+    def helper(options, code=0):
         script = pathlib.Path(__file__).parents[3] / "deploy/debian/mount.dfs"
         path = f"{os.path.dirname(os.path.abspath(sys.argv[1]))}:{os.environ['PATH']}"
-        subprocess.run(["sh", script, f"/{a.name}", own, "-n", "-o", options], env={**os.environ, "PATH": path}, check=True)
+        words = ["sh", script, f"/{a.name}", own, "-n", "-o", options]
+        ended = subprocess.run(words, env={**os.environ, "PATH": path}, stderr=subprocess.PIPE, text=True)
+        assert ended.returncode == code, ended.stderr
+        return ended.stderr
 
     own, is_root = MOUNTS / "fstab", os.geteuid() == 0
     own.mkdir()
+    assert "cannot find missing.toml" in helper("config=missing.toml", code=32)
     helper("ro,rw,_netdev,nofail,timeout=9s,timeout=60s,log=mounts.log" + ",with=suid,with=dev,nodev" * is_root)
     own.with_suffix(".pid").write_text(str(state_of(own)["keeper"]))
     if is_root:
