@@ -114,7 +114,7 @@ impl Messages {
     }
 
     /// Sets the verb after `cannot` in failures.
-    pub(crate) fn set_verb(&self, verb: &'static str) {
+    pub fn set_verb(&self, verb: &'static str) {
         *locked(&self.verb) = verb;
     }
 

@@ -124,7 +124,10 @@ async fn run(arguments: arguments::Arguments) -> Exit {
         Command::Man(args) => call.end(man::run(&args)),
         Command::Offline(args) => call.end(Box::pin(offline::run(&call, args)).await),
         // These commands handle signals themselves, and stop everything that they have started.
-        Command::Mount(command) => dfs_mount::run(&call, command).await,
+        Command::Mount(command) => {
+            call.messages.set_verb("mount");
+            dfs_mount::run(&call, command).await
+        }
         Command::Serve(args) => {
             let done = Box::pin(serve::run(&call, args)).await;
             system::end(&call, done)

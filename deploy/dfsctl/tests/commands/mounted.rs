@@ -95,7 +95,8 @@ fn only_a_directory_is_mounted_and_only_a_mount_is_unmounted() {
     system.ok(["put", "local/file", "/file"]);
     let said = system.refused(2, ["mount", "/file", "local"]);
     assert!(said.contains("/file is a file"), "{said}");
-    system.refused(3, ["mount", "/missing", "local"]);
+    let said = system.refused(3, ["mount", "/missing", "local"]);
+    assert!(said.contains("cannot mount /missing"), "{said}");
     system.refused(3, ["mount", "missing"]);
     system.refused(3, ["umount", "local"]);
     let said = system.ok(["mount", "local", "--dry-run"]);

@@ -141,6 +141,14 @@ impl Fs {
     }
 }
 
+/// Names the entry that does not fit by its path. The cluster knows only the inode of its directory.
+fn with_path(refusal: Refusal, path: &[u8]) -> Refusal {
+    if path.is_empty() || refusal.state_cause() != v1::StateCause::QuotaExceeded {
+        return refusal;
+    }
+    refusal.naming(String::from_utf8_lossy(path))
+}
+
 impl BranchMerge {
     /// Returns the LSN at which the branch is read.
     pub fn branch_lsn(&self) -> u64 {
@@ -171,7 +179,9 @@ impl BranchMerge {
         self.last_lsn = lsns.fold(self.last_lsn, u64::max);
         let mut entries = Vec::with_capacity(ready.len());
         for (index, tried) in ready.into_iter().zip(results) {
-            entries.push(self.note(index, tried?));
+            let path = &self.steps.all[index].path;
+            let tried = tried.map_err(|refusal| with_path(refusal, path))?;
+            entries.push(self.note(index, tried));
         }
         Ok(Some(entries))
     }

@@ -146,7 +146,9 @@ fn a_merge_skips_locked_objects_and_stops_at_a_quota() {
     }
     let stopped = system.run(["branch", "merge", "trial"]);
     assert_eq!(stopped.code, 10, "{}", stopped.stderr);
-    assert!(stopped.stderr.contains("17 bytes"), "{}", stopped.stderr);
+    for text in ["cannot merge /vault/new", "17 bytes"] {
+        assert!(stopped.stderr.contains(text), "{}", stopped.stderr);
+    }
     system.refused(3, ["stat", "/vault/new"]);
 
     system.ok("quota set /vault --bytes 18".split(' '));
