@@ -266,6 +266,19 @@ def removed(a, b):
 
 
 @promise
+def copy_of_removed(a, b):
+    """`copy_file_range`, which `cp` and `cat` use, also copies from a file that another machine has removed or replaced since it was opened."""
+    (a / "next").write_text("newer")
+    for remove in [os.unlink, lambda it: os.rename(b / "next", it)]:
+        (a / "f").write_text("old")
+        source, copy = os.open(a / "f", os.O_RDONLY), opened(a / "copy", os.O_TRUNC)
+        remove(b / "f")
+        assert os.copy_file_range(source, copy, 99) == 3
+        os.close(copy)
+        assert (b / "copy").read_text() == "old"
+
+
+@promise
 def names(a, b):
     """There are hard links, symlinks, FIFOs and sockets, and renames that exchange or do not replace. Times have nanoseconds."""
     (a / "f").write_text("f")

@@ -115,7 +115,11 @@ impl Mount {
         let (source, target) = (self.place(from.ino)?.at, self.changeable(to.ino)?.at);
         let fs = self.bound_to_locks(to.ino);
         let copied = Box::pin(fs.copy_range(&source, &target, range));
-        let copied = self.for_opener(to, copied).await.map_err(errno_of_bytes)?;
+        let copied = match self.for_opener(to, copied).await.map_err(errno_of_bytes) {
+            // Another machine has removed the source. It can still be read, so the kernel can copy it.
+            Err(it) if it == Errno::ESTALE => return Err(Errno::EOPNOTSUPP),
+            copied => copied?,
+        };
         self.changed(to.ino, copied.lsn);
         Ok(copied.bytes as u32)
     }
