@@ -447,6 +447,23 @@ def locks(a, b):
 
 
 @promise
+def lock_file(a, b):
+    """A process that waits for a lock gets it even if another machine removes the file in the meantime."""
+    def wait():
+        os.close(owner)
+        fcntl.flock(os.open(b / "f", os.O_RDONLY), fcntl.LOCK_EX)
+
+    (a / "f").touch()
+    owner = os.open(a / "f", os.O_RDONLY)
+    assert try_flock(owner) == 0
+    waiting = start(wait)
+    until(lambda: any(it["waits_for"] == "a lock" for it in state_of(b.parent).get("calls", [])))
+    os.unlink(a / "f")
+    os.close(owner)
+    assert code_of(waiting) == 0
+
+
+@promise
 def signals(a, b):
     """A signal ends the wait for a lock."""
     def give_up(*_):
@@ -848,6 +865,10 @@ def set_gid(a, _):
             change(file)
             assert os.fstat(file).st_mode & 0o7777 == after, name
             os.close(file)
+        file = os.open("read", os.O_RDONLY)
+        fcntl.flock(file, fcntl.LOCK_SH)
+        error_of(os.fchown, file, -1, -1)
+        assert os.fstat(file).st_mode & 0o7777 == 0o2644
 
     if os.geteuid() != 0:
         return print("skipped set-gid: it needs root", flush=True)
@@ -863,6 +884,8 @@ def set_gid(a, _):
         (a / str(name)).touch()
         os.chown(a / str(name), 0, gid)
         (a / str(name)).chmod(mode)
+    (a / "read").touch()
+    (a / "read").chmod(0o2644)
     own, _ = mount("set-gid", "--allow-other", f"/{a.name}")
     assert code_of(start(as_other)) == 0
     return umount(own)

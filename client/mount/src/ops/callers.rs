@@ -29,6 +29,8 @@ pub(crate) struct Openers {
     by_handle: BTreeMap<u64, Arc<ActingFor>>,
     /// The user who has written the unsaved bytes. They are stored before another user writes.
     pub(super) writer: Option<Arc<ActingFor>>,
+    /// Some user has opened it for writing. A hold does not show that, because a reader can cause one too.
+    pub(super) has_writable: bool,
 }
 
 impl Openers {
@@ -159,7 +161,9 @@ impl Mount {
                 && attr.kind == FileType::RegularFile
                 && pending.mode.is_none_or(|it| it == mode & !libc::S_ISUID);
             // Every user can cause an empty change, with a `chown` that names no owner.
-            let is_written = state.file(ino).is_ok_and(|file| file.held_in.is_some());
+            let is_written = state.file(ino).is_ok_and(|file| {
+                file.held_in.is_some() && (file.openers.has_writable || !file.adopted.is_empty())
+            });
             let is_checked = change.size.is_some() || pending.mode.is_some() || attr.uid == by.uid;
             (is_kept && (is_written || is_checked)).then_some(attr)
         });

@@ -64,6 +64,10 @@ impl Mount {
         if lock.mode() == LockMode::None {
             return self.unlock(opened.ino, lock).await.map(|()| asked);
         }
+        if signal.is_some() {
+            // The owner of a lock file often removes it before it unlocks, and a reader does not hold it yet.
+            let _ = Box::pin(self.hold(opened.ino)).await; // the lock reports what matters
+        }
         self.wait_for_closed_handles(opened.ino).await;
         let taken = Box::pin(self.take_lock(opened, lock, signal)).await;
         self.note_lock_answered(opened.ino, LockOwner::of(&lock));

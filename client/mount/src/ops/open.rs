@@ -52,7 +52,8 @@ pub(super) fn same<'a>(
 
 impl Mount {
     pub(super) fn add_handle(&self, ino: u64, flags: i32) -> Opened {
-        let appends = flags & libc::O_APPEND != 0 && flags & libc::O_ACCMODE != libc::O_RDONLY;
+        let writes = flags & libc::O_ACCMODE != libc::O_RDONLY;
+        let appends = writes && flags & libc::O_APPEND != 0;
         self.with(|state| {
             let (file, request) = (state.files.entry(ino).or_default(), noting::request());
             // An earlier process has opened the file for this request, but the kernel has not got that handle.
@@ -68,6 +69,7 @@ impl Mount {
             let handle = state.new_handle() | u64::from(appends);
             let openers = &mut state.files.entry(ino).or_default().openers;
             openers.add(handle);
+            openers.has_writable |= writes;
             let opener = openers.of(handle).as_deref().cloned();
             self.noting.put(
                 handle,
