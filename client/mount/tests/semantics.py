@@ -218,6 +218,21 @@ def unsaved(a, b):
 
 
 @promise
+def time_of_change(a, _):
+    """A file that was written and closed keeps its time of change while the next program on that machine reads it, as `tar` expects."""
+    (a / "f").write_bytes(bytes(300_000))
+    for _ in range(4):
+        writer = opened(a / "f", os.O_APPEND)
+        os.write(writer, b"line")
+        os.close(writer)
+        reader = os.open(a / "f", os.O_RDONLY)
+        before = os.fstat(reader).st_ctime_ns
+        os.close(opened(a / "f"))  # this waits for the work that follows a `close`
+        assert os.fstat(reader).st_ctime_ns == before
+        os.close(reader)
+
+
+@promise
 def appends(a, b):
     """A write of at most 1,000 KiB to a file that was opened with `O_APPEND` is added as a whole at the true end, also while other machines append."""
     def append(directory, letter):

@@ -91,6 +91,7 @@ impl Mount {
         }
         let opened = self.add_handle(ino, flags);
         let ready = async {
+            self.wait_until_settled(ino).await;
             let held = if writes { self.hold(ino).await } else { Ok(()) };
             // If the file was removed, the path is looked up again.
             let refreshing = self.refresh(ino, Some(pid));
@@ -256,6 +257,14 @@ impl Mount {
             self.settle(ino).await;
         }
         self.with(|state| self.let_go_later(state, ino));
+    }
+
+    /// Waits for [`Mount::settle`], whose record sets the time of change. Otherwise `tar` would report that the file has
+    /// changed while it was read. Add the handle first, so that no further one begins.
+    async fn wait_until_settled(&self, ino: u64) {
+        if let Some(waits) = self.waits(ino) {
+            drop(waits.holding.lock().await);
+        }
     }
 
     /// Moves small writes into extents, so that clients of older releases can read the file (FOLD-W6).
