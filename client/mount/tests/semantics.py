@@ -937,6 +937,7 @@ def locked(file, flags, mode):
 ANSWERS = [
     ("+ +", "read", lambda top: (top / "f").read_bytes()),
     ("+ D", "read a private file", lambda top: (top / "private").read_bytes()),
+    ("+ D", "run a program of the owner", lambda top: subprocess.run([top / "program"], check=True)),
     ("+ +", "stat a private file", lambda top: (top / "private").stat()),
     ("+ D", "list a closed directory", lambda top: os.listdir(top / "closed")),
     ("+ D", "stat in a closed directory", lambda top: (top / "closed/f").stat()),
@@ -969,6 +970,8 @@ def wrong_answers(a, user, column):
     for name, mode in [("f", 0o644), ("private", 0o600), ("closed/f", 0o644), ("tmp/f", 0o666)]:
         (a / user / name).write_bytes(b"bytes")
         (a / user / name).chmod(mode)
+    (a / user / "program").write_text("#!/bin/sh\n")
+    (a / user / "program").chmod(0o744)
     dfsctl("chown", "-R", "alice", f"/{a.name}/{user}")
     mounted, _ = mount(user, f"/{a.name}", DFSCTL_TOKEN=dfsctl("token", "issue", user).strip())
     letters = {0: "+", errno.EACCES: "D", errno.EPERM: "D"}

@@ -99,8 +99,10 @@ impl Mount {
                 true => refreshing.await?,
                 false => futures::join!(refreshing, self.prepare_read(ino)).0?,
             }
-            self.check_access(ino, wanted_by(flags)).await?;
             let runs = flags & OPENS_TO_RUN != 0;
+            // For a restricted user, the kernel only checks that somebody may run the file.
+            let wanted = wanted_by(flags) | u32::from(runs);
+            self.check_access(ino, wanted).await?;
             let opens = if runs { 1 } else { wanted_by(flags) };
             self.check_opening(ino, opens).await?;
             held.or_else(|it| if it == Errno::ENOENT { Ok(()) } else { Err(it) })
