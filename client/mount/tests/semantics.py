@@ -218,6 +218,21 @@ def unsaved(a, b):
 
 
 @promise
+def time_of_change(a, _):
+    """A file that was written and closed keeps its time of change while the next program on that machine reads it, as `tar` expects."""
+    (a / "f").write_bytes(bytes(300_000))
+    for _ in range(4):
+        writer = opened(a / "f", os.O_APPEND)
+        os.write(writer, b"line")
+        os.close(writer)
+        reader = os.open(a / "f", os.O_RDONLY)
+        before = os.fstat(reader).st_ctime_ns
+        os.close(opened(a / "f"))  # this waits for the work that follows a `close`
+        assert os.fstat(reader).st_ctime_ns == before
+        os.close(reader)
+
+
+@promise
 def appends(a, b):
     """A write of at most 1,000 KiB to a file that was opened with `O_APPEND` is added as a whole at the true end, also while other machines append."""
     def append(directory, letter):
@@ -263,6 +278,19 @@ def removed(a, b):
     at_cwd, follow = -100, 0x400
     assert libc("linkat", at_cwd, f"/proc/self/fd/{unnamed}".encode(), at_cwd, bytes(a / "t"), follow) == 0
     assert os.listdir(b) == ["t"] and (b / "t").read_bytes() == b"named"
+
+
+@promise
+def copy_of_removed(a, b):
+    """`copy_file_range`, which `cp` and `cat` use, also copies from a file that another machine has removed or replaced since it was opened."""
+    (a / "next").write_text("newer")
+    for remove in [os.unlink, lambda it: os.rename(b / "next", it)]:
+        (a / "f").write_text("old")
+        source, copy = os.open(a / "f", os.O_RDONLY), opened(a / "copy", os.O_TRUNC)
+        remove(b / "f")
+        assert os.copy_file_range(source, copy, 99) == 3
+        os.close(copy)
+        assert (b / "copy").read_text() == "old"
 
 
 @promise
@@ -431,6 +459,23 @@ def locks(a, b):
     os.close(here)
     fcntl.lockf(there, fcntl.LOCK_EX | fcntl.LOCK_NB)
     fcntl.flock(there, fcntl.LOCK_EX)
+
+
+@promise
+def lock_file(a, b):
+    """A process that waits for a lock gets it even if another machine removes the file in the meantime."""
+    def wait():
+        os.close(owner)
+        fcntl.flock(os.open(b / "f", os.O_RDONLY), fcntl.LOCK_EX)
+
+    (a / "f").touch()
+    owner = os.open(a / "f", os.O_RDONLY)
+    assert try_flock(owner) == 0
+    waiting = start(wait)
+    until(lambda: any(it["waits_for"] == "a lock" for it in state_of(b.parent).get("calls", [])))
+    os.unlink(a / "f")
+    os.close(owner)
+    assert code_of(waiting) == 0
 
 
 @promise
@@ -835,6 +880,10 @@ def set_gid(a, _):
             change(file)
             assert os.fstat(file).st_mode & 0o7777 == after, name
             os.close(file)
+        file = os.open("read", os.O_RDONLY)
+        fcntl.flock(file, fcntl.LOCK_SH)
+        error_of(os.fchown, file, -1, -1)
+        assert os.fstat(file).st_mode & 0o7777 == 0o2644
 
     if os.geteuid() != 0:
         return print("skipped set-gid: it needs root", flush=True)
@@ -850,6 +899,8 @@ def set_gid(a, _):
         (a / str(name)).touch()
         os.chown(a / str(name), 0, gid)
         (a / str(name)).chmod(mode)
+    (a / "read").touch()
+    (a / "read").chmod(0o2644)
     own, _ = mount("set-gid", "--allow-other", f"/{a.name}")
     assert code_of(start(as_other)) == 0
     return umount(own)
@@ -893,6 +944,7 @@ def locked(file, flags, mode):
 ANSWERS = [
     ("+ +", "read", lambda top: (top / "f").read_bytes()),
     ("+ D", "read a private file", lambda top: (top / "private").read_bytes()),
+    ("+ D", "run a program of the owner", lambda top: subprocess.run([top / "program"], check=True)),
     ("+ +", "stat a private file", lambda top: (top / "private").stat()),
     ("+ D", "list a closed directory", lambda top: os.listdir(top / "closed")),
     ("+ D", "stat in a closed directory", lambda top: (top / "closed/f").stat()),
@@ -925,6 +977,8 @@ def wrong_answers(a, user, column):
     for name, mode in [("f", 0o644), ("private", 0o600), ("closed/f", 0o644), ("tmp/f", 0o666)]:
         (a / user / name).write_bytes(b"bytes")
         (a / user / name).chmod(mode)
+    (a / user / "program").write_text("#!/bin/sh\n")
+    (a / user / "program").chmod(0o744)
     dfsctl("chown", "-R", "alice", f"/{a.name}/{user}")
     mounted, _ = mount(user, f"/{a.name}", DFSCTL_TOKEN=dfsctl("token", "issue", user).strip())
     letters = {0: "+", errno.EACCES: "D", errno.EPERM: "D"}

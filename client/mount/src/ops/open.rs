@@ -52,7 +52,8 @@ pub(super) fn same<'a>(
 
 impl Mount {
     pub(super) fn add_handle(&self, ino: u64, flags: i32) -> Opened {
-        let appends = flags & libc::O_APPEND != 0 && flags & libc::O_ACCMODE != libc::O_RDONLY;
+        let writes = flags & libc::O_ACCMODE != libc::O_RDONLY;
+        let appends = writes && flags & libc::O_APPEND != 0;
         self.with(|state| {
             let (file, request) = (state.files.entry(ino).or_default(), noting::request());
             // An earlier process has opened the file for this request, but the kernel has not got that handle.
@@ -68,6 +69,7 @@ impl Mount {
             let handle = state.new_handle() | u64::from(appends);
             let openers = &mut state.files.entry(ino).or_default().openers;
             openers.add(handle);
+            openers.has_writable |= writes;
             let opener = openers.of(handle).as_deref().cloned();
             self.noting.put(
                 handle,
@@ -89,6 +91,7 @@ impl Mount {
         }
         let opened = self.add_handle(ino, flags);
         let ready = async {
+            self.wait_until_settled(ino).await;
             let held = if writes { self.hold(ino).await } else { Ok(()) };
             // If the file was removed, the path is looked up again.
             let refreshing = self.refresh(ino, Some(pid));
@@ -96,8 +99,10 @@ impl Mount {
                 true => refreshing.await?,
                 false => futures::join!(refreshing, self.prepare_read(ino)).0?,
             }
-            self.check_access(ino, wanted_by(flags)).await?;
             let runs = flags & OPENS_TO_RUN != 0;
+            // For a restricted user, the kernel only checks that somebody may run the file.
+            let wanted = wanted_by(flags) | u32::from(runs);
+            self.check_access(ino, wanted).await?;
             let opens = if runs { 1 } else { wanted_by(flags) };
             self.check_opening(ino, opens).await?;
             held.or_else(|it| if it == Errno::ENOENT { Ok(()) } else { Err(it) })
@@ -254,6 +259,14 @@ impl Mount {
             self.settle(ino).await;
         }
         self.with(|state| self.let_go_later(state, ino));
+    }
+
+    /// Waits for [`Mount::settle`], whose record sets the time of change. Otherwise `tar` would report that the file has
+    /// changed while it was read. Add the handle first, so that no further one begins.
+    async fn wait_until_settled(&self, ino: u64) {
+        if let Some(waits) = self.waits(ino) {
+            drop(waits.holding.lock().await);
+        }
     }
 
     /// Moves small writes into extents, so that clients of older releases can read the file (FOLD-W6).
