@@ -9,6 +9,7 @@ mod journal;
 mod newest;
 mod operations;
 mod pending_retries;
+mod releases;
 mod session;
 mod traces;
 mod uploads;

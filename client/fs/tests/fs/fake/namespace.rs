@@ -13,6 +13,10 @@ const NOW_NS: i64 = 2_000_000_000_000_000_000;
 pub(crate) struct Namespace {
     pub(crate) lsn: u64,
     pub(crate) mutations: u64,
+    /// The inodes that were released.
+    pub(crate) released: Vec<u64>,
+    /// Releases only the first file of a request, as an older primary does.
+    pub(crate) releases_only_first: bool,
     /// By the path without a slash at either end; the root is "".
     pub(crate) nodes: BTreeMap<Vec<u8>, Node>,
     /// The entry at a path from an LSN on; `None`: there was none.
@@ -40,6 +44,8 @@ impl Default for Namespace {
         Namespace {
             lsn: 1,
             mutations: 0,
+            released: Vec::new(),
+            releases_only_first: false,
             nodes,
             past: BTreeMap::new(),
         }
@@ -225,10 +231,25 @@ impl Namespace {
             Op::SetAttr(set) => self.set_attr(set)?,
             Op::Append(append) => self.append(append)?,
             Op::Copy(copy) => self.copy_file(copy)?,
+            Op::Release(release) => self.release(release),
             other => return Err(refuse(Code::Invalid, format!("{other:?}").as_bytes())),
         };
         self.mutations += 1;
         Ok(done)
+    }
+
+    fn release(&mut self, mut release: v1::Release) -> v1::Done {
+        if self.releases_only_first {
+            release.others.clear();
+        }
+        self.lsn += 1;
+        self.released.push(release.inode);
+        self.released.extend(&release.others);
+        v1::Done {
+            inode: release.inode,
+            entries: release.others.len() as u64,
+            ..v1::Done::default()
+        }
     }
 
     fn put(&mut self, at: Vec<u8>, node: Node, replace: bool) -> Result<v1::Done, Refusal> {

@@ -1,0 +1,21 @@
+//! Tests the release of several held files.
+
+use dfs_fs::MAIN_TREE;
+use dfs_wire::limits::RELEASED_FILES_MAX;
+
+use crate::fake::Cluster;
+
+#[tokio::test(start_paused = true)]
+async fn each_file_is_released_once_even_by_a_primary_that_knows_no_groups() {
+    let inodes: Vec<u64> = (100..).take(2 * RELEASED_FILES_MAX + 1).collect();
+    for (releases_only_first, records) in [(false, 3), (true, inodes.len() as u64)] {
+        let cluster = Cluster::new();
+        cluster.state.lock().namespace.releases_only_first = releases_only_first;
+        let fs = cluster.fs().await;
+        fs.release_all(MAIN_TREE, &inodes).await.unwrap();
+        let mut state = cluster.state.lock();
+        state.namespace.released.sort_unstable();
+        assert_eq!(state.namespace.released, inodes);
+        assert_eq!(state.namespace.mutations, records);
+    }
+}
