@@ -594,6 +594,7 @@ def outage(a, b):
         patient = [signalled(signal.SIGURG, errno.ENOENT, "access", bytes(b / "third"), 0), signalled(signal.SIGINT, 0, "fchmod", changed, 0o700)]
         assert error_of(os.stat, soft / "missing") == errno.EIO
         assert code_of(interrupted) == 0
+        os.kill(killed, signal.SIGTSTP)  # while this is pending, Linux does not turn SIGTERM into SIGKILL
         time.sleep(1.5)  # now the signal of the fsync is as old
         os.kill(killed, signal.SIGTERM)
         assert code_of(killed) == -signal.SIGTERM

@@ -215,14 +215,9 @@ async fn interrupted(mount: &Mount, call: &Call, begun_us: u64) {
             .lock()
             .get(&call.id)
             .is_some_and(|it| it.is_repeatable);
-        let ends = match status.is_empty() {
-            false => {
-                is_dying(&status) || (is_late && is_repeatable && has_interrupting_signal(&status))
-            }
-            // A process in another namespace cannot be seen, and has to stay killable.
-            true => is_late,
-        };
-        if ends {
+        // A process in another namespace cannot be seen, and has to stay killable.
+        let gives_up = status.is_empty() || (is_repeatable && has_interrupting_signal(&status));
+        if is_dying(&status) || (is_late && gives_up) {
             return;
         }
     }

@@ -25,6 +25,17 @@ const ROUTINE_SIGNALS: [i32; 9] = [
     32,
     33,
 ];
+/// Without a handler, these signals stop a process or do nothing. All others end it.
+const HARMLESS_SIGNALS: [i32; 8] = [
+    libc::SIGCHLD,
+    libc::SIGCONT,
+    libc::SIGURG,
+    libc::SIGWINCH,
+    libc::SIGSTOP,
+    libc::SIGTSTP,
+    libc::SIGTTIN,
+    libc::SIGTTOU,
+];
 
 fn bit(signal: i32) -> u64 {
     1 << (signal - 1)
@@ -44,9 +55,16 @@ pub(crate) fn ignores_hang_up(status: &str) -> bool {
     signals(status, "SigIgn:") & bit(libc::SIGHUP) != 0
 }
 
-/// Linux adds SIGKILL to the pending signals of each thread for any signal that ends the process.
+/// Returns whether a pending signal will end the process. Linux often adds SIGKILL to such a signal, but not if it dumps core,
+/// if another signal was pending before, or once the process is closing its files.
 pub(crate) fn is_dying(status: &str) -> bool {
-    pending(status) & bit(libc::SIGKILL) != 0
+    let harmless: u64 = HARMLESS_SIGNALS.into_iter().map(bit).sum();
+    let handled =
+        signals(status, "SigBlk:") | signals(status, "SigIgn:") | signals(status, "SigCgt:");
+    // A debugger can discard every signal but SIGKILL.
+    let is_traced = numbers(status, "TracerPid:").is_some_and(|tracer| tracer != [0]);
+    let fatal = if is_traced { 0 } else { !(harmless | handled) };
+    pending(status) & (fatal | bit(libc::SIGKILL)) != 0
 }
 
 /// Returns whether a handler waits to run, for a signal that is not routine.
@@ -110,6 +128,19 @@ mod tests {
         assert!(!interrupts(libc::SIGINT, u64::MAX, bit(libc::SIGINT)));
         assert!(!interrupts(libc::SIGTSTP, bit(libc::SIGINT), 0));
         assert!(!interrupts(libc::SIGURG, u64::MAX, 0));
+    }
+
+    #[test]
+    fn a_process_dies_of_any_pending_signal_whose_action_ends_it() {
+        let dies = |sent: i32, line: &str| is_dying(&format!("{line}\nShdPnd:\t{:x}\n", bit(sent)));
+        for sent in [libc::SIGTERM, libc::SIGQUIT, 64] {
+            assert!(dies(sent, "TracerPid:\t0") && !dies(sent, "TracerPid:\t7"));
+            for label in ["SigBlk", "SigIgn", "SigCgt"] {
+                assert!(!dies(sent, &format!("{label}:\t{:x}", bit(sent))));
+            }
+        }
+        assert!(dies(libc::SIGKILL, "TracerPid:\t7"));
+        assert!(!dies(libc::SIGTSTP, "") && !dies(libc::SIGCHLD, ""));
     }
 
     #[test]
