@@ -35,6 +35,7 @@ use crate::ops::make::New;
 use crate::ops::ranges::Copying;
 use crate::ops::write::Write;
 use crate::ops::xattrs::is_supported;
+use crate::rules::calls::CallKind;
 use crate::rules::unsaved::Pending;
 use answers::{Fitted, LAST_BYTE};
 use arguments::{bytes_of, lock_of, making_of, name_of, new_of, ns_of, opened_of};
@@ -46,7 +47,7 @@ pub(crate) struct Kernel(pub(crate) Arc<Mount>, pub(crate) Greeting);
 
 impl Kernel {
     fn lock(&self, req: &Request, asked: Locked, sleep: bool, reply: ReplyEmpty) {
-        let call = self.begin(req, INodeNo(asked.opened.ino), "lock");
+        let call = self.begin(req, INodeNo(asked.opened.ino), CallKind::Lock);
         let signal = sleep.then(|| self.await_lock(&call));
         self.serve(
             call,
@@ -70,7 +71,7 @@ impl Filesystem for Kernel {
 
     fn lookup(&self, req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let (call, pid, at) = (
-            self.begin(req, parent, "lookup"),
+            self.begin(req, parent, CallKind::Lookup),
             req.pid(),
             name_of(parent, name),
         );
@@ -84,11 +85,11 @@ impl Filesystem for Kernel {
     fn getattr(&self, req: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
         match self.0.with(|state| self.0.shown(state, ino.0)) {
             Ok(shown) if !shown.ttl.is_zero() => {
-                self.0.metrics.count("getattr", 0, false);
+                self.0.metrics.count(CallKind::Getattr, 0, false);
                 reply.attr(&shown.ttl, &shown.attr);
             }
             _ => {
-                let call = self.begin(req, ino, "getattr");
+                let call = self.begin(req, ino, CallKind::Getattr);
                 self.serve(call, reply, |m| async move { m.attributes(ino.0).await });
             }
         }
@@ -129,7 +130,7 @@ impl Filesystem for Kernel {
             gid,
             pending,
         };
-        let call = self.begin(req, ino, "setattr");
+        let call = self.begin(req, ino, CallKind::Setattr);
         let process = call.process();
         self.serve(call, reply, |m| async move {
             let change = m.without_set_gid(ino.0, change, process).await;
@@ -138,7 +139,7 @@ impl Filesystem for Kernel {
     }
 
     fn access(&self, req: &Request, ino: INodeNo, mask: AccessFlags, reply: ReplyEmpty) {
-        let (call, wanted) = (self.begin(req, ino, "access"), mask.bits() as u32);
+        let (call, wanted) = (self.begin(req, ino, CallKind::Access), mask.bits() as u32);
         self.serve(call, reply, |m| async move {
             m.check_access(ino.0, wanted).await
         });
@@ -163,7 +164,10 @@ impl Filesystem for Kernel {
         reply: ReplyEntry,
     ) {
         let making = making_of(name_of(parent, name), mode, umask, owner);
-        let (call, new) = (self.begin(req, parent, "mknod"), new_of(mode, device));
+        let (call, new) = (
+            self.begin(req, parent, CallKind::Mknod),
+            new_of(mode, device),
+        );
         self.serve(call, reply, |m| async move { m.make(&making, new).await });
     }
 
@@ -178,7 +182,7 @@ impl Filesystem for Kernel {
         reply: ReplyEntry,
     ) {
         let making = making_of(name_of(parent, name), mode, umask, owner);
-        let (call, new) = (self.begin(req, parent, "mkdir"), New::Directory);
+        let (call, new) = (self.begin(req, parent, CallKind::Mkdir), New::Directory);
         self.serve(call, reply, |m| async move { m.make(&making, new).await });
     }
 
@@ -193,7 +197,7 @@ impl Filesystem for Kernel {
     ) {
         let making = making_of(name_of(parent, name), 0o777, 0, owner);
         let new = New::Symlink(bytes_of(target.as_os_str()));
-        let call = self.begin(req, parent, "symlink");
+        let call = self.begin(req, parent, CallKind::Symlink);
         self.serve(call, reply, |m| async move { m.make(&making, new).await });
     }
 
@@ -210,7 +214,7 @@ impl Filesystem for Kernel {
         reply: ReplyCreate,
     ) {
         let making = making_of(name_of(parent, name), mode, umask, owner);
-        let (call, pid) = (self.begin(req, parent, "create"), req.pid());
+        let (call, pid) = (self.begin(req, parent, CallKind::Create), req.pid());
         self.serve(call, reply, |m| async move {
             if !m.noting.has_earlier() {
                 m.check_directory(pid, making.at.parent)?;
@@ -245,13 +249,19 @@ impl Filesystem for Kernel {
     }
 
     fn unlink(&self, req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let (mut call, at) = (self.begin(req, parent, "remove"), name_of(parent, name));
+        let (mut call, at) = (
+            self.begin(req, parent, CallKind::Remove),
+            name_of(parent, name),
+        );
         call.changes = vec![at.clone()];
         self.serve(call, reply, |m| async move { m.remove(at).await });
     }
 
     fn rmdir(&self, req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let (mut call, at) = (self.begin(req, parent, "remove"), name_of(parent, name));
+        let (mut call, at) = (
+            self.begin(req, parent, CallKind::Remove),
+            name_of(parent, name),
+        );
         call.changes = vec![at.clone()];
         self.serve(call, reply, |m| async move { m.remove_directory(at).await });
     }
@@ -268,7 +278,7 @@ impl Filesystem for Kernel {
         reply: ReplyEmpty,
     ) {
         let (from, to) = (name_of(parent, name), name_of(new_parent, new_name));
-        let mut call = self.begin(req, parent, "rename");
+        let mut call = self.begin(req, parent, CallKind::Rename);
         call.changes = vec![from.clone(), to.clone()];
         self.serve(
             call,
@@ -278,12 +288,12 @@ impl Filesystem for Kernel {
     }
 
     fn link(&self, req: &Request, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let (call, to) = (self.begin(req, ino, "link"), name_of(parent, name));
+        let (call, to) = (self.begin(req, ino, CallKind::Link), name_of(parent, name));
         self.serve(call, reply, |m| async move { m.link(ino.0, to).await });
     }
 
     fn open(&self, req: &Request, ino: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
-        let (call, pid) = (self.begin(req, ino, "open"), req.pid());
+        let (call, pid) = (self.begin(req, ino, CallKind::Open), req.pid());
         self.serve(
             call,
             reply,
@@ -302,7 +312,7 @@ impl Filesystem for Kernel {
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        let (call, opened) = (self.begin(req, ino, "read"), opened_of(ino, handle));
+        let (call, opened) = (self.begin(req, ino, CallKind::Read), opened_of(ino, handle));
         let range = offset..offset + u64::from(size);
         self.serve(call, reply, |m| async move { m.read(opened, range).await });
     }
@@ -331,10 +341,10 @@ impl Filesystem for Kernel {
                 && self.0.options.restricted.is_none(),
         };
         if self.0.write_at_once(&write) {
-            self.0.metrics.count("write", 0, false);
+            self.0.metrics.count(CallKind::Write, 0, false);
             return reply.written(data.len() as u32);
         }
-        let call = self.begin(req, ino, "write");
+        let call = self.begin(req, ino, CallKind::Write);
         let signal = call.signal.clone();
         self.serve(call, reply, |m| async move { m.write(write, signal).await });
     }
@@ -349,10 +359,10 @@ impl Filesystem for Kernel {
     ) {
         let opened = opened_of(ino, handle);
         if self.0.is_flushed(opened) {
-            self.0.metrics.count("flush", 0, false);
+            self.0.metrics.count(CallKind::Flush, 0, false);
             return reply.ok();
         }
-        let call = self.begin(req, ino, "flush");
+        let call = self.begin(req, ino, CallKind::Flush);
         self.serve(
             call,
             reply,
@@ -374,7 +384,7 @@ impl Filesystem for Kernel {
         if self.0.was_released(opened) {
             return reply.ok();
         }
-        let call = self.begin(req, ino, "release");
+        let call = self.begin(req, ino, CallKind::Release);
         self.0.announce_release(opened);
         self.serve(call, reply, |m| async move {
             m.release(opened).await;
@@ -383,12 +393,15 @@ impl Filesystem for Kernel {
     }
 
     fn fsync(&self, req: &Request, ino: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        let (call, opened) = (self.begin(req, ino, "fsync"), opened_of(ino, handle));
+        let (call, opened) = (
+            self.begin(req, ino, CallKind::Fsync),
+            opened_of(ino, handle),
+        );
         self.serve(call, reply, |m| async move { m.sync(opened).await });
     }
 
     fn opendir(&self, req: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        let (call, pid) = (self.begin(req, ino, "opendir"), req.pid());
+        let (call, pid) = (self.begin(req, ino, CallKind::Opendir), req.pid());
         self.serve(call, reply, |m| async move {
             m.open_directory(pid, ino.0).await
         });
@@ -408,7 +421,7 @@ impl Filesystem for Kernel {
             position,
             count: reply.remaining_capacity() / ENTRY_BYTES,
         };
-        let call = self.begin(req, ino, "readdir");
+        let call = self.begin(req, ino, CallKind::Readdir);
         self.serve(call, reply, |m| async move { m.list(wanted).await });
     }
 
@@ -430,7 +443,7 @@ impl Filesystem for Kernel {
     }
 
     fn statfs(&self, req: &Request, ino: INodeNo, reply: ReplyStatfs) {
-        let call = self.begin(req, ino, "statfs");
+        let call = self.begin(req, ino, CallKind::Statfs);
         self.serve(call, reply, |m| async move { m.space(ino.0).await });
     }
 
@@ -438,7 +451,7 @@ impl Filesystem for Kernel {
         if !is_supported(name.as_bytes()) {
             return reply.error(Errno::ENODATA);
         }
-        let (call, name) = (self.begin(req, ino, "getxattr"), bytes_of(name));
+        let (call, name) = (self.begin(req, ino, CallKind::Getxattr), bytes_of(name));
         self.serve(call, reply, |m| async move {
             let value = m.xattr(ino.0, &name).await;
             value.map(|bytes| Fitted { bytes, room })
@@ -446,7 +459,7 @@ impl Filesystem for Kernel {
     }
 
     fn listxattr(&self, req: &Request, ino: INodeNo, room: u32, reply: ReplyXattr) {
-        let call = self.begin(req, ino, "listxattr");
+        let call = self.begin(req, ino, CallKind::Listxattr);
         self.serve(call, reply, |m| async move {
             let names = m.xattr_names(ino.0).await;
             names.map(|bytes| Fitted { bytes, room })
@@ -464,7 +477,7 @@ impl Filesystem for Kernel {
         reply: ReplyEmpty,
     ) {
         let (name, value) = (bytes_of(name), Some(Bytes::copy_from_slice(value)));
-        let call = self.begin(req, ino, "setxattr");
+        let call = self.begin(req, ino, CallKind::Setxattr);
         let process = call.process();
         self.serve(call, reply, |m| async move {
             m.prepare_acl(ino.0, &name, process).await?;
@@ -473,7 +486,7 @@ impl Filesystem for Kernel {
     }
 
     fn removexattr(&self, req: &Request, ino: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let (call, name) = (self.begin(req, ino, "setxattr"), bytes_of(name));
+        let (call, name) = (self.begin(req, ino, CallKind::Setxattr), bytes_of(name));
         self.serve(call, reply, |m| async move {
             m.set_xattr(ino.0, name, None, 0).await
         });
@@ -492,7 +505,7 @@ impl Filesystem for Kernel {
         reply: ReplyLock,
     ) {
         let (call, lock) = (
-            self.begin(req, ino, "getlk"),
+            self.begin(req, ino, CallKind::Getlk),
             lock_of(owner, start, last, kind, pid),
         );
         self.serve(
@@ -551,7 +564,10 @@ impl Filesystem for Kernel {
         mode: i32,
         reply: ReplyEmpty,
     ) {
-        let (call, opened) = (self.begin(req, ino, "fallocate"), opened_of(ino, handle));
+        let (call, opened) = (
+            self.begin(req, ino, CallKind::Fallocate),
+            opened_of(ino, handle),
+        );
         let range = offset..offset.saturating_add(length);
         self.serve(call, reply, |m| async move {
             m.allocate(opened, range, mode).await
@@ -567,7 +583,10 @@ impl Filesystem for Kernel {
         whence: i32,
         reply: ReplyLseek,
     ) {
-        let (call, opened) = (self.begin(req, ino, "lseek"), opened_of(ino, handle));
+        let (call, opened) = (
+            self.begin(req, ino, CallKind::Lseek),
+            opened_of(ino, handle),
+        );
         self.serve(call, reply, |m| async move {
             m.seek(opened, offset, whence).await
         });
@@ -595,7 +614,7 @@ impl Filesystem for Kernel {
                 length,
             },
         };
-        let call = self.begin(req, to, "copy_file_range");
+        let call = self.begin(req, to, CallKind::CopyFileRange);
         self.serve(call, reply, |m| async move { m.copy(copying).await });
     }
 

@@ -12,6 +12,7 @@ use prometheus::{CounterVec, Gauge, IntCounter, Opts, Registry, TextEncoder};
 use tokio::net::TcpListener;
 
 use crate::mount::Mount;
+use crate::rules::calls::CallKind;
 use crate::rules::table::ROOT;
 
 #[derive(Clone, Copy, Default)]
@@ -23,16 +24,16 @@ struct Calls {
 
 #[derive(Default)]
 pub(crate) struct Metrics {
-    calls: Mutex<BTreeMap<&'static str, Calls>>,
+    calls: Mutex<BTreeMap<CallKind, Calls>>,
     pub(crate) read_bytes: AtomicU64,
     pub(crate) written_bytes: AtomicU64,
     pub(crate) lost_files: AtomicU64,
 }
 
 impl Metrics {
-    pub(crate) fn count(&self, call: &'static str, us: u64, has_failed: bool) {
+    pub(crate) fn count(&self, kind: CallKind, us: u64, has_failed: bool) {
         let mut all = self.calls.lock();
-        let calls = all.entry(call).or_default();
+        let calls = all.entry(kind).or_default();
         calls.count += 1;
         calls.errors += u64::from(has_failed);
         calls.us += us;
@@ -61,8 +62,10 @@ fn collect(mount: &Mount) -> prometheus::Result<Registry> {
     let calls = metrics.calls.lock().clone();
     let by_call = |metric: Metric, figure: fn(&Calls) -> f64| -> prometheus::Result<()> {
         let counters = CounterVec::new(described(metric), metric.labels)?;
-        for (call, calls) in &calls {
-            counters.with_label_values(&[*call]).inc_by(figure(calls));
+        for (kind, calls) in &calls {
+            counters
+                .with_label_values(&[kind.name()])
+                .inc_by(figure(calls));
         }
         registry.register(Box::new(counters))
     };

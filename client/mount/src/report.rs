@@ -71,7 +71,7 @@ fn fields(mount: &Mount, directory: &Path, cause: Option<&Stop>) -> Value {
             false => "the cluster",
         };
         json!({
-            "call": call.name, "path": path.display().to_string(), "pid": call.pid,
+            "call": call.kind.name(), "path": path.display().to_string(), "pid": call.pid,
             "waited_us": mount.env.elapsed_us() - call.at_us, "waits_for": awaited,
         })
     };

@@ -1,6 +1,7 @@
 //! The rules of the mount. They use no tasks, clocks or I/O.
 
 pub(crate) mod acl;
+pub(crate) mod calls;
 pub(crate) mod invalidations;
 pub(crate) mod notes;
 pub(crate) mod owners;

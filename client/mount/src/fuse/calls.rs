@@ -13,31 +13,15 @@ use super::answers::Answer;
 use crate::errno::Answered;
 use crate::mount::Mount;
 use crate::noting::{first_id, for_request};
+use crate::rules::calls::CallKind;
 use crate::rules::processes::{Process, has_interrupting_signal, is_dying};
 use crate::rules::table::Name;
 
 /// The kernel reports only the first signal of a call, so a later one that kills has to be looked for.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// These calls are mostly answered from memory, which takes less time than waking another thread.
-const OFTEN_READY: [&str; 5] = ["read", "readdir", "release", "getxattr", "access"];
 /// A caught signal ends only a call that has waited this long. Few programs expect EINTR from a disk, and `SA_RESTART` has no
 /// effect on FUSE, so neither a slow call nor a usual failover may cause it.
 const INTERRUPTS_AFTER_US: u64 = 5_000_000;
-/// A program can repeat these calls after EINTR without making a change twice. `read` is not among them, because the kernel
-/// turns its error into SIGBUS for a mapping. Nor is `fsync`, because databases take any error of it for lost data.
-const REPEATABLE: [&str; 11] = [
-    "lookup",
-    "getattr",
-    "access",
-    "open",
-    "opendir",
-    "readdir",
-    "statfs",
-    "getxattr",
-    "listxattr",
-    "getlk",
-    "lseek",
-];
 
 tokio::task_local! {
     /// Set while a call runs on after an early answer.
@@ -84,7 +68,7 @@ impl Mount {
 
 #[derive(Clone, Copy)]
 pub(crate) struct Begun {
-    pub(crate) name: &'static str,
+    pub(crate) kind: CallKind,
     pub(crate) pid: u32,
     /// The inode, or the directory if the call is about a name.
     pub(crate) ino: u64,
@@ -97,7 +81,7 @@ pub(super) struct Call {
     pid: u32,
     uid: u32,
     gid: u32,
-    name: &'static str,
+    kind: CallKind,
     pub(super) signal: Signal,
     /// The names that it removes or replaces. After an early answer, the kernel may cache them before they change.
     pub(super) changes: Vec<Name>,
@@ -111,11 +95,11 @@ impl Call {
 }
 
 impl Kernel {
-    pub(super) fn begin(&self, request: &Request, ino: INodeNo, name: &'static str) -> Call {
+    pub(super) fn begin(&self, request: &Request, ino: INodeNo, kind: CallKind) -> Call {
         let (sender, receiver) = watch::channel(false);
         let (id, pid) = (request.request_id().0, request.pid());
         let begun = Begun {
-            name,
+            kind,
             pid,
             ino: ino.0,
             at_us: self.0.env.elapsed_us(),
@@ -125,7 +109,7 @@ impl Kernel {
             signal: sender,
             begun,
             // An earlier process may have stored a write that the kernel sends again.
-            is_repeatable: REPEATABLE.contains(&name) || (name == "write" && first_id(id) == id),
+            is_repeatable: kind.is_repeatable() || (kind == CallKind::Write && first_id(id) == id),
         };
         self.0.calls.lock().insert(id, running);
         Call {
@@ -134,7 +118,7 @@ impl Kernel {
             // Without a number, the cluster finds no user.
             uid: request.uid().unwrap_or(u32::MAX),
             gid: request.gid().unwrap_or(u32::MAX),
-            name,
+            kind,
             signal: Signal(receiver),
             changes: Vec::new(),
         }
@@ -158,8 +142,8 @@ impl Kernel {
         F: Future<Output = Answered<T>> + Send + 'static,
     {
         let work = for_request(call.id, work(self.0.clone())).boxed();
-        let work = self.0.for_caller(call.name, call.process(), work);
-        let is_often_ready = OFTEN_READY.contains(&call.name);
+        let work = self.0.for_caller(call.kind, call.process(), work);
+        let is_often_ready = call.kind.is_often_ready();
         let task = run(self.0.clone(), call, reply, work);
         if is_often_ready {
             self.0.spawn_unless_ready("call", task.boxed());
@@ -186,7 +170,7 @@ async fn run<T: Send + 'static, R: Answer<T>>(
         mount.env.elapsed_us() - begun_us,
         matches!(ended, Some(Ok(_))),
     );
-    mount.metrics.count(call.name, us, !is_ok);
+    mount.metrics.count(call.kind, us, !is_ok);
     match ended {
         Some(Ok(value)) => reply.send(&mount, value),
         Some(Err(errno)) => reply.fail(errno),

@@ -14,13 +14,9 @@ use super::attributes::Change;
 use super::open::Opened;
 use crate::errno::{Answered, errno};
 use crate::mount::Mount;
+use crate::rules::calls::CallKind;
 use crate::rules::processes::Process;
 
-/// The calls that open or change something by its name or inode. Others need no user, or have that of their handle.
-const CALLS_OF_USERS: [&str; 11] = [
-    "open", "opendir", "create", "mknod", "mkdir", "symlink", "link", "remove", "rename",
-    "setattr", "setxattr",
-];
 const READ: u32 = 4;
 
 /// The users who have opened one file. Root, and all users of other mounts, are not listed.
@@ -75,11 +71,11 @@ impl Mount {
     /// Returns the work of a call, which acts for the calling process if that is needed.
     pub(crate) fn for_caller<T: Send + 'static>(
         self: &Arc<Self>,
-        call: &str,
+        kind: CallKind,
         process: Process,
         work: BoxFuture<'static, T>,
     ) -> BoxFuture<'static, T> {
-        if !self.options.is_machine || process.uid == 0 || !CALLS_OF_USERS.contains(&call) {
+        if !self.options.is_machine || process.uid == 0 || !kind.needs_caller() {
             return work;
         }
         let mount = self.clone();
