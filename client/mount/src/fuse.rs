@@ -22,7 +22,6 @@ use fuser::{
     ReplyXattr, Request, RequestId, StatxMask, TimeOrNow, WriteFlags,
 };
 
-pub(crate) use calls::{Begun, Running, Signal, is_call_abandoned};
 pub(crate) use greeting::{Device, Greeter};
 
 use crate::keeper::records::Greeting;

@@ -7,7 +7,7 @@
 //! - `noting.rs`: writes these notes, and continues from them; `report.rs`: notes which calls wait
 //! - `fuse.rs`: translates the requests of the kernel. In its directory, `calls.rs` runs each as a task, and `answers.rs`
 //!   sends the results.
-//! - `mount.rs`: the state that all calls share; `ops/`: the calls
+//! - `mount.rs`: the state that all calls share; `ops/`: the calls; `running.rs`: the calls that run, and their signals
 //! - `rules/`: the table of inodes, unsaved bytes, and other rules without I/O
 //! - `background.rs`: receives notices, invalidates the caches of the kernel, and stores old writes
 //! - `accounts.rs`: pairs the users of a trusted machine with those of the cluster
@@ -39,5 +39,6 @@ mod noting;
 mod ops;
 mod report;
 mod rules;
+mod running;
 
 pub use commands::{Command, run};

@@ -15,7 +15,6 @@ use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::accounts::Missed;
 use crate::errno::Answered;
-use crate::fuse::{Running, is_call_abandoned};
 use crate::metrics::Metrics;
 use crate::noting::Noting;
 use crate::ops::callers::Openers;
@@ -30,6 +29,7 @@ use crate::rules::retries::Retries;
 use crate::rules::room::Room;
 use crate::rules::table::{Node, Past, Step, Table};
 use crate::rules::unsaved::Unsaved;
+use crate::running::{Running, is_call_abandoned};
 
 /// The properties of a mount that never change.
 pub(crate) struct Options {

@@ -8,9 +8,9 @@ use std::time::Duration;
 use dfs_cli::{Call, Stop};
 use serde_json::{Value, json};
 
-use crate::fuse::Begun;
 use crate::keeper::records::Report;
 use crate::mount::Mount;
+use crate::running::Begun;
 
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// Younger calls are not listed.

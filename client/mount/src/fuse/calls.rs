@@ -16,46 +16,13 @@ use crate::noting::{first_id, for_request};
 use crate::rules::calls::CallKind;
 use crate::rules::processes::{Process, has_interrupting_signal, is_dying};
 use crate::rules::table::Name;
+use crate::running::{Begun, Running, Signal, as_abandoned};
 
 /// The kernel reports only the first signal of a call, so a later one that kills has to be looked for.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// A caught signal ends only a call that has waited this long. Few programs expect EINTR from a disk, and `SA_RESTART` has no
 /// effect on FUSE, so neither a slow call nor a usual failover may cause it.
 const INTERRUPTS_AFTER_US: u64 = 5_000_000;
-
-tokio::task_local! {
-    /// Set while a call runs on after an early answer.
-    static ABANDONED: ();
-}
-
-/// Returns whether the call of this task was answered early. Its thread may be in another call by now.
-pub(crate) fn is_call_abandoned() -> bool {
-    ABANDONED.try_with(|_| ()).is_ok()
-}
-
-/// Tells a call that its process has got a signal.
-#[derive(Clone)]
-pub(crate) struct Signal(watch::Receiver<bool>);
-
-impl Signal {
-    pub(crate) async fn arrives(mut self) {
-        let _ = self.0.wait_for(|has_arrived| *has_arrived).await; // an error: the call has ended
-    }
-
-    /// Returns whether the call was answered early, because of a signal.
-    pub(crate) fn is_abandoned(&self) -> bool {
-        self.0.has_changed().is_err()
-    }
-}
-
-/// A call that is not answered yet.
-pub(crate) struct Running {
-    /// Becomes true when its process gets a signal.
-    pub(super) signal: watch::Sender<bool>,
-    pub(crate) begun: Begun,
-    /// A caught signal may end it.
-    is_repeatable: bool,
-}
 
 impl Mount {
     /// Keeps caught signals from ending a call, because the program would make its change again.
@@ -64,16 +31,6 @@ impl Mount {
             running.is_repeatable = false;
         }
     }
-}
-
-#[derive(Clone, Copy)]
-pub(crate) struct Begun {
-    pub(crate) kind: CallKind,
-    pub(crate) pid: u32,
-    /// The inode, or the directory if the call is about a name.
-    pub(crate) ino: u64,
-    pub(crate) at_us: u64,
-    pub(crate) awaits_lock: bool,
 }
 
 pub(super) struct Call {
@@ -176,7 +133,7 @@ async fn run<T: Send + 'static, R: Answer<T>>(
         Some(Err(errno)) => reply.fail(errno),
         None => {
             reply.fail(Errno::EINTR);
-            if let Ok(value) = ABANDONED.scope((), work).await {
+            if let Ok(value) = as_abandoned(work).await {
                 R::undo(&mount, value);
             }
             for at in &call.changes {

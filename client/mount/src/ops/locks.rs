@@ -6,8 +6,8 @@ use fuser::Errno;
 
 use super::open::Opened;
 use crate::errno::{Answered, errno};
-use crate::fuse::Signal;
 use crate::mount::Mount;
+use crate::running::Signal;
 
 /// Replaces the handle of locks that could not be ended at a `close`. The mount goes on trying, because its session would
 /// keep them for ever.

@@ -9,10 +9,10 @@ use fuser::Errno;
 
 use super::open::Opened;
 use crate::errno::Answered;
-use crate::fuse::Signal;
 use crate::mount::{Mount, OpenFile, State};
 use crate::rules::invalidations::Invalidation;
 use crate::rules::unsaved::Pending;
+use crate::running::Signal;
 
 /// A store begins at this size: two whole extents.
 const BATCH_BYTES: u64 = 16 << 20;
