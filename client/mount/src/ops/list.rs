@@ -23,21 +23,17 @@ pub(crate) const DOTS: u64 = 2;
 pub(crate) struct Listing {
     /// `None` until the first page was read.
     lsn: Option<u64>,
-    /// The current page, the number of entries before it, and its last name.
-    entries: Vec<Entry>,
-    before: u64,
-    last: Bytes,
-    is_complete: bool,
+    page: Page,
     /// For each page that was read: the number of entries before it, and the last of their names.
     starts: BTreeMap<u64, Bytes>,
     /// The pages that a `seekdir` has left, the oldest first.
     left: Vec<Page>,
 }
 
-/// Has the same fields as the current page of a [`Listing`].
 #[derive(Default)]
 struct Page {
     entries: Vec<Entry>,
+    /// The number of entries before it, and its last name.
     before: u64,
     last: Bytes,
     is_complete: bool,
@@ -48,10 +44,10 @@ impl Listing {
     fn seek(&mut self, index: u64) {
         let start = self.starts.range(..=index).next_back();
         let before = start.map_or(0, |(before, _)| *before);
-        if (before..=index).contains(&self.before) {
+        if (before..=index).contains(&self.page.before) {
             return;
         }
-        let mut page = match self.left.iter().position(|page| page.before == before) {
+        let page = match self.left.iter().position(|page| page.before == before) {
             Some(at) => self.left.remove(at),
             None => Page {
                 before,
@@ -59,14 +55,10 @@ impl Listing {
                 ..Page::default()
             },
         };
-        std::mem::swap(&mut page.entries, &mut self.entries);
-        std::mem::swap(&mut page.before, &mut self.before);
-        std::mem::swap(&mut page.last, &mut self.last);
-        std::mem::swap(&mut page.is_complete, &mut self.is_complete);
         if self.left.len() == LEFT_PAGES_MAX {
             self.left.remove(0);
         }
-        self.left.push(page);
+        self.left.push(std::mem::replace(&mut self.page, page));
     }
 
     /// Continues a listing of an earlier process.
@@ -123,13 +115,13 @@ impl Mount {
         let noted = listing.lsn;
         let index = position.saturating_sub(DOTS);
         if position == 0 || noted.is_none() {
-            *listing = Listing {
-                is_complete: place.past == Some(MOMENTS),
-                ..Listing::default()
-            };
+            *listing = Listing::default();
+            listing.page.is_complete = place.past == Some(MOMENTS);
         }
         listing.seek(index);
-        while !listing.is_complete && index >= listing.before + listing.entries.len() as u64 {
+        while !listing.page.is_complete
+            && index >= listing.page.before + listing.page.entries.len() as u64
+        {
             Box::pin(self.next_page(directory, &place, &mut listing)).await?;
         }
         let lsn = listing.lsn.unwrap_or(0);
@@ -148,9 +140,10 @@ impl Mount {
             },
         };
         let rest = listing
+            .page
             .entries
             .iter()
-            .skip((index - listing.before) as usize);
+            .skip((index - listing.page.before) as usize);
         Ok(Listed {
             directory,
             position,
@@ -159,7 +152,7 @@ impl Mount {
     }
 
     async fn next_page(&self, directory: u64, place: &Place, listing: &mut Listing) -> Answered {
-        let (at, last) = (&place.at, listing.last.clone());
+        let (at, last) = (&place.at, listing.page.last.clone());
         let when = listing.lsn.map_or(place.when(), When::Lsn);
         let page = match self.fs.list_itself(at, when, &last, PAGE_ENTRIES).await {
             // The retention has passed, so the rest is listed from the present.
@@ -175,17 +168,17 @@ impl Mount {
             listing.starts.clear();
             listing.left.clear();
         }
-        listing.before += listing.entries.len() as u64;
-        if listing.before > 0 {
+        listing.page.before += listing.page.entries.len() as u64;
+        if listing.page.before > 0 {
             // A slice would keep the whole page in memory.
             let name = Bytes::copy_from_slice(&last);
-            listing.starts.insert(listing.before, name);
+            listing.starts.insert(listing.page.before, name);
         }
-        listing.is_complete = !page.more;
-        listing.last = page.entries.last().map_or(last, |it| it.name.clone());
-        listing.entries = page.value.entries;
+        listing.page.is_complete = !page.more;
+        listing.page.last = page.entries.last().map_or(last, |it| it.name.clone());
+        listing.page.entries = page.value.entries;
         let is_shown = |entry: &Entry| !is_moments(&name_of(directory, entry));
-        listing.entries.retain(is_shown);
+        listing.page.entries.retain(is_shown);
         Ok(())
     }
 }
@@ -204,16 +197,16 @@ mod tests {
         let mut listing = Listing::at(1);
         let name = |before: u64| Bytes::from(before.to_string());
         listing.starts = (1..10).map(|it| (it * 10, name(it * 10))).collect();
-        (listing.before, listing.is_complete) = (90, true);
+        (listing.page.before, listing.page.is_complete) = (90, true);
         listing.seek(25);
-        assert_eq!((listing.before, &listing.last), (20, &name(20)));
-        assert!(!listing.is_complete);
+        assert_eq!((listing.page.before, &listing.page.last), (20, &name(20)));
+        assert!(!listing.page.is_complete);
         listing.seek(1000);
-        assert!(listing.before == 90 && listing.is_complete);
+        assert!(listing.page.before == 90 && listing.page.is_complete);
         for index in (0..90).rev() {
             listing.seek(index);
-            assert_eq!(listing.before, index - index % 10);
+            assert_eq!(listing.page.before, index - index % 10);
         }
-        assert!(listing.last.is_empty() && listing.left.len() == LEFT_PAGES_MAX);
+        assert!(listing.page.last.is_empty() && listing.left.len() == LEFT_PAGES_MAX);
     }
 }
