@@ -19,16 +19,7 @@ pub struct Status {
 impl Fs {
     /// Asks all roles at the same time. Waits for each no longer than one attempt.
     pub async fn status(&self) -> Result<Status, Refusal> {
-        let asked = async {
-            self.shared
-                .dialog
-                .connector
-                .sequencer()
-                .await?
-                .status()
-                .await
-        };
-        let sequencer = self.patiently("the sequencer", asked).await?;
+        let sequencer = self.sequencer_status().await?;
         let members = sequencer.members.clone().unwrap_or_default();
         let units = members.units.into_iter().map(|unit| async move {
             let status = self.unit_status(&unit).await;
@@ -48,16 +39,25 @@ impl Fs {
         })
     }
 
+    /// Returns the status of each log unit, or a refusal if it does not answer. No materializer is asked.
+    pub async fn status_of_units(
+        &self,
+    ) -> Result<Vec<Result<v1::UnitStatusAnswer, Refusal>>, Refusal> {
+        let members = self.sequencer_status().await?.members.unwrap_or_default();
+        let mut asked = Vec::new();
+        for unit in &members.units {
+            asked.push(self.unit_status(unit));
+        }
+        Ok(join_all(asked).await)
+    }
+
     /// Returns the status of the primary, and the members of the cluster. If the primary does not answer, another
     /// materializer does.
     pub(super) async fn status_of_primary(
         &self,
         what: &str,
     ) -> Result<(v1::Members, v1::MaterializerStatusAnswer), Refusal> {
-        let connector = &self.shared.dialog.connector;
-        let asked = async { connector.sequencer().await?.status().await };
-        let members = self.patiently("the sequencer", asked).await?.members;
-        let members = members.unwrap_or_default();
+        let members = self.sequencer_status().await?.members.unwrap_or_default();
         let there = members.members.iter();
         let there = there.filter(|member| member.is_materializer() && !member.gone);
         let asked = there.map(|member| self.materializer_status(member));
@@ -93,6 +93,12 @@ impl Fs {
                 "no materializer is the primary now",
             )),
         }
+    }
+
+    async fn sequencer_status(&self) -> Result<v1::SequencerStatusAnswer, Refusal> {
+        let connector = &self.shared.dialog.connector;
+        let asked = async { connector.sequencer().await?.status().await };
+        self.patiently("the sequencer", asked).await
     }
 
     async fn unit_status(&self, unit: &v1::UnitRef) -> Result<v1::UnitStatusAnswer, Refusal> {

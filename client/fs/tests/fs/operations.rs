@@ -398,3 +398,15 @@ async fn a_client_whose_ca_is_missing_does_not_connect_without_tls() {
     let dialled = Fs::dial(dfs_env::Env::real(), Vec::new(), Bytes::new(), config).await;
     assert_eq!(dialled.err().map(|it| it.code()), Some(Code::NotFound));
 }
+
+#[tokio::test]
+async fn the_status_of_the_units_needs_no_materializer() {
+    let cluster = Cluster::new();
+    let fs = cluster.fs().await;
+    cluster.state.lock().listed_units = vec![v1::UnitRef::default()];
+    let units = fs.status_of_units().await.unwrap();
+    assert!(matches!(units[..], [Ok(_)]));
+    assert_eq!(cluster.count("status"), 0);
+    fs.status().await.unwrap();
+    assert_eq!(cluster.count("status"), 2);
+}

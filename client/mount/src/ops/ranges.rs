@@ -11,7 +11,7 @@ use crate::mount::Mount;
 
 /// The answer of FUSE has 32 bits.
 const COPIED_BYTES_MAX: u64 = 1 << 31;
-/// Smaller allocations are not compared with the free space, because that question reaches every member.
+/// Smaller allocations are not compared with the free space, because that question reaches every log unit.
 const COMPARED_BYTES_MIN: u64 = 64 << 20;
 
 pub(crate) struct Copying {

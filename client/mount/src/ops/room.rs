@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_cli::disks::Disks;
-use dfs_fs::Status;
+use dfs_wire::Refusal;
 use dfs_wire::v1::UnitStatusAnswer;
 use fuser::Errno;
 use futures::future::join_all;
@@ -12,12 +12,12 @@ use futures::future::join_all;
 use crate::errno::Answered;
 use crate::mount::{Mount, State};
 
-/// A member that does not answer must not stop writes for longer.
+/// A log unit that does not answer must not stop writes for longer.
 const MEASURES_WITHIN: Duration = Duration::from_secs(1);
 
 /// Returns the free space for the log or for extents, whichever is less. `None`: a unit has not answered, and may have space.
-fn free_bytes(status: Status) -> Option<u64> {
-    let answers = status.units.into_iter().map(|(_, answer)| answer.ok());
+fn free_bytes(answers: Vec<Result<UnitStatusAnswer, Refusal>>) -> Option<u64> {
+    let answers = answers.into_iter().map(Result::ok);
     let mut units: Vec<UnitStatusAnswer> = answers.collect::<Option<_>>()?;
     let log = Disks::of(&units);
     for unit in units.iter_mut().filter(|it| it.extents_total_bytes > 0) {
@@ -64,7 +64,7 @@ impl Mount {
 
     async fn measure(&self) {
         let stored = self.with(|state| state.room.stored(state.unsaved_bytes));
-        let asking = Box::pin(self.fs.status());
+        let asking = Box::pin(self.fs.status_of_units());
         let status = self.env.timeout(MEASURES_WITHIN, asking).await;
         let free = status.ok().and_then(Result::ok).and_then(free_bytes);
         self.with(|state| {

@@ -6,7 +6,7 @@ use dfs_wire::Code;
 use crate::errno::{Answered, errno};
 use crate::mount::Mount;
 
-/// The question reaches every member, and some programs ask before each file.
+/// The question reaches every log unit, and some programs ask before each file.
 const KEPT_FOR_US: u64 = 5_000_000;
 /// Shown to a user who may not see the disks. Programs refuse to write if they see no free space.
 const UNKNOWN_BYTES: u64 = 1 << 50;
@@ -51,8 +51,8 @@ impl Mount {
         {
             return Ok(disks);
         }
-        let disks = match Box::pin(self.fs.status()).await {
-            Ok(status) => Disks::of(status.units.iter().filter_map(|it| it.1.as_ref().ok())),
+        let disks = match Box::pin(self.fs.status_of_units()).await {
+            Ok(units) => Disks::of(units.iter().flatten()),
             Err(refusal) if refusal.code() == Code::Denied => Disks::default(),
             Err(refusal) => {
                 let known = self.with(|state| state.space.map(|(_, disks)| disks));

@@ -2,7 +2,7 @@
 
 /// A byte takes several copies, and other machines write too. So the mount measures again after this part of the free space.
 const SHARE: u64 = 8;
-/// A measurement reaches every member. While programs write, it is repeated in the background at this age.
+/// A measurement reaches every log unit. While programs write, it is repeated in the background at this age.
 const RENEW_AFTER_US: u64 = 5_000_000;
 /// At this age, a write waits for a new measurement.
 const KEPT_FOR_US: u64 = 2 * RENEW_AFTER_US;

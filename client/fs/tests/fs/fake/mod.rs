@@ -34,6 +34,8 @@ pub(crate) struct State {
     pub(crate) slots: Slots,
     /// Index of the primary: 0 or 1.
     pub(crate) primary: usize,
+    /// The units in the list of members.
+    pub(crate) listed_units: Vec<v1::UnitRef>,
     /// The list of members names the primary.
     pub(crate) lists_primary: bool,
     pub(crate) term: u64,
@@ -234,6 +236,7 @@ impl Sequencer for Lister {
         };
         let members = v1::Members {
             members: vec![member(0), member(1)],
+            units: state.listed_units.clone(),
             format: if state.takes_newcomers { ONE_COMMIT } else { 0 },
             ..v1::Members::default()
         };

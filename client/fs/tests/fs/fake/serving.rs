@@ -51,6 +51,7 @@ impl Materializer for Serving {
     }
 
     async fn status(&self) -> Result<v1::MaterializerStatusAnswer, Refusal> {
+        *self.state.lock().requests.entry("status").or_default() += 1;
         Ok(v1::MaterializerStatusAnswer::default())
     }
 }
