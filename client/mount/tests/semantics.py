@@ -71,8 +71,8 @@ def end_all_mounts():
         note.unlink()
 
 
-def until(is_true):
-    deadline = time.monotonic() + PATIENCE
+def until(is_true, patience=PATIENCE):
+    deadline = time.monotonic() + patience
     while not is_true():
         assert time.monotonic() < deadline, "it does not happen"
         time.sleep(0.02)
@@ -187,7 +187,7 @@ def paths(a, b):
 
 @promise
 def notices(a, b):
-    """`stat`, and reads of a file that is already open, show the changes of other machines after the delay of the stream of changes."""
+    """`stat`, and reads of a file that is already open, show the changes of other machines after the delay of the stream of changes. From Linux 6.2 on, a file system that is mounted below a directory stays when the mount invalidates the name of that directory, if the next look-up finds it there again."""
     (a / "f").write_bytes(b"old")
     file = os.open(b / "f", os.O_RDONLY)
     assert os.pread(file, 9, 0) == b"old"
@@ -198,6 +198,19 @@ def notices(a, b):
     os.unlink(a / "f")
     until(lambda: not (b / "f").exists())
     assert time.monotonic() - begun < 50, "the cache has only expired"
+
+    inner = b / "d/inner"
+    (a / "d/inner").mkdir(parents=True)
+    if [int(it) for it in os.uname().release.split("-")[0].split(".")[:2]] < [6, 2] or libc("mount", b"inner", bytes(inner), b"tmpfs", 0, None):
+        return print("skipped a mount below a directory: it needs root and Linux 6.2", flush=True)
+    try:
+        (inner / "kept").touch()
+        os.rename(a / "d", a / "away")
+        os.rename(a / "away", a / "d")
+        # `open` waits for the invalidation of `d`.
+        assert os.listdir(b / "d") == ["inner"] and os.listdir(inner) == ["kept"]
+    finally:
+        libc("umount2", bytes(inner), 2)  # MNT_DETACH
 
 
 @promise
@@ -214,7 +227,8 @@ def unsaved(a, b):
     os.pwrite(file, b"six", 5000)
     os.fchown(file, os.getuid(), os.getgid())
     os.fchmod(file, 0o600)
-    until(lambda: (b / "h").read_bytes().endswith(b"six") and (b / "h").stat().st_mode & 0o777 == 0o600)
+    # The store begins within 4 s. The rest is for a commit and a read on a busy machine.
+    until(lambda: (b / "h").read_bytes().endswith(b"six") and (b / "h").stat().st_mode & 0o777 == 0o600, patience=12)
 
 
 @promise
@@ -237,7 +251,7 @@ def appends(a, b):
 
 @promise
 def mappings(a, b):
-    """Shared mappings agree with reads and writes on one machine. Other machines see them after `msync`."""
+    """Shared mappings agree with reads and writes on one machine. Other machines see them after `msync` or `close`."""
     file = opened(a / "f")
     os.ftruncate(file, 10_000)
     mapped = mmap.mmap(file, 10_000)
@@ -246,6 +260,9 @@ def mappings(a, b):
     assert os.pread(file, 3, 5000) == b"map" and mapped[:5] == b"write"
     mapped.flush()
     assert (b / "f").read_bytes() == mapped[:]
+    mapped[9000:9005] = b"close"
+    os.close(file)
+    assert (b / "f").read_bytes()[9000:9005] == b"close"
 
 
 @promise
@@ -308,7 +325,12 @@ def kinds(a, b):
 
 @promise
 def holes(a, b):
-    """Files can be sparse. `fallocate` extends a file and punches holes, `lseek` finds them, `st_blocks` does not count them, and `copy_file_range` copies ranges. If `fallocate` would add 64 MiB or more, and the disks have less free, it gets ENOSPC."""
+    """Files can be sparse. `fallocate` extends a file and punches holes, `lseek` finds them, `st_blocks` does not count them, and `copy_file_range` copies ranges. It does not store the extents of a large file again. If `fallocate` would add 64 MiB or more, and the disks have less free, it gets ENOSPC."""
+    def stored():
+        # The exit code shows the health, which also depends on the disk of this machine.
+        status = subprocess.run([sys.argv[1], "status", "-o", "json"], capture_output=True, check=False)
+        return json.loads(status.stdout)["capacity"]["extent_bytes"]
+
     file, megabyte = opened(a / "f"), 1 << 20
     os.write(file, b"x" * 3 * megabyte)
     keep_size, punch = 1, 2
@@ -326,6 +348,11 @@ def holes(a, b):
     if (too_much := space.f_blocks * space.f_frsize + 128 * megabyte) < 1 << 44:
         assert error_of(os.posix_fallocate, copy, 0, too_much) == errno.ENOSPC and os.fstat(copy).st_size == 4 * megabyte
     os.posix_fallocate(copy, 0, 70 * megabyte)
+    content, before = os.urandom(4 * megabyte), stored()
+    (a / "large").write_bytes(content)
+    written = stored()
+    assert os.copy_file_range(opened(a / "large"), opened(a / "same"), len(content)) == len(content)
+    assert (b / "same").read_bytes() == content and stored() - written < megabyte < written - before
 
 
 @promise
