@@ -345,6 +345,13 @@ impl Mount {
         }
     }
 
+    /// Keeps caught signals from ending a call, because the program would make its change again.
+    pub(crate) fn forbid_interrupt(&self, id: u64) {
+        if let Some(running) = self.calls.lock().get_mut(&id) {
+            running.is_repeatable = false;
+        }
+    }
+
     pub(crate) fn now_ns(&self) -> i64 {
         self.env.wall_us() as i64 * 1000
     }

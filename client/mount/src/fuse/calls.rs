@@ -24,15 +24,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// effect on FUSE, so neither a slow call nor a usual failover may cause it.
 const INTERRUPTS_AFTER_US: u64 = 5_000_000;
 
-impl Mount {
-    /// Keeps caught signals from ending a call, because the program would make its change again.
-    pub(crate) fn forbid_interrupt(&self, id: u64) {
-        if let Some(running) = self.calls.lock().get_mut(&id) {
-            running.is_repeatable = false;
-        }
-    }
-}
-
 pub(super) struct Call {
     id: u64,
     pid: u32,
