@@ -8,9 +8,9 @@ use std::time::Duration;
 use dfs_cli::{Call, Stop};
 use serde_json::{Value, json};
 
-use crate::fuse::Begun;
 use crate::keeper::records::Report;
 use crate::mount::Mount;
+use crate::running::Begun;
 
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// Younger calls are not listed.
@@ -71,7 +71,7 @@ fn fields(mount: &Mount, directory: &Path, cause: Option<&Stop>) -> Value {
             false => "the cluster",
         };
         json!({
-            "call": call.name, "path": path.display().to_string(), "pid": call.pid,
+            "call": call.kind.name(), "path": path.display().to_string(), "pid": call.pid,
             "waited_us": mount.env.elapsed_us() - call.at_us, "waits_for": awaited,
         })
     };
