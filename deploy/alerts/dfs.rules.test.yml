@@ -437,3 +437,21 @@ tests:
               summary: 'the mount a has lost unsaved writes or locks'
               runbook: deploy/runbook/DfsMountLostWrites.md
       - {eval_time: 15m, alertname: DfsMountLostWrites, exp_alerts: []}
+  # A stream fails for five minutes, and later for fifteen. Node 2 is not the primary.
+  - interval: 1m
+    input_series:
+      - series: 'dfs_materializer_streams_failing{node="1"}'
+        values: '1x4 0x4 1x14 0x5'
+      - series: 'dfs_materializer_streams_failing{node="2"}'
+        values: '0x30'
+    alert_rule_test:
+      - {eval_time: 4m, alertname: DfsStreamFails, exp_alerts: []}
+      - {eval_time: 19m, alertname: DfsStreamFails, exp_alerts: []}
+      - eval_time: 21m
+        alertname: DfsStreamFails
+        exp_alerts:
+          - exp_labels: {severity: "warning"}
+            exp_annotations:
+              summary: 'a stream between this cluster and another one fails'
+              runbook: deploy/runbook/DfsStreamFails.md
+      - {eval_time: 26m, alertname: DfsStreamFails, exp_alerts: []}

@@ -217,6 +217,14 @@ groups:
         annotations:
           summary: 'a mirror fails, or is more than 5 minutes behind its source'
           runbook: deploy/runbook/DfsMirrorBehind.md
+      - alert: DfsStreamFails
+        expr: max(dfs_materializer_streams_failing) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'a stream between this cluster and another one fails'
+          runbook: deploy/runbook/DfsStreamFails.md
       - alert: DfsBackupBehind
         expr: max(dfs_materializer_archive_age_seconds) > 900
         for: 5m

@@ -378,6 +378,7 @@ pub const METRICS: &[Metric] = &[
     Metric::of("dfs_materializer_pin_lag_seconds", Gauge, NODE, "Log time by which the slowest consumer is behind."),
     Metric::of("dfs_materializer_pin_budget_used_ratio", Gauge, NODE, "The largest share of its budget that a consumer or an archive uses. Only the primary counts files."),
     Metric::of("dfs_materializer_filling_pin_bytes", Gauge, &["node", "pin"], "Bytes that the snapshot or branch with the largest share keeps while they fill the disks; otherwise 0, without a pin."),
+    Metric::of("dfs_materializer_streams_failing", Gauge, NODE, "Streams from this cluster whose last attempt has failed; 0 unless this is the primary."),
     Metric::of("dfs_materializer_archives", Gauge, &["node", "state"], "Scheduled backups by state: scheduled (all), failing, damaged, unverified; 0 unless this is the primary."),
     Metric::of("dfs_materializer_archive_age_seconds", Gauge, NODE, "Age of the newest restorable moment of the archive that is furthest behind; 0 unless this is the primary."),
     Metric::of("dfs_materializer_archive_unverified_seconds", Gauge, NODE, "Longest time since the last verification of an archive; 0 unless this is the primary."),
@@ -447,6 +448,11 @@ fn describe_filling(costs: &[v1::PinCost], samples: &mut Samples) {
     );
 }
 
+fn describe_streams(reports: &[v1::StreamReport], samples: &mut Samples) {
+    let failing = reports.iter().filter(|it| !it.trouble.is_empty()).count();
+    samples.level("dfs_materializer_streams_failing", failing as u64);
+}
+
 fn describe_shards(status: &v1::MaterializerStatusAnswer, samples: &mut Samples) {
     let all = &status.shards;
     let without = all.iter().filter(|it| it.node_id == 0).count();
@@ -462,6 +468,7 @@ pub(crate) fn describe(status: &v1::MaterializerStatusAnswer, samples: &mut Samp
     describe_shards(status, samples);
     describe_pins(&status.pins, samples);
     describe_filling(&status.filling_pins, samples);
+    describe_streams(&status.streams, samples);
     super::archives::describe(&status.archives, samples);
     for role in ShardRole::ALL {
         let is = f64::from(u8::from(status.shard_role() == Some(role)));
@@ -513,5 +520,33 @@ pub(crate) fn describe(status: &v1::MaterializerStatusAnswer, samples: &mut Samp
         ("dfs_materializer_snapshot_bytes", status.snapshot_bytes),
     ] {
         samples.level(name, level);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Figure, Samples, describe, v1};
+
+    #[test]
+    fn only_streams_with_trouble_count_as_failing() {
+        let stream = |trouble: &str| v1::StreamReport {
+            trouble: trouble.to_owned(),
+            ..v1::StreamReport::default()
+        };
+        for (streams, failing) in [
+            (Vec::new(), 0.0),
+            (vec![stream(""), stream("full"), stream("denied")], 2.0),
+        ] {
+            let status = v1::MaterializerStatusAnswer {
+                streams,
+                ..v1::MaterializerStatusAnswer::default()
+            };
+            let mut samples = Samples::of("node", 1);
+            describe(&status, &mut samples);
+            let name = "dfs_materializer_streams_failing";
+            let found = samples.all.iter().find(|it| it.name == name);
+            let figure = &found.expect("the metric").figure;
+            assert!(matches!(figure, Figure::Level(it) if *it == failing));
+        }
     }
 }
