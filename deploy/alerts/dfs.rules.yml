@@ -175,7 +175,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'a consumer or an archive has exceeded its budget, and changes of files are refused'
+          summary: 'a consumer, an archive, a stream or a mirror has exceeded its budget, and changes of files are refused'
           runbook: deploy/runbook/DfsPinBlocksWrites.md
       - alert: DfsPinLostChanges
         expr: max(dfs_materializer_pins{state=~"dropped|restarted"}) > 0
@@ -183,7 +183,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'a consumer or an archive has exceeded its budget, and has lost changes'
+          summary: 'a consumer, an archive, a stream or a mirror has exceeded its budget, and has lost changes'
           runbook: deploy/runbook/DfsPinLostChanges.md
       - alert: DfsPinNearBudget
         expr: max(dfs_materializer_pin_budget_used_ratio) >= 0.8
@@ -191,7 +191,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'a consumer or an archive has used four fifths of its budget'
+          summary: 'a consumer, an archive, a stream or a mirror has used four fifths of its budget'
           runbook: deploy/runbook/DfsPinNearBudget.md
       - alert: DfsPinLag
         expr: max(dfs_materializer_pin_lag_seconds) >= 6 * 3600
@@ -199,7 +199,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'a consumer is six hours behind'
+          summary: 'a consumer, a stream or a mirror is six hours behind'
           runbook: deploy/runbook/DfsPinLag.md
       - alert: DfsSnapshotsFillDisks
         expr: max by (pin) (dfs_materializer_filling_pin_bytes) > 0

@@ -61,10 +61,10 @@ pub enum Command {
     /// Free the space of deleted files
     #[command(subcommand)]
     Gc(gc::Args),
-    /// Show and change what snapshots, consumers and archives keep of the past
+    /// Show and change what snapshots, consumers and other pins keep of the past
     #[command(subcommand)]
     Pin(pin::Args),
-    /// Replicate files from another cluster, and switch to a mirror
+    /// Replicate files between clusters, and switch to a mirror
     #[command(subcommand)]
     Repl(repl::Args),
     /// Show how full the disks are, and move files to emptier ones

@@ -28,8 +28,8 @@ pub(super) const COLUMNS: [Column; 8] = [
 pub enum Args {
     /// List all pins, with the space that each keeps
     ///
-    /// A snapshot keeps one moment beyond the retention. A consumer or an archive keeps the log and all files from its LSN
-    /// on, up to its budget.
+    /// A snapshot keeps one moment beyond the retention. A consumer, an archive, a stream or a mirror keeps the log and all
+    /// files from its LSN on, up to its budget.
     #[command(after_help = "Examples:\n  dfsctl pin list")]
     List,
     /// Show one pin, and what its policy has done
@@ -39,7 +39,7 @@ pub enum Args {
         #[arg(value_name = "KIND/NAME")]
         pin: PinId,
     },
-    /// Change the budget or the policy of a consumer or an archive
+    /// Change the budget or the policy of a consumer, an archive, a stream or a mirror
     #[command(
         after_help = "Examples:\n  dfsctl pin set consumer/indexer --budget 50GiB --policy restart"
     )]

@@ -21,7 +21,7 @@ const COLUMNS: [Column; 6] = [
 
 #[derive(Subcommand, Debug)]
 pub enum Args {
-    /// Begin to replicate from another cluster
+    /// Create a mirror of another cluster, or a stream to one
     #[command(subcommand)]
     Create(Create),
     /// List the replications of this cluster, with their lag

@@ -177,7 +177,10 @@ impl<'a> Changing<'a> {
         let is_point = self.id.kind().is_point();
         let (most, words) = match is_point {
             true => (POINTS_MAX, "snapshots and branches"),
-            false => (OTHERS_MAX, "consumers, archives and schedules"),
+            false => (
+                OTHERS_MAX,
+                "consumers, archives, streams, mirrors and schedules",
+            ),
         };
         let advice = "Delete one that is no longer needed; dfsctl pin list shows them";
         if all
@@ -284,7 +287,9 @@ impl<'a> Changing<'a> {
             return Err(self.invalid("this build does not know the policy"));
         }
         if limits && !kind.is_range() {
-            return Err(self.invalid("only consumers and archives have a budget and a policy"));
+            return Err(self.invalid(
+                "only consumers, archives, streams and mirrors have a budget and a policy",
+            ));
         }
         let usual = default_budget(self.plan.context.settings);
         if limits && (pin.policy() == PinPolicy::Block || pin.budget_bytes > usual) {
@@ -338,7 +343,9 @@ impl<'a> Changing<'a> {
     /// Returns the existing range pin, which the caller may move there.
     fn to_move(&self, to: &v1::MovePin) -> Result<v1::NamedPin, Unplanned> {
         if !self.id.kind().is_range() {
-            return Err(self.invalid("only consumers and archives can be moved"));
+            return Err(
+                self.invalid("only the pins of consumers, archives, streams and mirrors move")
+            );
         }
         if self.id.kind() == NamedPinKind::Stream && self.plan.stream.is_none() {
             return Err(self.invalid("only its own steps move a stream"));
