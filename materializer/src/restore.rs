@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use dfs_env::Env;
+use dfs_env::{Env, Tasks};
 use dfs_rpc::roles::Connector;
 use dfs_wire::v1::history_change::Change;
 use dfs_wire::{Code, Refusal, v1};
@@ -56,15 +56,6 @@ pub struct Restored {
     pub copied: u64,
     /// The extents that are given up, also by an earlier call.
     pub lost: Vec<v1::ExtentId>,
-}
-
-/// Ends the tasks of a restore, also if its future is dropped.
-struct Tasks(Env);
-
-impl Drop for Tasks {
-    fn drop(&mut self) {
-        self.0.crash();
-    }
 }
 
 /// The plan of a restore for the units that the cluster has now.
@@ -121,9 +112,10 @@ impl Restore {
         connector: Arc<dyn Connector>,
         in_place: Option<InPlace>,
     ) -> BoxFuture<'static, Result<Restored, Refusal>> {
-        let tasks = Tasks(env.group("restore"));
+        // The tasks end also if the future of the restore is dropped.
+        let tasks = Tasks::new(env, "restore");
         Box::pin(async move {
-            let restored = self.restore(tasks.0.clone(), connector, in_place).await;
+            let restored = self.restore(tasks.env().clone(), connector, in_place).await;
             drop(tasks);
             restored
         })

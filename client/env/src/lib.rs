@@ -4,7 +4,8 @@
 //! - [`Env`] (`env.rs`): clocks, sleep, random numbers, spawn, groups of tasks, disks.
 //! - [`Backoff`] (`backoff.rs`): pauses between attempts, which double up to a limit.
 //! - [`Pace`] (`pace.rs`): a clock that follows the wall clock slowly, and ignores its jumps.
-//! - [`Task`], [`current`], [`EnvRng`] (`task.rs`): tasks that can be joined; the env of the running task.
+//! - [`Task`], [`Tasks`], [`current`], [`EnvRng`] (`task.rs`): tasks that can be joined; a group that ends when it is
+//!   dropped; the env of the running task.
 //! - [`Disk`], [`DiskFile`] (`disk.rs`): the contract of a disk: a flat set of named files.
 //! - [`given`]: environment variables, and paths that begin with `~`.
 //! - [`hex`]: hexadecimal digits.
@@ -50,6 +51,6 @@ pub use disk::{Disk, DiskFile, FileInfo, OpenMode, Space};
 pub use env::Env;
 pub use failure::{DiskFailure, Lack, is_full};
 pub use pace::Pace;
-pub use task::{EnvRng, Task, TaskEnd, current};
+pub use task::{EnvRng, Task, TaskEnd, Tasks, current};
 pub use thread::{drop_on_thread, hold_thread};
 pub use wakes::{WakeTogether, keep_during, wake_kept};

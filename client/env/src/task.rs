@@ -26,6 +26,28 @@ pub fn current() -> Env {
     running.unwrap_or_else(|| REAL.get_or_init(Env::real).clone())
 }
 
+/// Owns a group of tasks, and ends them when it is dropped, as [`Env::crash`] does.
+#[must_use = "dropping it ends its tasks"]
+pub struct Tasks(Env);
+
+impl Tasks {
+    /// Makes a child group of `parent`.
+    pub fn new(parent: &Env, name: &str) -> Tasks {
+        Tasks(parent.group(name))
+    }
+
+    /// Returns the env of the group. Its clones do not keep the tasks running.
+    pub fn env(&self) -> &Env {
+        &self.0
+    }
+}
+
+impl Drop for Tasks {
+    fn drop(&mut self) {
+        self.0.crash();
+    }
+}
+
 /// A spawned task. Await it to join it. Dropping it does not stop the task.
 #[derive(Debug)]
 pub struct Task<T> {

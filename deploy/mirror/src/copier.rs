@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dfs_env::{Backoff, Env};
+use dfs_env::{Backoff, Env, Tasks};
 use dfs_fs::When;
 use dfs_log::{Event, Follow, Follower, FrameAt};
 use dfs_wire::{Code, Refusal, v1};
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::base::Writing;
 use crate::batch::{Draft, FRAME_BYTES_MAX};
 use crate::completion::Completion;
-use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY, Tasks, changed};
+use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY, changed};
 use crate::journal::{Batch, Entry, Facts, SourceFrame};
 use crate::placement::usable;
 use crate::purge::Purge;
@@ -57,11 +57,11 @@ pub(crate) async fn run(hub: Arc<Hub>) {
             hub.env.sleep(LOOK_EVERY).await;
             continue;
         }
-        let tasks = Tasks(hub.env.group("copier"));
+        let tasks = Tasks::new(&hub.env, "copier");
         let outcome = tokio::select! {
             biased;
             () = unwanted(&hub, &mirror) => Ok(()),
-            outcome = Box::pin(copy(&hub, tasks.0.clone(), mirror.clone(), &mut failed_seeds)) => outcome,
+            outcome = Box::pin(copy(&hub, tasks.env().clone(), mirror.clone(), &mut failed_seeds)) => outcome,
         };
         drop(tasks);
         let Err(refusal) = outcome else { continue };

@@ -84,15 +84,6 @@ pub(crate) struct Hub {
     troubles: Mutex<[String; 3]>,
 }
 
-/// Ends a group of tasks when it is dropped.
-pub(crate) struct Tasks(pub(crate) Env);
-
-impl Drop for Tasks {
-    fn drop(&mut self) {
-        self.0.crash();
-    }
-}
-
 impl Hub {
     pub(crate) fn new(env: Env, config: MirrorConfig) -> Hub {
         // A log of its own ends with the role, and so does everything that its lanes have not sent yet.

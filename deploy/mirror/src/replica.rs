@@ -2,10 +2,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dfs_env::Tasks;
 use dfs_materializer::replay::{Replay, Sweeper};
 use dfs_wire::{Code, Refusal, v1};
 
-use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY, Tasks};
+use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY};
 use crate::journal::{Batch, Facts, Reader};
 use crate::placement::Placement;
 use crate::{base, promote};
@@ -56,8 +57,10 @@ struct Folding {
 /// Ends only with a refusal.
 async fn follow(hub: &Arc<Hub>, base: v1::MirrorBase) -> Result<(), Refusal> {
     let (replay, facts) = Box::pin(base::load(hub, base)).await?;
-    let tasks = Tasks(hub.env.group("sweep"));
-    tasks.0.spawn("sweep", sweep(hub.clone(), replay.sweeper()));
+    let tasks = Tasks::new(&hub.env, "sweep");
+    tasks
+        .env()
+        .spawn("sweep", sweep(hub.clone(), replay.sweeper()));
     let own = hub.clone();
     let beginning = move || Folding::new(&own, replay, base, facts);
     let mut folding = hub.env.blocking(beginning).await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use dfs_env::Env;
+use dfs_env::{Env, Tasks};
 use dfs_fs::{Fs, FsConfig};
 use dfs_log::{ClusterLog, SharedLog};
 use dfs_materializer::replay::ExtentSource;
@@ -15,7 +15,7 @@ use dfs_rpc::roles::Connector;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 
-use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY, Tasks};
+use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY};
 
 /// The time in which a sequencer of the source must answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
@@ -145,8 +145,8 @@ pub(crate) async fn watch(hub: Arc<Hub>) {
 }
 
 async fn watch_one(hub: &Hub, settings: v1::PeerCluster) -> Result<(), Refusal> {
-    let tasks = Tasks(hub.env.group("source"));
-    let connector = connect(&tasks.0, &settings).await?;
+    let tasks = Tasks::new(&hub.env, "source");
+    let connector = connect(tasks.env(), &settings).await?;
     while hub.mirror().source.as_ref() == Some(&settings) {
         let (asked_us, mirrored) = (hub.env.elapsed_us(), hub.mirrored());
         let answer = ask(&hub.env, &connector, &settings).await;

@@ -5,7 +5,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dfs_env::{Backoff, Env};
+use dfs_env::{Backoff, Env, Tasks};
 use dfs_fs::{Fs, FsConfig, Stream, StreamOptions};
 use dfs_materializer::MaterializerRole;
 use dfs_rpc::caller::Caller;
@@ -110,15 +110,6 @@ fn start(node: &Node, name: &str, settings: v1::StreamSettings) -> Running {
     Running { report, work }
 }
 
-/// Ends the tasks of the connections of one attempt when it is dropped.
-struct Tasks(Env);
-
-impl Drop for Tasks {
-    fn drop(&mut self) {
-        self.0.crash();
-    }
-}
-
 struct Runner {
     env: Env,
     connector: Arc<NodeConnector>,
@@ -133,8 +124,8 @@ struct Runner {
 impl Runner {
     async fn keep_running(mut self) {
         loop {
-            let tasks = Tasks(self.env.group("stream"));
-            let Err(refusal) = Box::pin(self.run(&tasks.0)).await;
+            let tasks = Tasks::new(&self.env, "stream");
+            let Err(refusal) = Box::pin(self.run(tasks.env())).await;
             drop(tasks);
             // The advice of the target is meant for a person with a profile.
             let refusal = match refusal.code() {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use dfs_env::sim::SimWorld;
-use dfs_env::{Env, EnvRng, current};
+use dfs_env::{Env, EnvRng, Tasks, current};
 use rand::Rng;
 
 /// A small program whose order of events depends on randomness. Returns a hash of that order.
@@ -123,4 +123,16 @@ fn what_outlives_a_world_is_counted() {
     assert_eq!(remains.holders(), 1, "the node that is kept");
     drop(env);
     assert_eq!(remains.holders(), 0);
+}
+
+#[tokio::test]
+async fn dropping_tasks_ends_their_group_and_not_its_parent() {
+    let parent = Env::real();
+    let tasks = Tasks::new(&parent, "owned");
+    let env = tasks.env().clone();
+    let task = env.spawn("waits", std::future::pending::<()>());
+    assert!(!env.is_crashed());
+    drop(tasks);
+    assert!(task.await.is_err());
+    assert!(env.is_crashed() && !parent.is_crashed());
 }

@@ -4,7 +4,7 @@ use crate::errors::error;
 use crate::local::LocalKey;
 use dfs_cli::profile::Profile;
 use dfs_cli::{Failure, Outcome, remote};
-use dfs_env::Env;
+use dfs_env::{Env, Tasks};
 use dfs_fs::{Address, Credentials, Fs, FsConfig, ObjectAddress, When};
 use dfs_policy::{Holder, Policy, User};
 use dfs_rpc::connector::NodeConnector;
@@ -69,15 +69,6 @@ struct Loan {
     since: Instant,
     /// The token ends when its user gets another one.
     generation: u32,
-}
-
-/// Ends the tasks of a connection when its last request or download has ended.
-struct Tasks(Env);
-
-impl Drop for Tasks {
-    fn drop(&mut self) {
-        self.0.crash();
-    }
 }
 
 #[derive(Default)]
@@ -146,14 +137,15 @@ impl Users {
 
     /// `key`: it replaces the credentials of the profile.
     async fn connect(&self, key: Option<Credentials>) -> Outcome<Arc<Client>> {
-        let (profile, tasks) = ((self.profile)()?, Tasks(self.env.group("s3 client")));
-        let connector = remote::reach(&tasks.0, &profile, self.config.timeout).await?;
+        // The tasks of a connection end when its last request or download has ended.
+        let (profile, tasks) = ((self.profile)()?, Tasks::new(&self.env, "s3 client"));
+        let connector = remote::reach(tasks.env(), &profile, self.config.timeout).await?;
         connector.speak_for(&self.config.caller());
         if let Some(key) = key {
             connector.sign_in(key);
         }
         let identified = connector.identified().await?;
-        let fs = Fs::connect(tasks.0.clone(), connector.clone(), self.config.clone()).await?;
+        let fs = Fs::connect(tasks.env().clone(), connector.clone(), self.config.clone()).await?;
         fs.will_run_for_long();
         let is_administrator =
             identified.name.is_empty() || identified.role() == v1::UserRole::Administer;
