@@ -251,6 +251,15 @@ async fn check_source(args: &CreateArgs, peer: &Peer) -> Outcome {
     match Box::pin(creating).await {
         Ok(_) => Ok(()),
         Err(refusal) if refusal.code() == Code::Invalid => {
+            // An older build refuses the kind of the pin with this code, but the code has other causes too.
+            let status = Box::pin(peer.fs.status()).await?;
+            let answers = status.materializers.iter();
+            if !answers
+                .filter_map(|(_, it)| it.as_ref().ok())
+                .any(predates_mirrors)
+            {
+                return Err(refusal.into());
+            }
             let (why, advice) = (
                 "it runs an older build",
                 "Upgrade it first, as deploy/UPGRADE.md shows",
@@ -266,6 +275,11 @@ async fn check_source(args: &CreateArgs, peer: &Peer) -> Outcome {
             Err(Failure::new(Exit::Conflict, what, why, advice))
         }
     }
+}
+
+fn predates_mirrors(materializer: &v1::MaterializerStatusAnswer) -> bool {
+    let formats = materializer.formats.as_ref();
+    formats.is_some_and(|it| it.understood < dfs_wire::format::MIRRORS)
 }
 
 /// Refuses early what the copier would refuse: afterwards the security of this cluster cannot be changed.
@@ -436,7 +450,7 @@ fn of_mirror(report: &v1::MirrorReport) -> Replication {
     }
 }
 
-/// A source knows only the pin, which follows the mirror within a minute.
+/// A source knows only the pin, which follows the mirror within a minute. It has no address of the mirror.
 fn of_source(report: &v1::PinReport, lsn: u64) -> Option<Replication> {
     let pin = report.pin.as_ref()?;
     let id = pin.id();
@@ -451,7 +465,7 @@ fn of_source(report: &v1::PinReport, lsn: u64) -> Option<Replication> {
     let cells = vec![
         name.to_owned(),
         "mirror".to_owned(),
-        format!("to {id}"),
+        "-".to_owned(),
         pin.state_word().to_owned(),
         format!("at most {}", figures::thousands(report.lag_records)),
         format!("at most {}", figures::span(lag)),
@@ -459,7 +473,48 @@ fn of_source(report: &v1::PinReport, lsn: u64) -> Option<Replication> {
     let name = name.as_bytes().to_vec();
     Some(Replication {
         item: Item { json, name, cells },
-        details: vec![("KEEPS FROM", format!("lsn {}", pin.lsn))],
+        details: vec![
+            ("PIN", id.to_string()),
+            ("KEEPS FROM", format!("lsn {}", pin.lsn)),
+        ],
         lsn,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{of_source, predates_mirrors, v1};
+    use dfs_wire::format::MIRRORS;
+
+    #[test]
+    fn only_a_build_that_reports_an_earlier_format_predates_mirrors() {
+        let predates = |understood: Option<u32>| {
+            predates_mirrors(&v1::MaterializerStatusAnswer {
+                formats: understood.map(|understood| v1::Formats {
+                    in_force: MIRRORS - 1,
+                    understood,
+                    ..v1::Formats::default()
+                }),
+                ..v1::MaterializerStatusAnswer::default()
+            })
+        };
+        assert!(predates(Some(MIRRORS - 1)));
+        assert!(!predates(Some(MIRRORS)));
+        assert!(!predates(None));
+    }
+
+    #[test]
+    fn a_source_shows_the_pin_of_a_mirror_and_no_peer() {
+        let report = v1::PinReport {
+            pin: Some(v1::NamedPin {
+                kind: v1::NamedPinKind::Mirror as i32,
+                name: "west".to_owned(),
+                ..v1::NamedPin::default()
+            }),
+            ..v1::PinReport::default()
+        };
+        let shown = of_source(&report, 1).expect("it has a pin");
+        assert_eq!(shown.item.cells[..3], ["west", "mirror", "-"]);
+        assert_eq!(shown.details[0], ("PIN", "mirror/west".to_owned()));
+    }
 }

@@ -279,6 +279,9 @@ fn shown(report: &v1::PinReport, lag: Lag, running: &[&v1::StreamReport], lsn: u
     let is_paused = settings
         .as_ref()
         .is_some_and(|it| !it.is_target && it.runner == 0);
+    let only_receives = settings
+        .as_ref()
+        .is_some_and(|it| it.is_target && !it.is_two_way);
     let state = match pin.state() == v1::PinState::Active && !pin.blocks_writers {
         true if trouble.is_some() => "failing",
         true if is_paused => "paused",
@@ -296,7 +299,7 @@ fn shown(report: &v1::PinReport, lag: Lag, running: &[&v1::StreamReport], lsn: u
     json["peer"] = peer.clone().into();
     json["conflicts"] = position.conflicts.into();
     dfs_cli::json::put_bytes(&mut json, "path", &[b"/", &pin.path[..]].concat());
-    let sends = direction != Some("in") && pin.cursor().is_some();
+    let sends = !only_receives && pin.cursor().is_some();
     let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
     let cells = vec![
         pin.name.clone(),
