@@ -9,6 +9,7 @@
 //! - `names.rs`, `obstacles.rs`, `contents.rs`: decide the next write for a change
 //! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
 //! - `overlap.rs`: refuses a second stream for the same entries
+//! - `retry.rs`: the size of a round, and the pauses after refusals
 
 mod backlog;
 mod changes;
@@ -18,6 +19,7 @@ mod names;
 mod nodes;
 mod obstacles;
 mod overlap;
+mod retry;
 mod run;
 mod spool;
 mod write;

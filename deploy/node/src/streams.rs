@@ -18,18 +18,11 @@ use crate::process::Node;
 
 /// The pause between looks at the pins. A look reads a few rows of this process's own state.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// A stream continues within half a minute after both clusters answer again.
-const AFTER_OUTAGE: Backoff = Backoff {
-    first: Duration::from_millis(100),
-    longest: Duration::from_secs(30),
-};
 /// The pauses after refusals that usually need a person. Each attempt writes records, and reads all waiting changes.
 const AFTER_REFUSAL: Backoff = Backoff {
     first: Duration::from_secs(5),
     longest: Duration::from_secs(300),
 };
-/// After so many changes, the pins move and the conflicts are logged.
-const ROUND_CHANGES: u64 = 1024;
 /// The directory for waiting changes, in the data directory of the process.
 const WORK_DIR: &str = "stream-work";
 /// The name in the records of a stream, unless it signs in.
@@ -142,16 +135,20 @@ impl Runner {
             }
             self.report.lock().set_code(refusal.code());
             self.report.lock().trouble = trouble;
-            // After a conflict, the former primary has run it for a moment.
-            let backoff = match refusal.is_retryable() || refusal.code() == Code::Conflict {
-                true => AFTER_OUTAGE,
-                false => AFTER_REFUSAL,
-            };
-            self.env
-                .sleep(backoff.random_pause(self.failures, &self.env))
-                .await;
+            self.env.sleep(self.pause_after(&refusal)).await;
             self.failures = self.failures.saturating_add(1);
         }
+    }
+
+    /// The primary never gives up, because no person would start it again.
+    fn pause_after(&self, refusal: &Refusal) -> Duration {
+        // After a conflict, the former primary has run it for a moment.
+        let backoff = match refusal.code() {
+            Code::Conflict => Stream::AFTER_OUTAGE,
+            _ => AFTER_REFUSAL,
+        };
+        Stream::pause_after(refusal, self.failures, &self.env)
+            .unwrap_or_else(|| backoff.random_pause(self.failures, &self.env))
     }
 
     /// Each attempt reads the files with the credentials again.
@@ -180,7 +177,7 @@ impl Runner {
         Box::pin(stream.advance(0)).await?;
         self.report.lock().is_open = true;
         loop {
-            let progress = Box::pin(stream.advance(ROUND_CHANGES)).await?;
+            let progress = Box::pin(stream.advance(Stream::ROUND_CHANGES)).await?;
             self.failures = 0;
             self.report.lock().trouble.clear();
             for conflict in &progress.conflicts {

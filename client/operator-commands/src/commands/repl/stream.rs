@@ -9,23 +9,14 @@ use crate::status::streams;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::output::Item;
-use dfs_cli::{Exit, ask, figures, parse_bytes, pins, quote};
-use dfs_env::Backoff;
+use dfs_cli::{ask, figures, parse_bytes, pins, quote};
 use dfs_fs::{Code, Fs, Refusal, Stream, StreamEnd, StreamOptions, StreamProgress};
-use dfs_wire::v1::{self, NamedPinKind, PinId, PinPolicy, StateCause};
+use dfs_wire::v1::{self, NamedPinKind, PinId, PinPolicy};
 use lag::Lag;
 use prost::Message;
 use serde_json::json;
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
-
-/// A stream continues within half a minute after both clusters answer again.
-const BACKOFF: Backoff = Backoff {
-    first: Duration::from_millis(100),
-    longest: Duration::from_secs(30),
-};
-/// After so many changes, the pins move and the conflicts are printed.
-const ROUND_CHANGES: u64 = 1024;
 
 #[derive(clap::Args, Debug)]
 pub struct CreateArgs {
@@ -126,7 +117,7 @@ pub(super) async fn run(call: &Call, args: RunArgs) -> Outcome {
     call.messages.note(&format!("running {id}"));
     let (mut changes, mut conflicts) = (0, 0);
     loop {
-        let progress = match Box::pin(stream.advance(ROUND_CHANGES)).await {
+        let progress = match Box::pin(stream.advance(Stream::ROUND_CHANGES)).await {
             Err(refusal) if args.until_idle => return Err(refusal.into()),
             Err(refusal) => {
                 Box::pin(recover(call, &mut stream, refusal)).await?;
@@ -155,17 +146,11 @@ pub(super) async fn run(call: &Call, args: RunArgs) -> Outcome {
 /// Opens the stream again, for as long as the refusals are those of an outage.
 async fn recover(call: &Call, stream: &mut Stream, mut refusal: Refusal) -> Outcome {
     for failures in 0.. {
-        let exit = Exit::of(refusal.code());
-        let is_temporary = matches!(exit, Exit::Unavailable | Exit::TimedOut | Exit::NoSpace)
-            || refusal.state_cause() == StateCause::SafeMode;
-        if !is_temporary {
+        let Some(pause) = Stream::pause_after(&refusal, failures, &call.env) else {
             break;
-        }
+        };
         let problem = quote::one_line(&refusal.to_string());
         call.messages.note(&format!("retrying: {problem}"));
-        // Opening writes records, and succeeds even if files cannot be written.
-        let is_lasting = exit == Exit::NoSpace || exit == Exit::State;
-        let pause = BACKOFF.random_pause(if is_lasting { u32::MAX } else { failures }, &call.env);
         call.env.sleep(pause).await;
         match Box::pin(stream.reopen()).await {
             Ok(()) => return Ok(()),
