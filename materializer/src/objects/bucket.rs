@@ -12,6 +12,8 @@ use dfs_wire::{Code, v1};
 use xxhash_rust::xxh3::xxh3_128;
 
 const STICKY: u32 = 0o1000;
+/// Marks the number of a delete marker that has no entry. The counter of inodes and versions never gets this far.
+const IMPLIED_MARKER: u64 = 1 << 62;
 
 /// A state in which directories can be read too.
 pub(crate) trait Entries: Names {
@@ -117,6 +119,38 @@ impl Version {
             0 => !self.spot.inode(),
             version => !version,
         }
+    }
+
+    /// Returns true if both are the same entry. Hard links have the same inode, so that does not show it.
+    pub(crate) fn is_at(&self, other: &Version) -> bool {
+        self.spot.parent == other.spot.parent && self.spot.name == other.spot.name
+    }
+
+    /// FOLD-O4: returns the delete marker that is shown before this version, which is from [`Bucket::left_behind`].
+    pub(crate) fn implied_marker(&self) -> Version {
+        let mut spot = self.spot.clone();
+        // The time of the removal is not stored. It was not before the last change of this entry.
+        let mtime_ns = spot.row.log_time_us.cast_signed().saturating_mul(1000);
+        spot.row.value.attr = Some(v1::Attr {
+            mtime_ns,
+            ..self.spot.attr()
+        });
+        spot.row.value.content = None;
+        Version {
+            above: Vec::new(),
+            spot,
+            area: Some(Area::Versions),
+            info: v1::ObjectInfo {
+                etag: EMPTY_ETAG.to_owned(),
+                version: IMPLIED_MARKER | self.spot.inode(),
+                is_delete_marker: true,
+                ..v1::ObjectInfo::default()
+            },
+        }
+    }
+
+    pub(crate) fn is_implied_marker(&self) -> bool {
+        self.info.is_delete_marker && self.info.version == (IMPLIED_MARKER | self.spot.inode())
     }
 
     /// A file that was written in another way may have brought an old time from its machine, so its entry counts too.
@@ -299,7 +333,60 @@ impl<'a, N: Entries> Bucket<'a, N> {
             true => spot.is_directory() && self.is_object(&spot)?,
             false => spot.is_regular(),
         };
-        Ok(is_it.then(|| Version::new(above.to_vec(), spot, None)))
+        let found = is_it.then(|| Version::new(above.to_vec(), spot, None));
+        found.map(|it| self.identify(path.key, it)).transpose()
+    }
+
+    /// Returns the object of a key that cannot be at its path. It is current unless there is one at the path too.
+    pub(crate) fn displaced(&self, key: &str) -> Result<Option<Version>, N::Stop> {
+        let found = self.in_area(Area::Keys, key, Ending::Plain)?;
+        found.map(|it| self.identify(key, it)).transpose()
+    }
+
+    /// FOLD-O4: gives an object that is not in `.s3/versions` its inode as its number, if an earlier version has its own.
+    pub(crate) fn identify(&self, key: &str, mut object: Version) -> Result<Version, N::Stop> {
+        if self.versioning() == v1::Versioning::Off {
+            return Ok(object);
+        }
+        let number = object.info.version;
+        let mut other = self.in_area(Area::Versions, key, Ending::of_version(number))?;
+        if other.is_none() && object.area.is_none() {
+            other = self.in_area(Area::Keys, key, Ending::Plain)?;
+        }
+        if other.is_some_and(|other| other.info.version == number) {
+            object.info.version = object.spot.inode();
+        }
+        Ok(object)
+    }
+
+    /// Returns the newest version of a key whose current file was removed without a delete marker.
+    pub(crate) fn left_behind(
+        &self,
+        path: &KeyPath<'_>,
+        above: &[Spot],
+    ) -> Result<Option<Version>, N::Stop> {
+        if self.versioning() == v1::Versioning::Off
+            || self.at_path(path, above)?.is_some()
+            || self.displaced(path.key)?.is_some()
+        {
+            return Ok(None);
+        }
+        let newest = self.newest_earlier(path.key)?.into_iter().next();
+        Ok(newest.filter(|newest| !newest.info.is_delete_marker))
+    }
+
+    /// Returns the version behind the implied delete marker with this number.
+    pub(crate) fn behind_marker(
+        &self,
+        path: &KeyPath<'_>,
+        above: &[Spot],
+        number: u64,
+    ) -> Result<Option<Version>, N::Stop> {
+        if number & IMPLIED_MARKER == 0 {
+            return Ok(None);
+        }
+        let newest = self.left_behind(path, above)?;
+        Ok(newest.filter(|newest| newest.implied_marker().info.version == number))
     }
 
     /// Returns the directories of a hidden path, if all of them exist.
@@ -379,10 +466,7 @@ impl<'a, N: Entries> Bucket<'a, N> {
         if let Some(found) = self.at_path(path, above)?.filter(is_it) {
             return Ok(Some(found));
         }
-        if let Some(found) = self
-            .in_area(Area::Keys, path.key, Ending::Plain)?
-            .filter(is_it)
-        {
+        if let Some(found) = self.displaced(path.key)?.filter(is_it) {
             return Ok(Some(found));
         }
         if let Some(number) = number {

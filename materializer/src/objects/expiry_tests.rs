@@ -108,6 +108,21 @@ fn an_earlier_version_stays_if_a_newer_one_is_gone() {
 }
 
 #[test]
+fn a_file_keeps_its_number_when_the_version_null_expires() {
+    let mut rig = with_rules();
+    rig.put("k", "1");
+    rig.set_versioning(ENABLED);
+    rig.put("k", "2");
+    rig.alone.act(put("/b/k", inline(b"333"))).unwrap();
+    let earlier = judged(&rig, "k", 1, Expiry::Earlier);
+    expire(&mut rig, "k", earlier).unwrap();
+    rig.delete("k", Some(0));
+    let file = rig.alone.stat("/b/k").unwrap();
+    assert_eq!(file.size, 3);
+    assert!(rig.etag("k", Some(file.inode)).unwrap().is_some());
+}
+
+#[test]
 fn a_marker_stays_while_it_hides_a_version() {
     let mut rig = with_rules();
     rig.put("k", "1");

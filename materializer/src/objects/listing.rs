@@ -58,6 +58,8 @@ struct Lister<'l, 'a> {
     arrivals: usize,
     with_ages: bool,
     tag_bytes: usize,
+    /// The last key that was checked for an implied delete marker.
+    checked_key: Vec<u8>,
     page: v1::ObjectPage,
 }
 
@@ -82,6 +84,7 @@ pub(super) fn page(
         arrivals: 0,
         with_ages,
         tag_bytes: 0,
+        checked_key: Vec::new(),
         page: v1::ObjectPage::default(),
     };
     lister.begin()?;
@@ -156,15 +159,50 @@ impl<'a> Lister<'_, 'a> {
     }
 
     /// Queues an object. `upload` is its number if it is an upload.
-    fn wait_to_show(&mut self, key: Vec<u8>, version: Version, upload: u64) {
+    fn wait_to_show(
+        &mut self,
+        key: Vec<u8>,
+        mut version: Version,
+        upload: u64,
+    ) -> Result<(), Refusal> {
+        if key.len() > KEY_BYTES_MAX {
+            return Ok(());
+        }
+        if self.asked.set() == ObjectSet::Versions {
+            if version.area == Some(Area::Versions) {
+                self.wait_for_marker(&key)?;
+            } else {
+                version = self
+                    .bucket
+                    .identify(&String::from_utf8_lossy(&key), version)?;
+            }
+        }
         let order = match self.asked.set() {
             ObjectSet::Current => 0,
             ObjectSet::Versions => version.order(),
             ObjectSet::Uploads => upload,
         };
-        if key.len() <= KEY_BYTES_MAX {
-            self.wait(Position { key, order }, Waiting::Object(Box::new(version)));
+        self.wait(Position { key, order }, Waiting::Object(Box::new(version)));
+        Ok(())
+    }
+
+    /// FOLD-O4: queues the implied delete marker of a key, if it has one. Lifecycle rules see only entries.
+    fn wait_for_marker(&mut self, key: &[u8]) -> Result<(), Refusal> {
+        if self.with_ages || self.checked_key == key {
+            return Ok(());
         }
+        self.checked_key = key.to_vec();
+        let (bucket, text) = (self.bucket, String::from_utf8_lossy(key));
+        let path = KeyPath::of(&text);
+        let Some(above) = if_allowed(bucket.descend(&path))? else {
+            return Ok(());
+        };
+        if let Some(newest) = bucket.left_behind(&path, &above)? {
+            let marker = newest.implied_marker();
+            let (key, order) = (key.to_vec(), marker.order());
+            self.wait(Position { key, order }, Waiting::Object(Box::new(marker)));
+        }
+        Ok(())
     }
 
     fn end_before(&mut self, position: Position) {
@@ -219,7 +257,7 @@ impl<'a> Lister<'_, 'a> {
                     prefix.clone(),
                     Version::new(Vec::new(), spot.clone(), None),
                     0,
-                );
+                )?;
             }
             if if_allowed(self.bucket.need_list(spot, 0))?.is_none() {
                 return Ok(());
@@ -261,7 +299,7 @@ impl<'a> Lister<'_, 'a> {
         }
         for name in skipped.iter().filter(|name| &name[..] > read) {
             if let Some(spot) = self.bucket.child(directory.inode, name)? {
-                self.add(directory, spot);
+                self.add(directory, spot)?;
             }
         }
         Ok(Some(self.scan(directory, &first)))
@@ -288,7 +326,7 @@ impl<'a> Lister<'_, 'a> {
             name: name.clone(),
             row: row.map_err(store_failed)?,
         };
-        let position = self.add(&directory, spot).unwrap_or(position);
+        let position = self.add(&directory, spot)?.unwrap_or(position);
         if position < self.floor {
             rows = self.skip_to_floor(&directory, &name)?.unwrap_or(rows);
         }
@@ -297,19 +335,21 @@ impl<'a> Lister<'_, 'a> {
     }
 
     /// Queues an entry. Returns a position that all later names of its directory are at or above, if the name shows one.
-    fn add(&mut self, directory: &Directory, spot: Spot) -> Option<Position> {
+    fn add(&mut self, directory: &Directory, spot: Spot) -> Result<Option<Position>, Refusal> {
         let Some(area) = directory.area else {
             let key = [&directory.prefix[..], &spot.name[..]].concat();
             let is_key = std::str::from_utf8(&spot.name).is_ok() && key != HIDDEN.as_bytes();
             if is_key && spot.is_regular() {
-                self.wait_to_show(key.clone(), Version::new(Vec::new(), spot, None), 0);
+                self.wait_to_show(key.clone(), Version::new(Vec::new(), spot, None), 0)?;
             } else if is_key && spot.is_directory() && key.len() < KEY_BYTES_MAX {
                 let below = Position::before([&key[..], b"/"].concat());
                 self.wait(below, Waiting::Unopened(Box::new(spot), None));
             }
-            return Some(Position::before(key));
+            return Ok(Some(Position::before(key)));
         };
-        let (rest, ending) = names::parse(&spot.name)?;
+        let Some((rest, ending)) = names::parse(&spot.name) else {
+            return Ok(None);
+        };
         let key = [&directory.prefix[..], rest.as_bytes()].concat();
         let order = match ending {
             Ending::Order(order) => order,
@@ -325,12 +365,12 @@ impl<'a> Lister<'_, 'a> {
         let position = Position { key, order };
         if is_object {
             let version = Version::new(Vec::new(), spot, Some(area));
-            self.wait_to_show(position.key.clone(), version, order);
+            self.wait_to_show(position.key.clone(), version, order)?;
         } else if ending == Ending::More && spot.is_directory() {
             let below = Waiting::Unopened(Box::new(spot), Some(area));
             self.wait(position.clone(), below);
         }
-        Some(position)
+        Ok(Some(position))
     }
 
     fn show(&mut self, mut version: Version, position: Position) -> Result<(), Refusal> {
@@ -393,6 +433,7 @@ impl<'a> Lister<'_, 'a> {
         match version.area {
             None => return Ok(true),
             Some(Area::Versions) if !version.info.is_delete_marker => return Ok(false),
+            Some(_) if version.is_implied_marker() => return Ok(true),
             Some(_) => {}
         }
         let path = KeyPath::of(key);

@@ -11,6 +11,8 @@ mod reads;
 #[cfg(test)]
 mod expiry_tests;
 #[cfg(test)]
+mod file_tests;
+#[cfg(test)]
 mod joining_tests;
 #[cfg(test)]
 mod lock_tests;

@@ -150,7 +150,13 @@ fn get(
     read: &mut ObjectsRead,
 ) -> Result<(), Refusal> {
     let path = KeyPath::of(key);
-    let Some(found) = bucket.version(&path, &bucket.descend(&path)?, asked.version)? else {
+    let above = bucket.descend(&path)?;
+    let mut found = bucket.version(&path, &above, asked.version)?;
+    if let Some(number) = asked.version.filter(|_| found.is_none()) {
+        let behind = bucket.behind_marker(&path, &above, number)?;
+        found = behind.as_ref().map(Version::implied_marker);
+    }
+    let Some(found) = found else {
         return Ok(());
     };
     if !found.info.is_delete_marker {

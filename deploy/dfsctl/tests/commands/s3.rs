@@ -172,6 +172,35 @@ fn versions_stay_until_they_are_deleted() {
 }
 
 #[test]
+fn changes_of_a_file_leave_each_version_its_own_id() {
+    let (system, s3) = Client::up();
+    s3.ok("PUT /my-bucket/k", "first");
+    s3.ok("PUT /my-bucket?versioning=", VERSIONS_ON);
+    s3.ok("PUT /my-bucket/k", "second");
+    system.write("file", "third");
+    system.ok(["put", "file", "/my-bucket/k"]);
+    let head = s3.ok("HEAD /my-bucket/k", "");
+    let file = head.header("x-amz-version-id");
+    let ids = || s3.ok("GET /my-bucket?versions=", "").all("VersionId");
+    assert_eq!(ids(), [file, "null"]);
+    for _ in 0..2 {
+        s3.ok("DELETE /my-bucket/k?versionId=null", "");
+        assert_eq!(ids(), [file]);
+    }
+
+    s3.ok("PUT /my-bucket/k", "fourth");
+    system.ok(["rm", "/my-bucket/k"]);
+    let first = s3.ok("GET /my-bucket?max-keys=1&versions=", "");
+    assert_eq!(first.all("DeleteMarker").len(), 1);
+    assert_eq!(first.all("IsLatest"), ["true"]);
+    let marker = first.all("VersionId").concat();
+    let rest = format!("GET /my-bucket?key-marker=k&version-id-marker={marker}&versions=");
+    assert_eq!(s3.ok(&rest, "").all("VersionId"), [file]);
+    s3.ok(&format!("DELETE /my-bucket/k?versionId={marker}"), "");
+    assert_eq!(system.ok(["cat", "/my-bucket/k"]), "third");
+}
+
+#[test]
 fn a_body_that_is_wrong_or_cut_off_stores_nothing() {
     let (_system, s3) = Client::up();
     let chunked = |checksum: &str, length: &str| {

@@ -69,7 +69,7 @@ fn has_other_null(bucket: &Bucket<'_, Planning<'_>>, key: &str) -> Result<bool, 
         || (at_path.is_some() && bucket.in_area(Area::Keys, key, Ending::Plain)?.is_some()))
 }
 
-/// Returns this very version. A key can have a current version "null" and an earlier one.
+/// Returns this very version. Another file may have got its number since the listing.
 fn find(edit: &Edit<'_, '_>, judged: v1::JudgedVersion) -> Result<Option<Version>, Unplanned> {
     let (bucket, number) = (edit.bucket, judged.number);
     let is_it = |found: &Version| found.spot.inode() == judged.inode;
@@ -142,6 +142,7 @@ pub(super) fn expire(
         (Expiry::Current, _) => versions::delete(edit, op, None),
         _ => {
             edit.bucket.need_change(&edit.above, Some(&found.spot))?;
+            versions::store_numbers(edit, &found)?;
             edit.remove_version(&found)?;
             Ok(ObjectDone::default())
         }

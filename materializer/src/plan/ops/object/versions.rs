@@ -25,7 +25,7 @@ impl Standing {
         let (bucket, key) = (edit.bucket, edit.path.key);
         bucket.need_change(&edit.above, None)?;
         let at_path = bucket.at_path(edit.path, &edit.above)?;
-        let hidden = bucket.in_area(Area::Keys, key, Ending::Plain)?;
+        let hidden = bucket.displaced(key)?;
         let null = match bucket.versioning() {
             Versioning::Suspended => bucket.in_area(Area::Versions, key, Ending::Null)?,
             Versioning::Off | Versioning::Enabled => None,
@@ -66,9 +66,12 @@ impl Standing {
 
 /// Makes a current version an earlier one.
 fn keep(edit: &mut Edit<'_, '_>, version: &Version) -> Result<(), Unplanned> {
-    let (key, ending) = (edit.path.key, Ending::of_version(version.info.version));
+    let (key, ending) = (
+        edit.path.key,
+        Ending::of_version(kept_number(edit, version)?),
+    );
     let mut target = edit.hidden_target(Area::Versions, key, ending)?;
-    // Each write through another interface makes a version "null". It must not replace the one that is already kept.
+    // An entry that somebody has put there must not be replaced.
     if ending == Ending::Null && edit.get(target.directory, &target.name)?.is_some() {
         let numbered = Ending::of_version(version.spot.inode());
         target = edit.hidden_target(Area::Versions, key, numbered)?;
@@ -78,6 +81,59 @@ fn keep(edit: &mut Edit<'_, '_>, version: &Version) -> Result<(), Unplanned> {
     }
     edit.make_file(target, v1::Content::default().into(), &version.info)?;
     remove(edit, version)
+}
+
+/// Returns the number with which a version is kept. A file from another interface may have an inode that is older than
+/// the versions before it. It then gets a new number, or lifecycle rules would take it for the oldest one.
+fn kept_number(edit: &mut Edit<'_, '_>, version: &Version) -> Result<u64, Unplanned> {
+    let stored = objects::info_of(version.spot.entry()).unwrap_or_default();
+    let is_put = !stored.etag.is_empty() && stored.version == version.info.version;
+    if is_put || stored.lock.is_some() {
+        return Ok(version.info.version);
+    }
+    let earlier = edit.bucket.newest_earlier(edit.path.key)?;
+    Ok(
+        match earlier.iter().any(|it| it.order() < version.order()) {
+            true => edit.plan.ids.allocate(),
+            false => version.info.version,
+        },
+    )
+}
+
+/// Stores the number that a version shows, so that it keeps this number when the reason for it ends.
+fn store_number(edit: &mut Edit<'_, '_>, version: &Version) -> Result<(), Unplanned> {
+    let mut info = objects::info_of(version.spot.entry()).unwrap_or_default();
+    if info.version == version.info.version {
+        return Ok(());
+    }
+    info.version = version.info.version;
+    // The lock stays the same, and must not refuse this.
+    edit.draft.exempt.sets_lock = true;
+    edit.set_info(&version.spot, &info)
+}
+
+/// Must come before the removal of a version. Otherwise the current file could get the number of that version, and a
+/// repeated deletion would remove the file.
+pub(super) fn store_numbers(edit: &mut Edit<'_, '_>, ended: &Version) -> Result<(), Unplanned> {
+    if ended.area.is_none() {
+        return Ok(());
+    }
+    let at_path = edit.bucket.at_path(edit.path, &edit.above)?;
+    let hidden = edit.bucket.displaced(edit.path.key)?;
+    for version in at_path.iter().chain(&hidden) {
+        let stored = objects::info_of(version.spot.entry()).unwrap_or_default();
+        if stored.version == ended.info.version && !version.is_at(ended) {
+            store_number(edit, version)?;
+        }
+    }
+    Ok(())
+}
+
+/// Makes an earlier version the current one.
+fn bring_back(edit: &mut Edit<'_, '_>, version: &Version) -> Result<(), Unplanned> {
+    store_number(edit, version)?;
+    let target = edit.current_target()?;
+    edit.move_version(version, target)
 }
 
 /// A directory that has entries only stops being an object.
@@ -225,22 +281,27 @@ fn delete_version(
     let found = bucket.version(path, &edit.above, Some(number))?;
     bucket.need_change(&edit.above, found.as_ref().map(|found| &found.spot))?;
     let Some(found) = found else {
-        return Ok(done(number, false));
+        let Some(behind) = bucket.behind_marker(path, &edit.above, number)? else {
+            return Ok(done(number, false));
+        };
+        bucket.need_change(&edit.above, Some(&behind.spot))?;
+        bring_back(edit, &behind)?;
+        return Ok(done(number, true));
     };
     if !found.info.is_delete_marker {
         check(edit, op, &found)?;
     }
-    let is_found = |other: &Version| other.spot.inode() == found.spot.inode();
+    let is_found = |other: &Version| other.is_at(&found);
     let latest = bucket.version(path, &edit.above, None)?;
     let hidden = bucket.in_area(Area::Keys, path.key, Ending::Plain)?;
     edit.draft.exempt.frees_room = true;
+    store_numbers(edit, &found)?;
     remove(edit, &found)?;
     if latest.as_ref().is_some_and(is_found) && hidden.as_ref().is_none_or(is_found) {
         let mut earlier = bucket.newest_earlier(path.key)?.into_iter();
         let next = earlier.find(|version| !is_found(version));
         if let Some(next) = next.filter(|next| !next.info.is_delete_marker) {
-            let target = edit.current_target()?;
-            edit.move_version(&next, target)?;
+            bring_back(edit, &next)?;
         }
     }
     Ok(done(number, found.info.is_delete_marker))
