@@ -254,7 +254,10 @@ fn mounts_wait_for_their_format() -> bool {
             path: path("f"),
             ..v1::SetTimes::default()
         }),
-        Op::Hold(v1::Hold { path: path("f") }),
+        Op::Hold(v1::Hold {
+            path: path("f"),
+            is_for_writing: false,
+        }),
         Op::Release(v1::Release {
             inode: 2,
             ..v1::Release::default()
@@ -295,7 +298,10 @@ fn each_directory_is_counted_once() -> bool {
 fn what_is_held_stays() -> bool {
     let mut alone = Alone::in_format(FORMAT);
     alone.act(put("f", an_extent(&alone))).unwrap();
-    let hold = v1::Hold { path: path("f") };
+    let hold = v1::Hold {
+        path: path("f"),
+        is_for_writing: false,
+    };
     alone.act_in_session(Op::Hold(hold)).unwrap();
     let (path, recursive) = (path("f"), false);
     alone

@@ -7,11 +7,13 @@ The profile must lead to a new development system, whose process is stopped for 
 directory. Each promise runs in its own process, so one that hangs can be killed. The exit code 77 means that this machine
 does not allow mounts.
 """
+import base64
 import contextlib
 import ctypes
 import errno
 import fcntl
 import grp
+import hashlib
 import json
 import mmap
 import os
@@ -69,6 +71,16 @@ def end_all_mounts():
             os.kill(int(note.read_text()), signal.SIGKILL)
         subprocess.run([sys.argv[1], "umount", "--force", note.with_suffix("")], capture_output=True, check=False)
         note.unlink()
+
+
+@contextlib.contextmanager
+def own_system(name, *words):
+    """Starts a second development system, which the commands of this process use from now on."""
+    os.environ.update(DFSCTL_CONFIG=os.path.abspath(f"{name}.toml"), DFSCTL_DEV_DIR=os.path.abspath(name))
+    try:
+        yield json.loads(dfsctl("dev", "up", "--port", 0, "-o", "json", *words))
+    finally:
+        subprocess.run([sys.argv[1], "dev", "down"], capture_output=True, check=False)
 
 
 def until(is_true, patience=PATIENCE):
@@ -571,6 +583,33 @@ def quota(a, b):
     assert (space.f_blocks * space.f_frsize, space.f_bavail, space.f_files, space.f_ffree) == (65536, 0, 2, 1)
     os.mkdir(a / "d")
     assert error_of(os.mkdir, a / "e") == errno.EDQUOT
+
+
+@promise
+def locked_object(*_):
+    """An object that is locked through S3 cannot be opened for writing or truncated."""
+    def s3(method, path, body, *headers):
+        digest = base64.b64encode(hashlib.md5(body.encode()).digest()).decode()
+        headers = [*headers, f"content-md5: {digest}", f"x-amz-content-sha256: {hashlib.sha256(body.encode()).hexdigest()}"]
+        words = ["curl", "-fsS", "--noproxy", "*", "-X", method, "--aws-sigv4", "aws:amz:us-east-1:s3", "--data-binary", body]
+        words += ["-u", f"{gateway['access_key']}:{gateway['secret_key']}", *(f"-H{it}" for it in headers)]
+        subprocess.run([*words, gateway["endpoint"] + path], stdout=subprocess.DEVNULL, check=True)
+
+    if not shutil.which("curl"):
+        return print("skipped a locked object: it needs curl", flush=True)
+    with own_system("locks", "--s3-port", 0) as system:
+        gateway = system["s3"]
+        s3("PUT", "/vault", "", "x-amz-bucket-object-lock-enabled: true")
+        s3("PUT", "/vault/f", "kept", "x-amz-object-lock-legal-hold: ON")
+        s3("PUT", "/vault/free", "free")
+        own, _ = mount("locks")
+        file, free = next(own.glob("**/vault/f")), next(own.glob("**/vault/free"))
+        os.close(os.open(free, os.O_WRONLY))
+        assert error_of(os.truncate, file, 0) == error_of(os.open, file, os.O_WRONLY | os.O_APPEND) == errno.EPERM
+        with open(file, "rb") as reader:
+            fcntl.flock(reader, fcntl.LOCK_SH)  # now the mount holds the file
+            assert error_of(opened, file) == errno.EPERM and reader.read() == b"kept"
+        return umount(own)
 
 
 @promise

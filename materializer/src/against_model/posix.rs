@@ -37,7 +37,10 @@ pub(super) fn request(asked: Asked) -> Op {
             special: Some(special),
             attr: None,
         }),
-        Asked::Hold { at } => Op::Hold(v1::Hold { path: path(&at) }),
+        Asked::Hold { at } => Op::Hold(v1::Hold {
+            path: path(&at),
+            is_for_writing: false,
+        }),
         Asked::SetTimes {
             at,
             atime_ns,

@@ -164,7 +164,10 @@ pub(super) fn story_of_held() -> u64 {
         ..v1::Commit::default()
     };
     alone.act(Op::Commit(put)).unwrap();
-    let hold = v1::Hold { path: path("f") };
+    let hold = v1::Hold {
+        path: path("f"),
+        is_for_writing: false,
+    };
     let inode = alone.act_in_session(Op::Hold(hold)).unwrap().inode;
     let (of_root, attr) = (path(""), None);
     let make = v1::MakeUnnamed {

@@ -115,6 +115,22 @@ impl Rig {
 }
 
 #[test]
+fn a_locked_object_is_held_only_for_reading() {
+    let hold = |is_for_writing: bool| {
+        Op::Hold(v1::Hold {
+            path: path("/b/d/k"),
+            is_for_writing,
+        })
+    };
+    let mut rig = Rig::with_lock(Governance);
+    rig.put("d/k", "one");
+    rig.assert_locked(hold(true));
+    rig.alone.act_in_session(hold(false)).unwrap();
+    rig.pass_days(2);
+    rig.alone.act_in_session(hold(true)).unwrap();
+}
+
+#[test]
 fn nobody_shortens_compliance_mode() {
     let mut rig = Rig::with_lock(Compliance);
     let version = rig.put("d/k", "one");

@@ -53,7 +53,10 @@ fn remove(at: &str) -> Op {
 }
 
 fn hold(at: &str) -> Op {
-    Op::Hold(v1::Hold { path: path(at) })
+    Op::Hold(v1::Hold {
+        path: path(at),
+        is_for_writing: false,
+    })
 }
 
 fn release(inode: u64) -> Op {

@@ -78,7 +78,10 @@ impl Doing<'_> {
         }
         self.put(names, op.attr, v1::Content::default())?;
         let path = op.path.clone();
-        self.hold(&v1::Hold { path })
+        self.hold(&v1::Hold {
+            path,
+            is_for_writing: false,
+        })
     }
 
     pub(super) fn hold(&mut self, op: &v1::Hold) -> Result<(), Code> {

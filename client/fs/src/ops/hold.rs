@@ -14,8 +14,20 @@ impl Fs {
     /// Holds the file or symlink at `at`. The answer has its inode. `WrongKind` for a directory, `State` while older
     /// builds run in the cluster.
     pub async fn hold(&self, at: &Address) -> Result<Committed, Refusal> {
-        let path = Some(at.to_wire());
-        self.mutate(at, mutate::Op::Hold(v1::Hold { path })).await
+        let hold = v1::Hold {
+            path: Some(at.to_wire()),
+            is_for_writing: false,
+        };
+        self.mutate(at, mutate::Op::Hold(hold)).await
+    }
+
+    /// Does the same, but a locked object is refused with `Denied`. Older servers do not check this.
+    pub async fn hold_for_writing(&self, at: &Address) -> Result<Committed, Refusal> {
+        let hold = v1::Hold {
+            path: Some(at.to_wire()),
+            is_for_writing: true,
+        };
+        self.mutate(at, mutate::Op::Hold(hold)).await
     }
 
     /// Makes an empty file and holds it, in one record, as `open(2)` with `O_CREAT` and `O_EXCL`. `Exists` if there is an

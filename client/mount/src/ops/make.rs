@@ -5,7 +5,7 @@ use dfs_fs::{Address, Committed, Consistency, When, WriteOptions, source_of};
 use dfs_wire::{Code, Refusal, v1};
 use fuser::{Errno, Owner};
 
-use super::open::{Opened, wanted_by};
+use super::open::{Opened, Use, wanted_by};
 use crate::errno::{Answered, errno, errno_of_bytes};
 use crate::mount::Mount;
 use crate::rules::acl::permits;
@@ -132,7 +132,7 @@ impl Mount {
                 made => made?,
             };
             let opened = self.add_handle(found.entry.inode, flags);
-            self.note_held(opened.ino, quota).await?;
+            self.note_held(opened.ino, quota, Use::of(flags)).await?;
             return Ok(Created { found, opened });
         }
         Err(Errno::ESTALE)
@@ -150,7 +150,11 @@ impl Mount {
             return Err(Errno::ESTALE);
         }
         let file = Address::of_entry(self.tree(), &entry);
-        let held = Box::pin(self.fs.hold(&file)).await.map_err(errno)?;
+        let held = match Use::of(flags) {
+            Use::Any => Box::pin(self.fs.hold(&file)).await,
+            Use::Writing => Box::pin(self.fs.hold_for_writing(&file)).await,
+        };
+        let held = held.map_err(errno)?;
         let mut lsn = held.lsn;
         if flags & libc::O_TRUNC != 0 {
             let cut = Box::pin(self.fs.truncate(&file, 0)).await;

@@ -16,6 +16,23 @@ use crate::noting;
 /// The kernel adds this flag when it opens a program for `execve`.
 const OPENS_TO_RUN: i32 = 0x20;
 
+/// The purpose of a hold.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Use {
+    Any,
+    /// The cluster refuses a locked object. Many programs would not notice an error at `close`.
+    Writing,
+}
+
+impl Use {
+    pub(super) fn of(flags: i32) -> Use {
+        match flags & libc::O_ACCMODE {
+            libc::O_RDONLY => Use::Any,
+            _ => Use::Writing,
+        }
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(crate) struct Opened {
     pub(crate) ino: u64,
@@ -92,7 +109,11 @@ impl Mount {
         let opened = self.add_handle(ino, flags);
         let ready = async {
             self.wait_until_settled(ino).await;
-            let held = if writes { self.hold(ino).await } else { Ok(()) };
+            let held = if writes {
+                self.hold_for(ino, Use::Writing).await
+            } else {
+                Ok(())
+            };
             // If the file was removed, the path is looked up again.
             let refreshing = self.refresh(ino, Some(pid));
             match writes {
@@ -152,29 +173,40 @@ impl Mount {
 
     /// Keeps a file even without a name, until it is closed.
     pub(crate) async fn hold(&self, ino: u64) -> Answered {
+        self.hold_for(ino, Use::Any).await
+    }
+
+    async fn hold_for(&self, ino: u64, purpose: Use) -> Answered {
         let Some(waits) = self.waits(ino) else {
             return Ok(());
         };
         let _holding = waits.holding.lock().await;
         let has_ended = |session: u64| self.fs.has_session_ended(session);
-        let is_needed =
-            |file: &mut OpenFile| file.handles > 0 && file.held_in.is_none_or(has_ended);
+        let is_needed = |file: &mut OpenFile| {
+            let is_unchecked = purpose == Use::Writing && !file.was_found_writable;
+            file.handles > 0 && (is_unchecked || file.held_in.is_none_or(has_ended))
+        };
         if !self.with(|state| same(state, ino, &waits).is_some_and(is_needed)) {
             return Ok(());
         }
         let Place { at, fs, .. } = self.place(ino)?;
-        let held = Box::pin(fs.hold(&at)).await.map_err(errno)?;
-        self.note_held(ino, held.entries).await
+        let held = match purpose {
+            Use::Any => Box::pin(fs.hold(&at)).await,
+            Use::Writing => Box::pin(fs.hold_for_writing(&at)).await,
+        };
+        let quota = held.map_err(errno)?.entries;
+        self.note_held(ino, quota, purpose).await
     }
 
     /// `quota` is the directory that the cluster has named in its answer.
-    pub(super) async fn note_held(&self, ino: u64, quota: u64) -> Answered {
+    pub(super) async fn note_held(&self, ino: u64, quota: u64, purpose: Use) -> Answered {
         // No session has the id 0, so the file is held again once there is one.
         let session = Box::pin(self.fs.session()).await.unwrap_or(0);
         self.with(|state| {
-            state
-                .noted_file(ino)
-                .map(|file| (file.held_in, file.quota) = (Some(session), quota))
+            let file = state.noted_file(ino)?;
+            (file.held_in, file.quota) = (Some(session), quota);
+            file.was_found_writable |= purpose == Use::Writing;
+            Ok(())
         })
     }
 
@@ -246,6 +278,7 @@ impl Mount {
         let was_stored = self.with(|state| {
             let file = same(state, ino, waits).filter(|file| file.handles == 0)?;
             let was_stored = std::mem::take(&mut file.was_stored);
+            file.was_found_writable = false;
             file.is_releasing |= file.held_in.take().is_some();
             if file.unsaved.weight() > 0 {
                 self.lose(state, ino, "it was closed, and they cannot be stored");

@@ -234,7 +234,10 @@ fn rare(words: &[&str]) -> Op {
             }),
             attr,
         }),
-        "hold" => Op::Hold(v1::Hold { path }),
+        "hold" => Op::Hold(v1::Hold {
+            path,
+            is_for_writing: false,
+        }),
         "unnamed" => Op::MakeUnnamed(v1::MakeUnnamed { path, attr }),
         "merge" => Op::Merge(v1::Merge { path }),
         "cancel" => Op::CancelJob(v1::CancelJob { begun_lsn: 1 }),

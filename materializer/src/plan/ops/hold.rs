@@ -1,6 +1,7 @@
 //! A session holds files, as processes hold open files. A held file continues to exist after its last name is removed
 //! (FOLD-N5).
 use super::rules::change::reserving_directory;
+use super::rules::check_unlocked;
 use super::{FILE_MODE, Plan, commit, kind_in_words, path_of};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
@@ -20,6 +21,9 @@ pub(crate) fn hold(plan: &mut Plan<'_>, op: &v1::Hold) -> Result<Planned, Unplan
     };
     plan.check_posix(operation)?;
     let located = plan.locate(operation)?;
+    if op.is_for_writing {
+        check_unlocked(plan, operation, &located)?;
+    }
     let directory = reserving_directory(plan, &located)?;
     let entry = located.entry.ok_or_else(|| operation.not_found())?.value;
     if entry.kind() == v1::Kind::Directory {

@@ -15,6 +15,7 @@ use crate::plan::draft::RecordDraft;
 use crate::plan::totals::Bound;
 use crate::plan::{Context, Planned, Unplanned};
 use crate::state::totals::{self, Summed, TotalsValue};
+use crate::state::walk::{Located, Operation};
 use crate::view::{Keyspace, Layer, Read, ViewError};
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
@@ -56,6 +57,38 @@ pub(super) fn is_locked(plan: &Plan<'_>, draft: &RecordDraft) -> Result<bool, Un
             Ok(refusal.state_cause() == v1::StateCause::ObjectLocked)
         }
         other => other.map(|_| false),
+    }
+}
+
+/// Refuses a file whose lock would refuse a write. For a file without a lock, this reads no row.
+pub(super) fn check_unlocked(
+    plan: &Plan<'_>,
+    operation: Operation<'_>,
+    file: &Located,
+) -> Result<(), Unplanned> {
+    let entry = file.entry.as_ref();
+    let lock = entry.and_then(|row| totals::lock_in(&row.value.xattrs));
+    if lock.is_none() {
+        return Ok(());
+    }
+    let write = Kind::Spliced(v1::Spliced {
+        tree: file.tree,
+        parent: file.parent,
+        name: file.name.clone(),
+        ..v1::Spliced::default()
+    });
+    let mut draft = RecordDraft::default();
+    draft.push(write.clone());
+    if !is_concerned(plan, &draft)? {
+        return Ok(());
+    }
+    let seen = plan
+        .planning
+        .overlay
+        .bounded(plan.planning.folded, Bound::Most);
+    match locks::check(plan, &seen, draft.exempt, &write) {
+        Err(Unplanned::Refused(refusal)) => Err(refusal.naming(operation.what()).into()),
+        checked => checked,
     }
 }
 
