@@ -4,6 +4,7 @@
 pub(crate) mod control;
 mod process;
 pub(crate) mod records;
+mod rehearsal;
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -19,6 +20,7 @@ use fuser::InitFlags;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use parking_lot::Mutex;
 use prost::Message;
+use serde_json::Value;
 
 use crate::rules::notes::Notes;
 use process::Process;
@@ -73,6 +75,9 @@ struct State {
     /// The reason of the last start that has failed, until a process that has served ends.
     failure: Option<String>,
     is_replacing: bool,
+    /// The number of requests to replace the process that were refused, and the reason of the last one.
+    refusals: u64,
+    obstacle: Value,
     is_ending: bool,
     /// Processes that have ended, and have a thread that still waits in the kernel.
     unreaped: Vec<Child>,
@@ -177,6 +182,9 @@ impl Keeper {
                     ready();
                 }
                 self.tend(&process);
+                if Box::pin(self.may_replace()).await && !process.has_ended() {
+                    process.ask_to_leave();
+                }
                 self.env.sleep(LOOK_EVERY).await;
                 continue;
             }
@@ -199,8 +207,34 @@ impl Keeper {
         let waits = |child: &mut Child| matches!(child.try_wait(), Ok(None));
         state.unreaped.retain_mut(waits);
         // Without the connection, the process ends by itself, and also closes its session.
-        if std::mem::take(&mut state.is_replacing) || state.is_ending && self.is_connected() {
+        if state.is_ending && self.is_connected() {
             process.ask_to_leave();
+        }
+    }
+
+    /// Takes a request to replace the process, and returns whether there was one that can succeed.
+    async fn may_replace(&self) -> bool {
+        let is_asked = std::mem::take(&mut self.state.lock().is_replacing);
+        if !is_asked {
+            return false;
+        }
+        let origin = self.state.lock().origin.encode_to_vec();
+        let directory = self.working_directory();
+        let Some(obstacle) = rehearsal::obstacle(&self.env, &origin, &directory).await else {
+            return true;
+        };
+        let mut state = self.state.lock();
+        state.refusals += 1;
+        state.obstacle = obstacle;
+        false
+    }
+
+    /// Avoids a path below the mount, which would wait for the process that is being started.
+    fn working_directory(&self) -> PathBuf {
+        let directory = &self.launch.working_directory;
+        match !directory.starts_with(&self.launch.mounted) && directory.exists() {
+            true => directory.clone(),
+            false => "/".into(),
         }
     }
 
@@ -218,11 +252,8 @@ impl Keeper {
         let launch = &self.launch;
         let is_usable = |path: &PathBuf| !path.starts_with(&launch.mounted);
         let program = Some(launch.program.clone()).filter(|it| !uses_own_build && is_usable(it));
-        let directory =
-            Some(launch.working_directory.clone()).filter(|it| is_usable(it) && it.exists());
         let program = program.unwrap_or_else(|| OWN_BUILD.into());
-        let directory = directory.unwrap_or_else(|| "/".into());
-        let process = Process::start(self, &program, &directory)?;
+        let process = Process::start(self, &program, &self.working_directory())?;
         self.state.lock().pid = process.pid();
         Ok(process)
     }

@@ -1134,6 +1134,11 @@ def trusted_machine(a, _):
     dfsctl("key", "delete", key["access_key"], "-y")
     until(lambda: state_of(own).get("denied"))
     assert "mount --replace" in dfsctl("why", "--mount", own, code=5)
+    if can_restart(own):
+        dfsctl("mount", "--replace", own, code=5)
+        assert error_of(os.mkdir, own / "new") == errno.EACCES
+        os.kill(state_of(own)["process"], signal.SIGKILL)
+        until(lambda: not state_of(own)["is_serving"])
     return umount(own)
 
 

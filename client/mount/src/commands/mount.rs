@@ -61,6 +61,9 @@ pub struct Args {
     /// This is the mount process of a keeper
     #[arg(long, hide = true)]
     kept: bool,
+    /// This process checks for a keeper that a new mount process could sign in
+    #[arg(long, hide = true)]
+    rehearse: bool,
     /// This is the guard of a keeper
     #[arg(long, hide = true)]
     guard: bool,
@@ -87,6 +90,9 @@ pub(super) fn cannot_mount(
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     if args.replace {
         return Box::pin(replace::run(call, &args.directory)).await;
+    }
+    if args.rehearse {
+        return Box::pin(replace::rehearse(call, &args)).await;
     }
     if args.kept {
         return Box::pin(serve::run(call, &args)).await;

@@ -1,13 +1,20 @@
 //! `dfsctl mount --replace`: makes the keeper of a mount start a new mount process.
 
+use std::io::{self, Read};
 use std::path::Path;
 use std::time::Duration;
 
 use dfs_cli::mounts::{self, Request};
 use dfs_cli::{Call, Exit, Failure, Outcome};
+use dfs_wire::Code;
+use prost::Message;
 use serde_json::{Value, json};
 
-/// The old process has 10 s for its unsaved bytes, and the new one needs a few round trips.
+use super::mount::Args;
+use super::prepare::prepare;
+use crate::keeper::records::Origin;
+
+/// The keeper has 10 s to sign in, the old process has 10 s for its unsaved bytes, and the new one needs a few round trips.
 const REPLACED_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
@@ -60,8 +67,50 @@ async fn until_replaced(
     loop {
         call.env.sleep(LOOK_EVERY).await;
         let state = mounts::ask(call, directory, Request::State, what).await?;
+        if state["refusals"] != before["refusals"] {
+            return Err(refused(what, &state["obstacle"]));
+        }
         if state["is_serving"] == true && state["restarts"] != before["restarts"] {
             return Ok(state);
         }
     }
+}
+
+fn refused(what: &str, obstacle: &Value) -> Failure {
+    let why = obstacle["why"].as_str().unwrap_or_default();
+    let why = format!("a new process could not start ({why}), so the old one stays");
+    let exit = match obstacle["is_denied"].as_bool() {
+        Some(true) => Exit::Denied,
+        _ => Exit::State,
+    };
+    let advice = "Check the profile of the mount with dfsctl whoami, and run the command again";
+    Failure::new(exit, what, why, advice)
+}
+
+/// Signs in as a new mount process would. It reads the note of the keeper, and prints one line of JSON if it fails.
+pub(super) async fn rehearse(call: &Call, args: &Args) -> Outcome {
+    let Err(failure) = Box::pin(sign_in(call, args)).await else {
+        return Ok(());
+    };
+    let why = format!("{}: {}", failure.what, failure.why);
+    let line = json!({ "why": why, "is_denied": failure.exit == Exit::Denied });
+    call.output.raw(format!("{line}\n").as_bytes())?;
+    call.output.flush()
+}
+
+async fn sign_in(call: &Call, args: &Args) -> Outcome {
+    let read = call.env.blocking(read_origin).await;
+    let origin = read.map_err(|error| Failure::local("serve", &args.directory, &error))?;
+    let prepared = Box::pin(prepare(call, args, Some(&origin))).await?;
+    // A caller without credentials may get this far.
+    match Box::pin(prepared.cluster.fs.access()).await {
+        Err(refusal) if refusal.code() == Code::Denied => Err(refusal.into()),
+        _ => Ok(()),
+    }
+}
+
+fn read_origin() -> io::Result<Origin> {
+    let mut note = Vec::new();
+    io::stdin().read_to_end(&mut note)?;
+    Origin::decode(&note[..]).map_err(io::Error::other)
 }

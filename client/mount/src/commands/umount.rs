@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use dfs_cli::mounts::{self, Connection};
+use dfs_cli::mounts::{self, Connection, Request};
 use dfs_cli::options::local_path;
 use dfs_cli::{Call, Exit, Failure, Outcome};
 use rustix::io::Errno;
@@ -76,6 +76,11 @@ pub(super) fn abort(file: Option<PathBuf>) {
 
 /// Does the same as [`store_all`], but waits only until the timeout of the command.
 async fn store_in_time(call: &Call, directory: &Path, what: &str) -> Outcome<Option<String>> {
+    // Unsaved bytes are only in a process that serves. Without one, the request to store them would wait.
+    let state = mounts::ask(call, directory, Request::State, what).await;
+    if let Some(state) = state.ok().filter(|it| it["is_serving"] == false) {
+        return Ok(Some(state["keeper"].to_string()));
+    }
     let (own, timeout) = (directory.to_path_buf(), call.options.timeout());
     let storing = call.env.blocking(move || store_all(&own));
     let (exit, why) = match call.env.timeout(timeout, storing).await {
@@ -84,13 +89,18 @@ async fn store_in_time(call: &Call, directory: &Path, what: &str) -> Outcome<Opt
             Exit::State,
             format!("unsaved bytes cannot be stored: {error}"),
         ),
-        Err(_) => (
-            Exit::TimedOut,
-            "its unsaved bytes were not stored in time".to_owned(),
-        ),
+        Err(_) => (Exit::TimedOut, why_late(call, directory, what).await),
     };
     let advice = "See with dfsctl status what stops the cluster, and try again. With --force, the unsaved bytes may be lost";
     Err(Failure::new(exit, what, why, advice))
+}
+
+async fn why_late(call: &Call, directory: &Path, what: &str) -> String {
+    let state = mounts::ask(call, directory, Request::State, what).await;
+    match state.ok().and_then(|it| it["unsaved_bytes"].as_u64()) {
+        Some(0) => "its process has not answered in time; it last reported no unsaved bytes".into(),
+        _ => "its unsaved bytes were not stored in time".into(),
+    }
 }
 
 /// Returns the process id of the keeper. `None`: it has ended, or does not answer this user.

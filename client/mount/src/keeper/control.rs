@@ -63,6 +63,7 @@ fn state_of(keeper: &Keeper) -> Value {
     let mut all = json!({
         "keeper": std::process::id(), "process": state.pid, "restarts": state.origin.generation,
         "can_restart": can_restart, "is_serving": report.is_some(), "failure": failure,
+        "refusals": state.refusals, "obstacle": state.obstacle,
         "silent_us": report.as_ref().map(|it| now_us.saturating_sub(it.wall_us)),
     });
     if let Some(fields) = all.as_object_mut() {
