@@ -85,5 +85,6 @@ fn fields(mount: &Mount, directory: &Path, cause: Option<&Stop>) -> Value {
     json!({
         "calls": listed, "waiting": calls.len(), "waiting_for_cluster": stuck,
         "why": why, "do": act, "unsaved_bytes": unsaved, "denied": denied,
+        "is_read_only": mount.options.is_read_only,
     })
 }

@@ -975,7 +975,7 @@ def set_gid(a, _):
 
 @promise
 def fstab(a, _):
-    """`mount.dfs` takes its arguments as `mount` passes them from `/etc/fstab`. It can make a mount read-only, and writable again."""
+    """`mount.dfs` takes its arguments as `mount` passes them from `/etc/fstab`. It can make a mount read-only, and writable again unless it began read-only. The source of a mount is never a plain path."""
     def helper(options, code=0):
         script = pathlib.Path(__file__).parents[3] / "deploy/debian/mount.dfs"
         path = f"{os.path.dirname(os.path.abspath(sys.argv[1]))}:{os.environ['PATH']}"
@@ -999,6 +999,13 @@ def fstab(a, _):
         assert os.statvfs(own).f_flag & (os.ST_NOSUID | os.ST_NODEV) == os.ST_NOSUID | os.ST_NODEV
     (own / "d").mkdir()
     assert (a / "d").is_dir()
+    helper("rw")  # as `mount -a` does
+    sources = [line.split()[0] for line in pathlib.Path("/proc/self/mounts").read_text().splitlines() if f" {own} " in line]
+    assert sources == [f"main:/{a.name}"]
+    umount(own)
+    helper("ro")
+    own.with_suffix(".pid").write_text(str(state_of(own)["keeper"]))
+    assert "was mounted read-only" in helper("rw,remount", code=32) and os.statvfs(own).f_flag & os.ST_RDONLY
     umount(own)
 
 

@@ -124,7 +124,11 @@ async fn leave_at_signal(mount: &Arc<Mount>, mut terminate: Signal) -> Infallibl
 }
 
 pub(super) fn kernel_config(args: &Args, prepared: &Prepared) -> Config {
-    let source = prepared.source.clone();
+    // `findmnt PATH` looks for a source first, so it would take a plain path for that of this machine.
+    let source = match prepared.source.starts_with('/') {
+        true => format!("main:{}", prepared.source),
+        false => prepared.source.clone(),
+    };
     let mut config = Config::default();
     let options = &mut config.mount_options;
     options.extend([MountOption::FSName(source), MountOption::NoAtime]);
