@@ -16,6 +16,7 @@
 //! - `waiting.rs`: says what a command is waiting for; `trace.rs`: hands its trace to the cluster
 //! - `owner.rs`: names of users and groups; `disks.rs`: space on the disks of log units; [`pins`]: shows and
 //!   deletes named pins; [`mounts`]: finds the mounts of this machine, and asks their keepers
+//! - [`descriptors`]: keeps background processes from inheriting the descriptors of the caller
 //!
 //! # Invariants
 //! - C1 Standard output has only data and results. Everything else goes to standard error.
@@ -32,6 +33,7 @@ pub mod calendar;
 pub mod call;
 mod connections;
 mod consistency;
+pub mod descriptors;
 pub mod disks;
 pub mod events;
 pub mod exit;

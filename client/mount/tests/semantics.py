@@ -45,8 +45,8 @@ def promise(check):
     return check
 
 
-def dfsctl(*words, code=0, **variables):
-    done = subprocess.run([sys.argv[1], *map(str, words)], env={**os.environ, **variables}, capture_output=True, text=True)
+def dfsctl(*words, code=0, pass_fds=(), **variables):
+    done = subprocess.run([sys.argv[1], *map(str, words)], env={**os.environ, **variables}, pass_fds=pass_fds, capture_output=True, text=True)
     assert done.returncode == code, f"{words}: {done.returncode}: {done.stderr}"
     return done.stdout
 
@@ -74,11 +74,11 @@ def end_all_mounts():
 
 
 @contextlib.contextmanager
-def own_system(name, *words):
+def own_system(name, *words, **more):
     """Starts a second development system, which the commands of this process use from now on."""
     os.environ.update(DFSCTL_CONFIG=os.path.abspath(f"{name}.toml"), DFSCTL_DEV_DIR=os.path.abspath(name))
     try:
-        yield json.loads(dfsctl("dev", "up", "--port", 0, "-o", "json", *words))
+        yield json.loads(dfsctl("dev", "up", "--port", 0, "-o", "json", *words, **more))
     finally:
         subprocess.run([sys.argv[1], "dev", "down"], capture_output=True, check=False)
 
@@ -878,6 +878,17 @@ def terminated(a, b):
         os.kill(pid, sent)
         until(lambda: f" {own} " not in pathlib.Path("/proc/self/mounts").read_text() and (b / sent.name).read_bytes() == b"unsaved")
         own.with_suffix(".pid").unlink()
+
+
+@promise
+def detached(*_):
+    """The background processes keep no descriptor of the caller, so they hold none of its locks or pipes."""
+    reader, writer = os.pipe()
+    with own_system("detached", pass_fds=[writer]):
+        own, _ = mount("detached", pass_fds=[writer])
+        os.close(writer)
+        assert select.select([reader], [], [], 5)[0] and os.read(reader, 1) == b""
+        umount(own)
 
 
 @promise

@@ -35,6 +35,7 @@ pub(super) async fn start(call: &Call, args: &Args) -> Outcome<u32> {
 
 #[allow(clippy::zombie_processes, reason = "it outlives this process")]
 fn spawn(log: Stdio) -> io::Result<(u32, String)> {
+    dfs_cli::descriptors::pass_on_only_standard_streams();
     let words = super::words_with("--detached");
     let mut command = Command::new(std::env::current_exe()?);
     command.args(words).stdin(Stdio::null()).stderr(log);

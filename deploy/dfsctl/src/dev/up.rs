@@ -466,6 +466,7 @@ fn detach(
         .stdout(Stdio::null())
         .stderr(log)
         .process_group(0);
+    dfs_cli::descriptors::pass_on_only_standard_streams();
     command.spawn().map_err(|e| failed(&e))
 }
 
