@@ -6,6 +6,7 @@ use std::sync::Arc;
 use dfs_cli::disks::Disks;
 use dfs_env::{Env, Task};
 use dfs_fs::{Address, Consistency, Fs, Watcher, When};
+use dfs_wire::Refusal;
 use fuser::Errno;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -88,6 +89,10 @@ pub(crate) struct State {
     pub(crate) is_leaving: bool,
     /// The reason why the cluster denies the stream of changes. It then denies all calls too.
     pub(crate) denied: Option<String>,
+    /// A call has failed as it would if the whole mount were unusable.
+    pub(crate) is_suspect: bool,
+    /// The refusal that then showed that the credentials are not accepted, or that the mounted directory no longer exists.
+    pub(crate) unusable: Option<Refusal>,
     /// The memory of the unsaved bytes of all files.
     pub(crate) unsaved_bytes: u64,
     pub(crate) owners: Arc<Owners>,
@@ -291,6 +296,8 @@ impl Mount {
                 unnoted: Vec::new(),
                 is_leaving: false,
                 denied: None,
+                is_suspect: false,
+                unusable: None,
                 unsaved_bytes: 0,
                 owners: Arc::default(),
                 groups: Vec::new(),

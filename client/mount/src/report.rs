@@ -6,10 +6,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use dfs_cli::{Call, Stop};
+use dfs_fs::When;
+use dfs_wire::{Code, Refusal};
 use serde_json::{Value, json};
 
 use crate::keeper::records::Report;
 use crate::mount::Mount;
+use crate::rules::table::ROOT;
 use crate::running::Begun;
 
 const REPORT_EVERY: Duration = Duration::from_secs(1);
@@ -25,6 +28,7 @@ pub(crate) async fn run(call: &Call, mount: &Mount, directory: &Path) -> Infalli
     tokio::select! {
         never = report(mount, directory, &cause) => never,
         never = diagnose(call, mount, &cause) => never,
+        never = check_usable(mount) => never,
     }
 }
 
@@ -49,6 +53,32 @@ async fn diagnose(call: &Call, mount: &Mount, cause: &RefCell<Option<Stop>>) -> 
         };
         *cause.borrow_mut() = found;
         mount.env.sleep(pause).await;
+    }
+}
+
+/// Finds out whether calls fail because of the whole mount. It asks only after a failure, and while the fault lasts.
+async fn check_usable(mount: &Mount) -> Infallible {
+    loop {
+        mount.env.sleep(REPORT_EVERY).await;
+        let is_due = mount.with(|it| std::mem::take(&mut it.is_suspect) || it.unusable.is_some());
+        if is_due {
+            let fault = Box::pin(fault_of(mount)).await;
+            mount.with(|state| state.unusable = fault);
+        }
+    }
+}
+
+async fn fault_of(mount: &Mount) -> Option<Refusal> {
+    let root = mount.place(ROOT).ok()?;
+    let refusal = Box::pin(root.fs.stat(&root.at, When::Head)).await.err()?;
+    match refusal.code() {
+        Code::NotFound => Some(refusal),
+        // The user may only lack a permission. Every caller who is admitted can read the users.
+        Code::Denied => {
+            let refusal = Box::pin(mount.fs.access()).await.err()?;
+            (refusal.code() == Code::Denied).then_some(refusal)
+        }
+        _ => None,
     }
 }
 
@@ -81,10 +111,14 @@ fn fields(mount: &Mount, directory: &Path, cause: Option<&Stop>) -> Value {
     let refused = || mount.fs.held_up().map(|refusal| refusal.to_string());
     let why = cause.map(|it| it.what.clone()).or_else(refused);
     let (act, unsaved) = (cause.map(|it| &it.act), mount.with(|it| it.unsaved_bytes));
-    let denied = mount.with(|state| state.denied.clone());
+    let (denied, unusable) = mount.with(|state| (state.denied.clone(), state.unusable.clone()));
+    let is_deleted = unusable
+        .as_ref()
+        .is_some_and(|it| it.code() == Code::NotFound);
+    let denied = denied.or(unusable.filter(|_| !is_deleted).map(|it| it.to_string()));
     json!({
         "calls": listed, "waiting": calls.len(), "waiting_for_cluster": stuck,
         "why": why, "do": act, "unsaved_bytes": unsaved, "denied": denied,
-        "is_read_only": mount.options.is_read_only,
+        "is_read_only": mount.options.is_read_only, "is_deleted": is_deleted,
     })
 }

@@ -892,6 +892,28 @@ def detached(*_):
 
 
 @promise
+def unusable(*_):
+    """If calls fail because the mounted directory or its branch was deleted, or because the cluster now requires credentials, `dfsctl why --mount` says so."""
+    with own_system("unusable"):
+        lsn = json.loads(dfsctl("mkdir", "/top", "-o", "json"))["lsn"]
+        dfsctl("branch", "create", "trial")
+        deleted = [mount("top", "/top")[0], mount("trial", "trial:/")[0]]
+        past, _ = mount("anonymous", f"/@{lsn}")  # it has no stream of changes that could be refused
+        dfsctl("rm", "-r", "/top", "-y")
+        dfsctl("branch", "delete", "trial", "-y")
+        assert all(error_of(os.mkdir, own / "d") == errno.ENOENT for own in deleted)
+        for own in deleted:
+            until(lambda: state_of(own)["is_deleted"])
+            assert "was deleted" in dfsctl("why", "--mount", own, code=3)
+            umount(own)
+        dfsctl("security", "on")
+        dfsctl("security", "require")
+        until(lambda: error_of(os.listdir, past) == errno.EACCES and state_of(past)["denied"])
+        dfsctl("why", "--mount", past, code=5)
+        umount(past)
+
+
+@promise
 def bounded(a, _):
     """If the kernel knows more inodes than `--inodes`, the mount makes it forget files that are not open. A mount with open files is not unmounted."""
     with socket.create_server(("127.0.0.1", 0)) as free:

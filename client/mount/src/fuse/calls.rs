@@ -121,7 +121,12 @@ async fn run<T: Send + 'static, R: Answer<T>>(
     mount.metrics.count(call.kind, us, !is_ok);
     match ended {
         Some(Ok(value)) => reply.send(&mount, value),
-        Some(Err(errno)) => reply.fail(errno),
+        Some(Err(errno)) => {
+            reply.fail(errno);
+            if errno == Errno::EACCES || errno == Errno::ENOENT {
+                mount.with(|state| state.is_suspect = true);
+            }
+        }
         None => {
             reply.fail(Errno::EINTR);
             if let Ok(value) = as_abandoned(work).await {
