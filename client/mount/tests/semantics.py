@@ -1108,6 +1108,7 @@ def one_user(a, _):
     assert (own / "f").read_bytes() == b"read-only" and (own / "f").stat().st_uid == os.geteuid()
     assert error_of(opened, own / "f") == error_of((own / "private").read_bytes) == errno.EACCES
     assert "alice" in dfsctl("ls", "-l", f"/{a.name}/f")
+    assert (a / "f").stat().st_uid == os.geteuid() or (own / "private").stat().st_uid == 2**32 - 2
     dfsctl("mount", "--allow-other", MOUNTS, code=5, DFSCTL_TOKEN=token)
     umount(own)
     wrong = wrong_answers(a, "alice", 0) + wrong_answers(a, "bob", 1)

@@ -240,8 +240,8 @@ async fn signed_in(cluster: &Cluster) -> Outcome<Option<v1::User>> {
 fn owners_for(user: &v1::User) -> Owners {
     let gid = rustix::process::getegid().as_raw();
     Owners {
-        user: Numbers::exchanging(rustix::process::geteuid().as_raw(), user.uid),
-        group: Numbers::exchanging(gid, user.gids.first().copied().unwrap_or(gid)),
+        user: Numbers::pairing(rustix::process::geteuid().as_raw(), user.uid),
+        group: Numbers::pairing(gid, user.gids.first().copied().unwrap_or(gid)),
     }
 }
 

@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn linux_gets_its_own_tags_and_the_local_numbers() {
         let owners = &Owners {
-            user: Numbers::exchanging(9, 7),
+            user: Numbers::pairing(9, 7),
             ..Owners::default()
         };
         let bytes = encode(&file().access_acl(), owners);

@@ -22,11 +22,14 @@ pub(crate) struct Numbers {
 }
 
 impl Numbers {
-    pub(crate) fn exchanging(local: u32, cluster: u32) -> Numbers {
-        let both = BTreeMap::from([(local, cluster), (cluster, local)]);
+    /// Shows one owner of the cluster with a local number. The owner who has that number in the cluster becomes [`NOBODY`].
+    pub(crate) fn pairing(local: u32, cluster: u32) -> Numbers {
+        if local == cluster {
+            return Numbers::default();
+        }
         Numbers {
-            shown: both.clone(),
-            meant: both,
+            shown: BTreeMap::from([(cluster, local), (local, NOBODY)]),
+            meant: BTreeMap::from([(local, cluster), (NOBODY, NOBODY)]),
         }
     }
 
@@ -114,6 +117,15 @@ mod tests {
         assert!(numbers.has_name(2002) && !numbers.has_name(1005) && !numbers.has_name(7));
         assert!(numbers.is_taken(1005) && !numbers.is_taken(7));
         assert!(numbers.is_taken(NOBODY) && !Numbers::default().is_taken(NOBODY));
+    }
+
+    #[test]
+    fn the_files_of_root_do_not_look_like_those_of_the_user() {
+        let numbers = Numbers::pairing(0, 2001);
+        assert_eq!([2001, 0, 7].map(|id| numbers.shown(id)), [0, NOBODY, 7]);
+        assert_eq!([0, 2001, 7].map(|id| numbers.meant(id)), [2001, 2001, 7]);
+        assert!(numbers.is_taken(NOBODY));
+        assert_eq!(Numbers::pairing(7, 7).shown(7), 7);
     }
 
     #[test]
