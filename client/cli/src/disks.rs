@@ -33,6 +33,17 @@ impl Disks {
         self.available.saturating_sub(self.usable)
     }
 
+    /// Sums the disks that hold extents. A unit may keep them on another disk than its log.
+    pub fn of_extents<'a>(answers: impl IntoIterator<Item = &'a UnitStatusAnswer>) -> Disks {
+        let mut units: Vec<UnitStatusAnswer> = answers.into_iter().cloned().collect();
+        for unit in units.iter_mut().filter(|it| it.extents_total_bytes > 0) {
+            unit.total_bytes = unit.extents_total_bytes;
+            unit.available_bytes = unit.extents_available_bytes;
+            unit.disk = unit.extents_disk;
+        }
+        Disks::of(&units)
+    }
+
     /// A unit that does not know its disk counts as having its own.
     pub fn of<'a>(answers: impl IntoIterator<Item = &'a UnitStatusAnswer>) -> Disks {
         let key = |answer: &UnitStatusAnswer| match answer.disk {

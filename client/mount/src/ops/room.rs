@@ -18,14 +18,9 @@ const MEASURES_WITHIN: Duration = Duration::from_secs(1);
 /// Returns the free space for the log or for extents, whichever is less. `None`: a unit has not answered, and may have space.
 fn free_bytes(answers: Vec<Result<UnitStatusAnswer, Refusal>>) -> Option<u64> {
     let answers = answers.into_iter().map(Result::ok);
-    let mut units: Vec<UnitStatusAnswer> = answers.collect::<Option<_>>()?;
+    let units: Vec<UnitStatusAnswer> = answers.collect::<Option<_>>()?;
     let log = Disks::of(&units);
-    for unit in units.iter_mut().filter(|it| it.extents_total_bytes > 0) {
-        unit.total_bytes = unit.extents_total_bytes;
-        unit.available_bytes = unit.extents_available_bytes;
-        unit.disk = unit.extents_disk;
-    }
-    (log.total > 0).then(|| log.usable.min(Disks::of(&units).usable))
+    (log.total > 0).then(|| log.usable.min(Disks::of_extents(&units).usable))
 }
 
 impl Mount {

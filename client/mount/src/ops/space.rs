@@ -2,6 +2,7 @@
 
 use dfs_cli::disks::Disks;
 use dfs_wire::Code;
+use dfs_wire::v1::UnitStatusAnswer;
 
 use crate::errno::{Answered, errno};
 use crate::mount::Mount;
@@ -17,6 +18,18 @@ pub(crate) struct Space {
     /// Both are 0 without a quota of entries.
     pub(crate) entries: u64,
     pub(crate) free_entries: u64,
+}
+
+/// Returns the disks that take the bytes of files. Each write also needs the log, so a full log leaves no usable space.
+fn disks_for_files(units: &[UnitStatusAnswer]) -> Disks {
+    let extents = Disks::of_extents(units);
+    match Disks::of(units).usable {
+        0 => Disks {
+            usable: 0,
+            ..extents
+        },
+        _ => extents,
+    }
 }
 
 impl Mount {
@@ -52,7 +65,7 @@ impl Mount {
             return Ok(disks);
         }
         let disks = match Box::pin(self.fs.status_of_units()).await {
-            Ok(units) => Disks::of(units.iter().flatten()),
+            Ok(answers) => disks_for_files(&answers.into_iter().flatten().collect::<Vec<_>>()),
             Err(refusal) if refusal.code() == Code::Denied => Disks::default(),
             Err(refusal) => {
                 let known = self.with(|state| state.space.map(|(_, disks)| disks));
@@ -70,5 +83,26 @@ impl Mount {
         };
         self.with(|state| state.space = Some((now_us, disks)));
         Ok(disks)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_disk_of_extents_counts_unless_the_log_is_full() {
+        let disks = |log_gib: u64, extents_gib: u64| {
+            disks_for_files(&[UnitStatusAnswer {
+                total_bytes: 100 << 30,
+                available_bytes: log_gib << 30,
+                extents_total_bytes: 1000 << 30,
+                extents_available_bytes: extents_gib << 30,
+                ..UnitStatusAnswer::default()
+            }])
+        };
+        assert_eq!(disks(90, 900).total, 1000 << 30);
+        assert!(disks(90, 900).usable > 100 << 30);
+        assert_eq!((disks(90, 0).usable, disks(0, 900).usable), (0, 0));
     }
 }
