@@ -7,8 +7,9 @@ use std::os::fd::{BorrowedFd, RawFd};
 /// Lets the programs that this process starts inherit only the standard streams. Without `/proc`, it does nothing.
 pub fn pass_on_only_standard_streams() {
     let listed = std::fs::read_dir("/proc/self/fd").into_iter().flatten();
-    let numbers = listed.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-    for number in numbers.filter(|it: &RawFd| *it > 2 && is_inherited(*it)) {
+    let numbers =
+        listed.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<RawFd>().ok());
+    for number in numbers.filter(|it| *it > 2 && is_inherited(*it)) {
         close_at_exec(number);
     }
 }

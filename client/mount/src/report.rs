@@ -6,7 +6,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use dfs_cli::{Call, Stop};
-use dfs_fs::When;
 use dfs_wire::{Code, Refusal};
 use serde_json::{Value, json};
 
@@ -70,7 +69,7 @@ async fn check_usable(mount: &Mount) -> Infallible {
 
 async fn fault_of(mount: &Mount) -> Option<Refusal> {
     let root = mount.place(ROOT).ok()?;
-    let refusal = Box::pin(root.fs.stat(&root.at, When::Head)).await.err()?;
+    let refusal = Box::pin(root.fs.stat(&root.at, root.when())).await.err()?;
     match refusal.code() {
         Code::NotFound => Some(refusal),
         // The user may only lack a permission. Every caller who is admitted can read the users.

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::OWN_BUILD;
 use crate::commands::words_with;
 
-/// The keeper does not watch the mount process meanwhile.
+/// The keeper does not watch the mount process during this time.
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 

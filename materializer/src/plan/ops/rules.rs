@@ -87,7 +87,7 @@ pub(super) fn check_unlocked(
         .overlay
         .bounded(plan.planning.folded, Bound::Most);
     match locks::check(plan, &seen, draft.exempt, &write) {
-        Err(Unplanned::Refused(refusal)) => Err(refusal.naming(operation.what()).into()),
+        Err(Unplanned::Refused(refusal)) => Err(refusal.naming(operation.to_string()).into()),
         checked => checked,
     }
 }
