@@ -7,11 +7,13 @@ The profile must lead to a new development system, whose process is stopped for 
 directory. Each promise runs in its own process, so one that hangs can be killed. The exit code 77 means that this machine
 does not allow mounts.
 """
+import base64
 import contextlib
 import ctypes
 import errno
 import fcntl
 import grp
+import hashlib
 import json
 import mmap
 import os
@@ -43,8 +45,8 @@ def promise(check):
     return check
 
 
-def dfsctl(*words, code=0, **variables):
-    done = subprocess.run([sys.argv[1], *map(str, words)], env={**os.environ, **variables}, capture_output=True, text=True)
+def dfsctl(*words, code=0, pass_fds=(), **variables):
+    done = subprocess.run([sys.argv[1], *map(str, words)], env={**os.environ, **variables}, pass_fds=pass_fds, capture_output=True, text=True)
     assert done.returncode == code, f"{words}: {done.returncode}: {done.stderr}"
     return done.stdout
 
@@ -69,6 +71,16 @@ def end_all_mounts():
             os.kill(int(note.read_text()), signal.SIGKILL)
         subprocess.run([sys.argv[1], "umount", "--force", note.with_suffix("")], capture_output=True, check=False)
         note.unlink()
+
+
+@contextlib.contextmanager
+def own_system(name, *words, **more):
+    """Starts a second development system, which the commands of this process use from now on."""
+    os.environ.update(DFSCTL_CONFIG=os.path.abspath(f"{name}.toml"), DFSCTL_DEV_DIR=os.path.abspath(name))
+    try:
+        yield json.loads(dfsctl("dev", "up", "--port", 0, "-o", "json", *words, **more))
+    finally:
+        subprocess.run([sys.argv[1], "dev", "down"], capture_output=True, check=False)
 
 
 def until(is_true, patience=PATIENCE):
@@ -574,6 +586,33 @@ def quota(a, b):
 
 
 @promise
+def locked_object(*_):
+    """An object that is locked through S3 cannot be opened for writing or truncated."""
+    def s3(method, path, body, *headers):
+        digest = base64.b64encode(hashlib.md5(body.encode()).digest()).decode()
+        headers = [*headers, f"content-md5: {digest}", f"x-amz-content-sha256: {hashlib.sha256(body.encode()).hexdigest()}"]
+        words = ["curl", "-fsS", "--noproxy", "*", "-X", method, "--aws-sigv4", "aws:amz:us-east-1:s3", "--data-binary", body]
+        words += ["-u", f"{gateway['access_key']}:{gateway['secret_key']}", *(f"-H{it}" for it in headers)]
+        subprocess.run([*words, gateway["endpoint"] + path], stdout=subprocess.DEVNULL, check=True)
+
+    if not shutil.which("curl"):
+        return print("skipped a locked object: it needs curl", flush=True)
+    with own_system("locks", "--s3-port", 0) as system:
+        gateway = system["s3"]
+        s3("PUT", "/vault", "", "x-amz-bucket-object-lock-enabled: true")
+        s3("PUT", "/vault/f", "kept", "x-amz-object-lock-legal-hold: ON")
+        s3("PUT", "/vault/free", "free")
+        own, _ = mount("locks")
+        file, free = next(own.glob("**/vault/f")), next(own.glob("**/vault/free"))
+        os.close(os.open(free, os.O_WRONLY))
+        assert error_of(os.truncate, file, 0) == error_of(os.open, file, os.O_WRONLY | os.O_APPEND) == errno.EPERM
+        with open(file, "rb") as reader:
+            fcntl.flock(reader, fcntl.LOCK_SH)  # now the mount holds the file
+            assert error_of(opened, file) == errno.EPERM and reader.read() == b"kept"
+        return umount(own)
+
+
+@promise
 def full(*_):
     """If the disks of the cluster are full, `write` itself gets ENOSPC, and all earlier writes are stored. Writes succeed again once there is space."""
     def fill(free):
@@ -842,6 +881,39 @@ def terminated(a, b):
 
 
 @promise
+def detached(*_):
+    """The background processes keep no descriptor of the caller, so they hold none of its locks or pipes."""
+    reader, writer = os.pipe()
+    with own_system("detached", pass_fds=[writer]):
+        own, _ = mount("detached", pass_fds=[writer])
+        os.close(writer)
+        assert select.select([reader], [], [], 5)[0] and os.read(reader, 1) == b""
+        umount(own)
+
+
+@promise
+def unusable(*_):
+    """If calls fail because the mounted directory or its branch was deleted, or because the cluster now requires credentials, `dfsctl why --mount` says so."""
+    with own_system("unusable"):
+        lsn = json.loads(dfsctl("mkdir", "/top", "-o", "json"))["lsn"]
+        dfsctl("branch", "create", "trial")
+        deleted = [mount("top", "/top")[0], mount("trial", "trial:/")[0]]
+        past, _ = mount("anonymous", f"/@{lsn}")  # it has no stream of changes that could be refused
+        dfsctl("rm", "-r", "/top", "-y")
+        dfsctl("branch", "delete", "trial", "-y")
+        assert all(error_of(os.mkdir, own / "d") == errno.ENOENT for own in deleted)
+        for own in deleted:
+            until(lambda: state_of(own)["is_deleted"])
+            assert "was deleted" in dfsctl("why", "--mount", own, code=3)
+            umount(own)
+        dfsctl("security", "on")
+        dfsctl("security", "require")
+        until(lambda: error_of(os.listdir, past) == errno.EACCES and state_of(past)["denied"])
+        dfsctl("why", "--mount", past, code=5)
+        umount(past)
+
+
+@promise
 def bounded(a, _):
     """If the kernel knows more inodes than `--inodes`, the mount makes it forget files that are not open. A mount with open files is not unmounted."""
     with socket.create_server(("127.0.0.1", 0)) as free:
@@ -936,7 +1008,7 @@ def set_gid(a, _):
 
 @promise
 def fstab(a, _):
-    """`mount.dfs` takes its arguments as `mount` passes them from `/etc/fstab`. It can make a mount read-only, and writable again."""
+    """`mount.dfs` takes its arguments as `mount` passes them from `/etc/fstab`. It can make a mount read-only, and writable again unless it began read-only. The source of a mount is never a plain path."""
     def helper(options, code=0):
         script = pathlib.Path(__file__).parents[3] / "deploy/debian/mount.dfs"
         path = f"{os.path.dirname(os.path.abspath(sys.argv[1]))}:{os.environ['PATH']}"
@@ -960,6 +1032,13 @@ def fstab(a, _):
         assert os.statvfs(own).f_flag & (os.ST_NOSUID | os.ST_NODEV) == os.ST_NOSUID | os.ST_NODEV
     (own / "d").mkdir()
     assert (a / "d").is_dir()
+    helper("rw")  # as `mount -a` does
+    sources = [line.split()[0] for line in pathlib.Path("/proc/self/mounts").read_text().splitlines() if f" {own} " in line]
+    assert sources == [f"main:/{a.name}"]
+    umount(own)
+    helper("ro")
+    own.with_suffix(".pid").write_text(str(state_of(own)["keeper"]))
+    assert "was mounted read-only" in helper("rw,remount", code=32) and os.statvfs(own).f_flag & os.ST_RDONLY
     umount(own)
 
 
@@ -1029,6 +1108,7 @@ def one_user(a, _):
     assert (own / "f").read_bytes() == b"read-only" and (own / "f").stat().st_uid == os.geteuid()
     assert error_of(opened, own / "f") == error_of((own / "private").read_bytes) == errno.EACCES
     assert "alice" in dfsctl("ls", "-l", f"/{a.name}/f")
+    assert (a / "f").stat().st_uid == os.geteuid() or (own / "private").stat().st_uid == 2**32 - 2
     dfsctl("mount", "--allow-other", MOUNTS, code=5, DFSCTL_TOKEN=token)
     umount(own)
     wrong = wrong_answers(a, "alice", 0) + wrong_answers(a, "bob", 1)
@@ -1095,6 +1175,11 @@ def trusted_machine(a, _):
     dfsctl("key", "delete", key["access_key"], "-y")
     until(lambda: state_of(own).get("denied"))
     assert "mount --replace" in dfsctl("why", "--mount", own, code=5)
+    if can_restart(own):
+        dfsctl("mount", "--replace", own, code=5)
+        assert error_of(os.mkdir, own / "new") == errno.EACCES
+        os.kill(state_of(own)["process"], signal.SIGKILL)
+        until(lambda: not state_of(own)["is_serving"])
     return umount(own)
 
 
