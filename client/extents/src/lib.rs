@@ -9,7 +9,8 @@
 //! - `reader.rs`: reads a range of a file as a stream, and loads some extents ahead; `load_any.rs`: loads one piece from
 //!   any member that can serve it; `load.rs`: loads it from one member and verifies it; `copies.rs`, `shards.rs`: read one
 //!   piece from whole copies or from shards, and ask further units if an answer is late; `failures.rs`: explains why no
-//!   unit serves a piece; `halves.rs`: loads a piece in smaller ranges if several copies or shards are damaged.
+//!   unit serves a piece; `halves.rs`: loads a piece in smaller ranges if several copies or shards are damaged;
+//!   `fragments.rs`: loads many short pieces together.
 //! - [`coding`] (`coding.rs`): erasure coding of one extent, pure.
 //! - [`Placer`] (`placer.rs`): decides where extents are stored; `placement.rs`: caches its answers ([`Recent`],
 //!   `recent.rs`).
@@ -46,6 +47,7 @@ pub mod compression;
 mod copies;
 mod extents;
 mod failures;
+mod fragments;
 mod halves;
 mod health;
 mod hole;

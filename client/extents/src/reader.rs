@@ -12,10 +12,12 @@ use dfs_wire::contents::patched;
 use dfs_wire::crc32c::crc32c;
 use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{self, BoxStream, StreamExt};
+use futures::{FutureExt, TryFutureExt};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::compressed;
 use crate::extents::{Extents, Shared, stopped};
+use crate::fragments::Fragments;
 use crate::hole::{Part, Parts, filled};
 use crate::load::Piece;
 use crate::load_any::load_stored;
@@ -125,7 +127,7 @@ struct Reading {
     offset: u64,
     patches: Vec<v1::Patch>,
     coming: VecDeque<Coming>,
-    ready: VecDeque<Bytes>,
+    ready: VecDeque<Part>,
 }
 
 enum Coming {
@@ -137,7 +139,7 @@ enum Coming {
 }
 
 struct Loading {
-    task: Task<Result<Vec<Bytes>, Refusal>>,
+    task: Task<Result<Vec<Part>, Refusal>>,
     /// `None` for the piece that the reader needs now (EXTENTS-R3).
     _ahead: Option<OwnedSemaphorePermit>,
 }
@@ -145,12 +147,12 @@ struct Loading {
 impl Reading {
     async fn next(&mut self) -> Result<Option<Part>, Refusal> {
         loop {
-            if let Some(bytes) = self.ready.pop_front() {
-                return Ok(Some(Part::Bytes(bytes)));
+            if let Some(part) = self.ready.pop_front() {
+                return Ok(Some(part));
             }
             if let Some(piece) = self.take_only() {
                 let load = load(self.shared.clone(), piece, self.file.clone());
-                self.ready = Box::pin(load).await?.into();
+                self.ready = parts(Box::pin(load).await?).into();
                 continue;
             }
             self.start();
@@ -198,23 +200,28 @@ impl Reading {
                 self.pieces.pop_front();
                 continue;
             }
+            let fragments = Fragments::first_of(&self.pieces);
             let ahead = if self.coming.is_empty() {
                 None
             } else {
-                match self.shared.try_ahead(memory_of(piece)) {
+                let memory = fragments.as_ref().map(Fragments::memory);
+                match self.shared.try_ahead(memory.unwrap_or(memory_of(piece))) {
                     Some(permit) => Some(permit),
                     None => return,
                 }
             };
-            self.offset = end;
-            if let Some(piece) = self.pieces.pop_front() {
-                let load = carried(load(self.shared.clone(), piece, self.file.clone()));
-                let task = self.shared.env.spawn("load-extent", load);
-                self.coming.push_back(Coming::Loading(Loading {
-                    task,
-                    _ahead: ahead,
-                }));
-            }
+            let (shared, file) = (self.shared.clone(), self.file.clone());
+            let count = fragments.as_ref().map_or(1, Fragments::pieces);
+            let load = match fragments {
+                Some(fragments) => fragments.load(shared, file).boxed(),
+                None => load(shared, piece.clone(), file).map_ok(parts).boxed(),
+            };
+            let taken = self.pieces.drain(..count);
+            self.offset += taken.map(|piece| u64::from(piece.length)).sum::<u64>();
+            self.coming.push_back(Coming::Loading(Loading {
+                task: self.shared.env.spawn("load-extent", carried(load)),
+                _ahead: ahead,
+            }));
         }
     }
 }
@@ -239,7 +246,7 @@ fn lacks_patch(file: Option<&str>, range: &Range<u64>) -> Refusal {
 
 /// Returns the most bytes that a load of this piece keeps in memory. The stored bytes of a compressed extent are there
 /// until they are decoded.
-fn memory_of(piece: &Piece) -> u64 {
+pub(crate) fn memory_of(piece: &Piece) -> u64 {
     let stored = match piece.extent.is_compressed() {
         true => piece.extent.stored_length,
         false => 0,
@@ -247,7 +254,11 @@ fn memory_of(piece: &Piece) -> u64 {
     u64::from(piece.length) + u64::from(stored)
 }
 
-async fn load(
+fn parts(loaded: Vec<Bytes>) -> Vec<Part> {
+    loaded.into_iter().map(Part::Bytes).collect()
+}
+
+pub(crate) async fn load(
     shared: Arc<Shared>,
     piece: Piece,
     file: Option<Arc<str>>,

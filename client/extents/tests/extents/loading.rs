@@ -255,3 +255,43 @@ proptest! {
         });
     }
 }
+
+/// Each page has got a small write, and some have a hole.
+#[tokio::test(start_paused = true)]
+async fn short_pieces_of_the_same_extents_are_loaded_together() {
+    let (old, new) = (crate::fake::bytes(2 << 20), crate::fake::bytes(5000));
+    let cluster = Cluster::new(&[&[1]]);
+    let (extents, mut file) = stored(&cluster, &old).await;
+    let mut writer = extents.writer(None, None);
+    writer.push(new.clone()).await.unwrap();
+    let written = writer.finish().await.unwrap().extents[0];
+    let (first, mut whole) = (file.extents.remove(0), Vec::<u8>::new());
+    for page in 0..512 {
+        // The last writes lie before the first ones in their extent.
+        let of_write = (page + 12) % 512 * 8;
+        for (extent, bytes, skip, length) in [
+            (first, &old, page * 4096, 4000),
+            (written, &new, of_write, 8),
+        ] {
+            file.extents.push(v1::ExtentRef {
+                skip,
+                length,
+                ..extent
+            });
+            whole.extend(&bytes[skip as usize..][..length as usize]);
+        }
+        if page % 7 == 0 {
+            file.extents.push(v1::ExtentRef {
+                length: 88,
+                ..v1::ExtentRef::default()
+            });
+            whole.extend([0; 88]);
+        }
+    }
+    for range in [0..whole.len(), 4003..1_000_001, 3990..4100] {
+        let before = cluster.loads();
+        let loaded = load(&extents, &file, range.start as u64..range.end as u64).await;
+        assert!(loaded.unwrap() == whole[range.clone()], "{range:?}");
+        assert!(cluster.loads() - before <= 12, "{range:?}");
+    }
+}
