@@ -669,7 +669,7 @@ def failed_store(a, b):
 
 @promise
 def outage(a, b):
-    """While the cluster does not answer, calls wait, and a process that waits can be killed. A caught signal ends a call with EINTR once it has waited for 5 s, if the call can be repeated safely and the signal is not routine, as SIGURG is. On a mount with `--soft`, they fail with EIO. A mount without unsaved bytes can still be unmounted."""
+    """While the cluster does not answer, calls wait, and a process that waits can be killed. A caught signal, other than a routine one such as SIGURG, ends a call with EINTR once it has waited for 5 s, if the call can be repeated safely. On a mount with `--soft`, calls that wait too long fail with EIO. A mount without unsaved bytes can still be unmounted."""
     def signalled(number, expected, *call):
         def check():
             signal.signal(number, lambda *_: None)
