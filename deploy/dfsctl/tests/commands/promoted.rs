@@ -6,6 +6,18 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+/// Returns the last LSN that a promotion has kept. The end of a session may have followed the last change of a test.
+fn kept_lsn(output: &str) -> u64 {
+    let (_, rest) = output.split_once("continues after LSN ").expect(output);
+    let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();
+    digits.parse().expect(output)
+}
+
+fn assert_nothing_is_lost(output: &str, last: u64) {
+    let is_whole = kept_lsn(output) >= last && output.contains("; nothing is lost");
+    assert!(is_whole, "{output}");
+}
+
 /// A system of `dev up`, whose process is killed.
 struct Story {
     system: System,
@@ -120,10 +132,7 @@ fn a_lost_sequencer_is_made_anew_from_the_log_units() {
         let output = story.system.ok(inspect);
         assert!(output.contains(&format!("LSNs 1 to {last}")), "{output}");
         let output = story.promote(&[]);
-        assert!(
-            output.contains(&format!("continues after LSN {last}")),
-            "{output}"
-        );
+        assert!(kept_lsn(&output) >= last, "{output}");
         assert!(contents(&unit) == before, "the unit was changed");
         story.up();
         story.reads_all();
@@ -156,10 +165,7 @@ fn an_older_copy_of_the_sequencers_directory_helps() {
         .refused(3, ["offline", "log", "inspect", "dev"]);
     assert!(output.contains("--old DIR"), "{output}");
     let output = story.promote(&["--old", "copy"]);
-    assert!(
-        output.contains(&format!("after LSN {last}; nothing is lost")),
-        "{output}"
-    );
+    assert_nothing_is_lost(&output, last);
     story.up();
     story.put("/third");
     story.reads_all();
@@ -225,10 +231,7 @@ fn units_that_may_have_the_rest_are_named() {
     let output = host
         .system
         .ok(promote.iter().chain(&["one", "three"]).chain(&to));
-    assert!(
-        output.contains(&format!("after LSN {last}; nothing is lost")),
-        "{output}"
-    );
+    assert_nothing_is_lost(&output, last);
     host.serve("main", "\"sequencer\", \"materializer\"");
     host.units(&units);
     host.until("all are there", |status| {
