@@ -13,7 +13,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use crate::extents::Shared;
 use crate::hole::Part;
 use crate::load::Piece;
-use crate::reader::{load, memory_of};
+use crate::plain::{load, memory_of};
 
 /// The longest piece that counts as short, and the longest gap that a load may cover. It is shorter than a block, so no
 /// block is loaded only for a gap.

@@ -10,7 +10,7 @@
 //!   any member that can serve it; `load.rs`: loads it from one member and verifies it; `copies.rs`, `shards.rs`: read one
 //!   piece from whole copies or from shards, and ask further units if an answer is late; `failures.rs`: explains why no
 //!   unit serves a piece; `halves.rs`: loads a piece in smaller ranges if several copies or shards are damaged;
-//!   `fragments.rs`: loads many short pieces together.
+//!   `fragments.rs`: loads many short pieces together; `plain.rs`: loads a piece, and decodes it if it is compressed.
 //! - [`coding`] (`coding.rs`): erasure coding of one extent, pure.
 //! - [`Placer`] (`placer.rs`): decides where extents are stored; `placement.rs`: caches its answers ([`Recent`],
 //!   `recent.rs`).
@@ -56,6 +56,7 @@ mod load;
 mod load_any;
 mod placement;
 mod placer;
+mod plain;
 mod reader;
 mod recent;
 mod shards;

@@ -15,12 +15,11 @@ use futures::stream::{self, BoxStream, StreamExt};
 use futures::{FutureExt, TryFutureExt};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::compressed;
 use crate::extents::{Extents, Shared, stopped};
 use crate::fragments::Fragments;
 use crate::hole::{Part, Parts, filled};
 use crate::load::Piece;
-use crate::load_any::load_stored;
+use crate::plain::{load, memory_of};
 
 /// The number of extents of one file that are loaded ahead: enough to keep one member busy.
 const AHEAD_MAX: usize = 3;
@@ -244,27 +243,6 @@ fn lacks_patch(file: Option<&str>, range: &Range<u64>) -> Refusal {
     Refusal::new(Code::Corrupt, file.unwrap_or("a file"), why).advice("Read it again")
 }
 
-/// Returns the most bytes that a load of this piece keeps in memory. The stored bytes of a compressed extent are there
-/// until they are decoded.
-pub(crate) fn memory_of(piece: &Piece) -> u64 {
-    let stored = match piece.extent.is_compressed() {
-        true => piece.extent.stored_length,
-        false => 0,
-    };
-    u64::from(piece.length) + u64::from(stored)
-}
-
 fn parts(loaded: Vec<Bytes>) -> Vec<Part> {
     loaded.into_iter().map(Part::Bytes).collect()
-}
-
-pub(crate) async fn load(
-    shared: Arc<Shared>,
-    piece: Piece,
-    file: Option<Arc<str>>,
-) -> Result<Vec<Bytes>, Refusal> {
-    match piece.extent.is_compressed() {
-        true => Box::pin(compressed::load(shared, piece, file)).await,
-        false => load_stored(shared, piece, file).await,
-    }
 }
