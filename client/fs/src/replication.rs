@@ -176,14 +176,23 @@ impl Stream {
         let of_target = options_of(target, source, Side::Target);
         // Most refusals then come before anything is written.
         Box::pin(source.make_pin(&source.fs.with_dry_run(true), of_source.clone())).await?;
-        Box::pin(overlap::check(source, target, is_two_way)).await?;
+        Box::pin(overlap::check(source, target, is_two_way, id)).await?;
         Box::pin(target.make_pin(&target.fs, of_target)).await?;
         let made = Box::pin(source.make_pin(&source.fs, of_source)).await;
         if made.as_ref().is_err_and(|refusal| refusal.get().not_done) {
             // If this fails too, the next attempt names the pin that is left.
             let _ = Box::pin(target.fs.remove_pin(&PinId::of_stream(&target.name))).await;
         }
-        made
+        let made = made?;
+        // Of two streams that are created at the same moment, at least the later one sees the pins of the other.
+        let checked = Box::pin(overlap::check(source, target, is_two_way, id)).await;
+        let Some(conflict) = checked.err().filter(|it| it.code() == Code::Conflict) else {
+            return Ok(made);
+        };
+        for end in [source, target] {
+            Box::pin(end.fs.remove_pin(&PinId::of_stream(&end.name))).await?;
+        }
+        Err(conflict)
     }
 
     /// Returns the settings in the pin of a stream. `State`: the stream is being deleted.

@@ -460,3 +460,22 @@ fn a_stream_stops_for_another_process_and_for_the_removal_of_its_directory() {
         assert_eq!(source.tree().await.len(), 1);
     });
 }
+
+#[test]
+fn two_streams_for_the_same_entries_are_not_both_created_at_one_moment() {
+    quiet_with(3, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "race").await;
+        let create = async |name: &str| {
+            let (mut source, mut target) = (sites[0].end(1), sites[1].end(2));
+            (source.name, target.name) = (format!("{name}-out"), format!("{name}-in"));
+            let made = Stream::create(&source, &target, false, v1::PinOptions::default());
+            Box::pin(made).await.map_err(|refusal| refusal.code())
+        };
+        let made = <[_; 2]>::from(futures::join!(create("one"), create("other")));
+        let refused: Vec<Code> = made.into_iter().filter_map(Result::err).collect();
+        assert!(!refused.is_empty() && refused.iter().all(|it| *it == Code::Conflict));
+        let pins = Box::pin(sites[0].fs.pins(v1::NamedPinKind::Stream)).await;
+        assert_eq!(pins.unwrap().value.len(), 2 * (2 - refused.len()));
+    });
+}

@@ -28,13 +28,15 @@ async fn existing(end: &StreamEnd) -> Result<Vec<Existing>, Refusal> {
 }
 
 /// Refuses if a stream between the same clusters has a direction of the new one, and if their directories are equal or
-/// nested in one of the clusters.
+/// nested in one of the clusters. `id` is that of the new stream.
 pub(super) async fn check(
     source: &StreamEnd,
     target: &StreamEnd,
     is_two_way: bool,
+    id: u64,
 ) -> Result<(), Refusal> {
-    let in_source = Box::pin(existing(source)).await?;
+    let mut in_source = Box::pin(existing(source)).await?;
+    in_source.retain(|it| it.settings.id != id);
     if in_source.is_empty() {
         return Ok(());
     }
