@@ -8,7 +8,7 @@ use std::time::Duration;
 use dfs_env::Task;
 use dfs_fs::{News, Notices};
 use dfs_wire::Code;
-use fuser::{INodeNo, Notifier};
+use fuser::{Errno, INodeNo, Notifier};
 
 use crate::mount::{Lane, Mount, State};
 use crate::ops::locks::NO_HANDLE;
@@ -121,10 +121,8 @@ pub(crate) async fn tick(mount: Arc<Mount>) {
     loop {
         mount.env.sleep(TICK).await;
         mount.with(|state| {
-            state.table.names.tick();
-            state.table.inodes.tick();
             let is_open = |ino: u64| state.files.contains_key(&ino);
-            state.table.evict(mount.options.inodes_max, is_open);
+            state.table.tick(mount.options.inodes_max, is_open);
             for ino in state.files.keys().copied().collect::<Vec<u64>>() {
                 tend(&mount, state, ino);
             }
@@ -169,7 +167,16 @@ fn keep_held(mount: &Arc<Mount>, state: &mut State, ino: u64) {
     let own = mount.clone();
     if mount.fs.has_session_ended(session) {
         file.held_in = None;
-        mount.spawn("hold", async move { own.hold(ino).await });
+        mount.spawn("hold", async move {
+            let has_failed = own.hold(ino).await.is_err_and(|it| it != Errno::ENOENT);
+            own.with(|state| match state.file(ino) {
+                // The next tick finds the ended session, and tries again.
+                Ok(file) if has_failed && file.handles > 0 => {
+                    file.held_in.get_or_insert(session);
+                }
+                _ => {}
+            });
+        });
     } else if state.table.has_stream() && !(node.is_watched() || node.is_gone) {
         mount.spawn("follow", async move { own.fetch(ino).await });
     }

@@ -383,13 +383,14 @@ impl Table {
         if node.lookups > 0 {
             return None;
         }
-        let at = node.at.clone();
         if node.past.is_none() {
             self.steps.push(Step::End(node.entry.inode));
         }
         let node = self.nodes.remove(&ino)?;
-        if self.child(&at) == Some(ino) {
-            self.take_name(&at, 0);
+        for at in node.other_names.iter().chain([&node.at]) {
+            if self.child(at) == Some(ino) {
+                self.take_name(at, 0);
+            }
         }
         Some(node.entry)
     }
@@ -592,16 +593,29 @@ impl Table {
         doubts.filter(|doubt| *doubt != 0).collect()
     }
 
+    /// Evicts files, and queues the invalidations that are due again. Evicting needs an empty queue, so it comes first.
+    pub(crate) fn tick(&mut self, max: usize, is_open: impl Fn(u64) -> bool) {
+        self.evict(max, is_open);
+        self.names.tick();
+        self.inodes.tick();
+    }
+
     /// Makes the kernel forget files if there are more than `max` inodes. Directories stay, because they may be mount
     /// points or working directories.
-    pub(crate) fn evict(&mut self, max: usize, is_open: impl Fn(u64) -> bool) {
+    fn evict(&mut self, max: usize, is_open: impl Fn(u64) -> bool) {
         if self.nodes.len() <= max || !self.names.is_empty() {
             return;
         }
         let files = self.nodes.iter().filter(|(_, it)| !it.entry.is_directory());
         let unused = files.filter(|(ino, _)| !is_open(**ino));
-        for (_, node) in unused.take(self.nodes.len() - max + max / 8) {
-            let Name { parent, name } = node.at.clone();
+        let mut evicted = Vec::new();
+        for (ino, node) in unused.take(self.nodes.len() - max + max / 8) {
+            // Each name keeps the inode in the kernel.
+            let is_current = |at: &&Name| self.child(at) == Some(*ino);
+            let others = node.other_names.iter().filter(is_current);
+            evicted.extend(others.chain([&node.at]).cloned());
+        }
+        for Name { parent, name } in evicted {
             self.names.push(Invalidation::Evicted { parent, name });
         }
     }

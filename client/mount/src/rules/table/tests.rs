@@ -61,6 +61,26 @@ fn notice_of(name: &'static str, lsn: u64) -> Notice {
 }
 
 #[test]
+fn all_names_of_a_file_are_evicted_and_forgotten_also_while_repetitions_are_due() {
+    let mut table = table();
+    for link in ["a", "b"] {
+        let mut found = found(name(ROOT, link), FILE, 10);
+        found.entry.value.links = 2;
+        table.enter(found);
+    }
+    table.names.repeat(Invalidation::Attributes { ino: ROOT });
+    table.tick(2, |_| false);
+    table.tick(1, |_| false);
+    for link in ["a", "b"] {
+        let Name { parent, name } = name(ROOT, link);
+        let evicted = Invalidation::Evicted { parent, name };
+        assert_eq!(table.names.pop(), Some(evicted));
+    }
+    assert!(table.forget(FILE, 2).is_some());
+    assert_eq!(["a", "b"].map(|it| table.child(&name(ROOT, it))), [None; 2]);
+}
+
+#[test]
 fn a_changed_name_is_doubted_on_every_path_through_it_until_it_is_found_again() {
     let mut table = table();
     assert_eq!(table.enter(found(name(ROOT, "d"), 6, 10)), (6, true));
