@@ -150,11 +150,7 @@ impl Mount {
             return Err(Errno::ESTALE);
         }
         let file = Address::of_entry(self.tree(), &entry);
-        let held = match Use::of(flags) {
-            Use::Any => Box::pin(self.fs.hold(&file)).await,
-            Use::Writing => Box::pin(self.fs.hold_for_writing(&file)).await,
-        };
-        let held = held.map_err(errno)?;
+        let held = Use::of(flags).hold(&self.fs, &file).await?;
         let mut lsn = held.lsn;
         if flags & libc::O_TRUNC != 0 {
             let cut = Box::pin(self.fs.truncate(&file, 0)).await;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dfs_fs::{Consistency, When};
+use dfs_fs::{Address, Committed, Consistency, Fs, When};
 use dfs_wire::Code;
 use dfs_wire::limits::INLINE_BYTES_DEFAULT;
 use fuser::Errno;
@@ -29,6 +29,13 @@ impl Use {
         match flags & libc::O_ACCMODE {
             libc::O_RDONLY => Use::Any,
             _ => Use::Writing,
+        }
+    }
+
+    pub(super) async fn hold(self, fs: &Fs, file: &Address) -> Result<Committed, Errno> {
+        match self {
+            Use::Any => Box::pin(fs.hold(file)).await.map_err(errno),
+            Use::Writing => Box::pin(fs.hold_for_writing(file)).await.map_err(errno),
         }
     }
 }
@@ -190,11 +197,7 @@ impl Mount {
             return Ok(());
         }
         let Place { at, fs, .. } = self.place(ino)?;
-        let held = match purpose {
-            Use::Any => Box::pin(fs.hold(&at)).await,
-            Use::Writing => Box::pin(fs.hold_for_writing(&at)).await,
-        };
-        let quota = held.map_err(errno)?.entries;
+        let quota = purpose.hold(&fs, &at).await?.entries;
         self.note_held(ino, quota, purpose).await
     }
 

@@ -70,6 +70,7 @@ impl Reader {
             self.run = 0;
             self.blocks.clear();
         }
+        let is_in_order = self.run >= NEAR_BYTES;
         self.run += range.end - range.start;
         (self.next, self.is_idle) = (range.end, false);
         self.blocks.retain(|it| it.end() + NEAR_BYTES > range.start);
@@ -77,7 +78,7 @@ impl Reader {
         let until = self.version.entry().size.min(range.end + ahead);
         let first = range.start - range.start % BLOCK_BYTES;
         let mut start = self.blocks.back().map_or(first, Block::end);
-        while self.run > NEAR_BYTES && start < until {
+        while is_in_order && start < until {
             let Ok(room) = mount.blocks_ahead.clone().try_acquire_owned() else {
                 break;
             };
