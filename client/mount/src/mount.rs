@@ -45,6 +45,8 @@ pub(crate) struct Options {
     pub(crate) restricted: Option<u32>,
     /// The only user who may enter `.at`, if all users may use the mount.
     pub(crate) past_owner: Option<u32>,
+    /// The user who has mounted, unless all users may use the mount.
+    pub(crate) sole_user: Option<u32>,
     pub(crate) inodes_max: usize,
     pub(crate) file_bytes_max: u64,
 }

@@ -875,9 +875,24 @@ def terminated(a, b):
     for sent in [signal.SIGTERM, signal.SIGHUP]:
         own, pid = mount(sent.name, f"/{a.name}")
         os.write(opened(own / sent.name), b"unsaved")
+        os.kill(state_of(own)["process"], signal.SIGHUP)  # the end of a login sends it to all processes
         os.kill(pid, sent)
         until(lambda: f" {own} " not in pathlib.Path("/proc/self/mounts").read_text() and (b / sent.name).read_bytes() == b"unsaved")
         own.with_suffix(".pid").unlink()
+
+
+@promise
+def mounted_again(a, b):
+    """A signal to a mount that was detached with `umount --lazy` does not end a newer mount of the same directory."""
+    own, old = mount("again", f"/{a.name}")
+    os.write(opened(own / "f"), b"unsaved")
+    subprocess.run(["umount", "--lazy", own] if os.geteuid() == 0 else ["fusermount3", "-uz", own], check=True)
+    own.rmdir()
+    mount("again", f"/{a.name}")
+    os.kill(old, signal.SIGTERM)
+    until(lambda: (b / "f").read_bytes() == b"unsaved")
+    assert (own / "f").read_bytes() == b"unsaved"
+    umount(own)
 
 
 @promise
@@ -932,6 +947,26 @@ def bounded(a, _):
     os.close(file)
     umount(own)
     dfsctl("umount", own, code=3)
+
+
+@promise
+def inherited_descriptor(a, b):
+    """Without `--allow-other`, other users cannot enter the mount, but they can write, lock and close a descriptor that they have inherited."""
+    def as_other():
+        os.chdir(own)
+        os.setuid(4321)
+        assert error_of(os.stat, "f") == error_of(os.getxattr, top, "system.dfs_store_all") == errno.EACCES
+        assert os.write(file, b"inherited") and try_flock(file) == 0
+        os.close(file)
+
+    if os.geteuid() != 0:
+        return print("skipped an inherited descriptor: it needs root", flush=True)
+    own, _ = mount("inherited", f"/{a.name}")
+    file, top = opened(own / "f"), os.open(own, os.O_RDONLY)
+    assert code_of(start(as_other)) == 0 and (b / "f").read_bytes() == b"inherited"
+    os.close(file)
+    os.close(top)
+    return umount(own)
 
 
 @promise
@@ -1135,6 +1170,10 @@ def trusted_machine(a, _):
         os.write(file, b"of the group")
         os.close(file)
         assert pathlib.Path("own").read_bytes() == b"read-only"
+        file = os.open("closed", os.O_WRONLY | os.O_CREAT, 0o200)
+        os.write(file, b"unsaved")
+        os.fchmod(file, 0o600)
+        assert pathlib.Path("closed").read_bytes() == b"unsaved"
 
     def refused():
         assert error_of(os.open, "own", os.O_RDONLY) == error_of(os.mkdir, "new") == errno.EACCES

@@ -124,11 +124,10 @@ async fn keep(
             () = signals.next() => {}
             () = hang_up() => {}
         }
-        let is_mounted = call
-            .env
-            .blocking(move || unmounter.unmount())
-            .await
-            .is_err();
+        // `fuser` unmounts by the path, which may lead to another mount by now.
+        let is_own = umount::abort_file(&directory) == abort_file;
+        let unmount = move || is_own && unmounter.unmount().is_err();
+        let is_mounted = call.env.blocking(unmount).await;
         if let Ok(kept) = call.env.timeout(CLOSES_WITHIN, &mut keeping).await {
             return kept;
         }

@@ -159,6 +159,7 @@ pub(super) async fn prepare(
         is_machine,
         restricted: restricted.map(|user| user.uid),
         past_owner: args.allow_other.then_some(local_user),
+        sole_user: (!args.allow_other).then_some(local_user),
         inodes_max: args.inodes,
         file_bytes_max: file_bytes_max(&cluster.fs).await,
     };

@@ -80,6 +80,9 @@ async fn serve(call: &Call, args: &Args, inherited: Inherited) -> Outcome {
     let mount = Box::pin(start(call, args, prepared, &inherited)).await?;
     drop(inherited.notes);
     let terminate = signal(SignalKind::terminate()).map_err(failed)?;
+    // These two are meant for the keeper, but the end of a login sends them to all processes.
+    let _hang_up = signal(SignalKind::hangup()).map_err(failed)?;
+    let _interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
     let kernel = Kernel(mount.clone(), inherited.origin.greeting);
     let session = inherited.device.join(kernel, config).map_err(failed)?;
     let threads = background::start_invalidating(&mount, &session.notifier());

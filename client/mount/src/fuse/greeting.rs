@@ -111,7 +111,8 @@ impl Device {
         let mut init: Vec<u8> = words.flat_map(u32::to_ne_bytes).collect();
         init.resize(INIT_BYTES as usize, 0);
         self.other_end.send(&init)?;
-        let session = Session::from_fd(kernel, self.stand_in, config.acl, config)?;
+        // The kernel keeps other users out. `fuser` would also refuse their `close` of an inherited descriptor.
+        let session = Session::from_fd(kernel, self.stand_in, fuser::SessionACL::All, config)?;
         nix::unistd::dup2_stdin(&self.real)?;
         Ok(session)
     }
