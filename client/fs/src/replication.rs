@@ -184,7 +184,7 @@ impl Stream {
             let _ = Box::pin(target.fs.remove_pin(&PinId::of_stream(&target.name))).await;
         }
         let made = made?;
-        // Of two streams that are created at the same moment, at least the later one sees the pins of the other.
+        // Another stream may have been created since the first check.
         let checked = Box::pin(overlap::check(source, target, is_two_way, id)).await;
         let Some(conflict) = checked.err().filter(|it| it.code() == Code::Conflict) else {
             return Ok(made);
