@@ -216,7 +216,7 @@ impl Filesystem for Kernel {
         let (call, pid) = (self.begin(req, parent, CallKind::Create), req.pid());
         self.serve(call, reply, |m| async move {
             if !m.noting.has_earlier() {
-                m.check_directory(pid, making.at.parent)?;
+                m.check_directory(pid, making.at.parent).await?;
             }
             m.create(&making, flags).await
         });
@@ -451,7 +451,9 @@ impl Filesystem for Kernel {
             return reply.error(Errno::ENODATA);
         }
         let (call, name) = (self.begin(req, ino, CallKind::Getxattr), bytes_of(name));
+        let process = call.process();
         self.serve(call, reply, |m| async move {
+            m.refuse_stranger(process)?;
             let value = m.xattr(ino.0, &name).await;
             value.map(|bytes| Fitted { bytes, room })
         });
@@ -479,6 +481,7 @@ impl Filesystem for Kernel {
         let call = self.begin(req, ino, CallKind::Setxattr);
         let process = call.process();
         self.serve(call, reply, |m| async move {
+            m.refuse_stranger(process)?;
             m.prepare_acl(ino.0, &name, process).await?;
             m.set_xattr(ino.0, name, value, flags).await
         });
@@ -486,7 +489,9 @@ impl Filesystem for Kernel {
 
     fn removexattr(&self, req: &Request, ino: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let (call, name) = (self.begin(req, ino, CallKind::Setxattr), bytes_of(name));
+        let process = call.process();
         self.serve(call, reply, |m| async move {
+            m.refuse_stranger(process)?;
             m.set_xattr(ino.0, name, None, 0).await
         });
     }

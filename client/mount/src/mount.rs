@@ -30,7 +30,7 @@ use crate::rules::retries::Retries;
 use crate::rules::room::Room;
 use crate::rules::table::{Node, Past, Step, Table};
 use crate::rules::unsaved::Unsaved;
-use crate::running::{Running, is_call_abandoned};
+use crate::running::Running;
 
 /// The properties of a mount that never change.
 pub(crate) struct Options {
@@ -43,10 +43,10 @@ pub(crate) struct Options {
     pub(crate) is_machine: bool,
     /// The user, if permissions limit the mount. Otherwise the kernel checks them.
     pub(crate) restricted: Option<u32>,
-    /// The only user who may enter `.at`, if all users may use the mount.
-    pub(crate) past_owner: Option<u32>,
-    /// The user who has mounted, unless all users may use the mount.
-    pub(crate) sole_user: Option<u32>,
+    /// The user who has mounted.
+    pub(crate) local_user: u32,
+    /// All users may use the mount, but not `.at`.
+    pub(crate) allows_others: bool,
     pub(crate) inodes_max: usize,
     pub(crate) file_bytes_max: u64,
 }
@@ -177,14 +177,6 @@ impl Lane {
     }
 }
 
-/// A change of a name that a thread may have missed.
-pub(crate) struct Doubt {
-    /// The ticket of its invalidation.
-    ticket: u64,
-    /// The name was on the way to this inode: the end of the path, or a symlink.
-    pub(crate) through: u64,
-}
-
 /// How to reach an inode.
 pub(crate) struct Place {
     pub(crate) at: Address,
@@ -207,33 +199,6 @@ impl State {
 
     pub(crate) fn file(&mut self, ino: u64) -> Answered<&mut OpenFile> {
         self.files.get_mut(&ino).ok_or(Errno::EBADF)
-    }
-
-    /// Returns the changes of names that a thread may have missed on its way to an inode, also through symlinks.
-    pub(crate) fn doubts(&self, pid: u32, ino: u64) -> Vec<Doubt> {
-        let mut doubts = Vec::new();
-        for &through in [ino].iter().chain(self.retries.links(pid)) {
-            let mut tickets = self.table.doubts(through);
-            // An invalidation may have made the kernel forget a symlink.
-            if through != ino && self.table.node(through).is_none() {
-                tickets.extend(Some(self.table.names.done).filter(|done| *done > 0));
-            }
-            doubts.extend(tickets.into_iter().map(|ticket| Doubt { ticket, through }));
-        }
-        doubts
-    }
-
-    /// Returns the newest of these changes if the call gets ESTALE. `opened` is `None` for a name that a directory lacks.
-    pub(crate) fn must_repeat(&mut self, pid: u32, ino: u64, opened: Option<u64>) -> Option<u64> {
-        // The thread gets ESTALE only once, and needs it for the call that it repeats after EINTR.
-        if is_call_abandoned() {
-            return None;
-        }
-        let tickets: Vec<u64> = self.doubts(pid, ino).iter().map(|it| it.ticket).collect();
-        let newest = tickets.iter().copied().max();
-        self.retries.forget_links(pid);
-        let must_repeat = self.retries.must_repeat(pid, opened, tickets);
-        newest.filter(|_| must_repeat)
     }
 
     /// Returns a file for a change that the keeper has to know.

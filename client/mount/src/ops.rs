@@ -11,6 +11,7 @@ pub(crate) mod make;
 mod names;
 pub(crate) mod open;
 mod past;
+mod paths;
 pub(crate) mod quota;
 pub(crate) mod ranges;
 pub(crate) mod read;

@@ -140,6 +140,16 @@ def can_restart(directory):
     return state_of(directory)["can_restart"] or print("skipped a restart of the mount process: it needs Linux 6.9", flush=True)
 
 
+def free_address():
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        return f"127.0.0.1:{free.getsockname()[1]}"
+
+
+def metrics(address):
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}/metrics") as answer:
+        return answer.read().decode()
+
+
 def opened(path, flags=0):
     return os.open(path, os.O_RDWR | os.O_CREAT | flags, 0o644)
 
@@ -795,6 +805,39 @@ def resent(a, b):
 
 
 @promise
+def unchanged_paths(a, b):
+    """A restart of the mount process causes no ESTALE on a path whose names have not changed, and later changes of them are still seen."""
+    def restart():
+        before = state_of(own)
+        os.kill(before["process"], signal.SIGKILL)
+        until(lambda: (now := state_of(own))["is_serving"] and now["restarts"] > before["restarts"])
+
+    def errors():
+        lines = [line for line in metrics(address).splitlines() if line.startswith("dfs_mount_call_errors_total{")]
+        return {line.split('"')[1]: int(line.split()[1]) for line in lines if not line.endswith(" 0")}
+
+    if not can_restart(a.parent):
+        return
+    (a / "d/e").mkdir(parents=True)
+    address = free_address()
+    own, _ = mount("unchanged", "--metrics", address, f"/{a.name}")
+    os.chdir(own / "d/e")  # the kernel does not look up the names above it again
+    os.symlink(".", "link")
+    for name in ["f", "link/g"]:
+        restart()
+        os.close(opened(name, os.O_EXCL))
+        os.close(opened(name))
+        assert "f" in os.listdir()
+        # The kernel would hide a single ESTALE. The look-up before the file is made finds nothing.
+        assert errors() == {"lookup": 1}, errors()
+    os.rename(b / "d", b / "moved")
+    os.close(opened("f"))
+    assert errors() == {"lookup": 1, "open": 1}, errors()
+    os.chdir("/")
+    umount(own)
+
+
+@promise
 def replaced(a, b):
     """`dfsctl mount --replace` passes a mount to the program that is installed now, and loses no unsaved byte. If that program does not start, the build of the keeper goes on serving."""
     def install(script):
@@ -931,16 +974,14 @@ def unusable(*_):
 @promise
 def bounded(a, _):
     """If the kernel knows more inodes than `--inodes`, the mount makes it forget files that are not open. A mount with open files is not unmounted."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
+    address = free_address()
     for number in range(12):
         os.mkfifo(a / str(number))
     own, _ = mount("bounded", "--inodes", 4, "--metrics", address, f"/{a.name}")
     file = opened(own / "f")
     assert len(os.listdir(own)) == 13
-    scrape = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
-    until(lambda: int(scrape(f"http://{address}/metrics").read().split(b"\ndfs_mount_inodes ")[1].split()[0]) <= 4)
-    exported = {line.split()[2] for line in scrape(f"http://{address}/metrics").read().decode().splitlines() if line.startswith("# TYPE")}
+    until(lambda: int(metrics(address).split("\ndfs_mount_inodes ")[1].split()[0]) <= 4)
+    exported = {line.split()[2] for line in metrics(address).splitlines() if line.startswith("# TYPE")}
     described = (pathlib.Path(__file__).parents[3] / "deploy/METRICS.md").read_text()
     assert exported == {line.split()[1] for line in described.splitlines() if line.startswith("| dfs_mount_")}
     dfsctl("umount", own, code=11)

@@ -151,15 +151,14 @@ pub(super) async fn prepare(
         Some(user) if !args.allow_other => owners_for(user),
         _ => Owners::default(),
     };
-    let local_user = rustix::process::geteuid().as_raw();
     let options = Options {
         root: target.path,
         is_read_only,
         shares_locks,
         is_machine,
         restricted: restricted.map(|user| user.uid),
-        past_owner: args.allow_other.then_some(local_user),
-        sole_user: (!args.allow_other).then_some(local_user),
+        local_user: rustix::process::geteuid().as_raw(),
+        allows_others: args.allow_other,
         inodes_max: args.inodes,
         file_bytes_max: file_bytes_max(&cluster.fs).await,
     };

@@ -89,12 +89,6 @@ impl Kernel {
         T: Send + 'static,
         F: Future<Output = Answered<T>> + Send + 'static,
     {
-        // The kernel lets every user reach the attributes `system.*` of the mounted directory.
-        let is_stranger = self.0.options.sole_user.is_some_and(|it| it != call.uid);
-        if is_stranger && matches!(call.kind, CallKind::Getxattr | CallKind::Setxattr) {
-            self.0.calls.lock().remove(&call.id);
-            return reply.fail(Errno::EACCES);
-        }
         let work = for_request(call.id, work(self.0.clone())).boxed();
         let work = self.0.for_caller(call.kind, call.process(), work);
         let is_often_ready = call.kind.is_often_ready();

@@ -211,9 +211,9 @@ impl Mount {
         })
     }
 
-    /// Refuses a restricted user early, where programs expect it. The cluster checks each request again.
+    /// Refuses a restricted user early, where programs expect it. The cluster checks each request again. Stores a pending
+    /// mode first, so that this check and those of the cluster see it.
     pub(crate) async fn check_access(&self, ino: u64, wanted: u32) -> Answered {
-        // The cluster does not know a mode that waits with unsaved bytes.
         let is_checked = self.options.restricted.is_some() || self.options.is_machine;
         let mode = |state: &mut State| state.files.get(&ino)?.unsaved.pending().mode;
         if is_checked && self.with(mode).is_some() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use dfs_fs::{Address, Consistency, Entry, Kind, Seen, When};
+use dfs_fs::{Address, Consistency, Kind, When};
 use dfs_wire::Code;
 use dfs_wire::limits::NAME_BYTES_MAX;
 use fuser::Errno;
@@ -12,7 +12,8 @@ use super::attributes::{Shown, ttl};
 use super::past::{MOMENTS, is_moments};
 use crate::errno::{Answered, errno};
 use crate::mount::{Mount, Place, State};
-use crate::rules::table::{Found, Name, Past, ROOT, Search};
+use crate::rules::retries::Link;
+use crate::rules::table::{Found, Name, Search};
 
 /// An entry that the kernel is about to get.
 pub(crate) struct Entered {
@@ -25,15 +26,6 @@ pub(super) fn address(tree: u64, directory: u64, name: &[u8]) -> Answered<Addres
         return Err(Errno::ENAMETOOLONG);
     }
     Address::below(tree, directory, name).map_err(errno)
-}
-
-fn found_at(at: Name, past: Option<Past>, entry: Seen<Entry>) -> Found {
-    Found {
-        at,
-        lsn: entry.lsn,
-        past,
-        entry,
-    }
 }
 
 impl Mount {
@@ -55,44 +47,6 @@ impl Mount {
         }
     }
 
-    /// Returns the error for a name that its directory lacks. `mkdir` and `link` pass ESTALE on to the program, so it is
-    /// only given if the path may lead to an entry in another directory now. Call [`Mount::hear_all`] first.
-    async fn miss(&self, pid: u32, at: &Name) -> Errno {
-        let doubted = self.with(|state| {
-            state.table.note_look_up(at.parent, true);
-            let mut doubts = state.doubts(pid, at.parent);
-            doubts.dedup_by_key(|doubt| doubt.through);
-            let paths = doubts
-                .iter()
-                .filter_map(|it| state.table.path_through(it.through, at));
-            paths.collect::<Vec<Vec<u8>>>()
-        });
-        for path in doubted {
-            if Box::pin(self.may_exist(path)).await {
-                let checked = self.check_directory(pid, at.parent);
-                return checked.err().unwrap_or(Errno::ENOENT);
-            }
-        }
-        self.with(|state| state.retries.found_nothing(pid));
-        Errno::ENOENT
-    }
-
-    async fn may_exist(&self, path: Vec<u8>) -> bool {
-        let below = |root: Place| Address::below(self.tree(), root.inode, path).ok();
-        let Some(address) = self.place(ROOT).ok().and_then(below) else {
-            return true;
-        };
-        !matches!(self.fs.find(&address, When::Head).await, Ok(None))
-    }
-
-    /// Answers ESTALE if a name on the way to a directory has changed. A look-up in it must have just found nothing.
-    pub(crate) fn check_directory(&self, pid: u32, directory: u64) -> Answered {
-        match self.with(|state| state.must_repeat(pid, directory, None)) {
-            Some(_) => Err(Errno::ESTALE),
-            None => Ok(()),
-        }
-    }
-
     async fn find(&self, pid: u32, at: &Name, parent: Place) -> Answered<Entered> {
         let (address, past) = (address(self.tree(), parent.inode, &at.name)?, parent.past);
         if let Some(search) = self.with(|state| state.table.begin_search(at.parent))
@@ -105,7 +59,7 @@ impl Mount {
         let hearing = async { past.is_none() && self.hear_all().await.is_some() };
         let (entry, _) = futures::join!(finding, hearing);
         let entry = entry.map_err(errno)?.ok_or(Errno::ENOENT)?;
-        Ok(self.with(|state| self.hit(state, pid, found_at(at.clone(), past, entry))))
+        Ok(self.with(|state| self.hit(state, pid, Found::at(at.clone(), past, entry))))
     }
 
     /// Finds an entry without asking for the end of the log, because `open` does that. A name is missing only after the
@@ -133,7 +87,7 @@ impl Mount {
         self.with(|state| match answer {
             // Below an outdated symlink, a name could be missing without a reason to repeat the call.
             Ok(Some(entry)) if entry.kind != Kind::Symlink => {
-                let found = found_at(at.clone(), None, entry);
+                let found = Found::at(at.clone(), None, entry);
                 let is_watched = state.table.would_watch(&found);
                 Ok(is_watched.then(|| self.hit(state, pid, found)))
             }
@@ -169,33 +123,10 @@ impl Mount {
             let node = state.node(ino)?;
             let target = node.entry.link_target.clone();
             if node.past.is_none() {
-                state.retries.followed(pid, ino);
+                let at = node.at.clone();
+                state.retries.followed(pid, Link { ino, at });
             }
             Ok(target)
         })
-    }
-
-    /// Does the same as [`Mount::hear_all`], unless no name on the way to the directory can change.
-    pub(super) async fn hear_all_above(&self, pid: u32, directory: u64) {
-        let can_change = |state: &mut State| {
-            let node = state.table.node(directory);
-            node.is_some_and(|node| node.past.is_none() && node.at.parent != directory)
-                || state.retries.has_followed(pid)
-        };
-        if self.with(can_change) {
-            self.hear_all().await;
-        }
-    }
-
-    /// Waits until the table has the notices of all changes so far. Returns their LSN; `None`: there is no stream.
-    pub(crate) async fn hear_all(&self) -> Option<u64> {
-        let heard = Box::pin(self.watcher.catch_up()).await.ok();
-        self.with(|state| match heard {
-            Some(lsn) => state.table.caught_up(lsn),
-            // The news of the loss may still be on their way.
-            None if state.table.has_stream() => state.table.reset(true),
-            None => {}
-        });
-        heard
     }
 }

@@ -168,16 +168,6 @@ impl Mount {
         Ok(())
     }
 
-    /// Answers ESTALE if a name on the way to an inode has changed. Call [`Mount::hear_all`] first.
-    pub(super) async fn check_path(&self, pid: u32, ino: u64) -> Answered {
-        let ticket = self.with(|state| state.must_repeat(pid, ino, Some(ino)));
-        let Some(ticket) = ticket else {
-            return Ok(());
-        };
-        self.names.reach(ticket).await;
-        Err(Errno::ESTALE)
-    }
-
     /// Keeps a file even without a name, until it is closed.
     pub(crate) async fn hold(&self, ino: u64) -> Answered {
         self.hold_for(ino, Use::Any).await

@@ -52,8 +52,8 @@ impl Mount {
     pub(super) async fn moments(&self, at: Name) -> Answered<Found> {
         let mut entry = self.invented(Kind::Directory, 0o555).await?;
         // The kernel checks only the permissions of that time, and not also those of today (FOLD-M5).
-        if let Some(uid) = self.options.past_owner {
-            (entry.uid, entry.mode) = (self.owners().user.meant(uid), 0o500);
+        if self.options.allows_others {
+            (entry.uid, entry.mode) = (self.owners().user.meant(self.options.local_user), 0o500);
         }
         Ok(found(at, MOMENTS, entry))
     }

@@ -24,6 +24,14 @@ pub(crate) fn is_supported(name: &[u8]) -> bool {
 }
 
 impl Mount {
+    /// Refuses other users unless they are allowed. The kernel skips this check for the attributes `system.*`.
+    pub(crate) fn refuse_stranger(&self, process: Process) -> Answered {
+        match self.options.allows_others || process.uid == self.options.local_user {
+            true => Ok(()),
+            false => Err(Errno::EACCES),
+        }
+    }
+
     async fn entry_with_xattrs(&self, ino: u64) -> Answered<Entry> {
         let place = self.place(ino)?;
         // The cluster does not have `.at` and its symlinks.

@@ -3,6 +3,8 @@
 
 use std::collections::HashMap;
 
+use super::table::Name;
+
 /// Threads that are remembered. The mount does not learn when one ends.
 const THREADS_MAX: usize = 1 << 16;
 /// The symlinks that are remembered for a thread: as many as Linux follows in one path.
@@ -12,7 +14,12 @@ const LINKS_MAX: usize = 40;
 pub(crate) struct Retries {
     threads: HashMap<u32, Thread>,
     /// The symlinks that each thread has read since its path was last checked, the newest first.
-    links: HashMap<u32, Vec<u64>>,
+    links: HashMap<u32, Vec<Link>>,
+}
+
+pub(crate) struct Link {
+    pub(crate) ino: u64,
+    pub(crate) at: Name,
 }
 
 struct Thread {
@@ -23,12 +30,12 @@ struct Thread {
 }
 
 impl Retries {
-    pub(crate) fn followed(&mut self, pid: u32, link: u64) {
+    pub(crate) fn followed(&mut self, pid: u32, link: Link) {
         if self.links.len() >= THREADS_MAX {
             self.links.clear();
         }
         let links = self.links.entry(pid).or_default();
-        links.retain(|other| *other != link);
+        links.retain(|other| other.ino != link.ino);
         links.truncate(LINKS_MAX - 1);
         links.insert(0, link);
     }
@@ -37,7 +44,7 @@ impl Retries {
         self.links.contains_key(&pid)
     }
 
-    pub(crate) fn links(&self, pid: u32) -> &[u64] {
+    pub(crate) fn links(&self, pid: u32) -> &[Link] {
         self.links.get(&pid).map(Vec::as_slice).unwrap_or_default()
     }
 

@@ -3,6 +3,7 @@
 //! An `ino` is the number that the kernel uses, and an `inode` that of the cluster. They differ for the root and for
 //! entries below `.at`.
 
+mod doubts;
 mod handles;
 mod handover;
 mod searches;
@@ -15,6 +16,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use bytes::Bytes;
 use dfs_fs::{Committed, Entry, Notice, Seen, Written};
 
+pub(crate) use doubts::{Cause, Doubt};
 pub(crate) use handles::is_below_moments;
 pub(crate) use handover::Passed;
 pub(crate) use searches::Search;
@@ -50,6 +52,18 @@ pub(crate) struct Found {
     pub(crate) lsn: u64,
     pub(crate) past: Option<Past>,
     pub(crate) entry: Seen<Entry>,
+}
+
+impl Found {
+    /// Takes the answer to a look-up of the name.
+    pub(crate) fn at(at: Name, past: Option<Past>, entry: Seen<Entry>) -> Found {
+        Found {
+            at,
+            lsn: entry.lsn,
+            past,
+            entry,
+        }
+    }
 }
 
 /// A message for the stream of changes.
@@ -101,7 +115,9 @@ pub(crate) struct Node {
     /// A notice that has arrived during a store, and may be about it.
     deferred: Option<u64>,
     /// The ticket of the invalidation of a name that no longer leads here; 0: there is none.
-    doubt: u64,
+    outdated: u64,
+    /// The same for its names whose watch has ended. The cluster can say whether they still lead here.
+    unwatched: u64,
     children: BTreeMap<Bytes, Child>,
     /// The last change of a name in this directory that is known.
     names_lsn: u64,
@@ -128,12 +144,19 @@ impl Node {
             own: Vec::new(),
             is_storing: false,
             deferred: None,
-            doubt: 0,
+            outdated: 0,
+            unwatched: 0,
             children: BTreeMap::new(),
             names_lsn: 0,
             has_missed: false,
             has_pages: false,
         })
+    }
+
+    /// Returns the names under which the kernel may know it.
+    fn names(&self) -> impl Iterator<Item = &Name> {
+        let all = self.other_names.iter().chain([&self.at]);
+        all.filter(|at| !at.name.is_empty())
     }
 
     /// Returns the number of its watch. If it is the same later, no notice has arrived in between.
@@ -289,11 +312,9 @@ impl Table {
         node.lookups += 1;
         self.unnoted.push(ino);
         if is_current || lsn >= node.seen {
-            node.found_at(at, found.entry.links);
-            // Until then, the kernel may also reach it by the outdated name.
-            if node.doubt <= self.names.done {
-                node.doubt = 0;
-            }
+            let keeps_former = found.entry.links > 1 && !found.entry.is_directory();
+            node.found_at(at, keeps_former);
+            node.end_doubts(self.names.done);
         }
         self.accept(ino, found.entry);
         (ino, is_current)
@@ -387,7 +408,7 @@ impl Table {
             self.steps.push(Step::End(node.entry.inode));
         }
         let node = self.nodes.remove(&ino)?;
-        for at in node.other_names.iter().chain([&node.at]) {
+        for at in node.names() {
             if self.child(at) == Some(ino) {
                 self.take_name(at, 0);
             }
@@ -408,6 +429,10 @@ impl Table {
     pub(crate) fn name_changed(&mut self, at: &Name, lsn: u64) -> Option<u64> {
         self.changed(at.parent, lsn);
         let ino = self.take_name(at, lsn)?;
+        if let Some(node) = self.nodes.get_mut(&ino) {
+            node.drop_name(at);
+            self.unnoted.push(ino);
+        }
         self.changed(ino, lsn);
         Some(ino)
     }
@@ -415,6 +440,11 @@ impl Table {
     /// Notes that this mount has moved an entry, or exchanged two. The kernel moves the entries that it had at these names.
     pub(crate) fn renamed(&mut self, from: &Name, to: &Name, done: &Committed, swaps: bool) {
         let (lsn, inode) = (done.lsn, self.ino_of(done.inode, None));
+        // The table lacks the old name if its watch has just ended.
+        if let Some(node) = self.nodes.get_mut(&inode) {
+            node.replace_name(from, to);
+            self.unnoted.push(inode);
+        }
         let (moved, replaced) = (self.name_changed(from, lsn), self.name_changed(to, lsn));
         self.changed(inode, lsn);
         let is_covered = moved.is_some_and(|ino| self.move_to(ino, to, lsn));
@@ -438,8 +468,9 @@ impl Table {
     }
 
     fn move_to(&mut self, ino: u64, at: &Name, lsn: u64) -> bool {
+        let keeps_former = self.node(ino).and_then(|node| self.child(&node.at)) == Some(ino);
         if let Some(node) = self.nodes.get_mut(&ino) {
-            node.at = at.clone();
+            node.found_at(at.clone(), keeps_former);
             self.unnoted.push(ino);
         }
         self.add_name(at, Child { ino, lsn })
@@ -548,28 +579,6 @@ impl Table {
         }
     }
 
-    /// Makes the kernel look a name up again.
-    pub(crate) fn distrust_name(&mut self, at: &Name) {
-        let (parent, name) = (at.parent, at.name.clone());
-        let invalidation = Invalidation::Name { parent, name };
-        self.names.repeat(invalidation.clone());
-        let ticket = self.names.push(invalidation);
-        if let Some(ino) = self.take_name(at, 0)
-            && let Some(node) = self.nodes.get_mut(&ino)
-        {
-            node.doubt = ticket;
-        }
-    }
-
-    fn distrust_names(&mut self, parent: u64) {
-        self.names_ended += 1;
-        let names = self.node(parent).map(|it| it.children.keys().cloned());
-        let names: Vec<Bytes> = names.into_iter().flatten().collect();
-        for name in names {
-            self.distrust_name(&Name { parent, name });
-        }
-    }
-
     /// Drops everything of the present, because all watches have ended.
     pub(crate) fn reset(&mut self, has_stream: bool) {
         (self.has_stream, self.heard) = (has_stream, None);
@@ -585,12 +594,6 @@ impl Table {
         let below_root = move |ino: u64| self.node(ino).filter(|_| ino != ROOT);
         let way = std::iter::successors(below_root(ino), move |node| below_root(node.at.parent));
         way.take(DEPTH_MAX)
-    }
-
-    /// Returns the changes of names on the way to an inode that the kernel may have missed.
-    pub(crate) fn doubts(&self, ino: u64) -> Vec<u64> {
-        let doubts = self.way_up(ino).map(|node| node.doubt);
-        doubts.filter(|doubt| *doubt != 0).collect()
     }
 
     /// Evicts files, and queues the invalidations that are due again. Evicting needs an empty queue, so it comes first.
@@ -611,9 +614,8 @@ impl Table {
         let mut evicted = Vec::new();
         for (ino, node) in unused.take(self.nodes.len() - max + max / 8) {
             // Each name keeps the inode in the kernel.
-            let is_current = |at: &&Name| self.child(at) == Some(*ino);
-            let others = node.other_names.iter().filter(is_current);
-            evicted.extend(others.chain([&node.at]).cloned());
+            let is_current = |at: &&Name| **at == node.at || self.child(at) == Some(*ino);
+            evicted.extend(node.names().filter(is_current).cloned());
         }
         for Name { parent, name } in evicted {
             self.names.push(Invalidation::Evicted { parent, name });

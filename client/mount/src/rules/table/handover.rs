@@ -18,13 +18,36 @@ pub(crate) struct Passed {
 }
 
 impl Node {
-    /// Remembers its present name if the kernel has found it under one more.
-    pub(super) fn found_at(&mut self, at: Name, links: u64) {
+    /// Notes its newest name. A file with several names keeps the former one too.
+    pub(super) fn found_at(&mut self, at: Name, keeps_former: bool) {
         let former = std::mem::replace(&mut self.at, at);
         self.other_names.retain(|other| *other != self.at);
-        if links > 1 && !self.entry.is_directory() && former != self.at {
+        if former == self.at {
+            return;
+        }
+        // A name that is dropped can no longer be checked.
+        if !keeps_former || self.other_names.len() >= OTHER_NAMES_MAX {
+            self.assume_change();
+        }
+        if keeps_former {
             self.other_names.truncate(OTHER_NAMES_MAX - 1);
             self.other_names.insert(0, former);
+        }
+    }
+
+    /// Notes that this mount has renamed it.
+    pub(super) fn replace_name(&mut self, from: &Name, to: &Name) {
+        let mut names = self.other_names.iter_mut().chain([&mut self.at]);
+        if let Some(at) = names.find(|at| *at == from) {
+            *at = to.clone();
+        }
+    }
+
+    /// Notes that this mount has removed one of its names. The last one stays, because open files are found by it.
+    pub(super) fn drop_name(&mut self, at: &Name) {
+        self.other_names.retain(|other| other != at);
+        if self.at == *at && !self.other_names.is_empty() {
+            self.at = self.other_names.remove(0);
         }
     }
 }
@@ -46,11 +69,9 @@ impl Table {
     pub(crate) fn adopt(&mut self, ino: u64, passed: Passed) {
         let mut node = Node::new(passed.entry, passed.past, passed.at);
         (node.lookups, node.other_names) = (passed.lookups, passed.other_names);
-        for at in node.other_names.iter().chain([&node.at]) {
-            if node.past.is_none() && !at.name.is_empty() {
-                let Name { parent, name } = at.clone();
-                node.doubt = self.names.push(Invalidation::Name { parent, name });
-            }
+        let names = node.names().filter(|_| node.past.is_none()).cloned();
+        for Name { parent, name } in Vec::from_iter(names) {
+            node.unwatched = self.names.push(Invalidation::Name { parent, name });
         }
         self.nodes.insert(ino, node);
     }

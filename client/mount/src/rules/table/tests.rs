@@ -6,8 +6,9 @@ use dfs_wire::v1;
 use proptest::prelude::{ProptestConfig, proptest};
 use proptest::test_runner::RngSeed;
 
-use super::{Found, Name, Past, ROOT, Step, Table};
+use super::{Cause, Found, Name, Past, ROOT, Step, Table};
 use crate::rules::invalidations::Invalidation;
+use crate::rules::retries::Link;
 use crate::rules::unsaved::Pending;
 
 const TOP: u64 = 5;
@@ -52,6 +53,10 @@ fn table() -> Table {
     table
 }
 
+fn tickets(table: &Table) -> Vec<u64> {
+    table.doubts(FILE).iter().map(|it| it.ticket).collect()
+}
+
 fn notice_of(name: &'static str, lsn: u64) -> Notice {
     Notice::Name {
         directory: TOP,
@@ -88,13 +93,124 @@ fn a_changed_name_is_doubted_on_every_path_through_it_until_it_is_found_again() 
     table.hear(notice_of("d", 10));
     assert!(table.doubts(FILE).is_empty() && table.names.is_empty());
     table.hear(notice_of("d", 11));
-    assert_eq!(table.doubts(FILE), [1]);
+    assert_eq!(tickets(&table), [1]);
     assert_eq!(table.enter(found(name(ROOT, "d"), 6, 10)), (6, false));
     table.enter(found(name(ROOT, "e"), 6, 11));
-    assert_eq!(table.doubts(FILE), [1], "the kernel still has the old name");
+    assert_eq!(tickets(&table), [1], "the kernel still has the old name");
     table.names.done = 1;
     table.enter(found(name(ROOT, "e"), 6, 11));
     assert!(table.doubts(FILE).is_empty());
+}
+
+#[test]
+fn a_name_whose_watch_has_ended_can_be_confirmed_and_is_watched_again() {
+    let (mut table, at) = (table(), name(ROOT, "a"));
+    table.enter(found(at.clone(), FILE, 10));
+    table.reset(true);
+    let first = table.doubts(FILE).remove(0);
+    assert_eq!(first.cause, Cause::Unwatched(vec![at.clone()]));
+    assert!(table.watch_again(&found(at.clone(), FILE, 11)));
+    table.reset(true);
+    table.confirm(&first);
+    assert_eq!(tickets(&table), [2], "the new watch has ended too");
+    table.hear(notice_of("a", 13));
+    assert!(!table.watch_again(&found(at.clone(), FILE, 12)));
+    assert!(table.watch_again(&found(at, FILE, 13)));
+    table.confirm(&table.doubts(FILE)[0]);
+    assert!(tickets(&table).is_empty());
+    table.hear(notice_of("a", 14));
+    assert_eq!(table.doubts(FILE)[0].cause, Cause::Changed);
+}
+
+#[test]
+fn an_unwatched_name_counts_as_changed_once_it_is_refuted_or_its_entry_has_moved() {
+    for has_moved in [false, true] {
+        let mut table = table();
+        table.enter(found(name(ROOT, "a"), FILE, 10));
+        table.reset(true);
+        match has_moved {
+            true => _ = table.enter(found(name(ROOT, "b"), FILE, 11)),
+            false => table.refute(&table.doubts(FILE)[0]),
+        }
+        assert!(tickets(&table) == [1] && table.doubts(FILE)[0].cause == Cause::Changed);
+    }
+}
+
+#[test]
+fn a_confirmed_name_does_not_hide_that_the_kernel_has_it_for_another_entry() {
+    let (mut table, at) = (table(), name(ROOT, "a"));
+    table.enter(found(at.clone(), FILE, 10));
+    table.reset(true);
+    table.enter(found(at.clone(), FILE + 1, 11));
+    assert!(!table.watch_again(&found(at, FILE, 12)));
+    table.hear(notice_of("a", 12));
+    assert_eq!(table.doubts(FILE + 1)[0].cause, Cause::Changed);
+}
+
+#[test]
+fn only_the_names_that_a_file_still_has_are_checked() {
+    let mut table = table();
+    for link in ["a", "b", "c"] {
+        let mut found = found(name(ROOT, link), FILE, 10);
+        found.entry.value.links = 3;
+        table.enter(found);
+    }
+    table.name_changed(&name(ROOT, "c"), 11);
+    let done = Committed {
+        lsn: 12,
+        inode: FILE,
+        ..Committed::default()
+    };
+    table.renamed(&name(ROOT, "b"), &name(ROOT, "d"), &done, false);
+    table.reset(true);
+    let names = vec![name(ROOT, "a"), name(ROOT, "d")];
+    assert_eq!(table.doubts(FILE)[0].cause, Cause::Unwatched(names));
+}
+
+#[test]
+fn an_own_rename_of_an_unwatched_name_is_no_change_that_the_kernel_has_missed() {
+    let (mut table, from, to) = (table(), name(ROOT, "a"), name(ROOT, "b"));
+    table.enter(found(from.clone(), FILE, 10));
+    table.reset(true);
+    let done = Committed {
+        lsn: 12,
+        inode: FILE,
+        ..Committed::default()
+    };
+    table.renamed(&from, &to, &done, false);
+    let causes = Vec::from_iter(table.doubts(FILE).into_iter().map(|doubt| doubt.cause));
+    assert_eq!(causes, [Cause::Unwatched(vec![to])]);
+}
+
+#[test]
+fn a_file_is_doubted_if_a_directory_above_any_of_its_names_has_changed() {
+    let mut table = table();
+    table.enter(found(name(ROOT, "d"), 6, 10));
+    for at in [name(6, "f"), name(ROOT, "g")] {
+        let mut found = found(at, FILE, 10);
+        found.entry.value.links = 2;
+        table.enter(found);
+    }
+    table.hear(notice_of("d", 11));
+    assert_eq!(tickets(&table), [1]);
+}
+
+#[test]
+fn a_forgotten_symlink_is_checked_by_its_name_and_a_shared_directory_once() {
+    let (mut table, at) = (table(), name(6, "link"));
+    table.enter(found(name(ROOT, "d"), 6, 10));
+    table.enter(found(name(6, "f"), FILE, 10));
+    table.reset(true);
+    table.names.done = 2;
+    let link = Link {
+        ino: FILE + 1,
+        at: at.clone(),
+    };
+    let mut doubts = table.doubts_through(FILE, &[link]);
+    doubts.sort_by_key(|doubt| doubt.inode);
+    let causes = Vec::from_iter(doubts.into_iter().map(|doubt| doubt.cause));
+    let names = [name(ROOT, "d"), name(6, "f"), at];
+    assert_eq!(causes, names.map(|at| Cause::Unwatched(vec![at])));
 }
 
 #[test]
@@ -188,7 +304,7 @@ fn nothing_is_cached_without_the_stream() {
     let mut table = table();
     table.enter(found(name(ROOT, "a"), FILE, 10));
     table.reset(false);
-    assert_eq!(table.doubts(FILE), [1]);
+    assert_eq!(tickets(&table), [1]);
     assert_eq!(table.enter(found(name(ROOT, "a"), FILE, 11)), (FILE, false));
     assert!(!table.node(FILE).unwrap().is_valid());
 }
@@ -324,7 +440,7 @@ fn the_next_process_counts_the_same_look_ups_and_doubts_every_name() {
         let Name { parent, name } = name(ROOT, linked);
         assert_eq!(new.names.pop(), Some(Invalidation::Name { parent, name }));
     }
-    assert!(!new.node(FILE).unwrap().is_valid() && new.doubts(FILE) == [2]);
+    assert!(!new.node(FILE).unwrap().is_valid() && tickets(&new) == [2]);
     assert_eq!(new.path_of(FILE), b"f");
     new.forget(FILE, 2);
     assert!(new.passed(FILE).is_some());
