@@ -270,6 +270,8 @@ def kills(a, b, local, arguments, cluster):
         try:
             for number in range(arguments.kills):
                 time.sleep(chance.uniform(0.2, 2))
+                if any(program.done() for program in writers + renamers):
+                    break  # its error is raised below
                 # Of six turns, the first two kill a mount process, and the third replaces one.
                 if number % 6 < 3:
                     directory = chance.choice([a, b])
