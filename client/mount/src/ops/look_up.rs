@@ -123,8 +123,8 @@ impl Mount {
             let node = state.node(ino)?;
             let target = node.entry.link_target.clone();
             if node.past.is_none() {
-                let at = node.at.clone();
-                state.retries.followed(pid, Link { ino, at });
+                let names = node.names().cloned().collect();
+                state.retries.followed(pid, Link { ino, names });
             }
             Ok(target)
         })

@@ -10,15 +10,15 @@ use crate::mount::{Mount, Place, State};
 use crate::rules::table::{Cause, Doubt, Found, Name, ROOT};
 use crate::running::is_call_abandoned;
 
-/// What the cluster has said about a doubt.
-#[derive(Clone, Copy, PartialEq)]
+/// The answer of the cluster to a doubt, from the best to the worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Verdict {
+    /// The names are valid, and their next change will be reported.
+    Watched,
+    /// They are valid for this call.
+    Valid,
     /// A name has changed, or the cluster has not answered.
     Doubtful,
-    /// The names are valid for this call.
-    Valid,
-    /// Their next change will also be reported.
-    Watched,
 }
 
 impl Mount {
@@ -117,14 +117,16 @@ impl Mount {
             let Ok(entry) = self.find_newest(at).await else {
                 return Verdict::Doubtful;
             };
-            let Some(entry) = entry.filter(|entry| entry.inode == doubt.inode) else {
-                self.with(|state| state.table.refute(doubt));
-                return Verdict::Doubtful;
-            };
-            let found = Found::at(at.clone(), None, entry);
-            if !self.with(|state| state.table.watch_again(&found)) {
-                verdict = Verdict::Valid;
-            }
+            let same = entry.filter(|entry| entry.inode == doubt.inode);
+            let found = same.map(|entry| Found::at(at.clone(), None, entry));
+            verdict = verdict.max(self.with(|state| match found {
+                Some(found) if state.table.watch_again(&found) => Verdict::Watched,
+                Some(_) => Verdict::Valid,
+                None => {
+                    state.table.refute(doubt, at);
+                    Verdict::Doubtful
+                }
+            }));
         }
         verdict
     }

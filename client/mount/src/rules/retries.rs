@@ -19,7 +19,7 @@ pub(crate) struct Retries {
 
 pub(crate) struct Link {
     pub(crate) ino: u64,
-    pub(crate) at: Name,
+    pub(crate) names: Vec<Name>,
 }
 
 struct Thread {

@@ -118,6 +118,8 @@ pub(crate) struct Node {
     outdated: u64,
     /// The same for its names whose watch has ended. The cluster can say whether they still lead here.
     unwatched: u64,
+    /// The last invalidation of a name that was carried out before the kernel last found it.
+    found_after: u64,
     children: BTreeMap<Bytes, Child>,
     /// The last change of a name in this directory that is known.
     names_lsn: u64,
@@ -146,6 +148,7 @@ impl Node {
             deferred: None,
             outdated: 0,
             unwatched: 0,
+            found_after: 0,
             children: BTreeMap::new(),
             names_lsn: 0,
             has_missed: false,
@@ -154,7 +157,7 @@ impl Node {
     }
 
     /// Returns the names under which the kernel may know it.
-    fn names(&self) -> impl Iterator<Item = &Name> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &Name> {
         let all = self.other_names.iter().chain([&self.at]);
         all.filter(|at| !at.name.is_empty())
     }

@@ -28,6 +28,7 @@ impl Node {
 
     /// Ends the doubts whose invalidations are carried out. Until then, the kernel may reach it by an outdated name.
     pub(super) fn end_doubts(&mut self, done: u64) {
+        self.found_after = done;
         for ticket in [&mut self.outdated, &mut self.unwatched] {
             if *ticket <= done {
                 *ticket = 0;
@@ -70,25 +71,29 @@ impl Table {
 
     /// Returns the doubts about the names on the way to an inode.
     pub(crate) fn doubts(&self, ino: u64) -> Vec<Doubt> {
-        let mut doubts = Vec::new();
-        // The kernel does not say which name of a file it has followed.
-        let others = self.node(ino).into_iter().flat_map(|it| &it.other_names);
-        let above_others = others.flat_map(|at| self.way_up(at.parent));
-        for node in self.way_up(ino).chain(above_others) {
-            let doubt = |ticket: u64, cause: Cause| Doubt {
-                ticket,
-                inode: node.entry.inode,
-                cause,
-            };
-            if node.outdated != 0 {
-                doubts.push(doubt(node.outdated, Cause::Changed));
-            }
-            if node.unwatched != 0 {
-                let names = node.names().cloned().collect();
-                doubts.push(doubt(node.unwatched, Cause::Unwatched(names)));
-            }
+        let along = |ino: u64| self.way_up(ino).flat_map(|node| self.doubts_of(node));
+        let mut doubts = Vec::from_iter(along(ino));
+        if let Some(node) = self.node(ino) {
+            // The kernel does not say which name of a file it has followed.
+            let above_others = node.other_names.iter().flat_map(|at| along(at.parent));
+            doubts.extend(above_others.filter(|doubt| doubt.ticket > node.found_after));
         }
         doubts
+    }
+
+    fn doubts_of(&self, node: &Node) -> impl Iterator<Item = Doubt> {
+        let doubt = |ticket: u64, cause: Cause| Doubt {
+            ticket,
+            inode: node.entry.inode,
+            cause,
+        };
+        let outdated = (node.outdated != 0).then(|| doubt(node.outdated, Cause::Changed));
+        let unwatched = (node.unwatched != 0).then(|| {
+            // The kernel cannot follow a name whose directory it has forgotten.
+            let names = node.names().filter(|at| self.node(at.parent).is_some());
+            doubt(node.unwatched, Cause::Unwatched(names.cloned().collect()))
+        });
+        outdated.into_iter().chain(unwatched)
     }
 
     /// Adds the doubts about the symlinks that a thread has followed, and returns each doubt once.
@@ -99,11 +104,11 @@ impl Table {
                 doubts.extend(self.doubts(link.ino));
             } else if self.names.done > 0 {
                 // An invalidation may have made the kernel forget the symlink.
-                doubts.extend(self.doubts(link.at.parent));
+                doubts.extend(link.names.iter().flat_map(|at| self.doubts(at.parent)));
                 doubts.push(Doubt {
                     ticket: self.names.done,
                     inode: link.ino,
-                    cause: Cause::Unwatched(vec![link.at.clone()]),
+                    cause: Cause::Unwatched(link.names.clone()),
                 });
             }
         }
@@ -131,10 +136,15 @@ impl Table {
         }
     }
 
-    /// Notes that one of the names of a doubt has changed.
-    pub(crate) fn refute(&mut self, doubt: &Doubt) {
+    /// Notes that one of the names of a doubt has changed. It is dropped, so that it causes no further ESTALE.
+    pub(crate) fn refute(&mut self, doubt: &Doubt, at: &Name) {
         if let Some(node) = self.still_unwatched(doubt) {
             node.assume_change();
+        }
+        let is_found_again = self.child(at) == Some(doubt.inode);
+        if let Some(node) = self.nodes.get_mut(&doubt.inode).filter(|_| !is_found_again) {
+            node.drop_name(at);
+            self.unnoted.push(doubt.inode);
         }
     }
 

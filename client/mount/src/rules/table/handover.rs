@@ -43,7 +43,7 @@ impl Node {
         }
     }
 
-    /// Notes that this mount has removed one of its names. The last one stays, because open files are found by it.
+    /// Notes that one of its names was removed. The last one stays, because open files are found by it.
     pub(super) fn drop_name(&mut self, at: &Name) {
         self.other_names.retain(|other| other != at);
         if self.at == *at && !self.other_names.is_empty() {
@@ -72,6 +72,10 @@ impl Table {
         let names = node.names().filter(|_| node.past.is_none()).cloned();
         for Name { parent, name } in Vec::from_iter(names) {
             node.unwatched = self.names.push(Invalidation::Name { parent, name });
+        }
+        // The kernel may have more names than were passed on.
+        if node.other_names.len() >= OTHER_NAMES_MAX {
+            node.assume_change();
         }
         self.nodes.insert(ino, node);
     }

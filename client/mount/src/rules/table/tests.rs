@@ -130,7 +130,7 @@ fn an_unwatched_name_counts_as_changed_once_it_is_refuted_or_its_entry_has_moved
         table.reset(true);
         match has_moved {
             true => _ = table.enter(found(name(ROOT, "b"), FILE, 11)),
-            false => table.refute(&table.doubts(FILE)[0]),
+            false => table.refute(&table.doubts(FILE)[0], &name(ROOT, "a")),
         }
         assert!(tickets(&table) == [1] && table.doubts(FILE)[0].cause == Cause::Changed);
     }
@@ -193,6 +193,27 @@ fn a_file_is_doubted_if_a_directory_above_any_of_its_names_has_changed() {
     }
     table.hear(notice_of("d", 11));
     assert_eq!(tickets(&table), [1]);
+    table.names.done = 1;
+    table.enter(found(name(ROOT, "g"), FILE, 11));
+    assert!(tickets(&table).is_empty(), "the old name has expired");
+}
+
+#[test]
+fn a_refuted_name_and_one_in_a_forgotten_directory_are_not_checked_again() {
+    let mut table = table();
+    table.enter(found(name(ROOT, "d"), 6, 10));
+    for at in [name(6, "f"), name(ROOT, "g"), name(ROOT, "h")] {
+        let mut found = found(at, FILE, 10);
+        found.entry.value.links = 3;
+        table.enter(found);
+    }
+    table.forget(6, 1);
+    table.reset(true);
+    table.refute(&table.doubts(FILE)[0], &name(ROOT, "h"));
+    let mut next = self::table();
+    next.adopt(FILE, table.passed(FILE).unwrap());
+    let causes = Vec::from_iter(next.doubts(FILE).into_iter().map(|doubt| doubt.cause));
+    assert_eq!(causes, [Cause::Unwatched(vec![name(ROOT, "g")])]);
 }
 
 #[test]
@@ -204,7 +225,7 @@ fn a_forgotten_symlink_is_checked_by_its_name_and_a_shared_directory_once() {
     table.names.done = 2;
     let link = Link {
         ino: FILE + 1,
-        at: at.clone(),
+        names: vec![at.clone()],
     };
     let mut doubts = table.doubts_through(FILE, &[link]);
     doubts.sort_by_key(|doubt| doubt.inode);
