@@ -972,6 +972,33 @@ def unusable(*_):
 
 
 @promise
+def older_copy(*_):
+    """If calls wait because the cluster was restored from an older copy, `dfsctl why --mount` says so, and a new mount shows that copy."""
+    def restart(change):
+        dfsctl("dev", "down")
+        change()
+        dfsctl("dev", "up", "--port", port)
+
+    with own_system("older") as system:
+        port = system["address"].rsplit(":", 1)[1]
+        dfsctl("mkdir", "/kept")
+        restart(lambda: shutil.copytree("older", "older-copy"))
+        own, _ = mount("older")
+        for number in range(40):
+            (own / str(number)).mkdir()
+        restart(lambda: (shutil.rmtree("older"), os.rename("older-copy", "older")))
+        waiting = start(lambda: error_of(os.open, own / "39", os.O_RDONLY))
+        until(lambda: "an older state" in (state_of(own).get("why") or ""))
+        assert f"dfsctl umount {own}," in state_of(own)["do"]
+        os.kill(waiting, signal.SIGKILL)
+        code_of(waiting)
+        umount(own)
+        own.rmdir()
+        assert os.listdir(mount("older")[0]) == ["kept"]
+        umount(own)
+
+
+@promise
 def bounded(a, _):
     """If the kernel knows more inodes than `--inodes`, the mount makes it forget files that are not open. A mount with open files is not unmounted."""
     address = free_address()

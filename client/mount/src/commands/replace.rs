@@ -38,8 +38,11 @@ pub(super) async fn run(call: &Call, directory: &Path) -> Outcome {
         let advice = format!("See its state with dfsctl why --mount {shown}");
         let replaced = until_replaced(call, &directory, &before, &what);
         let Ok(state) = call.env.timeout(REPLACED_WITHIN, replaced).await else {
-            let why =
-                "the old process cannot store its unsaved bytes, or the new one does not serve yet";
+            let state = mounts::ask(call, &directory, Request::State, &what).await?;
+            let why = match state["failure"].as_str().filter(|_| state["is_serving"] != true) {
+                Some(failure) => format!("no mount process can start ({failure})"),
+                None => "the old process cannot store its unsaved bytes, or the new one does not serve yet".into(),
+            };
             return Err(Failure::new(Exit::TimedOut, what, why, advice));
         };
         let state = state?;
@@ -52,6 +55,10 @@ pub(super) async fn run(call: &Call, directory: &Path) -> Outcome {
         }
         pid = state["process"].clone();
         line = format!("replaced the process of {shown}  mount process {pid}");
+        // It is the program with which the directory was mounted, and need not be this one.
+        if let Ok(program) = std::fs::read_link(format!("/proc/{pid}/exe")) {
+            line = format!("{line}  {}", program.display());
+        }
     }
     let fields = json!({ "directory": shown, "process": pid });
     call.output
@@ -79,11 +86,14 @@ async fn until_replaced(
 fn refused(what: &str, obstacle: &Value) -> Failure {
     let why = obstacle["why"].as_str().unwrap_or_default();
     let why = format!("a new process could not start ({why}), so the old one stays");
-    let exit = match obstacle["is_denied"].as_bool() {
-        Some(true) => Exit::Denied,
-        _ => Exit::State,
+    let (exit, check) = match obstacle["is_denied"].as_bool() {
+        Some(true) => (Exit::Denied, "the profile of the mount with dfsctl whoami"),
+        _ => (
+            Exit::State,
+            "the cluster and the profile of the mount with dfsctl status",
+        ),
     };
-    let advice = "Check the profile of the mount with dfsctl whoami, and run the command again";
+    let advice = format!("Check {check}, and run the command again");
     Failure::new(exit, what, why, advice)
 }
 

@@ -65,10 +65,10 @@ impl Mount {
         state.unnoted.push(ino);
         state.table.invalidate(ino);
         self.metrics.lost_files.fetch_add(1, Ordering::Relaxed);
-        let name = state.table.node(ino).map(|node| &node.at.name);
+        let path = state.table.path_of(ino);
         tracing::error!(
             inode = ino,
-            ?name,
+            path = ?String::from_utf8_lossy(&path),
             why,
             "the unsaved bytes of a file are dropped"
         );
