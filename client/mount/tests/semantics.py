@@ -973,21 +973,26 @@ def unusable(*_):
 
 @promise
 def older_copy(*_):
-    """If calls wait because the cluster was restored from an older copy, `dfsctl why --mount` says so, and a new mount shows that copy."""
-    def restart(change):
-        dfsctl("dev", "down")
-        change()
-        dfsctl("dev", "up", "--port", port)
-
+    """If the cluster is restored from an older copy, calls wait, and a new mount shows that copy. `dfsctl why --mount` gives that reason, unless the mount has reached the sequencer while it was starting."""
     with own_system("older") as system:
         port = system["address"].rsplit(":", 1)[1]
         dfsctl("mkdir", "/kept")
-        restart(lambda: shutil.copytree("older", "older-copy"))
+        dfsctl("dev", "down")
+        shutil.copytree("older", "older-copy")
+        dfsctl("dev", "up", "--port", port)
         own, _ = mount("older")
         for number in range(40):
             (own / str(number)).mkdir()
-        restart(lambda: (shutil.rmtree("older"), os.rename("older-copy", "older")))
+        dfsctl("dev", "down")
         waiting = start(lambda: error_of(os.open, own / "39", os.O_RDONLY))
+        until(lambda: state_of(own)["waiting_for_cluster"])
+        shutil.rmtree("older")
+        os.rename("older-copy", "older")
+        process = state_of(own)["process"]
+        os.kill(process, signal.SIGSTOP)  # until the sequencer leads
+        until(lambda: is_stopped(process))
+        dfsctl("dev", "up", "--port", port)
+        os.kill(process, signal.SIGCONT)
         until(lambda: "an older state" in (state_of(own).get("why") or ""))
         assert f"dfsctl umount {own}," in state_of(own)["do"]
         os.kill(waiting, signal.SIGKILL)
