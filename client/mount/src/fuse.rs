@@ -344,8 +344,10 @@ impl Filesystem for Kernel {
             return reply.written(data.len() as u32);
         }
         let call = self.begin(req, ino, CallKind::Write);
-        let signal = call.signal.clone();
-        self.serve(call, reply, |m| async move { m.write(write, signal).await });
+        let (arrival, signal) = (self.0.announce_write(&write), call.signal.clone());
+        self.serve(call, reply, |m| async move {
+            m.write(write, arrival, signal).await
+        });
     }
 
     fn flush(

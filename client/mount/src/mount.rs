@@ -18,6 +18,7 @@ use crate::accounts::Missed;
 use crate::errno::Answered;
 use crate::metrics::Metrics;
 use crate::noting::Noting;
+use crate::ops::arriving::Arriving;
 use crate::ops::callers::Openers;
 use crate::ops::forgotten::Forgotten;
 use crate::ops::let_go::Releases;
@@ -156,6 +157,7 @@ pub(crate) struct Waits {
     /// For holding and releasing it.
     pub(crate) holding: tokio::sync::Mutex<()>,
     pub(crate) reader: tokio::sync::Mutex<Option<Reader>>,
+    pub(crate) arriving: Arriving,
     /// Wakes writers that wait for room.
     pub(crate) room: Notify,
     /// The number of closed handles whose locks have not ended yet.

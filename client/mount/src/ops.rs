@@ -1,5 +1,6 @@
 //! The calls of a mount, without the encoding of FUSE.
 
+pub(crate) mod arriving;
 pub(crate) mod attributes;
 pub(crate) mod callers;
 pub(crate) mod forgotten;

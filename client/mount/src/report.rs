@@ -6,7 +6,6 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Duration;
 
-use dfs_cli::remote::Cluster;
 use dfs_cli::{Call, Stop, quote};
 use dfs_wire::{Code, Refusal};
 use serde_json::{Value, json};
@@ -22,19 +21,13 @@ const WAITS_AFTER_US: u64 = 1_000_000;
 const LISTED_MAX: usize = 64;
 /// Each search for the cause costs a call to every member.
 const DIAGNOSE_EVERY: Duration = Duration::from_secs(10);
-const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 
 /// The first report tells the keeper that this process serves.
-pub(crate) async fn run(
-    call: &Call,
-    cluster: &Cluster,
-    mount: &Mount,
-    directory: &Path,
-) -> Infallible {
+pub(crate) async fn run(call: &Call, mount: &Mount, directory: &Path) -> Infallible {
     let cause = RefCell::new(None);
     tokio::select! {
         never = report(mount, directory, &cause) => never,
-        never = diagnose(call, cluster, mount, directory, &cause) => never,
+        never = diagnose(call, mount, directory, &cause) => never,
         never = check_usable(mount) => never,
     }
 }
@@ -53,7 +46,6 @@ async fn report(mount: &Mount, directory: &Path, cause: &RefCell<Option<Stop>>) 
 
 async fn diagnose(
     call: &Call,
-    cluster: &Cluster,
     mount: &Mount,
     directory: &Path,
     cause: &RefCell<Option<Stop>>,
@@ -62,7 +54,7 @@ async fn diagnose(
         let is_stuck = waiting(mount).iter().any(|it| !it.awaits_lock);
         let (found, pause) = match is_stuck {
             true => (
-                Box::pin(cause_of(call, cluster, directory)).await,
+                Box::pin(cause_of(call, mount, directory)).await,
                 DIAGNOSE_EVERY,
             ),
             false => (None, REPORT_EVERY),
@@ -72,18 +64,18 @@ async fn diagnose(
     }
 }
 
-async fn cause_of(call: &Call, cluster: &Cluster, directory: &Path) -> Option<Stop> {
+async fn cause_of(call: &Call, mount: &Mount, directory: &Path) -> Option<Stop> {
     if let Some(stop) = call.connections.stop().await {
         return Some(stop);
     }
     // The cluster may be healthy, but older than the mount remembers it.
-    let answer = call.env.timeout(ANSWERS_WITHIN, cluster.id()).await.ok()?;
-    let refusal = answer.err().filter(|it| it.code() == Code::Mismatch)?;
+    let before = mount.fs.older_answers();
+    mount.env.sleep(REPORT_EVERY).await;
     let directory = quote::shown(directory.as_os_str().as_bytes());
-    Some(Stop {
-        what: refusal.to_string(),
+    (mount.fs.older_answers() > before).then(|| Stop {
+        what: "it answers with an older state than this mount has seen".into(),
         act: format!(
-            "if the cluster was restored or replaced on purpose, end the programs that use the mount, run dfsctl umount {directory}, and mount it again"
+            "if the cluster was restored from an older copy, end the programs that use the mount, run dfsctl umount {directory}, and mount it again"
         ),
     })
 }

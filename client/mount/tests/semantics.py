@@ -303,6 +303,29 @@ def mappings(a, b):
 
 
 @promise
+def pages_after_allocation(a, _):
+    """When `fallocate` extends a file, its own machine keeps the full pages that it has cached."""
+    def read_bytes():
+        return int(metrics(address).split("\ndfs_mount_read_bytes_total ")[1].split()[0])
+
+    address = free_address()
+    own, _ = mount("pages", "--metrics", address, f"/{a.name}")
+    until(lambda: "\ndfs_mount_has_stream 1" in metrics(address))
+    (own / "other").touch()
+    file = opened(own / "f")
+    os.pwrite(file, b"x" * 4096, 0)
+    os.fsync(file)
+    assert os.pread(file, 1, 0) == b"x"
+    before = read_bytes()
+    os.posix_fallocate(file, 0, 1 << 20)
+    (own / "other").read_bytes()  # this waits for all notices
+    time.sleep(0.2)  # an invalidation would follow at once
+    assert os.pread(file, 1, 0) == b"x" and read_bytes() == before
+    os.close(file)
+    umount(own)
+
+
+@promise
 def removed(a, b):
     """A file that is open for writing can be read and written after any machine has removed it. A file that is open for reading stays readable. A file from `O_TMPFILE` can get a name."""
     (a / "r").write_bytes(b"read")
@@ -973,7 +996,7 @@ def unusable(*_):
 
 @promise
 def older_copy(*_):
-    """If the cluster is restored from an older copy, calls wait, and a new mount shows that copy. `dfsctl why --mount` gives that reason, unless the mount has reached the sequencer while it was starting."""
+    """If the cluster is restored from an older copy, calls wait, `dfsctl why --mount` gives that reason, and a new mount shows that copy."""
     with own_system("older") as system:
         port = system["address"].rsplit(":", 1)[1]
         dfsctl("mkdir", "/kept")
@@ -984,15 +1007,10 @@ def older_copy(*_):
         for number in range(40):
             (own / str(number)).mkdir()
         dfsctl("dev", "down")
-        waiting = start(lambda: error_of(os.open, own / "39", os.O_RDONLY))
-        until(lambda: state_of(own)["waiting_for_cluster"])
         shutil.rmtree("older")
         os.rename("older-copy", "older")
-        process = state_of(own)["process"]
-        os.kill(process, signal.SIGSTOP)  # until the sequencer leads
-        until(lambda: is_stopped(process))
         dfsctl("dev", "up", "--port", port)
-        os.kill(process, signal.SIGCONT)
+        waiting = start(lambda: error_of(os.open, own / "39", os.O_RDONLY))
         until(lambda: "an older state" in (state_of(own).get("why") or ""))
         assert f"dfsctl umount {own}," in state_of(own)["do"]
         os.kill(waiting, signal.SIGKILL)

@@ -77,7 +77,6 @@ async fn serve(call: &Call, args: &Args, inherited: Inherited) -> Outcome {
     let prepared = Box::pin(prepare(call, args, Some(&inherited.origin))).await?;
     let _ = std::env::set_current_dir("/"); // otherwise it only keeps a directory busy
     let (config, directory) = (kernel_config(args, &prepared), prepared.directory.clone());
-    let cluster = prepared.cluster.clone();
     let mount = Box::pin(start(call, args, prepared, &inherited)).await?;
     drop(inherited.notes);
     let terminate = signal(SignalKind::terminate()).map_err(failed)?;
@@ -89,7 +88,7 @@ async fn serve(call: &Call, args: &Args, inherited: Inherited) -> Outcome {
     let threads = background::start_invalidating(&mount, &session.notifier());
     let served = tokio::select! {
         biased;
-        never = Box::pin(report::run(call, &cluster, &mount, &directory)) => match never {},
+        never = Box::pin(report::run(call, &mount, &directory)) => match never {},
         served = call.env.blocking(move || session.run()) => served,
         never = Box::pin(leave_at_signal(&mount, terminate)) => match never {},
     };

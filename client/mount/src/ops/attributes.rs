@@ -14,6 +14,7 @@ use crate::mount::{Mount, Place, State};
 use crate::rules::acl::permits;
 use crate::rules::owners::Owners;
 use crate::rules::unsaved::{Pending, Unsaved};
+use crate::running::is_call_abandoned;
 
 /// Notices end cached answers. This limit only guards against an invalidation that the kernel has missed.
 const CACHED_FOR: Duration = Duration::from_secs(60);
@@ -141,7 +142,12 @@ impl Mount {
             (Some(size), None) => self.truncate(ino, size).await?,
             (None, _) => {}
         }
-        act_for(changer, Box::pin(self.set_all_but_size(ino, change))).await
+        let shown = act_for(changer, Box::pin(self.set_all_but_size(ino, change))).await;
+        // The kernel cuts its pages only after a successful answer.
+        if change.size.is_some() && (shown.is_err() || is_call_abandoned()) {
+            self.with(|state| state.table.invalidate(ino));
+        }
+        shown
     }
 
     async fn set_all_but_size(&self, ino: u64, change: Change) -> Answered<Shown> {

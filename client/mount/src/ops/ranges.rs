@@ -8,11 +8,15 @@ use fuser::Errno;
 use super::open::Opened;
 use crate::errno::{Answered, errno_of_bytes};
 use crate::mount::Mount;
+use crate::rules::invalidations::Invalidation;
+use crate::running::is_call_abandoned;
 
 /// The answer of FUSE has 32 bits.
 const COPIED_BYTES_MAX: u64 = 1 << 31;
 /// Smaller allocations are not compared with the free space, because that question reaches every log unit.
 const COMPARED_BYTES_MIN: u64 = 64 << 20;
+/// The largest size of a page that Linux commonly uses.
+const PAGE_BYTES_MAX: u64 = 64 << 10;
 
 pub(crate) struct Copying {
     pub(crate) from: Opened,
@@ -56,13 +60,16 @@ impl Mount {
         let waits = self.waits(ino).unwrap_or_default();
         let _turn = waits.turn.lock().await;
         let (fs, at) = (self.bound_to_locks(ino), self.changeable(ino)?.at);
+        self.with(|state| state.table.begin_store(ino));
         let done = Box::pin(fs.truncate(&at, size)).await;
-        let lsn = done.map_err(errno_of_bytes)?.lsn;
         self.with(|state| {
-            state.edit(ino, |unsaved| unsaved.cut(size, self.now_ns()));
-            state.table.changed(ino, lsn);
+            if let Ok(done) = &done {
+                state.edit(ino, |unsaved| unsaved.cut(size, self.now_ns()));
+                state.table.changed_with_pages(ino, done.lsn);
+            }
+            state.table.end_store(ino);
         });
-        Ok(())
+        done.map(drop).map_err(errno_of_bytes)
     }
 
     /// Serves `fallocate`. No space is reserved, because each write is stored in a new place.
@@ -88,14 +95,29 @@ impl Mount {
             writes.min_size = range.end;
         }
         self.sync(opened).await?;
-        let (fs, at) = (
-            self.bound_to_locks(opened.ino),
-            self.changeable(opened.ino)?.at,
-        );
+        let ino = opened.ino;
+        let waits = self.waits(ino).unwrap_or_default();
+        let _turn = waits.turn.lock().await;
+        let (fs, at) = (self.bound_to_locks(ino), self.changeable(ino)?.at);
+        let size = self.with(|state| self.shown(state, ino))?.attr.size;
+        self.with(|state| state.table.begin_store(ino));
         let written = Box::pin(fs.write_ranges(&at, writes));
         let written = self.for_opener(opened, written).await;
-        self.changed(opened.ino, written.map_err(errno_of_bytes)?.lsn);
-        Ok(())
+        self.with(|state| {
+            match &written {
+                // The kernel keeps its pages after an early answer.
+                Ok(written) if is_call_abandoned() => state.table.changed(ino, written.lsn),
+                Ok(written) => state.table.changed_with_pages(ino, written.lsn),
+                Err(_) => {}
+            }
+            state.table.end_store(ino);
+            // The cluster may have cleared set-uid, and a mapping may have left bytes beyond the old end in its page.
+            state.table.inodes.push(match size % PAGE_BYTES_MAX {
+                0 => Invalidation::Attributes { ino },
+                _ => Invalidation::Bytes { ino, from: size },
+            });
+        });
+        written.map(drop).map_err(errno_of_bytes)
     }
 
     /// Serves `copy_file_range`, which may copy fewer bytes than it was asked to.

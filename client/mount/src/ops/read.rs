@@ -129,6 +129,7 @@ impl Mount {
                 (file.waits.clone(), file.unsaved.has_appended())
             })
         })?;
+        waits.arriving.wait_for(&range).await;
         if has_appended {
             self.store(ino).await?;
         }

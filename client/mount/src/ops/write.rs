@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fuser::Errno;
 
+use super::arriving::Arrival;
 use super::open::Opened;
 use crate::errno::Answered;
 use crate::mount::{Mount, OpenFile, State};
@@ -136,7 +137,20 @@ impl Mount {
         })
     }
 
-    pub(crate) async fn write(self: &Arc<Self>, write: Write, signal: Signal) -> Answered<u32> {
+    /// Makes later reads wait for a write through the pages. Call it before the next request is read.
+    pub(crate) fn announce_write(&self, write: &Write) -> Option<Arrival> {
+        let is_cached = !(write.opened.is_direct() || write.is_of_mapping);
+        let waits = self.waits(write.opened.ino).filter(|_| is_cached)?;
+        let end = write.offset.saturating_add(write.bytes.len() as u64);
+        Some(waits.arriving.add(write.request, write.offset..end))
+    }
+
+    pub(crate) async fn write(
+        self: &Arc<Self>,
+        write: Write,
+        arrival: Option<Arrival>,
+        signal: Signal,
+    ) -> Answered<u32> {
         let ino = write.opened.ino;
         self.wait_for_room(ino).await?;
         if self.with(|state| needs_watch(state, ino)) {
@@ -155,6 +169,7 @@ impl Mount {
                 Next::Reach(ticket) => break ticket,
             }
         };
+        drop(arrival);
         self.forbid_interrupt(write.request);
         self.inodes.reach(ticket).await;
         if write.is_durable() {

@@ -502,10 +502,16 @@ impl Table {
             entry.mode = pending.mode.unwrap_or(entry.mode);
             entry.mtime_ns = pending.mtime_ns.unwrap_or(entry.mtime_ns);
         }
-        if node.watch != 0 {
-            node.own.push(written.lsn);
+        self.changed_with_pages(ino, written.lsn);
+    }
+
+    /// Notes a change that the kernel also makes in its pages, so that its notice does not invalidate them. Call it between
+    /// [`Table::begin_store`] and [`Table::end_store`].
+    pub(crate) fn changed_with_pages(&mut self, ino: u64, lsn: u64) {
+        if let Some(node) = self.nodes.get_mut(&ino).filter(|node| node.watch != 0) {
+            node.own.push(lsn);
         }
-        self.changed(ino, written.lsn);
+        self.changed(ino, lsn);
     }
 
     pub(crate) fn end_store(&mut self, ino: u64) {
