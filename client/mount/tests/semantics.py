@@ -303,6 +303,44 @@ def mappings(a, b):
 
 
 @promise
+def waiting_write(*_):
+    """A write that waits for the cluster is not lost if a mapping changes the same page in the meantime."""
+    def await_calls(kind):
+        until(lambda: [it["call"] for it in state_of(own)["calls"]].count(kind) == len(names))
+
+    with own_system("waiting") as system:
+        names = [f"/q/{number}" for number in range(16)]
+        dfsctl("mkdir", "/q")
+        dfsctl("quota", "set", "/q", "--bytes", "1GiB")  # so that the first write of a mount waits for a reservation
+        pathlib.Path("short").write_bytes(b"x" * 100)
+        for name in names:
+            dfsctl("put", "short", name)
+        address = free_address()
+        own, _ = mount("waiting", "--metrics", address)
+        until(lambda: "\ndfs_mount_has_stream 1" in metrics(address))
+        files = [os.open(f"{own}{name}", os.O_RDWR) for name in names]
+        maps = [mmap.mmap(file, 100) for file in files]
+        assert all(os.pread(file, 1, 0) == b"x" for file in files)
+        os.kill(system["pid"], signal.SIGSTOP)
+        try:
+            until(lambda: is_stopped(system["pid"]))
+            programs = [start(lambda: os.pwrite(file, b"w", 200)) for file in files]
+            await_calls("write")
+            until(lambda: "\ndfs_mount_has_stream 0" in metrics(address))
+            time.sleep(1)  # the pages are dropped
+            programs += [start(lambda: (mapped.write(b"m"), time.sleep(1))) for mapped in maps]
+            await_calls("read")
+        finally:
+            os.kill(system["pid"], signal.SIGCONT)
+        assert not any(map(code_of, programs))
+        for mapped, file in zip(maps, files):
+            mapped.close()
+            os.close(file)
+        umount(own)
+        assert {dfsctl("cat", name) for name in names} == {"m" + "x" * 99 + "\0" * 100 + "w"}
+
+
+@promise
 def pages_after_allocation(a, _):
     """When `fallocate` extends a file, its own machine keeps the full pages that it has cached."""
     def read_bytes():

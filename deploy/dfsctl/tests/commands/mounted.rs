@@ -11,7 +11,7 @@ const SCRIPT: &str = concat!(
     "/../../client/mount/tests/semantics.py"
 );
 /// This leaves the script time to name a few checks that hang.
-const ENDS_WITHIN: Duration = Duration::from_secs(300);
+const ENDS_WITHIN: Duration = Duration::from_secs(420);
 const NOT_ALLOWED: i32 = 77;
 
 /// Ends the script and its mounts, also after a panic.
