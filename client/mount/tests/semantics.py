@@ -150,6 +150,10 @@ def metrics(address):
         return answer.read().decode()
 
 
+def figure(address, name):
+    return int(metrics(address).split(f"\ndfs_mount_{name} ")[1].split()[0])
+
+
 def opened(path, flags=0):
     return os.open(path, os.O_RDWR | os.O_CREAT | flags, 0o644)
 
@@ -317,7 +321,7 @@ def waiting_write(*_):
             dfsctl("put", "short", name)
         address = free_address()
         own, _ = mount("waiting", "--metrics", address)
-        until(lambda: "\ndfs_mount_has_stream 1" in metrics(address))
+        until(lambda: figure(address, "has_stream") == 1)
         files = [os.open(f"{own}{name}", os.O_RDWR) for name in names]
         maps = [mmap.mmap(file, 100) for file in files]
         assert all(os.pread(file, 1, 0) == b"x" for file in files)
@@ -326,7 +330,7 @@ def waiting_write(*_):
             until(lambda: is_stopped(system["pid"]))
             programs = [start(lambda: os.pwrite(file, b"w", 200)) for file in files]
             await_calls("write")
-            until(lambda: "\ndfs_mount_has_stream 0" in metrics(address))
+            until(lambda: figure(address, "has_stream") == 0)
             time.sleep(1)  # the pages are dropped
             programs += [start(lambda: (mapped.write(b"m"), time.sleep(1))) for mapped in maps]
             await_calls("read")
@@ -343,22 +347,19 @@ def waiting_write(*_):
 @promise
 def pages_after_allocation(a, _):
     """When `fallocate` extends a file, its own machine keeps the full pages that it has cached."""
-    def read_bytes():
-        return int(metrics(address).split("\ndfs_mount_read_bytes_total ")[1].split()[0])
-
     address = free_address()
     own, _ = mount("pages", "--metrics", address, f"/{a.name}")
-    until(lambda: "\ndfs_mount_has_stream 1" in metrics(address))
+    until(lambda: figure(address, "has_stream") == 1)
     (own / "other").touch()
     file = opened(own / "f")
     os.pwrite(file, b"x" * 4096, 0)
     os.fsync(file)
     assert os.pread(file, 1, 0) == b"x"
-    before = read_bytes()
+    before = figure(address, "read_bytes_total")
     os.posix_fallocate(file, 0, 1 << 20)
     (own / "other").read_bytes()  # this waits for all notices
     time.sleep(0.2)  # an invalidation would follow at once
-    assert os.pread(file, 1, 0) == b"x" and read_bytes() == before
+    assert os.pread(file, 1, 0) == b"x" and figure(address, "read_bytes_total") == before
     os.close(file)
     umount(own)
 
@@ -1068,7 +1069,7 @@ def bounded(a, _):
     own, _ = mount("bounded", "--inodes", 4, "--metrics", address, f"/{a.name}")
     file = opened(own / "f")
     assert len(os.listdir(own)) == 13
-    until(lambda: int(metrics(address).split("\ndfs_mount_inodes ")[1].split()[0]) <= 4)
+    until(lambda: figure(address, "inodes") <= 4)
     exported = {line.split()[2] for line in metrics(address).splitlines() if line.startswith("# TYPE")}
     described = (pathlib.Path(__file__).parents[3] / "deploy/METRICS.md").read_text()
     assert exported == {line.split()[1] for line in described.splitlines() if line.startswith("| dfs_mount_")}
