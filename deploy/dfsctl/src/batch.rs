@@ -1,17 +1,19 @@
 //! `dfsctl run`: runs many command lines in one process, in parallel, and reports a result for each.
 mod line;
+mod lines;
 
 use crate::arguments::{Arguments, Command, LineParser};
 use crate::{client, usage};
 use dfs_cli::options::GlobalOptions;
-use dfs_cli::{Call, Exit, Failure, Outcome, put_json_bytes, say};
-use dfs_env::text::{SAVE_AS_UTF_8, TextReader, look_alike, not_utf_8};
+use dfs_cli::{Call, Exit, Failure, Outcome, put_json_bytes};
+use dfs_env::text::look_alike;
 use futures::FutureExt;
 use futures::future::{Fuse, FusedFuture};
 use futures::stream::{FuturesUnordered, StreamExt};
+use lines::{Line, Lines};
 use serde_json::json;
 use std::ffi::OsString;
-use std::io::{self, BufRead, Read, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -53,18 +55,6 @@ pub(crate) struct Args {
     stop: bool,
 }
 
-/// The length of a line. A longer one is no command line. There are as many lines in memory as run at the same time.
-const LINE_BYTES_MAX: usize = 1 << 20;
-/// Errors show this much of a line that is too long.
-const SHOWN_BYTES_MAX: usize = 60;
-
-/// A line of the input.
-struct Line {
-    number: u64,
-    text: String,
-    words: Result<Vec<OsString>, String>,
-}
-
 type Parsed = Result<(GlobalOptions, client::Command), Failure>;
 
 struct Ended {
@@ -98,9 +88,21 @@ async fn all(call: &Call, args: &Args) -> Outcome {
     let mut reading = Fuse::terminated();
     let mut running = FuturesUnordered::new();
     let (mut sum, mut parser) = (Sum::default(), LineParser::new());
+    let mut begin = |line: Line| {
+        let parsed = parsed(&mut parser, &line.text, line.words);
+        one(call, line.number, line.text, parsed, from_stdin)
+    };
+    let jobs = usize::from(args.jobs);
     loop {
+        // Lines that begin together share messages and frames. With --stop, each waits for the failures before it.
+        while !args.stop
+            && running.len() < jobs
+            && let Some(line) = idle.as_mut().and_then(Lines::next_in_memory)
+        {
+            running.push(begin(line));
+        }
         let may_begin = !args.stop || sum.worst == Exit::Done;
-        let has_room = may_begin && running.len() < usize::from(args.jobs);
+        let has_room = may_begin && running.len() < jobs;
         if let Some(mut lines) = idle.take_if(|_| has_room) {
             let read = call.env.blocking(move || (lines.next(), lines));
             reading = read.boxed().fuse();
@@ -114,8 +116,7 @@ async fn all(call: &Call, args: &Args) -> Outcome {
             (read, lines) = &mut reading, if may_begin && !reading.is_terminated() => {
                 if let Some(line) = read? {
                     idle = Some(lines);
-                    let parsed = parsed(&mut parser, &line.text, line.words);
-                    running.push(one(call, line.number, line.text, parsed, from_stdin));
+                    running.push(begin(line));
                 }
             }
             else => break,
@@ -233,107 +234,6 @@ fn tell(call: &Call, ended: &Ended) -> Outcome {
     let result = format!("{begin}{number}\t{exit}\t{}\n", ended.text);
     call.output.raw(result.as_bytes())?;
     call.output.flush()
-}
-
-/// The lines of a file or of standard input. They are read when they are needed.
-struct Lines {
-    reader: io::BufReader<TextReader<Box<dyn Read + Send>>>,
-    path: PathBuf,
-    number: u64,
-    /// True if the warning about bytes that are not UTF-8 was printed.
-    is_warned: bool,
-}
-
-impl Lines {
-    fn open(path: &Path) -> Result<Lines, Failure> {
-        let typed: Box<dyn Read + Send> = match path == Path::new("-") {
-            true => Box::new(io::stdin()),
-            false => {
-                let file = std::fs::File::open(path);
-                Box::new(file.map_err(|e| Failure::local("read", path, &e))?)
-            }
-        };
-        Ok(Lines {
-            reader: io::BufReader::new(TextReader::new(typed)),
-            is_warned: false,
-            path: path.to_path_buf(),
-            number: 0,
-        })
-    }
-
-    /// Reads the bytes of the next line, without its end. For a line that is too long, returns only its beginning,
-    /// and false.
-    fn read(&mut self) -> io::Result<Option<(Vec<u8>, bool)>> {
-        let mut line = Vec::new();
-        let bound = LINE_BYTES_MAX as u64 + 1;
-        let read = (&mut self.reader)
-            .take(bound)
-            .read_until(b'\n', &mut line)?;
-        if read == 0 {
-            return Ok(None);
-        }
-        let ends = line.pop_if(|byte| *byte == b'\n').is_some();
-        let whole = line.len() <= LINE_BYTES_MAX;
-        if !whole {
-            if !ends {
-                self.reader.skip_until(b'\n')?;
-            }
-            line.truncate(SHOWN_BYTES_MAX);
-        }
-        Ok(Some((line, whole)))
-    }
-
-    /// Returns the next line that is no comment.
-    fn next(&mut self) -> Result<Option<Line>, Failure> {
-        loop {
-            let line = self.read();
-            let line = line.map_err(|e| self.unreadable(&e))?;
-            let Some((line, whole)) = line else {
-                return Ok(None);
-            };
-            self.number += 1;
-            let words = match whole {
-                true => {
-                    self.warn(&line);
-                    line::words(&line)
-                }
-                false => Err("the line is longer than 1 MiB".into()),
-            };
-            if words.as_ref().is_ok_and(Vec::is_empty) {
-                continue;
-            }
-            return Ok(Some(Line {
-                number: self.number,
-                text: String::from_utf8_lossy(&line).trim().to_string(),
-                words,
-            }));
-        }
-    }
-
-    fn unreadable(&self, error: &io::Error) -> Failure {
-        if error.kind() != io::ErrorKind::InvalidData {
-            return Failure::local("read", &self.path, error);
-        }
-        let what = format!(
-            "cannot read {} (line {})",
-            self.path.display(),
-            self.number + 1
-        );
-        Failure::usage(what, error.to_string(), SAVE_AS_UTF_8)
-    }
-
-    /// Warns once about bytes that are not UTF-8. They are accepted, because names may hold any bytes, but usually the
-    /// file was saved in another encoding.
-    fn warn(&mut self, line: &[u8]) {
-        let Some(why) = not_utf_8(line).filter(|_| !self.is_warned) else {
-            return;
-        };
-        self.is_warned = true;
-        say(&format!(
-            "warning: line {}: {why}; names keep these bytes",
-            self.number
-        ));
-    }
 }
 
 /// Output that is kept until the line has ended.
