@@ -13,7 +13,7 @@
 //! - [`connector`]: calls local roles directly, and others over connections that stay open
 //! - [`leading`]: finds the sequencer that leads
 //! - [`lineage`]: distinguishes the system that a process uses from a running copy of its directories
-//! - `long_load`: passes the data of long loads to and from HTTP/2 without copying it
+//! - `long_parts`: passes the data of long loads and stores to and from HTTP/2 without copying it
 //! - [`pinned`]: a connector that knows only one materializer
 //! - [`quorum`]: rules for which sequencer may leave, and which may lead
 //! - [`room`]: says which disks take new extents
@@ -32,7 +32,7 @@ pub mod credentials;
 pub mod encryption;
 pub mod leading;
 pub mod lineage;
-mod long_load;
+mod long_parts;
 pub mod members;
 pub mod metrics;
 pub mod peer_cluster;

@@ -22,7 +22,7 @@ use crate::access::Gate;
 use crate::caller::Caller;
 use crate::credentials::Verifier;
 use crate::encryption::Encryption;
-use crate::long_load;
+use crate::long_parts;
 use crate::roles::{Answers, Figures, LogUnit, Materializer, Peer, Requests, Sequencer};
 use crate::status::to_status;
 use crate::tls::{Keyring, Tls, accepted, rejection};
@@ -45,7 +45,7 @@ use dfs_wire::{Code, DESCRIPTORS, Refusal, v1};
 use entrance::{Entrance, UNKNOWN_BYTES_MAX};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, Stream, StreamExt};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -54,7 +54,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 /// The flow-control window of a stream. It allows several parts of bulk data in flight, and is bounded so that a slow
 /// reader slows its sender down.
@@ -180,7 +180,7 @@ async fn serve_until(
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX),
         )
-        .add_service(long_load::send::service(
+        .add_service(long_parts::service(
             LogUnitServer::new(front.clone())
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX),
@@ -286,7 +286,9 @@ struct Call {
 }
 
 /// Returns the messages of a client. The stream ends at the first broken message, as if the client had closed it.
-fn inbound<T: Send + 'static>(messages: Streaming<T>) -> Requests<T> {
+fn inbound<T: Send + 'static>(
+    messages: impl Stream<Item = Result<T, Status>> + Send + 'static,
+) -> Requests<T> {
     messages
         .take_while(|message| std::future::ready(message.is_ok()))
         .filter_map(|message| std::future::ready(message.ok()))

@@ -1,13 +1,14 @@
 //! A log unit at the other end of a connection.
 use super::{Connection, Outgoing};
 use crate::caller::Caller;
-use crate::long_load::{self, receive};
+use crate::long_parts::{self, receive, send};
 use crate::roles::{Answers, LogUnit, Requests};
 use async_trait::async_trait;
 use dfs_wire::limits::MESSAGE_BYTES_MAX;
 use dfs_wire::v1::log_unit_client::LogUnitClient;
+use dfs_wire::v1::store_part::Part;
 use dfs_wire::{Refusal, v1};
-use futures::StreamExt;
+use futures::{StreamExt, stream};
 use tonic::transport::Channel;
 
 pub(crate) struct RemoteLogUnit {
@@ -51,8 +52,19 @@ impl LogUnit for RemoteLogUnit {
         caller: &Caller,
         parts: Requests<v1::StorePart>,
     ) -> Result<v1::Stored, Refusal> {
-        let request = self.connection.opening(caller, Outgoing(parts));
-        self.connection.answer(self.client().store(request).await)
+        let mut parts = parts.fuse();
+        let first = parts.next().await;
+        let header = first.as_ref().and_then(|first| first.part.as_ref());
+        let is_long = matches!(header, Some(Part::Header(it)) if long_parts::is_long(it.length));
+        let parts = stream::iter(first).chain(parts).boxed();
+        let mut request = self.connection.opening(caller, parts);
+        if is_long {
+            request = send::request(request);
+        }
+        let channel = long_parts::store_channel(self.connection.channel.clone());
+        let mut client = LogUnitClient::new(channel).max_encoding_message_size(MESSAGE_BYTES_MAX);
+        self.connection
+            .answer(client.store(request.map(Outgoing)).await)
     }
 
     async fn load(
@@ -60,15 +72,15 @@ impl LogUnit for RemoteLogUnit {
         caller: &Caller,
         request: v1::LoadRequest,
     ) -> Result<Answers<v1::LoadPart>, Refusal> {
-        let is_long = long_load::is_long(&request);
+        let is_long = long_parts::is_long(request.length);
         let request = self.connection.opening(caller, request);
         if !is_long {
             return self.connection.answers(self.client().load(request).await);
         }
         let connection = self.connection.clone();
-        let mut client = LogUnitClient::new(receive::channel(connection.channel.clone()));
+        let mut client = LogUnitClient::new(long_parts::load_channel(connection.channel.clone()));
         let answer = client.load(request).await;
-        let parts = receive::parts(answer.map_err(|status| connection.refusal(&status))?);
+        let parts = receive::load_parts(answer.map_err(|status| connection.refusal(&status))?);
         let parts = parts.map(move |part| part.map_err(|status| connection.refusal(&status)));
         Ok(parts.boxed())
     }

@@ -2,7 +2,7 @@
 use super::admit::{ADMINISTER, OPERATE};
 use super::{Awaited, Front, Needs, Outbound, answer, inbound};
 use crate::audit::note_denial;
-use crate::long_load;
+use crate::long_parts;
 use crate::roles::Requests;
 use crate::status::to_status;
 use crate::trace::within;
@@ -53,6 +53,7 @@ impl LogUnit for Front {
         &self,
         request: Request<Streaming<v1::StorePart>>,
     ) -> Result<Response<v1::Stored>, Status> {
+        let request = long_parts::receive::store_parts(request);
         let (call, message) = self.admit(request, Needs::SignedIn, "store an extent")?;
         let asked = async {
             let (first, parts) = first_of(inbound(message)).await?;
@@ -74,7 +75,7 @@ impl LogUnit for Front {
         request: Request<v1::LoadRequest>,
     ) -> Result<Response<Self::LoadStream>, Status> {
         let (call, message) = self.admit(request, Needs::SignedIn, "load an extent")?;
-        let is_long = long_load::is_long(&message);
+        let is_long = long_parts::is_long(message.length);
         let asked = async {
             call.outbound(
                 self.unit(message.unit_id)?
@@ -85,7 +86,7 @@ impl LogUnit for Front {
         };
         let parts = within(call.trace, asked).await?;
         Ok(match is_long {
-            true => long_load::send::answer(parts),
+            true => long_parts::send::answer(parts),
             false => parts,
         })
     }

@@ -6,9 +6,11 @@ use dfs_rpc::connector::NodeConnector;
 use dfs_rpc::roles::{Answers, Connector, LogUnit, Requests};
 use dfs_rpc::serve::{Roles, SharedRoles, serve};
 use dfs_rpc::status::from_status;
+use dfs_wire::frame::crc32c;
 use dfs_wire::limits::{BLOCK_BYTES, PART_BYTES_MAX};
 use dfs_wire::v1::load_part::Part;
 use dfs_wire::v1::log_unit_client::LogUnitClient;
+use dfs_wire::v1::store_part;
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
 use parking_lot::RwLock;
@@ -89,9 +91,15 @@ impl LogUnit for Echo {
         _: &Caller,
         parts: Requests<v1::StorePart>,
     ) -> Result<v1::Stored, Refusal> {
-        let parts: Vec<_> = parts.collect().await;
+        let mut bytes = Vec::new();
+        for part in parts.collect::<Vec<_>>().await {
+            if let Some(store_part::Part::Data(data)) = part.part {
+                bytes.extend_from_slice(&data);
+            }
+        }
         Ok(v1::Stored {
-            length: parts.len() as u32,
+            length: bytes.len() as u32,
+            crc32c: crc32c(&bytes),
             ..Default::default()
         })
     }
@@ -198,6 +206,31 @@ async fn an_ordinary_client_of_grpc_reads_a_long_load() {
             Ok(end) => assert!(end.is_none() && offset == 0),
             Err(status) => assert!(from_status(&status, "load") == refused() && offset == 1),
         }
+    }
+}
+
+#[tokio::test]
+async fn a_long_store_arrives_from_our_client_and_from_an_ordinary_one() {
+    let (address, bytes) = (listen(b"one").await, extent());
+    let ours = connector().unit(7, &address).await.expect("it answers");
+    let ordinary = Box::pin(LogUnitClient::connect(format!("http://{address}")));
+    let mut ordinary = ordinary.await.expect("it listens");
+    let wanted = (bytes.len() as u32, crc32c(&bytes));
+    for part_bytes in [5000, 16 << 10, BLOCK_BYTES + 1, PART_BYTES_MAX] {
+        let mut parts = vec![store_part::Part::Header(v1::StoreHeader {
+            unit_id: 7,
+            length: wanted.0,
+            ..Default::default()
+        })];
+        let data = bytes.chunks(part_bytes);
+        parts.extend(data.map(|data| store_part::Part::Data(data.to_vec().into())));
+        let parts = parts.into_iter().map(|it| v1::StorePart { part: Some(it) });
+        let parts = futures::stream::iter(parts);
+        let stored = ours.store(Caller::own(), parts.clone().boxed()).await;
+        let stored = stored.expect("stored");
+        assert_eq!((stored.length, stored.crc32c), wanted);
+        let again = ordinary.store(parts).await.expect("stored");
+        assert_eq!(again.into_inner(), stored);
     }
 }
 

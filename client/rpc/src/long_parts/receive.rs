@@ -1,16 +1,12 @@
-//! Receives the parts of a load. Their data stays in the buffers of HTTP/2, so one part may become several shorter ones.
-//! Each still has whole blocks. Only a block that lies in two frames is copied.
-use super::{Bypass, Exchanging, before_data};
+//! Receives the parts of a load or a store. Their data stays in the buffers of HTTP/2, so one part may become several
+//! shorter ones. Each still has whole blocks. Only a block that lies in two frames is copied.
+use super::{Bypass, DataPart, before_data};
 use bytes::{Buf, Bytes, BytesMut};
 use dfs_wire::limits::MESSAGE_BYTES_MAX;
 use dfs_wire::v1;
-use dfs_wire::v1::load_part::Part;
 use futures::stream::{self, BoxStream, StreamExt};
 use http_body_util::BodyExt;
-use hyper::{Response, StatusCode};
-use prost::Message;
 use tonic::body::Body;
-use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
 /// The flag for compression, and the length of the message.
@@ -18,23 +14,23 @@ const PREFIX_BYTES: usize = 5;
 /// The length of [`before_data`] for data from 16 KiB up to 2 MiB. Other messages are decoded as usual.
 const BEFORE_DATA_BYTES: usize = 4;
 
-type Parts = BoxStream<'static, Result<v1::LoadPart, Status>>;
+type Parts<P> = BoxStream<'static, Result<P, Status>>;
 
-/// Wraps the channel whose answers are read by [`parts`].
-pub(crate) fn channel(service: Channel) -> Exchanging<Channel> {
-    Exchanging { service, exchange }
+/// Exchanges the messages of a request that came through [`super::service`] for its parts.
+pub(crate) fn store_parts(
+    mut request: tonic::Request<Streaming<v1::StorePart>>,
+) -> tonic::Request<Parts<v1::StorePart>> {
+    let bypass = request.extensions_mut().remove::<Bypass>();
+    request.map(|messages| match bypass {
+        Some(bypass) => decoded(bypass.into_body()),
+        None => messages.boxed(),
+    })
 }
 
-fn exchange(mut response: Response<Body>) -> Response<Body> {
-    if response.status() == StatusCode::OK {
-        let body = std::mem::take(response.body_mut());
-        response.extensions_mut().insert(Bypass::new(body));
-    }
-    response
-}
-
-/// Returns the parts of an answer that came through [`channel`].
-pub(crate) fn parts(mut answer: tonic::Response<Streaming<v1::LoadPart>>) -> Parts {
+/// Returns the parts of an answer that came through [`super::load_channel`].
+pub(crate) fn load_parts(
+    mut answer: tonic::Response<Streaming<v1::LoadPart>>,
+) -> Parts<v1::LoadPart> {
     let bypass = answer.extensions_mut().remove::<Bypass>();
     match bypass {
         Some(bypass) => decoded(bypass.into_body()),
@@ -42,11 +38,12 @@ pub(crate) fn parts(mut answer: tonic::Response<Streaming<v1::LoadPart>>) -> Par
     }
 }
 
-fn decoded(body: Body) -> Parts {
+fn decoded<P: DataPart>(body: Body) -> Parts<P> {
     let receiving = Receiving {
         body,
         arrived: Bytes::new(),
         data_left: 0,
+        needs_status: P::IS_ANSWER,
         block_bytes: usize::MAX,
     };
     let parts = stream::try_unfold(receiving, |mut receiving| async move {
@@ -62,12 +59,13 @@ struct Receiving {
     arrived: Bytes,
     /// The data of the current message that was not returned yet.
     data_left: usize,
+    needs_status: bool,
     /// Comes from the header. Until then, no part is divided.
     block_bytes: usize,
 }
 
 impl Receiving {
-    async fn next_part(&mut self) -> Result<Option<v1::LoadPart>, Status> {
+    async fn next_part<P: DataPart>(&mut self) -> Result<Option<P>, Status> {
         if self.data_left == 0 {
             if !self.fill().await? {
                 return Ok(None);
@@ -83,12 +81,11 @@ impl Receiving {
             false => (arrived - arrived % block).max(block).min(self.data_left),
         };
         self.data_left -= length;
-        let part = Some(Part::Data(self.exactly(length).await?));
-        Ok(Some(v1::LoadPart { part }))
+        Ok(Some(P::of_data(self.exactly(length).await?)))
     }
 
     /// Returns the next message, or `None` if it has nothing but `data_left` bytes of data, which follow.
-    async fn begin_message(&mut self) -> Result<Option<v1::LoadPart>, Status> {
+    async fn begin_message<P: DataPart>(&mut self) -> Result<Option<P>, Status> {
         let mut prefix = self.exactly(PREFIX_BYTES).await?;
         let (is_compressed, length) = (prefix.get_u8() != 0, prefix.get_u32() as usize);
         if is_compressed || length > MESSAGE_BYTES_MAX {
@@ -101,13 +98,10 @@ impl Receiving {
             return Ok(None);
         }
         let rest = self.exactly(left).await?;
-        let part = v1::LoadPart::decode(Buf::chain(start, rest));
+        // Decoding from a slice copies, so that a few bytes do not keep a large buffer of HTTP/2.
+        let part = P::decode(Buf::chain(start, &rest[..]));
         let part = part.map_err(|error| Status::internal(error.to_string()))?;
-        if let Some(Part::Header(header)) = &part.part
-            && header.block_bytes > 0
-        {
-            self.block_bytes = header.block_bytes as usize;
-        }
+        self.block_bytes = part.block_bytes().unwrap_or(self.block_bytes);
         Ok(Some(part))
     }
 
@@ -128,7 +122,7 @@ impl Receiving {
     async fn fill_within_message(&mut self) -> Result<(), Status> {
         match self.fill().await? {
             true => Ok(()),
-            false => Err(Status::internal("the answer ends within a message")),
+            false => Err(Status::internal("the stream ends within a message")),
         }
     }
 
@@ -147,6 +141,7 @@ impl Receiving {
             return match status {
                 Some(status) if status.code() == Code::Ok => Ok(false),
                 Some(status) => Err(status),
+                None if !self.needs_status => Ok(false),
                 None => Err(Status::unknown("the answer ends without a status")),
             };
         }
@@ -156,10 +151,12 @@ impl Receiving {
 
 #[cfg(test)]
 mod tests {
-    use super::{Body, Bytes, Message, Part, Status, StreamExt, decoded, stream, v1};
+    use super::{Body, Bytes, Status, StreamExt, decoded, stream, v1};
+    use dfs_wire::v1::load_part::Part;
     use http_body_util::StreamBody;
     use hyper::HeaderMap;
     use hyper::body::Frame;
+    use prost::Message;
 
     const BLOCK: usize = 4096;
 
@@ -195,7 +192,7 @@ mod tests {
         let mut trailers = HeaderMap::new();
         Status::ok("").add_header(&mut trailers)?;
         frames.push(Ok(Frame::trailers(trailers)));
-        let mut parts = decoded(Body::new(StreamBody::new(stream::iter(frames))));
+        let mut parts = decoded::<v1::LoadPart>(Body::new(StreamBody::new(stream::iter(frames))));
         let mut all = Vec::new();
         while let Some(part) = parts.next().await {
             if let Some(Part::Data(data)) = part?.part {
