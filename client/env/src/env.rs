@@ -4,6 +4,7 @@
     reason = "this file is the replacement that the ban names"
 )]
 
+use std::any::Any;
 use std::future::Future;
 use std::io;
 use std::path::Path;
@@ -13,14 +14,13 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
-use tokio::time::Instant;
-use tokio::time::error::Elapsed;
+use tokio::time::{Instant, Timeout};
 
 use crate::directory::Directory;
 use crate::disk::{Disk, stale_handle};
 #[cfg(feature = "sim")]
 use crate::sim::Node;
-use crate::task::{InGroup, Task};
+use crate::task::{InGroup, Task, Work};
 
 /// The environment of a role: the machine or a simulated node, and a group of tasks. Cloning is cheap, and the clone
 /// belongs to the same group.
@@ -183,9 +183,9 @@ impl Env {
         tokio::time::sleep(d).await;
     }
 
-    /// Runs `f` for at most `d`.
-    pub async fn timeout<F: Future>(&self, d: Duration, f: F) -> Result<F::Output, Elapsed> {
-        tokio::time::timeout(d, f).await
+    /// Runs `f` for at most `d`, counted from this call. An `async fn` would hold `f` twice.
+    pub fn timeout<F: Future>(&self, d: Duration, f: F) -> Timeout<F> {
+        tokio::time::timeout(d, f)
     }
 
     /// Returns 64 random bits: from the operating system, or from the seed of the simulated world.
@@ -209,8 +209,12 @@ impl Env {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
+        self.spawn_boxed(name, Box::pin(f))
+    }
+
+    fn spawn_boxed<T: Send + 'static>(&self, name: &'static str, work: Work<T>) -> Task<T> {
         let mut members = self.group.members.lock();
-        let handle = tokio::spawn(InGroup::new(self.clone(), f));
+        let handle = tokio::spawn(InGroup::new(self.clone(), work));
         if self.is_crashed() {
             handle.abort();
         } else {
@@ -229,11 +233,8 @@ impl Env {
         if self.is_simulated() {
             return f();
         }
-        match tokio::task::spawn_blocking(f).await {
-            Ok(value) => value,
-            Err(e) if e.is_panic() => std::panic::resume_unwind(e.into_panic()),
-            Err(_) => std::future::pending().await, // the runtime is shutting down
-        }
+        let value = run_blocking(Box::new(move || Box::new(f()))).await;
+        *value.downcast().expect("it is the result of `f`")
     }
 
     /// Ends every task of this group and of its child groups at its next await, and closes their disks. Returns how
@@ -296,6 +297,17 @@ impl Env {
             Place::Node(node) => Ok(node.disk(dir, self.clone())),
         }
     }
+}
+
+/// The types are erased, so that tokio's code for blocking tasks is compiled once.
+fn run_blocking(f: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>) -> Work<Box<dyn Any + Send>> {
+    Box::pin(async {
+        match tokio::task::spawn_blocking(f).await {
+            Ok(value) => value,
+            Err(e) if e.is_panic() => std::panic::resume_unwind(e.into_panic()),
+            Err(_) => std::future::pending().await, // the runtime is shutting down
+        }
+    })
 }
 
 fn machine_elapsed_us() -> u64 {

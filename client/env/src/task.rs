@@ -118,20 +118,23 @@ impl std::error::Error for TaskEnd {}
 
 /// Wraps the future of a task. It sets `current` during each poll, stops a task of a crashed group (ENV-E1), and lets a
 /// simulated world delay a poll.
-pub(crate) struct InGroup<F> {
+pub(crate) struct InGroup<T> {
     env: Option<Env>,
-    future: Pin<Box<F>>,
+    /// The type is erased, so that tokio's code for tasks is compiled once for each result, and not for each future.
+    future: Work<T>,
     put_off: bool,
     /// Set while the process is paused.
     pause: Option<Pin<Box<tokio::time::Sleep>>>,
     wakes: WakeTogether,
 }
 
-impl<F: Future> InGroup<F> {
-    pub(crate) fn new(env: Env, future: F) -> Self {
+pub(crate) type Work<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+impl<T> InGroup<T> {
+    pub(crate) fn new(env: Env, future: Work<T>) -> Self {
         InGroup {
             env: Some(env),
-            future: Box::pin(future),
+            future,
             put_off: false,
             pause: None,
             wakes: WakeTogether::default(),
@@ -159,10 +162,10 @@ impl Drop for Entered<'_> {
     }
 }
 
-impl<F: Future> Future for InGroup<F> {
-    type Output = F::Output;
+impl<T> Future for InGroup<T> {
+    type Output = T;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         let this = &mut *self;
         let Some(env) = &this.env else {
             return Poll::Pending;

@@ -32,7 +32,7 @@ impl Env {
         }
         let (leash, let_go) = oneshot::channel::<()>();
         let (sender, receiver) = oneshot::channel();
-        let (runtime, mut task) = (Handle::current(), InGroup::new(self.clone(), f));
+        let (runtime, mut task) = (Handle::current(), InGroup::new(self.clone(), Box::pin(f)));
         let task = poll_fn(move |cx| keep_during(|| Pin::new(&mut task).poll(cx)));
         let started = Builder::new().name(name.into()).spawn(move || {
             runtime.block_on(async {

@@ -121,10 +121,15 @@ impl Dialog {
     ) -> Result<v1::Answer, Failed> {
         waits_for(|| format!("the materializer at {address}"));
         let cell = self.link_cell(address);
-        let opened = cell.get_or_try_init(|| self.open_link(address)).await;
-        let link = opened.map_err(Failed::NotSent)?;
+        let link = match cell.get() {
+            Some(link) => link,
+            None => {
+                let opened = Box::pin(cell.get_or_try_init(|| self.open_link(address)));
+                opened.await.map_err(Failed::NotSent)?
+            }
+        };
         let holding = Holding::of(&op);
-        let request = v1::Request {
+        let request = Box::new(v1::Request {
             id: 0,
             deadline_us: self.left(deadline).as_micros() as u64,
             actor: self.config.actor.clone(),
@@ -135,7 +140,7 @@ impl Dialog {
             acting_for: crate::acting::named_in(&op),
             op: Some(op),
             trace: current().map(TraceContext::to_wire),
-        };
+        });
         let mut answer = link.ask(request).await?;
         self.grants.hear(&mut answer, holding);
         self.newest.see(answer.lsn);

@@ -38,7 +38,8 @@ impl Failed {
 }
 
 pub(crate) struct Link {
-    queue: mpsc::Sender<v1::Request>,
+    /// A request is boxed, because each future on its way would otherwise hold a copy.
+    queue: mpsc::Sender<Box<v1::Request>>,
     waiting: Arc<Mutex<Waiting>>,
 }
 
@@ -67,7 +68,7 @@ impl Link {
         self.waiting.lock().ended.is_some()
     }
 
-    pub(crate) async fn ask(&self, mut request: v1::Request) -> Result<v1::Answer, Failed> {
+    pub(crate) async fn ask(&self, mut request: Box<v1::Request>) -> Result<v1::Answer, Failed> {
         let (asker, answer) = oneshot::channel();
         let place = Place::take(&self.waiting, asker).map_err(Failed::NotSent)?;
         request.id = place.id;
@@ -112,16 +113,17 @@ impl Drop for Place<'_> {
 }
 
 /// Puts all requests that are queued when the stream is ready into one message. Waits only for tasks that can run now.
-fn batches(queued: mpsc::Receiver<v1::Request>) -> BoxStream<'static, v1::RequestBatch> {
+fn batches(queued: mpsc::Receiver<Box<v1::Request>>) -> BoxStream<'static, v1::RequestBatch> {
     let state = (queued, Vec::new());
     let batches = stream::unfold(state, |(mut queued, mut requests)| async move {
         if requests.is_empty() {
-            requests.push(queued.recv().await?);
+            let first = queued.recv().await?;
             // Answers wake many callers at once, and the first of them would send its next request alone.
             // A message costs much more than a request in it, because its reads ask the sequencer.
             tokio::task::yield_now().await;
-            requests.reserve(queued.len().min(BATCH_REQUESTS_MAX - 1));
-            let others = std::iter::from_fn(|| queued.try_recv().ok());
+            requests.reserve_exact((queued.len() + 1).min(BATCH_REQUESTS_MAX));
+            requests.push(*first);
+            let others = std::iter::from_fn(|| queued.try_recv().ok().map(|it| *it));
             requests.extend(others.take(BATCH_REQUESTS_MAX - 1));
         }
         let later = requests.split_off(fitting(&requests));
@@ -173,16 +175,16 @@ fn ended() -> Refusal {
 
 #[cfg(test)]
 mod tests {
-    use super::{BATCH_REQUESTS_MAX, QUEUE_MAX, StreamExt, batches, mpsc, v1};
+    use super::{BATCH_REQUESTS_MAX, QUEUE_MAX, StreamExt, batches, mpsc};
 
     #[tokio::test]
     async fn the_first_request_waits_for_those_of_running_tasks() {
         let (queue, queued) = mpsc::channel(QUEUE_MAX);
         let mut messages = batches(queued);
-        queue.try_send(v1::Request::default()).unwrap();
+        queue.try_send(Box::default()).unwrap();
         assert!(futures::poll!(messages.next()).is_pending());
         for _ in 0..BATCH_REQUESTS_MAX {
-            queue.try_send(v1::Request::default()).unwrap();
+            queue.try_send(Box::default()).unwrap();
         }
         drop(queue);
         let sizes: Vec<usize> = messages.map(|it| it.requests.len()).collect().await;
