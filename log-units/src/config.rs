@@ -56,6 +56,8 @@ pub struct UnitConfig {
     pub segment_bytes_max: u64,
     /// The largest size of an extent file, unless it holds a single extent.
     pub extent_file_bytes: u64,
+    /// Long extents bypass the page cache until they are read for the second time.
+    pub direct_io: bool,
     /// 0: damage is found only when the data is read.
     pub scrub_bytes_per_s: u64,
     pub scrub_every: Duration,
@@ -99,6 +101,7 @@ impl UnitConfig {
             segment_bytes_min: 8 << 20,
             segment_bytes_max: 256 << 20,
             extent_file_bytes: EXTENT_FILE_BYTES,
+            direct_io: true,
             scrub_bytes_per_s: SCRUB_BYTES_PER_S,
             scrub_every: SCRUB_EVERY,
             extent_scrub_bytes_per_s: EXTENT_SCRUB_BYTES_PER_S,

@@ -12,6 +12,7 @@ pub async fn check_disk(disk: Arc<dyn Disk>) {
     names_are_checked(&*disk).await;
     modes_are_obeyed(&*disk).await;
     reads_return_what_was_written(&*disk).await;
+    direct_and_cached_calls_agree(&*disk).await;
     lengths_and_holes(&*disk).await;
     names_move(&*disk).await;
     small_files_are_replaced(&*disk).await;
@@ -98,6 +99,30 @@ async fn reads_return_what_was_written(disk: &dyn Disk) {
         file.sync_data().await.expect("sync");
     }
     disk.sync_dir().await.expect("sync of names");
+}
+
+async fn direct_and_cached_calls_agree(disk: &dyn Disk) {
+    let (file, mut model) = (fresh(disk, "direct").await, Vec::new());
+    let ranges = [8192..20_000, 0..12_288, 4096..4100, 5..9000, 16_384..90_001];
+    // The number of ranges is odd, so each is written in both ways.
+    for (turn, range) in ranges.iter().chain(&ranges).enumerate() {
+        let data = Bytes::from_iter(range.clone().map(|at| (at % 241 + turn) as u8));
+        model.resize(model.len().max(range.end), 0);
+        model[range.clone()].copy_from_slice(&data);
+        let bufs = vec![data.slice(..3), Bytes::new(), data.slice(3..)];
+        let offset = range.start as u64;
+        let written = match turn % 2 {
+            0 => file.write_direct(offset, bufs).await,
+            _ => file.write_at(offset, bufs).await,
+        };
+        written.expect("write");
+        assert_eq!(read(&*file, 0, 100_000).await, model);
+        let inside = file.read_direct(offset + 1, data.len() - 1).await;
+        assert_eq!(inside.expect("read"), data[1..]);
+        let to_end = file.read_direct(1, 100_000).await;
+        assert_eq!(to_end.expect("read"), model[1..]);
+    }
+    disk.remove("direct").await.expect("remove");
 }
 
 async fn lengths_and_holes(disk: &dyn Disk) {

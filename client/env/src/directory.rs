@@ -3,7 +3,7 @@
 //! Reads do not wait for writes. Data in the page cache is read at once on the caller's thread (`RWF_NOWAIT`), and
 //! the rest on tokio's pool of blocking threads.
 //!
-//! Writes use the page cache, not `O_DIRECT`. Linux reports a failed write-back once, at the next fsync, and then
+//! Ordinary writes use the page cache. Linux reports a failed write-back once, at the next fsync, and then
 //! treats the pages as clean. So a file whose sync has failed is never synced again (ENV-E4), and its pages are dropped
 //! from the cache, so that later reads return what the device holds.
 #![allow(
@@ -26,8 +26,10 @@ use bytes::Bytes;
 use rustix::fs::{Advice, FallocateFlags, FlockOperation, SeekFrom};
 use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
 
+use crate::direct;
 use crate::disk::{
-    Disk, DiskFile, FileInfo, OpenMode, SMALL_BYTES_MAX, Space, check_name, stale_handle,
+    Disk, DiskFile, FileInfo, OpenMode, PAGE_BYTES, SMALL_BYTES_MAX, Space, check_name,
+    split_buffers, stale_handle,
 };
 use crate::failure::FailedSync;
 use crate::writer::Writer;
@@ -39,8 +41,6 @@ const ZERO_PIECE_BYTES: usize = 1 << 20;
 const ZERO_SYNC_EVERY_BYTES: u64 = 16 << 20;
 /// A piece repeats these zeros: they stay in the cache of the CPU, and need no new memory.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
-/// The size of a page in the cache.
-const PAGE_BYTES: u64 = 4096;
 /// Buffers in one pwritev: the kernel's IOV_MAX.
 const IOV_MAX: usize = 1024;
 /// The names of files that `replace_small` has not finished begin with this. They are never listed.
@@ -257,10 +257,12 @@ fn replace_file(root: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
 impl Disk for Arc<Directory> {
     async fn open(&self, name: &str, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let (root, path) = (self.path.clone(), self.path_of(name)?);
-        let open = move || open_file(&root, &path, mode);
-        let file = Arc::new(self.writer.run(open).await?);
+        let open =
+            move || open_file(&root, &path, mode).map(|file| (direct::is_supported(&file), file));
+        let (has_direct_io, file) = self.writer.run(open).await?;
         Ok(Arc::new(OpenFile {
-            file,
+            file: Arc::new(file),
+            has_direct_io,
             disk: self.clone(),
             failed: Arc::default(),
         }))
@@ -303,8 +305,7 @@ impl Disk for Arc<Directory> {
         self.check_open()?;
         let path = self.path.clone();
         // This does not use the writer's thread, which may be busy. A network file system can delay this call too.
-        let asked = tokio::task::spawn_blocking(move || space_of(&path));
-        asked.await.unwrap_or_else(|_| Err(stale_handle()))
+        in_pool(move || space_of(&path)).await
     }
 
     async fn read_small(&self, name: &str) -> io::Result<Option<Bytes>> {
@@ -332,6 +333,7 @@ impl Disk for Arc<Directory> {
 
 struct OpenFile {
     file: Arc<File>,
+    has_direct_io: bool,
     disk: Arc<Directory>,
     failed: Arc<FailedSync>,
 }
@@ -363,10 +365,16 @@ impl OpenFile {
             drop(owner);
             done
         };
-        tokio::task::spawn_blocking(run)
-            .await
-            .unwrap_or_else(|_| Err(stale_handle()))
+        in_pool(run).await
     }
+}
+
+/// Runs a call on tokio's pool of blocking threads.
+async fn in_pool<T: Send + 'static>(
+    call: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let ended = tokio::task::spawn_blocking(call).await;
+    ended.unwrap_or_else(|_| Err(stale_handle()))
 }
 
 fn sync_once(file: &File, failed: &FailedSync) -> io::Result<()> {
@@ -515,9 +523,7 @@ impl DiskFile for OpenFile {
         }
         let file = self.file.clone();
         let read = move || read_rest(&file, offset, &mut buf, cached).map(|()| buf.into());
-        tokio::task::spawn_blocking(read)
-            .await
-            .unwrap_or_else(|_| Err(stale_handle()))
+        in_pool(read).await
     }
 
     async fn read_device(&self, offset: u64, len: usize) -> io::Result<Bytes> {
@@ -534,9 +540,33 @@ impl DiskFile for OpenFile {
             }
             read.map(|()| buf.into())
         };
-        tokio::task::spawn_blocking(read)
-            .await
-            .unwrap_or_else(|_| Err(stale_handle()))
+        in_pool(read).await
+    }
+
+    async fn read_direct(&self, offset: u64, len: usize) -> io::Result<Bytes> {
+        self.disk.check_open()?;
+        if self.has_direct_io {
+            let file = self.file.clone();
+            if let Some(bytes) = in_pool(move || direct::read(&file, offset, len)).await? {
+                return Ok(bytes);
+            }
+        }
+        self.read_at(offset, len).await
+    }
+
+    async fn write_direct(&self, offset: u64, mut bufs: Vec<Bytes>) -> io::Result<()> {
+        if !self.has_direct_io {
+            return self.write_at(offset, bufs).await;
+        }
+        let write = move |file: &File| {
+            let written = direct::write(file, offset, &bufs)?;
+            write_all_at(
+                file,
+                offset + written as u64,
+                &split_buffers(&mut bufs, written),
+            )
+        };
+        self.run(write).await
     }
 
     async fn write_at(&self, offset: u64, bufs: Vec<Bytes>) -> io::Result<()> {

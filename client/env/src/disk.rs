@@ -110,6 +110,17 @@ pub trait DiskFile: Send + Sync {
         self.read_at(offset, len).await
     }
 
+    /// Reads like `read_at`, and adds nothing to the page cache if the file system has direct I/O.
+    async fn read_direct(&self, offset: u64, len: usize) -> io::Result<Bytes> {
+        self.read_at(offset, len).await
+    }
+
+    /// Writes like `write_at`. If the file system has direct I/O and `offset` is a multiple of [`PAGE_BYTES`], whole
+    /// pages bypass the page cache. The call then waits for the device, but the bytes still need a sync.
+    async fn write_direct(&self, offset: u64, bufs: Vec<Bytes>) -> io::Result<()> {
+        self.write_at(offset, bufs).await
+    }
+
     /// Writes the buffers one after the other, and extends the file if necessary. This does not make them durable.
     async fn write_at(&self, offset: u64, bufs: Vec<Bytes>) -> io::Result<()>;
 
@@ -143,6 +154,19 @@ pub trait DiskFile: Send + Sync {
 
     /// Returns how many bytes from the start of an allocated file `write_zeros` has written, at least.
     async fn zeros_written(&self) -> io::Result<u64>;
+}
+
+/// The size of a page in the cache.
+pub const PAGE_BYTES: u64 = 4096;
+
+/// Keeps the first `len` bytes in the buffers of a write, and returns the rest.
+pub fn split_buffers(bufs: &mut Vec<Bytes>, mut len: usize) -> Vec<Bytes> {
+    let rest = bufs.iter_mut().filter_map(|buf| {
+        let kept = len.min(buf.len());
+        len -= kept;
+        (kept < buf.len()).then(|| buf.split_off(kept))
+    });
+    rest.collect()
 }
 
 /// Refuses names that could refer to files outside the disk's directory, or to its temporary files.

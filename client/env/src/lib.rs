@@ -13,7 +13,8 @@
 //! - [`DiskFailure`] (`failure.rs`): classifies I/O errors.
 //! - `thread.rs`: tasks that may block, each on a thread of its own.
 //! - [`WakeTogether`] (`wakes.rs`): lets such a task wake other tasks together.
-//! - `directory.rs`, `writer.rs`: the real disk, a directory with a writer thread of its own.
+//! - `directory.rs`, `writer.rs`: the real disk, a directory with a writer thread of its own; `direct.rs`: bypasses the
+//!   page cache.
 //! - `sim` (feature `sim`): a simulated world with time, scheduling, disks and faults, made from a seed.
 //! - `contract` (feature `testing`): a test suite that every `Disk` must pass.
 //!
@@ -27,6 +28,7 @@
 //!   same run.
 
 mod backoff;
+mod direct;
 mod directory;
 mod disk;
 mod env;
@@ -47,7 +49,7 @@ pub mod sim;
 
 pub use backoff::Backoff;
 pub use directory::space_of;
-pub use disk::{Disk, DiskFile, FileInfo, OpenMode, Space};
+pub use disk::{Disk, DiskFile, FileInfo, OpenMode, PAGE_BYTES, Space, split_buffers};
 pub use env::Env;
 pub use failure::{DiskFailure, Lack, is_full};
 pub use pace::Pace;

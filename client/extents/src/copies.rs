@@ -25,7 +25,7 @@ pub(crate) async fn load(
 ) -> Result<Vec<Bytes>, Unserved> {
     let all_listed = holders.units.len() == holders.group.unit_ids.len();
     let mut failures = Failures::default();
-    let mut members = shared.health.order(holders.units);
+    let mut members = shared.health.order(holders.units, &piece.extent);
     members.retain(|member| {
         let is_dead = refresh && member.state() == UnitState::Dead;
         if is_dead {

@@ -1,6 +1,8 @@
 //! Chooses the order in which to ask the members of a group: the least busy first, slow ones later, and those that
 //! failed lately last.
 //!
+//! All readers prefer the same member for a long extent, so that it fills only one page cache.
+//!
 //! A unit is slow if several answers in a row were late. It then gets requests only if the others cannot serve them.
 //! After a pause one request tries it again, and the pause doubles each time that the answer is still late.
 
@@ -9,6 +11,7 @@ use std::time::Duration;
 
 use dfs_env::{Backoff, Env};
 use dfs_rpc::access::capability::concerns_caller;
+use dfs_wire::limits::PART_BYTES_MAX;
 use dfs_wire::{Refusal, v1};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -28,6 +31,8 @@ const BACKOFF: Backoff = Backoff {
 /// A store is late if it takes three times as long as that of the other units, and this time. Disks sync files in
 /// batches, so some stores take longer than others.
 const STORE_LATE: Duration = Duration::from_millis(50);
+/// The preferred member for a long extent is passed over only while this client has so many loads there.
+const LONG_LOADS_ALIKE: usize = 4;
 
 /// How well a unit answers. A lower one is asked first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -113,18 +118,33 @@ impl Health {
         }
     }
 
-    /// Returns the members in the order in which to ask them.
-    pub(crate) fn order(&self, mut members: Vec<v1::UnitRef>) -> Vec<v1::UnitRef> {
+    /// Returns the members in the order in which to ask them for an extent.
+    pub(crate) fn order(
+        &self,
+        mut members: Vec<v1::UnitRef>,
+        extent: &v1::ExtentRef,
+    ) -> Vec<v1::UnitRef> {
         let now = self.env.now();
         let mut state = self.state.lock();
         state.turn = state.turn.wrapping_add(1);
+        let (turn, loads_alike) = match extent.extent {
+            Some(id) if extent.stored_length as usize > PART_BYTES_MAX => (
+                id.session.wrapping_add(id.counter) as usize,
+                LONG_LOADS_ALIKE,
+            ),
+            _ => (state.turn, 1),
+        };
         if !members.is_empty() {
-            let turn = state.turn % members.len();
+            let turn = turn % members.len();
             members.rotate_left(turn);
         }
         members.sort_by_key(|member| {
             let loads = state.units.get(&member.unit_id).map_or(0, |u| u.loads);
-            (state.standing(member, now), !member.live, loads)
+            (
+                state.standing(member, now),
+                !member.live,
+                loads / loads_alike,
+            )
         });
         members
     }

@@ -58,6 +58,8 @@ pub struct NodeConfig {
     pub voters: u32,
     #[serde(default = "default_units")]
     pub units: u32,
+    #[serde(default = "default_direct_io")]
+    pub direct_io: bool,
     #[serde(default)]
     pub rack: String,
     #[serde(default)]
@@ -192,6 +194,7 @@ impl NodeConfig {
             join: false,
             voters: 1,
             units,
+            direct_io: default_direct_io(),
             rack: String::new(),
             rank: 0,
             insecure: false,
@@ -294,6 +297,10 @@ fn roles<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<RoleName>, D::Error> 
     roles
         .collect::<Result<_, String>>()
         .map_err(D::Error::custom)
+}
+
+fn default_direct_io() -> bool {
+    true
 }
 
 fn default_units() -> u32 {

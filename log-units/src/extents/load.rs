@@ -18,6 +18,7 @@ use crate::extents::cipher::Envelope;
 use crate::extents::index::{Id, Index, name};
 use crate::extents::layout::{BEGIN_BYTES, Placed};
 use crate::extents::open::{read_data, read_tail};
+use crate::extents::page_cache::PageCache;
 use crate::extents::store::Extents;
 use crate::extents::waiting::Waiting;
 
@@ -46,6 +47,7 @@ struct Reading {
 pub(crate) struct Loads {
     pub(crate) index: Index,
     pub(crate) waiting: Waiting,
+    pub(crate) page_cache: Arc<PageCache>,
     pub(crate) bytes: Arc<Tally>,
     /// The number of damaged copies that were found because somebody could not read them.
     pub(crate) found_damaged: Arc<Tally>,
@@ -210,7 +212,11 @@ impl Reading {
             Some(data) => data,
             None => {
                 let waits = loads.waiting.begin();
-                let read = self.file.read_at(at, end - start).await;
+                let (len, is_long) = (end - start, self.length as usize > PART_BYTES_MAX);
+                let read = match is_long && loads.page_cache.bypasses(self.file_no, at, len) {
+                    true => self.file.read_direct(at, len).await,
+                    false => self.file.read_at(at, len).await,
+                };
                 drop(waits);
                 read.map_err(|e| loads.refused(self.id, self.file_no, at, &e))?
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dfs_env::{Disk, Env, is_full};
+use dfs_env::{Disk, Env, PAGE_BYTES, is_full, split_buffers};
 use dfs_keys::KeyRing;
 use dfs_rpc::metrics::{Spread, Tally};
 use dfs_rpc::roles::Requests;
@@ -28,6 +28,7 @@ use crate::extents::layout::{
 };
 use crate::extents::load::Loads;
 use crate::extents::open::{Found, open_files};
+use crate::extents::page_cache::PageCache;
 use crate::extents::scrub::control::Control;
 use crate::extents::sums::Sums;
 use crate::extents::waiting::Waiting;
@@ -97,6 +98,7 @@ impl Extents {
             loads: Loads {
                 index: index.clone(),
                 waiting: Waiting::default(),
+                page_cache: Arc::new(PageCache::new(config.direct_io)),
                 bytes: Arc::default(),
                 found_damaged: Arc::default(),
             },
@@ -192,8 +194,11 @@ impl Extents {
         while let Some(data) = incoming.next().await? {
             let enough = bytes >= PART_BYTES_MAX as u64 || pending.len() >= BUFFERS_MAX;
             if enough {
-                self.write(&room, at, std::mem::take(&mut pending)).await?;
-                (at, bytes) = (at + bytes, 0);
+                // The next write begins at a page too, so that it can bypass the page cache.
+                let whole = bytes - bytes % PAGE_BYTES;
+                let rest = split_buffers(&mut pending, whole as usize).concat();
+                self.write(&room, at, pending).await?;
+                (at, bytes, pending) = (at + whole, bytes - whole, vec![rest.into()]);
             }
             bytes += data.len() as u64;
             pending.push(data);
@@ -257,7 +262,7 @@ impl Extents {
 
     async fn write(&self, room: &ReservedSpace, at: u64, bufs: Vec<Bytes>) -> Result<(), Refusal> {
         let _waits = self.loads.waiting.begin();
-        match room.file.write_at(at, bufs).await {
+        match self.loads.page_cache.write(&*room.file, at, bufs).await {
             Ok(()) => Ok(()),
             Err(e) if is_full(&e) => Err(no_space()),
             Err(e) => {

@@ -295,3 +295,18 @@ async fn short_pieces_of_the_same_extents_are_loaded_together() {
         assert!(cluster.loads() - before <= 12, "{range:?}");
     }
 }
+
+/// Otherwise each unit would have to read it from its disk, and keep it in its cache.
+#[tokio::test(start_paused = true)]
+async fn all_readers_ask_the_same_unit_for_a_long_extent() {
+    let bytes = crate::fake::bytes(2 << 20);
+    let cluster = Cluster::new(&[&[1, 2, 3]]);
+    let (first, stored) = stored(&cluster, &bytes).await;
+    let second = cluster.extents(ExtentsConfig::default());
+    for extents in [&first, &first, &first, &second, &second] {
+        assert_eq!(load(extents, &stored, 0..9).await.unwrap(), bytes[..9]);
+    }
+    let units = cluster.units.values();
+    let most = units.map(|unit| unit.loads.load(Ordering::SeqCst)).max();
+    assert_eq!((most, cluster.loads()), (Some(5), 5));
+}

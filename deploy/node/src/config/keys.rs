@@ -180,6 +180,16 @@ pub const KEYS: &[Key] = &[
         get: |c| Some(c.rack.clone().into()),
     },
     Key {
+        name: "direct_io",
+        kind: Kind::Flag,
+        unit: "",
+        default: "",
+        example: "false",
+        what: "Log units bypass the page cache when they write large files, and when they read them for the first time.",
+        why: "This saves CPU and keeps the cache for data that is read often. Turn it off if disks are slow and new files are read at once.",
+        get: |c| Some(c.direct_io.into()),
+    },
+    Key {
         name: "rank",
         kind: Kind::Whole {
             least: 0,

@@ -73,6 +73,7 @@ fn fields(config: &NodeConfig) -> BTreeSet<&'static str> {
         voters,
         units,
         rack,
+        direct_io,
         rank,
         insecure,
         tls,
@@ -97,14 +98,10 @@ fn fields(config: &NodeConfig) -> BTreeSet<&'static str> {
         every_mib,
     } = snapshots;
     let RetentionConfig { seconds, mib } = retention;
-    let ScrubConfig {
-        every_seconds,
-        mib_per_s,
-    } = scrub;
     let mut all = BTreeSet::new();
     all.extend(names!(
         "", dir, listen, advertise, metrics, traces, roles, sequencers, join, voters, units, rack,
-        rank, insecure
+        direct_io, rank, insecure
     ));
     all.extend(names!(
         "cluster.",
@@ -120,8 +117,16 @@ fn fields(config: &NodeConfig) -> BTreeSet<&'static str> {
     all.extend(names!("snapshots.", every_records, every_mib));
     all.extend(names!("retention.", seconds, mib));
     all.extend(encryption_fields(encryption));
-    all.extend(names!("scrub.", every_seconds, mib_per_s));
+    all.extend(scrub_fields(scrub));
     all
+}
+
+fn scrub_fields(scrub: &ScrubConfig) -> [&'static str; 2] {
+    let ScrubConfig {
+        every_seconds: _,
+        mib_per_s: _,
+    } = scrub;
+    ["scrub.every_seconds", "scrub.mib_per_s"]
 }
 
 fn encryption_fields(encryption: &EncryptionConfig) -> [&'static str; 3] {

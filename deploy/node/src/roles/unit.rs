@@ -50,6 +50,7 @@ pub(super) struct Units {
     cluster_id: bytes::Bytes,
     owner: v1::Owner,
     scrub: ScrubConfig,
+    direct_io: bool,
     vault: Vault,
     slots: Vec<(u64, Slot)>,
     running: Mutex<Vec<Option<Arc<UnitRole>>>>,
@@ -199,6 +200,7 @@ impl Units {
         unlocked.map_err(unusable)?;
         let shared = FRAMES_KEPT_BYTES / self.slots.len().max(1);
         config.cache_bytes = shared.max(FRAMES_KEPT_BYTES_MIN);
+        config.direct_io = self.direct_io;
         config.extent_scrub_every = self.scrub.every();
         config.extent_scrub_bytes_per_s = self.scrub.bytes_per_s();
         if env.is_simulated() {
@@ -259,6 +261,7 @@ impl Formatted {
             cluster_id: registered.cluster_id.clone(),
             owner,
             scrub: place.config.scrub,
+            direct_io: place.config.direct_io,
             vault: place.directory.vault.clone(),
             slots: registered
                 .unit_ids

@@ -1,0 +1,104 @@
+//! Writes and reads whole pages of a file without the page cache (`O_DIRECT`).
+//!
+//! The kernel keeps the cache equal to the device: it writes dirty pages of the range before a direct call, and drops
+//! them around a direct write. This fails if a page becomes dirty during that write, so all writes to a file must come
+//! from one thread.
+use std::cell::RefCell;
+use std::fs::File;
+use std::io::{self, IoSlice};
+use std::os::fd::{AsRawFd, OwnedFd};
+
+use bytes::Bytes;
+use rustix::fs::{AtFlags, Mode, OFlags, StatxFlags};
+use rustix::io::{Errno, retry_on_intr};
+
+use crate::disk::PAGE_BYTES;
+
+const PAGE: usize = PAGE_BYTES as usize;
+
+thread_local! {
+    /// The device needs aligned memory. Each write uses the same, which needs no new pages.
+    static ALIGNED: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Returns whether the file system reports that it has direct I/O for whole pages. None does before Linux 6.1.
+pub(crate) fn is_supported(file: &File) -> bool {
+    let found = rustix::fs::statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
+    let fits = |align: u32| PAGE.is_multiple_of(align as usize);
+    found.is_ok_and(|it| fits(it.stx_dio_mem_align) && fits(it.stx_dio_offset_align))
+}
+
+/// Opens the file again for one call. To keep it open would double the descriptors of a large disk.
+fn reopen(file: &File, access: OFlags) -> Option<OwnedFd> {
+    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+    let flags = access | OFlags::DIRECT | OFlags::CLOEXEC;
+    rustix::fs::open(path, flags, Mode::empty()).ok()
+}
+
+/// Makes space for `len` more bytes, and pads the empty buffer so that they begin at a page. Returns their position.
+fn align(buffer: &mut Vec<u8>, len: usize) -> usize {
+    buffer.reserve_exact(len + PAGE);
+    let start = buffer.as_ptr().addr().wrapping_neg() % PAGE;
+    buffer.resize(start, 0);
+    start
+}
+
+/// Writes the whole pages at the start of `bufs`, as far as that is possible. Returns the number of bytes.
+pub(crate) fn write(file: &File, offset: u64, bufs: &[Bytes]) -> io::Result<usize> {
+    let len: usize = bufs.iter().map(Bytes::len).sum();
+    if len < PAGE || !offset.is_multiple_of(PAGE_BYTES) {
+        return Ok(0);
+    }
+    let Some(direct) = reopen(file, OFlags::WRONLY) else {
+        return Ok(0);
+    };
+    ALIGNED.with_borrow_mut(|buffer| {
+        buffer.clear();
+        let start = align(buffer, len);
+        bufs.iter().for_each(|buf| buffer.extend_from_slice(buf));
+        let pages = [IoSlice::new(&buffer[start..][..len - len % PAGE])];
+        match retry_on_intr(|| rustix::io::pwritev(&direct, &pages, offset)) {
+            Err(Errno::INVAL) => Ok(0),
+            written => Ok(written?),
+        }
+    })
+}
+
+/// Returns the bytes of a range; `None` if one direct call does not return all of them.
+pub(crate) fn read(file: &File, offset: u64, len: usize) -> io::Result<Option<Bytes>> {
+    let Some(direct) = reopen(file, OFlags::RDONLY) else {
+        return Ok(None);
+    };
+    let before = (offset % PAGE_BYTES) as usize;
+    let (mut buffer, whole) = (Vec::new(), (before + len).next_multiple_of(PAGE));
+    let start = align(&mut buffer, whole);
+    buffer.resize(start + whole, 0);
+    let at = offset - before as u64;
+    match retry_on_intr(|| rustix::io::pread(&direct, &mut buffer[start..], at)) {
+        Ok(read) if read >= before + len => {
+            let first = start + before;
+            Ok(Some(Bytes::from(buffer).slice(first..first + len)))
+        }
+        Ok(_) | Err(Errno::INVAL) => Ok(None),
+        Err(e) => Err(e.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Bytes, PAGE, is_supported, read, write};
+
+    #[test]
+    fn whole_pages_are_written_and_any_range_of_them_is_read() {
+        let file = tempfile::tempfile().unwrap();
+        if !is_supported(&file) {
+            return println!("skipped: the temporary directory has no direct I/O");
+        }
+        let data = Bytes::from_iter((0..2 * PAGE + 9).map(|at| (at % 251) as u8));
+        let bufs = [data.slice(..5), data.slice(5..)];
+        assert_eq!(write(&file, 1, &bufs).unwrap(), 0);
+        assert_eq!(write(&file, 0, &bufs).unwrap(), 2 * PAGE);
+        assert_eq!(read(&file, 7, PAGE).unwrap(), Some(data.slice(7..PAGE + 7)));
+        assert_eq!(read(&file, 7, 2 * PAGE).unwrap(), None);
+    }
+}
