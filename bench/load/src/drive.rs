@@ -205,7 +205,7 @@ impl Worker {
     }
 }
 
-fn latencies() -> Result<Histogram<u64>> {
+pub(crate) fn latencies() -> Result<Histogram<u64>> {
     Ok(Histogram::new_with_bounds(1, LATENCY_US_MAX, 3)?)
 }
 

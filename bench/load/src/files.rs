@@ -147,8 +147,10 @@ impl Files {
         let puts = Puts::open(fs.clone(), root, load.size, random).await?;
         let put = self.counted(puts, load).await?;
         let gets = Gets::new(fs.clone(), root, load.files, load.size);
-        // The first pass brings the files into the page cache, where the raw disk's bytes are, too.
-        self.counted(gets.clone(), load).await?;
+        // Two passes bring the files into the page cache, where the raw disk's bytes are, too.
+        for _pass in 0..2 {
+            self.counted(gets.clone(), load).await?;
+        }
         let get = self.counted(gets, load).await?;
         Ok([
             self.row(load.names[0], load, &put, &write),
@@ -271,7 +273,7 @@ async fn write(file: &dyn DiskFile, part: &Bytes, bytes: u64, sync_each: bool) -
     for at in (0..bytes).step_by(part.len()) {
         match sync_each {
             true => file.write_and_sync(at, vec![part.clone()]).await?,
-            false => file.write_at(at, vec![part.clone()]).await?,
+            false => file.write_direct(at, vec![part.clone()]).await?,
         }
     }
     file.sync_data().await?;

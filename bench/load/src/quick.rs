@@ -1,5 +1,5 @@
 //! `bench quick` measures the main figures of a system and of its disk, in one run of about a minute.
-use crate::drive::{Operation, closed, open};
+use crate::drive::{Operation, closed, counted, open};
 use crate::raw::{self, RawDisk};
 use crate::report::Figure;
 use crate::workloads::appends::{Appends, IN_FLIGHT};
@@ -98,7 +98,7 @@ impl Quick {
         let raw_disk = raw::measure(&self.env, &self.dir, self.units, self.length).await?;
         (self.tell)(&format!(
             "raw disk: {:.0} synced 4 KiB appends/s, p50 {} µs, p99 {} µs; {} files at once: p50 {} µs, p99 {} µs; \
-             write {:.0} MB/s, read {:.0} MB/s",
+             write {:.0} MB/s, read {:.0} MB/s; units and journal in series: p50 {} µs, p99 {} µs",
             raw_disk.synced_appends_per_second,
             raw_disk.synced_append_p50_us,
             raw_disk.synced_append_p99_us,
@@ -106,7 +106,9 @@ impl Quick {
             raw_disk.together_p50_us,
             raw_disk.together_p99_us,
             raw_disk.write_mb_per_second,
-            raw_disk.read_mb_per_second
+            raw_disk.read_mb_per_second,
+            raw_disk.in_series_p50_us,
+            raw_disk.in_series_p99_us
         ));
         let mut figures = Vec::new();
         if self.asks(Part::Appends) {
@@ -221,7 +223,14 @@ impl Quick {
         let puts = Puts::open(fs.clone(), &large, bytes, random).await?;
         // Writes one file after the other, at least one.
         let put = self.closed("put large", puts, 1, Some(bytes)).await?;
-        let gets = Gets::new(fs.clone(), &large, put.operations.max(1), bytes);
+        let files = put.operations.max(1);
+        let gets = Gets::new(fs.clone(), &large, files, bytes);
+        // The first pass reads from the disk, and the second one fills the page cache.
+        let mut passes = Vec::new();
+        for name in ["get large, first time", "get large, second time"] {
+            let measured = counted(&self.env, gets.clone(), 1, files).await?;
+            passes.push(self.report(Figure::of(name, "closed", 1, &measured, Some(bytes))));
+        }
         let get = self.closed("get large", gets, 1, Some(bytes)).await?;
         let puts = Puts::open(fs.clone(), &small, SMALL_BYTES, random).await?;
         let name = "put 64 KiB";
@@ -233,7 +242,7 @@ impl Quick {
         let get_small = self
             .closed(name, gets, SMALL_IN_FLIGHT, Some(SMALL_BYTES))
             .await?;
-        Ok(vec![put, get, put_small, get_small])
+        Ok([vec![put, get, put_small, get_small], passes].concat())
     }
 
     async fn closed(

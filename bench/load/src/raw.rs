@@ -1,4 +1,5 @@
 //! Measures the speed of the disk itself in the same run, as a reference for all other figures.
+use crate::drive::latencies;
 use anyhow::Result;
 use bytes::Bytes;
 use dfs_env::{Disk, DiskFile, Env, OpenMode};
@@ -33,9 +34,13 @@ pub struct RawDisk {
     pub together_p50_us: u64,
     /// The slowest hundredth of these writes takes longer than this, in µs.
     pub together_p99_us: u64,
-    /// The rate for writing parts of 1 MiB one after another, with one fdatasync at the end, in MB/s (10⁶ bytes).
+    /// The median time of the syncs that one append needs: the files of all log units at once, and then the journal.
+    pub in_series_p50_us: u64,
+    /// The slowest hundredth of these series takes longer than this, in µs.
+    pub in_series_p99_us: u64,
+    /// The rate for writing parts of 1 MiB with direct I/O and one fdatasync at the end, in MB/s (10⁶ bytes).
     pub write_mb_per_second: f64,
-    /// The rate for reading this file in parts of 1 MiB, in MB/s. It comes from the page cache if it fits.
+    /// The rate for reading this file again in parts of 1 MiB, in MB/s. It comes from the page cache if it fits.
     pub read_mb_per_second: f64,
 }
 
@@ -48,7 +53,12 @@ pub async fn measure(env: &Env, dir: &Path, units: u32, length: Duration) -> Res
     let file = prepared(&*disk).await?;
     let (appends, latencies) = synced_appends(env, &*file, APPEND_BYTES, length).await?;
     disk.remove(APPENDS).await?;
-    let together = together(env, dir, units, length).await?;
+    let files = role_files(env, dir, units).await?;
+    let together = together(env, &files, length).await?;
+    let in_series = in_series(env, &files, length).await?;
+    for role in files {
+        role.disk.remove(APPENDS).await?;
+    }
     let (write, read) = bulk(env, &*disk).await?;
     disk.remove("raw-bulk").await?;
     Ok(RawDisk {
@@ -58,6 +68,8 @@ pub async fn measure(env: &Env, dir: &Path, units: u32, length: Duration) -> Res
         files_together: units + 1,
         together_p50_us: together.value_at_quantile(0.5),
         together_p99_us: together.value_at_quantile(0.99),
+        in_series_p50_us: in_series.value_at_quantile(0.5),
+        in_series_p99_us: in_series.value_at_quantile(0.99),
         write_mb_per_second: write,
         read_mb_per_second: read,
     })
@@ -78,7 +90,7 @@ async fn synced_appends(
     length: Duration,
 ) -> Result<(f64, Histogram<u64>)> {
     let batch = Bytes::from(vec![0xa5; bytes]);
-    let mut latencies = Histogram::new_with_bounds(1, 60_000_000, 3)?;
+    let mut latencies = latencies()?;
     let begin = env.now();
     let mut at = 0;
     while env.now() - begin < length {
@@ -91,25 +103,52 @@ async fn synced_appends(
     Ok((latencies.len() as f64 / seconds, latencies))
 }
 
-/// Writes like the log units and the journal of a busy system: each has its own file and its own thread.
-async fn together(env: &Env, dir: &Path, units: u32, length: Duration) -> Result<Histogram<u64>> {
+/// The file of a log unit or of the journal. Each has its own thread.
+struct RoleFile {
+    disk: Arc<dyn Disk>,
+    file: Arc<dyn DiskFile>,
+    batch: Bytes,
+}
+
+impl RoleFile {
+    async fn append(&self, nth: u64) -> std::io::Result<()> {
+        let at = nth * self.batch.len() as u64 % FILE_BYTES;
+        self.file.write_and_sync(at, vec![self.batch.clone()]).await
+    }
+}
+
+/// Returns the file of the journal, followed by those of the log units.
+async fn role_files(env: &Env, dir: &Path, units: u32) -> Result<Vec<RoleFile>> {
     let journal = std::iter::once(APPEND_BYTES);
     let sizes = journal.chain(std::iter::repeat_n(BATCH_BYTES, units as usize));
     let mut files = Vec::new();
     for (number, bytes) in sizes.enumerate() {
         let disk = env.disk(&dir.join(format!("raw-{number}")))?;
-        let file = prepared(&*disk).await?;
-        files.push((disk, file, bytes));
+        let (file, batch) = (prepared(&*disk).await?, vec![0xa5; bytes].into());
+        files.push(RoleFile { disk, file, batch });
     }
+    Ok(files)
+}
+
+/// Writes like the log units and the journal of a busy system.
+async fn together(env: &Env, files: &[RoleFile], length: Duration) -> Result<Histogram<u64>> {
     let running = files
         .iter()
-        .map(|(_, file, bytes)| synced_appends(env, &**file, *bytes, length));
-    let mut all = Histogram::new_with_bounds(1, 60_000_000, 3)?;
+        .map(|role| synced_appends(env, &*role.file, role.batch.len(), length));
+    let mut all = latencies()?;
     for (_, latencies) in try_join_all(running).await? {
         all.add(latencies)?;
     }
-    for (disk, ..) in files {
-        disk.remove(APPENDS).await?;
+    Ok(all)
+}
+
+async fn in_series(env: &Env, files: &[RoleFile], length: Duration) -> Result<Histogram<u64>> {
+    let (mut all, begin) = (latencies()?, env.now());
+    while env.now() - begin < length {
+        let (before, nth) = (env.now(), all.len());
+        try_join_all(files[1..].iter().map(|unit| unit.append(nth))).await?;
+        files[0].append(nth).await?;
+        all.saturating_record((env.now() - before).as_micros() as u64);
     }
     Ok(all)
 }
@@ -119,14 +158,17 @@ async fn bulk(env: &Env, disk: &dyn Disk) -> Result<(f64, f64)> {
     let part = Bytes::from(vec![0x5a; PART_BYTES]);
     let begin = env.now();
     for at in (0..BULK_BYTES).step_by(PART_BYTES) {
-        file.write_at(at, vec![part.clone()]).await?;
+        file.write_direct(at, vec![part.clone()]).await?;
     }
     file.sync_data().await?;
     let write = BULK_BYTES as f64 / 1e6 / (env.now() - begin).as_secs_f64();
-    let begin = env.now();
-    for at in (0..BULK_BYTES).step_by(PART_BYTES) {
-        file.read_at(at, PART_BYTES).await?;
+    let mut read = 0.0;
+    for _pass in 0..2 {
+        let begin = env.now();
+        for at in (0..BULK_BYTES).step_by(PART_BYTES) {
+            file.read_at(at, PART_BYTES).await?;
+        }
+        read = BULK_BYTES as f64 / 1e6 / (env.now() - begin).as_secs_f64();
     }
-    let read = BULK_BYTES as f64 / 1e6 / (env.now() - begin).as_secs_f64();
     Ok((write, read))
 }
