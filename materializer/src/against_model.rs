@@ -658,10 +658,11 @@ fn the_digest_does_not_depend_on_batches_nor_on_the_store() {
         let lsm: Arc<dyn View> = Arc::new(LsmView::open(directory.path()).unwrap());
         for view in [Arc::new(MemoryView::new()) as Arc<dyn View>, lsm.clone()] {
             let split = |index: usize| splits[index % splits.len()];
-            let folder = refold(view, &run.alone.frames, split).unwrap();
+            let folder = refold(view.clone(), &run.alone.frames, split).unwrap();
             proptest::prop_assert_eq!(folder.stamp(), stamp);
+            view.persist().unwrap(); // writes the rows of the stamps, which are compared too
             let (a, b) = (
-                crate::view::dump(folder.snapshot()),
+                crate::view::dump(&view.snapshot()),
                 crate::view::dump(run.alone.snapshot()),
             );
             proptest::prop_assert!(a == b, "rows differ");

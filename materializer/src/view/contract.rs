@@ -1,5 +1,7 @@
 //! The requirements for every view. Both stores pass these tests.
-use super::{Keyspace, Layer, Layered, LsmView, MemoryView, Read, Stamp, View, ViewError, dump};
+use super::{
+    Keyspace, Layer, Layered, LsmView, MemoryView, Read, Snapshot, Stamp, View, ViewError, dump,
+};
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_oneof};
@@ -174,6 +176,7 @@ fn fjall_keeps_the_contract_and_what_it_persisted() {
     let directory = tempfile::tempdir().unwrap();
     let view = LsmView::open(directory.path()).unwrap();
     suite(&view);
+    view.persist().unwrap();
     let held = dump(&view.snapshot());
     drop(view);
     let again = LsmView::open(directory.path()).unwrap();
@@ -214,6 +217,7 @@ fn keyspaces_that_disagree_are_noticed_at_open() {
     let directory = tempfile::tempdir().unwrap();
     let view = LsmView::open(directory.path()).unwrap();
     view.commit(Layer::default(), stamp(9)).unwrap();
+    view.persist().unwrap();
     drop(view);
     write_beside(directory.path(), "slots", &stamp(8).encode());
     let opened = LsmView::open(directory.path()).map(drop);
@@ -363,6 +367,79 @@ fn writes() -> impl Strategy<Value = Writes> {
     )
 }
 
+fn fill(writes: &[(u8, Option<u8>)]) -> Layer {
+    let mut layer = Layer::default();
+    for (key, value) in writes {
+        let value = value.map(|value| Bytes::from(vec![value]));
+        layer.set(Keyspace::Head, &[*key], value);
+    }
+    layer
+}
+
+fn assert_same(found: &Snapshot, wanted: &Snapshot) {
+    assert_eq!(found.stamp, wanted.stamp);
+    for (from, to) in (0..12).flat_map(|from| [(from, 12), (from, 6)]) {
+        let read = |state: &Snapshot, space| {
+            let rows: Vec<_> = state.scan(space, &[from], &[to]).collect();
+            (
+                rows,
+                state.last(space, &[from], &[to]),
+                state.get(space, &[from]),
+            )
+        };
+        for space in [Keyspace::Head, Keyspace::History] {
+            assert_eq!(read(found, space), read(wanted, space));
+        }
+    }
+}
+
+/// Small batches wait in memory until a large one, `forget` or `persist` writes them. No snapshot notices that, and a
+/// store that is opened again has the whole state of the last such write.
+#[test]
+fn both_stores_agree_wherever_batches_are_written() {
+    let config = Config {
+        cases: 24,
+        failure_persistence: None,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..Config::default()
+    };
+    let judged = |steps: Vec<(Writes, u8)>| {
+        let directory = tempfile::tempdir().unwrap();
+        let (lsm, memory) = (LsmView::open(directory.path()).unwrap(), MemoryView::new());
+        let (mut states, mut written) = (Vec::new(), memory.snapshot());
+        for (lsn, (writes, way)) in (1..).zip(steps) {
+            let (mut batch, old) = (fill(&writes), Bytes::from(vec![lsn as u8 % 3]));
+            batch.set(Keyspace::History, &old, Some(bytes(&lsn.to_string())));
+            if way == 0 {
+                batch.set(Keyspace::Blocks, b"large", Some(vec![0; 1 << 20].into()));
+            }
+            for view in [&lsm as &dyn View, &memory] {
+                view.commit(batch.clone(), stamp(lsn)).unwrap();
+                match way {
+                    1 => view.persist().unwrap(),
+                    2 => view.forget(vec![(Keyspace::History, old.clone())]).unwrap(),
+                    _ => {}
+                }
+            }
+            if way <= 2 {
+                written = memory.snapshot();
+            }
+            states.push((lsm.snapshot(), memory.snapshot()));
+        }
+        for (found, wanted) in states {
+            assert_same(&found, &wanted);
+        }
+        drop(lsm);
+        assert_same(
+            &LsmView::open(directory.path()).unwrap().snapshot(),
+            &written,
+        );
+        Ok(())
+    };
+    let steps = vec((writes(), 0u8..12), 1..24);
+    TestRunner::new(config).run(&steps, judged).unwrap();
+}
+
 /// Reading through a layer gives the same result as writing the layer to the state and reading that.
 #[test]
 fn a_layer_reads_as_if_it_were_written() {
@@ -372,13 +449,6 @@ fn a_layer_reads_as_if_it_were_written() {
     });
     let judged = |(under, over): (Writes, Writes)| {
         let space = Keyspace::Head;
-        let fill = |writes: &[(u8, Option<u8>)]| {
-            let mut layer = Layer::default();
-            for (key, value) in writes {
-                layer.set(space, &[*key], value.map(|value| Bytes::from(vec![value])));
-            }
-            layer
-        };
         let view = MemoryView::new();
         view.commit(fill(&under), stamp(1)).unwrap();
         let (state, over_layer) = (view.snapshot(), fill(&over));

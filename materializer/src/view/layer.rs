@@ -1,9 +1,8 @@
 //! Writes that are not in a store yet. Reads see them as if they were.
+use super::merged::{self, Write, range};
 use super::{Keyspace, Read, Scan, Snapshot, ViewError};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::iter::Peekable;
-use std::ops::Bound;
 
 /// Writes over a state. Each is a value, or `None` for a row that is deleted.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +35,16 @@ impl Layer {
         self.spaces[space as usize].get(key)
     }
 
+    fn within<'a>(
+        &'a self,
+        space: Keyspace,
+        from: &[u8],
+        to: &[u8],
+    ) -> impl DoubleEndedIterator<Item = Write> + use<'a> {
+        let writes = self.spaces[space as usize].range::<[u8], _>(range(from, to));
+        writes.map(|(key, value)| (Bytes::copy_from_slice(key), value.clone()))
+    }
+
     pub fn is_empty(&self) -> bool {
         self.spaces.iter().all(BTreeMap::is_empty)
     }
@@ -63,22 +72,16 @@ pub struct Layered<'a> {
     pub under: &'a dyn Read,
 }
 
-fn range<'a>(from: &'a [u8], to: &'a [u8]) -> (Bound<&'a [u8]>, Bound<&'a [u8]>) {
-    // If `from` is larger than `to`, the range is empty, as in the stores. Otherwise BTreeMap would panic.
-    (Bound::Included(from), Bound::Excluded(to.max(from)))
-}
-
 impl<'a> Layered<'a> {
     /// Does the same as [`Read::scan`], but the rows outlive this value.
     fn rows(self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a> {
         if from >= to {
             return Box::new(std::iter::empty());
         }
-        let over = self.over.spaces[space as usize].range::<[u8], _>(range(from, to));
-        Box::new(Merged {
-            over: over.peekable(),
-            under: self.under.scan(space, from, to).peekable(),
-        })
+        merged::scan(
+            self.over.within(space, from, to),
+            self.under.scan(space, from, to),
+        )
     }
 }
 
@@ -134,54 +137,10 @@ impl Read for Layered<'_> {
         from: &[u8],
         to: &[u8],
     ) -> Result<Option<(Bytes, Bytes)>, ViewError> {
-        let mut to = to.to_vec();
-        loop {
-            if from >= to.as_slice() {
-                return Ok(None);
-            }
-            let under = self.under.last(space, from, &to)?;
-            let rows = self.over.spaces[space as usize].range::<[u8], _>(range(from, &to));
-            let over = rows.into_iter().next_back();
-            let Some((key, value)) = over else {
-                return Ok(under);
-            };
-            if under.as_ref().is_some_and(|(under, _)| under[..] > key[..]) {
-                return Ok(under);
-            }
-            if let Some(value) = value {
-                return Ok(Some((Bytes::copy_from_slice(key), value.clone())));
-            }
-            // The row is deleted in the layer, so the search continues with smaller keys.
-            to = key.clone();
-        }
-    }
-}
-
-struct Merged<'a, I: Iterator<Item = (&'a Vec<u8>, &'a Option<Bytes>)>> {
-    over: Peekable<I>,
-    under: Peekable<Scan<'a>>,
-}
-
-impl<'a, I: Iterator<Item = (&'a Vec<u8>, &'a Option<Bytes>)>> Iterator for Merged<'a, I> {
-    type Item = Result<(Bytes, Bytes), ViewError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            let Some((key, _)) = self.over.peek() else {
-                return self.under.next();
-            };
-            match self.under.peek() {
-                Some(Err(_)) => return self.under.next(),
-                Some(Ok((under, _))) if under[..] < key[..] => return self.under.next(),
-                Some(Ok((under, _))) if under[..] == key[..] => {
-                    self.under.next();
-                }
-                _ => {}
-            }
-            let (key, value) = self.over.next()?;
-            if let Some(value) = value {
-                return Some(Ok((Bytes::copy_from_slice(key), value.clone())));
-            }
-        }
+        let under = |to: &[u8]| match from < to {
+            true => self.under.last(space, from, to),
+            false => Ok(None),
+        };
+        merged::last(self.over.within(space, from, to).rev(), under, to)
     }
 }

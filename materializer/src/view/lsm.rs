@@ -1,4 +1,5 @@
-//! The view on disk. It uses fjall with five keyspaces, and one batch covers all of them.
+//! The view on disk. It uses fjall with five keyspaces, and one batch covers all of them. Small batches wait in memory,
+//! and are written together (`unwritten.rs`).
 //!
 //! The use of fjall here depends on how version 3.1.13 behaves when a disk fails (see its `worker_pool.rs`,
 //! `keyspace/mod.rs` and `db.rs`):
@@ -8,9 +9,12 @@
 //!   died. So every batch first waits until there is space ([`LsmView::make_room`]).
 //! - A commit, a read and a drop may each wait for the disk. So the async runtime may read only the remembered part of
 //!   a snapshot, and the database is closed on a separate thread when its last user drops it.
+use super::merged;
 use super::remembered::Remembered;
+use super::unwritten::{Change, Unwritten};
 use super::{
-    FirstRows, Keyspace, Layer, Read, STAMP_KEY, Scan, Snapshot, Stamp, View, ViewError, agree,
+    FirstRows, Keyspace, Layer, Read, STAMP_BYTES, STAMP_KEY, Scan, Snapshot, Stamp, View,
+    ViewError, agree,
 };
 use bytes::Bytes;
 use dfs_env::{DiskFailure, drop_on_thread, hold_thread};
@@ -36,6 +40,8 @@ const MEMTABLE_BYTES: u64 = 8 << 20;
 /// When the journals are this large, quiet keyspaces are flushed too, so that old journals can go. A start reads all
 /// journals, and may keep their rows in memory. fjall allows no smaller limit.
 const JOURNALS_BYTES: u64 = 64 << 20;
+/// The size of the batches that may wait in memory: some hundred new files. fjall takes them in a millisecond or two.
+const UNWRITTEN_BYTES_MAX: usize = 256 << 10;
 
 /// The maximum number of memtables in a keyspace that may wait to be flushed when a batch begins. A batch adds at
 /// most two, and fjall stops at 4.
@@ -59,21 +65,42 @@ const POISONED_MAX: u64 = 3;
 pub struct LsmView {
     store: Arc<Store>,
     newest: Mutex<Version>,
-    /// Locked from the moment when there is space until the batch is written.
-    writing: Mutex<()>,
+    /// The size of the batches that wait in memory. Locked from the moment when there is space until a batch is written.
+    writing: Mutex<usize>,
     /// Set if there was no space for too long. Then every write is refused until the store is opened again.
     stalled: AtomicBool,
+    /// Set after an error of fjall. Then no batch waits in memory, so that fjall can refuse it.
+    has_failed: AtomicBool,
     room_looks: u32,
     /// This file grows by one byte each time the store is found poisoned.
     poisoned: PathBuf,
 }
 
 /// The version of the store that a snapshot contains.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Version {
     stamp: Stamp,
     /// The number of this version, counted over all writes since the store was opened.
     number: u64,
+    base: Arc<Base>,
+}
+
+/// The rows of fjall after one write, and the batches until the next one. Fields are dropped in this order, so the
+/// snapshot is dropped before its store.
+struct Base {
+    snapshot: fjall::Snapshot,
+    unwritten: Unwritten,
+    store: Arc<Store>,
+}
+
+impl Base {
+    fn of(store: &Arc<Store>) -> Arc<Base> {
+        Arc::new(Base {
+            snapshot: store.database.snapshot(),
+            unwritten: Unwritten::default(),
+            store: store.clone(),
+        })
+    }
 }
 
 /// The open database. Its last user closes it, and this may be a read.
@@ -139,10 +166,15 @@ impl LsmView {
             damaged: AtomicBool::new(false),
         });
         let view = LsmView {
+            newest: Mutex::new(Version {
+                stamp,
+                number: 0,
+                base: Base::of(&store),
+            }),
             store,
-            newest: Mutex::new(Version { stamp, number: 0 }),
             writing: Mutex::default(),
             stalled: AtomicBool::new(false),
+            has_failed: AtomicBool::new(false),
             room_looks: ROOM_LOOKS,
             poisoned,
         };
@@ -159,7 +191,7 @@ impl LsmView {
     ///
     /// There are two waits, one for other writers and one for fjall's workers. Both have a limit, because the disk
     /// may not answer.
-    fn make_room(&self) -> Result<MutexGuard<'_, ()>, ViewError> {
+    fn make_room(&self) -> Result<MutexGuard<'_, usize>, ViewError> {
         let mut held = None;
         for _ in 0..self.room_looks {
             if self.stalled.load(Ordering::Relaxed) {
@@ -186,12 +218,65 @@ impl LsmView {
 
     /// Writes rows without a new version, so remembered rows remain valid. This is correct because [`View::end_load`]
     /// forgets them after a load, and because nobody reads rows that were deleted by `forget`.
-    fn write(&self, batch: fjall::OwnedWriteBatch) -> Result<(), ViewError> {
-        let _one = self.make_room()?;
-        batch.commit().map_err(|error| self.failed(&error))
+    fn write_unversioned(&self, writes: Vec<Change>) -> Result<(), ViewError> {
+        let mut waiting = self.make_room()?;
+        let before = self.newest.lock().clone();
+        // A load has no waiting batches, and must not get a stamp before its end.
+        let stamp = (*waiting > 0).then_some(before.stamp);
+        let base = self.write(&before.base, writes, stamp)?;
+        (self.newest.lock().base, *waiting) = (base, 0);
+        Ok(())
+    }
+
+    /// Writes the waiting batches, further writes and the stamp as one batch of fjall. The caller has made room.
+    fn write(
+        &self,
+        base: &Base,
+        mut writes: Vec<Change>,
+        stamp: Option<Stamp>,
+    ) -> Result<Arc<Base>, ViewError> {
+        // A batch of fjall has one sequence number, so it gets each key once. The stable sort keeps the newer write first.
+        writes.extend(base.unwritten.newest());
+        writes.sort_by(|a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
+        writes.dedup_by(|a, b| (a.0, &a.1) == (b.0, &b.1));
+        if let Some(stamp) = stamp {
+            let stamped = |space| (space, Bytes::from_static(STAMP_KEY), Some(stamp.encode()));
+            writes.extend(Keyspace::ALL.map(stamped));
+        }
+        let mut batch = self.store.database.batch();
+        for (space, key, value) in writes {
+            let space = &self.store.spaces[space as usize];
+            match value {
+                Some(value) => batch.insert(space, key, value),
+                None => batch.remove(space, key),
+            }
+        }
+        batch.commit().map_err(|error| self.failed(&error))?;
+        Ok(Base::of(&self.store))
+    }
+
+    /// Returns the lock for writing if a batch of this size can wait in memory.
+    fn room_in_memory(&self, bytes: usize) -> Option<MutexGuard<'_, usize>> {
+        let waiting = self.writing.try_lock()?;
+        let is_well =
+            !self.has_failed.load(Ordering::Relaxed) && !self.stalled.load(Ordering::Relaxed);
+        (is_well && *waiting + bytes <= UNWRITTEN_BYTES_MAX).then_some(waiting)
+    }
+
+    fn check_intact(&self) -> Result<(), ViewError> {
+        match self.store.damaged.load(Ordering::Relaxed) {
+            true => Err(ViewError::Format("a row could not be read".into())),
+            false => Ok(()),
+        }
+    }
+
+    fn sync(&self) -> Result<(), ViewError> {
+        let synced = self.store.database.persist(PersistMode::SyncAll);
+        synced.map_err(|error| self.failed(&error))
     }
 
     fn failed(&self, error: &fjall::Error) -> ViewError {
+        self.has_failed.store(true, Ordering::Relaxed);
         if matches!(error, fjall::Error::Poisoned) {
             let mut file = std::fs::File::options();
             let noted = file.create(true).append(true).open(&self.poisoned);
@@ -312,90 +397,80 @@ fn of(error: &fjall::Error) -> ViewError {
 
 impl View for LsmView {
     fn snapshot(&self) -> Snapshot {
-        // The lock covers both reads, so that the stamp belongs to the rows.
-        let newest = self.newest.lock();
-        let rows = Rows {
-            snapshot: self.store.database.snapshot(),
-            version: newest.number,
-            store: self.store.clone(),
-        };
-        Snapshot::new(newest.stamp, Arc::new(rows))
+        let newest = self.newest.lock().clone();
+        Snapshot::new(newest.stamp, Arc::new(newest))
     }
 
     fn commit(&self, layer: Layer, stamp: Stamp) -> Result<(), ViewError> {
-        let mut batch = self.store.database.batch();
-        let mut renewed = Vec::new();
-        for (space, key, value) in layer.into_writes() {
-            let key = Bytes::from(key);
-            if space.remembers(&key) {
-                renewed.push((space, key.clone(), value.clone()));
-            }
-            let space = &self.store.spaces[space as usize];
-            match value {
-                Some(value) => batch.insert(space, key, value),
-                None => batch.remove(space, key),
-            }
-        }
-        let encoded = stamp.encode();
-        for space in &self.store.spaces {
-            batch.insert(space, Bytes::from_static(STAMP_KEY), encoded.clone());
-        }
-        let remembered = &self.store.remembered;
-        let _one = self.make_room()?;
-        let mut newest = self.newest.lock();
-        newest.number += 1;
-        let number = newest.number;
+        let bytes = layer.bytes() + STAMP_BYTES;
+        let writes = layer.into_writes();
+        let writes: Vec<Change> = writes
+            .map(|(space, key, row)| (space, key.into(), row))
+            .collect();
+        let renewed = writes.iter().filter(|(space, key, _)| space.remembers(key));
+        let renewed: Vec<Change> = renewed.cloned().collect();
+        let in_memory = self.room_in_memory(bytes);
+        let fits = in_memory.is_some();
+        let mut waiting = in_memory.map_or_else(|| self.make_room(), Ok)?;
+        let before = self.newest.lock().clone();
+        let (number, remembered) = (before.number + 1, &self.store.remembered);
+        let base = if fits {
+            before.base.unwritten.add(writes, number);
+            before.base
+        } else {
+            self.write(&before.base, writes, Some(stamp))?
+        };
+        *waiting = if fits { *waiting + bytes } else { 0 };
         remembered.note(renewed.iter().map(|(_, key, _)| key), number);
-        batch.commit().map_err(|error| self.failed(&error))?;
-        newest.stamp = stamp;
-        drop(newest);
+        *self.newest.lock() = Version {
+            stamp,
+            number,
+            base,
+        };
         remembered.renew(renewed, number);
         Ok(())
     }
 
     fn persist(&self) -> Result<(), ViewError> {
-        if self.store.damaged.load(Ordering::Relaxed) {
-            return Err(ViewError::Format("a row could not be read".into()));
+        self.check_intact()?;
+        if self.writing.try_lock().is_none_or(|waiting| *waiting > 0) {
+            self.write_unversioned(Vec::new())?;
         }
-        let synced = self.store.database.persist(PersistMode::SyncAll);
-        synced.map_err(|error| self.failed(&error))
+        self.sync()
     }
 
     fn forget(&self, rows: Vec<(Keyspace, Bytes)>) -> Result<(), ViewError> {
-        let mut batch = self.store.database.batch();
-        for (space, key) in rows {
-            batch.remove(&self.store.spaces[space as usize], key);
-        }
-        self.write(batch)
+        let writes = rows.into_iter().map(|(space, key)| (space, key, None));
+        self.write_unversioned(writes.collect())
     }
 
     fn begin_load(&self) -> Result<(), ViewError> {
-        let _one = self.make_room()?;
+        self.check_intact()?;
+        let mut waiting = self.make_room()?;
         let mut newest = self.newest.lock();
         self.forget_remembered(&mut newest);
         // A start repeats every clear that is in the journal, and then holds all later rows in memory.
         let is_empty = |space: &fjall::Keyspace| space.is_empty().unwrap_or(false);
         let was_empty = self.store.spaces.iter().all(is_empty);
         self.mark_unfinished()?;
-        if was_empty {
-            return Ok(());
+        if !was_empty {
+            // The keyspace with the mark is cleared last. If a crash happens before that, the store does not count as
+            // complete.
+            for space in Keyspace::ALL.into_iter().rev() {
+                let cleared = self.store.spaces[space as usize].clear();
+                cleared.map_err(|error| self.failed(&error))?;
+            }
+            self.mark_unfinished()?;
         }
-        // The keyspace with the mark is cleared last. If a crash happens before that, the store does not count as
-        // complete.
-        for space in Keyspace::ALL.into_iter().rev() {
-            let cleared = self.store.spaces[space as usize].clear();
-            cleared.map_err(|error| self.failed(&error))?;
-        }
-        newest.stamp = Stamp::default();
-        self.mark_unfinished()
+        (newest.stamp, newest.base, *waiting) = (Stamp::default(), Base::of(&self.store), 0);
+        Ok(())
     }
 
     fn load(&self, rows: Vec<(Keyspace, Bytes, Bytes)>) -> Result<(), ViewError> {
-        let mut batch = self.store.database.batch();
-        for (space, key, value) in rows {
-            batch.insert(&self.store.spaces[space as usize], key, value);
-        }
-        self.write(batch)
+        let writes = rows
+            .into_iter()
+            .map(|(space, key, row)| (space, key, Some(row)));
+        self.write_unversioned(writes.collect())
     }
 
     fn end_load(&self, stamp: Stamp) -> Result<(), ViewError> {
@@ -423,36 +498,34 @@ impl LsmView {
         let marked =
             self.store.spaces[Keyspace::Head as usize].insert(STAMP_KEY, unfinished.encode());
         marked.map_err(|error| self.failed(&error))?;
-        self.persist()
+        self.sync()
     }
 }
 
-/// An immutable state. Fields are dropped in this order, so the snapshot is dropped before its store.
-struct Rows {
-    snapshot: fjall::Snapshot,
-    /// The number of the snapshot's [`Version`].
-    version: u64,
-    store: Arc<Store>,
-}
-
-impl Read for Rows {
+impl Read for Version {
     fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
         if let Some(value) = self.get_remembered(space, key) {
             return Ok(value);
         }
-        let value = self.snapshot.get(&self.store.spaces[space as usize], key);
-        let value = value.map_err(|error| self.store.met(&error))?;
+        let (base, store) = (&self.base, &self.base.store);
+        let value = match base.unwritten.get(space, key, self.number) {
+            Some(value) => value,
+            None => {
+                let value = base.snapshot.get(&store.spaces[space as usize], key);
+                value.map_err(|error| store.met(&error))?.map(Bytes::from)
+            }
+        };
         if space.remembers(key) {
-            let remembered = &self.store.remembered;
-            remembered.saw(space, key, value.as_deref(), self.version);
+            let remembered = &store.remembered;
+            remembered.saw(space, key, value.as_deref(), self.number);
         }
-        Ok(value.map(Bytes::from))
+        Ok(value)
     }
 
     fn get_remembered(&self, space: Keyspace, key: &[u8]) -> Option<Option<Bytes>> {
-        let remembered = &self.store.remembered;
+        let remembered = &self.base.store.remembered;
         let is_kept = space.remembers(key);
-        let get = || remembered.get(space, key, self.version);
+        let get = || remembered.get(space, key, self.number);
         is_kept.then(get).flatten()
     }
 
@@ -460,14 +533,14 @@ impl Read for Rows {
         if from >= to {
             return Box::new(std::iter::empty());
         }
-        let rows = self
-            .snapshot
-            .range(&self.store.spaces[space as usize], from..to);
-        let rows = rows.map(|guard| self.store.row(guard));
+        let (base, store) = (&self.base, &self.base.store);
+        let rows = base.snapshot.range(&store.spaces[space as usize], from..to);
+        let rows = Box::new(rows.map(|guard| store.row(guard)));
+        let rows = merged::scan(base.unwritten.ascending(space, from, to, self.number), rows);
         if space != Keyspace::Head {
-            return Box::new(rows);
+            return rows;
         }
-        self.store.remembered.watch(rows, from, to, self.version)
+        store.remembered.watch(rows, from, to, self.number)
     }
 
     fn scan_remembered<'a>(
@@ -477,7 +550,7 @@ impl Read for Rows {
         to: &[u8],
     ) -> Option<FirstRows<'a>> {
         (space == Keyspace::Head)
-            .then(|| self.store.remembered.scan(from, to, self.version))
+            .then(|| self.base.store.remembered.scan(from, to, self.number))
             .flatten()
     }
 
@@ -487,13 +560,16 @@ impl Read for Rows {
         from: &[u8],
         to: &[u8],
     ) -> Result<Option<(Bytes, Bytes)>, ViewError> {
-        if from >= to {
-            return Ok(None);
-        }
-        let space = &self.store.spaces[space as usize];
-        let mut rows = self.snapshot.range(space, from..to);
-        let last = rows.next_back().map(|guard| self.store.row(guard));
-        last.transpose()
+        let (base, store) = (&self.base, &self.base.store);
+        let stored = |to: &[u8]| {
+            if from >= to {
+                return Ok(None);
+            }
+            let mut rows = base.snapshot.range(&store.spaces[space as usize], from..to);
+            rows.next_back().map(|guard| store.row(guard)).transpose()
+        };
+        let writes = base.unwritten.descending(space, from, to, self.number);
+        merged::last(writes, stored, to)
     }
 }
 

@@ -8,8 +8,10 @@ mod in_memory;
 mod layer;
 mod lsm;
 mod memory;
+mod merged;
 mod pages;
 mod remembered;
+mod unwritten;
 mod written;
 
 #[cfg(test)]
@@ -89,7 +91,7 @@ pub struct Stamp {
 
 const STAMP_FORMAT: u8 = 1;
 const STAMP_BYTES: usize = 33;
-/// This key is larger than all keys of rows, so that no scan finds it.
+/// This key is larger than all keys of rows, so that no scan finds it. Its row may be older than [`Snapshot::stamp`].
 pub(crate) const STAMP_KEY: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xffstamp";
 
 /// Reads of files need the rows of blocks whose keys begin with these bytes. So these rows are kept in memory
@@ -252,8 +254,8 @@ impl Read for Snapshot {
 pub trait View: Send + Sync {
     /// Returns the state after the last batch.
     fn snapshot(&self) -> Snapshot;
-    /// Applies all writes of the layer and the stamp, or nothing. They are visible immediately, but durable only
-    /// after `persist`.
+    /// Applies all writes of the layer and the stamp, or nothing. They are visible immediately, but survive the
+    /// end of the process, or of this view, only after `persist`.
     fn commit(&self, batch: Layer, stamp: Stamp) -> Result<(), ViewError>;
     /// Makes every batch committed before this call durable. Blocks on the disk.
     fn persist(&self) -> Result<(), ViewError>;

@@ -4,9 +4,9 @@ use super::pages::{Page, Pages};
 use super::written::Written;
 use super::{FirstRows, Keyspace, Scan, ViewError};
 use bytes::Bytes;
+use foldhash::quality::RandomState;
 use quick_cache::Weighter;
 use quick_cache::sync::{Cache, DefaultLifecycle};
-use std::hash::RandomState;
 use std::sync::Arc;
 
 /// The maximum size of all keys and values, including the memory that is needed to find them.
@@ -62,7 +62,7 @@ impl Remembered {
     pub(super) fn new() -> Remembered {
         let rows = |bytes: u64| {
             let items = (bytes / BYTES_USUAL) as usize;
-            let (hasher, lifecycle) = (RandomState::new(), DefaultLifecycle::default());
+            let (hasher, lifecycle) = (RandomState::default(), DefaultLifecycle::default());
             Cache::with(items, bytes, ByBytes, hasher, lifecycle)
         };
         Remembered {
