@@ -122,6 +122,9 @@ async fn converse(lane: &Arc<Lane>, unit: usize) -> Result<(), Refusal> {
 
 /// Lets tasks run that are about to append. One cut wakes many callers, and their next records are then sent together.
 async fn gather(lane: &Lane) {
+    if !lane.with(|machine| machine.is_due()) {
+        return; // a frame that another stream has frozen is sent at once
+    }
     let gathered = || lane.with(|machine| machine.gathered());
     let mut before = gathered();
     for _ in 0..TURNS_MAX {

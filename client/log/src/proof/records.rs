@@ -10,8 +10,10 @@ use super::leaf::Leaf;
 use crate::follower::Follower;
 use crate::shared_log::{Event, FrameAt, Lsn, SharedLog};
 
-/// Other tasks get their turn after this many records, because the caller hashes each of them.
-const YIELD_EVERY: u64 = 256;
+/// Other tasks get their turn after this many bytes, because the caller hashes them. That takes about 0.1 ms.
+const TURN_BYTES: usize = 128 << 10;
+/// Each record counts this much more, so that a turn of short ones ends too.
+const RECORD_COST_BYTES: usize = 256;
 
 /// A record that is not decoded.
 #[derive(Clone, Debug)]
@@ -38,6 +40,8 @@ pub struct Records {
     left: Range<Lsn>,
     frames: VecDeque<FrameAt>,
     ready: VecDeque<StoredRecord>,
+    /// The bytes that were returned in this turn.
+    turn_bytes: usize,
 }
 
 impl Records {
@@ -49,12 +53,14 @@ impl Records {
             left: lsns,
             frames: VecDeque::new(),
             ready: VecDeque::new(),
+            turn_bytes: 0,
         })
     }
 
     /// Returns the next record, or `None` after the last. It waits for units that are away.
     pub async fn read(&mut self) -> Result<Option<StoredRecord>, Refusal> {
-        if self.left.start.is_multiple_of(YIELD_EVERY) {
+        if self.turn_bytes >= TURN_BYTES {
+            self.turn_bytes = 0;
             tokio::task::yield_now().await;
         }
         while !self.left.is_empty() {
@@ -64,6 +70,7 @@ impl Records {
                 Some(record) if record.lsn < lsn => {}
                 Some(record) if record.lsn == lsn => {
                     self.left.start += 1;
+                    self.turn_bytes += record.bytes.len() + RECORD_COST_BYTES;
                     return Ok(Some(record));
                 }
                 Some(_) => {
