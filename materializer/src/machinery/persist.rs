@@ -36,6 +36,8 @@ pub(crate) async fn run(hub: Arc<RoleHub>, view: Arc<dyn View>, disk: Option<Arc
             }
         }
         looks += 1;
+        // This is read first, so that the state with which it has caught up is made durable below.
+        let has_caught_up = hub.standing.load().role != ShardRole::CatchingUp;
         let applied = hub.published.applied_lsn();
         let is_behind = applied > hub.durable_lsn.load(Ordering::Relaxed);
         // An idle store is checked too, because it may have failed in the background, or during a read.
@@ -47,7 +49,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>, view: Arc<dyn View>, disk: Option<Arc
         if hub.handover.is_unproven() {
             hub.prove_store().await;
         }
-        if !is_whole && hub.standing.load().role != ShardRole::CatchingUp {
+        if !is_whole && has_caught_up {
             is_whole = note_whole(&hub).await;
         }
     }

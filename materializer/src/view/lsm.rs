@@ -1,5 +1,5 @@
 //! The view on disk. It uses fjall with five keyspaces, and one batch covers all of them. Small batches wait in memory,
-//! and are written together (`unwritten.rs`).
+//! and are written together (`write_buffer.rs`).
 //!
 //! The use of fjall here depends on how version 3.1.13 behaves when a disk fails (see its `worker_pool.rs`,
 //! `keyspace/mod.rs` and `db.rs`):
@@ -11,7 +11,7 @@
 //!   a snapshot, and the database is closed on a separate thread when its last user drops it.
 use super::merged;
 use super::remembered::Remembered;
-use super::unwritten::{Change, Unwritten};
+use super::write_buffer::{Change, WriteBuffer};
 use super::{
     FirstRows, Keyspace, Layer, Read, STAMP_BYTES, STAMP_KEY, Scan, Snapshot, Stamp, View,
     ViewError, agree,
@@ -41,7 +41,7 @@ const MEMTABLE_BYTES: u64 = 8 << 20;
 /// journals, and may keep their rows in memory. fjall allows no smaller limit.
 const JOURNALS_BYTES: u64 = 64 << 20;
 /// The size of the batches that may wait in memory: some hundred new files. fjall takes them in a millisecond or two.
-const UNWRITTEN_BYTES_MAX: usize = 256 << 10;
+const BUFFER_BYTES_MAX: usize = 256 << 10;
 
 /// The maximum number of memtables in a keyspace that may wait to be flushed when a batch begins. A batch adds at
 /// most two, and fjall stops at 4.
@@ -65,11 +65,11 @@ const POISONED_MAX: u64 = 3;
 pub struct LsmView {
     store: Arc<Store>,
     newest: Mutex<Version>,
-    /// The size of the batches that wait in memory. Locked from the moment when there is space until a batch is written.
-    writing: Mutex<usize>,
+    /// Locked from the moment when there is space until the batch is written.
+    writing: Mutex<()>,
     /// Set if there was no space for too long. Then every write is refused until the store is opened again.
     stalled: AtomicBool,
-    /// Set after an error of fjall. Then no batch waits in memory, so that fjall can refuse it.
+    /// After an error, batches go straight to fjall, so that the caller sees the failure.
     has_failed: AtomicBool,
     room_looks: u32,
     /// This file grows by one byte each time the store is found poisoned.
@@ -89,7 +89,7 @@ struct Version {
 /// snapshot is dropped before its store.
 struct Base {
     snapshot: fjall::Snapshot,
-    unwritten: Unwritten,
+    buffer: WriteBuffer,
     store: Arc<Store>,
 }
 
@@ -97,7 +97,7 @@ impl Base {
     fn of(store: &Arc<Store>) -> Arc<Base> {
         Arc::new(Base {
             snapshot: store.database.snapshot(),
-            unwritten: Unwritten::default(),
+            buffer: WriteBuffer::default(),
             store: store.clone(),
         })
     }
@@ -191,7 +191,7 @@ impl LsmView {
     ///
     /// There are two waits, one for other writers and one for fjall's workers. Both have a limit, because the disk
     /// may not answer.
-    fn make_room(&self) -> Result<MutexGuard<'_, usize>, ViewError> {
+    fn make_room(&self) -> Result<MutexGuard<'_, ()>, ViewError> {
         let mut held = None;
         for _ in 0..self.room_looks {
             if self.stalled.load(Ordering::Relaxed) {
@@ -219,12 +219,12 @@ impl LsmView {
     /// Writes rows without a new version, so remembered rows remain valid. This is correct because [`View::end_load`]
     /// forgets them after a load, and because nobody reads rows that were deleted by `forget`.
     fn write_unversioned(&self, writes: Vec<Change>) -> Result<(), ViewError> {
-        let mut waiting = self.make_room()?;
+        let _one = self.make_room()?;
         let before = self.newest.lock().clone();
         // A load has no waiting batches, and must not get a stamp before its end.
-        let stamp = (*waiting > 0).then_some(before.stamp);
+        let stamp = (before.base.buffer.bytes() > 0).then_some(before.stamp);
         let base = self.write(&before.base, writes, stamp)?;
-        (self.newest.lock().base, *waiting) = (base, 0);
+        self.newest.lock().base = base;
         Ok(())
     }
 
@@ -236,9 +236,9 @@ impl LsmView {
         stamp: Option<Stamp>,
     ) -> Result<Arc<Base>, ViewError> {
         // A batch of fjall has one sequence number, so it gets each key once. The stable sort keeps the newer write first.
-        writes.extend(base.unwritten.newest());
-        writes.sort_by(|a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
-        writes.dedup_by(|a, b| (a.0, &a.1) == (b.0, &b.1));
+        writes.extend(base.buffer.newest());
+        writes.sort_by(|a, b| row_of(a).cmp(&row_of(b)));
+        writes.dedup_by(|a, b| row_of(a) == row_of(b));
         if let Some(stamp) = stamp {
             let stamped = |space| (space, Bytes::from_static(STAMP_KEY), Some(stamp.encode()));
             writes.extend(Keyspace::ALL.map(stamped));
@@ -256,11 +256,15 @@ impl LsmView {
     }
 
     /// Returns the lock for writing if a batch of this size can wait in memory.
-    fn room_in_memory(&self, bytes: usize) -> Option<MutexGuard<'_, usize>> {
-        let waiting = self.writing.try_lock()?;
+    fn room_in_memory(&self, bytes: usize) -> Option<MutexGuard<'_, ()>> {
+        let one = self.writing.try_lock()?;
         let is_well =
             !self.has_failed.load(Ordering::Relaxed) && !self.stalled.load(Ordering::Relaxed);
-        (is_well && *waiting + bytes <= UNWRITTEN_BYTES_MAX).then_some(waiting)
+        (is_well && self.buffered_bytes() + bytes <= BUFFER_BYTES_MAX).then_some(one)
+    }
+
+    fn buffered_bytes(&self) -> usize {
+        self.newest.lock().base.buffer.bytes()
     }
 
     fn check_intact(&self) -> Result<(), ViewError> {
@@ -302,6 +306,11 @@ impl LsmView {
             tracing::debug!(%error, "the store will be read completely once more");
         }
     }
+}
+
+fn row_of(change: &Change) -> (Keyspace, &Bytes) {
+    let (space, key, _) = change;
+    (*space, key)
 }
 
 /// Returns whether another batch could make fjall wait for its workers.
@@ -409,18 +418,17 @@ impl View for LsmView {
             .collect();
         let renewed = writes.iter().filter(|(space, key, _)| space.remembers(key));
         let renewed: Vec<Change> = renewed.cloned().collect();
-        let in_memory = self.room_in_memory(bytes);
-        let fits = in_memory.is_some();
-        let mut waiting = in_memory.map_or_else(|| self.make_room(), Ok)?;
+        let room = self.room_in_memory(bytes);
+        let fits = room.is_some();
+        let _one = room.map_or_else(|| self.make_room(), Ok)?;
         let before = self.newest.lock().clone();
         let (number, remembered) = (before.number + 1, &self.store.remembered);
         let base = if fits {
-            before.base.unwritten.add(writes, number);
+            before.base.buffer.add(writes, number, bytes);
             before.base
         } else {
             self.write(&before.base, writes, Some(stamp))?
         };
-        *waiting = if fits { *waiting + bytes } else { 0 };
         remembered.note(renewed.iter().map(|(_, key, _)| key), number);
         *self.newest.lock() = Version {
             stamp,
@@ -433,7 +441,10 @@ impl View for LsmView {
 
     fn persist(&self) -> Result<(), ViewError> {
         self.check_intact()?;
-        if self.writing.try_lock().is_none_or(|waiting| *waiting > 0) {
+        if self.buffered_bytes() > 0 {
+            if self.store.spaces.iter().any(is_busy) {
+                self.sync()?; // a stop may not wait until there is room, and then keeps at least this much
+            }
             self.write_unversioned(Vec::new())?;
         }
         self.sync()
@@ -446,8 +457,10 @@ impl View for LsmView {
 
     fn begin_load(&self) -> Result<(), ViewError> {
         self.check_intact()?;
-        let mut waiting = self.make_room()?;
+        let _one = self.make_room()?;
         let mut newest = self.newest.lock();
+        // The waiting batches are dropped first: their stamp must not replace the mark if the rest fails.
+        (newest.stamp, newest.base) = (Stamp::default(), Base::of(&self.store));
         self.forget_remembered(&mut newest);
         // A start repeats every clear that is in the journal, and then holds all later rows in memory.
         let is_empty = |space: &fjall::Keyspace| space.is_empty().unwrap_or(false);
@@ -462,7 +475,7 @@ impl View for LsmView {
             }
             self.mark_unfinished()?;
         }
-        (newest.stamp, newest.base, *waiting) = (Stamp::default(), Base::of(&self.store), 0);
+        newest.base = Base::of(&self.store);
         Ok(())
     }
 
@@ -508,7 +521,7 @@ impl Read for Version {
             return Ok(value);
         }
         let (base, store) = (&self.base, &self.base.store);
-        let value = match base.unwritten.get(space, key, self.number) {
+        let value = match base.buffer.get(space, key, self.number) {
             Some(value) => value,
             None => {
                 let value = base.snapshot.get(&store.spaces[space as usize], key);
@@ -536,7 +549,7 @@ impl Read for Version {
         let (base, store) = (&self.base, &self.base.store);
         let rows = base.snapshot.range(&store.spaces[space as usize], from..to);
         let rows = Box::new(rows.map(|guard| store.row(guard)));
-        let rows = merged::scan(base.unwritten.ascending(space, from, to, self.number), rows);
+        let rows = merged::scan(base.buffer.ascending(space, from, to, self.number), rows);
         if space != Keyspace::Head {
             return rows;
         }
@@ -568,7 +581,7 @@ impl Read for Version {
             let mut rows = base.snapshot.range(&store.spaces[space as usize], from..to);
             rows.next_back().map(|guard| store.row(guard)).transpose()
         };
-        let writes = base.unwritten.descending(space, from, to, self.number);
+        let writes = base.buffer.descending(space, from, to, self.number);
         merged::last(writes, stored, to)
     }
 }

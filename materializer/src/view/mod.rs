@@ -11,11 +11,13 @@ mod memory;
 mod merged;
 mod pages;
 mod remembered;
-mod unwritten;
+mod write_buffer;
 mod written;
 
 #[cfg(test)]
 mod contract;
+#[cfg(test)]
+mod properties;
 
 pub(crate) use in_memory::InMemory;
 pub use layer::{Layer, Layered};

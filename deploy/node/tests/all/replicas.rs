@@ -283,6 +283,10 @@ async fn a_damaged_replica_is_found_and_begins_anew() {
     let agreed = replicas.agreed_above(0).await;
     let first = replicas.primary().await;
     let odd = first % 3 + 1;
+    let are_on_disk = |all: &[v1::MaterializerStatusAnswer]| {
+        all.iter().all(|status| status.durable_lsn >= agreed)
+    };
+    replicas.until("no durable state", are_on_disk).await;
     replicas.kill(odd).await;
     damage(&replicas.store(odd));
     replicas.start_one(odd).await;

@@ -9,13 +9,15 @@ use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Bound;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A [`Write`] with its keyspace.
 pub(super) type Change = (Keyspace, Bytes, Option<Bytes>);
 
 #[derive(Default)]
-pub(super) struct Unwritten {
+pub(super) struct WriteBuffer {
     spaces: RwLock<[BTreeMap<Bytes, Values>; 5]>,
+    bytes: AtomicUsize,
 }
 
 /// The values of a key. Most keys have only one, which needs no allocation.
@@ -41,9 +43,15 @@ impl Values {
     }
 }
 
-impl Unwritten {
-    /// Adds a batch. Its version must be above that of all earlier ones.
-    pub(super) fn add(&self, writes: Vec<Change>, version: u64) {
+impl WriteBuffer {
+    /// Returns the size of all batches.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Adds a batch of this size. Its version must be above that of all earlier ones.
+    pub(super) fn add(&self, writes: Vec<Change>, version: u64, bytes: usize) {
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
         let mut spaces = self.spaces.write();
         for (space, key, row) in writes {
             let newest = Value { version, row };
