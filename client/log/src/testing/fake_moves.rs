@@ -86,7 +86,11 @@ impl State {
                 successor: successor.cloned(),
             });
         }
-        let next = self.next_stripe(&lane, &request.avoid_units);
+        let mut next = self.next_stripe(&lane, &request.avoid_units);
+        if lane.sealed {
+            // Its units refuse frames because of the seal, so its owner may complain about all of them.
+            next = next.or_else(|| self.next_stripe(&lane, &[]));
+        }
         let stripe = next.ok_or_else(|| Refusal::new(Code::NotYet, what, "nowhere to go"))?;
         if !self.seals_late {
             self.seal(request.lane);
