@@ -24,18 +24,23 @@ pub struct Placing {
 impl Placing {
     /// The normal case comes first. All others are compared with it.
     pub const ALL: [Placing; 4] = [
-        Placing::of(false, false),
-        Placing::of(false, true),
-        Placing::of(true, false),
-        Placing::of(true, true),
-    ];
-
-    const fn of(units_in_memory: bool, journal_in_memory: bool) -> Placing {
         Placing {
-            units_in_memory,
-            journal_in_memory,
-        }
-    }
+            units_in_memory: false,
+            journal_in_memory: false,
+        },
+        Placing {
+            units_in_memory: false,
+            journal_in_memory: true,
+        },
+        Placing {
+            units_in_memory: true,
+            journal_in_memory: false,
+        },
+        Placing {
+            units_in_memory: true,
+            journal_in_memory: true,
+        },
+    ];
 
     pub fn as_str(self) -> &'static str {
         match (self.units_in_memory, self.journal_in_memory) {

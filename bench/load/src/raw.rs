@@ -143,11 +143,12 @@ async fn together(env: &Env, files: &[RoleFile], length: Duration) -> Result<His
 }
 
 async fn in_series(env: &Env, files: &[RoleFile], length: Duration) -> Result<Histogram<u64>> {
+    let (journal, units) = files.split_first().expect("there is a journal");
     let (mut all, begin) = (latencies()?, env.now());
     while env.now() - begin < length {
         let (before, nth) = (env.now(), all.len());
-        try_join_all(files[1..].iter().map(|unit| unit.append(nth))).await?;
-        files[0].append(nth).await?;
+        try_join_all(units.iter().map(|unit| unit.append(nth))).await?;
+        journal.append(nth).await?;
         all.saturating_record((env.now() - before).as_micros() as u64);
     }
     Ok(all)

@@ -130,6 +130,7 @@ fn config(name: &str, cluster: &Cluster) -> NodeConfig {
         voters: 1,
         units: 1,
         rack: String::new(),
+        direct_io: true,
         rank,
         insecure: false,
         tls: dfs_node::config::TlsConfig::default(),

@@ -17,7 +17,7 @@ use crate::disk::PAGE_BYTES;
 const PAGE: usize = PAGE_BYTES as usize;
 
 thread_local! {
-    /// The device needs aligned memory. Each write uses the same, which needs no new pages.
+    /// Writes reuse this aligned buffer to avoid page faults.
     static ALIGNED: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -28,11 +28,15 @@ pub(crate) fn is_supported(file: &File) -> bool {
     found.is_ok_and(|it| fits(it.stx_dio_mem_align) && fits(it.stx_dio_offset_align))
 }
 
+/// Returns the link to an open file.
+pub(crate) fn path_of(file: &File) -> String {
+    format!("/proc/self/fd/{}", file.as_raw_fd())
+}
+
 /// Opens the file again for one call. To keep it open would double the descriptors of a large disk.
 fn reopen(file: &File, access: OFlags) -> Option<OwnedFd> {
-    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
     let flags = access | OFlags::DIRECT | OFlags::CLOEXEC;
-    rustix::fs::open(path, flags, Mode::empty()).ok()
+    rustix::fs::open(path_of(file), flags, Mode::empty()).ok()
 }
 
 /// Makes space for `len` more bytes, and pads the empty buffer so that they begin at a page. Returns their position.

@@ -1,7 +1,7 @@
 //! The real disk: a directory, a lock (flock) on it, and one thread that does all writes.
 //!
-//! Reads do not wait for writes. Data in the page cache is read at once on the caller's thread (`RWF_NOWAIT`), and
-//! the rest on tokio's pool of blocking threads.
+//! Reads do not wait for that thread. Data in the page cache is read at once on the caller's thread (`RWF_NOWAIT`), and
+//! the rest on tokio's pool of blocking threads. The kernel may let a direct read wait for a write to the same file.
 //!
 //! Ordinary writes use the page cache. Linux reports a failed write-back once, at the next fsync, and then
 //! treats the pages as clean. So a file whose sync has failed is never synced again (ENV-E4), and its pages are dropped
@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use rustix::fs::{Advice, FallocateFlags, FlockOperation, SeekFrom};
+use rustix::fs::{Advice, AtFlags, FallocateFlags, FlockOperation, SeekFrom, StatxFlags};
 use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
 
 use crate::direct;
@@ -377,9 +377,26 @@ async fn in_pool<T: Send + 'static>(
     ended.unwrap_or_else(|_| Err(stale_handle()))
 }
 
+/// A removed file can still be written and synced, but its bytes are lost when it is closed.
+fn check_named(file: &File) -> io::Result<()> {
+    // A question about the times would make the next write change the inode.
+    let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
+    let found = rustix::fs::statx(file, "", flags, StatxFlags::NLINK);
+    if !found.is_ok_and(|found| found.stx_nlink == 0) {
+        return Ok(());
+    }
+    // Some file systems of FUSE never count links, so the kernel must confirm it.
+    let path = fs::read_link(direct::path_of(file)).unwrap_or_default();
+    if path.as_os_str().is_empty() || !matches!(path.try_exists(), Ok(false)) {
+        return Ok(());
+    }
+    let why = format!("{} was removed while it was in use", path.display());
+    Err(io::Error::new(ErrorKind::NotFound, why))
+}
+
 fn sync_once(file: &File, failed: &FailedSync) -> io::Result<()> {
     failed.check()?;
-    let synced = file.sync_data();
+    let synced = file.sync_data().and_then(|()| check_named(file));
     if let Err(error) = &synced {
         failed.set(error);
         // If the cache cannot be dropped, nothing is worse than before. The caller gets the error of the sync.
@@ -541,6 +558,10 @@ impl DiskFile for OpenFile {
             read.map(|()| buf.into())
         };
         in_pool(read).await
+    }
+
+    fn has_direct_io(&self) -> bool {
+        self.has_direct_io
     }
 
     async fn read_direct(&self, offset: u64, len: usize) -> io::Result<Bytes> {

@@ -110,7 +110,13 @@ pub trait DiskFile: Send + Sync {
         self.read_at(offset, len).await
     }
 
-    /// Reads like `read_at`, and adds nothing to the page cache if the file system has direct I/O.
+    /// Returns whether the file system has direct I/O.
+    fn has_direct_io(&self) -> bool {
+        false
+    }
+
+    /// Reads like `read_at`, and adds nothing to the page cache if the file system has direct I/O. Otherwise the cache
+    /// may answer, so use `read_device` to look for damage.
     async fn read_direct(&self, offset: u64, len: usize) -> io::Result<Bytes> {
         self.read_at(offset, len).await
     }
@@ -124,7 +130,8 @@ pub trait DiskFile: Send + Sync {
     /// Writes the buffers one after the other, and extends the file if necessary. This does not make them durable.
     async fn write_at(&self, offset: u64, bufs: Vec<Bytes>) -> io::Result<()>;
 
-    /// Makes all earlier writes durable (fdatasync: content and length).
+    /// Makes all earlier writes durable (fdatasync: content and length). A real disk returns `NotFound` if the file was
+    /// removed.
     async fn sync_data(&self) -> io::Result<()>;
 
     /// Does `write_at`, then `sync_data`, as one request.
@@ -160,7 +167,7 @@ pub trait DiskFile: Send + Sync {
 pub const PAGE_BYTES: u64 = 4096;
 
 /// Keeps the first `len` bytes in the buffers of a write, and returns the rest.
-pub fn split_buffers(bufs: &mut Vec<Bytes>, mut len: usize) -> Vec<Bytes> {
+pub fn split_buffers(bufs: &mut [Bytes], mut len: usize) -> Vec<Bytes> {
     let rest = bufs.iter_mut().filter_map(|buf| {
         let kept = len.min(buf.len());
         len -= kept;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use dfs_env::{Backoff, Env};
 use dfs_rpc::access::capability::concerns_caller;
-use dfs_wire::limits::PART_BYTES_MAX;
+use dfs_wire::limits::is_long_extent;
 use dfs_wire::{Refusal, v1};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -31,7 +31,7 @@ const BACKOFF: Backoff = Backoff {
 /// A store is late if it takes three times as long as that of the other units, and this time. Disks sync files in
 /// batches, so some stores take longer than others.
 const STORE_LATE: Duration = Duration::from_millis(50);
-/// The preferred member for a long extent is passed over only while this client has so many loads there.
+/// For a long extent, the running loads of the members are compared in steps of this size.
 const LONG_LOADS_ALIKE: usize = 4;
 
 /// How well a unit answers. A lower one is asked first.
@@ -110,6 +110,13 @@ impl State {
     }
 }
 
+/// Returns the place of the preferred member. The golden ratio spreads the extents of a file evenly, also if a group has
+/// only every third or fourth of them.
+fn preferred(id: v1::ExtentId, members: usize) -> usize {
+    let number = id.session.wrapping_add(id.counter) as u32;
+    ((u64::from(number.wrapping_mul(0x9e37_79b9)) * members as u64) >> 32) as usize
+}
+
 impl Health {
     pub(crate) fn new(env: Env) -> Health {
         Health {
@@ -127,17 +134,13 @@ impl Health {
         let now = self.env.now();
         let mut state = self.state.lock();
         state.turn = state.turn.wrapping_add(1);
-        let (turn, loads_alike) = match extent.extent {
-            Some(id) if extent.stored_length as usize > PART_BYTES_MAX => (
-                id.session.wrapping_add(id.counter) as usize,
-                LONG_LOADS_ALIKE,
-            ),
-            _ => (state.turn, 1),
+        let (first, loads_alike) = match extent.extent {
+            Some(id) if is_long_extent(extent.stored_length) => {
+                (preferred(id, members.len()), LONG_LOADS_ALIKE)
+            }
+            _ => (state.turn % members.len().max(1), 1),
         };
-        if !members.is_empty() {
-            let turn = turn % members.len();
-            members.rotate_left(turn);
-        }
+        members.rotate_left(first);
         members.sort_by_key(|member| {
             let loads = state.units.get(&member.unit_id).map_or(0, |u| u.loads);
             (

@@ -37,6 +37,12 @@ pub const SHARDS_MAX: u32 = 32;
 pub const BLOCK_BYTES: usize = 64 << 10;
 /// The data in one part of a Store or Load.
 pub const PART_BYTES_MAX: usize = 1 << 20;
+
+/// Returns whether a copy or a shard needs several parts. Log units keep those out of the page cache at first.
+pub fn is_long_extent(stored_bytes: u32) -> bool {
+    stored_bytes as usize > PART_BYTES_MAX
+}
+
 /// By default, contents up to this size are stored in the record.
 pub const INLINE_BYTES_DEFAULT: usize = 16 << 10;
 /// The largest value that [`INLINE_BYTES_DEFAULT`] can be changed to.

@@ -8,17 +8,17 @@ use dfs_env::{DiskFailure, DiskFile};
 use dfs_rpc::metrics::Tally;
 use dfs_rpc::roles::Answers;
 use dfs_wire::frame::crc32c;
-use dfs_wire::limits::{BLOCK_BYTES, PART_BYTES_MAX};
+use dfs_wire::limits::{BLOCK_BYTES, PART_BYTES_MAX, is_long_extent};
 use dfs_wire::v1::load_part::Part;
 use dfs_wire::{Code, Refusal, v1};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::extents::assemble::Encoded;
 use crate::extents::cipher::Envelope;
+use crate::extents::direct_io::DirectIo;
 use crate::extents::index::{Id, Index, name};
 use crate::extents::layout::{BEGIN_BYTES, Placed};
 use crate::extents::open::{read_data, read_tail};
-use crate::extents::page_cache::PageCache;
 use crate::extents::store::Extents;
 use crate::extents::waiting::Waiting;
 
@@ -47,7 +47,7 @@ struct Reading {
 pub(crate) struct Loads {
     pub(crate) index: Index,
     pub(crate) waiting: Waiting,
-    pub(crate) page_cache: Arc<PageCache>,
+    pub(crate) direct_io: Arc<DirectIo>,
     pub(crate) bytes: Arc<Tally>,
     /// The number of damaged copies that were found because somebody could not read them.
     pub(crate) found_damaged: Arc<Tally>,
@@ -212,8 +212,8 @@ impl Reading {
             Some(data) => data,
             None => {
                 let waits = loads.waiting.begin();
-                let (len, is_long) = (end - start, self.length as usize > PART_BYTES_MAX);
-                let read = match is_long && loads.page_cache.bypasses(self.file_no, at, len) {
+                let (len, is_long) = (end - start, is_long_extent(self.length));
+                let read = match is_long && loads.direct_io.bypasses(self.file_no, at, len) {
                     true => self.file.read_direct(at, len).await,
                     false => self.file.read_at(at, len).await,
                 };

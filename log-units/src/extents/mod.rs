@@ -4,7 +4,7 @@
 //! - `index.rs`: records which extents are held; `open.rs`: rebuilds the index after a restart
 //! - `writer.rs`: assigns space to extents, and makes one fdatasync for all that wait (LOG-U2); `free_space.rs`: tracks
 //!   the free space of the disk
-//! - `store.rs`, `load.rs`: store and load extents; `page_cache.rs`: decides which of them bypass the page cache
+//! - `store.rs`, `load.rs`: store and load extents; `direct_io.rs`: decides which of them bypass the page cache
 //! - `assemble.rs`: builds whole extents from the shards of a group, for clients that do not know shards; `load_slots.rs`:
 //!   limits how many are built at the same time; `shard_search.rs`: finds shards that have moved; `decoded.rs`: keeps the
 //!   extents that were decompressed last
@@ -15,6 +15,7 @@ pub(crate) mod assemble;
 pub(crate) mod cipher;
 pub(crate) mod decoded;
 pub(crate) mod delete;
+pub(crate) mod direct_io;
 pub(crate) mod free_space;
 pub(crate) mod index;
 pub(crate) mod layout;
@@ -22,7 +23,6 @@ pub(crate) mod load;
 pub(crate) mod load_slots;
 pub(crate) mod mend;
 pub(crate) mod open;
-pub(crate) mod page_cache;
 pub(crate) mod report;
 pub(crate) mod scrub;
 pub(crate) mod shard_search;

@@ -2,7 +2,7 @@
 //!
 //! A pass reads each copy from the device in the order of the disk: its header, its data, its checksums. A damaged copy
 //! is reported like any other change, so the primary asks the unit to fetch it again (`report.rs`, `mend.rs`). Copies that are
-//! stored during a pass wait for the next one.
+//! stored during a pass wait for the next one. `src/config.rs` has the usual interval and speed.
 //!
 //! - `scrub/check.rs`: judges one copy (pure); `scrub/examine.rs`: reads it, also if a reader has met damage
 //! - `scrub/order.rs`: which copies come next

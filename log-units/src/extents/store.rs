@@ -10,7 +10,7 @@ use dfs_keys::KeyRing;
 use dfs_rpc::metrics::{Spread, Tally};
 use dfs_rpc::roles::Requests;
 use dfs_rpc::trace::{Span, Who};
-use dfs_wire::limits::{EXTENT_BYTES_MAX, PART_BYTES_MAX};
+use dfs_wire::limits::{EXTENT_BYTES_MAX, PART_BYTES_MAX, is_long_extent};
 use dfs_wire::v1::store_part::Part;
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
@@ -22,13 +22,13 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use crate::config::UnitConfig;
 use crate::extents::cipher::{Encrypter, envelope_bytes};
 use crate::extents::delete::Unfreed;
+use crate::extents::direct_io::DirectIo;
 use crate::extents::index::{Begun, Entry, Id, Index, Storing, name};
 use crate::extents::layout::{
     BEGIN_BYTES, KIND_EXTENT, LABEL_BYTES_MAX, Placed, Tail, encode_begin, encode_tail, span_bytes,
 };
 use crate::extents::load::Loads;
 use crate::extents::open::{Found, open_files};
-use crate::extents::page_cache::PageCache;
 use crate::extents::scrub::control::Control;
 use crate::extents::sums::Sums;
 use crate::extents::waiting::Waiting;
@@ -98,7 +98,7 @@ impl Extents {
             loads: Loads {
                 index: index.clone(),
                 waiting: Waiting::default(),
-                page_cache: Arc::new(PageCache::new(config.direct_io)),
+                direct_io: Arc::new(DirectIo::new(config.direct_io)),
                 bytes: Arc::default(),
                 found_damaged: Arc::default(),
             },
@@ -180,7 +180,7 @@ impl Extents {
             placed.label_bytes = envelope_bytes(placed.length, placed.label_bytes);
             incoming.encrypter = Some(Box::new(Encrypter::new(keys, &placed)));
         }
-        if header.length as usize <= PART_BYTES_MAX {
+        if !is_long_extent(header.length) {
             return self.store_short(storing, header, placed, incoming).await;
         }
         let room = self.reserve(&placed, header.privileged).await?;
@@ -262,7 +262,7 @@ impl Extents {
 
     async fn write(&self, room: &ReservedSpace, at: u64, bufs: Vec<Bytes>) -> Result<(), Refusal> {
         let _waits = self.loads.waiting.begin();
-        match self.loads.page_cache.write(&*room.file, at, bufs).await {
+        match self.loads.direct_io.write(&*room.file, at, bufs).await {
             Ok(()) => Ok(()),
             Err(e) if is_full(&e) => Err(no_space()),
             Err(e) => {

@@ -58,6 +58,22 @@ async fn a_directory_that_was_moved_is_not_made_again() {
     assert!(!path.exists());
 }
 
+/// Otherwise a role would acknowledge bytes that are gone at its next start.
+#[tokio::test]
+async fn a_file_that_was_removed_or_replaced_is_not_synced() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let disk = Env::real().disk(dir.path()).expect("disk");
+    let open = async |name| disk.open(name, OpenMode::CreateNew).await.expect("file");
+    let (removed, replaced, moved) = (open("a").await, open("b").await, open("c").await);
+    std::fs::remove_file(dir.path().join("a")).expect("removed");
+    std::fs::rename(dir.path().join("c"), dir.path().join("b")).expect("moved");
+    for file in [removed, replaced] {
+        let synced = file.write_and_sync(0, vec![Bytes::from("x")]).await;
+        assert_eq!(synced.map_err(|e| e.kind()), Err(ErrorKind::NotFound));
+    }
+    moved.sync_data().await.expect("it still has a name");
+}
+
 /// The handles of an earlier incarnation stop working before the next one gets the directory (ENV-E2, ENV-E5).
 #[tokio::test]
 async fn a_directory_has_one_owner() {

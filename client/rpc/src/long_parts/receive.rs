@@ -2,7 +2,7 @@
 //! shorter ones. Each still has whole blocks. Only a block that lies in two frames is copied.
 use super::{Bypass, DataPart, before_data};
 use bytes::{Buf, Bytes, BytesMut};
-use dfs_wire::limits::MESSAGE_BYTES_MAX;
+use dfs_wire::limits::{MESSAGE_BYTES_MAX, PART_BYTES_MAX};
 use dfs_wire::v1;
 use futures::stream::{self, BoxStream, StreamExt};
 use http_body_util::BodyExt;
@@ -16,7 +16,8 @@ const BEFORE_DATA_BYTES: usize = 4;
 
 type Parts<P> = BoxStream<'static, Result<P, Status>>;
 
-/// Exchanges the messages of a request that came through [`super::service`] for its parts.
+/// Decodes the parts of a store from the body that [`super::service`] has taken. Short stores come this way too, because
+/// only the body has their length.
 pub(crate) fn store_parts(
     mut request: tonic::Request<Streaming<v1::StorePart>>,
 ) -> tonic::Request<Parts<v1::StorePart>> {
@@ -93,7 +94,7 @@ impl Receiving {
         }
         let start = self.exactly(length.min(BEFORE_DATA_BYTES)).await?;
         let left = length - start.len();
-        if left > 0 && start == before_data(left) {
+        if (1..=PART_BYTES_MAX).contains(&left) && start == before_data(left) {
             self.data_left = left;
             return Ok(None);
         }

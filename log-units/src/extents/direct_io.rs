@@ -6,22 +6,27 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use dfs_env::DiskFile;
+use dfs_env::{DiskFile, PAGE_BYTES};
+use tokio::sync::Semaphore;
 
 /// Shorter reads use the cache, because the kernel then reads ahead for them.
 const DIRECT_BYTES_MIN: usize = 256 << 10;
-/// With four reads of 1 MiB in each, these remember up to 256 GiB, and take 512 KiB.
-const SETS: usize = 1 << 16;
+/// The table takes 128 KiB, and tracks the last 64 GiB of reads, about as much as a page cache holds.
+const SETS: usize = 1 << 14;
+/// Direct writes in the queue of the disk: one runs, and one follows. Short extents and syncs wait for no more.
+const QUEUED_WRITES_MAX: usize = 2;
 
-pub(crate) struct PageCache {
+pub(crate) struct DirectIo {
     /// Each set has the last four places that were read, as tags of 16 bits. `None`: everything uses the cache.
     recent: Option<Box<[AtomicU64]>>,
+    writes: Semaphore,
 }
 
-impl PageCache {
-    pub(crate) fn new(direct_io: bool) -> PageCache {
+impl DirectIo {
+    pub(crate) fn new(direct_io: bool) -> DirectIo {
         let recent = direct_io.then(|| (0..SETS).map(|_| AtomicU64::new(0)).collect());
-        PageCache { recent }
+        let writes = Semaphore::new(QUEUED_WRITES_MAX);
+        DirectIo { recent, writes }
     }
 
     /// Writes a part of a long extent.
@@ -31,10 +36,12 @@ impl PageCache {
         at: u64,
         bufs: Vec<Bytes>,
     ) -> io::Result<()> {
-        match self.recent {
-            Some(_) => file.write_direct(at, bufs).await,
-            None => file.write_at(at, bufs).await,
+        assert!(at.is_multiple_of(PAGE_BYTES), "a part begins at a page");
+        if self.recent.is_none() || !file.has_direct_io() {
+            return file.write_at(at, bufs).await;
         }
+        let _turn = self.writes.acquire().await;
+        file.write_direct(at, bufs).await
     }
 
     /// Notes a read of a long extent, and returns whether it should bypass the cache. A wrong answer only costs time.
@@ -56,18 +63,18 @@ impl PageCache {
 
 #[cfg(test)]
 mod tests {
-    use super::{DIRECT_BYTES_MIN, PageCache};
+    use super::{DIRECT_BYTES_MIN, DirectIo};
 
     #[test]
     fn only_the_first_long_read_of_a_place_bypasses_the_cache() {
-        let pass = |cache: &PageCache, file_no, len| {
+        let pass = |cache: &DirectIo, file_no, len| {
             let direct = (0..1000).filter(|mib| cache.bypasses(file_no, mib << 20, len));
             direct.count()
         };
-        let cache = PageCache::new(true);
+        let cache = DirectIo::new(true);
         assert_eq!(pass(&cache, 1, DIRECT_BYTES_MIN - 1), 0);
         let passes = [1, 2, 1, 2].map(|file_no| pass(&cache, file_no, 1 << 20));
         assert_eq!(passes, [1000, 1000, 0, 0]);
-        assert_eq!(pass(&PageCache::new(false), 1, 1 << 20), 0);
+        assert_eq!(pass(&DirectIo::new(false), 1, 1 << 20), 0);
     }
 }
