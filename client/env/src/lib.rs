@@ -48,6 +48,7 @@ pub mod contract;
 pub mod sim;
 
 pub use backoff::Backoff;
+pub use direct::aligned_buffer;
 pub use directory::space_of;
 pub use disk::{Disk, DiskFile, FileInfo, OpenMode, PAGE_BYTES, Space, split_buffers};
 pub use env::Env;

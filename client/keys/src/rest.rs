@@ -16,7 +16,7 @@ mod ring;
 mod tests;
 mod vault;
 
-pub use data_key::{DataKey, KEY_NAME_BYTES, KeyName, TAG_BYTES};
+pub use data_key::{DataKey, KEY_NAME_BYTES, KeyName};
 pub use error::KeyError;
 pub use key_file::{KEY_FILES, read_ring};
 pub use master::MasterKeys;

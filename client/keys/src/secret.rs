@@ -1,8 +1,6 @@
 //! A key of 256 bits. It signs with keyed BLAKE3, and encrypts with AES-256-GCM.
-//!
-//! The cipher is that of ring, which uses VAES also on processors without AVX-512. There it is twice as fast as aws-lc.
+use crate::cipher::{Cipher, Nonce};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use std::fmt::{self, Debug, Formatter};
 
 pub const SECRET_BYTES: usize = 32;
@@ -56,31 +54,21 @@ impl Secret {
 
     /// Encrypts a small value. It can only be opened with the same `bound_to`, which names what the value belongs to.
     pub fn seal(&self, plain: &[u8], bound_to: &[u8]) -> Vec<u8> {
-        let nonce: [u8; NONCE_LEN] = random_bytes();
-        let mut body = plain.to_vec();
-        let unique = Nonce::assume_unique_for_key(nonce);
-        self.cipher()
-            .seal_in_place_append_tag(unique, Aad::from(bound_to), &mut body)
-            .expect("only values of 64 GiB are too long");
-        [&nonce[..], &body].concat()
+        let nonce: Nonce = random_bytes();
+        let mut sealed = nonce.to_vec();
+        self.cipher().seal(nonce, bound_to, plain, &mut sealed);
+        sealed
     }
 
     /// Decrypts a value. Returns `None` if another key has sealed it, if it belongs to something else, or if it was
     /// changed.
     pub fn open(&self, sealed: &[u8], bound_to: &[u8]) -> Option<Vec<u8>> {
-        let (nonce, body) = sealed.split_first_chunk::<NONCE_LEN>()?;
-        let mut body = body.to_vec();
-        let nonce = Nonce::assume_unique_for_key(*nonce);
-        let opened = self
-            .cipher()
-            .open_in_place(nonce, Aad::from(bound_to), &mut body);
-        let length = opened.ok()?.len();
-        body.truncate(length);
-        Some(body)
+        let (nonce, body) = sealed.split_first_chunk()?;
+        self.cipher().open(*nonce, bound_to, body)
     }
 
-    pub(crate) fn cipher(&self) -> LessSafeKey {
-        LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &self.0).expect("a key has 32 bytes"))
+    pub(crate) fn cipher(&self) -> Cipher {
+        Cipher::new(&self.0)
     }
 }
 
@@ -123,7 +111,7 @@ mod tests {
         let unbound = earlier::UnboundKey::new(&earlier::AES_256_GCM, key.expose()).unwrap();
         let cipher = earlier::LessSafeKey::new(unbound);
         for len in [0, 1, 33, 65_537] {
-            let (nonce, mut body) = ([7; NONCE_LEN], vec![1; len]);
+            let (nonce, mut body) = ([7; crate::cipher::NONCE_BYTES], vec![1; len]);
             let unique = earlier::Nonce::assume_unique_for_key(nonce);
             cipher
                 .seal_in_place_append_tag(unique, earlier::Aad::from(b"here"), &mut body)

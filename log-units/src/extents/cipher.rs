@@ -5,11 +5,12 @@
 //! the layout stays the same, and its checksums, which cover the encrypted bytes, find a torn write without a key.
 
 use bytes::Bytes;
+use dfs_env::aligned_buffer;
 use dfs_keys::{DataKey, KEY_NAME_BYTES, KeyError, KeyRing, TAG_BYTES};
 use dfs_wire::frame::crc32c;
 use dfs_wire::limits::BLOCK_BYTES;
 
-use crate::extents::layout::{Placed, Tail, blocks_of};
+use crate::extents::layout::{BEGIN_BYTES, Placed, Tail, blocks_of};
 
 /// The nonce of the envelope. That of a block is its number.
 const ENVELOPE_NUMBER: u64 = u64::MAX;
@@ -69,9 +70,13 @@ impl Encrypter {
             self.pending.extend_from_slice(part);
             return Bytes::new();
         }
-        let mut ready = Vec::with_capacity(complete + TAG_BYTES);
+        let mut ready = match complete < BLOCK_BYTES {
+            true => Vec::with_capacity(complete + TAG_BYTES),
+            false => aligned_buffer(BEGIN_BYTES, complete + TAG_BYTES),
+        };
+        let start = ready.len();
         let (mut blocks, rest) = part.split_at(complete - self.pending.len());
-        let mut begun = std::mem::replace(&mut self.pending, rest.to_vec());
+        let mut begun = std::mem::take(&mut self.pending);
         if !begun.is_empty() {
             let (missing, others) = blocks.split_at(blocks.len().min(BLOCK_BYTES - begun.len()));
             begun.extend_from_slice(missing);
@@ -81,14 +86,15 @@ impl Encrypter {
         for block in blocks.chunks(BLOCK_BYTES) {
             self.encrypt_block(block, &mut ready);
         }
-        ready.into()
+        rest.clone_into(&mut begun);
+        self.pending = begun;
+        Bytes::from(ready).slice(start..)
     }
 
     fn encrypt_block(&mut self, block: &[u8], ready: &mut Vec<u8>) {
         let (number, start) = (self.blocks.len() as u64, ready.len());
-        ready.extend_from_slice(block);
-        let tag = self.key.encrypt(number, &[], &mut ready[start..]);
-        self.tags.extend_from_slice(&tag);
+        self.key.encrypt_into(number, &[], block, ready);
+        self.tags.extend(ready.drain(start + block.len()..));
         self.blocks.push(crc32c(&ready[start..]));
     }
 

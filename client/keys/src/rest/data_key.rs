@@ -1,10 +1,9 @@
-//! Encrypts pieces of data in place with AES-256-GCM.
+//! Encrypts pieces of data with AES-256-GCM.
 use super::master::ID_BYTES;
-use ::ring::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce, Tag};
+use crate::cipher::{Cipher, NONCE_BYTES, Nonce, TAG_BYTES};
 
 pub(super) const SALT_BYTES: usize = 16;
 pub const KEY_NAME_BYTES: usize = ID_BYTES + SALT_BYTES;
-pub const TAG_BYTES: usize = 16;
 
 /// The id of a key of the ring, and the salt with which the data key is derived from it.
 pub type KeyName = [u8; KEY_NAME_BYTES];
@@ -12,7 +11,7 @@ pub type KeyName = [u8; KEY_NAME_BYTES];
 /// A key for the pieces of one segment, extent or small file.
 pub struct DataKey {
     pub(super) name: KeyName,
-    pub(super) cipher: LessSafeKey,
+    pub(super) cipher: Cipher,
 }
 
 impl DataKey {
@@ -21,29 +20,20 @@ impl DataKey {
         &self.name
     }
 
-    /// Encrypts a piece and returns its tag. The number is the nonce. So encrypt only with a key from
+    /// Appends the encrypted piece and its tag to `sealed`. The number is the nonce. So encrypt only with a key from
     /// [`super::KeyRing::new_data_key`], and use each number once.
-    pub fn encrypt(&self, number: u64, bound_to: &[u8], piece: &mut [u8]) -> [u8; TAG_BYTES] {
-        let sealed = self
-            .cipher
-            .seal_in_place_separate_tag(nonce(number), Aad::from(bound_to), piece)
-            .expect("only pieces of 64 GiB are too long");
-        let mut tag = [0; TAG_BYTES];
-        tag.copy_from_slice(sealed.as_ref());
-        tag
+    pub fn encrypt_into(&self, number: u64, bound_to: &[u8], piece: &[u8], sealed: &mut Vec<u8>) {
+        self.cipher.seal(nonce(number), bound_to, piece, sealed);
     }
 
     /// Decrypts a piece. Returns false if it was changed or belongs elsewhere. Its bytes have no meaning then.
     #[must_use]
     pub fn decrypt(&self, number: u64, bound_to: &[u8], piece: &mut [u8], tag: &[u8]) -> bool {
-        Tag::try_from(tag).is_ok_and(|tag| {
-            self.cipher
-                .open_in_place_separate_tag(nonce(number), Aad::from(bound_to), tag, piece, 0..)
-                .is_ok()
-        })
+        tag.try_into()
+            .is_ok_and(|tag| self.cipher.decrypt(nonce(number), bound_to, piece, tag))
     }
 
-    /// Like [`DataKey::encrypt`], for the parts one after the other. Returns the name of this key, the encrypted bytes
+    /// Like [`DataKey::encrypt_into`], for the parts one after the other. Returns the name of this key, the encrypted bytes
     /// and the tag.
     pub fn seal(&self, number: u64, bound_to: &[u8], parts: &[&[u8]]) -> Vec<u8> {
         let len: usize = parts.iter().map(|part| part.len()).sum();
@@ -52,23 +42,20 @@ impl DataKey {
         for part in parts {
             sealed.extend_from_slice(part);
         }
-        let tag = self.encrypt(number, bound_to, &mut sealed[KEY_NAME_BYTES..]);
-        sealed.extend_from_slice(&tag);
+        self.cipher
+            .seal_from(nonce(number), bound_to, &mut sealed, KEY_NAME_BYTES);
         sealed
     }
 
     /// Reverses [`DataKey::seal`]. Returns `None` if the bytes were changed or belong elsewhere.
     pub fn open(&self, number: u64, bound_to: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
         let rest = sealed.strip_prefix(&self.name[..])?;
-        let (body, tag) = rest.split_last_chunk::<TAG_BYTES>()?;
-        let mut plain = body.to_vec();
-        let is_intact = self.decrypt(number, bound_to, &mut plain, tag);
-        is_intact.then_some(plain)
+        self.cipher.open(nonce(number), bound_to, rest)
     }
 }
 
 fn nonce(number: u64) -> Nonce {
-    let mut bytes = [0; NONCE_LEN];
+    let mut bytes = [0; NONCE_BYTES];
     bytes[..8].copy_from_slice(&number.to_le_bytes());
-    Nonce::assume_unique_for_key(bytes)
+    bytes
 }

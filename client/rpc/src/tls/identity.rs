@@ -27,10 +27,12 @@ const HAS_TLS_13: &str = "the provider has TLS 1.3";
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
     let provider = rustls::crypto::aws_lc_rs::default_provider();
     #[cfg(feature = "ring")]
-    let provider = CryptoProvider {
-        cipher_suites: rustls::crypto::ring::DEFAULT_CIPHER_SUITES.to_vec(),
-        ..provider
-    };
+    if !dfs_keys::is_aws_lc_faster() {
+        return Arc::new(CryptoProvider {
+            cipher_suites: rustls::crypto::ring::DEFAULT_CIPHER_SUITES.to_vec(),
+            ..provider
+        });
+    }
     Arc::new(provider)
 });
 
