@@ -390,7 +390,9 @@ fn check_named(file: &File) -> io::Result<()> {
     if path.as_os_str().is_empty() || !matches!(path.try_exists(), Ok(false)) {
         return Ok(());
     }
-    let why = format!("{} was removed while it was in use", path.display());
+    let path = path.to_string_lossy();
+    let path = path.trim_end_matches(" (deleted)");
+    let why = format!("{path} was removed while it was in use");
     Err(io::Error::new(ErrorKind::NotFound, why))
 }
 

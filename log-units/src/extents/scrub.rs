@@ -330,7 +330,8 @@ impl Scrub {
             .file
             .write_and_sync(0, vec![header.slice(..FILE_HEADER_BYTES)]);
         match written.await {
-            Err(e) if !is_full(&e) => {
+            // The unit itself may have removed the file since, because it was empty.
+            Err(e) if !is_full(&e) && self.extents.files.lock().contains_key(&file_no) => {
                 self.extents
                     .failure
                     .set(format!("write the header of an extent file: {e}"));

@@ -398,6 +398,11 @@ impl SimFile {
 
 #[async_trait]
 impl DiskFile for SimFile {
+    /// Callers then take the same way as on most real disks.
+    fn has_direct_io(&self) -> bool {
+        true
+    }
+
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<Bytes> {
         let read = self.with(|inode, _| Ok(inode.read(offset, len)))?;
         read.map(Bytes::from).ok_or_else(media_error)
