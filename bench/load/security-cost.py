@@ -13,7 +13,8 @@ are checked. The other cluster has none of this.
                   machines, so each side must reach 1 GB. The figure for both together is printed, too.
   connects        The time from a new connection to its first answer.
 
-The default directory lies in memory, for the reason that compare.py gives. Exit code 1: a promise is not shown.
+The default directory lies in memory, for the reason that compare.py gives. Measure large files with a --dir on a disk,
+because memory has no direct I/O. Exit code 1: a promise is not shown.
 """
 import argparse
 import contextlib
@@ -21,6 +22,7 @@ import pathlib
 import statistics
 import sys
 import tempfile
+import time
 
 from compare import ROUNDS_MIN, Ratio
 
@@ -32,6 +34,9 @@ PARTS = ["creates", "stats", "large", "connects"]
 # The operations in flight, and those of one round.
 AMOUNTS = {"creates": (64, 10_000), "stats": (64, 40_000), "puts": (2, 16), "gets": (2, 64), "connects": (1, 100)}
 SMALL_ROUNDS_MIN = 8
+TRANSFERS_MAX = 10
+# All members find a new leader within this time.
+SETTLE_SECONDS = 0.5
 # As in examples/user-load.rs.
 LARGE_BYTES = 32 << 20
 GB_PER_CPU_SECOND_MIN = 1
@@ -40,13 +45,21 @@ CPU = "cpu_us_per_operation"
 
 def place_leader(cluster):
     """Puts the leading sequencer on another node than the primary. Elections leave that to chance, and it changes the
-    number of messages by more than security costs."""
+    number of messages by more than security costs. The primary may change together with the leader (FOLD-T3)."""
+    for _ in range(TRANSFERS_MAX):
+        if not is_leader_with_primary(cluster):
+            return
+        cluster.run("node", "transfer-leader")
+        time.sleep(SETTLE_SECONDS)
+        cluster.wait_until_healthy()
+    sys.exit("the primary keeps following the leading sequencer")
+
+
+def is_leader_with_primary(cluster):
     status = cluster.json("status")
     primary = next(one for one in status["materializers"] if one["status"] and one["status"]["role"] == "primary")
     on_its_node = next(voter for voter in status["sequencer"]["voters"] if voter["address"] == primary["address"])
-    if on_its_node["leads"]:
-        cluster.run("node", "transfer-leader")
-        cluster.wait_until_healthy()
+    return on_its_node["leads"]
 
 
 @contextlib.contextmanager
