@@ -46,11 +46,16 @@ impl Cluster {
 
     /// Repairs damaged rows that were not written since, because no digest can detect them (FOLD.md). Slots of a
     /// session that its client gave up are written only when the session expires.
+    ///
+    /// A snapshot may have brought such a row to other replicas, so these are repaired too.
     fn mend_untouched(&self) {
+        let newest = self.states.newest.lock();
         self.states.damaged.lock().retain(|damaged| {
             let untouched = damaged.is_untouched();
-            if untouched {
-                damaged.view.flip(Keyspace::Slots, &damaged.key);
+            for view in newest.values() {
+                if untouched && damaged.is_in(view) {
+                    view.flip(Keyspace::Slots, &damaged.key);
+                }
             }
             !untouched
         });
@@ -59,8 +64,11 @@ impl Cluster {
 
 impl Damaged {
     fn is_untouched(&self) -> bool {
-        let now = self.view.snapshot();
-        now.get(Keyspace::Slots, &self.key) == Ok(Some(self.rotten.clone()))
+        self.is_in(&self.view)
+    }
+
+    fn is_in(&self, view: &MemoryView) -> bool {
+        view.snapshot().get(Keyspace::Slots, &self.key) == Ok(Some(self.rotten.clone()))
     }
 }
 

@@ -69,7 +69,7 @@ async fn divide(processes: &Processes, fs: &Fs) {
 /// These seeds have two and three materializers, and all their operations are compared with the model.
 #[test]
 fn seeds_with_shards_are_good() {
-    for seed in [0, 1, 2, 12, 28, 29, 30, 40] {
+    for seed in [0, 1, 2, 12, 28, 29, 30, 40, 198] {
         if let Err(failure) = run(FIRST_SEED_WITH_SHARDS + seed, &Options::default()) {
             panic!("{failure}");
         }
