@@ -104,15 +104,14 @@ fn unanswered(refused: &Refused<'_>) -> Option<String> {
 }
 
 /// A refusal must be true in some state between the one that was known when the request was made, and the one that
-/// the refusal names. The primary of a shard may name an older state, which lacks changes of other shards. Then the
-/// refusal must be true in the known one.
+/// the refusal names.
 fn explain(model: &Model, refused: &mut [Refused<'_>], lsns: std::ops::Range<u64>) {
     let waiting = refused.iter_mut().filter(|refused| !refused.explained);
     for refused in waiting {
         let last = match refused.refusal.get().lsn {
             0 => u64::MAX,
             lsn if Some(lsn) == past_of(refused.request) => u64::MAX,
-            lsn => lsn.max(refused.done.floor),
+            lsn => lsn,
         };
         let meets = refused.done.floor < lsns.end && lsns.start <= last;
         refused.explained = meets && model.refusal(refused.request) == Some(refused.refusal.code());

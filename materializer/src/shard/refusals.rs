@@ -17,7 +17,7 @@ pub(crate) struct Waiting {
     pub(crate) outcome: Result<Body, Refusal>,
     /// All plans up to this one must be folded.
     after: u64,
-    /// FOLD-P2: the LSN at which exactly these plans are folded, and no later one. The refusal is true at this LSN.
+    /// FOLD-P3: the LSN before the next plan, once that is folded.
     pub(crate) lsn: Option<u64>,
     /// An `End` of this round was requested after the request had arrived.
     round: u64,
@@ -26,20 +26,18 @@ pub(crate) struct Waiting {
 }
 
 impl Refusals {
-    /// Adds a refusal. `lsn` is where all plans up to `after` are folded, if they are. Returns the round of the `End`
-    /// to request, if one is needed.
+    /// Adds a refusal. Returns the round of the `End` to request, if one is needed.
     pub(crate) fn add(
         &mut self,
         op: OpId,
         outcome: Result<Body, Refusal>,
         after: u64,
-        lsn: Option<u64>,
     ) -> Option<u64> {
         self.waiting.push(Waiting {
             op,
             outcome,
             after,
-            lsn,
+            lsn: None,
             round: self.round + 1,
             next_lsn: None,
         });
@@ -72,9 +70,9 @@ impl Refusals {
 
     /// Notes that a plan is folded at this LSN.
     pub(crate) fn landed(&mut self, ticket: u64, lsn: u64) {
-        let reached = |waiting: &&mut Waiting| waiting.lsn.is_none() && waiting.after <= ticket;
-        let reached = self.waiting.iter_mut().filter(reached);
-        reached.for_each(|waiting| waiting.lsn = Some(lsn));
+        for waiting in self.waiting.iter_mut().filter(|it| it.after < ticket) {
+            waiting.lsn.get_or_insert(lsn - 1);
+        }
     }
 
     /// Returns the refusals that are true now, if this node's term is still current.

@@ -71,9 +71,7 @@ impl<A> Shard<A> {
     }
 
     fn answer_after(&mut self, id: OpId, outcome: Result<Body, Refusal>, after: u64) {
-        let is_folded = after <= self.records.folded_ticket();
-        let lsn = is_folded.then_some(self.folded.stamp.lsn);
-        let round = self.refusals.add(id, outcome, after, lsn);
+        let round = self.refusals.add(id, outcome, after);
         self.ask_end(round);
     }
 
