@@ -124,7 +124,7 @@ fn a_plan_without_room_is_refused_whatever_is_in_flight() {
 }
 
 #[test]
-fn ten_thousand_creates_are_pipelined_in_few_frames() {
+fn ten_thousand_creates_succeed_and_fill_a_page_of_the_listing() {
     SimWorld::run(3, |world| async move {
         const FILES: u64 = 10_000;
         let mut cluster = Cluster::new(&world);

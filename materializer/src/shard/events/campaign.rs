@@ -1,5 +1,5 @@
 //! This node takes the shard: it claims the shard, opens a lane, writes `TermStarted`, and becomes the primary
-//! (FOLD-T0…T4).
+//! (FOLD-T0…T4). `machinery/campaigns.rs` has the waits before a campaign.
 use crate::control::terms::{self, Claim};
 use crate::control::{Control, formats};
 use crate::failure::Failure;
