@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::entered_times;
 use super::hub::RoleHub;
 use crate::control::Duty;
-use crate::read::{self, At, Moment};
+use crate::read::{self, At, DirectoryCache, Moment};
 use crate::shard::Work;
 use crate::view::{InMemory, Snapshot};
 
@@ -24,6 +24,8 @@ pub(crate) struct Seen {
     past: Option<Moment>,
     /// The sequencer's `now` at the time of the request, or 0 if the sequencer was not asked.
     pub(crate) now_us: u64,
+    /// Only a [`CachedState`] has it.
+    directories: Option<Arc<DirectoryCache>>,
 }
 
 impl Seen {
@@ -32,6 +34,7 @@ impl Seen {
             snapshot,
             past: None,
             now_us,
+            directories: None,
         }
     }
 
@@ -39,9 +42,8 @@ impl Seen {
         read::check_readable(&snapshot, lsn)?;
         let past = Some(read::moment_of(&snapshot, lsn)?);
         Ok(Seen {
-            snapshot,
             past,
-            now_us,
+            ..Seen::head(snapshot, now_us)
         })
     }
 
@@ -57,14 +59,17 @@ impl Seen {
             return None;
         }
         let in_memory = InMemory::of(&self.snapshot);
-        let seen = Seen::head(in_memory.snapshot.clone(), self.now_us);
+        let seen = Seen {
+            directories: Some(Arc::default()),
+            ..Seen::head(in_memory.snapshot.clone(), self.now_us)
+        };
         Some(CachedState { seen, in_memory })
     }
 
     pub(crate) fn at(&self) -> Result<At<'_>, Refusal> {
         match self.past {
             Some(moment) => At::lsn(&self.snapshot, moment.lsn),
-            None => Ok(At::head(&self.snapshot)),
+            None => Ok(At::head(&self.snapshot).with_cache(self.directories.as_deref())),
         }
     }
 

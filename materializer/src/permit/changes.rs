@@ -191,7 +191,7 @@ impl<'a> Check<'a> {
         let at = &mut target.reached.located;
         if at.above.is_none() && at.stays().is_none() {
             let above = walk::entry_of(&self.planning, at.tree, at.parent)?;
-            at.above = above.map(|above| Box::new(above.value));
+            at.above = above.map(|above| above.value.into());
         }
         Ok(target)
     }

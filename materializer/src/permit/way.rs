@@ -167,36 +167,38 @@ impl<N: Names> Way<'_, N> {
         }
         let base = walk::base(state, operation)?;
         let mut is_listed = self.check_base()?;
-        let base = walk::entry_of(state, tree, base)?;
-        let mut directory = base.ok_or_else(|| operation.not_found())?.value;
+        let base = match base {
+            ROOT_INODE => state.pass(tree, 0, &[])?,
+            _ => walk::entry_of(state, tree, base)?.map(|row| row.value.into()),
+        };
+        let mut directory = base.ok_or_else(|| operation.not_found())?;
         let (mut depth, mut above) = (0, None);
-        loop {
+        let entry = loop {
             self.need(&directory, SEARCH, depth, above)?;
-            is_listed &= self.who.may(Node::from(&directory), READ);
-            let (name, is_end) = (&names[depth], depth + 1 == names.len());
-            match state.entry(tree, directory.inode, name)? {
-                Some(entry) if !is_end => {
-                    walk::directory(operation, name, &entry.value)?;
-                    (depth, above) = (depth + 1, Some(directory.inode));
-                    directory = entry.value;
-                }
-                entry => {
-                    let located = Located {
-                        tree,
-                        parent: directory.inode,
-                        name: name.clone(),
-                        entry,
-                        above: Some(Box::new(directory)),
-                    };
-                    return Ok(Reached {
-                        located,
-                        depth,
-                        is_end,
-                        is_listed,
-                    });
-                }
+            is_listed &= self.who.may(Node::from(&*directory), READ);
+            let name = &names[depth];
+            if depth + 1 == names.len() {
+                break state.entry(tree, directory.inode, name)?;
             }
-        }
+            let Some(next) = state.pass(tree, directory.inode, name)? else {
+                break None;
+            };
+            walk::directory(operation, name, &next)?;
+            (depth, above) = (depth + 1, Some(directory.inode));
+            directory = next;
+        };
+        Ok(Reached {
+            located: Located {
+                tree,
+                parent: directory.inode,
+                name: names[depth].clone(),
+                entry,
+                above: Some(directory),
+            },
+            depth,
+            is_end: depth + 1 == names.len(),
+            is_listed,
+        })
     }
 
     fn check_branch(&self) -> Result<(), N::Stop> {

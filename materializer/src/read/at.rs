@@ -1,5 +1,5 @@
 //! A state to read: a snapshot, and an LSN that it contains.
-use super::check_readable;
+use super::{DirectoryCache, check_readable};
 use crate::state::branches::{self, BranchValue};
 use crate::state::keys::{self, letter};
 use crate::state::rows::{self, Row, Versioned};
@@ -11,21 +11,34 @@ use crate::view::{Snapshot, ViewError};
 use dfs_wire::limits::PART_EXTENTS;
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
+use std::sync::Arc;
 
 /// The state of `snapshot` at `lsn`, which is at most the LSN of its stamp.
 #[derive(Clone, Copy)]
 pub struct At<'a> {
     pub(crate) snapshot: &'a Snapshot,
     pub(crate) lsn: u64,
+    cache: Option<&'a DirectoryCache>,
 }
 
 impl<'a> At<'a> {
     /// Returns the newest folded state.
     pub fn head(snapshot: &'a Snapshot) -> At<'a> {
+        At::unchecked(snapshot, snapshot.stamp.lsn)
+    }
+
+    /// Returns a state that is known to be readable.
+    pub(super) fn unchecked(snapshot: &'a Snapshot, lsn: u64) -> At<'a> {
         At {
             snapshot,
-            lsn: snapshot.stamp.lsn,
+            lsn,
+            cache: None,
         }
+    }
+
+    /// `cache` must be used for no other state.
+    pub(crate) fn with_cache(self, cache: Option<&'a DirectoryCache>) -> At<'a> {
+        At { cache, ..self }
     }
 
     /// Returns a past state. Refuses with NOT_YET above the folded LSN, and with TRIMMED below the floor (FOLD-X3),
@@ -34,7 +47,7 @@ impl<'a> At<'a> {
         let folded = snapshot.stamp.lsn;
         if lsn <= folded {
             check_readable(snapshot, lsn)?;
-            return Ok(At { snapshot, lsn });
+            return Ok(At::unchecked(snapshot, lsn));
         }
         let why = format!("this materializer has folded the log up to LSN {folded}");
         Err(Refusal::new(Code::NotYet, format!("read at LSN {lsn}"), why).at(folded))
@@ -158,6 +171,23 @@ impl Names for At<'_> {
             .map_err(store_failed)?;
         let whole = entry.map(|entry| self.whole(tree, entry)).transpose();
         whole.map_err(store_failed)
+    }
+
+    fn pass(
+        &self,
+        tree: u64,
+        parent: u64,
+        name: &[u8],
+    ) -> Result<Option<Arc<EntryValue>>, Refusal> {
+        let read = || {
+            Ok(self
+                .entry(tree, parent, name)?
+                .map(|row| Arc::new(row.value)))
+        };
+        match self.cache {
+            Some(cache) => cache.get_or_read(tree, parent, name, read),
+            None => read(),
+        }
     }
 
     fn place(&self, tree: u64, inode: u64) -> Result<Option<PlaceValue>, Refusal> {

@@ -171,7 +171,7 @@ impl FeedQuery {
                     next = (lsn, index);
                     break 'records;
                 }
-                let at = At { snapshot, lsn }; // the cursor is not below the floor
+                let at = At::unchecked(snapshot, lsn); // the cursor is not below the floor
                 let sides = Sides {
                     before: Route::to(at, change.before, &mut places)?,
                     after: Route::to(at, change.after, &mut places)?,

@@ -1,6 +1,7 @@
 //! Reads return everything that a request can see at one LSN of one snapshot (FOLD-R1).
 mod at;
 mod branch;
+mod directory_cache;
 mod entry;
 mod feed;
 mod forgotten;
@@ -31,6 +32,7 @@ mod tests;
 
 pub use at::At;
 pub(crate) use branch::{branch_changes, fork_of};
+pub(crate) use directory_cache::DirectoryCache;
 pub(crate) use feed::{FeedQuery, FeedSight, LIST_AGAIN, Logged, add_lineage, check_lineage};
 pub(crate) use history::History;
 pub(crate) use inverse::{Inverse, UndoStep, undo_steps};

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use dfs_wire::limits::{NAME_BYTES_MAX, PATH_BYTES_MAX};
 use dfs_wire::{Code, Refusal, v1};
 use std::fmt;
+use std::sync::Arc;
 
 /// The maximum depth of directories. A path cannot have more names than bytes.
 const DEPTH_MAX: usize = PATH_BYTES_MAX;
@@ -20,6 +21,17 @@ pub(crate) trait Names {
         parent: u64,
         name: &[u8],
     ) -> Result<Option<Row<EntryValue>>, Self::Stop>;
+    /// Returns an entry in the middle of a path. A state may keep it for the next path.
+    fn pass(
+        &self,
+        tree: u64,
+        parent: u64,
+        name: &[u8],
+    ) -> Result<Option<Arc<EntryValue>>, Self::Stop> {
+        Ok(self
+            .entry(tree, parent, name)?
+            .map(|row| Arc::new(row.value)))
+    }
     fn place(&self, tree: u64, inode: u64) -> Result<Option<PlaceValue>, Self::Stop>;
     /// Returns a branch that exists now, also in a state of the past.
     fn branch(&self, tree: u64) -> Result<Option<BranchValue>, Self::Stop>;
@@ -41,7 +53,7 @@ pub(crate) struct Located {
     pub(crate) name: Bytes,
     pub(crate) entry: Option<Row<EntryValue>>,
     /// The entry of its directory, if the search for the path read it.
-    pub(crate) above: Option<Box<EntryValue>>,
+    pub(crate) above: Option<Arc<EntryValue>>,
 }
 
 impl Located {
@@ -252,18 +264,18 @@ pub(crate) fn descend<N: Names>(
     operation: Operation<'_>,
     base: u64,
     names: &[Bytes],
-) -> Result<(u64, Option<Box<EntryValue>>), N::Stop> {
+) -> Result<(u64, Option<Arc<EntryValue>>), N::Stop> {
     let (mut at, mut last) = (base, None);
     for name in names {
-        let entry = state.entry(operation.path.tree, at, name)?;
+        let entry = state.pass(operation.path.tree, at, name)?;
         let Some(entry) = entry else {
             let why = format!("the directory `{}` does not exist", name_shown(name));
             return Err(operation.refuse(Code::NotFound, why).into());
         };
-        at = directory(operation, name, &entry.value)?;
-        last = Some(entry.value);
+        at = directory(operation, name, &entry)?;
+        last = Some(entry);
     }
-    Ok((at, last.map(Box::new)))
+    Ok((at, last))
 }
 
 /// Returns the inode of an entry in the middle of a path, which must be a directory.

@@ -96,7 +96,7 @@ pub(crate) fn make_unnamed(
         parent: inode,
         name: Bytes::new(),
         entry: None,
-        above: Some(Box::new(directory)),
+        above: Some(directory.into()),
     };
     let entry = EntryValue {
         kind: v1::Kind::File as i32,

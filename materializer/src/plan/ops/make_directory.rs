@@ -5,6 +5,7 @@ use crate::plan::{Planned, Unplanned};
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Located, Names, Operation};
 use dfs_wire::{Code, v1};
+use std::sync::Arc;
 
 /// The additional mode of missing parents. Their owner must be able to make entries in them, even if the requested mode
 /// forbids this.
@@ -39,7 +40,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::MakeDirectory) -> Result<Planne
                 check_existing(operation, op, &entry.value)?;
             }
             at = walk::directory(operation, name, &entry.value)?;
-            above = Some(Box::new(entry.value));
+            above = Some(Arc::new(entry.value));
             continue;
         }
         if !is_last && !op.parents {
@@ -78,9 +79,9 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::MakeDirectory) -> Result<Planne
     plan.finish(operation, draft)
 }
 
-fn from_above(plan: &Plan<'_>, at: &Located) -> Result<Option<Box<EntryValue>>, Unplanned> {
+fn from_above(plan: &Plan<'_>, at: &Located) -> Result<Option<Arc<EntryValue>>, Unplanned> {
     let above = walk::entry_of(&plan.planning, at.tree, at.parent)?;
-    Ok(above.map(|above| Box::new(above.value)))
+    Ok(above.map(|above| Arc::new(above.value)))
 }
 
 fn check_existing(

@@ -147,7 +147,7 @@ impl<'e, 'p> Edit<'e, 'p> {
             parent: target.directory,
             name: target.name.clone(),
             entry: None,
-            above: Some(Box::new(above)),
+            above: Some(above.into()),
         }
     }
 
