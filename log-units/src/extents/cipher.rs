@@ -8,7 +8,7 @@ use bytes::Bytes;
 use dfs_env::aligned_buffer;
 use dfs_keys::{DataKey, KEY_NAME_BYTES, KeyError, KeyRing, TAG_BYTES};
 use dfs_wire::frame::crc32c;
-use dfs_wire::limits::BLOCK_BYTES;
+use dfs_wire::limits::{BLOCK_BYTES, is_long_extent};
 
 use crate::extents::layout::{BEGIN_BYTES, Placed, Tail, blocks_of};
 
@@ -37,6 +37,8 @@ fn bound_to(placed: &Placed) -> Vec<u8> {
 pub(crate) struct Encrypter {
     key: DataKey,
     bound_to: Vec<u8>,
+    /// Only long copies are written with direct I/O.
+    is_long: bool,
     /// The bytes that have not arrived yet.
     left: usize,
     /// The beginning of a block that is not complete yet.
@@ -51,6 +53,7 @@ impl Encrypter {
         Encrypter {
             key: keys.new_data_key(),
             bound_to: bound_to(placed),
+            is_long: is_long_extent(placed.length),
             left: placed.length as usize,
             pending: Vec::new(),
             tags: Vec::new(),
@@ -70,9 +73,9 @@ impl Encrypter {
             self.pending.extend_from_slice(part);
             return Bytes::new();
         }
-        let mut ready = match complete < BLOCK_BYTES {
-            true => Vec::with_capacity(complete + TAG_BYTES),
-            false => aligned_buffer(BEGIN_BYTES, complete + TAG_BYTES),
+        let mut ready = match self.is_long {
+            true => aligned_buffer(BEGIN_BYTES, complete + TAG_BYTES),
+            false => Vec::with_capacity(complete + TAG_BYTES),
         };
         let start = ready.len();
         let (mut blocks, rest) = part.split_at(complete - self.pending.len());
