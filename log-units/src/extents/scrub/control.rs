@@ -137,7 +137,8 @@ impl Control {
             ended_us: record.ended_us,
             extents: record.extents,
             bytes: record.bytes,
-            total_bytes: record.total_bytes,
+            // A pass also reads the copies that are added to its last file.
+            total_bytes: record.total_bytes.max(record.bytes),
             damaged: met,
             left_damaged: left,
             cancelled: record.is_cancelled,
