@@ -116,6 +116,7 @@ impl UnitRole {
         let extents = Arc::new(extents);
         let scrub = ExtentScrub::new(&env, &ledger, &extents);
         env.spawn("scrub-extents", scrub.run());
+        env.spawn("removed files", extents.clone().watch_files());
         Ok(Arc::new(UnitRole {
             assembling: Arc::new(Assembling::new(&env, &connector)),
             env,

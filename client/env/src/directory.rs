@@ -602,6 +602,10 @@ impl DiskFile for OpenFile {
         self.run(move |file| sync_once(file, &failed)).await
     }
 
+    fn is_removed(&self) -> bool {
+        check_named(&self.file).is_err()
+    }
+
     async fn write_and_sync(&self, offset: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         let failed = self.failed.clone();
         let write = move |file: &File| {

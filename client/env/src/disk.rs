@@ -134,6 +134,11 @@ pub trait DiskFile: Send + Sync {
     /// removed.
     async fn sync_data(&self) -> io::Result<()>;
 
+    /// Returns true if the file was removed from a real disk.
+    fn is_removed(&self) -> bool {
+        false
+    }
+
     /// Does `write_at`, then `sync_data`, as one request.
     async fn write_and_sync(&self, offset: u64, bufs: Vec<Bytes>) -> io::Result<()>;
 

@@ -4,6 +4,7 @@
 //! - `index.rs`: records which extents are held; `open.rs`: rebuilds the index after a restart
 //! - `writer.rs`: assigns space to extents, and makes one fdatasync for all that wait (LOG-U2); `free_space.rs`: tracks
 //!   the free space of the disk
+//! - `removed_files.rs`: writes files again that others have removed
 //! - `store.rs`, `load.rs`: store and load extents; `direct_io.rs`: decides which of them bypass the page cache
 //! - `assemble.rs`: builds whole extents from the shards of a group, for clients that do not know shards; `load_slots.rs`:
 //!   limits how many are built at the same time; `shard_search.rs`: finds shards that have moved; `decoded.rs`: keeps the
@@ -23,6 +24,7 @@ pub(crate) mod load;
 pub(crate) mod load_slots;
 pub(crate) mod mend;
 pub(crate) mod open;
+mod removed_files;
 pub(crate) mod report;
 pub(crate) mod scrub;
 pub(crate) mod shard_search;

@@ -180,3 +180,36 @@ async fn a_unit_gets_back_what_its_directory_lacks() {
     pair.whole(FILES).await;
     pair.check().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn files_that_are_removed_from_all_running_units_come_back() {
+    let mut pair = Pair::new().await;
+    pair.put(0..FILES).await;
+    let mut removed = Vec::new();
+    for unit in 0..2 {
+        // After a restart, no sync of a file is due.
+        pair.stop(unit).await;
+        pair.start(unit).await;
+        pair.whole(FILES).await;
+        for path in files_of_extents(&pair.dir(unit)) {
+            removed.push((std::fs::read(&path).unwrap(), path));
+        }
+    }
+    assert_eq!(removed.len(), 2);
+    for (_, path) in &removed {
+        std::fs::remove_file(path).unwrap();
+    }
+    let written = async {
+        for (bytes, path) in &removed {
+            while !std::fs::read(path).is_ok_and(|found| found == *bytes) {
+                pair.env.sleep(Duration::from_millis(100)).await;
+            }
+        }
+    };
+    let written = pair.env.timeout(Duration::from_secs(60), written);
+    written.await.expect("the units write them again");
+    pair.stop(0).await;
+    pair.start(0).await;
+    pair.whole(FILES).await;
+    pair.check().await;
+}
