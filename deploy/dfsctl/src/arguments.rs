@@ -86,7 +86,25 @@ pub(crate) enum Command {
 
 /// Parses one command line; see [`LineParser::parse`].
 pub(crate) fn parse(words: Vec<OsString>) -> Result<Arguments, Error> {
-    LineParser::new().parse(words)
+    parse_file_command(&words).map_or_else(|| LineParser::new().parse(words), Ok)
+}
+
+/// The commands for files alone. Scripts start them often, and the whole tree takes longer to build than a request.
+#[derive(Parser)]
+struct FileArguments {
+    #[command(flatten)]
+    options: GlobalOptions,
+    #[command(subcommand)]
+    command: dfs_file_commands::Command,
+}
+
+/// Returns `None` for all other commands, for help and for errors.
+fn parse_file_command(words: &[OsString]) -> Option<Arguments> {
+    let mut texts = words.iter().filter_map(|word| word.to_str());
+    texts.find(|word| dfs_file_commands::Command::has_subcommand(word))?;
+    let FileArguments { options, command } = FileArguments::try_parse_from(words).ok()?;
+    let command = Command::Client(client::Command::Files(command));
+    Some(Arguments { options, command })
 }
 
 /// Parses any number of command lines. To build the tree of commands takes much longer than to parse a line.
@@ -186,10 +204,12 @@ mod tests {
             "dfsctl mkdir --nonsense",
             "dfsctl node list -o json",
             "dfsctl find / -name a",
+            "dfsctl config get ls",
             "dfsctl mkdir /b --dry-run",
         ] {
             let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
             let alone = format!("{:?}", parse_with_help(&words));
+            assert_eq!(format!("{:?}", parse(words.clone())), alone);
             assert_eq!(format!("{:?}", parser.parse(words)), alone);
         }
     }
