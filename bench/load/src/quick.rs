@@ -1,5 +1,5 @@
 //! `bench quick` measures the main figures of a system and of its disk, in one run of about a minute.
-use crate::drive::{Operation, closed, counted, open};
+use crate::drive::{Measured, Operation, closed, counted, cpu_until_quiet, open};
 use crate::raw::{self, RawDisk};
 use crate::report::Figure;
 use crate::workloads::appends::{Appends, IN_FLIGHT};
@@ -165,17 +165,24 @@ impl Quick {
         let appends = Appends::open(&*log, self.owner, random).await?;
         let mut figures = Vec::new();
         for in_flight in IN_FLIGHT {
-            figures.push(
-                self.closed("append 1 KiB", appends.clone(), in_flight, None)
-                    .await?,
-            );
+            let measured = closed(&self.env, appends.clone(), in_flight, self.length).await?;
+            figures.push(self.figure_of_appends("closed", in_flight, measured).await);
         }
         let peak = figures.last().map_or(1.0, |figure| figure.per_second);
-        figures.push(
-            self.open("append 1 KiB", appends, peak * OPEN_SHARE, 256)
-                .await?,
-        );
+        let measured = open(&self.env, appends, peak * OPEN_SHARE, 256, self.length).await?;
+        figures.push(self.figure_of_appends("open", 256, measured).await);
         Ok(figures)
+    }
+
+    /// The primary signs the records later. That CPU belongs to the appends, and not to the next figure.
+    async fn figure_of_appends(
+        &self,
+        kind: &'static str,
+        in_flight: u64,
+        mut measured: Measured,
+    ) -> Figure {
+        measured.cpu_seconds += cpu_until_quiet(&self.env, 3 * self.length).await;
+        self.report(Figure::of("append 1 KiB", kind, in_flight, &measured, None))
     }
 
     async fn creates(&self, clients: &[Fs], root: &str) -> Result<Vec<Figure>> {
