@@ -61,9 +61,15 @@ async fn main() {
     println!("the same through the disk as given: {given:?}");
     let (cpu, began) = (cpu_time(), Instant::now());
     for _ in 0..cuts {
-        role.end(Caller::own(), v1::EndRequest { linearizable: true })
-            .await
-            .unwrap();
+        role.end(
+            Caller::own(),
+            v1::EndRequest {
+                linearizable: true,
+                witness: None,
+            },
+        )
+        .await
+        .unwrap();
     }
     println!(
         "linearizable End, one after the other: {:?} each, CPU {:?}",

@@ -19,6 +19,7 @@ pub(crate) mod standing;
 pub(crate) mod timeouts;
 mod voter_progress;
 pub(crate) mod wire;
+mod witness;
 
 use crate::board::Board;
 use crate::config::SequencerConfig;

@@ -41,11 +41,13 @@ use dfs_rpc::trace::{Span, Who};
 use dfs_wire::{Code, Refusal, v1};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 /// The time for an orderly stop. A full or hanging disk must not keep the process alive.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
@@ -65,6 +67,8 @@ pub struct SequencerRole {
     standing: Arc<Standing>,
     timeouts: Timeouts,
     ends: mpsc::Sender<end::Caller>,
+    /// When a leader last passed its leadership on.
+    transferred_at: Mutex<Option<Instant>>,
     calls: Calls,
 }
 
@@ -150,6 +154,7 @@ impl SequencerRole {
             journal,
             standing,
             ends,
+            transferred_at: Mutex::default(),
             calls: metrics::calls(),
         });
         env.spawn("sequencer-retire", retire::retire(Arc::downgrade(&role)));

@@ -86,7 +86,10 @@ async fn ask_on(load: Arc<Load>, clients: Clients, address: String, place: usize
         let apart = witness.apart(place);
         let known = witness.known();
         let asked = async {
-            let request = v1::EndRequest { linearizable: true };
+            let request = v1::EndRequest {
+                linearizable: true,
+                witness: None,
+            };
             let end = connector
                 .dial(&address)
                 .await?

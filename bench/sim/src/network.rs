@@ -422,6 +422,18 @@ impl Connector for SimConnector {
         self.leading.find(env, self, &self.sequencers).await
     }
 
+    /// Simulated processes have one role each. So in every second seed, each asks a voter as if it ran there too.
+    fn witness(&self) -> Option<v1::Witness> {
+        if self.network.world().seed().is_multiple_of(2) {
+            return None;
+        }
+        let hosts = self
+            .sequencers
+            .iter()
+            .filter_map(|at| self.network.host(at));
+        hosts.rev().find_map(|host| host.role(Roles::witness))
+    }
+
     async fn unit(&self, unit_id: u64, address: &str) -> Result<Arc<dyn LogUnit>, Refusal> {
         let local = self.own.role(|roles| roles.units.get(&unit_id).cloned());
         if let Some(local) = local {

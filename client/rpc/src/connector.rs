@@ -283,6 +283,10 @@ impl Connector for NodeConnector {
         self.leading.find(&self.env, self, &addresses).await
     }
 
+    fn witness(&self) -> Option<v1::Witness> {
+        self.local.read().witness()
+    }
+
     async fn unit(&self, unit_id: u64, address: &str) -> Result<Arc<dyn LogUnit>, Refusal> {
         if let Some(local) = self.local.read().units.get(&unit_id).cloned() {
             return Ok(local);

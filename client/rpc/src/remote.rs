@@ -2,6 +2,7 @@
 mod audit;
 mod certificates;
 mod encryption;
+mod ends;
 mod figures;
 mod log_unit;
 mod materializer;

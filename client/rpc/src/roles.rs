@@ -205,6 +205,10 @@ pub trait Materializer: Send + Sync {
 /// A voter of the sequencer, as the other voters call it (LOG.md §6).
 #[async_trait]
 pub trait Peer: Send + Sync {
+    /// Returns which leader the voter follows at this moment (LOG-I10). Only a voter of this process can tell.
+    fn witness(&self) -> Option<v1::Witness> {
+        None
+    }
     async fn replicate(
         &self,
         caller: &Caller,
@@ -243,6 +247,10 @@ pub trait Figures: Send + Sync {
 pub trait Connector: Send + Sync {
     /// Returns the sequencer that leads, or another one that answers.
     async fn sequencer(&self) -> Result<Arc<dyn Sequencer>, Refusal>;
+    /// Returns [`Peer::witness`] of a voter of this process.
+    fn witness(&self) -> Option<v1::Witness> {
+        None
+    }
     /// Returns the unit `unit_id` at `address` (from `UnitRef`).
     async fn unit(&self, unit_id: u64, address: &str) -> Result<Arc<dyn LogUnit>, Refusal>;
     /// Returns the materializer at `address` (from `Member`).

@@ -118,6 +118,13 @@ pub struct Roles {
     pub keyring: Option<Arc<Keyring>>,
 }
 
+impl Roles {
+    /// Returns [`Peer::witness`] of any of the voters.
+    pub fn witness(&self) -> Option<v1::Witness> {
+        self.peers.values().find_map(|voter| voter.witness())
+    }
+}
+
 /// The present [`Roles`], shared by all connections.
 pub type SharedRoles = Arc<RwLock<Roles>>;
 

@@ -99,7 +99,10 @@ async fn ask(
 ) -> Result<(u64, v1::HistoryAnswer), Refusal> {
     let asking = async {
         let sequencer = connector.sequencer().await?;
-        let request = v1::EndRequest { linearizable: true };
+        let request = v1::EndRequest {
+            linearizable: true,
+            witness: None,
+        };
         let end = sequencer.end(Caller::own(), request).await?;
         let history = sequencer.history(Caller::own()).await?;
         Ok::<_, Refusal>((end.next_lsn, history))

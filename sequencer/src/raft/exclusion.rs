@@ -134,7 +134,6 @@ impl Standing {
         let is_refused = self.takes_part().is_err();
         // An earlier leader may have entries that were never committed.
         let found = self
-            .journal()
             .follows(leader)
             .then(|| self.journal().contradiction(ids));
         if let Some(found) = found.flatten().filter(|_| !is_refused) {

@@ -72,7 +72,7 @@ impl Follower {
         answers: &mpsc::Sender<StreamAppendResult<Types>>,
         open: &Mutex<VecDeque<bool>>,
     ) {
-        if self.journal.follows(&request.vote) {
+        if self.standing.follows(&request.vote) {
             self.standing.is_led_by(from, self.env.now());
         }
         let mut open = open.lock();

@@ -331,10 +331,8 @@ impl Journal {
         }
     }
 
-    /// Returns false if this voter knows a later vote than that of this leader.
-    pub(super) fn follows(&self, leader: &Vote) -> bool {
-        let vote = self.kept.lock().vote;
-        leader.committed && vote.is_none_or(|vote| vote <= *leader)
+    pub(super) fn vote(&self) -> Option<Vote> {
+        self.kept.lock().vote
     }
 
     /// Returns whether this voter follows that leader and holds this entry.

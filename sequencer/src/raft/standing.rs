@@ -1,6 +1,7 @@
 //! Checks the identity of voters: which directories they have, and which sequencers their configurations list.
 use crate::board::Board;
 use crate::config::SequencerConfig;
+use crate::raft::Vote;
 use crate::raft::addresses::VoterAddresses;
 use crate::raft::changes::Changes;
 use crate::raft::formats::Formats;
@@ -300,6 +301,11 @@ impl Standing {
     pub(crate) fn leads(&self, term: u64) {
         info!(voter = self.voter, term, "this sequencer is the leader");
         *self.led.lock() = None;
+    }
+
+    /// Returns false if this voter knows a later vote than that of this leader.
+    pub(super) fn follows(&self, leader: &Vote) -> bool {
+        leader.committed && self.journal.vote().is_none_or(|vote| vote <= *leader)
     }
 
     /// Notes a request of the leader.

@@ -18,10 +18,23 @@ impl SequencerRole {
         if !request.linearizable {
             return Ok(end_now(&self.board));
         }
+        // A witness counts only for its own caller: the reads of others may have arrived after it was taken.
+        if let Some(witness) = request.witness
+            && self.is_confirmed_by(witness).await?
+        {
+            return self.board.sound().map(|()| end_now(&self.board));
+        }
         let (caller, answer) = oneshot::channel();
         let stopped = || Refusal::new(Code::Unavailable, "end of the log", "the sequencer stopped");
         self.ends.send(caller).await.map_err(|_| stopped())?;
         answer.await.map_err(|_| stopped())?
+    }
+
+    /// Asks in a task of the role, because a caller may give up, and calls of openraft must not be cancelled.
+    async fn is_confirmed_by(&self, witness: v1::Witness) -> Result<bool, Refusal> {
+        let (standing, group) = (self.standing.clone(), self.group.clone());
+        let asked = async move { Ok(standing.is_confirmed_by(&group, witness).await) };
+        self.inside(asked).await
     }
 }
 

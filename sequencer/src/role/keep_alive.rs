@@ -2,11 +2,13 @@
 use super::relay::{Offer, Relay};
 use super::{SequencerRole, ended};
 use crate::board::{Board, Seen};
+use crate::membership::pulses::SILENCE_US;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::{Answers, Requests};
 use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{self, StreamExt};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
 /// The news that wait for one member: the time, and a table behind it.
@@ -51,7 +53,23 @@ impl SequencerRole {
             listen(&board, node, stream, beats, relay).await;
             drop(open);
         });
+        self.wait_for_others().await;
         Ok(answers(members, news, closed))
+    }
+
+    /// LOG-D5: a new leader lists each member as gone until it hears it. After a transfer nothing has failed, so the first
+    /// list waits for the others. Otherwise a replica would campaign against a healthy primary.
+    async fn wait_for_others(&self) {
+        let transferred_at = *self.transferred_at.lock();
+        let silence = Duration::from_micros(SILENCE_US);
+        let Some(left) = transferred_at.and_then(|at| silence.checked_sub(self.env.now() - at))
+        else {
+            return;
+        };
+        let is_missing = |it: &v1::Member| it.gone && !it.removed && it.is_materializer();
+        let mut members = self.board.watch_members();
+        let all_heard = members.wait_for(|list| !list.members.iter().any(is_missing));
+        let _late = self.env.timeout(left, all_heard).await.is_err();
     }
 }
 

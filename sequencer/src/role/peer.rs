@@ -39,6 +39,10 @@ impl SequencerRole {
 
 #[async_trait]
 impl Peer for SequencerRole {
+    fn witness(&self) -> Option<v1::Witness> {
+        self.standing.witness(self.env.now())
+    }
+
     async fn replicate(
         &self,
         _: &Caller,
@@ -166,6 +170,7 @@ impl Peer for SequencerRole {
         self.standing.admit(request.head.as_ref())?;
         let from = vote_of(request.from_leader).map_err(|e| malformed(&e))?;
         let asked = TransferLeaderRequest::new(from, request.to, request.last.map(log_id_of));
+        *self.transferred_at.lock() = Some(self.env.now());
         let taken = self.group.handle_transfer_leader(asked).await;
         Ok(v1::LeaderTransferred {
             nonce: self.standing.nonce(),

@@ -14,7 +14,10 @@ use dfs_wire::{Code, v1};
 use futures::StreamExt;
 use std::time::Duration;
 
-const LINEARIZABLE: v1::EndRequest = v1::EndRequest { linearizable: true };
+const LINEARIZABLE: v1::EndRequest = v1::EndRequest {
+    linearizable: true,
+    witness: None,
+};
 
 async fn next_lsn(mesh: &Mesh, voter: u64) -> u64 {
     let (_, role) = mesh.role(voter);
@@ -457,4 +460,40 @@ fn a_leader_whose_place_nobody_took_is_replaced() {
         let leader = mesh.leader_of(&env, &left).await;
         mesh.join(&env, leader, 1, &[11]).await;
     });
+}
+
+/// LOG-D5: the primary finds the new leader later than a replica, or never.
+#[test]
+fn after_a_transfer_only_a_silent_materializer_is_listed_as_gone() {
+    for (later_ms, is_gone) in [(200, false), (900, true)] {
+        SimWorld::run(10, |world| async move {
+            let (env, mesh) = (world.node("judge"), Mesh::start(&world).await);
+            let leader = mesh.leader(&env).await;
+            let ((_, old), (_, new)) = (mesh.role(leader), mesh.role(other(leader)));
+            let request = |node| v1::RegisterRequest {
+                roles: vec!["materializer".to_owned()],
+                ..registration(node, 1, &[])
+            };
+            for node in [1, 2] {
+                let process = Process::join_with(&env, &old, request(node)).await;
+                process.keep_beating();
+            }
+            env.sleep(Duration::from_secs(1)).await;
+            let op = Some(Op::MoveLeadership(v1::MoveLeadership { to: other(leader) }));
+            let moved = old.administer(Caller::own(), v1::AdminRequest { op });
+            moved.await.expect("it takes over");
+            let replica = async {
+                let mut process = Process::join_with(&env, &new, request(1)).await;
+                process.members.next().await.expect("a list")
+            };
+            let primary = async {
+                env.sleep(Duration::from_millis(later_ms)).await;
+                Process::join_with(&env, &new, request(2)).await
+            };
+            let (first, primary) = futures::join!(replica, primary);
+            let mut listed = first.expect("it leads").members.into_iter();
+            let listed = listed.find(|it| it.node_id == primary.owner.node_id);
+            assert_eq!(listed.map(|it| it.gone), Some(is_gone));
+        });
+    }
 }

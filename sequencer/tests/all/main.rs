@@ -17,4 +17,5 @@ mod retire;
 mod role;
 mod slow_disks;
 mod went_back;
+mod witnesses;
 mod world;

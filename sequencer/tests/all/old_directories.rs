@@ -9,7 +9,10 @@ use dfs_rpc::roles::Sequencer;
 use dfs_wire::v1;
 use std::time::Duration;
 
-const LINEARIZABLE: v1::EndRequest = v1::EndRequest { linearizable: true };
+const LINEARIZABLE: v1::EndRequest = v1::EndRequest {
+    linearizable: true,
+    witness: None,
+};
 
 fn disk(world: &SimWorld, voter: u64) -> SimDisk {
     world.disk(&node(voter), directory(voter))

@@ -302,7 +302,13 @@ fn a_failed_sync_ends_the_role_and_a_new_one_starts_from_what_is_on_disk() {
         let why = role.stopped().await;
         assert!(!why.is_empty());
         let answer = role
-            .end(Caller::own(), v1::EndRequest { linearizable: true })
+            .end(
+                Caller::own(),
+                v1::EndRequest {
+                    linearizable: true,
+                    witness: None,
+                },
+            )
             .await;
         assert!(answer.expect_err("nobody confirms it").is_retryable());
         role.stop().await;

@@ -85,7 +85,13 @@ fn a_leader_with_slow_followers_leads_on() {
             assert!(process.beat().await);
             unit.durable(vec![end(1, idx)], idx - 1).await;
             next_cut(&mut events).await;
-            let asked = role.end(Caller::own(), v1::EndRequest { linearizable: true });
+            let asked = role.end(
+                Caller::own(),
+                v1::EndRequest {
+                    linearizable: true,
+                    witness: None,
+                },
+            );
             let told = env.timeout(Duration::from_millis(300), asked).await;
             assert!(told.is_ok_and(|end| end.is_ok()), "{idx}");
         }

@@ -53,8 +53,14 @@ fn a_leader_stops_when_a_unit_knows_a_later_end() {
         refused_as(refused.map(|_| ()), Code::LogWentBack);
         let linearizable = true;
         refused_as(
-            role.end(Caller::own(), v1::EndRequest { linearizable })
-                .await,
+            role.end(
+                Caller::own(),
+                v1::EndRequest {
+                    linearizable,
+                    witness: None,
+                },
+            )
+            .await,
             Code::LogWentBack,
         );
         refused_as(process.open_lane(2).await, Code::LogWentBack);

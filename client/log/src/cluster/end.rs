@@ -52,9 +52,13 @@ pub(super) async fn run(ends: Arc<Ends>, hub: Arc<CutHub>) {
         else {
             continue;
         };
-        let request = v1::EndRequest { linearizable };
-        let call = |sequencer: Arc<dyn dfs_rpc::roles::Sequencer>| async move {
-            sequencer.end(Caller::own(), request).await
+        let call = |sequencer: Arc<dyn dfs_rpc::roles::Sequencer>| {
+            let request = v1::EndRequest {
+                linearizable,
+                // LOG-I10: it is taken only now, after all callers of this question have asked.
+                witness: hub.connector.witness(),
+            };
+            async move { sequencer.end(Caller::own(), request).await }
         };
         let end = retry::ask(&hub, "end of the log", call).await;
         if let Ok(end) = &end {

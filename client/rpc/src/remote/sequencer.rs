@@ -1,6 +1,7 @@
 //! A sequencer at the other end of a connection.
+use super::ends::Ends;
 use super::{Connection, Outgoing};
-use crate::caller::Caller;
+use crate::caller::{Authentication, Caller};
 use crate::roles::{Answers, Requests, Sequencer};
 use async_trait::async_trait;
 use dfs_wire::limits::MESSAGE_BYTES_MAX;
@@ -15,11 +16,15 @@ const ADMIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct RemoteSequencer {
     connection: Connection,
+    ends: Ends,
 }
 
 impl RemoteSequencer {
     pub(crate) fn new(connection: Connection) -> RemoteSequencer {
-        RemoteSequencer { connection }
+        RemoteSequencer {
+            connection,
+            ends: Ends::default(),
+        }
     }
 
     fn admin(&self) -> AdminClient<Channel> {
@@ -101,6 +106,14 @@ impl Sequencer for RemoteSequencer {
         caller: &Caller,
         request: v1::EndRequest,
     ) -> Result<v1::EndAnswer, Refusal> {
+        // Only a call of its own can name another caller or a trace.
+        if request.linearizable
+            && caller.authentication() == Authentication::OwnProcess
+            && crate::trace::current().is_none()
+            && let Some(answer) = self.ends.ask(&self.connection, request).await
+        {
+            return answer.map_err(|status| self.connection.refusal(&status));
+        }
         let request = self.connection.call(caller, request);
         self.connection.answer(self.client().end(request).await)
     }

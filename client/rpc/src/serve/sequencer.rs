@@ -1,9 +1,11 @@
 //! The gRPC service of the sequencer. It passes calls to the role's trait.
 use super::admit::{ADMINISTER, OBSERVE, OPERATE};
-use super::{Front, Needs, Outbound, answer};
+use super::{Front, Needs, Outbound, answer, inbound};
+use crate::status::from_status;
 use crate::trace::within;
 use dfs_wire::v1;
 use dfs_wire::v1::sequencer_server::Sequencer;
+use futures::StreamExt;
 use tonic::{Request, Response, Status, Streaming};
 
 #[tonic::async_trait]
@@ -11,6 +13,7 @@ impl Sequencer for Front {
     type KeepAliveStream = Outbound<v1::Members>;
     type UnitStream = Outbound<v1::UnitOrder>;
     type SubscribeStream = Outbound<v1::LogEvent>;
+    type EndsStream = Outbound<v1::EndAnswer>;
 
     async fn register(
         &self,
@@ -86,6 +89,23 @@ impl Sequencer for Front {
         let (call, message) = self.admit(request, Needs::SignedIn, "read the end of the log")?;
         let asked = async { answer(self.sequencer()?.end(&call.caller, message).await) };
         within(call.trace, asked).await
+    }
+
+    async fn ends(
+        &self,
+        request: Request<Streaming<v1::EndRequest>>,
+    ) -> Result<Response<Self::EndsStream>, Status> {
+        let (call, messages) = self.admit(request, Needs::SignedIn, "read the end of the log")?;
+        let (front, caller) = (self.clone(), call.caller.clone());
+        let answers = inbound(messages).then(move |message| {
+            // The role may have stopped or restarted since the last request.
+            let (role, caller) = (front.sequencer(), caller.clone());
+            async move {
+                let role = role.map_err(|status| from_status(&status, "sequencer"))?;
+                role.end(&caller, message).await
+            }
+        });
+        call.outbound(Ok(answers.boxed()))
     }
 
     async fn sequencer_status(

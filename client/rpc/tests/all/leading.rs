@@ -2,16 +2,20 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use async_trait::async_trait;
+use dfs_env::Env;
 use dfs_env::sim::SimWorld;
 use dfs_rpc::caller::Caller;
+use dfs_rpc::connector::NodeConnector;
 use dfs_rpc::leading::{Dial, Leading};
 use dfs_rpc::roles::{Answers, Requests, Sequencer};
+use dfs_rpc::serve::{SharedRoles, serve};
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::TcpListener;
 
 /// A group as all of its members describe it; the first one leads.
 #[derive(Default)]
@@ -320,4 +324,38 @@ fn a_copy_of_the_system_is_passed_over() {
             Err(Code::Mismatch)
         );
     });
+}
+
+/// LOG-I10: the questions share a stream, but none gets the answer to an earlier one.
+#[tokio::test]
+async fn an_end_over_tcp_is_new_after_an_abandoned_question_and_after_a_refusal() {
+    let (env, town, roles) = (Env::real(), Town::default(), SharedRoles::default());
+    town.becomes(&["a"]);
+    roles.write().sequencer = Some(town.dial("a").await.unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    env.spawn("serve", serve(listener, roles, std::future::pending()));
+    let connector = NodeConnector::new(env.clone(), SharedRoles::default(), Vec::new());
+    let sequencer = connector.dial(&address).await.unwrap();
+    let request = v1::EndRequest {
+        linearizable: true,
+        witness: None,
+    };
+    let end = || sequencer.end(Caller::own(), request);
+    assert_eq!(end().await.unwrap().voters_index, 1);
+    let mut abandoned = end();
+    assert!(futures::poll!(&mut abandoned).is_pending());
+    let arrived = async {
+        while town.group.lock().ends < 2 {
+            env.sleep(Duration::from_millis(1)).await;
+        }
+    };
+    env.timeout(Duration::from_secs(10), arrived).await.unwrap();
+    drop(abandoned);
+    town.becomes(&["a"]);
+    assert_eq!(end().await.unwrap().voters_index, 2);
+    town.becomes(&["b"]);
+    assert_eq!(end().await, Err(unavailable("connection refused")));
+    town.becomes(&["a"]);
+    assert_eq!(end().await.unwrap().voters_index, 4);
 }

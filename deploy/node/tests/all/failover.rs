@@ -158,3 +158,27 @@ async fn three_sequencers_in_one_process_are_one_cluster_also_after_a_restart() 
         node.stop().await;
     }
 }
+
+/// LOG-I10: their linearizable reads then need no round of heartbeats.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_processes_of_both_followers_have_a_witness() {
+    let (env, dir) = (Env::real(), tempfile::tempdir().unwrap());
+    let addresses = [(); 3].map(|()| free_address().to_string());
+    let starting = addresses.iter().enumerate().map(|(nth, address)| {
+        let dir = dir.path().join(format!("s{nth}"));
+        Node::start(&env, config(&dir, address, RoleName::Sequencer, &addresses))
+    });
+    let nodes = futures::future::try_join_all(starting).await.unwrap();
+    let witnesses = || nodes.iter().filter_map(|node| node.connector().witness());
+    let both = async {
+        while witnesses().count() != 2 {
+            env.sleep(Duration::from_millis(20)).await;
+        }
+    };
+    env.timeout(Duration::from_secs(30), both).await.unwrap();
+    for node in &nodes {
+        let log = ClusterLog::open(env.group("log"), node.connector(), node.roles().owner);
+        assert_eq!(log.end(true).await.unwrap().next_lsn, 1);
+    }
+    futures::future::join_all(nodes.into_iter().map(Node::stop)).await;
+}

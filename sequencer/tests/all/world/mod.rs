@@ -365,7 +365,10 @@ pub(crate) async fn next_cut(events: &mut Answers<v1::LogEvent>) -> v1::Cut {
 }
 
 pub(crate) async fn linear_end(env: &Env, role: &SequencerRole) -> v1::EndAnswer {
-    let request = v1::EndRequest { linearizable: true };
+    let request = v1::EndRequest {
+        linearizable: true,
+        witness: None,
+    };
     until_done(env, || role.end(Caller::own(), request))
         .await
         .expect("it leads")

@@ -76,6 +76,7 @@ const METHODS: &[(&str, Needs)] = &[
     ("Sequencer/ChangeHistory", Needs::Member),
     ("Sequencer/DrainUnit", OPERATE),
     ("Sequencer/End", Needs::SignedIn),
+    ("Sequencer/Ends", Needs::SignedIn),
     ("Sequencer/History", OBSERVE),
     ("Sequencer/KeepAlive", Needs::Member),
     ("Sequencer/MoveLane", Needs::Member),
