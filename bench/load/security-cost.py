@@ -34,7 +34,6 @@ PARTS = ["creates", "stats", "large", "connects"]
 # The operations in flight, and those of one round.
 AMOUNTS = {"creates": (64, 10_000), "stats": (64, 40_000), "puts": (2, 16), "gets": (2, 64), "connects": (1, 100)}
 SMALL_ROUNDS_MIN = 8
-TRANSFERS_MAX = 10
 # All members find a new leader within this time.
 SETTLE_SECONDS = 0.5
 # As in examples/user-load.rs.
@@ -45,14 +44,12 @@ CPU = "cpu_us_per_operation"
 
 def place_leader(cluster):
     """Puts the leading sequencer on another node than the primary. Elections leave that to chance, and it changes the
-    number of messages by more than security costs. The primary may change together with the leader (FOLD-T3)."""
-    for _ in range(TRANSFERS_MAX):
-        if not is_leader_with_primary(cluster):
-            return
+    number of messages by more than security costs."""
+    if is_leader_with_primary(cluster):
         cluster.run("node", "transfer-leader")
         time.sleep(SETTLE_SECONDS)
         cluster.wait_until_healthy()
-    sys.exit("the primary keeps following the leading sequencer")
+    assert not is_leader_with_primary(cluster), "the primary has followed the leading sequencer"
 
 
 def is_leader_with_primary(cluster):

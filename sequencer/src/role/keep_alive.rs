@@ -54,7 +54,7 @@ impl SequencerRole {
             drop(open);
         });
         self.wait_for_others().await;
-        Ok(answers(members, news, closed))
+        Ok(answers(self.board.clone(), members, news, closed))
     }
 
     /// LOG-D5: a new leader lists each member as gone until it hears it. After a transfer nothing has failed, so the first
@@ -129,6 +129,7 @@ async fn listen(
 
 /// Sends the current members, and then every change and all news, until the listener has ended.
 fn answers(
+    board: Arc<Board>,
     mut members: watch::Receiver<Arc<v1::Members>>,
     news: mpsc::Receiver<v1::AccessNews>,
     closed: watch::Receiver<()>,
@@ -152,6 +153,8 @@ fn answers(
         Some((Ok(next), (members, news, closed)))
     });
     changes
+        // A voter that no longer leads has forgotten all beats, and would list every member as gone.
+        .take_while(move |_| std::future::ready(board.with(|seen| seen.leads)))
         .chain(stream::once(async { Err(ended("keep-alive")) }))
         .boxed()
 }

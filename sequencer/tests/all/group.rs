@@ -474,9 +474,11 @@ fn after_a_transfer_only_a_silent_materializer_is_listed_as_gone() {
                 roles: vec!["materializer".to_owned()],
                 ..registration(node, 1, &[])
             };
+            let mut earlier = Vec::new();
             for node in [1, 2] {
                 let process = Process::join_with(&env, &old, request(node)).await;
                 process.keep_beating();
+                earlier.push(process.members);
             }
             env.sleep(Duration::from_secs(1)).await;
             let op = Some(Op::MoveLeadership(v1::MoveLeadership { to: other(leader) }));
@@ -494,6 +496,9 @@ fn after_a_transfer_only_a_silent_materializer_is_listed_as_gone() {
             let mut listed = first.expect("it leads").members.into_iter();
             let listed = listed.find(|it| it.node_id == primary.owner.node_id);
             assert_eq!(listed.map(|it| it.gone), Some(is_gone));
+            for mut lists in earlier {
+                refused_as(lists.next().await.expect("its end"), Code::Unavailable);
+            }
         });
     }
 }
