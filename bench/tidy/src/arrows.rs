@@ -15,6 +15,7 @@ const BELOW_RPC: &[&str] = &["client/wire", "client/keys", "client/env"];
 const RPC: &[&str] = &["client/rpc"];
 const EXTENTS: &[&str] = &["client/extents"];
 const FS: &[&str] = &["client/fs"];
+const METRICS: &[&str] = &["client/metrics"];
 const POLICY: &[&str] = &["client/policy"];
 const TRANSFER: &[&str] = &["client/transfer"];
 const SEGMENT: &[&str] = &["log-units/segment"];
@@ -40,12 +41,13 @@ const CHECKER: &[&str] = &["bench/linearizability"];
 /// Each crate with the crates that its code may import. Only deploy/node imports all servers, because it combines them.
 /// deploy/backup and deploy/mirror fold with the materializer's rules. Nothing imports dfsctl. A crate that is not listed does
 /// not belong to the workspace.
-const ARROWS: [(&str, &[&[&str]]); 32] = [
+const ARROWS: [(&str, &[&[&str]]); 33] = [
     ("client/wire", &[]),
     ("client/env", &[]),
     ("client/keys", &[&["client/env"]]),
     ("client/policy", &[&["client/wire"]]),
     ("client/rpc", &[BELOW_RPC]),
+    ("client/metrics", &[RPC, BELOW_RPC]),
     ("client/log", &[RPC, BELOW_RPC]),
     ("client/extents", &[RPC, BELOW_RPC]),
     ("client/fs", &[BELOW_FS]),
@@ -64,14 +66,17 @@ const ARROWS: [(&str, &[&[&str]]); 32] = [
         &[&["client/bridges"], CLI, FS, BELOW_FS],
     ),
     ("client/bridges", &[CLI, FS, BELOW_FS]),
-    ("client/gateways/s3", &[CLI, POLICY, FS, BELOW_FS]),
-    ("client/mount", &[CLI, FS, BELOW_FS]),
+    ("client/gateways/s3", &[CLI, POLICY, METRICS, FS, BELOW_FS]),
+    ("client/mount", &[CLI, METRICS, FS, BELOW_FS]),
     ("log-units/segment", &[&["client/keys", "client/env"]]),
     ("log-units", &[SEGMENT, EXTENTS, RPC, BELOW_RPC]),
     ("sequencer", &[SEGMENT, RPC, BELOW_RPC]),
     ("materializer", &[BELOW_FS]),
     ("deploy/mirror", &[&["materializer"], FS, BELOW_FS]),
-    ("deploy/node", &[SERVERS, &["deploy/mirror"], FS, BELOW_FS]),
+    (
+        "deploy/node",
+        &[SERVERS, &["deploy/mirror"], METRICS, FS, BELOW_FS],
+    ),
     (
         "deploy/backup",
         &[NODE, &["materializer"], CLI, FS, BELOW_FS],

@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use axum::Router;
-use axum::routing::get;
-use dfs_rpc::metrics::{Metric, mount as table};
+use dfs_metrics::mount as table;
+use dfs_rpc::metrics::{Figure, Sample, Samples};
 use parking_lot::Mutex;
-use prometheus::{CounterVec, Gauge, IntCounter, Opts, Registry, TextEncoder};
 use tokio::net::TcpListener;
 
 use crate::mount::Mount;
@@ -41,51 +39,29 @@ impl Metrics {
 }
 
 pub(crate) async fn serve(mount: Arc<Mount>, listener: TcpListener) {
-    let scrape = move || std::future::ready(text(&mount));
-    let routes: Router = Router::new().route("/metrics", get(scrape));
-    if let Err(error) = axum::serve(listener, routes).await {
-        tracing::warn!(%error, "metrics are no longer served");
-    }
+    let env = mount.env.clone();
+    dfs_metrics::serve(env, listener, table::METRICS, move || samples(&mount)).await;
 }
 
-fn described(metric: Metric) -> Opts {
-    Opts::new(metric.name, metric.help)
-}
-
-fn text(mount: &Mount) -> String {
-    let encoded = collect(mount).and_then(|all| TextEncoder::new().encode_to_string(&all.gather()));
-    encoded.expect("each metric has its own valid name")
-}
-
-fn collect(mount: &Mount) -> prometheus::Result<Registry> {
-    let (metrics, registry) = (&mount.metrics, Registry::new());
+fn samples(mount: &Mount) -> Vec<Sample> {
+    let (metrics, mut samples) = (&mount.metrics, Samples::default());
     let calls = metrics.calls.lock().clone();
-    let by_call = |metric: Metric, figure: fn(&Calls) -> f64| -> prometheus::Result<()> {
-        let counters = CounterVec::new(described(metric), metric.labels)?;
-        for (kind, calls) in &calls {
-            counters
-                .with_label_values(&[kind.name()])
-                .inc_by(figure(calls));
+    for (kind, calls) in calls {
+        for (metric, figure) in [
+            (table::CALLS, Figure::Count(calls.count)),
+            (table::CALL_ERRORS, Figure::Count(calls.errors)),
+            (table::CALL_SECONDS, Figure::Level(calls.us as f64 / 1e6)),
+        ] {
+            samples.add(metric.name, &[("call", kind.name())], figure);
         }
-        registry.register(Box::new(counters))
-    };
-    by_call(table::CALLS, |it| it.count as f64)?;
-    by_call(table::CALL_ERRORS, |it| it.errors as f64)?;
-    by_call(table::CALL_SECONDS, |it| it.us as f64 / 1e6)?;
+    }
     for (metric, total) in [
         (table::READ_BYTES, &metrics.read_bytes),
         (table::WRITTEN_BYTES, &metrics.written_bytes),
         (table::LOST_FILES, &metrics.lost_files),
     ] {
-        let counter = IntCounter::with_opts(described(metric))?;
-        counter.inc_by(total.load(Ordering::Relaxed));
-        registry.register(Box::new(counter))?;
+        samples.count(metric.name, total.load(Ordering::Relaxed));
     }
-    add_levels(mount, &registry)?;
-    Ok(registry)
-}
-
-fn add_levels(mount: &Mount, registry: &Registry) -> prometheus::Result<()> {
     let waiting = mount.calls.lock().len() as u64;
     let levels = mount.with(|state| {
         let is_past = state.node(ROOT).is_ok_and(|root| root.past.is_some());
@@ -99,9 +75,7 @@ fn add_levels(mount: &Mount, registry: &Registry) -> prometheus::Result<()> {
         ]
     });
     for (metric, level) in levels {
-        let gauge = Gauge::with_opts(described(metric))?;
-        gauge.set(level as f64);
-        registry.register(Box::new(gauge))?;
+        samples.level(metric.name, level);
     }
-    Ok(())
+    samples.all
 }

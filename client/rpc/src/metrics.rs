@@ -1,8 +1,6 @@
 //! Counters and histograms for the machinery: relaxed atomics that are read on request. The pure rules count nothing.
 //!
-//! Each role has its table of [`Metric`]s, and returns [`Sample`]s of them. `deploy/node` exports them.
-pub mod mount;
-
+//! Each role has its table of [`Metric`]s, and returns [`Sample`]s of them. `client/metrics` exports them.
 use dfs_env::Env;
 use dfs_wire::{Code, Refusal, v1};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -65,6 +63,7 @@ pub struct Sample {
 #[derive(Clone, Debug)]
 pub enum Figure {
     Count(u64),
+    /// The value of a gauge, or of a counter with fractions.
     Level(f64),
     Spread(SpreadRead),
 }
@@ -115,6 +114,7 @@ pub struct QueueLength {
 }
 
 /// A list of samples that all get the same first labels.
+#[derive(Default)]
 pub struct Samples {
     labels: Vec<(&'static str, String)>,
     pub all: Vec<Sample>,

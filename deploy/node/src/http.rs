@@ -1,8 +1,6 @@
 //! The HTTP port of a process: `/metrics`, `/healthz`, `/readyz`, `/raft`. It only answers questions, and changes
 //! nothing.
-mod connections;
-
-use crate::metrics::Exporter;
+use crate::metrics::table;
 use crate::port;
 use crate::roles::RoleSet;
 use axum::Router;
@@ -11,6 +9,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use dfs_env::{Env, Task};
+use dfs_metrics::{Exporter, serve_routes};
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -44,7 +43,7 @@ impl Http {
         let asked = Arc::new(Asked {
             env: env.clone(),
             roles: Mutex::new(None),
-            exporter: Exporter::new()?,
+            exporter: Exporter::new(table::all()),
             since: env.now(),
         });
         let _serving = serve(env, listener, asked.clone());
@@ -80,12 +79,7 @@ fn serve(env: &Env, listener: TcpListener, asked: Arc<Asked>) -> Task<()> {
         .route("/readyz", get(readyz))
         .route("/raft", get(raft))
         .with_state(asked);
-    let connections = connections::Connections::of(env, listener);
-    env.spawn("http", async move {
-        if let Err(error) = axum::serve(connections, router).await {
-            tracing::error!(%error, "the metrics port has failed: restart the process");
-        }
-    })
+    env.spawn("http", serve_routes(env.clone(), listener, router))
 }
 
 async fn metrics(State(asked): State<Arc<Asked>>) -> Response {
@@ -94,13 +88,7 @@ async fn metrics(State(asked): State<Arc<Asked>>) -> Response {
         Some(roles) => roles.samples(uptime).await,
         None => Vec::new(), // the process has no id yet for its figures
     };
-    match asked.exporter.text(samples) {
-        Ok(text) => {
-            let kind = [(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)];
-            (kind, text).into_response()
-        }
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}\n")).into_response(),
-    }
+    asked.exporter.page(samples)
 }
 
 /// Answers that the process runs, so that a supervisor need not restart it.

@@ -1,6 +1,6 @@
 //! Limits the memory of downloads. A reader keeps a whole extent until its client has taken it, however slow that is.
+use dfs_rpc::metrics::Tally;
 use dfs_wire::limits::EXTENT_BYTES_MAX;
-use prometheus::IntCounter;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -14,7 +14,7 @@ pub(crate) struct Downloads(Arc<Semaphore>);
 /// Keeps its share of the memory until it is dropped.
 pub(crate) struct Download {
     share: Option<OwnedSemaphorePermit>,
-    sent_bytes: IntCounter,
+    sent_bytes: Arc<Tally>,
 }
 
 impl Downloads {
@@ -22,7 +22,7 @@ impl Downloads {
         Downloads(Arc::new(Semaphore::new(EXTENTS_BYTES_MAX)))
     }
 
-    pub(crate) fn begin(&self, length: u64, sent_bytes: &IntCounter) -> Download {
+    pub(crate) fn begin(&self, length: u64, sent_bytes: &Arc<Tally>) -> Download {
         let bytes = length.min(EXTENT_BYTES_MAX as u64) as u32;
         let share = match length > STEP_BYTES {
             true => self.0.clone().try_acquire_many_owned(bytes).ok(),
@@ -39,7 +39,7 @@ impl Download {
     }
 
     pub(crate) fn count(&self, bytes: &[u8]) {
-        self.sent_bytes.inc_by(bytes.len() as u64);
+        self.sent_bytes.add(bytes.len() as u64);
     }
 }
 
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn downloads_beyond_the_limit_take_small_steps() {
-        let (downloads, sent) = (Downloads::new(), IntCounter::new("sent", "sent").unwrap());
+        let (downloads, sent) = (Downloads::new(), std::sync::Arc::default());
         let begin = || downloads.begin(1 << 40, &sent);
         let mut running: Vec<_> = (0..64).map(|_| begin()).collect();
         assert!(running.iter().all(|it| it.step_bytes() == u64::MAX));

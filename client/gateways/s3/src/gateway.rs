@@ -57,7 +57,7 @@ impl Gateway {
             domains: Domains(domains.into()),
             promised: Mutex::new(None),
             lifecycle: Lifecycle::default(),
-            metrics: Metrics::new(),
+            metrics: Metrics::default(),
             limits: Arc::new(StaticConfigProvider::new(Arc::new(limits))),
             form_limits: Arc::new(StaticConfigProvider::new(Arc::new(form_limits))),
             forms: Semaphore::new(FORMS_AT_ONCE),

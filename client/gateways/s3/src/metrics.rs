@@ -1,81 +1,91 @@
-//! The metrics of a gateway, in the text format of Prometheus (deploy/docs/s3.md).
+//! Counts the requests and bytes of a gateway. `dfs_metrics::s3` describes these metrics.
+use dfs_metrics::s3 as table;
+use dfs_rpc::metrics::{Figure, Sample, Samples, Spread, Tally};
 use hyper::StatusCode;
-use prometheus::core::Collector;
-use prometheus::{
-    HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder,
-};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-const SECONDS: [f64; 11] = [
-    0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.25, 1.0, 5.0, 30.0,
-];
-
+#[derive(Default)]
 pub(crate) struct Metrics {
-    registry: Registry,
-    requests: IntCounterVec,
-    seconds: HistogramVec,
-    pub(crate) received_bytes: IntCounter,
-    pub(crate) sent_bytes: IntCounter,
-    pub(crate) connections: IntGauge,
-    pub(crate) expiries: IntCounterVec,
+    operations: Mutex<BTreeMap<String, Answers>>,
+    expiries: Mutex<BTreeMap<&'static str, u64>>,
+    pub(crate) received_bytes: Tally,
+    pub(crate) sent_bytes: Arc<Tally>,
+    pub(crate) connections: AtomicU64,
 }
 
-fn registered<C: Collector + Clone + 'static>(
-    registry: &Registry,
-    made: prometheus::Result<C>,
-) -> C {
-    let metric = made.expect("the name of the metric is valid");
-    let added = registry.register(Box::new(metric.clone()));
-    added.expect("each metric has its own name");
-    metric
+struct Answers {
+    counts: BTreeMap<StatusCode, u64>,
+    times: Spread,
 }
 
 impl Metrics {
-    pub(crate) fn new() -> Metrics {
-        let registry = Registry::new();
-        let requests = Opts::new("dfs_s3_requests_total", "Requests that were answered.");
-        let seconds =
-            HistogramOpts::new("dfs_s3_request_seconds", "The time until an answer begins.");
-        let seconds = HistogramVec::new(seconds.buckets(SECONDS.to_vec()), &["operation"]);
-        let received = IntCounter::new(
-            "dfs_s3_received_bytes_total",
-            "Bytes in bodies of requests.",
-        );
-        let sent = IntCounter::new(
-            "dfs_s3_sent_bytes_total",
-            "Bytes of objects that were sent.",
-        );
-        let connections = IntGauge::new("dfs_s3_connections", "Open connections of clients.");
-        let expiries = Opts::new(
-            "dfs_s3_expiries_total",
-            "Deletions that lifecycle rules have asked for.",
-        );
-        let expiries = IntCounterVec::new(expiries, &["outcome"]);
-        Metrics {
-            requests: registered(
-                &registry,
-                IntCounterVec::new(requests, &["operation", "status"]),
-            ),
-            seconds: registered(&registry, seconds),
-            received_bytes: registered(&registry, received),
-            sent_bytes: registered(&registry, sent),
-            connections: registered(&registry, connections),
-            expiries: registered(&registry, expiries),
-            registry,
-        }
-    }
-
     pub(crate) fn answered(&self, operation: &str, status: StatusCode, took: Duration) {
-        self.requests
-            .with_label_values(&[operation, status.as_str()])
-            .inc();
-        self.seconds
-            .with_label_values(&[operation])
-            .observe(took.as_secs_f64());
+        let mut operations = self.operations.lock();
+        let answers = match operations.get_mut(operation) {
+            Some(answers) => answers,
+            None => operations.entry(operation.to_owned()).or_insert(Answers {
+                counts: BTreeMap::new(),
+                times: Spread::durations(),
+            }),
+        };
+        *answers.counts.entry(status).or_default() += 1;
+        answers.times.took(took);
     }
 
-    pub(crate) fn text(&self) -> String {
-        let text = TextEncoder::new().encode_to_string(&self.registry.gather());
-        text.unwrap_or_default()
+    pub(crate) fn expired(&self, outcome: &'static str) {
+        *self.expiries.lock().entry(outcome).or_default() += 1;
+    }
+
+    pub(crate) fn samples(&self) -> Vec<Sample> {
+        let mut samples = Samples::default();
+        for (operation, answers) in &*self.operations.lock() {
+            let operation = ("operation", operation.as_str());
+            for (status, count) in &answers.counts {
+                let labels = [operation, ("status", status.as_str())];
+                samples.add(table::REQUESTS.name, &labels, Figure::Count(*count));
+            }
+            let times = Figure::Spread(answers.times.read());
+            samples.add(table::REQUEST_SECONDS.name, &[operation], times);
+        }
+        for (outcome, count) in &*self.expiries.lock() {
+            let labels = [("outcome", *outcome)];
+            samples.add(table::EXPIRIES.name, &labels, Figure::Count(*count));
+        }
+        samples.count(table::RECEIVED_BYTES.name, self.received_bytes.get());
+        samples.count(table::SENT_BYTES.name, self.sent_bytes.get());
+        let connections = self.connections.load(Ordering::Relaxed);
+        samples.level(table::CONNECTIONS.name, connections);
+        samples.all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, Metrics, StatusCode, table};
+
+    #[test]
+    fn every_metric_is_exported_under_its_released_name() {
+        let metrics = Metrics::default();
+        for status in [StatusCode::OK, StatusCode::OK, StatusCode::NOT_FOUND] {
+            metrics.answered("GetObject", status, Duration::from_millis(2));
+        }
+        metrics.expired("done");
+        metrics.sent_bytes.add(7);
+        let exporter = dfs_metrics::Exporter::new(table::METRICS);
+        let text = exporter.text(metrics.samples());
+        for expected in [
+            r#"dfs_s3_requests_total{operation="GetObject",status="200"} 2"#,
+            r#"dfs_s3_request_seconds_bucket{operation="GetObject",le="0.0025"} 3"#,
+            r#"dfs_s3_expiries_total{outcome="done"} 1"#,
+            "dfs_s3_received_bytes_total 0",
+            "dfs_s3_sent_bytes_total 7",
+            "dfs_s3_connections 0",
+        ] {
+            assert!(text.lines().any(|line| line == expected), "{text}");
+        }
     }
 }

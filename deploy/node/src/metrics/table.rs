@@ -1,5 +1,6 @@
 //! Lists every metric of every role, and writes the document that describes them.
-use dfs_rpc::metrics::{Kind, Metric, mount};
+use dfs_metrics::{mount, s3};
+use dfs_rpc::metrics::{Kind, Metric};
 use std::fmt::Write;
 
 /// The metrics of each role, and those of the process.
@@ -23,7 +24,8 @@ pub fn document() -> String {
          This file is written by a test from the tables in the code; another compares the tables with what a process exports.\n\
          A histogram `X` is exported as `X_bucket`, `X_sum` and `X_count`. Counters begin at 0 when their role is opened.\n",
     );
-    for (who, metrics) in TABLES.into_iter().chain([("Mount", mount::METRICS)]) {
+    let front_ends = [("Mount", mount::METRICS), ("Gateway for S3", s3::METRICS)];
+    for (who, metrics) in TABLES.into_iter().chain(front_ends) {
         let _ = write!(
             text,
             "\n## {who}\n| name | kind | labels | what |\n|---|---|---|---|\n"

@@ -4,7 +4,6 @@ use crate::http::listener::Listener;
 use crate::lifecycle::{self, Calendar};
 use crate::local::{LastGateway, LocalKey};
 use crate::users::Users;
-use axum::routing::get;
 use dfs_cli::options::local_path;
 use dfs_cli::profile::{self, Profile, Profiles};
 use dfs_cli::remote::Cluster;
@@ -178,9 +177,9 @@ async fn check_root(cluster: &Cluster, root: &Address) -> Outcome {
 /// Returns the address of the metrics.
 fn serve_metrics(gateway: &Arc<Gateway>, address: SocketAddr) -> Outcome<SocketAddr> {
     let ((socket, bound), own) = (listen(address)?, gateway.clone());
-    let page = get(move || std::future::ready(own.metrics.text()));
-    let serving = axum::serve(socket, axum::Router::new().route("/metrics", page));
-    gateway.env.spawn("s3 metrics", serving.into_future());
+    let (env, samples) = (gateway.env.clone(), move || own.metrics.samples());
+    let serving = dfs_metrics::serve(env, socket, dfs_metrics::s3::METRICS, samples);
+    gateway.env.spawn("s3 metrics", serving);
     Ok(bound)
 }
 

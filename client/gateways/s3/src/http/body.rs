@@ -167,11 +167,7 @@ impl Guarded {
             let is_last = frame.is_none() || self.incoming.is_end_stream();
             visit.is_body_read.store(is_last, Ordering::Relaxed);
             if let Some(bytes) = frame.and_then(|frame| frame.into_data().ok()) {
-                visit
-                    .gateway
-                    .metrics
-                    .received_bytes
-                    .inc_by(bytes.len() as u64);
+                visit.gateway.metrics.received_bytes.add(bytes.len() as u64);
                 return Ok(Some(bytes));
             }
         }

@@ -8,6 +8,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -83,9 +84,9 @@ impl Listener {
                 is_proxy: self.is_behind_proxy,
             };
             gateway.env.spawn("s3 connection", async move {
-                own.metrics.connections.inc();
+                own.metrics.connections.fetch_add(1, Ordering::Relaxed);
                 Box::pin(connection(&own, peer, stream, tls, stopped)).await;
-                own.metrics.connections.dec();
+                own.metrics.connections.fetch_sub(1, Ordering::Relaxed);
                 drop(place);
             });
         }

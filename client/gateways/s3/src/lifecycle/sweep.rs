@@ -131,8 +131,7 @@ impl Sweep<'_> {
                     "refused"
                 }
             };
-            let expiries = &self.gateway.metrics.expiries;
-            expiries.with_label_values(&[outcome]).inc();
+            self.gateway.metrics.expired(outcome);
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Limits the number and the duration of connections to the HTTP port, because the roles need the file descriptors.
+//! Limits the number and the duration of connections to the HTTP port, because the process needs the file descriptors.
 use axum::serve::Listener;
 use dfs_env::Env;
 use futures::future::BoxFuture;

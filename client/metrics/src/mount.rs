@@ -1,6 +1,5 @@
-//! Describes the metrics of `dfsctl mount --metrics`. The table is here because the mount exports them, `deploy/node`
-//! writes their document, and neither crate may use the other.
-use super::{Kind, Metric};
+//! Describes the metrics of `dfsctl mount --metrics`.
+use dfs_rpc::metrics::{Kind, Metric};
 
 pub const CALLS: Metric = Metric::of(
     "dfs_mount_calls_total",
