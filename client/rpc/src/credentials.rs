@@ -3,15 +3,17 @@
 //! - `access_key.rs`: keys with a secret that the table of users stores encrypted
 //! - `token.rs`: tokens that the cluster signs
 //! - `issuers.rs`: tokens of issuers of OpenID Connect; `discovery.rs` fetches their public keys
-//! - `verifier.rs`: finds the user of any credentials, and caches the result
+//! - `verifier.rs`: finds the user of any credentials, and caches the result; `rejected.rs`: says why there is none
 mod access_key;
 mod discovery;
 mod issuers;
+mod rejected;
 mod token;
 mod verifier;
 
 pub use access_key::{new_access_key, secret_of_key};
 pub use discovery::may_fetch_keys_from;
+pub(crate) use rejected::Rejected;
 pub use token::{IssuedToken, is_token_id, issue_token, lend_token};
 pub(crate) use verifier::{Verifier, user_of_certificate};
 
@@ -75,15 +77,6 @@ impl Debug for Credentials {
             Credentials::Token(_) => f.write_str("Token(hidden)"),
         }
     }
-}
-
-/// The one answer for unknown keys, wrong secrets and signatures, and unknown, disabled or revoked users. So nobody
-/// learns from it whether a user or a key exists.
-fn wrong() -> Refusal {
-    Refusal::new(Code::Denied, "cannot sign in with these credentials", "they are wrong, or were revoked").advice(
-        "Check the profile and the variables DFSCTL_ACCESS_KEY, DFSCTL_SECRET_KEY and DFSCTL_TOKEN, or ask an \
-         administrator of the cluster for new credentials",
-    )
 }
 
 /// The answer of a process that lacks the secret of the cluster or a signing key.

@@ -1,5 +1,6 @@
 //! Makes and verifies access keys. The table stores their secrets encrypted, because S3 signatures need them.
-use super::{no_secret, wrong};
+use super::no_secret;
+use super::rejected::{Rejected, malformed, wrong};
 use crate::access::{Access, Gate};
 use crate::caller::Proof;
 use dfs_env::hex;
@@ -57,16 +58,23 @@ pub(super) fn verify<'a>(
     access: &'a Access,
     id: &str,
     secret: &str,
-) -> Result<(&'a v1::User, Proof), Refusal> {
-    let sealing = sealing_key(gate).ok_or_else(wrong)?;
-    let key = access.key(id).ok_or_else(wrong)?;
+) -> Result<(&'a v1::User, Proof), Rejected> {
+    let unreadable = || wrong("this process does not have the secret of the cluster");
+    let sealing = sealing_key(gate).ok_or_else(unreadable)?;
+    // Any other text may be a secret in the wrong place, so it is not recorded.
+    let unknown = || match id.len() == ID_LENGTH && id.starts_with(ID_PREFIX) {
+        true => wrong(format!("the key {id} is unknown, or was revoked")),
+        false => malformed(),
+    };
+    let key = access.key(id).ok_or_else(unknown)?;
+    let user = access.user(key.uid).ok_or_else(unknown)?;
     let stored = sealing.open(&key.sealed_secret, id.as_bytes());
-    let stored = stored.ok_or_else(wrong)?;
+    let stored = stored.ok_or_else(unreadable)?;
     // Comparing signatures takes the same time wherever the secrets differ.
     let comparing = sealing.derive("comparison", &[]);
     if !comparing.has_signed(secret.as_bytes(), &comparing.sign(&stored)) {
-        return Err(wrong());
+        return Err(wrong(format!("the secret of the key {id} is wrong")).of(user));
     }
     let proof = Proof::AccessKey { id: id.to_owned() };
-    Ok((access.user(key.uid).ok_or_else(wrong)?, proof))
+    Ok((user, proof))
 }

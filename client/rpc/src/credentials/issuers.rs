@@ -1,11 +1,12 @@
 //! Verifies tokens of the issuers of OpenID Connect that the table lists, and keeps their public keys.
 use super::discovery::{PublicKey, public_keys};
-use super::wrong;
+use super::rejected::{Rejected, malformed, wrong};
 use crate::access::{Access, Gate};
 use crate::caller::Proof;
 use dfs_env::Env;
 use dfs_wire::{Code, Refusal, v1};
 use jsonwebtoken::dangerous::insecure_decode_claims;
+use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, Header, Validation};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -83,40 +84,41 @@ impl Issuers {
         access: &'a Access,
         header: &Header,
         text: &str,
-    ) -> Result<(&'a v1::User, Proof), Refusal> {
+    ) -> Result<(&'a v1::User, Proof), Rejected> {
         // These claims only select one of the configured issuers. Its key then verifies them.
-        let unverified: Value = insecure_decode_claims(text).map_err(|_| wrong())?;
+        let unverified: Value = insecure_decode_claims(text).map_err(|_| malformed())?;
         let mut issuers = access.table().issuers.iter();
         let issuer = issuers.find(|it| unverified["iss"].as_str() == Some(it.url.as_str()));
         let issuer = issuer.filter(|_| ALGORITHMS.contains(&header.alg));
-        let issuer = issuer.ok_or_else(wrong)?;
+        let issuer = issuer.ok_or_else(|| wrong("the issuer or algorithm is not accepted"))?;
         let mut validation = Validation::new(header.alg);
         validation.validate_exp = false; // the library would use the clock of this machine
         validation.set_required_spec_claims(&["exp", "iss", "aud"]);
         validation.set_issuer(&[&issuer.url]);
         validation.set_audience(&[&issuer.audience]);
         let keys = self.keys(gate.env(), &issuer.url, header.kid.as_deref())?;
-        let decode =
-            |it: &PublicKey| jsonwebtoken::decode::<Value>(text, &it.key, &validation).ok();
-        let claims = keys.iter().find_map(decode).ok_or_else(wrong)?.claims;
+        let claims = verified_claims(text, &keys, &validation)?;
         // The library checks the type of `nbf` only if it also checks the time.
         if !claims["nbf"].is_null() && !claims["nbf"].is_number() {
-            return Err(wrong());
+            return Err(wrong("`nbf` in the token is not a number"));
         }
-        let user = user_name(issuer, &claims).and_then(|name| access.user_named(name));
+        let name = user_name(issuer, &claims);
         let time_us = |claim: &str| (claims[claim].as_f64().unwrap_or(0.0) * 1e6) as u64;
         if time_us("nbf") > gate.now_us().saturating_add(LEEWAY_US) {
             let why = "the token is not valid yet";
             return Err(
                 Refusal::new(Code::Denied, "cannot sign in with these credentials", why)
-                    .advice("Check the clocks of the issuer and of the cluster"),
+                    .advice("Check the clocks of the issuer and of the cluster")
+                    .into(),
             );
         }
         let proof = Proof::Issuer {
             url: issuer.url.clone(),
             expires_us: time_us("exp").saturating_add(LEEWAY_US),
         };
-        Ok((user.ok_or_else(wrong)?, proof))
+        let name = name.ok_or_else(|| wrong("the token has no verified name of a user"))?;
+        let unknown = || wrong(format!("the token names {name}, who is no user"));
+        Ok((access.user_named(name).ok_or_else(unknown)?, proof))
     }
 
     /// Returns the keys that may have signed a token. Starts a fetch if there are none, or if they are old.
@@ -153,6 +155,26 @@ impl Issuers {
             all.lock().entry(url).or_default().end_fetch(fetched.ok());
         });
     }
+}
+
+fn verified_claims(
+    text: &str,
+    keys: &[PublicKey],
+    validation: &Validation,
+) -> Result<Value, Rejected> {
+    let mut cause = "no key of the issuer has signed the token".to_owned();
+    for public in keys {
+        let decoded = jsonwebtoken::decode::<Value>(text, &public.key, validation);
+        match decoded.map_err(jsonwebtoken::errors::Error::into_kind) {
+            Ok(token) => return Ok(token.claims),
+            Err(ErrorKind::InvalidAudience) => cause = "the token has another audience".into(),
+            Err(ErrorKind::MissingRequiredClaim(claim)) => {
+                cause = format!("the token has no valid `{claim}`")
+            }
+            Err(_) => {}
+        }
+    }
+    Err(wrong(cause))
 }
 
 fn user_name<'a>(issuer: &v1::Issuer, claims: &'a Value) -> Option<&'a str> {

@@ -1,5 +1,5 @@
 //! Tests which credentials prove a user, and when they stop doing so.
-use super::{Credentials, Verifier, issue_token, new_access_key, user_of_certificate, wrong};
+use super::{Credentials, Verifier, issue_token, new_access_key, user_of_certificate};
 use crate::access::Gate;
 use crate::tls::Presented;
 use dfs_env::Env;
@@ -14,6 +14,10 @@ use tokio::net::TcpListener;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const HOUR_US: u64 = 3_600_000_000;
+
+fn wrong() -> Refusal {
+    super::rejected::malformed().answer
+}
 
 /// A cluster with the user alice.
 struct Rig {
@@ -62,7 +66,15 @@ impl Rig {
     fn name(&self, credentials: &Credentials) -> Result<String, Refusal> {
         let header = credentials.to_header();
         let caller = self.verifier.user_of(&self.gate, header.as_encoded_bytes());
-        Ok(caller?.name().to_owned())
+        Ok(caller.map_err(|it| it.answer)?.name().to_owned())
+    }
+
+    /// Returns the user and the cause that administrators learn.
+    fn cause(&self, credentials: &Credentials) -> String {
+        let header = credentials.to_header();
+        let caller = self.verifier.user_of(&self.gate, header.as_encoded_bytes());
+        let rejected = caller.expect_err("they are wrong");
+        format!("{}: {}", rejected.user.unwrap_or_default(), rejected.cause)
     }
 
     #[track_caller]
@@ -91,6 +103,23 @@ async fn wrong_credentials_all_get_the_same_answer() {
     }
     rig.change(|table| table.users[0].is_disabled = true);
     rig.refuses(&key);
+    assert_eq!(rig.cause(&key), "alice: the user is disabled");
+}
+
+#[tokio::test]
+async fn the_cause_names_a_revoked_key_and_never_its_secret() {
+    let rig = Rig::new();
+    let key = rig.key(0);
+    rig.change(|table| table.keys.clear());
+    let Credentials::AccessKey { id, secret } = key.clone() else {
+        panic!("it is a key")
+    };
+    assert!(rig.cause(&key).contains(&id));
+    let swapped = Credentials::AccessKey {
+        id: secret.clone(),
+        secret: id,
+    };
+    assert!(!rig.cause(&swapped).contains(&secret));
 }
 
 #[tokio::test]
@@ -142,7 +171,9 @@ async fn the_time_of_the_sequencer_decides_about_expiry() {
 async fn a_certificate_proves_one_generation_of_a_user() {
     let rig = Rig::new();
     let uid = |presented: Presented| {
-        user_of_certificate(&rig.gate, &presented).map(|user| user.map(|it| it.uid()))
+        user_of_certificate(&rig.gate, &presented)
+            .map(|user| user.map(|it| it.uid()))
+            .map_err(|it| it.answer)
     };
     let expires_us = u64::MAX;
     let user = |generation| Presented::User {
@@ -243,6 +274,9 @@ async fn tokens_of_a_configured_issuer_are_accepted() {
         rig.refuses(&signed(&key, claim, json!("other")));
         rig.refuses(&signed(&key, claim, Value::Null));
     }
+    let cause = |claim| rig.cause(&signed(&key, claim, json!("other")));
+    assert_eq!(cause("aud"), ": the token has another audience");
+    assert_eq!(cause("sub"), ": the token names other, who is no user");
     rig.refuses(&signed(&key, "nbf", json!("tomorrow")));
     rig.refuses(&signed(&issuer_key(), "nbf", json!(now)));
     rig.change(|table| table.issuers.clear());

@@ -1,5 +1,6 @@
 //! Issues and verifies the tokens of the cluster: JSON web tokens with HS256. No record lists them.
-use super::{no_secret, wrong};
+use super::no_secret;
+use super::rejected::{Rejected, malformed, wrong};
 use crate::access::{Access, Gate, Purpose};
 use crate::caller::{LENT_TO, Proof};
 use dfs_env::hex;
@@ -114,13 +115,15 @@ pub(super) fn verify<'a>(
     access: &'a Access,
     header: &Header,
     text: &str,
-) -> Result<(&'a v1::User, Proof), Refusal> {
-    let claims = signed_claims(gate, header, text).ok_or_else(wrong)?;
-    let uid = claims.uid.or(claims.lender).ok_or_else(wrong)?;
-    let user = access.user(uid).ok_or_else(wrong)?;
+) -> Result<(&'a v1::User, Proof), Rejected> {
+    let foreign = || wrong("no present key of this cluster has signed the token");
+    let claims = signed_claims(gate, header, text).ok_or_else(foreign)?;
+    let uid = claims.uid.or(claims.lender).ok_or_else(malformed)?;
+    let ended = || wrong(format!("the token {} was revoked", claims.jti));
+    let user = access.user(uid).ok_or_else(ended)?;
     let revoked = &access.table().revoked_tokens;
     if user.generation != claims.generation || revoked.iter().any(|it| it.id == claims.jti) {
-        return Err(wrong());
+        return Err(ended().of(user));
     }
     let proof = Proof::Token {
         id: claims.jti,

@@ -1,11 +1,12 @@
 //! Finds the user whom credentials prove. Each call carries them, so the results are cached.
 use super::issuers::Issuers;
-use super::{Credentials, access_key, token, wrong};
+use super::rejected::{Rejected, malformed, wrong};
+use super::{Credentials, access_key, token};
 use crate::access::{Access, Gate};
 use crate::caller::{Caller, Proof, Verified};
 use crate::tls::Presented;
 use dfs_keys::{SIGNATURE_BYTES, Secret};
-use dfs_wire::{Refusal, v1};
+use dfs_wire::v1;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,19 +48,21 @@ impl Verifier {
     ///
     /// # Errors
     /// DENIED, or NOT_YET while the keys of an issuer are fetched.
-    pub(crate) fn user_of(&self, gate: &Gate, header: &[u8]) -> Result<Caller, Refusal> {
+    pub(crate) fn user_of(&self, gate: &Gate, header: &[u8]) -> Result<Caller, Rejected> {
         let (hash, now) = (self.hashing.sign(header), gate.env().now());
         let cached = self.cache.lock().get(&hash).cloned();
-        if let Some(cached) = cached.filter(|it| it.lsn == gate.lsn() && now < it.until) {
-            return cached.caller.renewed();
+        if let Some(cached) = cached.filter(|it| it.lsn == gate.lsn() && now < it.until)
+            && let Ok(caller) = cached.caller.renewed()
+        {
+            return Ok(caller);
         }
         let access = gate.access();
-        let (user, proof) = match Credentials::from_header(header).ok_or_else(wrong)? {
+        let (user, proof) = match Credentials::from_header(header).ok_or_else(malformed)? {
             Credentials::AccessKey { id, secret } => {
                 access_key::verify(gate, &access, &id, &secret)?
             }
             Credentials::Token(text) => {
-                let head = jsonwebtoken::decode_header(&text).map_err(|_| wrong())?;
+                let head = jsonwebtoken::decode_header(&text).map_err(|_| malformed())?;
                 match head.alg == token::ALGORITHM {
                     true => token::verify(gate, &access, &head, &text)?,
                     false => self.issuers.verify(gate, &access, &head, &text)?,
@@ -88,7 +91,7 @@ impl Verifier {
 pub(crate) fn user_of_certificate(
     gate: &Gate,
     presented: &Presented,
-) -> Result<Option<Caller>, Refusal> {
+) -> Result<Option<Caller>, Rejected> {
     let access = gate.access();
     let (user, expires_us) = match presented {
         Presented::Plain | Presented::Anonymous | Presented::Member => return Ok(None),
@@ -97,13 +100,20 @@ pub(crate) fn user_of_certificate(
             generation,
             expires_us,
         } => {
-            let user = access.user(*uid);
-            (user.filter(|it| it.generation == *generation), *expires_us)
+            let revoked = || wrong("the certificate was revoked");
+            let user = access.user(*uid).ok_or_else(revoked)?;
+            if user.generation != *generation {
+                return Err(revoked().of(user));
+            }
+            (user, *expires_us)
         }
-        Presented::Named { name, expires_us } => (access.user_named(name), *expires_us),
+        Presented::Named { name, expires_us } => {
+            let unknown = || wrong(format!("the certificate names {name}, who is no user"));
+            (access.user_named(name).ok_or_else(unknown)?, *expires_us)
+        }
     };
     let proof = Proof::Certificate { expires_us };
-    signed_in(gate, &access, user.ok_or_else(wrong)?, proof).map(Some)
+    signed_in(gate, &access, user, proof).map(Some)
 }
 
 /// Makes the checks that all kinds of proof share: the user is enabled, and the proof has not expired.
@@ -112,9 +122,9 @@ fn signed_in(
     access: &Access,
     user: &v1::User,
     proof: Proof,
-) -> Result<Caller, Refusal> {
+) -> Result<Caller, Rejected> {
     if user.is_disabled {
-        return Err(wrong());
+        return Err(wrong("the user is disabled").of(user));
     }
     let verified = Verified {
         user: user.clone(),
@@ -122,5 +132,6 @@ fn signed_in(
         gate: gate.clone(),
         lsn: access.lsn(),
     };
-    Caller::of_user(verified, None).renewed()
+    let renewed = Caller::of_user(verified, None).renewed();
+    renewed.map_err(|expired| Rejected::from(expired).of(user))
 }

@@ -3,7 +3,7 @@ use super::lasting::Admission;
 use super::{Call, Front};
 use crate::access::Gate;
 use crate::caller::{Authentication, Caller, caller_of};
-use crate::credentials::{AUTHORIZATION, user_of_certificate};
+use crate::credentials::{AUTHORIZATION, Rejected, user_of_certificate};
 use crate::status::to_status;
 use crate::tls::{Presented, peer_address, presented, rejection};
 use crate::trace::trace_of;
@@ -83,7 +83,8 @@ impl Front {
         needs: Needs,
         action: &'static str,
     ) -> Result<(Caller, Option<Admission>), Status> {
-        let refused = |caller: &Caller, refusal| self.refuse(&gate, caller, action, refusal);
+        let refused =
+            |caller: &Caller, refusal: Refusal| self.refuse(&gate, caller, action, refusal);
         match self.identify(&gate, request) {
             Ok(Identity::Member) => Ok((caller_of(request).into_member(), None)),
             Ok(Identity::User(caller)) => match needs.check(&caller, action) {
@@ -97,9 +98,8 @@ impl Front {
                 caller_of(request),
                 Some(Admission::Stranger { gate, until }),
             )),
-            Ok(Identity::Unknown(refusal)) | Err(refusal) => {
-                Err(refused(&caller_of(request), refusal))
-            }
+            Ok(Identity::Unknown(refusal)) => Err(refused(&caller_of(request), refusal)),
+            Err(rejected) => Err(self.refuse(&gate, &caller_of(request), action, rejected)),
         }
     }
 
@@ -115,7 +115,7 @@ impl Front {
         &self,
         gate: &Gate,
         request: &Request<T>,
-    ) -> Result<Identity, Refusal> {
+    ) -> Result<Identity, Rejected> {
         let presented = presented(request);
         if presented == Presented::Member {
             return Ok(Identity::Member);
@@ -136,10 +136,10 @@ impl Front {
             return Ok(Identity::Stranger { until });
         }
         let user = match header {
-            Some(_) if presented == Presented::Plain => return Err(sent_in_clear()),
+            Some(_) if presented == Presented::Plain => return Err(sent_in_clear().into()),
             Some(header) => Some(self.verifier.user_of(gate, header.as_encoded_bytes())?),
             None => match rejection(request) {
-                Some(refusal) => return Err(refusal),
+                Some(refusal) => return Err(refusal.into()),
                 None => user_of_certificate(gate, &presented)?,
             },
         };
@@ -163,13 +163,21 @@ impl Front {
         gate: &Gate,
         caller: &Caller,
         action: &str,
-        refusal: Refusal,
+        rejected: impl Into<Rejected>,
     ) -> Status {
-        if refusal.code() != Code::Denied {
-            return to_status(refusal);
+        let Rejected {
+            answer,
+            cause,
+            user,
+        } = rejected.into();
+        if answer.code() != Code::Denied {
+            return to_status(answer);
         }
-        self.refusals.report(gate, caller, action, &refusal);
-        let status = to_status(refusal);
+        let claimed = user.map(|name| Caller::asserted(name, 0, 0).at(caller.address()));
+        let reported = Refusal::new(Code::Denied, answer.get().what.clone(), cause);
+        let who = claimed.as_ref().unwrap_or(caller);
+        self.refusals.report(gate, who, action, &reported);
+        let status = to_status(answer);
         match caller.verified().is_none() && caller.node_id().is_some() {
             true => reconnect(status),
             false => status,

@@ -3,6 +3,7 @@ use super::Front;
 use super::admit::{Identity, reconnect};
 use crate::access::Gate;
 use crate::caller::{Caller, caller_of};
+use crate::credentials::Rejected;
 use crate::status::to_status;
 use dfs_wire::{Code, Refusal};
 use futures::FutureExt;
@@ -131,8 +132,8 @@ impl Front {
     }
 
     fn judge(&self, gate: &Gate, head: &tonic::Request<()>, path: &str) -> Verdict {
-        let refused = |refusal: Refusal| {
-            let status = self.refuse(gate, &caller_of(head), "sign in", refusal);
+        let refused = |rejected: Rejected| {
+            let status = self.refuse(gate, &caller_of(head), "sign in", rejected);
             match path.starts_with(PEER) {
                 true => reconnect(status), // see `admit_voter`
                 false => status,
@@ -142,13 +143,13 @@ impl Front {
             Ok(Identity::Member | Identity::User(_) | Identity::Stranger { .. }) => Verdict::Pass,
             Ok(Identity::Unknown(refusal)) => match OPEN.iter().any(|it| path.starts_with(*it)) {
                 true => Verdict::Limit,
-                false => Verdict::Refuse(refused(refusal)),
+                false => Verdict::Refuse(refused(refusal.into())),
             },
-            Err(refusal) => {
+            Err(rejected) => {
                 let address = crate::tls::peer_address(head);
-                match refusal.code() == Code::Denied && self.count_failure(gate, address) {
-                    true => Verdict::RefuseLate(refused(refusal)),
-                    false => Verdict::Refuse(refused(refusal)),
+                match rejected.answer.code() == Code::Denied && self.count_failure(gate, address) {
+                    true => Verdict::RefuseLate(refused(rejected)),
+                    false => Verdict::Refuse(refused(rejected)),
                 }
             }
         }

@@ -397,7 +397,7 @@ async fn streams_end_when_their_callers_are_no_longer_admitted() {
 }
 
 #[tokio::test]
-async fn the_end_of_a_revoked_stream_is_audited() {
+async fn the_end_of_a_revoked_stream_and_the_next_attempt_are_audited() {
     let rig = Rig::start(Security::Required).await;
     let dir = tempfile::tempdir().expect("a directory");
     crate::audit::start(rig.gate.env(), &rig.gate, dir.path().to_owned()).await;
@@ -405,10 +405,15 @@ async fn the_end_of_a_revoked_stream_is_audited() {
     let answers = rig.stream(&client).await.expect("admitted");
     rig.change(|table| table.users[0].generation += 1);
     assert_eq!(rig.end_of(answers).await, Code::Denied);
+    let answer = client.identified().await.expect_err("revoked");
+    assert_eq!(answer.get().why, "they are wrong, or were revoked");
     crate::audit::flush(&rig.gate).await;
     let text = std::fs::read_to_string(dir.path().join("refused-000001.jsonl")).expect("written");
-    assert_eq!(text.lines().count(), 1, "{text}");
-    assert!(text.contains("user0") && text.contains("revoked"), "{text}");
+    assert_eq!(text.lines().count(), 2, "{text}");
+    for line in text.lines() {
+        assert!(line.contains("user0") && line.contains("revoked"), "{line}");
+    }
+    assert!(text.contains("the token "), "{text}");
 }
 
 #[tokio::test]
