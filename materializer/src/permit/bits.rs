@@ -8,8 +8,8 @@ pub(super) const SEARCH: u32 = 1;
 /// Every grant has this right beside `READ` and `WRITE`: the user has found the inode.
 pub(super) const FOUND: u32 = 8;
 
-pub(super) const SET_UID: u32 = 0o4000;
-pub(super) const SET_GID: u32 = 0o2000;
+pub(crate) const SET_UID: u32 = 0o4000;
+pub(crate) const SET_GID: u32 = 0o2000;
 pub(super) const STICKY: u32 = 0o1000;
 
 /// The attributes of an inode that permissions depend on.

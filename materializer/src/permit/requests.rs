@@ -76,3 +76,19 @@ pub(crate) fn own_by_default(user: &v1::User, request: &mut v1::Request) {
         attr.gid = user.gids.first().copied().unwrap_or_default();
     }
 }
+
+/// Returns true if an administrator names no other owner. Then a set-gid directory gives its group, and a replaced file
+/// keeps its owner, as for all users. A stream copies owners exactly.
+pub(crate) fn has_default_owner(caller: &Caller, request: &v1::Mutate) -> bool {
+    let attr = match &request.op {
+        Some(Op::MakeDirectory(op)) => op.attr,
+        Some(Op::Commit(op)) => op.attr,
+        Some(Op::MakeSymlink(op)) => op.attr,
+        Some(Op::MakeSpecial(op)) => op.attr,
+        Some(Op::Copy(op)) if op.attr.is_some() => op.attr,
+        _ => return false,
+    };
+    let is_administrator = caller.verified().is_some() && caller.confined().is_none();
+    let is_own = attr.is_none_or(|attr| (attr.uid, attr.gid) == (caller.uid(), caller.gid()));
+    is_administrator && is_own && request.stream.is_none()
+}

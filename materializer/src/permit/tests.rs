@@ -199,6 +199,43 @@ fn changes_leave_the_owners_and_bits_that_posix_prescribes() {
 }
 
 #[test]
+fn a_mode_and_an_owner_that_nobody_chose_replace_nothing() {
+    let mut rig = Rig::new();
+    for (name, command, expected) in [
+        ("alice", "put /a/p", "600 1001 100"),
+        ("root", "put /a/p", "600 1001 100"),
+        ("root", "put /a/new", "644 1006 105"),
+        ("root", "put /team/new", "644 1006 100"),
+        ("root", "mkdir-p /team/m/n", "2755 1006 100"),
+    ] {
+        rig.alone.caller = user(&rig.gate, name);
+        let mutate = v1::Mutate {
+            mode_not_chosen: true,
+            ..op(change(command))
+        };
+        let mut request = v1::Request {
+            uid: 77,
+            gid: 77,
+            op: Some(v1::request::Op::Mutate(mutate.into())),
+            ..v1::Request::default()
+        };
+        super::own_by_default(&rig.alone.caller.verified().unwrap().user, &mut request);
+        let Some(v1::request::Op::Mutate(mutate)) = request.op else {
+            panic!("it is a change")
+        };
+        let planned = rig.alone.plan(&mutate, None, None).unwrap();
+        rig.alone.fly(planned);
+        rig.alone.land_all();
+        let (_, at) = command.split_once(' ').unwrap();
+        assert_eq!(rig.attr(at), expected, "{name}: {command}");
+    }
+    for at in ["/a/p", "/team/chosen"] {
+        rig.run("root", &format!("put {at} 640"));
+        assert_eq!(rig.attr(at), "640 77 77");
+    }
+}
+
+#[test]
 fn a_plan_sees_a_chmod_that_is_in_flight() {
     let mut rig = Rig::new();
     rig.alone.caller = user(&rig.gate, "alice");

@@ -130,6 +130,7 @@ impl Earlier {
             ids,
             permitted: permitted.as_ref(),
             mode_not_chosen: false,
+            has_default_owner: false,
             operation_id: request.operation,
             stream: request.stream.as_deref(),
         };

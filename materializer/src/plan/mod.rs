@@ -180,6 +180,7 @@ pub fn mutate(
         ids,
         permitted,
         mode_not_chosen: request.mode_not_chosen,
+        has_default_owner: permit::has_default_owner(context.caller, request),
         operation_id: request.operation,
         stream: request.stream.as_deref(),
     };

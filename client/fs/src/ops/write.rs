@@ -55,7 +55,8 @@ pub(crate) enum For {
 
 impl Fs {
     /// Makes a file, or replaces content and attributes of the existing one. Readers see either the whole old file or
-    /// the whole new one. The directory above must exist. A symlink at `at` is refused with `WrongKind`.
+    /// the whole new one. The directory above must exist. A symlink at `at` is refused with `WrongKind`. For a user who has
+    /// signed in, an existing file keeps its mode and its owner unless the options have others.
     pub async fn write(
         &self,
         at: &Address,

@@ -1,6 +1,7 @@
 //! Gives a file its content. The file is made or replaced.
 use super::content::Given;
 use super::{FILE_MODE, Plan, condition, content, is_regular, kind_in_words, path_of, place};
+use crate::permit::{SET_GID, SET_UID};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::values::EntryValue;
@@ -55,10 +56,23 @@ pub(crate) fn put(
         return plan.set_content(draft, at, &entry, given);
     };
     plan.set_content(draft, at, &entry.value, given)?;
+    let attr = replacing(plan, entry.value.attr.unwrap_or(attr), attr);
     let sets_owner = asked.is_some() || plan.permitted.is_some();
     let owner = sets_owner.then_some((attr.mode, attr.uid, attr.gid));
     plan.set_attr(draft, at, entry.value.inode, owner, attr.mtime_ns);
     Ok(())
+}
+
+/// Keeps what a user who has signed in has not chosen, so that new contents do not open a private file.
+fn replacing(plan: &Plan<'_>, old: v1::Attr, mut new: v1::Attr) -> v1::Attr {
+    if plan.mode_not_chosen && plan.context.caller.verified().is_some() {
+        new.mode = old.mode & !(SET_UID | SET_GID);
+    }
+    if plan.has_default_owner && (new.uid, new.gid) != (old.uid, old.gid) {
+        (new.uid, new.gid) = (old.uid, old.gid);
+        new.mode &= !(SET_UID | SET_GID);
+    }
+    new
 }
 
 /// Checks whether a file may be written at this place.

@@ -61,6 +61,7 @@ pub(crate) fn replace_extents(
         ids,
         permitted: None,
         mode_not_chosen: false,
+        has_default_owner: false,
         operation_id: None,
         stream: None,
     };

@@ -41,7 +41,7 @@ use self::content::Given;
 use super::acl::{self, Acls};
 use super::draft::RecordDraft;
 use super::{Context, CopySource, Ids, Planned, Planning, Unplanned, opening};
-use crate::permit::Permitted;
+use crate::permit::{Permitted, SET_GID};
 use crate::state::POSIX;
 use crate::state::rows::Row;
 use crate::state::values::EntryValue;
@@ -66,6 +66,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) permitted: Option<&'a Permitted>,
     /// The mode of new entries is only a default, so it does not limit what they inherit.
     pub(crate) mode_not_chosen: bool,
+    /// See [`crate::permit::has_default_owner`].
+    pub(crate) has_default_owner: bool,
     /// The command that the request belongs to (FOLD-U1).
     pub(crate) operation_id: Option<v1::OperationId>,
     /// Present if the request is a step of a replication stream (FOLD-V2).
@@ -220,10 +222,13 @@ impl Plan<'_> {
         operation: Operation<'_>,
         draft: &mut RecordDraft,
         at: &Located,
-        entry: EntryValue,
+        mut entry: EntryValue,
     ) -> Result<(), Unplanned> {
         if at.entry.is_none() {
             place::check(self, operation, at)?;
+        }
+        if self.has_default_owner {
+            self.inherit_group(at, &mut entry)?;
         }
         let inherited = self.inherited(at, &entry)?;
         let attr = match (&inherited, entry.attr) {
@@ -258,18 +263,37 @@ impl Plan<'_> {
         Ok(())
     }
 
+    /// Returns a part of the directory that has this place.
+    fn of_directory<T>(
+        &self,
+        at: &Located,
+        part: impl FnOnce(&EntryValue) -> Option<T>,
+    ) -> Result<Option<T>, Unplanned> {
+        if let Some(above) = &at.above {
+            return Ok(part(above));
+        }
+        let above = walk::entry_of(&self.planning, at.tree, at.parent)?;
+        Ok(above.and_then(|above| part(&above.value)))
+    }
+
+    fn inherit_group(&self, at: &Located, entry: &mut EntryValue) -> Result<(), Unplanned> {
+        let is_directory = entry.kind() == v1::Kind::Directory;
+        if let Some(above) = self.of_directory(at, |above| above.attr)?
+            && above.mode & SET_GID != 0
+            && let Some(attr) = &mut entry.attr
+        {
+            attr.gid = above.gid;
+            attr.mode |= if is_directory { SET_GID } else { 0 };
+        }
+        Ok(())
+    }
+
     /// Returns what a new entry inherits from the default ACL of its directory.
     fn inherited(&self, at: &Located, entry: &EntryValue) -> Result<Option<Acls>, Unplanned> {
         if entry.kind() == v1::Kind::Symlink {
             return Ok(None);
         }
-        let default = match &at.above {
-            Some(above) => above.default_acl.clone(),
-            None => {
-                let above = walk::entry_of(&self.planning, at.tree, at.parent)?;
-                above.and_then(|above| above.value.default_acl)
-            }
-        };
+        let default = self.of_directory(at, |above| above.default_acl.clone())?;
         let is_directory = entry.kind() == v1::Kind::Directory;
         let added = match (self.mode_not_chosen, is_directory) {
             (false, _) => 0,
