@@ -341,13 +341,17 @@ impl SequencerRole {
         known.map_or(0, |id| id.index)
     }
 
-    /// The addresses of all voters.
+    /// The addresses of all voters. Before a founder has heard of the group, these are the configured ones: a client that
+    /// connects now stores them.
     fn voter_addresses(&self) -> Vec<String> {
         let metrics = self.group.server_metrics();
         let membership = metrics.borrow_watched().membership_config.clone();
         let node = |voter| membership.get_node(&voter).map(|node| node.addr.clone());
         let addresses: BTreeSet<String> = membership.voter_ids().filter_map(node).collect();
-        addresses.into_iter().collect()
+        match addresses.is_empty() {
+            true => self.config.voters.values().cloned().collect(),
+            false => addresses.into_iter().collect(),
+        }
     }
 
     /// Returns the index of the entry with the current list of voters; 0: there is none.

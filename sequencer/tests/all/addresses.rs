@@ -81,3 +81,15 @@ fn voters_that_exchanged_their_addresses_find_each_other() {
         mesh.leader(&env).await;
     });
 }
+
+#[test]
+fn a_founder_that_is_still_alone_names_all_founders() {
+    SimWorld::run(1, |world| async move {
+        let mesh = Mesh::empty(&world);
+        mesh.start_in(&directory(1), config(1))
+            .await
+            .expect("it starts");
+        let status = mesh.role(1).1.status().await.expect("always");
+        assert_eq!((status.voter_addresses.len(), status.voters_index), (3, 0));
+    });
+}
