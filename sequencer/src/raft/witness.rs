@@ -2,7 +2,9 @@
 use crate::raft::standing::Standing;
 use crate::raft::wire::{vote_of, vote_to_wire};
 use crate::raft::{Group, Types};
+use dfs_rpc::quorum::majority;
 use dfs_wire::v1;
+use openraft::async_runtime::WatchReceiver;
 use openraft::{RaftState, ReadPolicy};
 use std::collections::BTreeSet;
 use tokio::time::Instant;
@@ -10,11 +12,18 @@ use tokio::time::Instant;
 impl Standing {
     /// Returns which leader this voter follows now. It has promised nothing to a later one, because the journal has each
     /// vote before it is sent.
-    pub(crate) fn witness(&self, now: Instant) -> Option<v1::Witness> {
+    pub(crate) fn witness(&self, group: &Group, now: Instant) -> Option<v1::Witness> {
         let vote = self.journal().vote()?;
         // A leader sends nothing to a directory that it knows as emptied or older, and that may have lost a vote.
         let is_accepted = self.hears(vote.leader_id.node_id, now) && self.takes_part().is_ok();
-        (vote.committed && is_accepted).then(|| v1::Witness {
+        // In a larger group, the leader would check it in vain.
+        let metrics = group.server_metrics();
+        let voters = metrics
+            .borrow_watched()
+            .membership_config
+            .voter_ids()
+            .count();
+        (vote.committed && is_accepted && majority(voters) <= 2).then(|| v1::Witness {
             voter: self.voter(),
             follows: Some(vote_to_wire(&vote)),
         })
@@ -41,7 +50,8 @@ impl Standing {
 
 /// While the voters change, there are two sets of them, and each needs a majority.
 fn is_majority(some: &BTreeSet<u64>, sets: &[BTreeSet<u64>]) -> bool {
-    let is_enough = |voters: &BTreeSet<u64>| 2 * voters.intersection(some).count() > voters.len();
+    let is_enough =
+        |voters: &BTreeSet<u64>| voters.intersection(some).count() >= majority(voters.len());
     sets.iter().all(is_enough)
 }
 

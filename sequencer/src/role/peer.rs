@@ -40,7 +40,7 @@ impl SequencerRole {
 #[async_trait]
 impl Peer for SequencerRole {
     fn witness(&self) -> Option<v1::Witness> {
-        self.standing.witness(self.env.now())
+        self.standing.witness(&self.group, self.env.now())
     }
 
     async fn replicate(
