@@ -129,7 +129,10 @@ impl UnitRole {
 
     /// Returns only when the role has failed (LOG-U3), with the reason. The caller then starts it again.
     pub async fn failed(&self) -> String {
-        self.ledger.failure.wait().await
+        let why = self.ledger.failure.wait().await;
+        // This may take longer than a stop may.
+        self.extents.save_removed().await;
+        why
     }
 
     /// Accepts no more work, writes and syncs everything that was accepted, and ends every task, within 5 s.
@@ -141,6 +144,7 @@ impl UnitRole {
                 let _ = stopped.await; // an owner that has failed has already reported it
             }
             self.extents.stop().await;
+            self.extents.save_removed().await;
         };
         if self.env.timeout(STOP_WAIT, orderly).await.is_err() {
             tracing::warn!(

@@ -3,7 +3,6 @@
 //!
 //! No sync of a removed file succeeds, so nothing more is acknowledged in it. Its copy is like a file after a crash.
 
-use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,37 +23,50 @@ impl Extents {
     /// Ends the role once all removed files are written, so that it opens these. Until then it serves the removed ones,
     /// which may have the last copy of something.
     pub(crate) async fn watch_files(self: Arc<Self>) {
-        let mut written = BTreeSet::new();
         loop {
             self.env.sleep(LOOK_EVERY).await;
-            if let Err(error) = self.write_removed(&mut written).await {
-                tracing::error!(
-                    unit_id = self.unit_id,
-                    %error,
-                    "a removed extent file cannot be written again: drain this unit before it stops"
-                );
-                self.env.sleep(AGAIN).await;
-            } else if !written.is_empty() {
-                let why = "extent files were removed while they were in use; the unit has written them again";
-                return self.failure.set(why.to_owned());
+            match self.write_removed().await {
+                Ok(0) => {}
+                Ok(_) => {
+                    let why = "extent files were removed while they were in use; the unit has written them again";
+                    return self.failure.set(why.to_owned());
+                }
+                Err(error) => {
+                    tracing::error!(
+                        unit_id = self.unit_id,
+                        %error,
+                        "a removed extent file cannot be written again: drain this unit before it stops"
+                    );
+                    self.env.sleep(AGAIN).await;
+                }
             }
         }
     }
 
-    async fn write_removed(&self, written: &mut BTreeSet<u32>) -> io::Result<()> {
-        loop {
-            let mut files = self.files.lock().clone();
-            files.retain(|file_no, _| !written.contains(file_no));
-            let find = move || files.into_iter().find(|(_, it)| it.file.is_removed());
-            let Some((file_no, found)) = self.env.blocking(find).await else {
-                return Ok(());
-            };
+    /// The last attempt, before the end of the role closes the files.
+    pub(crate) async fn save_removed(&self) {
+        if let Err(error) = self.write_removed().await {
+            tracing::error!(unit_id = self.unit_id, %error, "the copies in a removed extent file are lost");
+        }
+    }
+
+    /// Returns how many files were written since the role began.
+    async fn write_removed(&self) -> io::Result<usize> {
+        let mut written = self.written_again.lock().await;
+        let mut files = self.files.lock().clone();
+        files.retain(|file_no, _| !written.contains(file_no));
+        let find = move || Vec::from_iter(files.into_iter().filter(|(_, it)| it.file.is_removed()));
+        let mut outcome = Ok(());
+        for (file_no, found) in self.env.blocking(find).await {
             // The unit forgets a file before it removes it itself.
             if self.files.lock().contains_key(&file_no) {
-                self.write_again(&file_name(file_no), &*found.file).await?;
-                written.insert(file_no);
+                match self.write_again(&file_name(file_no), &*found.file).await {
+                    Ok(()) => written.push(file_no),
+                    failed => outcome = failed,
+                }
             }
         }
+        outcome.map(|()| written.len())
     }
 
     async fn write_again(&self, name: &str, removed: &dyn DiskFile) -> io::Result<()> {
@@ -63,22 +75,22 @@ impl Extents {
             return Err(ErrorKind::StorageFull.into());
         }
         let new = self.disk.open(name, OpenMode::CreateNew).await?;
-        if let Err(error) = copy(removed, &*new, len).await {
+        if let Err(error) = self.copy_file(removed, &*new, len).await {
             self.disk.remove(name).await?;
             return Err(error);
         }
         self.disk.sync_dir().await
     }
-}
 
-async fn copy(from: &dyn DiskFile, to: &dyn DiskFile, len: u64) -> io::Result<()> {
-    to.set_len(len).await?;
-    for at in (0..len).step_by(PIECE_BYTES) {
-        let piece = from.read_direct(at, PIECE_BYTES).await?;
-        // Deleted extents stay holes.
-        if piece.iter().any(|byte| *byte != 0) {
-            to.write_direct(at, vec![piece]).await?;
+    async fn copy_file(&self, from: &dyn DiskFile, to: &dyn DiskFile, len: u64) -> io::Result<()> {
+        to.set_len(len).await?;
+        for at in (0..len).step_by(PIECE_BYTES) {
+            let piece = from.read_at(at, PIECE_BYTES).await?;
+            // Deleted extents stay holes.
+            if piece.iter().any(|byte| *byte != 0) {
+                self.loads.direct_io.write(to, at, vec![piece]).await?;
+            }
         }
+        to.sync_data().await
     }
-    to.sync_data().await
 }

@@ -47,6 +47,8 @@ pub(crate) struct Extents {
     pub(crate) env: Env,
     pub(crate) index: Index,
     pub(crate) files: Arc<Mutex<BTreeMap<u32, Found>>>,
+    /// The removed files that have a name again.
+    pub(crate) written_again: tokio::sync::Mutex<Vec<u32>>,
     orders: mpsc::Sender<Order>,
     /// If set, new copies are encrypted.
     keys: Option<KeyRing>,
@@ -105,6 +107,7 @@ impl Extents {
             scrub,
             index,
             files,
+            written_again: tokio::sync::Mutex::default(),
             orders,
             keys,
             stores,

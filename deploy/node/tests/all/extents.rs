@@ -213,3 +213,26 @@ async fn files_that_are_removed_from_all_running_units_come_back() {
     pair.whole(FILES).await;
     pair.check().await;
 }
+
+/// The role ends before its next look for removed files: at a stop, or because the next sync fails.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn removed_files_are_saved_before_their_unit_ends() {
+    for is_written in [false, true] {
+        let mut pair = Pair::new().await;
+        pair.put(0..FILES).await;
+        for path in (0..2).flat_map(|unit| files_of_extents(&pair.dir(unit))) {
+            std::fs::remove_file(path).unwrap();
+        }
+        if is_written {
+            pair.put(FILES..FILES + 1).await;
+        }
+        for unit in 0..2 {
+            pair.stop(unit).await;
+        }
+        for unit in 0..2 {
+            pair.start(unit).await;
+        }
+        pair.whole(FILES).await;
+        pair.check().await;
+    }
+}
