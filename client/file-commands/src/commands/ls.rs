@@ -180,6 +180,16 @@ impl Lister<'_> {
                     });
                 }
                 Err(refusal) if refusal.is_retryable() => return Err(refusal.into()),
+                // A file needs one more read, which resolves the moment itself.
+                Err(refusal) if refusal.found_kind() == dfs_wire::v1::Kind::File => {
+                    if let Ok((place, seen)) = links::listed(place).await {
+                        return Ok(Found {
+                            place,
+                            seen,
+                            listing: None,
+                        });
+                    }
+                }
                 Err(_) => {}
             }
         }

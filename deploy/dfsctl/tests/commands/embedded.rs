@@ -212,7 +212,7 @@ async fn a_directory_is_listed_in_one_round_trip() {
         (&moment, "file\n", 1),
         ("/d@-0s", "file\n", 1),
         // For entries that are no directories, the command reads the entry first.
-        ("/d/file@-0s", "/d/file\n", 3),
+        ("/d/file@-0s", "/d/file\n", 2),
         ("/link@-0s", "/link@\n", 3),
     ] {
         let before = requests(&node).await;
