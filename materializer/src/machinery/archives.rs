@@ -50,7 +50,7 @@ impl MaterializerRole {
 
     /// Replaces the reports in the status.
     pub fn report_archives(&self, reports: Vec<v1::ArchiveReport>) {
-        self.hub.archives.store(Arc::new(reports));
+        self.hub.reports.archives.store(Arc::new(reports));
     }
 
     /// Returns the pins of all streams, with their settings.
@@ -65,12 +65,12 @@ impl MaterializerRole {
 
     /// Replaces the reports in the status.
     pub fn report_streams(&self, reports: Vec<v1::StreamReport>) {
-        self.hub.streams.store(Arc::new(reports));
+        self.hub.reports.streams.store(Arc::new(reports));
     }
 }
 
 pub(super) fn reports(hub: &RoleHub) -> Vec<v1::ArchiveReport> {
-    let mut reports = Vec::clone(&hub.archives.load());
+    let mut reports = Vec::clone(&hub.reports.archives.load());
     for report in &mut reports {
         report.now_us = hub.env.wall_us();
     }

@@ -125,7 +125,7 @@ impl Converting {
 
     /// Publishes what other tasks need.
     fn show(&self) {
-        let shared = &self.hub.converting;
+        let shared = &self.hub.reports.converting;
         if **shared.left.load() != self.left {
             shared.left.store(Arc::new(self.left.clone()));
         }
@@ -138,7 +138,7 @@ impl Converting {
     /// Freezes groups with copies of extents that have not moved there, because the primary has failed before, or the
     /// conversion was replaced. Units delete such copies only then (FOLD-B11).
     async fn give_up_unused(&mut self) -> Result<(), Refusal> {
-        let unused = self.hub.converting.unused.load_full();
+        let unused = self.hub.reports.converting.unused.load_full();
         // In an older list, the extents may have been on their way.
         let unused = unused
             .iter()
@@ -154,7 +154,7 @@ impl Converting {
             return Ok(true);
         }
         let groups = look(&self.hub, |read| state::groups(read)).await?;
-        let (quiet, mut is_ready) = (self.hub.converting.quiet.load_full(), false);
+        let (quiet, mut is_ready) = (self.hub.reports.converting.quiet.load_full(), false);
         for group in groups.iter().filter(|it| self.left.contains(&it.group)) {
             let duty = match (group.closed, quiet.contains(&group.group)) {
                 _ if group.frozen => None,
@@ -243,7 +243,7 @@ impl Converting {
 
     /// Publishes how many extents keep their redundancy. A command that sees the end of the conversion must find this.
     fn report_kept(&self, lsn: u64, extents: u64) {
-        let shared = &self.hub.converting.kept;
+        let shared = &self.hub.reports.converting.kept;
         let mut all: Vec<v1::KeptExtents> = shared.load().to_vec();
         all.retain(|kept| kept.lsn != lsn);
         if extents > 0 {
@@ -304,7 +304,7 @@ impl Converting {
         // A record whose answer is late may take effect, too.
         let count = copied.len() as u64;
         self.copied_lsn = self.hub.published.applied_lsn();
-        self.hub.reaped.fetch_add(count, Ordering::Relaxed);
+        self.hub.reports.reaped.fetch_add(count, Ordering::Relaxed);
         recorded?;
         let (from, to) = (from.group, to.group);
         tracing::info!(

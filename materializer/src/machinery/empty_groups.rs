@@ -30,7 +30,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
         hub.env.sleep(rest).await;
         let begun = hub.env.now();
         match count(&hub).await {
-            Ok(Some(counted)) => hub.empty_groups.store(Arc::new(counted)),
+            Ok(Some(counted)) => hub.reports.empty_groups.store(Arc::new(counted)),
             Ok(None) => {} // the role is ending, or its state is in doubt
             Err(refusal) => return hub.fail_at_store(refusal),
         }
@@ -77,7 +77,7 @@ fn in_question(groups: &[v1::Group], members: &v1::Members) -> BTreeSet<u64> {
 
 /// Adds the result of the last count to the answer, based on the current state of the units.
 pub(crate) fn tell(hub: &RoleHub, answer: &mut v1::MaterializerStatusAnswer) {
-    let (members, empty) = (hub.members(), hub.empty_groups.load());
+    let (members, empty) = (hub.members(), hub.reports.empty_groups.load());
     let units = Units::new(&members);
     for group in &answer.groups {
         let id = group.group;

@@ -29,8 +29,11 @@ pub(crate) fn tell(
 ) -> Result<(), ViewError> {
     for (lsn, begun) in state::conversions(read)? {
         let (known, list) = match begun.merges {
-            true => (hub.merging.load(), &mut answer.merges),
-            false => (hub.converting.progress.load(), &mut answer.conversions),
+            true => (hub.reports.merging.load(), &mut answer.merges),
+            false => (
+                hub.reports.converting.progress.load(),
+                &mut answer.conversions,
+            ),
         };
         let known = known.get(&lsn).cloned().unwrap_or_default();
         list.push(v1::Conversion {
@@ -43,7 +46,7 @@ pub(crate) fn tell(
         });
     }
     answer.cancelled_lsns = state::cancelled(read)?;
-    answer.kept_extents = hub.converting.kept.load().to_vec();
+    answer.kept_extents = hub.reports.converting.kept.load().to_vec();
     Ok(())
 }
 

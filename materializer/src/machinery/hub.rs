@@ -8,7 +8,6 @@ mod command;
 mod loop_progress;
 mod reports;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -36,8 +35,6 @@ use super::published::Published;
 use super::requester::{Arrival, Requester, Waiter};
 use super::suspect;
 use super::watched::Watched;
-use crate::control::balancing::Step;
-use crate::control::repairs::Findings;
 use crate::failure::stopped;
 use crate::shard::{Answered, Clocks, Suspect, Work};
 use crate::state::{self, Term};
@@ -45,8 +42,9 @@ use crate::view::Snapshot;
 pub(crate) use command::Command;
 use loop_progress::LoopProgress;
 pub use reports::Progress;
+use reports::Reports;
 pub(crate) use reports::{
-    ConversionProgress, Conversions, Damage, EmptyGroups, InventoryReport, StartUp, UnitDamage,
+    ConversionProgress, Damage, EmptyGroups, InventoryReport, StartUp, UnitDamage,
 };
 
 /// The maximum number of simultaneous calls into the store. They are enough to keep a disk busy, and few enough that
@@ -91,40 +89,9 @@ pub(crate) struct RoleHub {
     pub(crate) store_full: AtomicBool,
     /// [`dfs_env::Space::disk`], or 0 if it is not known.
     pub(crate) store_disk: AtomicU64,
-    /// The groups that have units away and contain no files, from the last count in `empty_groups.rs`.
-    pub(crate) empty_groups: ArcSwap<EmptyGroups>,
     /// The expiry time, for tasks beside the shard loop.
     pub(crate) expiry: Arc<Shown>,
-    /// The last comparison of units with the block map; empty unless this is the primary.
-    pub(crate) inventory: ArcSwap<InventoryReport>,
-    /// The extents that units lack; empty unless this is the primary.
-    pub(crate) damage: ArcSwap<Damage>,
-    /// The number of extents that have left the block map, or their group, since the role began. Units have copies of them to
-    /// delete.
-    pub(crate) reaped: AtomicU64,
-    /// The progress of the units that are to join groups. Empty unless this is the primary.
-    pub(crate) findings: ArcSwap<Findings>,
-    /// The changes that keep the disks of units about equally full. Empty unless this is the primary.
-    pub(crate) steps: ArcSwap<Vec<Step>>,
-    /// How full these disks are; `None` unless this is the primary.
-    pub(crate) balance: ArcSwap<Option<v1::Balance>>,
-    /// The work that the cluster does now; `None` unless this is the primary and knows it.
-    pub(crate) jobs: ArcSwap<Option<v1::Jobs>>,
-    /// The copies that units are to delete; `None` like `jobs`.
-    pub(crate) unneeded_copies: ArcSwap<Option<v1::UnneededCopies>>,
-    /// Garbage is being removed from the state.
-    pub(crate) is_reaping: AtomicBool,
-    /// The bytes of files that range pins keep, by `KIND/NAME`. Only the primary measures them.
-    pub(crate) pinned_bytes: ArcSwap<BTreeMap<String, u64>>,
-    /// The shares of point pins while they fill the disks, the largest first. Only the primary measures them.
-    pub(crate) filling_pins: ArcSwap<Vec<v1::PinCost>>,
-    /// The latest reports of the archivers of this process.
-    pub(crate) archives: ArcSwap<Vec<v1::ArchiveReport>>,
-    /// The same for its streams.
-    pub(crate) streams: ArcSwap<Vec<v1::StreamReport>>,
-    pub(crate) converting: Conversions,
-    /// The merge that goes on now, by its LSN.
-    pub(crate) merging: ArcSwap<BTreeMap<u64, ConversionProgress>>,
+    pub(crate) reports: Reports,
     /// FOLD-B6b: says if the cluster waits for its units after a cold start.
     pub(crate) start_up: watch::Sender<StartUp>,
     /// FOLD-T4: the keep-alive reports this.
@@ -207,23 +174,8 @@ impl RoleHub {
             settings_lsn: Arc::default(),
             store_full: AtomicBool::new(false),
             store_disk: AtomicU64::new(0),
-            empty_groups: ArcSwap::default(),
             expiry: Arc::default(),
-            inventory: ArcSwap::default(),
-            damage: ArcSwap::default(),
-            reaped: AtomicU64::new(0),
-            findings: ArcSwap::default(),
-            steps: ArcSwap::default(),
-            balance: ArcSwap::default(),
-            jobs: ArcSwap::default(),
-            unneeded_copies: ArcSwap::default(),
-            is_reaping: AtomicBool::new(false),
-            pinned_bytes: ArcSwap::default(),
-            filling_pins: ArcSwap::default(),
-            archives: ArcSwap::default(),
-            streams: ArcSwap::default(),
-            converting: Conversions::default(),
-            merging: ArcSwap::default(),
+            reports: Reports::default(),
             // The role leaves the shard to another replica until its state is proved correct.
             stepped_down: AtomicBool::new(opening.suspect.is_some()),
             handover: opening.handover,
@@ -404,7 +356,7 @@ impl RoleHub {
         let offers = standing.role == ShardRole::Primary && self.store_full.load(Ordering::Relaxed);
         let is_ready = is_replica && serves && !stepped_down && self.published.doubt().is_none();
         let of_shard = |yes: bool| if yes { vec![self.shard] } else { Vec::new() };
-        let inventory = self.inventory.load();
+        let inventory = self.reports.inventory.load();
         Progress {
             applied_lsn: self.published.applied_lsn(),
             durable_lsn: self.durable_lsn.load(Ordering::Relaxed),

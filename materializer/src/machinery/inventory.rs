@@ -114,15 +114,15 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
         let ended = inventory.serve().await;
         repairing = inventory.repairing;
         env.crash();
-        hub.inventory.store(Arc::default());
-        hub.damage.store(Arc::default());
-        hub.findings.store(Arc::default());
-        hub.steps.store(Arc::default());
-        hub.balance.store(Arc::default());
-        hub.jobs.store(Arc::default());
-        hub.unneeded_copies.store(Arc::default());
-        hub.converting.quiet.store(Arc::default());
-        hub.converting.unused.store(Arc::default());
+        hub.reports.inventory.store(Arc::default());
+        hub.reports.damage.store(Arc::default());
+        hub.reports.findings.store(Arc::default());
+        hub.reports.steps.store(Arc::default());
+        hub.reports.balance.store(Arc::default());
+        hub.reports.jobs.store(Arc::default());
+        hub.reports.unneeded_copies.store(Arc::default());
+        hub.reports.converting.quiet.store(Arc::default());
+        hub.reports.converting.unused.store(Arc::default());
         hub.start_up.send_replace(StartUp::undecided(true));
         if let Err(refusal) = ended {
             if hub.published.newest().is_err() {
@@ -204,7 +204,7 @@ impl Inventory {
             spreading: Spreading::new(hub),
             jobs: Jobs::default(),
             starting: Starting::new(hub),
-            relisting: Relisting::new(hub.reaped.load(Ordering::Relaxed)),
+            relisting: Relisting::new(hub.reports.reaped.load(Ordering::Relaxed)),
             began: hub.env.now(),
             looks_us: 0,
             changes: 0,
@@ -295,7 +295,7 @@ impl Inventory {
             groups: &self.cluster.groups,
             held: &self.cluster.held,
             members,
-            left: &self.hub.converting.left.load(),
+            left: &self.hub.reports.converting.left.load(),
         };
         let mut known = self.repairing.look(now_us, &seen);
         let departures = &mut self.cluster.departures;
@@ -307,30 +307,37 @@ impl Inventory {
             .wanted
             .append(&mut self.comparisons.have_unused(groups));
         let unused = self.comparisons.unused(groups);
-        self.hub.converting.unused.store(Arc::new(unused));
+        self.hub.reports.converting.unused.store(Arc::new(unused));
         self.relisting.unsummed = known.unsummed;
         let now = self.hub.env.now() - self.began;
         self.relisting.want(now, &known.wanted);
-        self.hub.findings.store(Arc::new(known.findings));
-        self.hub.converting.quiet.store(Arc::new(known.quiet));
+        self.hub.reports.findings.store(Arc::new(known.findings));
+        self.hub
+            .reports
+            .converting
+            .quiet
+            .store(Arc::new(known.quiet));
     }
 
     /// Publishes how far the jobs have come. At first, the work that is left is known only after the units have reported.
     fn follow_jobs(&mut self, members: &v1::Members, is_awaited: bool) {
         let now_us = self.hub.clocks().now_us;
-        let is_known = !is_awaited || self.hub.jobs.load().is_some();
+        let is_known = !is_awaited || self.hub.reports.jobs.load().is_some();
         let Some(sizes) = self.spreading.sizes().filter(|_| is_known) else {
             return;
         };
         if !self.jobs.is_due(now_us) {
             return;
         }
-        let (findings, report) = (self.hub.findings.load(), self.hub.inventory.load());
-        let balance = self.hub.balance.load();
-        let conversions = self.hub.converting.progress.load();
+        let (findings, report) = (
+            self.hub.reports.findings.load(),
+            self.hub.reports.inventory.load(),
+        );
+        let balance = self.hub.reports.balance.load();
+        let conversions = self.hub.reports.converting.progress.load();
         let departures = &self.cluster.departures;
-        let is_reaping = self.hub.is_reaping.load(Ordering::Relaxed)
-            || self.hub.reaped.load(Ordering::Relaxed) != self.relisting.reaped
+        let is_reaping = self.hub.reports.is_reaping.load(Ordering::Relaxed)
+            || self.hub.reports.reaped.load(Ordering::Relaxed) != self.relisting.reaped
             || departures.are_due(&self.comparisons, members);
         let seen = jobs::Seen {
             settings: &self.settings.current,
@@ -343,14 +350,17 @@ impl Inventory {
             balance: (**balance).as_ref(),
             scrubs: &self.polling.scrubs,
             conversions: &conversions,
-            merges: &self.hub.merging.load(),
+            merges: &self.hub.reports.merging.load(),
             is_reaping,
         };
         let jobs = self.jobs.look(now_us, &seen);
-        self.hub.jobs.store(Arc::new(Some(jobs)));
+        self.hub.reports.jobs.store(Arc::new(Some(jobs)));
         let mut unneeded = collectable::report(&self.comparisons, members, !conversions.is_empty());
         unneeded.is_searching = is_reaping || self.is_listing(members);
-        self.hub.unneeded_copies.store(Arc::new(Some(unneeded)));
+        self.hub
+            .reports
+            .unneeded_copies
+            .store(Arc::new(Some(unneeded)));
     }
 
     /// Returns true if a list of a unit is requested, or is being compared.
@@ -478,7 +488,7 @@ impl Inventory {
 
     fn needs(&self) -> Needs {
         let mut needs = Needs {
-            reaped: self.hub.reaped.load(Ordering::Relaxed),
+            reaped: self.hub.reports.reaped.load(Ordering::Relaxed),
             ..Needs::default()
         };
         if self.spreading.wants_sizes() {

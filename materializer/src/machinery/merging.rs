@@ -83,6 +83,7 @@ impl Merging {
     fn show(&self) {
         let current = (self.lsn > 0).then(|| (self.lsn, self.progress.clone()));
         self.hub
+            .reports
             .merging
             .store(Arc::new(current.into_iter().collect()));
     }

@@ -50,8 +50,8 @@ async fn next_turn(hub: &RoleHub) -> bool {
         if is_control_primary(hub) {
             return has_stayed;
         }
-        hub.pinned_bytes.store(Arc::default());
-        hub.filling_pins.store(Arc::default());
+        hub.reports.pinned_bytes.store(Arc::default());
+        hub.reports.filling_pins.store(Arc::default());
         has_stayed = false;
     }
 }
@@ -148,7 +148,7 @@ async fn compare_budgets(hub: &RoleHub, next_search: &mut Instant) -> Result<(),
     let searches = !behind.is_empty() && begun >= *next_search;
     let mut bytes = match searches {
         true => search(hub, read::space).await?,
-        false => BTreeMap::clone(&hub.pinned_bytes.load()),
+        false => BTreeMap::clone(&hub.reports.pinned_bytes.load()),
     };
     if searches {
         let now = hub.env.now();
@@ -156,7 +156,7 @@ async fn compare_budgets(hub: &RoleHub, next_search: &mut Instant) -> Result<(),
     }
     bytes.retain(|pin, _| behind.contains(pin));
     add_file_bytes(&bytes, &mut reports);
-    hub.pinned_bytes.store(Arc::new(bytes));
+    hub.reports.pinned_bytes.store(Arc::new(bytes));
     for report in &reports {
         let Some(pin) = &report.pin else { continue };
         // An earlier search is no reason to act: the pin may have moved since.
@@ -197,7 +197,7 @@ async fn compare_with_space(
     let members = hub.members.borrow().clone();
     let Some(limit) = filling_bytes(&members) else {
         shares.clear();
-        hub.filling_pins.store(Arc::default());
+        hub.reports.filling_pins.store(Arc::default());
         return Ok(());
     };
     let pins = look(hub, |read| {
@@ -220,7 +220,7 @@ async fn compare_with_space(
     if costs.iter().map(|cost| cost.stored_bytes).sum::<u64>() < limit {
         costs.clear();
     }
-    hub.filling_pins.store(Arc::new(costs));
+    hub.reports.filling_pins.store(Arc::new(costs));
     Ok(())
 }
 

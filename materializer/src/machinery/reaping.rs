@@ -72,7 +72,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
         hub.env.sleep(rest).await;
         let begun = hub.env.now();
         let ended = reaper.turn().await;
-        hub.is_reaping.store(false, Ordering::Relaxed);
+        hub.reports.is_reaping.store(false, Ordering::Relaxed);
         match ended {
             Ok(()) => {}
             Err(Stop::Later(refusal)) => {
@@ -104,7 +104,10 @@ impl Reaper {
         let ended = self.extents().await;
         // Units delete their copies also if the round ended early: the next one does not find these extents again.
         let extents = std::mem::take(&mut self.extents);
-        self.hub.reaped.fetch_add(extents, Ordering::Relaxed);
+        self.hub
+            .reports
+            .reaped
+            .fetch_add(extents, Ordering::Relaxed);
         let awaits_sessions = ended?;
         if entries + extents > 0 {
             tracing::info!(entries, extents, "removed garbage from the state");
@@ -127,7 +130,7 @@ impl Reaper {
 
     /// Sends the record to the shard, and waits until it is folded.
     async fn reap(&self, reaping: Reaping) -> Result<(), Stop> {
-        self.hub.is_reaping.store(true, Ordering::Relaxed);
+        self.hub.reports.is_reaping.store(true, Ordering::Relaxed);
         let deadline = self.hub.env.now() + ASK_MAX;
         let asked = self.hub.ask_loop(Work::Reap(reaping), deadline);
         asked.await.map(drop).map_err(Stop::Later)

@@ -32,7 +32,7 @@ pub(super) fn page(
         let why = "the primary has not received the list of log units yet";
         return Err(Refusal::new(Code::Unavailable, "the search for files", why));
     }
-    let damage = hub.damage.load_full();
+    let damage = hub.reports.damage.load_full();
     let affected = Affected::new(&groups, &members, &damage);
     let found = read::search(at, request, &affected)?;
     Ok(v1::Found {

@@ -262,8 +262,8 @@ impl ShardLoop {
         let start_up = hub.start_up.borrow().clone();
         let external = ExternalState {
             members: hub.members(),
-            findings: hub.findings.load_full(),
-            steps: hub.steps.load_full(),
+            findings: hub.reports.findings.load_full(),
+            steps: hub.reports.steps.load_full(),
             is_starting: start_up.holds_back,
             awaits_units: start_up.waits_for.is_some(),
             expiry: self.expiry.time(&hub.env, self.folder.snapshot()),

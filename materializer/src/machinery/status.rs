@@ -81,10 +81,10 @@ impl RoleHub {
             answer.settings_lsn = self.settings_lsn.load(Ordering::Relaxed);
             answer.formats = Some(formats::describe(self, &newest)?);
             answer.archives = super::archives::reports(self);
-            answer.streams = Vec::clone(&self.streams.load());
+            answer.streams = Vec::clone(&self.reports.streams.load());
             answer.pins = read::range_pins(&newest)?;
-            super::pins::add_file_bytes(&self.pinned_bytes.load(), &mut answer.pins);
-            answer.filling_pins = Vec::clone(&self.filling_pins.load());
+            super::pins::add_file_bytes(&self.reports.pinned_bytes.load(), &mut answer.pins);
+            answer.filling_pins = Vec::clone(&self.reports.filling_pins.load());
             answer.shards = sharding::for_status(&*newest, &self.members()).map_err(view_failed)?;
             answer.begun_lsn = self.begun_lsn();
             answer.digests_told = state::digests_told(&*newest, self.shard).map_err(view_failed)?;

@@ -1,10 +1,50 @@
 //! The results that the tasks of a role publish for each other, and for the status and the keep-alive of the role.
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use arc_swap::ArcSwap;
 use dfs_wire::v1;
 
+use crate::control::balancing::Step;
+use crate::control::repairs::Findings;
 use crate::state::{ExtentKey, GroupsInUse};
+
+/// The latest result of each task.
+#[derive(Default)]
+pub(crate) struct Reports {
+    /// The groups that have units away and contain no files, from the last count in `empty_groups.rs`.
+    pub(crate) empty_groups: ArcSwap<EmptyGroups>,
+    /// The last comparison of units with the block map; empty unless this is the primary.
+    pub(crate) inventory: ArcSwap<InventoryReport>,
+    /// The extents that units lack; empty unless this is the primary.
+    pub(crate) damage: ArcSwap<Damage>,
+    /// The number of extents that have left the block map, or their group, since the role began. Units have copies of them to
+    /// delete.
+    pub(crate) reaped: AtomicU64,
+    /// The progress of the units that are to join groups. Empty unless this is the primary.
+    pub(crate) findings: ArcSwap<Findings>,
+    /// The changes that keep the disks of units about equally full. Empty unless this is the primary.
+    pub(crate) steps: ArcSwap<Vec<Step>>,
+    /// How full these disks are; `None` unless this is the primary.
+    pub(crate) balance: ArcSwap<Option<v1::Balance>>,
+    /// The work that the cluster does now; `None` unless this is the primary and knows it.
+    pub(crate) jobs: ArcSwap<Option<v1::Jobs>>,
+    /// The copies that units are to delete; `None` like `jobs`.
+    pub(crate) unneeded_copies: ArcSwap<Option<v1::UnneededCopies>>,
+    /// Garbage is being removed from the state.
+    pub(crate) is_reaping: AtomicBool,
+    /// The bytes of files that range pins keep, by `KIND/NAME`. Only the primary measures them.
+    pub(crate) pinned_bytes: ArcSwap<BTreeMap<String, u64>>,
+    /// The shares of point pins while they fill the disks, the largest first. Only the primary measures them.
+    pub(crate) filling_pins: ArcSwap<Vec<v1::PinCost>>,
+    /// The latest reports of the archivers of this process.
+    pub(crate) archives: ArcSwap<Vec<v1::ArchiveReport>>,
+    /// The same for its streams.
+    pub(crate) streams: ArcSwap<Vec<v1::StreamReport>>,
+    pub(crate) converting: Conversions,
+    /// The merge that goes on now, by its LSN.
+    pub(crate) merging: ArcSwap<BTreeMap<u64, ConversionProgress>>,
+}
 
 /// The values that the process reports about this role in its keep-alive (`v1::Beat`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -50,7 +50,7 @@ impl DamagePublisher {
         }
         let units = comparisons.units.iter();
         let units = units.map(|(id, found)| (*id, of_unit(found, incarnation(members, *id))));
-        hub.damage.store(Arc::new(Damage {
+        hub.reports.damage.store(Arc::new(Damage {
             units: units.collect(),
             is_summed,
             disputed: comparisons.disputed.clone(),

@@ -109,7 +109,7 @@ impl Publishing {
         let lost = self
             .references(holdings::lost(comparisons, &cluster.groups, members))
             .await?;
-        let before = self.hub.inventory.load_full();
+        let before = self.hub.reports.inventory.load_full();
         let mut report = InventoryReport {
             holdings: holdings::report(comparisons, &cluster.groups, members, &lost),
             last_copies: before.last_copies.clone(),
@@ -139,7 +139,7 @@ impl Publishing {
         for unit in &mut report.leaving {
             unit.paused = Kind::DrainUnit.is_paused(&settings);
         }
-        self.hub.inventory.store(Arc::new(report));
+        self.hub.reports.inventory.store(Arc::new(report));
         let now_after = self.hub.env.now();
         let took = now_after.saturating_duration_since(now);
         let rest = if is_judged { EVERY } else { TURN };
@@ -211,13 +211,13 @@ impl Publishing {
 
 /// Adds the results to a status.
 pub(crate) fn tell(hub: &RoleHub, answer: &mut v1::MaterializerStatusAnswer) {
-    answer.holdings = hub.inventory.load().holdings.clone();
-    answer.balance.clone_from(&hub.balance.load());
-    answer.jobs.clone_from(&hub.jobs.load());
+    answer.holdings = hub.reports.inventory.load().holdings.clone();
+    answer.balance.clone_from(&hub.reports.balance.load());
+    answer.jobs.clone_from(&hub.reports.jobs.load());
     answer
         .unneeded_copies
-        .clone_from(&hub.unneeded_copies.load());
+        .clone_from(&hub.reports.unneeded_copies.load());
     answer.start_up.clone_from(&hub.start_up.borrow().waits_for);
-    let findings = hub.findings.load();
+    let findings = hub.reports.findings.load();
     answer.room_needed = repairing::without_room(&findings, &answer.groups, &hub.members());
 }

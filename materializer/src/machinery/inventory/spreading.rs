@@ -104,7 +104,7 @@ impl Spreading {
         });
         let closed_lsn: BTreeMap<u64, u64> = closed.collect();
         let format = self.hub.on_store(move || state::format(&*newest)).await?;
-        let findings = self.hub.findings.load_full();
+        let findings = self.hub.reports.findings.load_full();
         let survey = Survey {
             seen,
             sizes,
@@ -120,8 +120,8 @@ impl Spreading {
             is_uncounted,
         } = survey.judge();
         (self.is_uncounted, self.closed_lsn) = (is_uncounted, closed_lsn);
-        self.hub.steps.store(Arc::new(steps));
-        self.hub.balance.store(Arc::new(Some(balance)));
+        self.hub.reports.steps.store(Arc::new(steps));
+        self.hub.reports.balance.store(Arc::new(Some(balance)));
         Ok(())
     }
 
