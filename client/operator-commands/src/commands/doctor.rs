@@ -1,6 +1,7 @@
 //! `dfsctl doctor`: checks for common problems, and advises what to do.
+use super::encrypt::{self, Ask};
 use super::security::members::Members;
-use crate::doctor::{self, Finding, Verdict, certificates, local};
+use crate::doctor::{self, Finding, Verdict, certificates, encryption, local};
 use crate::status::gather;
 use crate::tellers::ask_all;
 use dfs_cli::call::Call;
@@ -14,14 +15,15 @@ use std::cmp::Reverse;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Other checks report a member that does not answer, so the check of certificates does not wait longer for it.
+/// Other checks report a member that does not answer, so the checks of certificates and keys do not wait longer.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "The checks are: health (the problems that dfsctl status reports), version, clock (of \
         each process, compared with this machine), reach (whether each port answers), disk (fsync times), \
-        lag, limits (open files), memory, space and certificate (when it expires). \
+        lag, limits (open files), memory, space, certificate (when it expires) and encryption (a process \
+        without a master key while others have one). \
         Checks without a problem are only counted, unless you \
         give -o wide or -o json.
 
@@ -56,10 +58,11 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 
 async fn cluster(call: &Call) -> Outcome<(u64, Vec<Finding>)> {
     let connector = call.connections.connector().await?;
-    let (seen, answers, expiring) = futures::join!(
+    let (seen, answers, expiring, in_clear) = futures::join!(
         gather::gather(&call.env, &connector),
         ask_all(&call.env, &connector),
-        Box::pin(of_certificates(call, &connector))
+        Box::pin(of_certificates(call, &connector)),
+        Box::pin(of_encryption(call))
     );
     let (seen, answers) = (
         seen.map_err(Failure::from)?,
@@ -67,6 +70,7 @@ async fn cluster(call: &Call) -> Outcome<(u64, Vec<Finding>)> {
     );
     let mut findings = doctor::examine(&seen, &answers, env!("CARGO_PKG_VERSION"));
     findings.extend(expiring);
+    findings.extend(in_clear);
     findings.sort_by_key(|finding| Reverse(finding.verdict));
     Ok((seen.last_lsn(), findings))
 }
@@ -79,6 +83,16 @@ async fn of_certificates(call: &Call, connector: &NodeConnector) -> Vec<Finding>
     let all = members.answered.iter();
     all.filter_map(|it| certificates::finding(&it.name, &it.state, now_us))
         .collect()
+}
+
+async fn of_encryption(call: &Call) -> Vec<Finding> {
+    // The outer limit is longer, so that one silent process does not hide the answers of the others.
+    let asked = Box::pin(encrypt::ask_all_within(call, Ask::State, PATIENCE));
+    let Ok(Ok(processes)) = call.env.timeout(PATIENCE * 2, asked).await else {
+        return Vec::new();
+    };
+    let addresses = encrypt::lacking_keys(&processes).into_iter();
+    addresses.map(encryption::missing_key).collect()
 }
 
 fn tell(call: &Call, lsn: u64, findings: &[Finding]) -> Outcome {

@@ -34,19 +34,44 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 }
 
 #[derive(Clone, Copy)]
-enum Ask {
+pub(super) enum Ask {
     State,
     Rotate,
 }
 
 /// A process with a sequencer or log units.
-struct Process {
+pub(super) struct Process {
     address: String,
     state: Result<v1::EncryptionState, Refusal>,
 }
 
-/// Asks all processes at the same time.
+/// Returns the addresses of the processes that have no master key although another process has one.
+pub(super) fn lacking_keys(processes: &[Process]) -> Vec<&str> {
+    let (mut lacking, mut is_any_encrypted) = (Vec::new(), false);
+    for Process { address, state } in processes {
+        let Ok(state) = state else { continue };
+        if !state.master_keys.is_empty() {
+            is_any_encrypted = true;
+        } else if !state.directories.is_empty() {
+            lacking.push(address.as_str());
+        }
+    }
+    match is_any_encrypted {
+        true => lacking,
+        false => Vec::new(),
+    }
+}
+
 async fn ask_all(call: &Call, ask: Ask) -> Outcome<Vec<Process>> {
+    ask_all_within(call, ask, ANSWER_WITHIN).await
+}
+
+/// Asks all processes at the same time.
+pub(super) async fn ask_all_within(
+    call: &Call,
+    ask: Ask,
+    within: Duration,
+) -> Outcome<Vec<Process>> {
     let group = Group::find(call).await?;
     let status = group.status().await?;
     let mut members = status.members.unwrap_or_default();
@@ -55,10 +80,16 @@ async fn ask_all(call: &Call, ask: Ask) -> Outcome<Vec<Process>> {
     // Learners have encrypted directories, too.
     let sequencers = status.group.into_iter().map(|member| member.address);
     let all = addresses(&members, sequencers.collect()).into_iter();
-    Ok(join_all(all.map(|address| ask_one(call, &group, address, ask))).await)
+    Ok(join_all(all.map(|address| ask_one(call, &group, address, ask, within))).await)
 }
 
-async fn ask_one(call: &Call, group: &Group<'_>, address: String, ask: Ask) -> Process {
+async fn ask_one(
+    call: &Call,
+    group: &Group<'_>,
+    address: String,
+    ask: Ask,
+    within: Duration,
+) -> Process {
     let asked = async {
         let process = group.connector.encryption(&address).await?;
         match ask {
@@ -66,7 +97,7 @@ async fn ask_one(call: &Call, group: &Group<'_>, address: String, ask: Ask) -> P
             Ask::Rotate => process.rotate().await,
         }
     };
-    let state = call.env.timeout(ANSWER_WITHIN, asked).await;
+    let state = call.env.timeout(within, asked).await;
     let state = state.unwrap_or_else(|_| {
         let why = "it did not answer in time";
         Err(Refusal::new(Code::TimedOut, address.clone(), why))

@@ -1,6 +1,8 @@
 //! Encrypts a system at rest, searches its disks for planted strings, and rotates its master key.
-use crate::system::{System, local_tree};
+use crate::nodes::{Serving, first, free_address};
+use crate::system::{System, local_tree, until};
 use serde_json::Value;
+use std::process::Stdio;
 
 const PLANTED: &str = "planted-7f3a9c";
 const UP: [&str; 6] = ["dev", "up", "--port", "0", "--key-file", "master.key"];
@@ -27,6 +29,43 @@ fn new_key(system: &System) -> String {
     id.trim().to_owned()
 }
 
+/// Returns the finding of `doctor` about encryption.
+fn warning(system: &System) -> Option<Value> {
+    let found = system.json_with_any_code("doctor");
+    let all = found["items"].as_array().expect("findings");
+    all.iter().find(|it| it["check"] == "encryption").cloned()
+}
+
+/// Adds a unit without a key to an encrypted system, and then follows the advice of `doctor`.
+fn assert_a_unit_without_a_key_is_named(system: &System) {
+    let (dir, listen, known) = (system.path("unit"), free_address(), first(system));
+    let serve = |more: &str| {
+        let text = format!(
+            "dir = {dir:?}\nlisten = {listen:?}\nroles = [\"unit\"]\nsequencers = [{known:?}]\n{more}"
+        );
+        system.write("unit.toml", text);
+        let mut command = system.command(["serve", "--config", "unit.toml"]);
+        command.stdout(Stdio::null()).stderr(Stdio::null());
+        Serving(command.spawn().expect("it runs"))
+    };
+    let rotate = || {
+        let ended = system.run(["encrypt", "rotate"]);
+        (ended.code == 0).then_some(ended.stderr)
+    };
+    let in_clear = serve("");
+    let found = until("warned", || warning(system));
+    assert_eq!(found["of"], listen.as_str(), "{found}");
+    assert_eq!(found["verdict"], "warn", "{found}");
+    let skipped = format!("skipped the process at {listen}");
+    assert!(until("rotated", rotate).contains(&skipped));
+    drop(in_clear);
+
+    let key_file = system.path("master.key");
+    let _encrypting = serve(&format!("encryption.key_file = {key_file:?}\n"));
+    assert!(!until("rotated again", rotate).contains(&skipped));
+    assert_eq!(warning(system), None);
+}
+
 #[test]
 fn disks_reveal_nothing_and_open_only_with_the_rotated_key() {
     let system = System::up();
@@ -34,6 +73,7 @@ fn disks_reveal_nothing_and_open_only_with_the_rotated_key() {
     system.write("before", &before);
     system.ok(["put", "before", "/before"]);
     assert_eq!(json(&system, "status")["items"][0]["encrypted"], false);
+    assert_eq!(warning(&system), None);
     system.ok(["dev", "down"]);
 
     let old = new_key(&system);
@@ -88,4 +128,5 @@ fn disks_reveal_nothing_and_open_only_with_the_rotated_key() {
     for (name, text) in &files {
         assert!(system.ok(["cat", format!("/{name}").as_str()]) == *text);
     }
+    assert_a_unit_without_a_key_is_named(&system);
 }

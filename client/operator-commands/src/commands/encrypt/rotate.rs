@@ -1,5 +1,5 @@
 //! `dfsctl encrypt rotate`: lets all processes wrap their keys again, and says which master keys are no longer needed.
-use super::{Ask, Process, ask_all};
+use super::{Ask, Process, ask_all, lacking_keys};
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -37,7 +37,14 @@ pub(super) async fn run(call: &Call) -> Outcome {
         call.messages.note(&note);
         return Ok(());
     }
-    let rotated = judge(&ask_all(call, Ask::Rotate).await?)?;
+    let processes = ask_all(call, Ask::Rotate).await?;
+    for address in lacking_keys(&processes) {
+        call.messages.note(&format!(
+            "skipped the process at {address}: it has no master key and stores data in clear; \
+            set encryption.key_file in its configuration, and restart it"
+        ));
+    }
+    let rotated = judge(&processes)?;
     let directories = figures::count(rotated.directories, "directory", "directories");
     let (in_use, unneeded) = (rotated.in_use.join(", "), rotated.unneeded.join(", "));
     let old = match unneeded.is_empty() {
