@@ -137,10 +137,16 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             report("enabled", &name).after(call, set).await
         }
         Args::Revoke(Named { name }) => {
-            let question = format!("End all keys, tokens and certificates of {name}?");
+            let question =
+                format!("End all keys, tokens and certificates that the cluster gave to {name}?");
             ask::confirm(&question, is_confirmed)?;
             let revoke = Change::RevokeUser(name.clone());
-            report("revoked", &name).after(call, revoke).await
+            report("revoked", &name).after(call, revoke).await?;
+            call.messages.note(&format!(
+                "certificates of an external CA and tokens of an OpenID issuer are still accepted; \
+                to refuse them: dfsctl user disable {name}"
+            ));
+            Ok(())
         }
         Args::Remove(Named { name }) => {
             ask::confirm(&format!("Remove the user {name}?"), is_confirmed)?;
