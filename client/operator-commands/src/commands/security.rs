@@ -61,7 +61,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         Args::Status => status(call).await,
         Args::On { user, operator } => Box::pin(on::run(call, &user, operator)).await,
         Args::Require => Box::pin(require(call)).await,
-        Args::Off => Box::pin(change_mode(call, Security::Off)).await,
+        Args::Off => Box::pin(off(call)).await,
         Args::Recover { user, operator } => {
             Box::pin(administrator::recover(call, &user, operator)).await
         }
@@ -126,6 +126,15 @@ async fn require(call: &Call) -> Outcome {
         return Err(Failure::new(Exit::State, WHAT, why, advice));
     }
     change_mode(call, Security::Required).await
+}
+
+async fn off(call: &Call) -> Outcome {
+    change_mode(call, Security::Off).await?;
+    call.messages.note(
+        "without security, every caller may read, change and delete all files, and administer the cluster\n\
+        callers need no credentials on the machines of the cluster, and none anywhere if a process has insecure = true",
+    );
+    Ok(())
 }
 
 async fn change_mode(call: &Call, mode: Security) -> Outcome {
