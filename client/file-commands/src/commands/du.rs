@@ -8,8 +8,8 @@ use dfs_cli::json;
 use dfs_cli::output::{Column, Item};
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
-use dfs_fs::{Address, Entry, SpaceBelow, Usage, When};
-use futures::TryStreamExt;
+use dfs_fs::{Address, Code, Entry, SpaceBelow, Usage, When};
+use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 
@@ -130,7 +130,15 @@ async fn sums(call: &Call, path: &OsString, args: &Args) -> Outcome<(u64, BTreeM
             }
             false => place.fs.walk(&place.at, place.when),
         };
-        while let Some(walked) = walk.try_next().await? {
+        while let Some(walked) = walk.next().await {
+            let walked = match walked {
+                // The walk reports a private directory after all other entries, so the sums include those.
+                Err(refusal) if refusal.code() == Code::Denied => {
+                    call.failed(&Failure::from(refusal));
+                    break;
+                }
+                walked => walked?,
+            };
             let path = walked.address.path();
             let holds = walked.entry.is_directory();
             let stored = match args.stored {

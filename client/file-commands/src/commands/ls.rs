@@ -246,8 +246,10 @@ impl Lister<'_> {
             let listing = listing.unwrap_or_else(|| self.listing(&directory));
             match self.directory(&directory, listing).await {
                 Ok(below) => directories.extend(below.into_iter().rev()),
-                // This directory is too large to be sorted, but the others may not be.
-                Err(failure) if failure.exit == Exit::Usage => self.failed(failure).await?,
+                // This directory is private or too large to be sorted, but the others may not be.
+                Err(failure) if matches!(failure.exit, Exit::Denied | Exit::Usage) => {
+                    self.failed(failure).await?;
+                }
                 Err(failure) => return Err(failure),
             }
         }

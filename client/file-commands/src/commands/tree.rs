@@ -2,7 +2,8 @@
 use crate::entry::{self, Detail};
 use crate::links;
 use dfs_cli::address;
-use dfs_cli::failure::Outcome;
+use dfs_cli::exit::Exit;
+use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
 use dfs_cli::output::{Column, Item, List};
 use dfs_cli::quote;
@@ -34,6 +35,8 @@ struct Drawing<'a> {
     list: List<'a>,
     lsn: u64,
     usage: Usage,
+    /// The refusals of private directories. They are reported at the end, so that they do not break the drawing.
+    denied: Vec<Failure>,
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
@@ -44,6 +47,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         list: call.output.list("EntryList", vec![Column::text("")]),
         lsn: seen.lsn,
         usage: Usage::default(),
+        denied: Vec::new(),
     };
     let place = place.pinned(seen.lsn);
     drawing.line(
@@ -63,6 +67,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         seen.lsn,
     );
     drawing.list.end(seen.lsn, false)?;
+    for failure in &drawing.denied {
+        call.failed(failure);
+    }
     call.messages.note(&sum);
     Ok(())
 }
@@ -91,7 +98,13 @@ impl Drawing<'_> {
             if level > self.args.level {
                 return Ok(());
             }
-            let mut entries = Listing::new(&place).all().await?;
+            let mut entries = match Listing::new(&place).all().await {
+                Err(failure) if failure.exit == Exit::Denied => {
+                    self.denied.push(failure);
+                    return Ok(());
+                }
+                entries => entries?,
+            };
             entries.retain(|entry| entry.is_directory() || !self.args.directories);
             let last = entries.len().saturating_sub(1);
             for (i, entry) in entries.iter().enumerate() {

@@ -185,4 +185,28 @@ fn chmod_of_a_tree_goes_on_after_refusals() {
     assert!(alice.ok("ls -l /home/mine").contains("-rw-r--rw-"));
     assert_eq!(alice.run("hdfs dfs -chmod -R o-w /").code, 1);
     assert!(alice.ok("ls -l /home/mine").contains("-rw-r--r--"));
+    assert_walks_pass_a_private_directory(&alice);
+}
+
+fn assert_walks_pass_a_private_directory(alice: &Alice) {
+    for command in [
+        "mkdir -p /w/closed /w/open",
+        "touch /w/closed/secret /w/open/later",
+        "chmod 700 /w/closed",
+    ] {
+        alice.system.ok(command.split(' '));
+    }
+    let printed = |command: &str| {
+        let ended = alice.run(command);
+        assert_eq!(ended.code, 5, "{command}: {}", ended.stderr);
+        assert!(ended.stderr.contains("/w/closed"), "{}", ended.stderr);
+        String::from_utf8(ended.stdout).expect("text")
+    };
+    for command in ["ls -R /w", "tree /w", "find /w", "getfacl -R /w"] {
+        let shown = printed(command);
+        assert!(shown.contains("later"), "{command}: {shown}");
+        assert!(!shown.contains("secret"), "{command}: {shown}");
+    }
+    let sums: serde_json::Value = serde_json::from_str(&printed("du /w -o json")).expect("JSON");
+    assert_eq!(sums["items"][0]["files"], 1, "{sums}");
 }
