@@ -35,6 +35,11 @@ pub(crate) fn explain(
         );
         return Err(refusal.advice("Check the name of the user"));
     };
+    if user.is_only_name() {
+        let why = format!("{name} is only a name for owners and ACLs, and not a user yet");
+        let advice = format!("Add the user: dfsctl user add {name}");
+        return Ok(verdict(false, why, &advice));
+    }
     if user.is_disabled {
         let advice = "Ask an administrator to enable the user";
         return Ok(verdict(false, format!("{name} is disabled"), advice));

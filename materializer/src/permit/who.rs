@@ -115,9 +115,10 @@ impl<'a> Who<'a> {
         let name = &self.user.name;
         let then = self.past_lsn.map(|lsn| format!(" as it was at LSN {lsn}"));
         let why = format!(
-            "{name} may not {verb} {shown}{}: {}",
+            "{name} may not {verb} {shown}{}: {}{}",
             then.unwrap_or_default(),
-            self.describe(node)
+            self.describe(node),
+            self.missing(node, wanted)
         );
         operation
             .refuse(Code::Denied, why)
@@ -132,6 +133,20 @@ impl<'a> Who<'a> {
                     self.in_charge_of(node)
                 ),
             })
+    }
+
+    /// Returns words such as "; bob lacks wx" for an inode with an ACL, whose mode does not show this.
+    fn missing(self, node: Node<'_>, wanted: u32) -> String {
+        let letters: String = [(READ, 'r'), (WRITE, 'w'), (SEARCH, 'x')]
+            .into_iter()
+            .filter(|&(bit, _)| wanted & bit != 0 && !self.may(node, bit))
+            .map(|(_, letter)| letter)
+            .collect();
+        // No single permission is missing if different groups have one each.
+        match node.acl.is_none() || letters.is_empty() {
+            true => String::new(),
+            false => format!("; {} lacks {letters}", self.user.name),
+        }
     }
 
     /// Refuses an action, such as "change the mode of", unless the user owns the inode.

@@ -157,7 +157,20 @@ fn only_a_chosen_mode_limits_a_default_acl() {
         assert!(shown.contains(&format!("\nmask::{mask}")), "{shown}");
     }
     alice.ok("touch /d/a/b/mine");
-    assert_eq!(alice.run("touch /d/chosen/mine").code, 5);
+    let ended = alice.run("touch /d/chosen/mine");
+    assert_eq!(ended.code, 5);
+    assert!(ended.stderr.contains("alice lacks w\n"), "{}", ended.stderr);
+    assert_a_name_in_an_acl_is_added_by_the_advice(&alice.system);
+}
+
+fn assert_a_name_in_an_acl_is_added_by_the_advice(system: &System) {
+    system.ok(["setfacl", "-m", "user:etl:r-x", "/d"]);
+    let question = ["policy", "can", "etl", "list", "/d"];
+    let ended = system.run(question);
+    let said = String::from_utf8(ended.stdout).expect("text") + &ended.stderr;
+    assert!(said.contains("dfsctl user add etl"), "{said}");
+    system.ok(["user", "add", "etl"]);
+    system.ok(question);
 }
 
 #[test]
