@@ -11,11 +11,11 @@
     reason = "std::fs and threads are what this file wraps"
 )]
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -57,7 +57,7 @@ pub(crate) struct Directory {
 
 impl Directory {
     pub(crate) fn open(path: &Path) -> io::Result<Arc<Directory>> {
-        make_directory(path)?;
+        make_directory(path, 0o777)?;
         let owner = Arc::new(File::open(path)?);
         take_flock(&owner, path)?;
         let (path, weak) = (path.to_path_buf(), Arc::downgrade(&owner));
@@ -97,11 +97,23 @@ impl Drop for Directory {
     }
 }
 
+/// Makes a directory that only its owner can enter. Missing parents get the usual mode, and an existing directory
+/// keeps its own.
+///
+/// # Errors
+/// If a directory cannot be made or synced.
+pub fn make_private_directory(path: &Path) -> io::Result<()> {
+    make_directory(path, 0o700)
+}
+
 /// Makes a directory and its missing parents, and syncs each name in its parent. Without that, a power failure could
-/// remove a directory although all files in it were synced.
-fn make_directory(path: &Path) -> io::Result<()> {
+/// remove a directory although all files in it were synced. `mode` applies only to the last component.
+fn make_directory(path: &Path, mode: u32) -> io::Result<()> {
     let missing: Vec<&Path> = path.ancestors().take_while(|at| !at.exists()).collect();
-    fs::create_dir_all(path)?;
+    if let Some(parent) = missing.get(1) {
+        fs::create_dir_all(parent)?;
+    }
+    DirBuilder::new().recursive(true).mode(mode).create(path)?;
     for made in missing.into_iter().rev() {
         let parent = made.parent().filter(|at| !at.as_os_str().is_empty());
         File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;

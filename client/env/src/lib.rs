@@ -49,7 +49,7 @@ pub mod sim;
 
 pub use backoff::Backoff;
 pub use direct::aligned_buffer;
-pub use directory::space_of;
+pub use directory::{make_private_directory, space_of};
 pub use disk::{Disk, DiskFile, FileInfo, OpenMode, PAGE_BYTES, Space, split_buffers};
 pub use env::Env;
 pub use failure::{DiskFailure, Lack, is_full};

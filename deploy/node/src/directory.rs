@@ -67,8 +67,7 @@ impl Directory {
     /// If another process holds the lock, if the directory cannot be read, or if the disk of a role is not mounted.
     pub async fn open(env: &Env, config: &NodeConfig) -> anyhow::Result<Directory> {
         let root = config.dir.clone();
-        let disk = env
-            .disk(&root)
+        let disk = open_data_disk(env, &root)
             .with_context(|| format!("cannot open the data directory {}", root.display()))?;
         let lock = if env.is_simulated() {
             None
@@ -236,6 +235,14 @@ impl Directory {
         }
         paths
     }
+}
+
+/// Opens a data directory. A new one is closed to other users, because its journals have contents of files.
+pub(crate) fn open_data_disk(env: &Env, root: &Path) -> io::Result<Arc<dyn Disk>> {
+    if !env.is_simulated() {
+        dfs_env::make_private_directory(root)?;
+    }
+    env.disk(root)
 }
 
 /// Returns the slots of existing log units that the configuration does not name.

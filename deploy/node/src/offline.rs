@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::config::EncryptionConfig;
-use crate::directory::{is_empty, make_identity};
+use crate::directory::{is_empty, make_identity, open_data_disk};
 use crate::encryption::locked;
 use crate::{access_file, followed};
 
@@ -116,7 +116,7 @@ impl Inspection {
         for parent in &parents {
             let unusable = |e: io::Error| unreadable(&parent.display().to_string(), &e);
             // The directory is locked until the end, so that no process starts there.
-            let disk = self.env.disk(parent).map_err(unusable)?;
+            let disk = open_data_disk(&self.env, parent).map_err(unusable)?;
             self.pass_on_security(parent, &*disk).await?;
             let made = make_identity(&self.env, &*disk, &order.cluster_id).await;
             made.map_err(unusable)?;

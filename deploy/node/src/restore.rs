@@ -90,7 +90,7 @@ fn begin(dir: &Path) -> Result<(), Refusal> {
         return Err(Refusal::new(Code::Exists, what, why).advice(advice));
     }
     let mark = || -> io::Result<()> {
-        std::fs::create_dir_all(dir)?;
+        dfs_env::make_private_directory(dir)?;
         File::create(&marker)?;
         File::open(dir)?.sync_all()?;
         File::open(dir.join(".."))?.sync_all()

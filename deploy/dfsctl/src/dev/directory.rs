@@ -106,7 +106,8 @@ impl DevDirectory {
     pub(crate) fn lock(&self) -> Outcome<Option<Lock>> {
         let path = self.lock_path();
         let failed = |e: &io::Error| Failure::local("lock", &path, e);
-        fs::create_dir_all(&self.path).map_err(|e| Failure::local("make", &self.path, &e))?;
+        dfs_env::make_private_directory(&self.path)
+            .map_err(|e| Failure::local("make", &self.path, &e))?;
         let mut options = File::options();
         let file = options
             .read(true)

@@ -33,7 +33,7 @@ pub(super) async fn claim(call: &Call, directory: &DevDirectory) -> Outcome {
     let path = directory.path().join(CLAIM);
     // If the directory is unusable, the start itself reports it. Without this lock, the process is found like one of
     // an older build.
-    let Ok(file) = fs::create_dir_all(directory.path()).and_then(|()| {
+    let Ok(file) = dfs_env::make_private_directory(directory.path()).and_then(|()| {
         let mut options = File::options();
         options.create(true).append(true).open(&path)
     }) else {

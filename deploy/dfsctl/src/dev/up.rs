@@ -432,7 +432,7 @@ fn detach(
     port: u16,
 ) -> Outcome<Child> {
     let failed = |e: &io::Error| Failure::local("start", directory.path(), e);
-    std::fs::create_dir_all(directory.path()).map_err(|e| failed(&e))?;
+    dfs_env::make_private_directory(directory.path()).map_err(|e| failed(&e))?;
     let log = File::create(directory.log_path()).map_err(|e| failed(&e))?;
     let program = std::env::current_exe().map_err(|e| failed(&e))?;
     let mut command = Command::new(program);

@@ -2,6 +2,8 @@
 use crate::nodes::{Serving, first, free_address};
 use crate::system::{System, local_tree, until};
 use serde_json::Value;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
 const PLANTED: &str = "planted-7f3a9c";
@@ -27,6 +29,11 @@ fn json(system: &System, verb: &str) -> Value {
 fn new_key(system: &System) -> String {
     let id = system.ok(["encrypt", "new-key", "--to", "master.key", "-o", "name"]);
     id.trim().to_owned()
+}
+
+fn mode(system: &System, name: &str) -> u32 {
+    let found = std::fs::metadata(system.path(name)).expect("it exists");
+    found.permissions().mode() & 0o777
 }
 
 /// Returns the finding of `doctor` about encryption.
@@ -60,10 +67,15 @@ fn assert_a_unit_without_a_key_is_named(system: &System) {
     assert!(until("rotated", rotate).contains(&skipped));
     drop(in_clear);
 
+    // New data directories of `dev up` and `serve` are private, and an existing one keeps its mode.
+    assert_eq!([mode(system, "dev"), mode(system, "unit")], [0o700; 2]);
+    std::fs::set_permissions(&dir, Permissions::from_mode(0o750)).expect("set");
+
     let key_file = system.path("master.key");
     let _encrypting = serve(&format!("encryption.key_file = {key_file:?}\n"));
     assert!(!until("rotated again", rotate).contains(&skipped));
     assert_eq!(warning(system), None);
+    assert_eq!(mode(system, "unit"), 0o750);
 }
 
 #[test]
