@@ -5,7 +5,7 @@ usage: bench/load/beside-etcd.py [--rounds N] [--seconds S] [--dir DIR] [--etcd 
 
 Needs `cargo build --release --examples -p dfs-load`, target/release/dfsctl (or DFSCTL=path, EXAMPLES=directory), and etcd.
 Both clusters run all the time, and receive load in turns. Fails if etcd reaches more than a tenth of our rate with 256
-appends in flight.
+equal records in flight. These compress to almost nothing, and etcd does not compress, so different ones are measured too.
 """
 import argparse
 import json
@@ -26,6 +26,7 @@ from free_ports import free_ports  # noqa: E402
 DFSCTL = os.environ.get("DFSCTL", str(ROOT / "target/release/dfsctl"))
 EXAMPLES = pathlib.Path(os.environ.get("EXAMPLES", str(ROOT / "target/release/examples")))
 IN_FLIGHT = [1, 64, 256]
+CONTENTS = ["equal", "different"]
 RATIO_MIN = 10
 
 
@@ -65,9 +66,9 @@ def start_etcd(program, work):
     return children, [client.removeprefix("http://") for client in clients]
 
 
-def measure(example, address, in_flight, seconds):
+def measure(example, address, in_flight, seconds, *more):
     """Runs one of the examples, and returns its line and the rate in it. None: it failed."""
-    command = [EXAMPLES / example, address, in_flight, seconds]
+    command = [EXAMPLES / example, address, in_flight, seconds, *more]
     done = subprocess.run([str(word) for word in command], capture_output=True, text=True)
     rate = re.search(r"([\d,.]+) ?/s", done.stdout)
     if done.returncode or not rate:
@@ -96,26 +97,28 @@ def main():
         try:
             time.sleep(5)
             leader = leader_of(clients)
+            loads = {contents: ["cluster-appends", sequencers, contents] for contents in CONTENTS}
+            loads["etcd"] = ["etcd-puts", leader]
             rates = {}
             for _ in range(options.rounds):
                 for in_flight in IN_FLIGHT:
-                    for example, address in [("cluster-appends", sequencers), ("etcd-puts", leader)]:
-                        line, rate = measure(example, address, in_flight, options.seconds)
-                        print(line, flush=True)
+                    for name, (example, address, *more) in loads.items():
+                        line, rate = measure(example, address, in_flight, options.seconds, *more)
+                        print(f"{name:10}{line}", flush=True)
                         if rate is None:
                             sys.exit(1)
-                        rates.setdefault((example, in_flight), []).append(rate)
+                        rates.setdefault((name, in_flight), []).append(rate)
         finally:
             for child in ours + theirs:
                 child.terminate()
             for child in ours + theirs:
                 child.wait(20)
-    ratio = 0
-    for in_flight in IN_FLIGHT:
-        ours, theirs = (statistics.median(rates[example, in_flight]) for example in ("cluster-appends", "etcd-puts"))
-        ratio = ours / theirs
-        print(f"{in_flight:4} in flight: {ours:,.0f} and {theirs:,.0f} per second, {ratio:.1f} times as many")
-    sys.exit(0 if ratio >= RATIO_MIN else 1)
+    medians = {load: statistics.median(found) for load, found in rates.items()}
+    for contents in CONTENTS:
+        for in_flight in IN_FLIGHT:
+            ours, theirs = medians[contents, in_flight], medians["etcd", in_flight]
+            print(f"{in_flight:4} {contents} in flight: {ours:,.0f} and {theirs:,.0f} per second, {ours / theirs:.1f} times as many")
+    sys.exit(0 if medians["equal", IN_FLIGHT[-1]] >= RATIO_MIN * medians["etcd", IN_FLIGHT[-1]] else 1)
 
 
 if __name__ == "__main__":

@@ -1,12 +1,12 @@
-//! Appends records of 1 KiB to the log of a running cluster: `cluster-appends SEQUENCERS [IN_FLIGHT] [SECONDS]`.
+//! Appends records of 1 KiB to the log of a running cluster: `cluster-appends SEQUENCERS [IN_FLIGHT] [SECONDS] [equal|different]`.
 //!
 //! This process registers as a member without roles and uses its own lane, as a materializer does. So it sends each
 //! record over the network to the log units, and receives its LSN over the network from the sequencers.
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use dfs_env::Env;
 use dfs_load::drive::closed;
 use dfs_load::report::Figure;
-use dfs_load::workloads::appends::Appends;
+use dfs_load::workloads::appends::{Appends, Contents};
 use dfs_log::ClusterLog;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::connector::NodeConnector;
@@ -32,6 +32,11 @@ async fn main() -> Result<()> {
     let sequencers = words.next().context("which sequencers? HOST:PORT,…")?;
     let in_flight: u64 = words.next().as_deref().unwrap_or("256").parse()?;
     let seconds: u64 = words.next().as_deref().unwrap_or("5").parse()?;
+    let contents = match words.next().as_deref() {
+        None | Some("equal") => Contents::Equal,
+        Some("different") => Contents::Different,
+        Some(other) => bail!("records are equal or different, not {other}"),
+    };
     let env = Env::real();
     let sequencers = sequencers.split(',').map(str::to_string).collect();
     let connector = NodeConnector::new(env.clone(), SharedRoles::default(), sequencers);
@@ -52,7 +57,7 @@ async fn main() -> Result<()> {
     };
     env.spawn("beats", beat(env.clone(), sequencer, owner));
     let log = ClusterLog::open(env.clone(), connector, owner);
-    let appends = Appends::open(&*log, owner, || env.random_u64()).await?;
+    let appends = Appends::open(&*log, owner, contents, || env.random_u64()).await?;
     closed(&env, appends.clone(), in_flight, WARM_UP).await?;
     let length = Duration::from_secs(seconds);
     let measured = closed(&env, appends, in_flight, length).await?;

@@ -2,7 +2,7 @@
 use crate::drive::closed;
 use crate::median::Median;
 use crate::report::{Figure, Run};
-use crate::workloads::appends::{Appends, IN_FLIGHT};
+use crate::workloads::appends::{Appends, Contents, IN_FLIGHT};
 use anyhow::Result;
 use dfs_env::Env;
 use dfs_log::ClusterLog;
@@ -95,7 +95,7 @@ async fn measure(
     length: Duration,
 ) -> Result<Vec<Figure>> {
     let log = ClusterLog::open(env.clone(), connector, owner);
-    let appends = Appends::open(&*log, owner, || env.random_u64()).await?;
+    let appends = Appends::open(&*log, owner, Contents::Equal, || env.random_u64()).await?;
     let mut figures = Vec::new();
     for in_flight in IN_FLIGHT {
         let measured = closed(env, appends.clone(), in_flight, length).await?;

@@ -2,7 +2,7 @@
 use crate::drive::{Measured, Operation, closed, counted, cpu_until_quiet, open};
 use crate::raw::{self, RawDisk};
 use crate::report::Figure;
-use crate::workloads::appends::{Appends, IN_FLIGHT};
+use crate::workloads::appends::{Appends, Contents, IN_FLIGHT};
 use crate::workloads::creates::Creates;
 use crate::workloads::lists::Lists;
 use crate::workloads::stats::Stats;
@@ -162,7 +162,7 @@ impl Quick {
     async fn appends(&self) -> Result<Vec<Figure>> {
         let log = ClusterLog::open(self.env.clone(), self.connector.clone(), self.owner);
         let random = || self.env.random_u64();
-        let appends = Appends::open(&*log, self.owner, random).await?;
+        let appends = Appends::open(&*log, self.owner, Contents::Equal, random).await?;
         let mut figures = Vec::new();
         for in_flight in IN_FLIGHT {
             let measured = closed(&self.env, appends.clone(), in_flight, self.length).await?;
