@@ -32,12 +32,15 @@ from three_nodes import Load, ThreeNodes  # noqa: E402
 
 PARTS = ["creates", "stats", "large", "connects"]
 # The operations in flight, and those of one round.
-AMOUNTS = {"creates": (64, 10_000), "stats": (64, 40_000), "puts": (2, 16), "gets": (2, 64), "connects": (1, 100)}
+AMOUNTS = {
+    "creates": (64, 10_000), "stats": (64, 40_000), "connects": (1, 100),
+    "puts:32": (2, 16), "gets:32": (2, 64), "puts:256": (2, 4), "gets:256": (2, 8),
+}
 SMALL_ROUNDS_MIN = 8
 # All members find a new leader within this time.
 SETTLE_SECONDS = 0.5
-# As in examples/user-load.rs.
-LARGE_BYTES = 32 << 20
+# The second is the large file of `bench quick`. In the first, the record of each file is a notable part of the cost.
+LARGE_MIB = [32, 256]
 GB_PER_CPU_SECOND_MIN = 1
 CPU = "cpu_us_per_operation"
 
@@ -124,14 +127,14 @@ def small(workloads, options):
     return broken
 
 
-def large(clusters):
-    rounds, broken = [], []
+def large(clusters, mib):
+    rounds, broken, workloads = [], [], [f"puts:{mib}", f"gets:{mib}"]
     for _ in range(ROUNDS_MIN):
-        add_round(rounds, clusters, "large", ["puts", "gets"])
-    for workload in ("puts", "gets"):
-        print(f"{workload} of {LARGE_BYTES >> 20} MiB, {len(rounds)} rounds; the ratios are those of CPU")
+        add_round(rounds, clusters, "large", workloads)
+    for workload in workloads:
+        print(f"{workload} MiB, {len(rounds)} rounds; the ratios are those of CPU")
         for column, title in {"client": "client", "nodes": "nodes", CPU: "together"}.items():
-            without, secured = (LARGE_BYTES / 1e3 / us for us in medians(rounds, workload, column))
+            without, secured = ((mib << 20) / 1e3 / us for us in medians(rounds, workload, column))
             print(f"  {'GB per CPU second, ' + title:32}{without:10.2f}{secured:10.2f}   {Ratio(rounds, workload, column)}")
             if column != CPU and secured < GB_PER_CPU_SECOND_MIN:
                 broken.append(f"{workload}, {title}: only {secured:.2f} GB per CPU second")
@@ -160,9 +163,9 @@ def main():
     print(f"{'':34}{'without':>10}{'with':>10}   ratio (95 % interval)", flush=True)
     if workloads := [part for part in parts if part in ("creates", "stats")]:
         broken += small(workloads, options)
-    if "large" in parts:
+    for mib in LARGE_MIB if "large" in parts else []:
         with side_by_side(options) as clusters:
-            broken += large(clusters)
+            broken += large(clusters, mib)
     if "connects" in parts:
         with side_by_side(options) as clusters:
             connects(clusters)

@@ -6,7 +6,7 @@
 //! | workload | operation |
 //! |---|---|
 //! | `creates`, `stats` | makes an empty file; reads the attributes of a file |
-//! | `puts`, `gets` | writes a large file; reads one of the first four that `puts` has written |
+//! | `puts`, `gets` | writes a large file; reads one of the first four that `puts` has written; `puts:256` sets their MiB |
 //! | `mixed` | of 500: 473 stats, 25 creates, and one write and one read of a file in extents |
 //! | `whoami`, `connects` | asks who the caller is, on an open connection or on a new one |
 //!
@@ -33,8 +33,7 @@ use std::time::Duration;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// bench/load/security-cost.py has the same number.
-const LARGE_BYTES: u64 = 32 << 20;
+const LARGE_MIB: &str = "32";
 const LARGE_FILES: u64 = 4;
 /// Larger than what fits a record, so that these files need capabilities.
 const MIXED_BYTES: u64 = 32 << 10;
@@ -149,11 +148,13 @@ struct Place {
 
 impl Place {
     async fn operation(&self, workload: &str) -> Result<Arc<dyn Operation>> {
+        let (workload, mib) = workload.split_once(':').unwrap_or((workload, LARGE_MIB));
+        let bytes = mib.parse::<u64>()? << 20;
         let operation: Arc<dyn Operation> = match workload {
             "creates" => self.creates("made", self.workers).await?,
             "stats" => self.stats().await?,
-            "puts" => self.puts(LARGE_BYTES).await?,
-            "gets" => Gets::new(self.fs.clone(), &self.directory, LARGE_FILES, LARGE_BYTES),
+            "puts" => self.puts(bytes).await?,
+            "gets" => Gets::new(self.fs.clone(), &self.directory, LARGE_FILES, bytes),
             "mixed" => self.mixed().await?,
             other => bail!("there is no workload {other}"),
         };
