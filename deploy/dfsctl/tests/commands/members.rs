@@ -95,3 +95,34 @@ fn a_drained_unit_is_taken_back_and_an_empty_one_that_is_gone_is_removed() {
         host.system.run(["node", "remove", &unit]).code == 0
     });
 }
+
+#[test]
+fn a_drain_saves_the_only_copies_from_a_removed_directory() {
+    let (mut host, names) = (Host::new(), ["one", "two", "three", "four"]);
+    host.units(&names);
+    host.until("four units", |status| {
+        status["health"] == "healthy" && live_units(status) == 4
+    });
+    let text = "a line\n".repeat(10_000);
+    host.system.write("file", &text);
+    host.system.ok(["put", "file", "/file"]);
+    let located = host.system.json("block locate /file").to_string();
+    let holder = names
+        .into_iter()
+        .find(|name| located.contains(&format!("/{name}/unit-1")));
+    let holder = holder.expect(&located);
+    // After a restart, no sync of the file is due.
+    host.stop(&[holder]);
+    host.units(&[holder]);
+    host.until("it serves again", |_| {
+        host.system.run(["cat", "/file"]).code == 0
+    });
+    std::fs::remove_dir_all(host.system.path(holder).join("unit-1/extents")).expect("removed");
+    let log = host.system.path(&format!("{holder}.log"));
+    host.until("the advice", |_| {
+        std::fs::read_to_string(&log).is_ok_and(|log| log.contains("drain this unit"))
+    });
+    host.system.ok(["node", "drain", &host.unit(holder)]);
+    host.stop(&[holder]);
+    assert!(host.system.run(["cat", "/file"]).stdout == text.as_bytes());
+}
