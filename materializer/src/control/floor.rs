@@ -1,5 +1,5 @@
 //! How long the past is kept: the floor moves to the point where retention ends (FOLD-B3, C2, C3).
-use super::leases::Now;
+use super::session_leases::Now;
 use super::{ControlFacts, Duty};
 use crate::failure::Failure;
 use crate::plan::{Retention, next_floor};

@@ -6,7 +6,7 @@
 //!
 //! - `duty.rs`: the records that become due without a request
 //! - `terms.rs`: who owns a shard, and when a replica campaigns for it (FOLD-T0…T4)
-//! - `leases.rs`: sessions that are open, and when they expire (FOLD-S1)
+//! - `session_leases.rs`: sessions that are open, and when they expire (FOLD-S1)
 //! - `results.rs`: how long the results of sessions stay after their end
 //! - `groups.rs`: which groups are opened, closed and offered to writers (FOLD-B0); `placing.rs`: on which units
 //! - `repairs.rs`: replaces the units that leave a group (FOLD-B9); `balancing.rs`: and those on full disks (FOLD-B12)
@@ -19,11 +19,11 @@ pub(crate) mod duty;
 pub(crate) mod floor;
 pub(crate) mod formats;
 pub(crate) mod groups;
-pub(crate) mod leases;
 pub(crate) mod placing;
 pub(crate) mod repairs;
 pub(crate) mod replicas;
 mod results;
+pub(crate) mod session_leases;
 pub(crate) mod sharding;
 pub(crate) mod terms;
 
@@ -47,10 +47,10 @@ use dfs_wire::v1;
 use floor::Floor;
 use formats::Format;
 use groups::Groups;
-use leases::{Due, Ends, Leases, Now};
 use repairs::{Findings, Repairs};
 use replicas::Replicas;
 use results::Results;
+use session_leases::{Due, Ends, Leases, Now};
 use sharding::Sharding;
 use std::sync::Arc;
 

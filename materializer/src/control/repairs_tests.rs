@@ -2,7 +2,7 @@
 use super::repairs::{
     Absent, CHANGES_UNITS, Finding, Repairs, due, is_to_change, joining, lacks_room,
 };
-use super::{ControlFacts, Duty, ExpiryTime, leases::Now, placing::Units};
+use super::{ControlFacts, Duty, ExpiryTime, placing::Units, session_leases::Now};
 use crate::alone::Alone;
 use crate::mutants::Mutant;
 use crate::plan::control;

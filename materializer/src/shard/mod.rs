@@ -61,7 +61,7 @@ pub(crate) use snapshots::Ended;
 pub use snapshots::SnapshotPolicy;
 
 use crate::control::Control;
-use crate::control::leases::Now;
+use crate::control::session_leases::Now;
 use crate::failure::Failure;
 use crate::plan::Planned;
 use crate::state::{self, Term};

@@ -1,5 +1,5 @@
 //! Frames are folded. The shard notes the changes of CONTROL, and answers the requests whose records are folded.
-use crate::control::leases::Now;
+use crate::control::session_leases::Now;
 use crate::failure::Failure;
 use crate::fold::Folded;
 use crate::shard::node_role::NodeRole;
