@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Prometheus needs one connection, and a person a few. Further ones have to wait.
 const CONNECTIONS_MAX: usize = 32;
-/// The duration of a connection: several scrapes. After it, a client that sends nothing or very little is
+/// The duration of a connection: several scrapes. After it, a client that sends or reads nothing is
 /// disconnected.
 const LASTS: Duration = Duration::from_secs(60);
 /// The pause before the next attempt to accept a connection, if there are no free descriptors.
@@ -72,6 +72,16 @@ pub(super) struct Connection {
     _turn: OwnedSemaphorePermit,
 }
 
+impl Connection {
+    fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if let Some(time) = &mut self.time {
+            std::task::ready!(time.as_mut().poll(context));
+            self.time = None;
+        }
+        Poll::Ready(())
+    }
+}
+
 impl AsyncRead for Connection {
     /// Returns the end of the stream once the time is over. Requests that were already received are still answered.
     fn poll_read(
@@ -82,11 +92,7 @@ impl AsyncRead for Connection {
         if let Poll::Ready(read) = Pin::new(&mut self.stream).poll_read(context, buffer) {
             return Poll::Ready(read);
         }
-        if let Some(time) = &mut self.time {
-            std::task::ready!(time.as_mut().poll(context));
-            self.time = None;
-        }
-        Poll::Ready(Ok(()))
+        self.poll_end(context).map(Ok)
     }
 }
 
@@ -96,7 +102,12 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        match Pin::new(&mut self.stream).poll_write(context, bytes) {
+            Poll::Pending => self
+                .poll_end(context)
+                .map(|()| Err(io::ErrorKind::TimedOut.into())),
+            written @ Poll::Ready(_) => written,
+        }
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -112,6 +123,21 @@ impl AsyncWrite for Connection {
 mod tests {
     use super::*;
     use futures::FutureExt;
+    use tokio::io::AsyncWriteExt;
+
+    #[tokio::test]
+    async fn a_client_that_reads_nothing_is_disconnected() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let at = listener.local_addr().expect("an address");
+        let _silent = TcpStream::connect(at).await.expect("connected");
+        let (mut ours, _) = Connections::of(&Env::real(), listener).accept().await;
+        ours.time = None;
+        let written = ours.write_all(&vec![0; 64 << 20]).await;
+        assert_eq!(
+            written.map_err(|it| it.kind()),
+            Err(io::ErrorKind::TimedOut)
+        );
+    }
 
     #[tokio::test]
     async fn more_than_so_many_wait_for_their_turn() {
