@@ -144,8 +144,9 @@ impl UnitRole {
                 let _ = stopped.await; // an owner that has failed has already reported it
             }
             self.extents.stop().await;
-            self.extents.save_removed().await;
         };
+        // The disk of the log may hang, so the extents do not wait for it.
+        let orderly = futures::future::join(orderly, self.extents.save_removed());
         if self.env.timeout(STOP_WAIT, orderly).await.is_err() {
             tracing::warn!(
                 unit_id = self.ledger.config.unit_id,

@@ -19,6 +19,14 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 const AGAIN: Duration = Duration::from_secs(60);
 const PIECE_BYTES: usize = 1 << 20;
 
+/// The numbers of removed files that have a name again.
+#[derive(Default)]
+pub(crate) struct WrittenAgain {
+    /// An attempt may be cancelled. The next one then uses the same file.
+    begun: Vec<u32>,
+    durable: Vec<u32>,
+}
+
 impl Extents {
     /// Ends the role once all removed files are written, so that it opens these. Until then it serves the removed ones,
     /// which may have the last copy of something.
@@ -54,29 +62,50 @@ impl Extents {
     async fn write_removed(&self) -> io::Result<usize> {
         let mut written = self.written_again.lock().await;
         let mut files = self.files.lock().clone();
-        files.retain(|file_no, _| !written.contains(file_no));
+        files.retain(|file_no, _| !written.durable.contains(file_no));
         let find = move || Vec::from_iter(files.into_iter().filter(|(_, it)| it.file.is_removed()));
         let mut outcome = Ok(());
         for (file_no, found) in self.env.blocking(find).await {
             // The unit forgets a file before it removes it itself.
             if self.files.lock().contains_key(&file_no) {
-                match self.write_again(&file_name(file_no), &*found.file).await {
-                    Ok(()) => written.push(file_no),
+                match self
+                    .write_again(file_no, &*found.file, &mut written.begun)
+                    .await
+                {
+                    Ok(()) => written.durable.push(file_no),
                     failed => outcome = failed,
                 }
             }
         }
-        outcome.map(|()| written.len())
+        outcome.map(|()| written.durable.len())
     }
 
-    async fn write_again(&self, name: &str, removed: &dyn DiskFile) -> io::Result<()> {
+    async fn write_again(
+        &self,
+        file_no: u32,
+        removed: &dyn DiskFile,
+        begun: &mut Vec<u32>,
+    ) -> io::Result<()> {
         let (len, space) = (removed.len().await?, self.disk.space().await?);
         if !takes_bytes(space.total, space.available, len) {
             return Err(ErrorKind::StorageFull.into());
         }
-        let new = self.disk.open(name, OpenMode::CreateNew).await?;
+        let name = &file_name(file_no);
+        let mode = match begun.contains(&file_no) {
+            true => OpenMode::OpenOrCreate,
+            false => OpenMode::CreateNew,
+        };
+        let new = self.disk.open(name, mode).await?;
+        begun.push(file_no);
+        tracing::warn!(
+            unit_id = self.unit_id,
+            name,
+            len,
+            "writing a removed extent file again: keep this unit running"
+        );
         if let Err(error) = self.copy_file(removed, &*new, len).await {
             self.disk.remove(name).await?;
+            begun.retain(|it| *it != file_no);
             return Err(error);
         }
         self.disk.sync_dir().await

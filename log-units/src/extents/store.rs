@@ -29,6 +29,7 @@ use crate::extents::layout::{
 };
 use crate::extents::load::Loads;
 use crate::extents::open::{Found, open_files};
+use crate::extents::removed_files::WrittenAgain;
 use crate::extents::scrub::control::Control;
 use crate::extents::sums::Sums;
 use crate::extents::waiting::Waiting;
@@ -47,8 +48,7 @@ pub(crate) struct Extents {
     pub(crate) env: Env,
     pub(crate) index: Index,
     pub(crate) files: Arc<Mutex<BTreeMap<u32, Found>>>,
-    /// The removed files that have a name again.
-    pub(crate) written_again: tokio::sync::Mutex<Vec<u32>>,
+    pub(crate) written_again: tokio::sync::Mutex<WrittenAgain>,
     orders: mpsc::Sender<Order>,
     /// If set, new copies are encrypted.
     keys: Option<KeyRing>,
