@@ -77,8 +77,8 @@ pub(crate) fn own_by_default(user: &v1::User, request: &mut v1::Request) {
     }
 }
 
-/// Returns true if an administrator names no other owner. Then a set-gid directory gives its group, and a replaced file
-/// keeps its owner, as for all users. A stream copies owners exactly.
+/// Returns true if an administrator names no other owner. Then a set-gid directory gives its group, as for all
+/// users. A stream copies owners exactly.
 pub(crate) fn has_default_owner(caller: &Caller, request: &v1::Mutate) -> bool {
     let attr = match &request.op {
         Some(Op::MakeDirectory(op)) => op.attr,

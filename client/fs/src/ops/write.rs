@@ -56,7 +56,7 @@ pub(crate) enum For {
 impl Fs {
     /// Makes a file, or replaces content and attributes of the existing one. Readers see either the whole old file or
     /// the whole new one. The directory above must exist. A symlink at `at` is refused with `WrongKind`. For a user who has
-    /// signed in, an existing file keeps its mode and its owner unless the options have others.
+    /// signed in, an existing file keeps its mode if the options have none.
     pub async fn write(
         &self,
         at: &Address,

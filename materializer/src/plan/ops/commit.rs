@@ -67,10 +67,10 @@ pub(crate) fn put(
 fn replacing(plan: &Plan<'_>, old: v1::Attr, mut new: v1::Attr) -> v1::Attr {
     if plan.mode_not_chosen && plan.context.caller.verified().is_some() {
         new.mode = old.mode & !(SET_UID | SET_GID);
-    }
-    if plan.has_default_owner && (new.uid, new.gid) != (old.uid, old.gid) {
-        (new.uid, new.gid) = (old.uid, old.gid);
-        new.mode &= !(SET_UID | SET_GID);
+        // A chosen mode was meant for the new owner, so the old one stays only with the old mode.
+        if plan.has_default_owner {
+            (new.uid, new.gid) = (old.uid, old.gid);
+        }
     }
     new
 }
