@@ -182,9 +182,7 @@ impl Reader {
             return Ok(false);
         };
         let last = (self.joined.next_lsn - 1).min(self.bound);
-        for scan in &mut past.scans {
-            scan.poll(cx, last)?;
-        }
+        past.poll(cx, last)?;
         let covered = past
             .scans
             .iter()
@@ -228,8 +226,16 @@ impl Reader {
                 continue;
             };
             while let Some(segment) = cut.segments.get(self.segments_done) {
-                if segment.last_lsn >= self.next && !self.poll_segment(cx, segment)? {
-                    return Ok(false);
+                if segment.last_lsn >= self.next {
+                    match self.poll_segment(cx, segment) {
+                        Ok(true) => {}
+                        // LOG-R4: this LSN was returned already. A new scan begins after it.
+                        Err(lost) if lost.code() == Code::Lost && lost.get().lsn < self.next => {
+                            self.tails.remove(&segment.stripe);
+                            continue;
+                        }
+                        stopped => return stopped,
+                    }
                 }
                 self.segments_done += 1;
             }
@@ -309,6 +315,37 @@ impl Reader {
         };
         self.tails.insert(stripe, tail);
         Ok(())
+    }
+}
+
+impl Past {
+    /// Polls all scans. An LSN is LOST only if no other stripe has it (LOG-R4).
+    fn poll(&mut self, cx: &mut Context<'_>, last: Lsn) -> Result<(), Refusal> {
+        loop {
+            let mut lost = Vec::new();
+            for (at, scan) in self.scans.iter_mut().enumerate() {
+                match scan.poll(cx, last) {
+                    Err(refusal) if scan.is_lost() => lost.push((at, refusal)),
+                    polled => polled?,
+                }
+            }
+            let Some((at, refusal)) = lost.into_iter().min_by_key(|(_, it)| it.get().lsn) else {
+                return Ok(());
+            };
+            let covered = self.scans[at].covered();
+            let mut through = covered;
+            while let Some(end) = self.scans.iter().find_map(|it| it.owns_from(through + 1)) {
+                through = end;
+            }
+            if through == covered {
+                let may_have = |scan: &StripeScan| !scan.is_lost() && scan.covered() <= covered;
+                return match self.scans.iter().any(may_have) {
+                    true => Ok(()),
+                    false => Err(refusal),
+                };
+            }
+            self.scans[at].skip(through);
+        }
     }
 }
 

@@ -70,6 +70,8 @@ enum State {
     Opening(Later<Result<Answers<v1::ScanBatch>, Refusal>>),
     Open(Answers<v1::ScanBatch>),
     Pausing(Later<()>),
+    /// No unit answers for the next LSN. It may belong to another stripe (LOG-R4).
+    Lost(Refusal),
 }
 
 struct Item {
@@ -128,12 +130,32 @@ impl StripeScan {
         self.wanted.except_lanes.contains(&lane)
     }
 
+    pub(super) fn is_lost(&self) -> bool {
+        matches!(self.state, State::Lost(_))
+    }
+
+    /// Returns the end of a range without gaps that has this LSN, if the stripe has returned one.
+    pub(super) fn owns_from(&self, lsn: Lsn) -> Option<Lsn> {
+        let item = self
+            .items
+            .get(self.items.partition_point(|it| it.last_lsn < lsn))?;
+        let is_dense = item.frame.is_some() || item.count == item.last_lsn + 1 - item.first_lsn;
+        (item.first_lsn <= lsn && is_dense).then_some(item.last_lsn)
+    }
+
+    /// Continues after LSNs that belong to other stripes.
+    pub(super) fn skip(&mut self, through: Lsn) {
+        (self.covered, self.state) = (through, State::Idle);
+        (self.late, self.failures) = (None, 0);
+        self.verdicts.clear();
+    }
+
     fn has_ended(&self) -> bool {
         self.wanted.last_lsn != 0 && self.covered >= self.wanted.last_lsn
     }
 
     /// Reads until there is nothing more for now, or the buffer is full. `needed` is the LSN that the follower waits
-    /// for. An error is final.
+    /// for. An error is final, except that [`StripeScan::skip`] ends LOST.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, needed: Lsn) -> Result<(), Refusal> {
         self.needed = needed;
         while !self.has_ended() && self.buffered_bytes < BUFFER_BYTES {
@@ -142,6 +164,8 @@ impl StripeScan {
                     self.state = State::Opening(self.open());
                     continue;
                 }
+                State::Lost(refusal) if self.covered < needed => return Err(refusal.clone()),
+                State::Lost(_) => return Ok(()),
                 State::Pausing(pause) => match pause.as_mut().poll(cx) {
                     Poll::Ready(()) => {
                         self.state = State::Idle;
@@ -254,7 +278,8 @@ impl StripeScan {
             unit => self.verdicts.note(unit, &refusal, now),
         }
         if let Verdict::Lost(why) = self.judge() {
-            return Err(self.lost(&why));
+            self.state = State::Lost(self.lost(&why));
+            return Ok(());
         }
         let stripe = self.stripe.stripe;
         tracing::debug!(%refusal, stripe, from_lsn = self.covered + 1, "asking the next unit");

@@ -32,6 +32,8 @@ pub enum Fault {
     Swallowing,
     /// Has no stamps.
     Blank,
+    /// Has not heard the cut of this LSN.
+    Missed(u64),
 }
 
 /// All roles of a cluster. The data of its units survives their faults.

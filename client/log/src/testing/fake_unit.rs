@@ -275,7 +275,17 @@ impl Scanning {
                     let refusal = Refusal::new(Code::Corrupt, "frame", "its checksum differs");
                     return Some((Err(refusal.at(self.next)), self));
                 }
-                if unit.fault == Fault::Blank && through > self.next {
+                if let Fault::Missed(lsn) = unit.fault
+                    && (self.next + 1..through).contains(&lsn)
+                {
+                    through = lsn;
+                    items.retain(
+                        |it| matches!(&it.item, Some(Item::Frame(at)) if at.first_lsn < lsn),
+                    );
+                }
+                if [Fault::Blank, Fault::Missed(self.next)].contains(&unit.fault)
+                    && through > self.next
+                {
                     drop(state);
                     self.ended = true;
                     let refusal = Refusal::new(Code::Absent, "scan", "it has no stamps of it");

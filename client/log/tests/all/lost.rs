@@ -88,6 +88,48 @@ async fn a_range_that_no_copy_has_is_lost_and_named_with_the_units() {
     }
 }
 
+/// LOG-R4. The odd LSNs are in the first stripe, and the even ones in the second.
+#[tokio::test(start_paused = true)]
+async fn a_stripe_may_miss_the_cuts_of_another_but_not_its_own() {
+    for (missed, expected) in [(2, Ok(vec![1, 2, 3, 4])), (3, Err((Code::Lost, 3)))] {
+        let env = Env::real();
+        let cluster = FakeCluster::new(env.clone(), 2, 1, 1);
+        cluster.set_fault(0, 0, Fault::Missed(missed));
+        let log = ClusterLog::open(env.group("one"), cluster.connector(), ONE);
+        let of_cuts = log.follow(1, Follow::default()).await.unwrap();
+        let lanes = [
+            log.appender(ONE).await.unwrap(),
+            log.appender(ONE).await.unwrap(),
+        ];
+        for lane in lanes.iter().chain(&lanes) {
+            lane.append(draft(0)).await.unwrap().await.unwrap();
+        }
+        cluster.forget_cuts();
+        let other = ClusterLog::open(env.group("other"), cluster.connector(), OTHER);
+        let of_past = other.follow(1, Follow::default()).await.unwrap();
+        for follower in [of_cuts, of_past] {
+            let read = env
+                .timeout(PATIENCE, lsns_through(follower, 4))
+                .await
+                .unwrap();
+            assert_eq!(read.map_err(|it| (it.code(), it.get().lsn)), expected);
+        }
+    }
+}
+
+async fn lsns_through(mut follower: Follower, last: u64) -> Result<Vec<u64>, Refusal> {
+    let (mut through, mut lsns) = (0, Vec::new());
+    while through < last {
+        for event in follower.next().await?.events {
+            match event {
+                dfs_log::Event::Frame(at) => lsns.extend(at.first_lsn..=at.last_lsn()),
+                dfs_log::Event::Through { lsn, .. } => through = lsn,
+            }
+        }
+    }
+    Ok(lsns)
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_dead_unit_counts_as_without() {
     let env = Env::real();
@@ -243,15 +285,9 @@ async fn a_cut_heard_while_records_are_looked_for_is_read_from_units() {
     let answered = env.timeout(PATIENCE, join_all(missed)).await;
     assert!(answered.expect("found").iter().all(Result::is_ok));
     here.append(draft(3)).await.unwrap().await.unwrap();
-    let (mut through, mut lsns) = (0, Vec::new());
-    while through < 4 {
-        let next = env.timeout(PATIENCE, follower.next()).await;
-        for event in next.expect("the fold goes on").unwrap().events {
-            match event {
-                dfs_log::Event::Frame(at) => lsns.extend(at.first_lsn..=at.last_lsn()),
-                dfs_log::Event::Through { lsn, .. } => through = lsn,
-            }
-        }
-    }
-    assert_eq!(lsns, [1, 2, 3, 4], "each once");
+    let lsns = env
+        .timeout(PATIENCE, lsns_through(follower, 4))
+        .await
+        .unwrap();
+    assert_eq!(lsns.unwrap(), [1, 2, 3, 4], "each once");
 }

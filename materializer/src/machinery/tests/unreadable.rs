@@ -87,13 +87,12 @@ fn what_is_lost_and_who_is_away_is_said_at_once_and_cured_by_itself() {
         client.mutate(0, 1, mkdir("/d")).await.unwrap();
         client.mutate(0, 2, create("/d/f", b"x")).await.unwrap();
         first.role.stop().await;
-        for (fault, code, said) in [
-            (Fault::Damaged, Code::Lost, "unit 10"),
-            (Fault::Blank, Code::Lost, "no stamps"),
-            (Fault::Down, Code::Unavailable, "unit 10: it is down"),
+        for (incarnation, fault, code, said) in [
+            (2, Fault::Damaged, Code::Lost, "unit 10"),
+            (3, Fault::Blank, Code::Lost, "no stamps"),
+            (4, Fault::Down, Code::Unavailable, "unit 10: it is down"),
         ] {
             cluster.set_fault(0, 0, fault);
-            let incarnation = 2 + fault as u64;
             set(incarnation);
             let node = start(&world, &cluster, &members, incarnation).await;
             let mut client = node.client().await;
