@@ -303,8 +303,14 @@ async fn live(world: SimWorld, options: Options) -> (Played, Vec<String>, Report
         options,
         history: Arc::default(),
     };
-    let task = env.spawn("scenario", scenario.play());
-    let mut played = match env.timeout(WITHIN, task).await {
+    let mut task = env.spawn("scenario", scenario.play());
+    let mut ended = env.timeout(WITHIN / 2, &mut task).await;
+    if ended.is_err() {
+        // Very late messages are a fault too. Each failover that they cause renews all sessions, and a drain waits for these.
+        network.keep_steady();
+        ended = env.timeout(WITHIN / 2, task).await;
+    }
+    let mut played = match ended {
         Ok(Ok(played)) => played,
         Ok(Err(end)) => Played::failed(vec![end.to_string()]),
         Err(_) => {
