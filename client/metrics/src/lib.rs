@@ -2,14 +2,14 @@
 //!
 //! - `exporter.rs`: turns samples into text; `histograms.rs`: does this for histograms
 //! - `port.rs`: answers over HTTP; `connections.rs`: limits its connections
-//! - `mount.rs`, `s3.rs`: the metrics of these front ends. They are here because `deploy/node` writes the document of all
+//! - [`mount`], `s3.rs`: the metrics of these front ends. They are here because `deploy/node` writes the document of all
 //!   metrics, and may not use the front ends.
 mod connections;
 mod exporter;
 mod histograms;
-pub mod mount;
 mod port;
 pub mod s3;
 
+pub use dfs_rpc::metrics::mount;
 pub use exporter::Exporter;
 pub use port::{serve, serve_routes};

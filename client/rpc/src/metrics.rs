@@ -1,6 +1,8 @@
 //! Counters and histograms for the machinery: relaxed atomics that are read on request. The pure rules count nothing.
 //!
 //! Each role has its table of [`Metric`]s, and returns [`Sample`]s of them. `client/metrics` exports them.
+pub mod mount;
+
 use dfs_env::Env;
 use dfs_wire::{Code, Refusal, v1};
 use std::sync::atomic::{AtomicU64, Ordering};

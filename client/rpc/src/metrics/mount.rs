@@ -1,5 +1,5 @@
-//! Describes the metrics of `dfsctl mount --metrics`.
-use dfs_rpc::metrics::{Kind, Metric};
+//! Describes the metrics of `dfsctl mount --metrics`. Released programs find them here, and in `dfs_metrics`.
+use super::{Kind, Metric};
 
 pub const CALLS: Metric = Metric::of(
     "dfs_mount_calls_total",
