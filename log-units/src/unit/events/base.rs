@@ -50,6 +50,7 @@ impl Unit {
         self.trim(base.trim_lsn);
         self.settle_closed();
         self.hold_back();
+        self.close_empty_gaps();
         Ok(())
     }
 
@@ -152,6 +153,7 @@ impl Unit {
 mod tests {
     use super::*;
     use crate::unit::note::{Stamp, StampedRun};
+    use crate::unit::plan::{Question, Stop};
 
     /// Returns a unit whose stamps say that LSNs 1 to 10 lie in lane 1, since log time 100.
     fn unit() -> Unit {
@@ -173,6 +175,52 @@ mod tests {
             runs: vec![run],
         });
         unit
+    }
+
+    /// Returns how a scan of LSNs 11 to 19 ends right after a Base that has no cut for them.
+    fn scan_of_gap(units: &[u64], lane_length: u64) -> Stop {
+        let member = |id: &u64| v1::UnitRef {
+            unit_id: *id,
+            ..v1::UnitRef::default()
+        };
+        let stripe = v1::StripeState {
+            stripe: 2,
+            first_lsn: 1,
+            units: units.iter().map(member).collect(),
+            ..v1::StripeState::default()
+        };
+        let lane = v1::LaneState {
+            lane: 1,
+            stripe: 2,
+            length: lane_length,
+            chain_low: 5,
+            ..v1::LaneState::default()
+        };
+        let base = v1::Base {
+            cut_seq: 3,
+            next_lsn: 20,
+            stripes: vec![stripe],
+            lanes: vec![lane],
+            ..v1::Base::default()
+        };
+        let question = Question {
+            stripe: 2,
+            tag_filter: 0,
+            except_lanes: Vec::new(),
+            last_lsn: 19,
+        };
+        let mut unit = unit();
+        unit.base(&base).unwrap();
+        unit.plan(&question, 11, 1 << 20).stop
+    }
+
+    #[test]
+    fn a_gap_without_own_records_is_closed_before_the_first_scan() {
+        for units in [&[7][..], &[7, 8]] {
+            assert_eq!(scan_of_gap(units, 10), Stop::Done);
+            let grown = scan_of_gap(units, 11);
+            assert!(matches!(grown, Stop::Refused(it) if it.code() == Code::Absent));
+        }
     }
 
     #[test]

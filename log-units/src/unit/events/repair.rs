@@ -61,7 +61,7 @@ impl Unit {
             .fold((0, 0), |(lanes, all), records| (lanes + 1, all + records))
     }
 
-    /// Returns the LSNs whose stamps are missing, for stripes that other units also hold.
+    /// Returns the LSNs whose stamps are missing.
     pub(crate) fn unknown(&self) -> Vec<Unknown> {
         if !self.is_based() {
             return Vec::new();
@@ -74,13 +74,18 @@ impl Unit {
         let first_lsn = self.stripes.first_lsn()?.max(self.trim_lsn).max(1);
         let lsns = first_lsn..self.cuts.heard.next_lsn;
         let lsns = self.stamps.first_unknown(lsns)?;
-        let stripes = self.stripes.at(&lsns);
-        let can_tell = |id: &u64| self.stripes.is_shared(*id) || self.is_set_aside(*id, &lsns);
-        stripes.iter().all(can_tell).then_some(Unknown {
+        Some(Unknown {
+            stripes: self.stripes.at(&lsns),
             lsns,
-            stripes,
             copied: None,
         })
+    }
+
+    /// Closes the gaps that need no other unit. A reader that met such a gap on all units would report a loss.
+    pub(super) fn close_empty_gaps(&mut self) {
+        while let Some(unknown) = self.unknown_here()
+            && self.rest_lies_elsewhere(&unknown)
+        {}
     }
 
     /// Returns the first LSNs of each copied stripe whose stamps are missing.
