@@ -55,5 +55,5 @@ pub use env::Env;
 pub use failure::{DiskFailure, Lack, is_full};
 pub use pace::Pace;
 pub use task::{EnvRng, Task, TaskEnd, Tasks, current};
-pub use thread::{drop_on_thread, hold_thread};
+pub use thread::{drop_on_thread, give_way, hold_thread};
 pub use wakes::{WakeTogether, keep_during, wake_kept};

@@ -68,3 +68,9 @@ pub fn drop_on_thread<T: Send + 'static>(value: T) {
 pub fn hold_thread(d: Duration) {
     std::thread::sleep(d);
 }
+
+/// Lets threads run that wait for this core. Otherwise, the kernel may keep them waiting for several milliseconds. Only
+/// for long computations inside [`Env::blocking`].
+pub fn give_way() {
+    std::thread::yield_now();
+}

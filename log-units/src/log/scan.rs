@@ -156,6 +156,8 @@ impl Scan {
         let mut items = Vec::with_capacity(plan.steps.len() + 1);
         let mut skip: Option<v1::Skip> = None;
         for step in plan.steps {
+            // Reads from the page cache never wait, so a long batch would delay appends.
+            tokio::task::coop::consume_budget().await;
             match step {
                 Step::Skip(more) => {
                     add_skip(&mut skip, more.first_lsn, more.last_lsn + 1, more.count)

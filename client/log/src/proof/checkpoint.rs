@@ -16,6 +16,8 @@ pub const RECORDS_MAX: u64 = 1 << 16;
 /// A checkpoint keeps the roots of at most this many subtrees. A proof then needs only the records of one of them, and an
 /// altered record is narrowed down to it.
 const PARTS_MAX: u64 = 64;
+/// All parts of this size together take milliseconds, so other threads get a turn between them.
+const LONG_PART_RECORDS: usize = 128;
 
 /// The contents of a checkpoint that is to be signed.
 #[derive(Debug)]
@@ -42,7 +44,12 @@ impl Unsigned<'_> {
         let (first, last) = (self.leaves.first()?, self.leaves.last()?);
         let records = Some(self.leaves.len() as u64).filter(|count| *count <= RECORDS_MAX)?;
         let parts = self.leaves.chunks(part_size(records) as usize);
-        let root_of = |part: &[Leaf]| tree::root(&hashes(part, &self.effects));
+        let root_of = |part: &[Leaf]| {
+            if part.len() >= LONG_PART_RECORDS {
+                dfs_env::give_way();
+            }
+            tree::root(&hashes(part, &self.effects))
+        };
         let part_roots: Vec<Hash> = parts.map(root_of).collect();
         let statement = Statement {
             cluster_id: self.cluster_id.to_vec(),

@@ -10,7 +10,7 @@ use super::leaf::Leaf;
 use crate::follower::Follower;
 use crate::shared_log::{Event, FrameAt, Lsn, SharedLog};
 
-/// Other tasks get their turn after this many bytes, because the caller hashes them. That takes about 0.1 ms.
+/// Others get their turn after this many bytes, because these are hashed. That takes about 0.1 ms.
 const TURN_BYTES: usize = 128 << 10;
 /// Each record counts this much more, so that a turn of short ones ends too.
 const RECORD_COST_BYTES: usize = 256;
@@ -36,6 +36,12 @@ impl StoredRecord {
 /// Returns each record of a range once, in order.
 pub struct Records {
     follower: Follower,
+    arrived: Arrived,
+}
+
+/// The frames that the log has sent. Each is divided into records when these are needed.
+#[derive(Default)]
+struct Arrived {
     /// The LSNs that were not returned yet.
     left: Range<Lsn>,
     frames: VecDeque<FrameAt>,
@@ -50,23 +56,61 @@ impl Records {
         let last = lsns.end.saturating_sub(1).max(lsns.start);
         Ok(Records {
             follower: log.follow_until(lsns.start, last).await?,
-            left: lsns,
-            frames: VecDeque::new(),
-            ready: VecDeque::new(),
-            turn_bytes: 0,
+            arrived: Arrived {
+                left: lsns,
+                ..Arrived::default()
+            },
         })
     }
 
     /// Returns the next record, or `None` after the last. It waits for units that are away.
     pub async fn read(&mut self) -> Result<Option<StoredRecord>, Refusal> {
-        if self.turn_bytes >= TURN_BYTES {
-            self.turn_bytes = 0;
+        if self.arrived.end_long_turn() {
             tokio::task::yield_now().await;
         }
+        loop {
+            let record = self.arrived.next_record()?;
+            if record.is_some() || self.arrived.left.is_empty() {
+                return Ok(record);
+            }
+            self.receive().await?;
+        }
+    }
+
+    /// Returns the leaves of all records that are left. Another thread hashes them, so that requests do not wait.
+    pub async fn leaves(mut self) -> Result<Vec<Leaf>, Refusal> {
+        let (env, mut leaves) = (dfs_env::current(), Vec::new());
+        loop {
+            let mut arrived = std::mem::take(&mut self.arrived);
+            let hash = move || arrived.hash_into(&mut leaves).map(|()| (arrived, leaves));
+            (self.arrived, leaves) = env.blocking(hash).await?;
+            if self.arrived.left.is_empty() {
+                return Ok(leaves);
+            }
+            self.receive().await?;
+        }
+    }
+
+    async fn receive(&mut self) -> Result<(), Refusal> {
+        for event in self.follower.next().await?.events {
+            if let Event::Frame(at) = event {
+                self.arrived.frames.push_back(at);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Arrived {
+    /// Returns `None` at the end of the range, and if more frames are needed.
+    fn next_record(&mut self) -> Result<Option<StoredRecord>, Refusal> {
         while !self.left.is_empty() {
             let lsn = self.left.start;
             match self.ready.pop_front() {
-                None => self.take_frame().await?,
+                None => match self.frames.pop_front() {
+                    Some(at) => self.divide(&at),
+                    None => break,
+                },
                 Some(record) if record.lsn < lsn => {}
                 Some(record) if record.lsn == lsn => {
                     self.left.start += 1;
@@ -82,30 +126,31 @@ impl Records {
         Ok(None)
     }
 
-    /// Returns the leaves of all records that are left.
-    pub async fn leaves(mut self) -> Result<Vec<Leaf>, Refusal> {
-        let mut leaves = Vec::new();
-        while let Some(record) = self.read().await? {
-            leaves.push(record.leaf());
-        }
-        Ok(leaves)
-    }
-
-    async fn take_frame(&mut self) -> Result<(), Refusal> {
-        let Some(at) = self.frames.pop_front() else {
-            for event in self.follower.next().await?.events {
-                if let Event::Frame(at) = event {
-                    self.frames.push_back(at);
-                }
-            }
-            return Ok(());
-        };
+    fn divide(&mut self, at: &FrameAt) {
         for (lsn, bytes) in (at.first_lsn..).zip(at.frame.records_or_empty()) {
             self.ready.push_back(StoredRecord {
                 lsn,
                 log_time_us: at.log_time_us,
                 bytes,
             });
+        }
+    }
+
+    /// Returns true if others should run now.
+    fn end_long_turn(&mut self) -> bool {
+        let is_long = self.turn_bytes >= TURN_BYTES;
+        if is_long {
+            self.turn_bytes = 0;
+        }
+        is_long
+    }
+
+    fn hash_into(&mut self, leaves: &mut Vec<Leaf>) -> Result<(), Refusal> {
+        while let Some(record) = self.next_record()? {
+            leaves.push(record.leaf());
+            if self.end_long_turn() {
+                dfs_env::give_way();
+            }
         }
         Ok(())
     }
