@@ -68,7 +68,8 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::MakeDirectory) -> Result<Planne
         plan.make(operation, &mut draft, &located, entry)?;
         at = draft.done.inode;
         if !is_last && above.is_none() {
-            above = from_above(plan, &located)?; // entries in a new directory inherit from it
+            // Entries in a new directory inherit from it.
+            above = plan.of_directory(&located, |it| Some(Arc::new(it.clone())))?;
         }
     }
     if !made && names.is_empty() && !op.exist_ok {
@@ -77,11 +78,6 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::MakeDirectory) -> Result<Planne
     }
     draft.done.inode = at;
     plan.finish(operation, draft)
-}
-
-fn from_above(plan: &Plan<'_>, at: &Located) -> Result<Option<Arc<EntryValue>>, Unplanned> {
-    let above = walk::entry_of(&plan.planning, at.tree, at.parent)?;
-    Ok(above.map(|above| Arc::new(above.value)))
 }
 
 fn check_existing(
