@@ -47,10 +47,13 @@ impl Unit {
         self.cuts.based(base);
         self.stamps.based();
         self.stripes.learn_set_aside(&base.waiting);
+        // The proof needs either the runs that the trim removes, or the new beginnings of their lanes.
+        self.raise_trim_lsn(base.trim_lsn);
+        self.close_empty_gaps();
         self.trim(base.trim_lsn);
+        self.close_empty_gaps();
         self.settle_closed();
         self.hold_back();
-        self.close_empty_gaps();
         Ok(())
     }
 
@@ -178,7 +181,7 @@ mod tests {
     }
 
     /// Returns how a scan of LSNs 11 to 19 ends right after a Base that has no cut for them.
-    fn scan_of_gap(units: &[u64], lane_length: u64) -> Stop {
+    fn scan_of_gap(units: &[u64], lane_length: u64, trim_lsn: u64) -> Stop {
         let member = |id: &u64| v1::UnitRef {
             unit_id: *id,
             ..v1::UnitRef::default()
@@ -199,6 +202,7 @@ mod tests {
         let base = v1::Base {
             cut_seq: 3,
             next_lsn: 20,
+            trim_lsn,
             stripes: vec![stripe],
             lanes: vec![lane],
             ..v1::Base::default()
@@ -216,9 +220,9 @@ mod tests {
 
     #[test]
     fn a_gap_without_own_records_is_closed_before_the_first_scan() {
-        for units in [&[7][..], &[7, 8]] {
-            assert_eq!(scan_of_gap(units, 10), Stop::Done);
-            let grown = scan_of_gap(units, 11);
+        for (units, trim_lsn) in [(&[7][..], 1), (&[7, 8], 1), (&[7, 8], 11)] {
+            assert_eq!(scan_of_gap(units, 10, trim_lsn), Stop::Done);
+            let grown = scan_of_gap(units, 11, trim_lsn);
             assert!(matches!(grown, Stop::Refused(it) if it.code() == Code::Absent));
         }
     }

@@ -61,13 +61,19 @@ impl Unit {
             .fold((0, 0), |(lanes, all), records| (lanes + 1, all + records))
     }
 
-    /// Returns the LSNs whose stamps are missing.
+    /// Returns the LSNs whose stamps are missing, for stripes that other units also hold.
     pub(crate) fn unknown(&self) -> Vec<Unknown> {
         if !self.is_based() {
             return Vec::new();
         }
         let copies = self.unknown_copies().take(WANTS_MAX);
-        self.unknown_here().into_iter().chain(copies).collect()
+        let here = self.unknown_here().filter(|it| self.can_others_tell(it));
+        here.into_iter().chain(copies).collect()
+    }
+
+    fn can_others_tell(&self, Unknown { lsns, stripes, .. }: &Unknown) -> bool {
+        let can_tell = |id: &u64| self.stripes.is_shared(*id) || self.is_set_aside(*id, lsns);
+        stripes.iter().all(can_tell)
     }
 
     fn unknown_here(&self) -> Option<Unknown> {

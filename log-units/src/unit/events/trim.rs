@@ -53,7 +53,7 @@ impl Unit {
     /// Removes records below `trim_lsn`. If the place of a lane in the order is not known here yet, the lane is
     /// trimmed by a later call, with any LSN.
     pub(crate) fn trim(&mut self, trim_lsn: u64) {
-        self.trim_lsn = self.trim_lsn.max(trim_lsn.min(self.cuts.heard.next_lsn));
+        self.raise_trim_lsn(trim_lsn);
         if self.trim_lsn <= 1 {
             return;
         }
@@ -70,6 +70,10 @@ impl Unit {
         let over = self.copies.trim(self.trim_lsn);
         let is_gone = |lane: &Lane| lane.stripe.is_some_and(|id| over.contains(&id));
         self.forget_lanes(|_, lane| lane.is_over() || is_gone(lane));
+    }
+
+    pub(super) fn raise_trim_lsn(&mut self, trim_lsn: u64) {
+        self.trim_lsn = self.trim_lsn.max(trim_lsn.min(self.cuts.heard.next_lsn));
     }
 
     fn begin_lane_at(&mut self, id: u64, idx: u64) {
