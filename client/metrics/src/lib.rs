@@ -2,7 +2,7 @@
 //!
 //! - `exporter.rs`: turns samples into text; `histograms.rs`: does this for histograms
 //! - `port.rs`: answers over HTTP; `connections.rs`: limits its connections
-//! - [`mount`], `s3.rs`: the metrics of these front ends. They are here because `deploy/node` writes the document of all
+//! - [`mount`] (from `dfs_rpc`), `s3.rs`: the metrics of these front ends. `deploy/node` needs them for the document of all
 //!   metrics, and may not use the front ends.
 mod connections;
 mod exporter;
