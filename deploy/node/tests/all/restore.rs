@@ -186,10 +186,24 @@ async fn interrupt(source: &Source, config: NodeConfig, restore: Restore) {
         }
     };
     tokio::select! {
-        ended = into_directory(&env, config, restore) => panic!("it ended: {ended:?}"),
+        ended = into_directory(&env, config.clone(), restore) => panic!("it ended: {ended:?}"),
         stored = source.env.timeout(WITHIN, stored) => stored.unwrap(),
     }
     env.stop().await;
+    // On a busy disk, its last sync may take longer than a start waits (ENV-E2).
+    let released = async {
+        while is_locked(&config.dir) {
+            source.env.sleep(Duration::from_millis(10)).await;
+        }
+    };
+    source.env.timeout(WITHIN, released).await.unwrap();
+}
+
+/// Returns whether this directory, or one below it, has an owner.
+fn is_locked(dir: &Path) -> bool {
+    let mut entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    std::fs::File::open(dir).is_ok_and(|it| it.try_lock().is_err())
+        || entries.any(|it| it.path().is_dir() && is_locked(&it.path()))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
