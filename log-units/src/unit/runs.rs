@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use rangemap::RangeSet;
+
 /// Records of one lane that one cut has given LSNs. It takes 48 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Run {
@@ -29,75 +31,54 @@ impl Run {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Runs {
     runs: Vec<Run>,
-    /// Disjoint ranges in ascending order. A cut that concerns no lane of this unit also covers its LSNs.
-    covered: Vec<Range<u64>>,
+    /// A cut that concerns no lane of this unit also covers its LSNs.
+    covered: RangeSet<u64>,
 }
 
 impl Runs {
     /// Adds everything that a contiguous series of cuts over `lsns` says about this unit. A range that is already
-    /// known changes nothing.
+    /// known changes nothing, unless it was taken for empty where the first of these runs lies.
     pub(crate) fn learn(&mut self, lsns: Range<u64>, runs: &[Run]) {
-        let at = self.runs.partition_point(|run| run.first_lsn < lsns.start);
-        let known = self
-            .covered
-            .iter()
-            .any(|c| c.start <= lsns.start && lsns.end <= c.end);
-        if known || lsns.is_empty() {
+        let is_covered = self.covered_until(lsns.start) >= Some(lsns.end);
+        let is_known = is_covered && runs.first().is_none_or(|run| self.has(run.first_lsn));
+        if is_known || lsns.is_empty() {
             return;
         }
+        let at = self.runs.partition_point(|run| run.first_lsn < lsns.start);
         let end = self.runs.partition_point(|run| run.first_lsn < lsns.end);
         self.runs.splice(at..end, runs.iter().copied());
-        self.covered.push(lsns);
-        self.join();
+        self.covered.insert(lsns);
     }
 
-    fn join(&mut self) {
-        let before_last = self.covered.len().wrapping_sub(2);
-        if let Some([before, last]) = self.covered.get_mut(before_last..)
-            && (before.start..=before.end).contains(&last.start)
-        {
-            before.end = before.end.max(last.end);
-            self.covered.pop();
-            return;
-        }
-        self.covered.sort_by_key(|range| range.start);
-        self.covered.dedup_by(|next, before| {
-            let joined = next.start <= before.end;
-            if joined {
-                before.end = before.end.max(next.end);
-            }
-            joined
-        });
+    fn has(&self, lsn: u64) -> bool {
+        let next = self.from(lsn).first();
+        next.is_some_and(|run| run.first_lsn <= lsn)
+    }
+
+    /// Makes LSNs unknown again. There must be at least one, and none of them has a run.
+    pub(crate) fn forget_empty(&mut self, lsns: Range<u64>) {
+        self.covered.remove(lsns);
     }
 
     /// Forgets runs that end at or below `lsn`.
     pub(crate) fn trim(&mut self, lsn: u64) {
         let gone = self.runs.partition_point(|run| run.end_lsn() <= lsn);
         self.runs.drain(..gone);
-        self.covered.retain(|covered| covered.end > lsn);
+        let kept = self.covered.iter().filter(|covered| covered.end > lsn);
+        self.covered = kept.cloned().collect();
     }
 
     /// Returns the end of the covered range that contains `lsn`.
     pub(crate) fn covered_until(&self, lsn: u64) -> Option<u64> {
-        self.covered
-            .iter()
-            .find(|range| range.contains(&lsn))
-            .map(|range| range.end)
+        self.covered.get(&lsn).map(|range| range.end)
     }
 
     /// Returns the first part of the range for which nothing is known.
     pub(crate) fn first_uncovered(&self, lsns: Range<u64>) -> Option<Range<u64>> {
-        let mut start = lsns.start;
-        for covered in &self.covered {
-            if covered.start > start {
-                break;
-            }
-            start = start.max(covered.end);
+        if lsns.is_empty() {
+            return None;
         }
-        let next = self.covered.iter().map(|covered| covered.start);
-        let end = next.filter(|at| *at > start).min();
-        let end = end.unwrap_or(lsns.end).min(lsns.end);
-        (start < end).then_some(start..end)
+        self.covered.gaps(&lsns).next()
     }
 
     /// Returns the runs that end above `lsn`, in order.

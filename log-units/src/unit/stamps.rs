@@ -4,14 +4,20 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use dfs_wire::v1;
+use rangemap::RangeMap;
 
 use crate::unit::note::{Stamp, StampedRun};
-use crate::unit::runs::Runs;
+use crate::unit::runs::{Run, Runs};
 
 #[derive(Debug, Default)]
 pub(crate) struct Stamps {
     /// The places of LSNs, as far as the stamps show them.
     runs: Runs,
+    /// The LSNs after the last run of each stamp, with a log time of the order in which they were on other units. No
+    /// run would show that this order was renewed.
+    empty_ends: RangeMap<u64, u64>,
+    /// The log time of the last promotion that Base has named; 0: none.
+    renewed_us: u64,
     /// The start of the contiguous knowledge that no stamp covers yet.
     known_from_lsn: u64,
     /// The cut of the last stamp that was written or is waiting to be written.
@@ -44,7 +50,46 @@ impl Stamps {
     /// Adds a stamp's runs to the index.
     pub(super) fn cover(&mut self, stamp: &Stamp) {
         let lsns = stamp.known_from_lsn..stamp.next_lsn;
-        self.runs.learn(lsns, &stamp.runs());
+        self.learn(lsns, &stamp.runs(), stamp.log_time_us);
+    }
+
+    fn learn(&mut self, lsns: Range<u64>, runs: &[Run], log_time_us: u64) {
+        if lsns.is_empty() {
+            return;
+        }
+        let empty_end = runs.last().map_or(lsns.start, Run::end_lsn)..lsns.end;
+        self.empty_ends.remove(lsns.clone());
+        if !empty_end.is_empty() {
+            self.empty_ends.insert(empty_end, log_time_us);
+        }
+        self.runs.learn(lsns, runs);
+    }
+
+    /// Forgets which of the renewed LSNs were on other units before. They may have records of this unit now.
+    pub(super) fn renew(&mut self, renewal: &v1::Renewal) {
+        self.renewed_us = renewal.log_time_us;
+        let above = self.empty_ends.overlapping(renewal.from_lsn..u64::MAX);
+        let outdated: Vec<Range<u64>> = above
+            .filter(|(_, log_time_us)| **log_time_us < renewal.log_time_us)
+            .map(|(lsns, _)| lsns.start.max(renewal.from_lsn)..lsns.end)
+            .collect();
+        for lsns in outdated {
+            self.empty_ends.remove(lsns.clone());
+            self.runs.forget_empty(lsns);
+        }
+    }
+
+    /// Returns the stamp which says that all these LSNs are on other units.
+    pub(super) fn of_empty(&self, lsns: Range<u64>) -> Stamp {
+        Stamp {
+            cut_seq: 0,
+            raft_index: 0,
+            log_time_us: self.renewed_us,
+            known_from_lsn: lsns.start,
+            next_lsn: lsns.end,
+            previous_cut_seq: 0,
+            runs: Vec::new(),
+        }
     }
 
     /// Notes that the stamp of a cut will be written.
@@ -97,10 +142,9 @@ impl Stamps {
     /// Skips cuts up to `to_lsn` that will never arrive. `empty_from`: from this LSN on, this unit has no records
     /// there; `None`: not known.
     pub(super) fn pass_unheard(&mut self, empty_from: Option<u64>, to_lsn: u64) {
-        if let Some(from_lsn) = empty_from {
-            self.runs.learn(from_lsn..to_lsn, &[]);
-        }
-        self.known_from_lsn = empty_from.unwrap_or(to_lsn);
+        // A renewed order may continue below the LSNs that this unit has heard of.
+        self.known_from_lsn = empty_from.unwrap_or(to_lsn).min(to_lsn);
+        self.learn(self.known_from_lsn..to_lsn, &[], self.renewed_us);
     }
 
     pub(super) fn known_from_lsn(&self) -> u64 {
@@ -119,6 +163,7 @@ impl Stamps {
 
     pub(super) fn trim(&mut self, lsn: u64) {
         self.runs.trim(lsn);
+        self.empty_ends.remove(0..lsn.max(1));
     }
 }
 

@@ -10,12 +10,13 @@ use crate::unit::Unit;
 use crate::unit::cuts::Heard;
 use crate::unit::events::trim::is_trimmed;
 use crate::unit::lane::Lane;
+use crate::unit::runs::Runs;
 
 impl Unit {
     /// Applies the sequencer's state at the begin of a conversation.
     pub(crate) fn base(&mut self, base: &v1::Base) -> Result<(), Refusal> {
         self.cuts.begin(base)?;
-        self.check_renewals(&base.renewals)?;
+        self.renew(base)?;
         base.stripes
             .iter()
             .for_each(|stripe| self.stripes.learn(stripe));
@@ -57,26 +58,22 @@ impl Unit {
         Ok(())
     }
 
-    /// Refuses if the log was promoted without this unit. The order above that place has changed since this unit
-    /// stamped it.
-    fn check_renewals(&self, renewals: &[v1::Renewal]) -> Result<(), Refusal> {
-        let is_old = |renewal: &&v1::Renewal| {
-            let first = self.stamps.runs().from(renewal.from_lsn).first();
-            first.is_some_and(|run| run.log_time_us < renewal.log_time_us)
-        };
-        // Renewals before the last restore are from other logs. A unit of a promoted mirror had its journal at their LSNs
-        // (LOG-M3). A unit of any other restored cluster has no stamp from before the restore.
-        let mut restores = renewals.iter();
-        let own = restores.rposition(|renewal| !renewal.former_cluster_id.is_empty());
-        let Some(renewal) = renewals[own.unwrap_or(0)..].iter().find(is_old) else {
-            return Ok(());
-        };
-        let why = format!(
-            "the sequencer was recovered without this unit: from LSN {} on, the log has other records than this directory",
-            renewal.from_lsn
-        );
-        let advice = "Keep this directory, and start the process with another, empty one";
-        Err(Refusal::new(Code::Mismatch, "the unit's directory", why).advice(advice))
+    /// Compares the stamps with the renewals of the order, also those of the stripes that this unit should copy.
+    fn renew(&mut self, base: &v1::Base) -> Result<(), Refusal> {
+        let copied = base
+            .stripes
+            .iter()
+            .filter(|it| self.stripes.is_ours(&it.copies));
+        let copied = copied.filter_map(|it| self.copies.runs(it.stripe));
+        for runs in copied.chain([self.stamps.runs()]) {
+            check_renewals(runs, &base.renewals)?;
+        }
+        // A restore continues above all LSNs that its units have heard of.
+        let renewals = of_this_log(&base.renewals).iter();
+        for promotion in renewals.filter(|it| !is_restore(it)) {
+            self.stamps.renew(promotion);
+        }
+        Ok(())
     }
 
     /// Applies the cuts that Base still holds: those that are new here, and those whose stamps were lost here.
@@ -152,114 +149,33 @@ impl Unit {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::unit::note::{Stamp, StampedRun};
-    use crate::unit::plan::{Question, Stop};
-
-    /// Returns a unit whose stamps say that LSNs 1 to 10 lie in lane 1, since log time 100.
-    fn unit() -> Unit {
-        let run = StampedRun {
-            lane: 1,
-            from_idx: 0,
-            to_idx: 10,
-            first_lsn: 1,
-            chain: 5,
-        };
-        let mut unit = Unit::new(7, Vec::new());
-        unit.recover_stamp(&Stamp {
-            cut_seq: 3,
-            raft_index: 3,
-            log_time_us: 100,
-            known_from_lsn: 1,
-            next_lsn: 11,
-            previous_cut_seq: 0,
-            runs: vec![run],
-        });
-        unit
-    }
-
-    /// Returns how a scan of LSNs 11 to 19 ends right after a Base that has no cut for them.
-    fn scan_of_gap(units: &[u64], lane_length: u64, trim_lsn: u64) -> Stop {
-        let member = |id: &u64| v1::UnitRef {
-            unit_id: *id,
-            ..v1::UnitRef::default()
-        };
-        let stripe = v1::StripeState {
-            stripe: 2,
-            first_lsn: 1,
-            units: units.iter().map(member).collect(),
-            ..v1::StripeState::default()
-        };
-        let lane = v1::LaneState {
-            lane: 1,
-            stripe: 2,
-            length: lane_length,
-            chain_low: 5,
-            ..v1::LaneState::default()
-        };
-        let base = v1::Base {
-            cut_seq: 3,
-            next_lsn: 20,
-            trim_lsn,
-            stripes: vec![stripe],
-            lanes: vec![lane],
-            ..v1::Base::default()
-        };
-        let question = Question {
-            stripe: 2,
-            tag_filter: 0,
-            except_lanes: Vec::new(),
-            last_lsn: 19,
-        };
-        let mut unit = unit();
-        unit.base(&base).unwrap();
-        unit.plan(&question, 11, 1 << 20).stop
-    }
-
-    #[test]
-    fn a_gap_without_own_records_is_closed_before_the_first_scan() {
-        for (units, trim_lsn) in [(&[7][..], 1), (&[7, 8], 1), (&[7, 8], 11)] {
-            assert_eq!(scan_of_gap(units, 10, trim_lsn), Stop::Done);
-            let grown = scan_of_gap(units, 11, trim_lsn);
-            assert!(matches!(grown, Stop::Refused(it) if it.code() == Code::Absent));
-        }
-    }
-
-    #[test]
-    fn stamps_of_an_order_that_was_renewed_are_refused() {
-        let begins = |from_lsn, log_time_us| {
-            let renewal = v1::Renewal {
-                from_lsn,
-                log_time_us,
-                ..v1::Renewal::default()
-            };
-            let base = v1::Base {
-                cut_seq: 9,
-                next_lsn: 20,
-                renewals: vec![renewal],
-                ..v1::Base::default()
-            };
-            unit().base(&base).map_err(|refusal| refusal.code())
-        };
-        assert_eq!(begins(5, 101), Err(Code::Mismatch));
-        assert_eq!(begins(5, 100), Ok(()), "it was stamped since");
-        assert_eq!(begins(11, 101), Ok(()), "it has stamped nothing there");
-    }
-
-    #[test]
-    fn only_the_last_restore_and_the_renewals_after_it_count() {
-        let renewal = |from_lsn, former: &'static str| v1::Renewal {
-            from_lsn,
-            log_time_us: 100 + from_lsn,
-            former_cluster_id: former.into(),
-            ..v1::Renewal::default()
-        };
-        let is_accepted = |all: &[v1::Renewal]| unit().check_renewals(all).is_ok();
-        assert!(is_accepted(&[renewal(5, ""), renewal(11, "source")]));
-        assert!(!is_accepted(&[renewal(5, ""), renewal(11, "")]));
-        assert!(!is_accepted(&[renewal(11, "source"), renewal(5, "")]));
-        assert!(!is_accepted(&[renewal(5, "source")]));
-    }
+/// Refuses if the log was promoted without this unit. The order above that place has changed since this unit stamped
+/// it.
+fn check_renewals(runs: &Runs, renewals: &[v1::Renewal]) -> Result<(), Refusal> {
+    let is_old = |renewal: &&v1::Renewal| {
+        let first = runs.from(renewal.from_lsn).first();
+        first.is_some_and(|run| run.log_time_us < renewal.log_time_us)
+    };
+    let Some(renewal) = of_this_log(renewals).iter().find(is_old) else {
+        return Ok(());
+    };
+    let why = format!(
+        "the sequencer was recovered without this unit: from LSN {} on, the log has other records than this directory",
+        renewal.from_lsn
+    );
+    let advice = "Keep this directory, and start the process with another, empty one";
+    Err(Refusal::new(Code::Mismatch, "the unit's directory", why).advice(advice))
 }
+
+fn is_restore(renewal: &v1::Renewal) -> bool {
+    !renewal.former_cluster_id.is_empty()
+}
+
+/// Leaves out the renewals before the last restore, which are from other logs. A unit of a promoted mirror had its
+/// journal at their LSNs (LOG-M3). A unit of any other restored cluster has no stamp from before the restore.
+fn of_this_log(renewals: &[v1::Renewal]) -> &[v1::Renewal] {
+    &renewals[renewals.iter().rposition(is_restore).unwrap_or(0)..]
+}
+
+#[cfg(test)]
+mod tests;

@@ -221,16 +221,17 @@ impl Unit {
         if unknown.copied.is_some() || !is_told {
             return false;
         }
-        let aside = self.borne_out_aside(unknown);
+        let mut aside = self.borne_out_aside(unknown);
         let all_stamped = self.are_stamped(&unknown.stripes, &aside);
         if all_stamped {
+            aside.retain(|(_, run)| unknown.lsns.contains(&run.first_lsn));
             self.note_given(unknown, unknown.lsns.end, aside);
         }
         all_stamped
     }
 
-    /// Returns the runs at these LSNs that the sequencer has set aside, as far as this unit's own frames confirm
-    /// them, in order.
+    /// Returns the runs at these LSNs and after them that the sequencer has set aside, as far as this unit's own frames
+    /// confirm them, in order.
     fn borne_out_aside(&self, unknown: &Unknown) -> Vec<StampedRunOf> {
         let rows = unknown
             .stripes
@@ -240,7 +241,8 @@ impl Unit {
             let held = self.lanes.get(run.lane);
             let chain = held.and_then(|lane| lane.cut_chain(run.to_idx));
             let fits = run.first_lsn >= unknown.lsns.start && end_of(run) <= unknown.lsns.end;
-            fits && run.to_idx > run.from_idx && chain == Some(run.chain)
+            let is_later = run.first_lsn >= unknown.lsns.end;
+            (fits || is_later) && run.to_idx > run.from_idx && chain == Some(run.chain)
         };
         let runs = rows.flat_map(|row| &row.runs).map(run_of);
         let mut runs: Vec<StampedRunOf> = runs.filter(is_own).collect();
@@ -296,15 +298,7 @@ impl Unit {
         if let Some(last) = stamps.last_mut() {
             last.next_lsn = until;
         } else {
-            stamps.push(Stamp {
-                cut_seq: 0,
-                raft_index: 0,
-                log_time_us: 0,
-                known_from_lsn: from,
-                next_lsn: until,
-                previous_cut_seq: 0,
-                runs: Vec::new(),
-            });
+            stamps.push(self.stamps.of_empty(from..until));
         }
         for stamp in stamps {
             let note = match unknown.copied {
