@@ -43,8 +43,12 @@ pub(crate) struct Repair {
     pub(crate) connector: Arc<dyn Connector>,
 }
 
-/// The start of a missing part of a lane. Lane 0 with an LSN stands for missing stamps.
-type Place = (u64, u64);
+/// The start of a missing part.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Place {
+    Stamps { copied: Option<u64>, lsn: u64 },
+    Frames { lane: u64, idx: u64 },
+}
 
 /// The earlier attempts, and the parts that may still arrive by themselves.
 #[derive(Default)]
@@ -54,7 +58,7 @@ struct Memory {
     /// The number of attempts for each part that is still missing, and the time of the next attempt.
     tried: BTreeMap<Place, (u32, Instant)>,
     /// The place where the last check ended, so that all lanes get their turn.
-    last: Place,
+    last: Option<Place>,
     /// Selects the first unit to ask.
     turn: usize,
     /// Addresses of units that were not found at the address from the sequencer.
@@ -71,7 +75,19 @@ enum Due {
 
 impl Unknown {
     fn place(&self) -> Place {
-        (0, self.lsns.start)
+        Place::Stamps {
+            copied: self.copied,
+            lsn: self.lsns.start,
+        }
+    }
+}
+
+impl Want {
+    fn place(&self) -> Place {
+        Place::Frames {
+            lane: self.lane,
+            idx: self.first_idx,
+        }
     }
 }
 
@@ -86,7 +102,7 @@ impl Memory {
                 return false;
             }
         }
-        self.may_try((want.lane, want.first_idx), now)
+        self.may_try(want.place(), now)
     }
 
     fn may_try(&self, place: Place, now: Instant) -> bool {
@@ -99,7 +115,7 @@ impl Memory {
     /// immediately. If a fetch has brought some of it, the rest begins at another place.
     fn tried(&mut self, place: Place, now: Instant) {
         self.turn += 1;
-        self.last = place;
+        self.last = Some(place);
         let (times, until) = self.tried.entry(place).or_insert((0, now));
         (*times, *until) = (*times + 1, now + PAUSES.pause(*times));
     }
@@ -107,11 +123,7 @@ impl Memory {
     /// Forgets parts that are no longer missing.
     fn keep(&mut self, wants: &[Want], unknown: &[Unknown]) {
         let stamps = |place: &Place| unknown.iter().any(|unknown| unknown.place() == *place);
-        let lacks = |place: &Place| {
-            wants
-                .iter()
-                .any(|want| (want.lane, want.first_idx) == *place)
-        };
+        let lacks = |place: &Place| wants.iter().any(|want| want.place() == *place);
         self.tried.retain(|place, _| lacks(place) || stamps(place));
         self.tails
             .retain(|lane, _| wants.iter().any(|want| want.is_tail && want.lane == *lane));
@@ -159,7 +171,7 @@ impl Repair {
             .iter()
             .filter(|want| memory.is_due(want, now))
             .collect();
-        let after = |want: &&&Want| (want.lane, want.first_idx) > memory.last;
+        let after = |want: &&&Want| Some(want.place()) > memory.last;
         if let Some(want) = due.iter().find(after).or(due.first()) {
             return Due::Frames((*want).clone());
         }
@@ -189,7 +201,7 @@ impl Repair {
         if !mended {
             self.find_peers(memory).await;
         }
-        memory.tried((want.lane, want.first_idx), self.env.now());
+        memory.tried(want.place(), self.env.now());
     }
 
     fn complain(&self, peer: &Peer, refusal: &Refusal) {
@@ -442,4 +454,27 @@ fn astray(want: &Want, error: VerifyError) -> Refusal {
         format!("lane {}", want.lane),
         error.to_string(),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_gap_that_nobody_fills_does_not_delay_other_stripes() {
+        let place = |copied| {
+            let (lsns, stripes) = (5..9, Vec::new());
+            Unknown {
+                lsns,
+                stripes,
+                copied,
+            }
+            .place()
+        };
+        let (mut memory, now) = (Memory::default(), Env::real().now());
+        memory.tried(place(None), now);
+        memory.tried(place(Some(2)), now);
+        let due = [None, Some(2), Some(3)].map(|copied| memory.may_try(place(copied), now));
+        assert_eq!(due, [false, false, true]);
+    }
 }
