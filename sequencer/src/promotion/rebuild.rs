@@ -54,6 +54,7 @@ impl Findings {
         });
         self.append_tail(&mut new);
         self.shorten_history(&mut new);
+        self.move_bounds(&mut new);
         newer::close(&mut new, order, &self.present);
         for lane in self.ended.keys() {
             if let Some(row) = new.lanes.get_mut(lane) {
@@ -107,15 +108,23 @@ impl Findings {
         for pin in history.pins.values_mut() {
             pin.lsn = pin.lsn.min(self.stamped_end).max(history.trim_lsn);
         }
+    }
+
+    /// Lets stripes and lanes include the LSNs above the stamps. Records whose LSNs were given up lie there too, even if
+    /// their stripe was closed long before.
+    fn move_bounds(&self, new: &mut Order) {
         let next_lsn = new.next_lsn;
-        for stripe in new.stripes.values_mut() {
-            if stripe.closed && stripe.last_lsn >= self.stamped_end {
+        let lanes: Vec<u64> = self.tail.iter().map(|run| run.lane).collect();
+        let rows = lanes.iter().filter_map(|id| new.lanes.get(id));
+        let stripes: Vec<u64> = rows.map(|row| row.stripe).collect();
+        for (id, stripe) in &mut new.stripes {
+            if stripe.closed && (stripe.last_lsn >= self.stamped_end || stripes.contains(id)) {
                 stripe.last_lsn = next_lsn - 1;
             }
             stripe.first_lsn = stripe.first_lsn.min(self.stamped_end);
         }
-        for lane in new.lanes.values_mut() {
-            if lane.sealed && lane.end_lsn > self.stamped_end {
+        for (id, lane) in &mut new.lanes {
+            if lane.sealed && (lane.end_lsn > self.stamped_end || lanes.contains(id)) {
                 lane.end_lsn = next_lsn;
             }
         }

@@ -175,6 +175,22 @@ fn records_whose_lsns_only_the_order_has_count_if_a_unit_has_them() {
     assert_eq!(with(&[]), (13, 0, vec!["lsn:11-12".into()]));
 }
 
+#[test]
+fn a_closed_stripe_reaches_to_its_records_whose_lsns_were_given_up() {
+    let mut order = order();
+    let stripe = order.stripes.get_mut(&1).expect("it is there");
+    (stripe.closed, stripe.last_lsn) = (true, 12);
+    let lane = order.lanes.get_mut(&1).expect("it is there");
+    (lane.sealed, lane.length, lane.chain_low, lane.end_lsn) = (true, 12, 12, 13);
+    let mut units = [1, 2, 3].map(|id| unit(id, 10, &[12]));
+    units[2].lsns.push(13..20);
+    units[2].newest.lsn = 19;
+    let found = judge(&order, &units).expect("judged");
+    assert_eq!(found.losses(), ["lsn:11-12"]);
+    let new = found.rebuild(&order, &units, DAY_US, MARK).expect("made");
+    assert_eq!((new.stripes[&1].last_lsn, new.lanes[&1].end_lsn), (21, 22));
+}
+
 /// Returns a unit that also has lane 2 with records up to `end`, on a stripe that the order does not have.
 fn with_newer_stripe(id: u8, end: u64) -> UnitFound {
     let mut unit = unit(id, 10, &[]);
