@@ -80,15 +80,15 @@ impl Records {
     /// Returns the leaves of all records that are left. Another thread hashes them, so that requests do not wait.
     pub async fn leaves(mut self) -> Result<Vec<Leaf>, Refusal> {
         let (env, mut leaves) = (dfs_env::current(), Vec::new());
-        loop {
+        while !self.arrived.left.is_empty() {
+            while self.arrived.frames.is_empty() && self.arrived.ready.is_empty() {
+                self.receive().await?;
+            }
             let mut arrived = std::mem::take(&mut self.arrived);
             let hash = move || arrived.hash_into(&mut leaves).map(|()| (arrived, leaves));
             (self.arrived, leaves) = env.blocking(hash).await?;
-            if self.arrived.left.is_empty() {
-                return Ok(leaves);
-            }
-            self.receive().await?;
         }
+        Ok(leaves)
     }
 
     async fn receive(&mut self) -> Result<(), Refusal> {
