@@ -11,10 +11,11 @@ use crate::failure::{Failure, Outcome};
 use crate::options::GlobalOptions;
 use crate::owner::user_name;
 use cause::{Diagnose, Stop};
-use dfs_env::Env;
 use dfs_env::given::text_variable;
+use dfs_env::{Env, hex};
 use dfs_fs::FsConfig;
 use dfs_rpc::connector::NodeConnector;
+use dfs_rpc::roles::Connector;
 use profile::{Profile, Profiles, SEQUENCER_DEFAULT};
 use remote::Cluster;
 use std::collections::BTreeMap;
@@ -77,7 +78,7 @@ impl Connections {
     /// Returns the profile that was named for the whole command; `None` if the current one is used.
     pub fn profile_in_use(&self) -> Option<&str> {
         let chosen = self.chosen.get().map(String::as_str);
-        chosen.or(self.options.profile())
+        chosen.or_else(|| self.options.profile_unless_replaced())
     }
 
     /// Sets the profile for addresses that name none. Only the first call has an effect.
@@ -160,8 +161,13 @@ impl Connections {
 
     /// Returns the cluster of the profile, or of the one in use. Connects only once.
     pub async fn cluster_of(&self, profile: Option<&str>) -> Outcome<Cluster> {
+        let cluster = self.open_once(self.named(profile)?).await?;
+        self.check_replaced(profile, &cluster.connector).await?;
+        Ok(cluster)
+    }
+
+    async fn open_once(&self, key: Option<String>) -> Outcome<Cluster> {
         let mut clusters = self.open.clusters.lock().await;
-        let key = self.named(profile)?;
         if let Some(cluster) = clusters.get(&key) {
             return Ok(cluster.clone());
         }
@@ -169,6 +175,36 @@ impl Connections {
         let cluster = self.cluster_at(&found).await?;
         clusters.insert(key, cluster.clone());
         Ok(cluster)
+    }
+
+    /// Refuses a profile that the user has named, if `--sequencers` leads to another cluster. Either one may be meant,
+    /// and a change of the other could destroy data.
+    async fn check_replaced(&self, name: Option<&str>, reached: &NodeConnector) -> Outcome {
+        let given = &self.options.sequencers;
+        let name = match name {
+            Some(name) if !given.is_empty() && profile::exists(name)? => name,
+            _ => return Ok(()),
+        };
+        let named = Profiles::load(&profile::path()?)?.get(name)?.clone();
+        let is_named = |it: &String| named.sequencers.contains(it);
+        if given.iter().any(is_named) {
+            return Ok(());
+        }
+        let status = reached.sequencer().await?.status().await?;
+        let is_same = match named.cluster_id.is_empty() {
+            true => status.voter_addresses.iter().any(is_named),
+            false => hex::encode(&status.cluster_id) == named.cluster_id,
+        };
+        if is_same {
+            return Ok(());
+        }
+        let what = format!("cannot use the profile `{name}`");
+        let why = format!(
+            "--sequencers or DFSCTL_SEQUENCERS names another cluster: {}",
+            given.join(",")
+        );
+        let advice = "Omit the profile, or omit --sequencers and unset DFSCTL_SEQUENCERS";
+        Err(Failure::usage(what, why, advice))
     }
 
     /// Returns a cluster that has no profile yet.
@@ -180,7 +216,9 @@ impl Connections {
     /// Returns a connection to the sequencers of the cluster, even if nothing else in it answers.
     pub async fn connector(&self) -> Outcome<Arc<NodeConnector>> {
         let found = self.profile(self.profile_in_use())?;
-        self.reach(&found).await
+        let reached = self.reach(&found).await?;
+        self.check_replaced(self.profile_in_use(), &reached).await?;
+        Ok(reached)
     }
 
     /// Does the same for a cluster that need not have a stored profile.

@@ -133,6 +133,17 @@ impl GlobalOptions {
         self.short_profile.as_deref().or(self.profile.as_deref())
     }
 
+    /// Sequencers replace the profile, but their variable does not replace its flag.
+    pub(crate) fn profile_unless_replaced(&self) -> Option<&str> {
+        let is_from =
+            |variable, value: &str| given::text_variable(variable).as_deref() == Some(value);
+        self.profile().filter(|name| {
+            self.sequencers.is_empty()
+                || is_from("DFSCTL_SEQUENCERS", &self.sequencers.join(","))
+                    && !is_from("DFSCTL_PROFILE", name)
+        })
+    }
+
     /// Returns how long a request may take.
     pub fn timeout(&self) -> Duration {
         self.timeout_given.unwrap_or(TIMEOUT)

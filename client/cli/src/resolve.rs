@@ -35,6 +35,7 @@ impl Call {
         let fs = cluster
             .inspect_err(|_| self.note_no_profile(&typed, branch))?
             .fs;
+        let profile = self.connections.named(profile.as_deref())?;
         if let Some(name) = branch {
             let tree = Box::pin(tree_of(&fs, &typed, name)).await?;
             at = dfs_fs::Address::in_tree(tree, &typed.path)?;
@@ -106,8 +107,8 @@ impl Call {
         }
     }
 
-    /// Returns the profile that the prefixes of an address name, or the one in use, and the branch that they name. A single
-    /// prefix is the profile of that name if there is one.
+    /// Returns the profile that the prefixes of an address name, or that of the command, and the branch that they name. A
+    /// single prefix is the profile of that name if there is one.
     fn prefixes_of<'a>(&self, typed: &'a Address) -> Outcome<(Option<String>, Option<&'a str>)> {
         let default = self.connections.profile_in_use();
         let (profile, tree) = match typed.prefixes.as_slice() {
@@ -119,7 +120,7 @@ impl Call {
             [profile, tree, ..] => (Some(profile.as_str()), Some(tree.as_str())),
         };
         let branch = tree.filter(|tree| *tree != MAIN_TREE_NAME);
-        Ok((self.connections.named(profile)?, branch))
+        Ok((profile.map(str::to_owned), branch))
     }
 }
 

@@ -193,7 +193,7 @@ fn keep(call: &Call, profiles: &Profiles, name: &str, line: String) -> Outcome {
 }
 
 async fn test(call: &Call, name: Option<String>) -> Outcome {
-    let name = name.as_deref().or(call.options.profile());
+    let name = name.as_deref().or(call.connections.profile_in_use());
     let cluster = call.connections.cluster_of(name).await?;
     super::connect::tell(call, &cluster).await
 }

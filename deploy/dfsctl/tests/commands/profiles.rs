@@ -283,3 +283,35 @@ fn a_replaced_profile_keeps_its_key_under_another_name() {
     assert!(fresh["s3"]["endpoint"].is_string(), "{fresh}");
     assert!(fresh["s3"]["access_key"].is_null(), "{fresh}");
 }
+
+#[test]
+fn sequencers_do_not_lead_a_named_profile_to_another_cluster() {
+    let system = System::up();
+    let _second = Second(&system, "other");
+    let other = port(
+        &system,
+        &["--profile", "two", "--dir", "other", "--port", "0"],
+    );
+    // No profile has this spelling of the address.
+    let other = format!("localhost:{other}");
+    let run = |line: &str| {
+        let mut command = system.command(line.split(' '));
+        let ended = command.env("DFSCTL_SEQUENCERS", &other).output();
+        ended.expect("it runs")
+    };
+    for line in ["touch two:/a", "--profile two touch /b", "touch /c"] {
+        assert!(run(line).status.success(), "{line}");
+    }
+    for line in [
+        "rm dev:/a",
+        "rm dev:main:/a",
+        "--profile dev rm /a",
+        "--profile dev status",
+    ] {
+        let said = String::from_utf8(run(line).stderr).expect("text");
+        assert!(said.contains("names another cluster"), "{line}: {said}");
+    }
+    let listed = system.ok(["--profile", "dev", "--sequencers", &other, "ls", "/"]);
+    assert_eq!(listed, "a\nb\nc\n");
+    assert_eq!(system.ok(["ls", "/"]), "");
+}

@@ -52,7 +52,10 @@ impl Operator {
                 ..Profile::default()
             };
         }
-        let connector = call.connections.reach(&used).await?;
+        let connector = match flags.dir {
+            Some(_) => call.connections.reach(&used).await?,
+            None => call.connections.connector().await?,
+        };
         let members = Members::behind(&connector).await?;
         let saved = to_save(&name, &used, &members.status)?;
         Ok((Operator { used, saved, name }, members))
