@@ -99,21 +99,29 @@ pub fn escape(path: &[u8]) -> Vec<u8> {
     bytes
 }
 
+/// Replaces each `@@` by `@`, for a path that cannot have a moment. A single `@` stays a part of the name.
+pub fn unescape(argument: &OsStr) -> Vec<u8> {
+    with_each_at_as(b"@", argument)
+}
+
 /// Rewrites an address so that its `@WHEN` becomes a part of the name.
 pub(crate) fn with_literal_at(argument: &OsStr) -> String {
-    let bytes = argument.as_bytes();
-    let mut written = Vec::with_capacity(bytes.len() + 1);
-    let mut rest = bytes;
+    crate::quote::shown(&with_each_at_as(b"@@", argument))
+}
+
+/// Replaces each `@@`, and each single `@`.
+fn with_each_at_as(replacement: &[u8], argument: &OsStr) -> Vec<u8> {
+    let (mut written, mut rest) = (Vec::new(), argument.as_bytes());
     while let [byte, after @ ..] = rest {
-        written.push(*byte);
         rest = after;
         if *byte == b'@' {
-            written.push(b'@');
-            // The `@` is already doubled, or it is the one that begins the moment.
+            written.extend_from_slice(replacement);
             rest = rest.strip_prefix(b"@").unwrap_or(rest);
+        } else {
+            written.push(*byte);
         }
     }
-    crate::quote::shown(&written)
+    written
 }
 
 /// Returns `base/name`, or `name` if `base` is the root.

@@ -1,5 +1,7 @@
 //! `dfsctl shard`: shows and changes how the paths of the tree are divided among materializers.
 use clap::Subcommand;
+use clap::builder::{OsStringValueParser, TypedValueParser};
+use dfs_cli::address::{escape, unescape};
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -10,6 +12,7 @@ use dfs_fs::Address;
 use dfs_wire::v1::change_shards::Change;
 use dfs_wire::{CONTROL_SHARD, v1};
 use serde_json::json;
+use std::ffi::{OsStr, OsString};
 
 const COLUMNS: [Column; 5] = [
     Column::text("SHARD"),
@@ -32,7 +35,7 @@ pub enum Args {
     Get {
         /// The number of the shard, or a path that it has
         #[arg(value_name = "SHARD|PATH")]
-        shard: String,
+        shard: OsString,
     },
     /// Let a new shard begin at a path
     ///
@@ -40,8 +43,8 @@ pub enum Args {
     /// primary of the new one.
     #[command(after_help = "Examples:\n  dfsctl shard split /projects")]
     Split {
-        #[arg(value_name = "PATH", value_parser = absolute, help = "The first path of the new shard")]
-        path: String,
+        #[arg(value_name = "PATH", value_parser = absolute(), help = "The first path of the new shard")]
+        path: OsString,
     },
     /// Give the paths of a shard to the shard before it
     #[command(after_help = "Examples:\n  dfsctl shard merge 1")]
@@ -78,19 +81,19 @@ pub enum Args {
         after_help = "Examples:\n  dfsctl shard lease /projects\n  dfsctl shard lease\n  dfsctl shard lease --remove /projects"
     )]
     Lease {
-        #[arg(value_name = "PATH", value_parser = absolute, help = "The directory; without it, all leases are listed")]
-        path: Option<String>,
+        #[arg(value_name = "PATH", value_parser = absolute(), help = "The directory; without it, all leases are listed")]
+        path: Option<OsString>,
         /// Remove the lease of this path
         #[arg(long, requires = "path")]
         remove: bool,
     },
 }
 
-fn absolute(text: &str) -> Result<String, String> {
-    match text.starts_with('/') {
-        true => Ok(text.to_owned()),
-        false => Err("the path must begin with a slash".to_owned()),
-    }
+fn absolute() -> impl TypedValueParser<Value = OsString> {
+    OsStringValueParser::new().try_map(|path| match path.as_encoded_bytes() {
+        [b'/', ..] => Ok(path),
+        _ => Err("the path must begin with a slash"),
+    })
 }
 
 fn node_id(text: &str) -> Result<u64, String> {
@@ -113,7 +116,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let change = match args {
         Args::List => return list(call, &seen.value, seen.lsn),
         Args::Get { shard } => return get(call, &seen.value, seen.lsn, &shard),
-        Args::Split { path } => Change::SplitAt(path.into()),
+        Args::Split { path } => Change::SplitAt(unescape(&path).into()),
         Args::Merge { shard } => Change::Merge(shard),
         Args::Move { shard, node } => Change::MoveTo(v1::MoveShard {
             shard,
@@ -122,8 +125,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         Args::Auto { per_s } => Change::SplitPerS(per_s),
         Args::Lease { path, remove } => match path {
             None => return list_leases(call, &seen.value, seen.lsn),
-            Some(path) if remove => Change::RemoveLease(path.into()),
-            Some(path) => Change::AddLease(path.into()),
+            Some(path) if remove => Change::RemoveLease(unescape(&path).into()),
+            Some(path) => Change::AddLease(unescape(&path).into()),
         },
     };
     let dry_run = call.options.dry_run;
@@ -164,19 +167,20 @@ fn list_leases(call: &Call, all: &v1::ShardList, lsn: u64) -> Outcome {
     let columns = vec![Column::text("PATH"), Column::text("STATE")];
     let mut list = call.output.list("LeaseList", columns);
     for lease in all.map.iter().flat_map(|map| &map.read_leases) {
-        let (name, state) = ([&b"/"[..], &lease.path[..]].concat(), lease.state_word());
+        let (name, state) = (escape(&lease.path), lease.state_word());
         let mut json = json!({ "state": state });
-        put_bytes(&mut json, "path", &name);
+        put_bytes(&mut json, "path", &[&b"/"[..], &lease.path[..]].concat());
         let cells = vec![quote::shown(&name), state.to_owned()];
         list.push(lsn, Item { json, name, cells })?;
     }
     list.end(lsn, false)
 }
 
-fn get(call: &Call, all: &v1::ShardList, lsn: u64, named: &str) -> Outcome {
+fn get(call: &Call, all: &v1::ShardList, lsn: u64, typed: &OsStr) -> Outcome {
+    let named = typed.to_string_lossy();
     let map = all.map.clone().unwrap_or_else(v1::ShardMap::undivided);
     let place = match named.starts_with('/') {
-        true => Some(map.place_of(Address::new(named)?.path())),
+        true => Some(map.place_of(Address::new(unescape(typed))?.path())),
         false => (map.shards.iter()).position(|it| named.parse::<u64>() == Ok(it.id)),
     };
     let Some(place) = place else {
