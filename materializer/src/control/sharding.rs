@@ -4,7 +4,8 @@ use crate::view::{Read, ViewError};
 use bytes::Bytes;
 use dfs_wire::shards::SHARDS_MAX;
 use dfs_wire::v1::change_shards::Change;
-use dfs_wire::{CONTROL_SHARD, v1};
+use dfs_wire::v1::mutate::Op;
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use std::collections::BTreeMap;
 
 /// A shard that was split off automatically is merged after this time without a report. A short pause does not undo a split.
@@ -79,11 +80,30 @@ pub(crate) fn for_status(
     Ok(map.shards.iter().map(of).collect())
 }
 
-/// The reports of load since the map was last set.
+/// Refuses to move a shard to a node that is away. The shard would lose a primary that works.
+pub(crate) fn check_move(request: &v1::Mutate, members: &v1::Members) -> Result<(), Refusal> {
+    let Some(Op::ChangeShards(v1::ChangeShards {
+        change: Some(Change::MoveTo(to)),
+    })) = &request.op
+    else {
+        return Ok(());
+    };
+    let is_away = |it: &v1::Member| it.node_id == to.node_id && it.gone && it.is_materializer();
+    if !members.members.iter().any(is_away) {
+        return Ok(());
+    }
+    let what = format!("cannot move shard {}", to.shard);
+    let why = format!("node {} is away", to.node_id);
+    let advice = "Start it, or choose another materializer: dfsctl node list";
+    Err(Refusal::new(Code::State, what, why).advice(advice))
+}
+
+/// The reports of load since the ranges, their nodes or the limit have last changed.
 #[derive(Default)]
 pub(crate) struct Sharding {
     is_changing: bool,
-    map_lsn: u64,
+    /// The map without its locks and leases, which change often.
+    layout: v1::ShardMap,
     /// When each shard was last known to be busy.
     busy_us: BTreeMap<u64, u64>,
     split_path: Option<Bytes>,
@@ -102,8 +122,9 @@ impl Sharding {
         if self.is_changing {
             return None;
         }
-        if self.map_lsn != map.lsn {
-            (self.map_lsn, self.split_path) = (map.lsn, None);
+        let layout = layout_of(map);
+        if self.layout != layout {
+            (self.layout, self.split_path) = (layout, None);
             self.busy_us = map.shards.iter().map(|it| (it.id, now_us)).collect();
         }
         let change = self.next_change(map, able, now_us);
@@ -137,6 +158,18 @@ impl Sharding {
 
     pub(crate) fn finished(&mut self) {
         self.is_changing = false;
+    }
+}
+
+fn layout_of(map: &v1::ShardMap) -> v1::ShardMap {
+    let without_lock = |shard: &v1::Shard| v1::Shard {
+        unlocked_lsn: 0,
+        ..shard.clone()
+    };
+    v1::ShardMap {
+        shards: map.shards.iter().map(without_lock).collect(),
+        split_per_s: map.split_per_s,
+        ..v1::ShardMap::default()
     }
 }
 
@@ -186,6 +219,15 @@ mod tests {
         sharding.heard(&load(1, "y"), 2);
         let split = Change::SplitAt("y".into());
         assert_eq!(sharding.look(&map(&[2]), &[2, 3], 2), Some(split));
+    }
+
+    #[test]
+    fn leases_and_locks_do_not_put_off_a_merge() {
+        let (mut sharding, mut map) = (Sharding::default(), map(&[2]));
+        assert_eq!(sharding.look(&map, &[2], 0), None);
+        map.read_leases.push(v1::ReadLease::default());
+        (map.lsn, map.shards[1].unlocked_lsn) = (8, 9);
+        assert_eq!(sharding.look(&map, &[2], IDLE_US), Some(Change::Merge(1)));
     }
 
     #[test]

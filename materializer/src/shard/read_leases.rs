@@ -78,6 +78,21 @@ impl ReadLeases {
         met
     }
 
+    /// Does the same on the primary of another shard than 0. Only the primary of the cluster can prolong a pause, so
+    /// the first change in the second half of a pause is sent there, as if the lease were in use.
+    pub(crate) fn meet_in_other_shard(&mut self, paths: &[Bytes], now_us: u64) -> Met {
+        let is_met = |leased: &Bytes| paths.iter().any(|path| overlap(path, leased));
+        let lasts = |it: &Known| it.state == Paused && it.until_us > now_us + PAUSE_US / 2;
+        if (self.known.iter()).any(|(leased, it)| is_met(leased) && !lasts(it)) {
+            self.meet(paths, now_us);
+            return Met::InUse;
+        }
+        match self.known.keys().any(is_met) {
+            true => Met::OnlyPaused,
+            false => Met::NoLease,
+        }
+    }
+
     pub(crate) fn wait(&mut self, id: OpId) {
         self.waiting.push(id);
     }

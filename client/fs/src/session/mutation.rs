@@ -336,11 +336,12 @@ impl Mutation {
     /// Waits until the last attempt is answered, or any attempt reports success. If an attempt is silent for too
     /// long, returns, but still accepts its answer later.
     async fn listen(&mut self) -> Result<Committed, Refusal> {
-        let patience = self
-            .dialog
-            .config
-            .attempt_timeout
-            .min(self.dialog.left(self.deadline));
+        let left = match self.route {
+            // The other half is for the primary of the cluster (FOLD-L9).
+            Route::Shard { .. } => self.dialog.left(self.deadline) / 2,
+            Route::Primary | Route::PrimaryOnly => self.dialog.left(self.deadline),
+        };
+        let patience = self.dialog.config.attempt_timeout.min(left);
         let env = self.dialog.env.clone();
         let listened = env.timeout(patience, async {
             while let Some(heard) = self.heard.next().await {

@@ -198,6 +198,10 @@ fn the_primary_of_the_cluster_plans_for_a_shard_whose_node_is_gone() {
         let answer = two.first.ask(request).await.unwrap();
         assert!(matches!(answer.body, Some(Body::Done(_))), "{answer:?}");
         assert!(shards(&mut two.first).await.primary(1).is_none());
+        let (shard, node_id) = (1, 2);
+        let onto_gone = change(Change::MoveTo(v1::MoveShard { shard, node_id }));
+        let refused = two.first.mutate(59, 1, onto_gone).await.unwrap_err();
+        assert!(refused.to_string().contains("node 2 is away"), "{refused}");
 
         let _again = two.cluster.start(2).await;
         assert!(unlocked(&mut two.first).await > two.term);
@@ -275,6 +279,28 @@ fn a_change_of_a_leased_file_waits_also_under_another_name() {
         two.first.mutate(4, 1, write).await.unwrap();
         assert!(env.now() - begun >= time * 2, "FOLD-L10");
         assert_eq!(two.second.stat("b/f", LEASED).await.unwrap().size, 3);
+    });
+}
+
+#[test]
+fn steady_changes_in_another_shard_keep_a_lease_paused() {
+    SimWorld::run(2610, |world| async move {
+        let mut two = Two::start(&world).await;
+        lease(&mut two).await;
+        two.first.mutate(0, 1, mkdir("b/0")).await.unwrap();
+        let paused_lsn = shards(&mut two.first).await.map.unwrap().lsn;
+        let mut passed_on = 0;
+        for slot in 1..=30 {
+            two.first.env.sleep(Duration::from_millis(400)).await;
+            let op = mkdir(&format!("b/{slot}"));
+            let (own, again) = (two.routed(1, slot, op.clone()), two.repeated(slot, op));
+            if let Some(Body::Redirect(_)) = two.second.ask(own).await.unwrap().body {
+                passed_on += 1;
+                two.first.ask(again).await.unwrap();
+            }
+        }
+        assert_eq!(shards(&mut two.first).await.map.unwrap().lsn, paused_lsn);
+        assert!(passed_on <= 5, "{passed_on} changes have needed a lock");
     });
 }
 

@@ -1,4 +1,5 @@
 //! Turns the next request into a record or a refusal (FOLD P).
+use crate::control::sharding;
 use crate::failure::Failure;
 use crate::plan::{self, Context, Planned, Planning, Unplanned};
 use crate::shard::input::Clocks;
@@ -91,6 +92,9 @@ impl<A> Shard<A> {
         };
         if let (Some(v1::mutate::Op::SetLock(_)), Some(slot)) = (&request.op, slot) {
             self.control.leases.note_locks(slot.session);
+        }
+        if let Err(refusal) = sharding::check_move(request, &self.external.members) {
+            return self.refuse(id, refusal);
         }
         let source = match source {
             Some(Err(refusal)) => {

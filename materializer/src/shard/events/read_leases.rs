@@ -20,7 +20,12 @@ impl<A> Shard<A> {
             return false;
         };
         let paths = changed_paths(&op.work, reach);
-        match self.read_leases.meet(&paths, self.clocks.now_us) {
+        let now_us = self.clocks.now_us;
+        let met = match self.leads_other_shard() {
+            true => self.read_leases.meet_in_other_shard(&paths, now_us),
+            false => self.read_leases.meet(&paths, now_us),
+        };
+        match met {
             Met::NoLease => return false,
             // A record in flight may end the pause.
             Met::OnlyPaused => return self.waits_for_map(id),
