@@ -291,7 +291,7 @@ fn random_changes_of_both_ends_converge() {
 }
 
 /// The tree of both ends, an earlier change of one end, a later change of the other, and the result.
-const CONFLICTS: [[&str; 4]; 11] = [
+const CONFLICTS: [[&str; 4]; 12] = [
     ["", "put f 1", "put f 2", "f=2"],
     [
         "",
@@ -308,6 +308,7 @@ const CONFLICTS: [[&str; 4]; 11] = [
     ["mkdir d, put d/a 0", "put d/b 1", "rm d", "d/= d/b=1"],
     ["mkdir d, put d/a 0", "rm d", "put d/b 2", "d/= d/b=2"],
     ["mkdir a, mkdir b", "mv a b/a", "mv b a/b", "a/= a/b/="],
+    ["mkdir c", "mv c b, rm b, mkdir c", "mkdir b", "b/= c/="],
 ];
 
 #[test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use dfs_wire::replication::MADE;
 use dfs_wire::{Refusal, v1};
 use futures::future::join_all;
 use prost::Message;
@@ -88,6 +89,7 @@ impl Stream {
             deciding.push(Box::pin(self.decide(sender, change)));
         }
         let (mut writes, mut bytes) = (Vec::new(), 0u64);
+        let mut changed = BTreeSet::new();
         for decided in join_all(deciding).await {
             let (write, attempt) = match decided {
                 Ok(decided) => decided,
@@ -97,7 +99,10 @@ impl Stream {
             bytes = bytes.saturating_add(write.bytes());
             let is_plain = write.completes && write.side != sender && !write.is_sent;
             let fits = bytes <= BYTES_MAX || writes.is_empty();
-            if !is_plain || !fits || attempt.is_conflict || attempt.has_rival {
+            // A partner may have another name than its entry, so different changes can meet the same one.
+            let mut rows = write.rows.iter().filter(|row| row.inode != MADE);
+            let is_apart = rows.all(|row| changed.insert((row.is_of_target, row.inode)));
+            if !is_plain || !fits || !is_apart || attempt.is_conflict || attempt.has_rival {
                 break;
             }
             writes.push(write);
