@@ -81,6 +81,26 @@ fn of_two_steps_from_one_version_only_the_first_takes_effect() {
 }
 
 #[test]
+fn an_outdated_step_is_a_conflict_also_if_it_would_move_the_pin_back() {
+    let (mut alone, version) = with_stream();
+    let later = alone.act(make("a")).unwrap();
+    let advance = |lsn| {
+        let to = v1::MovePin {
+            lsn,
+            ..v1::MovePin::default()
+        };
+        Op::ChangePin(Box::new(v1::ChangePin {
+            id: Some(v1::PinId::of_stream("s")),
+            change: Some(v1::change_pin::Change::Advance(to)),
+        }))
+    };
+    let newest = apply(&mut alone, advance(later), step(version)).unwrap();
+    for (seen, code) in [(version, Code::Conflict), (newest, Code::Invalid)] {
+        assert_eq!(apply(&mut alone, advance(version), step(seen)), Err(code));
+    }
+}
+
+#[test]
 fn a_step_that_follows_another_one_is_planned_before_that_is_folded() {
     let (mut alone, version) = with_stream();
     let between = |follows: &'static str, position: &'static str| v1::StreamStep {

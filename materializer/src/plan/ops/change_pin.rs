@@ -370,6 +370,10 @@ impl<'a> Changing<'a> {
         self.check_active(&pin)?;
         self.check_folded(to.lsn)?;
         if to.lsn < pin.lsn {
+            // A stream that has missed a step reads its pin again, but only after CONFLICT.
+            if let Some(step) = self.plan.stream {
+                stream_step::check_last_step(self.plan, &self.id, step)?;
+            }
             let why = format!("it is at LSN {}, and only a seek moves it back", pin.lsn);
             return Err(self.invalid(why));
         }

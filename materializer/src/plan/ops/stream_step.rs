@@ -67,7 +67,7 @@ pub(super) fn add(
     Ok(())
 }
 
-fn check_last_step(
+pub(super) fn check_last_step(
     plan: &Plan<'_>,
     id: &v1::PinId,
     step: &v1::StreamStep,
