@@ -114,6 +114,13 @@ enum Side {
 impl Side {
     const BOTH: [Side; 2] = [Side::Source, Side::Target];
 
+    fn word(self) -> &'static str {
+        match self {
+            Side::Source => "source",
+            Side::Target => "target",
+        }
+    }
+
     fn other(self) -> Side {
         match self {
             Side::Source => Side::Target,
@@ -129,6 +136,8 @@ struct Attempt {
     is_conflict: bool,
     /// A change of the other cluster waits for the same entry or name, so the order of the two may matter.
     has_rival: bool,
+    /// The other cluster does not accept the change as it was made. A later one may have removed the cause.
+    is_over_limit: bool,
 }
 
 /// An open stream. After a refusal, or after a call was dropped, continue only with [`Stream::reopen`].
@@ -349,17 +358,19 @@ impl Stream {
                 break;
             };
             self.attempt = Attempt::default();
+            Box::pin(self.read_rows_ahead(side, &change)).await?;
             let together = Box::pin(self.send_run(side, left)).await?;
-            left -= together.max(1);
-            if together > 0 {
-                progress.changes += together;
+            left -= together.len().max(1) as u64;
+            for change in &together {
+                progress.changes += Box::pin(self.pass(side, change)).await?;
+            }
+            if !together.is_empty() {
                 continue;
             }
             if change.route != Route::Own {
                 Box::pin(self.deliver(side, &change)).await?;
             }
-            self.end_mut(side).pass().await?;
-            progress.changes += u64::from(change.route == Route::Sent);
+            progress.changes += Box::pin(self.pass(side, &change)).await?;
             if self.attempt.is_conflict {
                 self.position.conflicts += 1;
                 progress.conflicts.push(StreamConflict {
@@ -378,6 +389,15 @@ impl Stream {
         }
         progress.is_idle = self.ends.iter().all(|end| end.backlog.first().is_none());
         Ok(progress)
+    }
+
+    /// Moves the cursor past a change that was handled. Returns 1 if it counts as sent, and else 0.
+    async fn pass(&mut self, side: Side, change: &Change) -> Result<u64, Refusal> {
+        // The feed also has changes of linked files that have no name in the directory.
+        let is_inside =
+            change.has_name() || nodes::newest(&self.copies(side, change.inode).await?).is_some();
+        self.end_mut(side).pass(is_inside).await?;
+        Ok(u64::from(is_inside && change.route == Route::Sent))
     }
 
     /// Returns when one of the clusters has new records, or after about a second.
@@ -423,7 +443,12 @@ impl Stream {
                     }
                     Box::pin(self.read_feeds()).await?;
                 }
-                Err(refusal) => return Err(refusal),
+                Err(refusal) if !is_of_limit(&refusal) => return Err(refusal),
+                Err(refusal) if self.attempt.is_over_limit => {
+                    let what = format!("{} in the {}", refusal.get().what, changed.word());
+                    return Err(refusal.naming(what));
+                }
+                Err(_) => self.attempt.is_over_limit = true,
             }
         }
         let what = format!("cannot send the change of LSN {}", change.lsn());
@@ -458,6 +483,11 @@ fn is_outdated(refusal: &Refusal) -> bool {
             refusal.code(),
             Code::Conflict | Code::Exists | Code::NotFound | Code::NotEmpty | Code::WrongKind
         )
+}
+
+/// Returns whether a cluster refuses this size or name, and may accept another one.
+fn is_of_limit(refusal: &Refusal) -> bool {
+    refusal.state_cause() == StateCause::QuotaExceeded || refusal.code() == Code::Invalid
 }
 
 fn as_busy(refusal: &Refusal) -> Refusal {

@@ -78,6 +78,7 @@ pub(crate) struct FeedQuery {
     until_lsn: u64,
     limit: usize,
     with_details: bool,
+    with_linked_files: bool,
 }
 
 /// The part of the log that one page may cover.
@@ -117,6 +118,7 @@ impl FeedQuery {
             top,
             from,
             with_details: request.with_details && sight.is_none(),
+            with_linked_files: request.with_linked_files && sight.is_none(),
             until_lsn: request.until_lsn.unwrap_or(u64::MAX),
             limit: match request.limit {
                 0 => EVENTS_MAX,
@@ -212,7 +214,9 @@ impl FeedQuery {
         mut sides: Sides,
         sight: Option<&impl FeedSight>,
     ) -> Result<Option<v1::FeedEvent>, Refusal> {
-        if !self.selects(change, &sides) {
+        let is_selected = self.selects(change, &sides)
+            || (self.with_linked_files && changes_linked_file(at, change)?);
+        if !is_selected {
             return Ok(None);
         }
         let mut spot = change.after;
@@ -295,6 +299,16 @@ impl FeedQuery {
         // A change without any path may be about a file within the filter.
         sides.is_empty() || sides.routes().any(matches)
     }
+}
+
+/// Returns whether the change may also show under other names of its file.
+fn changes_linked_file(at: At<'_>, change: &Change<'_>) -> Result<bool, Refusal> {
+    let (FeedAction::Write | FeedAction::Attributes, Some(spot)) = (change.action, change.after)
+    else {
+        return Ok(false);
+    };
+    let entry = at.entry(spot.tree, spot.parent, spot.name)?;
+    Ok(entry.is_some_and(|row| row.value.linked))
 }
 
 /// Returns whether a write has only moved the bytes of a small file to extents, as clients do before it grows.

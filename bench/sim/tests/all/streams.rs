@@ -12,7 +12,7 @@ use dfs_sim::quiet_with;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Further seeds are run with `STREAM_SEEDS=N`.
+/// Further seeds are run with `STREAM_SEEDS=N`, from `STREAM_SEED` on.
 const SEEDS: u64 = 6;
 const ROUNDS: usize = 4;
 const COMMANDS_PER_ROUND: usize = 10;
@@ -47,15 +47,15 @@ impl Site {
     async fn run(&self, command: &str) -> Result<u64, Refusal> {
         let words: Vec<&str> = command.split(' ').collect();
         let (fs, at, word) = (&self.fs, &self.at(words[1]), *words.last().unwrap());
-        let (to, bytes) = (&self.at(word), source_of(word.to_owned()));
+        let (to, bytes) = (|| self.at(word), source_of(word.to_owned()));
         let done = match words[0] {
             "put" => Box::pin(fs.write(at, bytes, WriteOptions::default())).await,
             "append" => Box::pin(fs.append(at, bytes, AppendOptions::default())).await,
             "mkdir" => Box::pin(fs.mkdir(at, None, true)).await,
             "rm" => Box::pin(fs.remove(at, true)).await,
-            "mv" => Box::pin(fs.rename(at, to, false)).await,
-            "ln" => Box::pin(fs.link(at, to)).await,
-            "swap" => Box::pin(fs.exchange(at, to)).await,
+            "mv" => Box::pin(fs.rename(at, &to(), false)).await,
+            "ln" => Box::pin(fs.link(at, &to())).await,
+            "swap" => Box::pin(fs.exchange(at, &to())).await,
             "symlink" => Box::pin(fs.symlink(at, "nowhere", false)).await,
             "xattr" => {
                 let (name, value) = ("user.a".into(), word.to_owned().into());
@@ -93,7 +93,7 @@ impl Site {
         let mut versions = Vec::new();
         for _ in 0..COMMANDS_PER_ROUND {
             let (path, other, number) = (self.any_path(), self.any_path(), self.below(1 << 30));
-            let command = match self.below(16) {
+            let command = match self.below(19) {
                 0..=2 => format!("put {path} {number}"),
                 3 | 4 => format!("mkdir {path}"),
                 5..=7 => format!("mv {path} {other}"),
@@ -103,6 +103,9 @@ impl Site {
                 11 => format!("ln {path} {other}"),
                 12 => format!("swap {path} {other}"),
                 13 => format!("append {path} {number}"),
+                14 => format!("ln {path} ^x"),
+                15 => format!("append ^x {number}"),
+                16 => format!("chmod ^x {number}"),
                 _ => {
                     ["chmod", "xattr", "symlink"][self.below(3) as usize].to_owned()
                         + &format!(" {path} {number}")
@@ -212,7 +215,22 @@ async fn drain(stream: &mut Stream, [source, target]: &[Site; 2]) -> usize {
     let progress = Box::pin(stream.advance(10_000)).await.unwrap();
     assert!(progress.is_idle, "the stream does not come to rest");
     assert_eq!(Box::pin(stream.advance(1)).await.unwrap().changes, 0);
-    assert_eq!(source.tree().await, target.tree().await);
+    let trees = (source.tree().await, target.tree().await);
+    if trees.0 != trees.1 {
+        for it in source
+            .events()
+            .await
+            .into_iter()
+            .chain(target.events().await)
+        {
+            let (action, origin) = (it.action(), it.origin.map(|origin| origin.lsn));
+            println!(
+                "{} {action:?} inode {} {:?} {:?} for {origin:?}",
+                it.lsn, it.inode, it.path_before, it.path_after
+            );
+        }
+    }
+    assert_eq!(trees.0, trees.1);
     progress.conflicts.len()
 }
 
@@ -280,8 +298,9 @@ async fn converge(clients: &[Fs], is_two_way: bool) {
 
 #[test]
 fn random_changes_of_both_ends_converge() {
-    let asked = dfs_env::given::text_variable("STREAM_SEEDS");
-    for seed in 0..asked.map_or(SEEDS, |seeds| seeds.parse().unwrap()) {
+    let asked = |name| dfs_env::given::text_variable(name).map(|it| it.parse::<u64>().unwrap());
+    let first = asked("STREAM_SEED").unwrap_or(0);
+    for seed in first..first + asked("STREAM_SEEDS").unwrap_or(SEEDS) {
         println!("seed {seed}");
         quiet_with(seed, |processes, clients| async move {
             processes.until_newest_format().await;
@@ -423,6 +442,79 @@ fn changes_that_are_sent_together_share_commits_and_none_passes_a_refused_one() 
         let events = target.events().await;
         let commits = BTreeSet::from_iter(events.iter().map(|it| it.log_time_us));
         assert!(commits.len() < 40, "{} commits", commits.len());
+    });
+}
+
+#[test]
+fn changes_through_a_name_outside_the_directory_are_sent() {
+    quiet_with(5, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "outside").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        let [old, new] = ["o", "n"].map(|it| it.repeat(300_000));
+        for (site, commands) in [
+            (source, "put f 1, ln f ^f, put ^other 1, ln ^other ^same"),
+            (source, "append ^f 2, append ^other 2"),
+            (target, "ln f ^f, chmod ^f 5"),
+            (source, &format!("put f {old}")),
+            // The appended range must not be added to the old bytes.
+            (source, &format!("put ^f {new}, append f 3")),
+        ] {
+            site.run_all(commands).await;
+            assert_eq!(drain(&mut stream, &sites).await, 0);
+        }
+        assert_eq!(target.tree().await.len(), 1);
+    });
+}
+
+#[test]
+fn files_that_have_the_same_names_at_the_beginning_become_one() {
+    quiet_with(6, |processes, clients| async move {
+        processes.until_newest_format().await;
+        for is_two_way in [true, false] {
+            let sites = sites(&clients, &format!("linked-{is_two_way}")).await;
+            for (site, bytes) in sites.iter().zip(["new", "old"]) {
+                site.run_all(&format!("mkdir d, put g {bytes}, ln g h, ln g d/i"))
+                    .await;
+            }
+            let before = sites[0].tree().await;
+            assert_eq!(
+                drain(&mut create(&sites, is_two_way).await, &sites).await,
+                1
+            );
+            assert_eq!(sites[0].tree().await, before);
+        }
+    });
+}
+
+#[test]
+fn a_file_above_a_quota_stops_the_stream_only_until_it_is_removed_or_shrinks() {
+    quiet_with(7, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "quota").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        let limits = v1::QuotaChange {
+            entries_max: None,
+            bytes_max: Some(5),
+        };
+        Box::pin(target.fs.set_quota(&target.at("."), limits))
+            .await
+            .unwrap();
+        for remedy in ["rm f", "put f 1", "put f 2", "mv f ^f"] {
+            source.run_all("put f too-large").await;
+            let refusal = Box::pin(stream.advance(100)).await.unwrap_err();
+            assert!(refusal.to_string().contains("in the target"), "{refusal}");
+            source.run_all(remedy).await;
+            Box::pin(stream.reopen()).await.unwrap();
+            drain(&mut stream, &sites).await;
+        }
+        assert_once_and_in_order(target).await;
+
+        source
+            .run_all("put f 1, put new too-large, rm f, mv new f")
+            .await;
+        Box::pin(stream.advance(100)).await.unwrap_err();
+        assert_eq!(target.read(&target.at("f"), When::Head).await, "1");
     });
 }
 

@@ -60,9 +60,10 @@ impl Feed {
         self
     }
 
-    /// Asks for [`v1::FeedEvent::details`].
-    pub(crate) fn with_details(mut self) -> Feed {
+    /// Asks for [`v1::FeedEvent::details`], and for changes through names outside the directory (FOLD-V3).
+    pub(crate) fn for_stream(mut self) -> Feed {
         self.request.with_details = true;
+        self.request.with_linked_files = true;
         self
     }
 

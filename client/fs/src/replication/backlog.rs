@@ -86,6 +86,10 @@ impl Change {
         self.after.lsn
     }
 
+    pub(super) fn has_name(&self) -> bool {
+        self.places().next().is_some()
+    }
+
     /// Returns the names that it mentions, and whether the entry has each of them afterwards.
     pub(super) fn places(&self) -> impl Iterator<Item = (&StreamPlace, bool)> {
         let lost = self.from.iter().map(|place| (place, false));

@@ -108,6 +108,13 @@ impl End {
             self.check_top(event)?;
             Box::pin(self.add_event(event, &mut items)).await?;
         }
+        // Older builds do not count these, so they come last.
+        items.extend(
+            events
+                .iter()
+                .filter_map(|it| self.through_other_name(it))
+                .map(Item::one),
+        );
         let mut shared = Change {
             after: FeedCursor {
                 lsn: first.lsn,
@@ -156,6 +163,17 @@ impl End {
         }
         let name = Bytes::copy_from_slice(names.next_back()?);
         Some(StreamPlace { parent, name })
+    }
+
+    /// Returns a change that was made outside the directory of the stream, to a file that may have a name in it too.
+    fn through_other_name(&self, event: &FeedEvent) -> Option<Change> {
+        let (details, path) = (event.details.as_deref()?, &event.path_after);
+        let is_in_place = matches!(event.action(), FeedAction::Write | FeedAction::Attributes);
+        let is_outside = !path.is_empty() && self.inside(path, details.parent_after).is_none();
+        match is_in_place && is_outside && event.kind() != v1::Kind::Directory {
+            true => in_place(event, details, None),
+            false => None,
+        }
     }
 
     async fn add_event(&self, event: &FeedEvent, items: &mut Vec<Item>) -> Result<(), Refusal> {

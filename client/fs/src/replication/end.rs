@@ -139,7 +139,7 @@ impl End {
             return Ok(());
         }
         let feed = self.fs.resume_feed(&self.top, self.unread);
-        let (mut feed, mut record) = (feed.until(lsn).with_details(), Vec::new());
+        let (mut feed, mut record) = (feed.until(lsn).for_stream(), Vec::new());
         while let Some(events) = Box::pin(feed.next_page()).await? {
             // The pin must also pass events that are not sent, or they would count as waiting.
             self.has_passed |= !events.is_empty();
@@ -166,14 +166,15 @@ impl End {
         let _ = Box::pin(feed.next_page()).await;
     }
 
-    /// Moves the cursor past the first change of the backlog.
-    pub(super) async fn pass(&mut self) -> Result<(), Refusal> {
+    /// Moves the cursor past the first change of the backlog. `is_inside`: it concerns the directory.
+    pub(super) async fn pass(&mut self, is_inside: bool) -> Result<(), Refusal> {
         let passed = Box::pin(self.backlog.pop()).await?;
         self.cursor = match (passed, self.backlog.first()) {
             (Some(passed), Some(_)) => passed.after,
             _ => self.unread,
         };
-        self.has_news = true;
+        self.has_news |= is_inside;
+        self.has_passed = true;
         Ok(())
     }
 

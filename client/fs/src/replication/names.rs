@@ -98,9 +98,13 @@ impl<'a> Decision<'a> {
     async fn bring(&mut self, own: &Node, change: &Change) -> Result<Option<Write>, Refusal> {
         let may_wait = own.later.parts.names;
         let is_creation = change.parts == Parts::ALL;
+        let present = own.row.places.first();
         let place = match may_wait {
-            true => change.to.as_ref().filter(|_| is_creation),
-            false => own.row.places.first(),
+            false => present,
+            true if !is_creation => None,
+            // An entry that still exists is not left out: the next change may remove the file that it is to replace.
+            true if self.attempt.is_over_limit && Box::pin(self.is_free(present)).await? => present,
+            true => change.to.as_ref(),
         };
         let Some(place) = place.cloned() else {
             return Ok(None);
@@ -119,6 +123,21 @@ impl<'a> Decision<'a> {
         Box::pin(self.place(placing)).await
     }
 
+    /// Returns false if the other cluster has an entry with this name of the sender, or lacks its directory.
+    async fn is_free(&self, place: Option<&StreamPlace>) -> Result<bool, Refusal> {
+        let Some(place) = place else {
+            return Ok(true);
+        };
+        match self.same_place(self.sender, place).await? {
+            Some(same) => Ok(self
+                .end(self.sender.other())
+                .entry_at(&same)
+                .await?
+                .is_none()),
+            None => Ok(false),
+        }
+    }
+
     /// Returns `None` if the names need no write now.
     async fn names(
         &mut self,
@@ -133,6 +152,7 @@ impl<'a> Decision<'a> {
         }
         let may_wait = own.later.parts.names;
         let difference = match may_wait {
+            true if self.attempt.is_over_limit => None,
             true => self.single_step(own, partner, change).await?,
             false => self.first_difference(own, partner).await?,
         };

@@ -6,10 +6,10 @@ use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
 use dfs_wire::v1::{NamedPinKind, StreamKey, StreamPlace, StreamRow};
 use dfs_wire::{Code, Refusal, v1};
-use futures::future::try_join;
+use futures::future::{try_join, try_join_all};
 use parking_lot::Mutex;
 
-use super::backlog::Waiting;
+use super::backlog::{Change, Waiting};
 use super::end::{End, place_of};
 use super::names::Decision;
 use super::{Side, Stream};
@@ -19,6 +19,8 @@ use crate::entry::Entry;
 const REMEMBERED_MAX: usize = 1 << 16;
 /// The names of one file. They are in one row, and each is looked up for every change of the file.
 const NAMES_MAX: usize = 1024;
+/// So many of them share a round trip.
+const NAMES_AT_ONCE: usize = 64;
 
 /// The rows with one key in both clusters, in the order of [`Side::BOTH`].
 pub(super) type Copies = [Option<StreamRow>; 2];
@@ -125,6 +127,22 @@ impl End {
 }
 
 impl Stream {
+    /// Reads the rows of the next changes together. Many changes in a row may be of linked files outside the directory.
+    pub(super) async fn read_rows_ahead(&self, side: Side, first: &Change) -> Result<(), Refusal> {
+        if first.has_name()
+            || self
+                .rows
+                .remembered
+                .lock()
+                .contains_key(&(side, first.inode))
+        {
+            return Ok(());
+        }
+        let next = self.end(side).backlog.front().iter();
+        let reading: Vec<_> = next.map(|it| self.copies(side, it.inode)).collect();
+        try_join_all(reading).await.map(drop)
+    }
+
     pub(super) async fn copies(&self, side: Side, inode: u64) -> Result<Copies, Refusal> {
         let remembered = self.rows.remembered.lock().get(&(side, inode)).cloned();
         if let Some(copies) = remembered {
@@ -166,10 +184,13 @@ impl Decision<'_> {
                 refusal.advice("Replace some of its names by copies, and run the stream again")
             );
         }
-        for place in std::mem::take(&mut row.places) {
-            if let Some(found) = end.entry_at(&place).await?.filter(|it| it.inode == inode) {
-                entry.get_or_insert(found);
-                row.places.push(place);
+        for places in std::mem::take(&mut row.places).chunks(NAMES_AT_ONCE) {
+            let looking: Vec<_> = places.iter().map(|it| end.entry_at(it)).collect();
+            for (place, found) in places.iter().zip(try_join_all(looking).await?) {
+                if let Some(found) = found.filter(|it| it.inode == inode) {
+                    entry.get_or_insert(found);
+                    row.places.push(place.clone());
+                }
             }
         }
         Ok(Node {

@@ -148,9 +148,9 @@ impl Decision<'_> {
     /// Decides about a name that another entry has in the receiving cluster.
     async fn contest(
         &mut self,
-        placing: Placing,
+        mut placing: Placing,
         to: StreamPlace,
-        taken: Node,
+        mut taken: Node,
     ) -> Result<Option<Write>, Refusal> {
         let (side, waiting) = (placing.own.side, taken.waiting);
         self.attempt.has_rival |= waiting.latest_us.is_some();
@@ -166,7 +166,10 @@ impl Decision<'_> {
             && !placing.may_wait
             && are_alike(&placing.own, &taken)
             && self.partner(taken.side, taken.inode()).await?.is_none()
+            && let Some(names) = Box::pin(self.same_names(&placing.own, &taken)).await?
         {
+            placing.completes |= names.len() > 1;
+            taken.row.places = names;
             return Box::pin(self.join(placing, taken)).await;
         }
         let is_moved_later = self.is_moved_later(side, taken.inode()).await?;
@@ -181,6 +184,30 @@ impl Decision<'_> {
             Box::pin(self.move_aside(&taken, to, parent)).await?
         };
         Ok(Some(write))
+    }
+
+    /// Returns the names of `taken`, if they are those of `own`. The row in the target of a one-way stream may lack some.
+    async fn same_names(
+        &self,
+        own: &Node,
+        taken: &Node,
+    ) -> Result<Option<Vec<StreamPlace>>, Refusal> {
+        let known = &taken.row.places;
+        if own.row.places.len() == 1 {
+            return Ok((known.len() == 1).then(|| known.clone()));
+        }
+        let mut names = Vec::new();
+        for place in &own.row.places {
+            let Some(same) = self.same_place(own.side, place).await? else {
+                return Ok(None);
+            };
+            let found = self.end(taken.side).entry_at(&same).await?;
+            if found.is_none_or(|it| it.inode != taken.inode()) {
+                return Ok(None);
+            }
+            names.push(same);
+        }
+        Ok(known.iter().all(|it| names.contains(it)).then_some(names))
     }
 
     /// Moves an entry out of a directory that is to be removed, if it is there only until a waiting change moves it.
@@ -295,12 +322,11 @@ impl Decision<'_> {
     }
 }
 
-/// Returns whether two entries that were made under one name can become one.
+/// Returns whether two entries that were made under the same names can become one.
 fn are_alike(one: &Node, other: &Node) -> bool {
     let (Some(first), Some(second)) = (&one.entry, &other.entry) else {
         return false;
     };
-    (one.row.places.len(), other.row.places.len()) == (1, 1)
-        && (first.kind, first.special) == (second.kind, second.special)
+    (first.kind, first.special) == (second.kind, second.special)
         && first.link_target == second.link_target
 }

@@ -64,22 +64,24 @@ fn independent<'a>(changes: impl Iterator<Item = &'a Change>) -> Vec<Change> {
 }
 
 impl Stream {
-    /// Handles at most this many of the first changes of `sender`, and returns their number. 0: the first one needs to be
-    /// delivered alone.
-    pub(super) async fn send_run(&mut self, sender: Side, most: u64) -> Result<u64, Refusal> {
+    /// Sends at most this many of the first changes of `sender`, and returns them. If there are none, the first one needs
+    /// to be delivered alone.
+    pub(super) async fn send_run(
+        &mut self,
+        sender: Side,
+        most: u64,
+    ) -> Result<Vec<Change>, Refusal> {
         let most = most.min(self.run_length as u64) as usize;
-        let changes = independent(self.end(sender).backlog.front().iter().take(most));
+        let mut changes = independent(self.end(sender).backlog.front().iter().take(most));
         if changes.len() < 2 {
-            return Ok(0);
+            return Ok(Vec::new());
         }
         let writes = Box::pin(self.plain_writes(sender, &changes)).await?;
         let handled = Box::pin(self.send_all(sender, &changes, writes)).await?;
-        for _ in 0..handled {
-            self.end_mut(sender).pass().await?;
-        }
         // Decisions and steps after the end of a run are in vain.
         self.run_length = (2 * handled).clamp(2, FRONT_MAX);
-        Ok(handled as u64)
+        changes.truncate(handled);
+        Ok(changes)
     }
 
     /// Returns the writes for the first changes, as long as each needs only one, and meets no change of the other cluster.
