@@ -219,3 +219,21 @@ fn a_stream_between_secured_clusters_needs_administrators_and_keeps_permissions(
     let said = system.refused(5, "repl resume demo".split(' '));
     assert!(said.contains("with --peer-ca"), "{said}");
 }
+
+#[test]
+fn a_deletion_says_if_the_stored_profile_is_its_own_cluster() {
+    let (system, other) = two_systems();
+    ok(
+        &system,
+        "repl create stream demo /demo other:/demo --paused",
+    );
+    // Each system calls its own profile `dev`.
+    let said = other.run(["repl", "delete", "demo", "-y"]);
+    assert!(
+        said.code != 0 && said.stderr.contains("dfsctl pin delete stream/demo"),
+        "{}",
+        said.stderr
+    );
+    ok(&system, "pin delete stream/demo -y");
+    assert_eq!(ok(&system, "repl list -o name"), "");
+}

@@ -9,7 +9,7 @@ use crate::status::streams;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::output::Item;
-use dfs_cli::{ask, figures, parse_bytes, pins, quote};
+use dfs_cli::{Exit, ask, figures, parse_bytes, pins, quote};
 use dfs_fs::{Code, Fs, Refusal, Stream, StreamEnd, StreamOptions, StreamProgress};
 use dfs_wire::v1::{self, NamedPinKind, PinId, PinPolicy};
 use lag::Lag;
@@ -101,6 +101,13 @@ async fn settings(fs: &Fs, name: &str) -> Result<v1::StreamSettings, Refusal> {
 
 async fn peer(call: &Call, profile: &str) -> Outcome<Fs> {
     let cluster = Box::pin(call.connections.cluster_of(Some(profile))).await?;
+    // The stream has the name from the machine where it was created, and many profiles are called `default`.
+    if cluster.id().await? == Box::pin(call.connections.cluster()).await?.id().await? {
+        let what = "cannot reach the other cluster of the stream";
+        let why = format!("on this machine, the profile `{profile}` is the cluster in use");
+        let advice = "Name the profile of the other cluster with --peer";
+        return Err(Failure::new(Exit::State, what, why, advice));
+    }
     Ok(cluster.fs.with_dry_run(call.options.dry_run))
 }
 
@@ -209,9 +216,10 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
 
 async fn delete_peer(call: &Call, own: &v1::StreamSettings, profile: &str) -> Outcome {
     let peer = peer(call, profile).await?;
+    let is_missing = format!("the cluster of the profile `{profile}` does not have the other end");
     match settings(&peer, &own.peer_name).await {
-        Ok(other) if other.id != own.id => {}
-        Err(refusal) if refusal.code() == Code::NotFound => {}
+        Ok(other) if other.id != own.id => call.messages.note(&is_missing),
+        Err(refusal) if refusal.code() == Code::NotFound => call.messages.note(&is_missing),
         Err(refusal) if refusal.code() != Code::State => return Err(refusal.into()),
         _ => {
             Box::pin(peer.remove_pin(&PinId::of_stream(&own.peer_name))).await?;
