@@ -3,6 +3,7 @@ use crate::backups::damage;
 use crate::host::{Host, live_units};
 use crate::system::{System, assert_equal_trees, lsn, until};
 use serde_json::Value;
+use std::os::unix::fs::MetadataExt;
 
 fn ok(system: &System, line: &str) -> String {
     system.ok(line.split(' '))
@@ -152,6 +153,8 @@ fn roles_are_exchanged_and_a_former_source_is_rewound() {
     ok(&west, "branch create trial");
     ok(&west, "rm /gone");
     ok(&west, "put late trial:/own");
+    ok(&west, "touch /sparse");
+    ok(&west, "truncate -s 1GiB /sparse");
     let last = put(&east, "fourth");
     let create = format!("repl create mirror west --peer {at_east}");
     assert!(west.refused(11, create.split(' ')).contains("it has files"));
@@ -167,6 +170,11 @@ fn roles_are_exchanged_and_a_former_source_is_rewound() {
             .contains("/late")
     );
     assert!(exported("files/third").is_err());
+    let sparse = std::fs::metadata(west.path("diverged/files/sparse")).expect("exported");
+    assert!(
+        sparse.len() == 1 << 30 && sparse.blocks() < 100,
+        "{sparse:?}"
+    );
     for (name, is_exported) in [("own", true), ("gone", true), ("late", false)] {
         let found = exported(&format!("branches/trial/{name}"));
         assert_eq!(found.is_ok(), is_exported, "{name}");

@@ -7,13 +7,13 @@ use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::options::local_path;
 use dfs_cli::{Exit, ask, events, figures};
-use dfs_fs::{Address, Fs, Kind, MAIN_TREE, When};
+use dfs_fs::{Address, Fs, Kind, MAIN_TREE, Part, When};
 use dfs_wire::{Code, v1};
 use futures::TryStreamExt;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::DirBuilderExt;
@@ -115,6 +115,11 @@ impl Written {
         self.checked(done)
     }
 
+    fn push_hole(&mut self, zeros: u64) -> Outcome {
+        let end = self.file.seek(SeekFrom::Current(zeros.cast_signed()));
+        self.checked(end.and_then(|end| self.file.get_ref().set_len(end)))
+    }
+
     fn line(&mut self, value: &serde_json::Value) -> Outcome {
         self.push(format!("{value}\n").as_bytes())
     }
@@ -193,11 +198,13 @@ impl Export<'_> {
                 continue;
             }
             let mut file = Written::create(top.join(OsStr::from_bytes(found.address.path())))?;
-            let mut parts = Box::pin(self.fs.read(&found.address, when, None))
-                .await?
-                .bytes;
+            let whole = Box::pin(self.fs.stat_with_content(&found.address, when)).await?;
+            let mut parts = self.fs.read_entry(&found.address, when, &whole, None)?;
             while let Some(part) = parts.try_next().await? {
-                file.push(&part)?;
+                match part {
+                    Part::Bytes(bytes) => file.push(&bytes)?,
+                    Part::Hole(zeros) => file.push_hole(zeros)?,
+                }
             }
             file.end()?;
             count += 1;
