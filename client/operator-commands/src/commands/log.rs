@@ -163,7 +163,13 @@ pub(super) async fn read(
             Err(refusal) => return Err(begin_told(&*log, refusal).await.into()),
             Ok(batch) => batch,
         };
-        let (placed, ended) = of_interest(batch, lsns.clone(), left)?;
+        let decoded = of_interest(batch, lsns.clone(), left);
+        if decoded.is_err()
+            && let Ok(history) = log.history().await
+        {
+            check_not_mirror(&history)?;
+        }
+        let (placed, ended) = decoded?;
         left -= placed.len() as u64;
         let found = match (placed.first(), placed.last()) {
             (Some(first), Some(last)) => first.lsn..last.lsn + 1,
@@ -180,6 +186,16 @@ pub(super) async fn read(
             return Ok(());
         }
     }
+}
+
+/// The log of a mirror is a journal, which has other records and LSNs than its files (LOG.md §6).
+pub(super) fn check_not_mirror(history: &v1::HistoryAnswer) -> Outcome {
+    if history.mirror.is_none() {
+        return Ok(());
+    }
+    let (what, why) = ("cannot read the records of this cluster", "it is a mirror");
+    let advice = "Use its source, which dfsctl repl list names";
+    Err(Failure::new(Exit::State, what, why, advice))
 }
 
 /// Returns the first `limit` records of a batch that lie in `lsns`, and whether the reader can stop after this batch.

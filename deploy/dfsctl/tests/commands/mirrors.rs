@@ -55,6 +55,9 @@ fn pair() -> (System, System) {
 fn a_mirror_outlives_its_source() {
     let (east, west) = pair();
     assert_eq!(east.json("repl list")["items"][0]["pin"], "mirror/west");
+    west.refused(11, ["audit"]);
+    west.refused(11, ["log", "tail"]);
+    assert!(ok(&west, "why /first").contains("this cluster is a mirror"));
     for verb in ["pause", "resume", "run", "delete"] {
         for system in [&east, &west] {
             let said = system.refused(11, ["repl", verb, "west"]);

@@ -81,7 +81,9 @@ async fn period(call: &Call, cluster: &Cluster, query: &Query) -> Outcome<Range<
         Err(refusal) => return Err(refusal.into()),
     };
     let denied = |refusal| Failure::for_administrators("audit changes", refusal);
-    let first = log.history().await.map_err(denied)?.trim_lsn.max(floor + 1);
+    let history = log.history().await.map_err(denied)?;
+    crate::commands::log::check_not_mirror(&history)?;
+    let first = history.trim_lsn.max(floor + 1);
     if before + 1 < first {
         let begin = fs.resolve(When::Lsn(first.min(last))).await.ok();
         let time = begin.map(|begin| format!(", {}", calendar::format(begin.log_time_us)));

@@ -163,6 +163,7 @@ fn is_served(seen: &status::Seen) -> bool {
     seen.is_led()
         && answers.any(|answer| {
             answer.is_primary()
+                || answer.mirror.as_ref().is_some_and(|report| report.lsn > 0)
                 || answer.shard_role() == Some(ShardRole::Replica) && answer.halted.is_empty()
         })
 }
@@ -235,6 +236,16 @@ async fn shard_of(place: &ResolvedAddress, status: &Status) -> Outcome<u64> {
 
 /// Returns the materializer that plans for a shard: its own primary, or else that of the cluster.
 fn owner(status: &Status, shard: u64) -> (String, Value) {
+    if let Some(report) = status::mirror::report(status) {
+        let line = format!(
+            "this cluster is a mirror, and has its source up to lsn {}",
+            report.lsn
+        );
+        return (
+            line,
+            json!({ "shard": shard, "applied_lsn": report.lsn, "why": null }),
+        );
+    }
     let end = status.sequencer.next_lsn;
     let mut answers = status
         .materializers
