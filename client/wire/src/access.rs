@@ -65,6 +65,12 @@ impl v1::User {
     }
 }
 
+impl v1::AccessKey {
+    pub fn has_expired(&self, now_us: u64) -> bool {
+        self.expires_us != 0 && self.expires_us <= now_us
+    }
+}
+
 impl v1::CreateKey {
     /// Returns when the drawn key expires, by the clock of the sequencer; 0 if it never does.
     pub fn expires_us(&self) -> u64 {

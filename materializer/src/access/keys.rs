@@ -62,9 +62,10 @@ impl Draft<'_> {
             return Err(refusal.advice("`dfsctl key list` shows the ids"));
         };
         let proof = caller.verified().map(|verified| &verified.proof);
+        let is_spare = |it: &v1::AccessKey| it.id != id && !it.has_expired(self.asking.now_us);
         let locks_out = self.table.security() == v1::Security::Required
             && self.is_last_administrator(key.uid)
-            && self.keys_of(key.uid).count() == 1
+            && !self.keys_of(key.uid).any(is_spare)
             && !matches!(proof, Some(Proof::Certificate { .. }));
         if locks_out {
             let why = "it is the last key of the last enabled administrator";

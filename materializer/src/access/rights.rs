@@ -165,8 +165,7 @@ pub(crate) fn revealed<'a>(
     require_gateway(table, caller, what)?;
     let is_usable = |key: &&v1::AccessKey| {
         let mut users = table.users.iter();
-        (key.expires_us == 0 || now_us < key.expires_us)
-            && users.any(|user| user.uid == key.uid && !user.is_disabled)
+        !key.has_expired(now_us) && users.any(|user| user.uid == key.uid && !user.is_disabled)
     };
     let key = table.keys.iter().find(|key| key.id == id);
     let why = "no key with this id can be used";

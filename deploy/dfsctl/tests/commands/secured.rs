@@ -1,6 +1,6 @@
 //! Follows `deploy/docs/security.md` with real processes: turns security on under load, and founds a cluster with TLS.
 use crate::nodes::{Serving, free_address};
-use crate::system::{Ended, System, local_tree, pause};
+use crate::system::{Ended, System, local_tree, pause, until};
 use serde_json::Value;
 use std::process::Stdio;
 use std::sync::mpsc::{TrySendError, sync_channel};
@@ -223,4 +223,24 @@ fn a_certificate_in_a_variable_has_priority_and_secrets_of_keys_appear_nowhere()
     let ended = whoami.output().expect("it runs");
     assert!(ended.stdout.starts_with(b"alice "), "{ended:?}");
     assert_secrets_appear_nowhere(&system, turned_on);
+}
+
+#[test]
+fn keys_that_have_ended_do_not_lock_the_administrator_out() {
+    let system = System::up();
+    for line in [
+        "security on",
+        "security off",
+        "user revoke admin -y",
+        "security on",
+        "security require",
+    ] {
+        system.ok(line.split(' '));
+    }
+    let working = system.ok(["key", "list", "-o", "name"]);
+    system.ok(["key", "create", "admin", "--lifetime", "1s"]);
+    until("has the second key expired", || {
+        let deleted = system.run(["key", "delete", working.trim(), "--dry-run"]);
+        deleted.stderr.contains("it is the last key").then_some(())
+    });
 }

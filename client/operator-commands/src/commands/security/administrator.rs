@@ -65,6 +65,21 @@ impl Operator {
         self.saved.signs_in_with().is_some()
     }
 
+    /// While security is off, nobody checks the key of the profile. It may have been deleted, or have expired.
+    pub(super) async fn forget_ended_key(&mut self, call: &Call) -> Outcome {
+        let Some(id) = &self.saved.access_key else {
+            return Ok(());
+        };
+        let access = self.open(call).await?.access().await?;
+        let is_valid = |key: &v1::AccessKey| key.id == *id && !key.has_expired(call.env.wall_us());
+        if !access.keys.iter().any(is_valid) {
+            for profile in [&mut self.saved, &mut self.used] {
+                (profile.access_key, profile.secret_key) = (None, None);
+            }
+        }
+        Ok(())
+    }
+
     /// Writes the CA of this member beside the profiles, unless the profile has one.
     pub(super) fn trust(&mut self, call: &Call, member: &v1::CertificateState) -> Outcome {
         if self.saved.tls.ca.is_none() {

@@ -35,6 +35,9 @@ pub(super) async fn run(call: &Call, user: &str, flags: OperatorFlags) -> Outcom
         member.service.reconnect().await?;
     }
     operator.trust(call, &founded)?;
+    if members.newest()?.security() == Security::Off {
+        Box::pin(operator.forget_ended_key(call)).await?;
+    }
     let needs_key = !operator.has_credentials() && !members.newest()?.caller_has_signed_in;
     let fs = operator.open(call).await?;
     let user = needs_key.then_some(user);
