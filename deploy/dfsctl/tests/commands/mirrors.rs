@@ -269,12 +269,26 @@ fn a_mirror_of_a_secured_source_is_only_for_administrators() {
         command.output().expect("it runs").status.code()
     };
     assert_eq!(as_bob("ls /"), Some(0));
+    // In the source, alice has the number of bob.
+    ok(&west, "cert issue bob");
+    let with_certificate = |file: &str, line: &str| {
+        let mut command = west.command(line.split(' '));
+        command.env("DFSCTL_CERTIFICATE", file);
+        command.env("DFSCTL_CA", "dev/security/ca.pem");
+        command.output().expect("it runs").status.code()
+    };
+    assert_eq!(with_certificate("bob.pem", "ls /"), Some(0));
     ok(&west, &create(&admin));
     follows(&west, first);
     assert_has(&west, "first");
     for line in ["ls /", "cat /first", "repl promote west -y --force"] {
         assert_eq!(as_bob(line), Some(5), "{line}");
     }
+
+    assert_eq!(
+        with_certificate("dev/security/member.pem", "cat /first"),
+        Some(0)
+    );
 
     ok(&west, "repl promote west -y --force");
     std::fs::remove_file(west.path("config.toml")).expect("its key is of no use");
@@ -285,6 +299,7 @@ fn a_mirror_of_a_secured_source_is_only_for_administrators() {
     assert_has(&west, "first");
     assert!(ok(&west, "user list").contains("alice"));
     assert_eq!(as_bob("ls /"), Some(5));
+    assert_eq!(with_certificate("bob.pem", "ls /"), Some(5));
 }
 
 #[test]
