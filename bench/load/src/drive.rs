@@ -30,6 +30,8 @@ pub struct Measured {
     pub seconds: f64,
     /// The CPU time of this process (user + system) during the loop, in seconds.
     pub cpu_seconds: f64,
+    /// The time during the loop for which the host has paused the cores of this virtual machine, summed over all cores.
+    pub stolen_seconds: f64,
     /// µs from due to done.
     pub latencies: Histogram<u64>,
 }
@@ -144,7 +146,7 @@ async fn run(
     workers: u64,
     pace: Pace,
 ) -> Result<Measured> {
-    let cpu_before = cpu_seconds();
+    let (cpu_before, stolen_before) = (cpu_seconds(), stolen_seconds());
     let next = Arc::new(AtomicU64::new(0));
     let tasks: Vec<_> = (0..workers)
         .map(|id| {
@@ -176,6 +178,7 @@ async fn run(
         first_error: all.first_error,
         seconds: (env.now() - pace.first).as_secs_f64(),
         cpu_seconds: cpu_seconds() - cpu_before,
+        stolen_seconds: stolen_seconds() - stolen_before,
         latencies: all.latencies,
     })
 }
@@ -232,4 +235,14 @@ pub(crate) async fn cpu_until_quiet(env: &Env, longest: Duration) -> f64 {
 pub fn cpu_seconds() -> f64 {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
+}
+
+/// Returns the column `steal` of `/proc/stat` in seconds; 0 if there is none.
+fn stolen_seconds() -> f64 {
+    let text = std::fs::read_to_string("/proc/stat").unwrap_or_default();
+    let ticks = text
+        .split_whitespace()
+        .nth(8)
+        .and_then(|it| it.parse().ok());
+    ticks.unwrap_or(0.0) / rustix::param::clock_ticks_per_second() as f64
 }

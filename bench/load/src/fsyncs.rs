@@ -169,6 +169,7 @@ mod tests {
             p99_us: p50_us,
             max_us: p50_us,
             cpu_us_per_operation: 1.0,
+            stolen_ms_per_second: 0.0,
             mb_per_second: None,
         }
     }

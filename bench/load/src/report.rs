@@ -3,6 +3,9 @@ use crate::drive::Measured;
 use crate::raw::RawDisk;
 use serde::Serialize;
 
+/// Pauses for a hundredth of the time can decide the 99th percentile.
+const STOLEN_SHOWN_MS: f64 = 10.0;
+
 /// A figure of a run.
 #[derive(Clone, Debug, Serialize)]
 pub struct Figure {
@@ -21,6 +24,8 @@ pub struct Figure {
     pub max_us: u64,
     /// The CPU time of this process: the client, and all roles if they run in it.
     pub cpu_us_per_operation: f64,
+    /// See [`Measured::stolen_seconds`].
+    pub stolen_ms_per_second: f64,
     /// The payload moved in a second, in MB (10⁶), for figures about bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mb_per_second: Option<f64>,
@@ -79,6 +84,7 @@ impl Figure {
             p99_us: measured.latency_us(0.99),
             max_us: measured.latencies.max(),
             cpu_us_per_operation: measured.cpu_us_per_operation(),
+            stolen_ms_per_second: measured.stolen_seconds * 1e3 / measured.seconds,
             mb_per_second: bytes_per_operation.map(|bytes| per_second * bytes as f64 / 1e6),
         }
     }
@@ -94,8 +100,12 @@ impl Figure {
         } else {
             String::new()
         };
+        let stolen = match self.stolen_ms_per_second {
+            ms if ms >= STOLEN_SHOWN_MS => format!("  paused by the host {ms:.0} ms/s"),
+            _ => String::new(),
+        };
         format!(
-            "{:28} {:>6} {:>4} in flight {rate}  p50 {:>8} µs  p99 {:>8} µs  cpu {:>8.1} µs/op{errors}",
+            "{:28} {:>6} {:>4} in flight {rate}  p50 {:>8} µs  p99 {:>8} µs  cpu {:>8.1} µs/op{stolen}{errors}",
             self.name,
             self.r#loop,
             self.in_flight,
