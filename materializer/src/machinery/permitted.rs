@@ -197,19 +197,23 @@ async fn check_today(
     };
     let today = seen.today();
     let file = follow(hub, &today, then).await;
-    let is_untraced = match &file {
-        Ok(file) => file.is_none(),
-        Err(refusal) => refusal.code() == Code::Trimmed,
-    };
-    // FOLD-K7: a snapshot outlives the records through which the file could be followed.
-    if is_untraced {
+    let is_trimmed = file.as_ref().is_err_and(|it| it.code() == Code::Trimmed);
+    // FOLD-K7: a state may outlive the records through which the file could be followed.
+    if is_trimmed || matches!(file, Ok(None)) {
         let (tree, own) = (path.tree, entry.clone());
-        let is_kept = decide(hub, seen, user, move |at, _| {
-            permit::is_in_snapshot(at, tree, &own)
+        let is_kept = decide(hub, seen, user, move |at, who| {
+            Ok(permit::is_in_snapshot(at, tree, &own)?
+                || (is_trimmed && permit::could_pin(at, who, tree, &own)?))
         });
         if is_kept.await? {
             return Ok(());
         }
+    }
+    if is_trimmed {
+        let what = format!("cannot read {}", crate::state::walk::show(&path));
+        let why = "it was renamed or removed in a part of the log that is gone, so its present permissions are not known";
+        let advice = "Ask the owner of its directory, or an administrator";
+        return Err(Refusal::new(Code::Denied, what, why).advice(advice));
     }
     let file = file?;
     let checked = decide(hub, &today, user, move |head, who| {

@@ -115,9 +115,9 @@ impl Version {
 
     /// Returns its place among the versions of its key. Inodes and versions are counted together.
     pub(crate) fn order(&self) -> u64 {
-        match self.info.version {
-            0 => !self.spot.inode(),
-            version => !version,
+        match (self.info.version, self.info.null_number) {
+            (0, 0) => !self.spot.inode(),
+            (0, number) | (number, _) => !number,
         }
     }
 

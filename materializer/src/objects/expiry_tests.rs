@@ -1,7 +1,8 @@
 //! Tests that an expiry ends only what a lifecycle rule has judged (FOLD-O4), and only as the owner may (FOLD-O6).
 use super::tests::{Rig, request};
-use crate::alone::{inline, make, path, put};
+use crate::alone::{Alone, inline, make, path, put};
 use crate::permit::tests::commands::{change, gate, user};
+use crate::plan::quota_tests::quota;
 use dfs_rpc::caller::Caller;
 use dfs_wire::objects::{ENABLED, LIFECYCLE, SUSPENDED};
 use dfs_wire::v1::Expiry;
@@ -188,4 +189,21 @@ fn a_gateway_deletes_what_the_owner_of_the_bucket_may_delete() {
     assert_eq!(expire(&mut rig, "k", own.clone()), Err(Code::Denied));
     rig.alone.caller = gateway;
     assert_eq!(expire(&mut rig, "k", own), Ok(()));
+}
+
+/// FOLD-Q5
+#[test]
+fn a_bucket_at_its_quota_is_emptied() {
+    let mut alone = Alone::in_format(dfs_wire::format::FORMAT);
+    alone.act(make("/b")).unwrap();
+    alone.act(quota("/b", 100, 1)).unwrap();
+    let mut rig = Rig { alone };
+    set_rules(&mut rig, "rules");
+    rig.set_versioning(ENABLED);
+    rig.put("k", "1");
+    let by_user = request("k", Change::Delete(v1::DeleteObject::default()));
+    assert_eq!(rig.change(by_user).map(drop), Err(Code::NoSpace));
+    let current = judged(&rig, "k", 0, Expiry::Current);
+    assert_eq!(expire(&mut rig, "k", current), Ok(()));
+    assert!(rig.alone.stat("/b/k").is_err());
 }

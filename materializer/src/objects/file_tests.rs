@@ -1,6 +1,6 @@
 //! Tests the versions of keys whose files are changed through other interfaces (FOLD-O4).
 use super::tests::Rig;
-use crate::alone::{inline, path, put};
+use crate::alone::{inline, make, path, put};
 use dfs_wire::objects::{ENABLED, SUSPENDED};
 use dfs_wire::v1;
 use dfs_wire::v1::mutate::Op;
@@ -134,4 +134,28 @@ fn a_removed_file_shows_as_a_delete_marker() {
     assert!(!rig.delete("k", Some(marker)).is_delete_marker);
     assert_eq!(versions(&rig), [(0, 1)]);
     assert_eq!(rig.alone.stat("/b/k").unwrap().size, 1);
+}
+
+#[test]
+fn new_versions_follow_those_that_were_copied_from_another_cluster() {
+    for (copied, has_current) in [(5000u64, true), (5000, false), (3 << 48, true)] {
+        let mut rig = Rig::new();
+        rig.set_versioning(ENABLED);
+        rig.alone.act(make("/b/.s3/versions")).unwrap();
+        write(
+            &mut rig,
+            &format!("/b/.s3/versions/k!{:016x}", !copied),
+            b"1",
+        );
+        match has_current {
+            true => write(&mut rig, "/b/k", b"22"),
+            false => rig.put("k", "22"),
+        };
+        rig.put("k", "333");
+        let deleted = rig.put("k", "4444");
+        rig.delete("k", Some(deleted));
+        let sizes: Vec<u64> = versions(&rig).iter().map(|it| it.1).collect();
+        assert_eq!(sizes, [3, 2, 1]);
+        assert!(rig.put("k", "4444") > deleted);
+    }
 }

@@ -19,7 +19,7 @@ mod lock_tests;
 #[cfg(test)]
 mod model_tests;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub(crate) use bucket::{Bucket, Entries, Spot, Version};
 pub(crate) use reads::{read, read_by, reads_few_rows};

@@ -14,8 +14,8 @@ use dfs_wire::v1::put_object::Source;
 use dfs_wire::{Code, format, v1};
 
 /// A cluster with the bucket `/b`.
-pub(super) struct Rig {
-    pub(super) alone: Alone,
+pub(crate) struct Rig {
+    pub(crate) alone: Alone,
 }
 
 fn code(unplanned: Unplanned) -> Code {
@@ -25,7 +25,7 @@ fn code(unplanned: Unplanned) -> Code {
     }
 }
 
-pub(super) fn request(key: &str, change: Change) -> v1::ChangeObject {
+pub(crate) fn request(key: &str, change: Change) -> v1::ChangeObject {
     v1::ChangeObject {
         bucket: path("/b"),
         key: key.to_owned(),
@@ -47,7 +47,7 @@ fn putting(key: &str, text: &str) -> v1::ChangeObject {
 }
 
 impl Rig {
-    pub(super) fn new() -> Rig {
+    pub(crate) fn new() -> Rig {
         let mut alone = Alone::in_format(format::OBJECTS);
         alone.act(make("/b")).unwrap();
         Rig { alone }
@@ -62,11 +62,11 @@ impl Rig {
         Ok(done)
     }
 
-    pub(super) fn put(&mut self, key: &str, text: &str) -> u64 {
+    pub(crate) fn put(&mut self, key: &str, text: &str) -> u64 {
         self.change(putting(key, text)).unwrap().number
     }
 
-    pub(super) fn delete(&mut self, key: &str, version: Option<u64>) -> ObjectDone {
+    pub(crate) fn delete(&mut self, key: &str, version: Option<u64>) -> ObjectDone {
         let delete = Change::Delete(v1::DeleteObject {
             version,
             bypasses_governance: false,
@@ -74,7 +74,7 @@ impl Rig {
         self.change(request(key, delete)).unwrap()
     }
 
-    pub(super) fn set_versioning(&mut self, word: &'static str) {
+    pub(crate) fn set_versioning(&mut self, word: &'static str) {
         let set = v1::SetXattr {
             path: path("/b"),
             set: vec![v1::Xattr {

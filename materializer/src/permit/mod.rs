@@ -40,7 +40,7 @@ pub(crate) use changes::{Permitted, change};
 pub(crate) use explain::explain;
 pub(crate) use machines::check_machine;
 pub(crate) use objects::Rights;
-pub(crate) use pins::{is_in_snapshot, visible_pin};
+pub(crate) use pins::{could_pin, is_in_snapshot, visible_pin};
 pub(crate) use reads::{Looked, check_moved, check_test_lock, followed, list, stat};
 pub(crate) use requests::{check_role, foreign_session, has_default_owner, own_by_default};
 pub(crate) use watches::{hide_names, may_watch};

@@ -1,4 +1,5 @@
 //! Decides how much of a pin a user may see, and which files it keeps readable (FOLD-K7).
+use super::bits::Node;
 use super::reads;
 use super::who::Who;
 use crate::read::{self, At};
@@ -68,6 +69,25 @@ pub(crate) fn is_in_snapshot(at: At<'_>, tree: u64, file: &v1::Entry) -> Result<
         let top = read::stat(at, &path_of(pin), false);
         top.is_ok_and(|top| way.contains(&top.inode))
     }))
+}
+
+/// Returns whether the user owned a directory above a file of the past, and still does. Such a user could pin it.
+pub(crate) fn could_pin(
+    at: At<'_>,
+    who: Who<'_>,
+    tree: u64,
+    file: &v1::Entry,
+) -> Result<bool, Refusal> {
+    for directory in walk::above(&at, tree, file.parent)?.unwrap_or_default() {
+        let is_own = |state: At<'_>| -> Result<bool, Refusal> {
+            let entry = walk::entry_of(&state, tree, directory)?.map(|row| row.value);
+            Ok(entry.is_some_and(|it| it.inode == directory && who.owns(Node::from(&it))))
+        };
+        if is_own(at)? && is_own(At::head(at.snapshot))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn path_of(pin: &v1::NamedPin) -> v1::Path {

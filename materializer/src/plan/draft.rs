@@ -40,7 +40,7 @@ pub(crate) struct Exempt {
     pub(crate) sets_lock: bool,
     /// Its splices store the same bytes in another place.
     pub(crate) keeps_bytes: bool,
-    /// It deletes a version, for which it may have to make directories, or it joins parts that are removed afterwards.
+    /// It deletes or expires a version, for which it may have to make entries, or it joins parts that are removed afterwards.
     pub(crate) frees_room: bool,
 }
 

@@ -27,7 +27,7 @@ mod pins_tests;
 #[cfg(test)]
 mod posix_tests;
 #[cfg(test)]
-mod quota_tests;
+pub(crate) mod quota_tests;
 #[cfg(test)]
 mod ranges_tests;
 #[cfg(test)]

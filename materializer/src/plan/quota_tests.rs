@@ -16,7 +16,7 @@ fn change(at: &str, change: Change) -> Op {
     Op::ChangeRules(Box::new(v1::ChangeRules { path, change }))
 }
 
-pub(super) fn quota(at: &str, bytes_max: u64, entries_max: u64) -> Op {
+pub(crate) fn quota(at: &str, bytes_max: u64, entries_max: u64) -> Op {
     let quota = v1::QuotaChange {
         bytes_max: Some(bytes_max),
         entries_max: Some(entries_max),

@@ -38,7 +38,7 @@ fn with_file(format: u32, bytes: &[u8]) -> Alone {
 }
 
 /// Returns a write of this content into `f`. Without an offset, it appends.
-fn written(alone: &Alone, offset: Option<u64>, content: v1::Content) -> v1::WriteRanges {
+pub(super) fn written(alone: &Alone, offset: Option<u64>, content: v1::Content) -> v1::WriteRanges {
     let range = v1::WrittenRange {
         offset,
         length: content.size,
@@ -64,7 +64,7 @@ fn write(alone: &mut Alone, offset: Option<u64>, bytes: &[u8]) -> Result<u64, Un
 }
 
 /// Returns the request that moves the present patches of `f` to an extent.
-fn settling(alone: &Alone, counter: u64) -> v1::WriteRanges {
+pub(super) fn settling(alone: &Alone, counter: u64) -> v1::WriteRanges {
     let moved = content(alone).patches().to_vec();
     let bytes: Vec<u8> = moved.iter().flat_map(|it| it.data.to_vec()).collect();
     v1::WriteRanges {

@@ -1,4 +1,7 @@
 //! Tests undo and restore with a real fold (FOLD-U1 to U9).
+mod objects;
+mod settled;
+
 use super::pins_tests::create;
 use super::quota_tests::quota;
 use super::reap::{self, ENTRIES_PER_RECORD, Reaping};
@@ -12,7 +15,6 @@ use crate::state::swept::Sweep;
 use crate::state::{Kept, undone};
 use dfs_wire::contents::patched;
 use dfs_wire::format::{FORMAT, UNDO};
-use dfs_wire::objects::{ENABLED, VERSIONING};
 use dfs_wire::pins::{HISTORY_ATTRIBUTE, HISTORY_OFF};
 use dfs_wire::v1::UndoOutcome::{self, Already, Changed, Denied, Undone};
 use dfs_wire::v1::mutate::Op;
@@ -625,36 +627,4 @@ fn a_tree_comes_back_only_if_it_fits_the_quota() {
     assert_eq!(refusal.state_cause(), v1::StateCause::QuotaExceeded);
     rig.alone.act(quota("", 8, 10)).unwrap();
     assert_eq!(rig.send(&steps), [Undone]);
-}
-
-/// FOLD-Q8
-#[test]
-fn a_locked_object_is_not_removed_by_an_undo() {
-    let mut rig = Rig::new("mkdir /b");
-    let (name, value) = (VERSIONING.into(), ENABLED.into());
-    let versions = v1::SetXattr {
-        path: path("/b"),
-        set: vec![v1::Xattr { name, value }],
-        remove: Vec::new(),
-    };
-    let rule = v1::LockRule {
-        mode: v1::RetentionMode::Governance.into(),
-        days: 1,
-        years: 0,
-    };
-    let rules = v1::ChangeRules {
-        path: path("/b"),
-        change: Some(v1::change_rules::Change::LockRule(rule)),
-    };
-    let object = v1::ChangeObject {
-        bucket: path("/b"),
-        key: "k".to_owned(),
-        change: Some(v1::change_object::Change::Put(v1::PutObject::default())),
-        ..v1::ChangeObject::default()
-    };
-    rig.act(Op::SetXattr(versions)).unwrap();
-    rig.alone.act(Op::ChangeRules(Box::new(rules))).unwrap();
-    let lsn = rig.alone.act(Op::ChangeObject(Box::new(object))).unwrap();
-    assert_eq!(rig.undo(lsn..lsn + 1), [Denied]);
-    assert!(rig.alone.stat("/b/k").is_ok());
 }

@@ -1,7 +1,7 @@
 //! Turns changes into their inverses, from their records and from the versions before and after them. The planner
 //! then needs only the present state (FOLD-U3, FOLD-P5).
 use super::feed::changes::{self, Change, Spot};
-use super::undo::Window;
+use super::undo::{Window, left_entries};
 use super::version::{Name, Version, directory_at};
 use super::{At, Logged};
 use crate::state::values::EntryValue;
@@ -148,6 +148,7 @@ fn step_of(snapshot: &Snapshot, logged: &Logged, change: &Change<'_>) -> Result<
         },
         (FeedAction::Remove, Some(at), _) => {
             let mut old = Version::read(before, at.clone())?.with_bytes(before)?;
+            old.has_entries = old.has_entries && left_entries(after, change)?;
             if old.entry.links <= 1 {
                 old = old.compared_with(head, &Name::of_inode(at.tree, change.inode))?;
             }

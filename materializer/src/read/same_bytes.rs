@@ -5,12 +5,15 @@
 use super::At;
 use super::version::{Name, Version};
 use crate::state::content::{self, EXTENTS_PER_RECORD, Wanted, is_in_extents};
+use crate::state::floor;
 use crate::state::rows::Row;
 use crate::state::values::EntryValue;
 use crate::state::walk::{Names, store_failed};
 use crate::view::ViewError;
 use dfs_wire::contents::{divide, extents_in};
+use dfs_wire::crc32c::crc32c;
 use dfs_wire::{Refusal, v1};
+use std::ops::Range;
 
 /// The result of comparing chunk rows, which is too much work for a plan (FOLD-P5). It holds for one version of one file.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +29,13 @@ impl Version {
     /// Returns whether a present entry of a tree has the bytes of this version. `None`: only its chunk rows can show it,
     /// and it has changed since [`Version::compared_with`].
     pub(crate) fn has_bytes_of(&self, tree: u64, present: &Row<EntryValue>) -> Option<bool> {
+        match (self.is_stored_like(tree, present), &self.settled) {
+            (Some(false), Some(settled)) => settled.is_stored_like(tree, present),
+            (is_same, _) => is_same,
+        }
+    }
+
+    fn is_stored_like(&self, tree: u64, present: &Row<EntryValue>) -> Option<bool> {
         let (one, other) = (&self.entry, &present.value);
         if sum_of(one) != sum_of(other) {
             return Some(false);
@@ -74,14 +84,84 @@ impl Version {
 
     /// Compares the chunk rows with those of the entry at this name, if nothing else shows whether the bytes are the same.
     pub(crate) fn compared_with(mut self, head: At<'_>, at: &Name) -> Result<Version, Refusal> {
-        if is_in_extents(&self.entry)
-            && let Some(present) = head.entry(at.tree, at.parent, &at.name)?
-            && self.has_bytes_of(at.tree, &present).is_none()
-        {
-            let compared = self.compare(head, at.tree, &present);
-            self.compared = Some(compared.map_err(store_failed)?);
+        if !is_in_extents(&self.entry) {
+            return Ok(self);
+        }
+        let Some(present) = head.entry(at.tree, at.parent, &at.name)? else {
+            return Ok(self);
+        };
+        match self.has_bytes_of(at.tree, &present) {
+            None => {
+                let compared = self.compare(head, at.tree, &present);
+                self.compared = Some(compared.map_err(store_failed)?);
+            }
+            Some(false) if sum_of(&self.entry) == sum_of(&present.value) => {
+                if let Some(settled) = self.after_settling(head, at)? {
+                    self.settled = Some(Box::new(settled.compared_with(head, at)?));
+                }
+            }
+            Some(_) => {}
         }
         Ok(self)
+    }
+
+    /// A restore can always write the bytes again, so it does not rely on the checksum of moved patches.
+    pub(crate) fn without_settled(self) -> Version {
+        Version {
+            settled: None,
+            ..self
+        }
+    }
+
+    /// Returns the version that a later record has made by only moving the patches to extents, as a mount does at
+    /// `close` (FOLD-W6). That record keeps the time, the checksum, and the places of all other bytes.
+    fn after_settling(&self, head: At<'_>, at: &Name) -> Result<Option<Version>, Refusal> {
+        let patches = patches_of(&self.entry);
+        if patches.is_empty() {
+            return Ok(None);
+        }
+        let row_at = |lsn| -> Result<_, Refusal> {
+            let row = At::unchecked(head.snapshot, lsn).entry(at.tree, at.parent, &at.name)?;
+            Ok(row.filter(|it| it.value.inode == self.entry.inode))
+        };
+        let unsettled_at = |lsn| -> Result<_, Refusal> {
+            Ok(row_at(lsn)?.filter(|it| it.value.content == self.entry.content))
+        };
+        let (mut last, mut next) = (
+            self.lsn.max(floor(head.snapshot).map_err(store_failed)?),
+            head.lsn,
+        );
+        while last + 1 < next {
+            let middle = last.midpoint(next);
+            match unsettled_at(middle)? {
+                Some(_) => last = middle,
+                None => next = middle,
+            }
+        }
+        let (Some(before), Some(after)) = (unsettled_at(last)?, row_at(next)?) else {
+            return Ok(None);
+        };
+        let is_kept =
+            (before.value.attr, sum_of(&before.value)) == (after.value.attr, sum_of(&after.value));
+        if !is_kept || !is_in_extents(&after.value) || !patches_of(&after.value).is_empty() {
+            return Ok(None);
+        }
+        let state = At::unchecked(head.snapshot, next);
+        if !has_extent_of(state, at.tree, &after.value, patches).map_err(store_failed)? {
+            return Ok(None);
+        }
+        let starts = patches.iter().map(|it| it.range().end);
+        let ends = patches
+            .iter()
+            .map(|it| it.offset)
+            .chain([sum_of(&self.entry).0]);
+        for (start, end) in std::iter::once(0).chain(starts).zip(ends) {
+            let between = self.compare_range(state, at.tree, &after, start..end);
+            if !between.map_err(store_failed)?.is_same {
+                return Ok(None);
+            }
+        }
+        Version::read(state, at.clone()).map(Some)
     }
 
     /// Returns whether the entry that has this name in any state has the bytes of this version.
@@ -91,6 +171,7 @@ impl Version {
         };
         let plain = Version {
             compared: None,
+            settled: None,
             ..self.clone()
         };
         match plain.has_bytes_of(at.tree, &row) {
@@ -102,20 +183,31 @@ impl Version {
         }
     }
 
-    /// Has one part of each file in memory. Both have the same size.
+    /// Both files have the same size.
     fn compare(
         &self,
         state: At<'_>,
         tree: u64,
         present: &Row<EntryValue>,
     ) -> Result<Compared, ViewError> {
-        let size = self.entry.content.as_ref().map_or(0, |it| it.size);
+        self.compare_range(state, tree, present, 0..sum_of(&self.entry).0)
+    }
+
+    /// Has one part of each file in memory.
+    fn compare_range(
+        &self,
+        state: At<'_>,
+        tree: u64,
+        present: &Row<EntryValue>,
+        range: Range<u64>,
+    ) -> Result<Compared, ViewError> {
         let lsn = Some(state.lsn).filter(|lsn| *lsn < state.snapshot.stamp.lsn);
-        let (mut offset, mut is_same, mut extents) = (0, true, 0);
-        while is_same && offset < size {
+        let (mut offset, mut is_same, mut extents) = (range.start, true, 0);
+        while is_same && offset < range.end {
             let one = extents_from(state, self.at.tree, &self.entry, Some(self.lsn), offset)?;
             let other = extents_from(state, tree, &present.value, lsn, offset)?;
             let length = content::length(&one).min(content::length(&other));
+            let length = length.min(range.end - offset);
             let shared = |all: &[v1::ExtentRef]| origins(&extents_in(all, 0..length));
             is_same = length > 0 && shared(&one) == shared(&other);
             offset += length;
@@ -134,6 +226,31 @@ impl Version {
 pub(crate) fn sum_of(entry: &EntryValue) -> (u64, u32) {
     let content = entry.content.as_ref();
     content.map_or((0, 0), |content| (content.size, content.crc32c))
+}
+
+fn patches_of(entry: &EntryValue) -> &[v1::Patch] {
+    entry.content.as_ref().map_or(&[], v1::Content::patches)
+}
+
+/// Returns whether the ranges of the patches lie in an extent that has their bytes and no others.
+fn has_extent_of(
+    state: At<'_>,
+    tree: u64,
+    file: &EntryValue,
+    patches: &[v1::Patch],
+) -> Result<bool, ViewError> {
+    let mut references = Vec::new();
+    for patch in patches {
+        let from = extents_from(state, tree, file, Some(state.lsn), patch.offset)?;
+        references.extend(extents_in(&from, 0..patch.data.len() as u64));
+    }
+    let bytes: Vec<u8> = patches
+        .iter()
+        .flat_map(|it| it.data.iter().copied())
+        .collect();
+    let expected = (bytes.len() as u32, crc32c(&bytes));
+    let has_them = |it: &v1::ExtentRef| (it.content_length(), it.content_crc32c()) == expected;
+    Ok(origins(&references).len() == 1 && references.iter().all(has_them))
 }
 
 fn extents_from(

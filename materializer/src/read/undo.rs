@@ -274,6 +274,12 @@ impl UndoQuery {
     }
 }
 
+/// Returns false if a directory was empty at its removal. The same record may have emptied it (FOLD-O2), so only the state
+/// `after` that record shows this.
+pub(super) fn left_entries(after: At<'_>, removal: &Change<'_>) -> Result<bool, Refusal> {
+    Ok(after.place_row(removal.tree, removal.inode)?.is_some())
+}
+
 /// Returns the LSN before the removal of a directory, if the present state may no longer have its entries (FOLD-U9).
 fn before_collection(
     snapshot: &Snapshot,
@@ -281,6 +287,9 @@ fn before_collection(
     change: &Change<'_>,
 ) -> Result<Option<u64>, Refusal> {
     if change.action != FeedAction::Remove || change.kind != Some(v1::Kind::Directory as i32) {
+        return Ok(None);
+    }
+    if !left_entries(At::lsn(snapshot, lsn)?, change)? {
         return Ok(None);
     }
     let own = directory_at(At::lsn(snapshot, lsn - 1)?, change.tree, change.inode)?;

@@ -65,6 +65,8 @@ pub(crate) struct Version {
     pub(crate) has_entries: bool,
     pub(crate) bytes: OldBytes,
     pub(super) compared: Option<Compared>,
+    /// The same bytes after their patches have moved to extents, if a comparison has needed them.
+    pub(super) settled: Option<Box<Version>>,
 }
 
 /// The bytes of a version, as far as they were read.
@@ -114,6 +116,7 @@ impl Version {
             has_entries,
             bytes: OldBytes::Unread,
             compared: None,
+            settled: None,
         })
     }
 
@@ -237,7 +240,11 @@ impl Version {
             OldBytes::Range { content, .. } => content.encoded_len(),
             _ => 0,
         };
-        weight_of(&self.entry) + range + self.compared.map_or(0, |it| it.extents)
+        let settled = self
+            .settled
+            .as_ref()
+            .map_or(0, |it| it.weight() + it.entry.chunked_extents as usize);
+        weight_of(&self.entry) + range + settled + self.compared.map_or(0, |it| it.extents)
     }
 }
 

@@ -38,8 +38,12 @@ impl State {
 
     /// Returns its mode of security.
     pub fn security(&self) -> Result<v1::Security, Refusal> {
-        let table = state::access::table(&self.snapshot).map_err(store_failed)?;
-        Ok(table.security())
+        Ok(self.access()?.security())
+    }
+
+    /// Returns its table of users.
+    pub fn access(&self) -> Result<v1::Access, Refusal> {
+        state::access::table(&self.snapshot).map_err(store_failed)
     }
 
     /// Returns its snapshots and branches.

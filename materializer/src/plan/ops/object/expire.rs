@@ -136,6 +136,8 @@ pub(super) fn expire(
     };
     let owner = edit.bucket.root.attr();
     (edit.uid, edit.gid) = (owner.uid, owner.gid);
+    // FOLD-Q5: an object must get a delete marker before its version can expire.
+    edit.draft.exempt.frees_room = true;
     match (expire.expiry(), edit.bucket.versioning()) {
         (Expiry::Upload, _) => uploads::abort(edit, expire.judged.unwrap_or_default().number),
         (Expiry::Current, Versioning::Off) => versions::delete(edit, op, Some(found.info.version)),

@@ -10,6 +10,11 @@ use dfs_wire::v1::Versioning;
 use dfs_wire::v1::put_object::Source;
 use dfs_wire::{Code, v1};
 
+/// All ids are below this. So a number stays unique if a multiple of it is added.
+const ID_SPAN: u64 = dfs_wire::shards::id_base(1);
+/// No cluster gives such numbers, and higher ones stand for implied markers.
+const NUMBER_MAX: u64 = 1 << 61;
+
 /// The entries that a new version of a key ends.
 struct Standing {
     at_path: Option<Version>,
@@ -44,43 +49,67 @@ impl Standing {
         self.at_path.as_ref().or(self.hidden.as_ref())
     }
 
-    /// Ends them, and returns the number of the new version.
-    fn end(&self, edit: &mut Edit<'_, '_>) -> Result<u64, Unplanned> {
+    /// Ends them, and returns an info that has only the numbers of the new version.
+    fn end(&self, edit: &mut Edit<'_, '_>) -> Result<v1::ObjectInfo, Unplanned> {
         let versioning = edit.bucket.versioning();
         if let Some(null) = &self.null {
             edit.remove_version(null)?;
         }
+        let mut newest = 0;
         for version in self.hidden.iter().chain(&self.at_path) {
             match (versioning, version.info.version) {
-                (Versioning::Enabled, _) | (Versioning::Suspended, 1..) => keep(edit, version)?,
+                (Versioning::Enabled, _) | (Versioning::Suspended, 1..) => {
+                    newest = newest.max(keep(edit, version)?);
+                }
                 _ => remove(edit, version)?,
             }
         }
-        // The record makes an inode after this, so the number is never assigned again.
-        Ok(match versioning {
-            Versioning::Enabled => edit.plan.ids.allocate(),
-            Versioning::Off | Versioning::Suspended => 0,
-        })
+        if newest == 0 && versioning != Versioning::Off {
+            let of_null = self.current().map_or(0, |it| !it.order());
+            newest = newest_earlier_number(edit)?.max(of_null);
+        }
+        // FOLD-O4: the record of a numbered version makes an inode after this, so that number is never assigned again.
+        let (number, mut info) = (number_above(edit, newest), v1::ObjectInfo::default());
+        match versioning {
+            Versioning::Enabled => info.version = number,
+            Versioning::Off | Versioning::Suspended => info.null_number = number,
+        }
+        Ok(info)
     }
 }
 
-/// Makes a current version an earlier one.
-fn keep(edit: &mut Edit<'_, '_>, version: &Version) -> Result<(), Unplanned> {
-    let (key, ending) = (
-        edit.path.key,
-        Ending::of_version(kept_number(edit, version)?),
-    );
+/// Returns the number by which the newest earlier version is sorted; 0 if there is none.
+fn newest_earlier_number(edit: &Edit<'_, '_>) -> Result<u64, Unplanned> {
+    let earlier = edit.bucket.newest_earlier(edit.path.key)?;
+    Ok(earlier.first().map_or(0, |it| !it.order()))
+}
+
+/// Returns a new number. The next id is too low only if versions were copied from a cluster that has used more ids.
+fn number_above(edit: &mut Edit<'_, '_>, newest: u64) -> u64 {
+    let id = edit.plan.ids.allocate();
+    match (id..NUMBER_MAX).contains(&newest) {
+        true => id + (newest + 1 - id).next_multiple_of(ID_SPAN),
+        false => id,
+    }
+}
+
+/// Makes a current version an earlier one, and returns its number.
+fn keep(edit: &mut Edit<'_, '_>, version: &Version) -> Result<u64, Unplanned> {
+    let number = kept_number(edit, version)?;
+    let (key, ending) = (edit.path.key, Ending::of_version(number));
     let mut target = edit.hidden_target(Area::Versions, key, ending)?;
     // An entry that somebody has put there must not be replaced.
     if ending == Ending::Null && edit.get(target.directory, &target.name)?.is_some() {
         let numbered = Ending::of_version(version.spot.inode());
         target = edit.hidden_target(Area::Versions, key, numbered)?;
     }
-    if !version.spot.is_directory() {
-        return edit.move_version(version, target);
+    if version.spot.is_directory() {
+        edit.make_file(target, v1::Content::default().into(), &version.info)?;
+        remove(edit, version)?;
+    } else {
+        edit.move_version(version, target)?;
     }
-    edit.make_file(target, v1::Content::default().into(), &version.info)?;
-    remove(edit, version)
+    Ok(number)
 }
 
 /// Returns the number with which a version is kept. A file from another interface may have an inode that is older than
@@ -91,13 +120,11 @@ fn kept_number(edit: &mut Edit<'_, '_>, version: &Version) -> Result<u64, Unplan
     if is_put || stored.lock.is_some() {
         return Ok(version.info.version);
     }
-    let earlier = edit.bucket.newest_earlier(edit.path.key)?;
-    Ok(
-        match earlier.iter().any(|it| it.order() < version.order()) {
-            true => edit.plan.ids.allocate(),
-            false => version.info.version,
-        },
-    )
+    let newest = newest_earlier_number(edit)?;
+    Ok(match newest > !version.order() {
+        true => number_above(edit, newest),
+        false => version.info.version,
+    })
 }
 
 /// Stores the number that a version shows, so that it keeps this number when the reason for it ends.
@@ -219,11 +246,10 @@ pub(super) fn put(
     }
     let info = v1::ObjectInfo {
         etag: put.etag.clone(),
-        version: standing.end(edit)?,
         tags: put.tags.clone(),
         details: put.details.clone(),
         lock,
-        ..v1::ObjectInfo::default()
+        ..standing.end(edit)?
     };
     if let Some(name) = directory
         && let Some(spot) = edit.directories(&[&path.directories[..], &[name]].concat())?
@@ -256,16 +282,15 @@ pub(super) fn delete(
             None => return Ok(ObjectDone::default()),
         }
     }
-    let version = standing.end(edit)?;
+    let numbers = standing.end(edit)?;
     if edit.bucket.versioning() == Versioning::Off {
         return Ok(ObjectDone::default());
     }
     let marker = v1::ObjectInfo {
-        version,
         is_delete_marker: true,
-        ..v1::ObjectInfo::default()
+        ..numbers
     };
-    let key = edit.path.key;
+    let (key, version) = (edit.path.key, marker.version);
     let target = edit.hidden_target(Area::Versions, key, Ending::of_version(version))?;
     edit.make_file(target, v1::Content::default().into(), &marker)?;
     Ok(done(version, true))

@@ -1,0 +1,74 @@
+//! Tests the undo of small writes whose patches have moved to extents since, as after `close` on a mount (FOLD-U3).
+use super::{Already, Changed, Op, Range, Rig, Undone, inline, put, v1};
+use crate::plan::ranges_tests::{settling, written};
+
+impl Rig {
+    fn with_extents(extents: u64) -> Rig {
+        let mut rig = Rig::new("");
+        let content = rig.stored(extents);
+        rig.act(put("f", content)).unwrap();
+        rig
+    }
+
+    /// All writes have the same time, and the checksum of the file is not known. So neither shows a change.
+    fn write(&mut self, offset: Option<u64>, content: v1::Content) -> Range<u64> {
+        let (lsn, mut write) = (self.next_lsn(), written(&self.alone, offset, content));
+        write.mtime_ns = Some(1);
+        self.act(Op::WriteRanges(Box::new(write))).unwrap();
+        lsn..lsn + 1
+    }
+
+    fn settle(&mut self) {
+        self.extents += 1;
+        let settling = settling(&self.alone, self.extents);
+        self.act(Op::WriteRanges(Box::new(settling))).unwrap();
+    }
+}
+
+#[test]
+fn a_close_is_no_later_change() {
+    for (extents, offset) in [(3, None), (3, Some(5)), (200, None), (200, Some(5))] {
+        let mut rig = Rig::with_extents(extents);
+        let (before, first) = (rig.tree(), rig.next_lsn());
+        for bytes in [b"ab", b"cd"] {
+            rig.write(offset, inline(bytes));
+            rig.settle();
+        }
+        assert_eq!(rig.undo(first..rig.next_lsn()), [Undone; 2]);
+        assert_eq!(rig.tree(), before);
+    }
+}
+
+#[test]
+fn a_write_before_or_after_the_close_is_a_later_change() {
+    let changes: [fn(&mut Rig); 4] = [
+        |rig| {
+            let lsn = rig.next_lsn() - 2;
+            rig.restore("f", lsn, "f").unwrap();
+        },
+        |rig| {
+            rig.write(Some(5), inline(b"cd"));
+            rig.settle();
+        },
+        |rig| {
+            rig.settle();
+            rig.write(Some(5), inline(b"cd"));
+            rig.settle();
+        },
+        |rig| {
+            let content = rig.stored(1);
+            rig.write(Some(4), content);
+        },
+    ];
+    for (extents, change) in [3, 200]
+        .into_iter()
+        .flat_map(|it| changes.map(|change| (it, change)))
+    {
+        let mut rig = Rig::with_extents(extents);
+        rig.write(Some(5), inline(b"xy"));
+        rig.settle();
+        let first = rig.write(Some(5), inline(b"ab"));
+        change(&mut rig);
+        assert!(matches!(rig.undo(first)[..], [Changed | Already]));
+    }
+}
