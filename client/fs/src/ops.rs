@@ -34,6 +34,7 @@ mod older_build;
 mod pins;
 pub(crate) mod policy;
 pub(crate) mod read;
+mod read_only;
 mod references;
 pub(crate) mod remove;
 mod removed_files;

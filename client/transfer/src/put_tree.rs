@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use dfs_fs::{Address, AttrChange, Entry, Fs, Kind, UNFINISHED_PREFIX, When};
+use dfs_fs::{Address, Entry, Fs, Kind, UNFINISHED_PREFIX, When};
 use dfs_wire::{Code, Refusal, Subject};
 
 use super::listing::{self, Listed, Named};
@@ -203,16 +203,8 @@ impl Put {
 
     /// Lets the owner change a read-only directory until it is complete. Returns true if its mode was changed.
     async fn open(&self, at: &Address, entry: &Entry) -> bool {
-        let mode = self.fs.mode_to_fill(entry.mode);
-        if mode == entry.mode || !self.options.keep_attr {
-            return false;
-        }
-        let open = AttrChange {
-            mode: Some(mode),
-            ..AttrChange::default()
-        };
         // If it belongs to another user, its entries report what is not allowed.
-        self.fs.set_attr(at, open).await.is_ok()
+        self.options.keep_attr && self.fs.open_to_owner(at, entry).await
     }
 
     async fn list(&self, directory: &Directory, children: u64) -> Result<(), Refusal> {

@@ -38,10 +38,7 @@ async fn change(call: &Call, path: &OsString, args: &Args) -> Outcome {
     // The mode of a symlink has no meaning. Like chmod(1), changes the entry that it leads to.
     let (place, seen) = links::follow(call.target(path).await?).await?;
     let after = |entry: &Entry| args.mode.apply(entry.mode, entry.is_directory());
-    let wanted = |entry: &Entry| AttrChange {
-        mode: Some(after(entry)),
-        ..AttrChange::default()
-    };
+    let wanted = |entry: &Entry| AttrChange::mode(after(entry));
     let below = match args.recursive {
         true => Below::AllButSymlinks,
         false => Below::Nothing,

@@ -67,6 +67,17 @@ struct Pair {
     present: Option<Entry>,
 }
 
+impl Pair {
+    fn needs_removal(&self) -> bool {
+        let fits = |present| {
+            self.past
+                .as_ref()
+                .is_some_and(|past| can_become(present, past))
+        };
+        !self.present.as_ref().is_none_or(fits)
+    }
+}
+
 enum Task {
     Entries(Vec<Pair>),
     /// Compares the entries of two directories after this name.
@@ -218,14 +229,14 @@ impl Restoring {
     async fn entry(&self, pair: &Pair) -> Result<Progress, Refusal> {
         let (paths, mut progress) = (&pair.paths, Progress::default());
         let mut present = pair.present.as_ref();
-        if present.is_some_and(|it| !pair.past.as_ref().is_some_and(|past| can_become(it, past))) {
+        if pair.needs_removal() {
             if self.only_missing {
                 return Ok(progress);
             }
             if pair.past.is_some() {
                 self.check(paths).await?;
             }
-            let removed = self.fs.remove(&paths.to, true).await?;
+            let removed = self.fs.remove_read_only(&paths.to, true).await?;
             progress.note(paths, RestoreChange::Removed, removed.lsn);
             present = None;
         }
@@ -306,6 +317,11 @@ impl Restoring {
                 past,
                 present,
             });
+        }
+        // Unlike the other steps, a removal needs the permission to write. `finish` sets the mode back.
+        if self.fs.is_restricted() && !self.only_missing && pairs.iter().any(Pair::needs_removal) {
+            let directory = Box::pin(self.fs.stat(&paths.to, When::Head)).await?;
+            self.fs.open_to_owner(&paths.to, &directory).await;
         }
         let rest = end.map(|end| Task::List(paths.clone(), end));
         Ok(Progress {

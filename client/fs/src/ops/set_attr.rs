@@ -17,6 +17,14 @@ pub struct AttrChange {
 }
 
 impl AttrChange {
+    /// Changes only the mode.
+    pub fn mode(mode: u32) -> AttrChange {
+        AttrChange {
+            mode: Some(mode),
+            ..AttrChange::default()
+        }
+    }
+
     /// Returns all attributes of `entry`.
     pub fn of(entry: &Entry) -> AttrChange {
         AttrChange {

@@ -12,7 +12,7 @@ use futures::StreamExt;
 
 use super::SyncOptions;
 use super::going::Going;
-use super::read_only::{self, ReadOnly};
+use super::read_only::ReadOnly;
 use crate::alone::Alone;
 use crate::attributes::{self, On, Unset};
 use crate::compare::{Changes, Node, Side, Unfinished};
@@ -656,7 +656,11 @@ impl Act {
             }
             Way::Put(Putting { put, to, .. }) | Way::Copy(Copying { put, to, .. }) => (put, to),
         };
-        match read_only::remove(&put.fs, &to.join(path)?, all.is_some()).await {
+        match put
+            .fs
+            .remove_read_only(&to.join(path)?, all.is_some())
+            .await
+        {
             Ok(removed) => self.committed(&removed),
             Err(refusal) if refusal.code() == Code::NotFound => return Ok(()), // already removed
             Err(refusal) => return Err(refusal),

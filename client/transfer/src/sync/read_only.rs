@@ -3,15 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use dfs_fs::{Address, AttrChange, Committed, Entry, Fs, Kind, When};
-use dfs_wire::{Code, Refusal, v1};
+use dfs_fs::{Address, AttrChange, Fs, When};
+use dfs_wire::v1;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::tally::stops;
-
-/// The entries that are listed at a time.
-const PAGE_ENTRIES: u32 = 1024;
 
 /// The former mode of a directory; `None` if its mode was not changed.
 type Former = Arc<OnceCell<Option<u32>>>;
@@ -31,7 +28,7 @@ impl ReadOnly {
         let opening = Box::pin(async {
             let at = target.join(above).ok()?;
             let entry = fs.stat(&at, When::Head).await.ok()?.value;
-            open(fs, &at, &entry).await.then_some(entry.mode)
+            fs.open_to_owner(&at, &entry).await.then_some(entry.mode)
         });
         former.get_or_init(|| opening).await;
     }
@@ -47,56 +44,10 @@ impl ReadOnly {
                 continue;
             };
             // If the cluster does not answer, each further request would wait as long. The next sync sets the modes.
-            if set_mode(fs, &at, mode).await.is_err_and(|it| stops(&it)) {
+            let set = Box::pin(fs.set_attr(&at, AttrChange::mode(mode))).await;
+            if set.is_err_and(|it| stops(&it)) {
                 return;
             }
         }
     }
-}
-
-/// Removes an entry. `all`: with everything below it, also if the user has read-only directories there.
-pub(super) async fn remove(fs: &Fs, at: &Address, all: bool) -> Result<Committed, Refusal> {
-    match fs.remove(at, all).await {
-        Err(refusal) if refusal.code() == Code::Denied && all => {
-            Box::pin(open_tree(fs, at)).await.map_err(|_| refusal)?;
-            Box::pin(fs.remove(at, all)).await
-        }
-        removed => removed,
-    }
-}
-
-async fn open_tree(fs: &Fs, top: &Address) -> Result<(), Refusal> {
-    let mut todo = vec![(top.clone(), fs.stat(top, When::Head).await?.value)];
-    while let Some((at, entry)) = todo.pop() {
-        if entry.kind != Kind::Directory || entry.children == 0 {
-            continue;
-        }
-        open(fs, &at, &entry).await;
-        let (mut after, mut has_more) = (Vec::new(), true);
-        while has_more {
-            let page = fs.list(&at, When::Head, &after, PAGE_ENTRIES).await?.value;
-            has_more = page.more;
-            for below in page.entries {
-                after = below.name.to_vec();
-                if below.kind == Kind::Directory {
-                    todo.push((at.join(&below.name)?, below));
-                }
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Returns true if the mode was changed. This fails for a directory of another user.
-async fn open(fs: &Fs, at: &Address, entry: &Entry) -> bool {
-    let mode = fs.mode_to_fill(entry.mode);
-    entry.kind == Kind::Directory && mode != entry.mode && set_mode(fs, at, mode).await.is_ok()
-}
-
-async fn set_mode(fs: &Fs, at: &Address, mode: u32) -> Result<Committed, Refusal> {
-    let change = AttrChange {
-        mode: Some(mode),
-        ..AttrChange::default()
-    };
-    Box::pin(fs.set_attr(at, change)).await
 }
