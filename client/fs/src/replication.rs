@@ -186,7 +186,11 @@ impl Stream {
         // Most refusals then come before anything is written.
         Box::pin(source.make_pin(&source.fs.with_dry_run(true), of_source.clone())).await?;
         Box::pin(overlap::check(source, target, is_two_way, id)).await?;
-        Box::pin(target.make_pin(&target.fs, of_target)).await?;
+        let made = Box::pin(target.make_pin(&target.fs, of_target)).await;
+        made.map_err(|refusal| match refusal.code() {
+            Code::Exists => target.name_is_taken(),
+            _ => refusal,
+        })?;
         let made = Box::pin(source.make_pin(&source.fs, of_source)).await;
         if made.as_ref().is_err_and(|refusal| refusal.get().not_done) {
             // If this fails too, the next attempt names the pin that is left.
@@ -216,7 +220,7 @@ impl Stream {
     ///
     /// # Errors
     /// `Mismatch`: `peer` does not have the other end, or a cluster has lost records. `Trimmed`: the stream has lost changes.
-    /// `State`: it has another runner.
+    /// `State`: it has another runner. `NotFound`: a cluster has no stream with this name.
     pub async fn open(
         fs: &Fs,
         name: &str,
@@ -261,7 +265,15 @@ impl Stream {
         options: &StreamOptions,
     ) -> Result<Stream, Refusal> {
         let own = Box::pin(End::load(fs, name, options)).await?;
-        let other = Box::pin(End::load(peer, &own.settings.peer_name, options)).await?;
+        let other = Box::pin(End::load(peer, &own.settings.peer_name, options)).await;
+        let other = other.map_err(|refusal| match refusal.code() {
+            Code::NotFound => {
+                let why = "the other cluster does not have its other end";
+                let advice = format!("Name the cluster with which it was created. If its end there was deleted, delete this one too: dfsctl repl delete {name}");
+                Refusal::new(Code::NotFound, format!("cannot open stream/{name}"), why).advice(advice)
+            }
+            _ => refusal,
+        })?;
         let (mine, theirs) = (&own.settings, &other.settings);
         if mine.id != theirs.id || mine.is_target == theirs.is_target {
             let why = "the stream of this name in the other cluster is not its other end";
@@ -410,7 +422,10 @@ impl Stream {
     async fn read_feeds(&mut self) -> Result<(), Refusal> {
         for end in &mut self.ends {
             let last = Box::pin(end.fs.resolve(When::Head)).await?.lsn;
-            Box::pin(end.read_until(last)).await?;
+            if last > end.seen_lsn() {
+                Box::pin(end.check_not_deleted()).await?;
+                Box::pin(end.read_until(last)).await?;
+            }
         }
         Ok(())
     }
@@ -457,6 +472,17 @@ impl Stream {
 }
 
 impl StreamEnd {
+    /// After a restore of the source, the stream of that name may still lead to the original.
+    fn name_is_taken(&self) -> Refusal {
+        let id = PinId::of_stream(&self.name);
+        let advice = format!(
+            "See it there with dfsctl repl list. If it is for other files, choose another name. If its other cluster is gone, \
+             run there: dfsctl pin delete {id}"
+        );
+        let why = "the target already has a stream with this name";
+        Refusal::new(Code::Exists, format!("cannot create {id}"), why).advice(advice)
+    }
+
     async fn make_pin(&self, fs: &Fs, options: v1::PinOptions) -> Result<Committed, Refusal> {
         let is_in_main = self.top.tree() == MAIN_TREE;
         let what = format!("cannot replicate {}:{}", self.profile, self.top);

@@ -572,3 +572,18 @@ fn two_streams_for_the_same_entries_are_not_both_created_at_one_moment() {
         assert_eq!(pins.unwrap().value.len(), 2 * (2 - refused.len()));
     });
 }
+
+#[test]
+fn an_end_that_was_deleted_sends_nothing_more() {
+    quiet_with(3, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "deleted").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        let pin = PinId::of_stream(&target.top);
+        Box::pin(target.fs.remove_pin(&pin)).await.unwrap();
+        target.run_all("put f 1").await;
+        let refusal = Box::pin(stream.advance(10)).await.unwrap_err();
+        assert_eq!(refusal.code(), Code::NotFound);
+        assert!(source.tree().await.is_empty());
+    });
+}

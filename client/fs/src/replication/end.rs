@@ -104,6 +104,19 @@ impl End {
         }
     }
 
+    /// Steps check only the pin of the cluster that they change. So without this, a deleted end would still send.
+    pub(super) async fn check_not_deleted(&self) -> Result<(), Refusal> {
+        match Box::pin(active_pin(&self.fs, &self.name)).await {
+            Ok(pin) if pin.created_lsn == self.created_lsn => Ok(()),
+            Err(refusal) if refusal.code() != Code::NotFound => Err(refusal),
+            _ => Err(lost(
+                &self.name,
+                Code::NotFound,
+                "one of its ends was deleted",
+            )),
+        }
+    }
+
     /// Returns the LSN at which the pin must be for a cursor: the state before a change is needed too.
     pub(super) fn kept_lsn(&self, cursor: FeedCursor) -> u64 {
         cursor.lsn.saturating_sub(1).max(self.created_lsn)

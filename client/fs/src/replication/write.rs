@@ -1,5 +1,7 @@
 //! Makes one record of a change, of the rows that it makes necessary, and of the cursors of both clusters (FS-F9).
 
+use std::collections::VecDeque;
+
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -181,7 +183,7 @@ impl Stream {
         let (side, rows) = (write.side, std::mem::take(&mut write.rows));
         let mut waits_at = Side::BOTH.map(|of| self.end(of).backlog.first_at());
         waits_at[sender as usize] = change.at + u64::from(write.completes);
-        let mut noted = Box::pin(self.rows_to_write(side, rows, waits_at, number)).await?;
+        let mut noted = Box::pin(self.rows_to_write(side, sender, rows, waits_at, number)).await?;
         if matches!(write.action, Action::Note) && noted.rows.is_empty() && noted.removed.is_empty()
         {
             return Ok(None);
@@ -224,12 +226,15 @@ impl Stream {
     async fn rows_to_write(
         &mut self,
         side: Side,
+        sender: Side,
         rows: Vec<StreamRow>,
         waits_at: [u64; 2],
         step: u64,
     ) -> Result<v1::StreamNoted, Refusal> {
         let mut noted = v1::StreamNoted::default();
-        for mut row in rows {
+        let (mut rows, mut written) = (VecDeque::from(rows), Vec::new());
+        while let Some(mut row) = rows.pop_front() {
+            written.push(row.key());
             let (of, inode) = (side_of(row.key()), row.inode);
             let copies = match inode {
                 MADE => [None, None],
@@ -237,7 +242,16 @@ impl Stream {
             };
             let last = Box::pin(self.end(of).backlog.last(inode)).await?;
             let waiting = last.since(waits_at[of as usize]);
-            let has_ended = row.places.is_empty() && waiting.latest_us.is_none();
+            let has_ended = row.places.is_empty()
+                && waiting.latest_us.is_none()
+                && !(sender == Side::Target && self.may_come_back(&row).await?);
+            let former = newest(&copies).filter(|it| has_ended || it.partner != row.partner);
+            if let Some(kept) = self.kept_partner(former).await?
+                && !written.contains(&kept.key())
+                && rows.iter().all(|it| it.key() != kept.key())
+            {
+                rows.push_back(kept);
+            }
             if has_ended && copies[side.other() as usize].is_none() {
                 noted
                     .removed
@@ -259,6 +273,32 @@ impl Stream {
             }
         }
         Ok(noted)
+    }
+
+    /// The target of a one-way stream does not send a removal, and an undo may bring the inode back there. So its row stays
+    /// as long as the source has it as a partner.
+    async fn may_come_back(&self, row: &StreamRow) -> Result<bool, Refusal> {
+        Ok(row.is_of_target && self.one_way_partner(row).await?.is_some())
+    }
+
+    /// Returns such a row if it ends now, because the source no longer has the row `former`.
+    async fn kept_partner(&self, former: Option<&StreamRow>) -> Result<Option<StreamRow>, Refusal> {
+        let Some(former) = former.filter(|it| !it.is_of_target) else {
+            return Ok(None);
+        };
+        let partner = self.one_way_partner(former).await?;
+        Ok(partner.filter(|it| it.places.is_empty()))
+    }
+
+    /// Returns the stored row of the partner, if the stream has one direction and both name each other.
+    async fn one_way_partner(&self, row: &StreamRow) -> Result<Option<StreamRow>, Refusal> {
+        if row.partner == 0 || self.end(Side::Target).sends() {
+            return Ok(None);
+        }
+        let copies = self.copies(side_of(row.key()).other(), row.partner).await?;
+        Ok(newest(&copies)
+            .filter(|it| it.partner == row.inode)
+            .cloned())
     }
 
     /// Removes the rows of inodes that have ended, first the older one of each.
@@ -421,10 +461,7 @@ impl Stream {
                 Box::pin(fs.set_attr(at, change)).await
             }
             Action::Touch { mode } => {
-                let change = AttrChange {
-                    mode: Some(mode),
-                    ..AttrChange::default()
-                };
+                let change = AttrChange::mode(mode);
                 Box::pin(fs.set_attr(at, change)).await
             }
             Action::Rename { to } => Box::pin(fs.rename(at, &address(&to)?, no_replace)).await,

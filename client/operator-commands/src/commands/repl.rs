@@ -53,6 +53,8 @@ pub enum Args {
     )]
     Run(stream::RunArgs),
     /// Delete a stream in both of its clusters; all files stay
+    ///
+    /// A restored cluster or a promoted mirror deletes only its own end.
     #[command(after_help = "Examples:\n  dfsctl repl delete demo -y")]
     Delete {
         /// The name of the stream

@@ -237,3 +237,54 @@ fn a_deletion_says_if_the_stored_profile_is_its_own_cluster() {
     ok(&system, "pin delete stream/demo -y");
     assert_eq!(ok(&system, "repl list -o name"), "");
 }
+
+#[test]
+fn a_restored_copy_does_not_delete_the_stream_of_its_original() {
+    let ((system, other), copy) = (two_systems(), System::new());
+    ok(
+        &system,
+        "repl create stream demo /demo other:/demo --paused",
+    );
+    ok(
+        &system,
+        &format!("backup create {}", copy.path("archive").display()),
+    );
+    ok(&copy, "backup restore archive --to-dir dev");
+    ok(&copy, "dev up --port 0");
+    copy.ok([
+        "profile",
+        "add",
+        "other",
+        ok(&other, "dev up -o name").trim(),
+    ]);
+    let said = copy.run("repl delete demo -y".split(' ')).stderr;
+    assert_eq!(ok(&copy, "repl list -o name"), "");
+    ok(&system, "repl run demo --until-idle");
+    system.refused(11, "repl resume demo --peer dev".split(' '));
+
+    let (_, advice) = said.trim().rsplit_once("dfsctl ").expect(&said);
+    ok(&other, &format!("{advice} -y"));
+    let said = system.refused(3, "repl run demo --until-idle".split(' '));
+    assert!(said.contains("does not have its other end"), "{said}");
+}
+
+#[test]
+fn entries_that_an_undo_brings_back_in_a_target_still_follow_the_source() {
+    let (system, other) = two_systems();
+    ok(&system, "mkdir /demo/d");
+    ok(&system, "touch /demo/d/removed /demo/d/old");
+    ok(
+        &system,
+        "repl create stream demo /demo other:/demo --paused",
+    );
+    let send = || ok(&system, "repl run demo --until-idle");
+    send();
+    let removed = lsn(&ok(&other, "rm -r -y /demo/d"));
+    send();
+    ok(&other, &format!("undo {removed}..{removed} -y"));
+    send();
+    ok(&system, "rm /demo/d/removed");
+    ok(&system, "mv /demo/d/old /demo/d/new");
+    send();
+    assert_eq!(ok(&other, "ls /demo/d"), "new\n");
+}

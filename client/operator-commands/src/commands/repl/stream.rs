@@ -9,6 +9,7 @@ use crate::status::streams;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::output::Item;
+use dfs_cli::remote::Cluster;
 use dfs_cli::{Exit, ask, figures, parse_bytes, pins, quote};
 use dfs_fs::{Code, Fs, Refusal, Stream, StreamEnd, StreamOptions, StreamProgress};
 use dfs_wire::v1::{self, NamedPinKind, PinId, PinPolicy};
@@ -75,7 +76,8 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
     };
     let made = Box::pin(Stream::create(&source, &target, args.two_way, options)).await?;
     if !args.paused && !call.options.dry_run {
-        Box::pin(running::start(call, &source.fs, &args.name, peer)).await?;
+        let fs = source.fs.with_if_lsn(None);
+        Box::pin(running::start(call, &fs, &args.name, peer)).await?;
     }
     let fields = json!({ "two_way": args.two_way, "paused": args.paused });
     pins::changed(call, "StreamCreated", "created", &id, fields, made.lsn)
@@ -83,15 +85,21 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
 
 async fn end_at(call: &Call, name: &str, address: &OsStr) -> Outcome<StreamEnd> {
     let place = Box::pin(call.target(address)).await?;
-    let id = Box::pin(call.cluster_with(address)).await?.id().await?;
-    let first = id.iter().take(size_of::<u64>());
+    let cluster = Box::pin(call.cluster_with(address)).await?;
     Ok(StreamEnd {
         fs: place.fs,
         name: name.to_owned(),
         top: place.at,
-        cluster: first.fold(0, |number, byte| (number << 8) | u64::from(*byte)),
+        cluster: number_of(&cluster).await?,
         profile: place.profile.unwrap_or_default(),
     })
+}
+
+/// Returns the number by which streams know a cluster.
+async fn number_of(cluster: &Cluster) -> Outcome<u64> {
+    let id = cluster.id().await?;
+    let first = id.iter().take(size_of::<u64>());
+    Ok(first.fold(0, |number, byte| (number << 8) | u64::from(*byte)))
 }
 
 async fn settings(fs: &Fs, name: &str) -> Result<v1::StreamSettings, Refusal> {
@@ -100,6 +108,11 @@ async fn settings(fs: &Fs, name: &str) -> Result<v1::StreamSettings, Refusal> {
 }
 
 async fn peer(call: &Call, profile: &str) -> Outcome<Fs> {
+    let cluster = other_cluster(call, profile).await?;
+    Ok(cluster.fs.with_dry_run(call.options.dry_run))
+}
+
+async fn other_cluster(call: &Call, profile: &str) -> Outcome<Cluster> {
     let cluster = Box::pin(call.connections.cluster_of(Some(profile))).await?;
     // The stream has the name from the machine where it was created, and many profiles are called `default`.
     if cluster.id().await? == Box::pin(call.connections.cluster()).await?.id().await? {
@@ -108,7 +121,7 @@ async fn peer(call: &Call, profile: &str) -> Outcome<Fs> {
         let advice = "Name the profile of the other cluster with --peer";
         return Err(Failure::new(Exit::State, what, why, advice));
     }
-    Ok(cluster.fs.with_dry_run(call.options.dry_run))
+    Ok(cluster)
 }
 
 pub(super) async fn run(call: &Call, args: RunArgs) -> Outcome {
@@ -180,7 +193,7 @@ fn note_conflicts(call: &Call, progress: &StreamProgress) {
     }
 }
 
-/// Deletes both ends, first the one in the cluster in use.
+/// Deletes both ends, first the one in the cluster in use. A copy of a cluster deletes only its own.
 pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Outcome {
     let (fs, id) = (pins::client(call).await?, PinId::of_stream(name));
     let own = match settings(&fs, name).await {
@@ -200,6 +213,13 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
             .note(&format!("the other end may be left. {advice}"));
         return Ok(());
     };
+    if own.cluster != number_of(&Box::pin(call.connections.cluster()).await?).await? {
+        call.messages.note(&format!(
+            "the other end stays, because this cluster is a copy, and the original may still use it\n  \
+             do: if the original is gone, run this in the other cluster: dfsctl pin delete {id}"
+        ));
+        return Ok(());
+    }
     let deleted = Box::pin(delete_peer(
         call,
         &own,

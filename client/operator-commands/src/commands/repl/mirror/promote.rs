@@ -66,9 +66,11 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     call.output
         .result("MirrorPromoted", lsn, fields, name.as_bytes(), &line)?;
     if !dry_run && report.source_silent_us != u64::MAX {
-        call.messages.note(
-            "the former source does not know this, and accepts changes whenever it runs\n  do: keep clients away from it, and run there: dfsctl repl rewind",
-        );
+        call.messages.note(&format!(
+            "the former source does not know this, and accepts changes whenever it runs\n  \
+             do: keep clients away from it, and run there: dfsctl repl rewind\n  \
+             or: if it stays in use, give up this cluster instead, and run on the former source: dfsctl pin delete mirror/{name}"
+        ));
     }
     Ok(())
 }

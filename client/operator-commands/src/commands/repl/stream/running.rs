@@ -1,6 +1,6 @@
 //! `dfsctl repl pause|resume`: says whether the primary of the source runs a stream.
 use super::super::peer_files::PeerFiles;
-use super::settings;
+use super::{other_cluster, settings};
 use crate::status::streams;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
@@ -138,7 +138,7 @@ pub(crate) async fn resume(call: &Call, args: ResumeArgs) -> Outcome {
         .filter(|_| args.peer.is_none() && args.files.is_empty());
     if peer.is_none() {
         let profile = args.peer.as_deref().unwrap_or(&stored.peer_profile);
-        let target = Box::pin(call.connections.cluster_of(Some(profile))).await?;
+        let target = Box::pin(other_cluster(call, profile)).await?;
         peer = Some(Box::pin(way_to(call, &target, &args.files)).await?);
     }
     let lsn = Box::pin(start(call, &fs, name, peer)).await?;
