@@ -15,6 +15,8 @@ use crate::log::stream::{DIR, RecoverError, recover};
 use crate::order_copy;
 use crate::unit::Unit;
 use crate::unit::note::{Note, Stamp};
+use crate::unit::renewals::outdated_from;
+use crate::unit::runs::Runs;
 
 /// The part of the log that a unit can prove.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +37,7 @@ pub struct Survey {
     pub is_trimmed: bool,
     /// The copy of the sequencer's order that the unit has kept.
     pub order: Option<Bytes>,
+    runs: Vec<Runs>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -111,6 +114,7 @@ pub(crate) async fn examine(
         recover(&mut state, at, entry);
     }
     state.recovered();
+    found.runs = state.all_runs().cloned().collect();
     found.lsns = state.provable();
     found.lanes = state.surveyed_lanes(&owners);
     for lane in &mut found.lanes {
@@ -121,6 +125,12 @@ pub(crate) async fn examine(
 }
 
 impl Survey {
+    /// Returns the LSN from which on its stamps are wrong, because the log was promoted without this unit.
+    pub fn outdated_from(&self, renewals: &[v1::Renewal]) -> Option<u64> {
+        let all = self.runs.iter();
+        all.filter_map(|runs| outdated_from(runs, renewals)).min()
+    }
+
     fn note(&mut self, stamp: &Stamp) {
         let newest = &mut self.newest;
         newest.lsn = newest.lsn.max(stamp.next_lsn.saturating_sub(1));

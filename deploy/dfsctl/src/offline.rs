@@ -5,7 +5,7 @@ mod salvage;
 
 use clap::Subcommand;
 use dfs_cli::options::local_path;
-use dfs_cli::{Call, Outcome};
+use dfs_cli::{Call, Failure, Outcome};
 use dfs_node::config::EncryptionConfig;
 use dfs_node::offline::Inspection;
 use dfs_operator_commands::{ProofCheckArgs, check_proof};
@@ -68,6 +68,11 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         Args::Log(args) => args,
         Args::Proof(ProofArgs::Check(args)) => return check_proof(call, &args),
     };
+    if call.options.asks_for_past() {
+        let why = "the log is always recovered as far as it reaches";
+        let advice = "Omit --at; afterwards, dfsctl restore PATH --at WHEN sets files back";
+        return Err(Failure::usage("cannot use --at here", why, advice));
+    }
     match args {
         LogArgs::Inspect(args) => inspect::run(call, args).await,
         LogArgs::Promote(args) => promote::run(call, args).await,

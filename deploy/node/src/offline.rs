@@ -92,13 +92,14 @@ impl Inspection {
         }
     }
 
-    /// Writes directories for sequencers that continue the log. `give_up`: the names of data that may be lost.
+    /// Returns what [`Inspection::promote`] would do.
     ///
     /// # Errors
-    /// If other data would be lost, if a directory is not empty, or if the sequencer would lack a certificate.
-    pub async fn promote(&self, to: &[PathBuf], give_up: &[String]) -> Result<Promoted, Refusal> {
-        let parents = to.iter().map(|dir| check_target(dir));
-        let parents = parents.collect::<Result<BTreeSet<PathBuf>, _>>()?;
+    /// If other data would be lost, or if a directory is not empty.
+    pub fn plan_promotion(&self, to: &[PathBuf], give_up: &[String]) -> Result<Promoted, Refusal> {
+        for dir in to {
+            check_target(dir)?;
+        }
         let losses = self.findings.losses();
         let unnamed: Vec<&String> = losses.iter().filter(|it| !give_up.contains(it)).collect();
         if !unnamed.is_empty() {
@@ -109,10 +110,23 @@ impl Inspection {
             let advice = "Omit it; dfsctl offline log inspect lists what would be lost";
             return Err(Refusal::new(Code::Invalid, unknown.clone(), why).advice(advice));
         }
+        Ok(Promoted {
+            next_lsn: self.findings.next_lsn(),
+            given_up: losses,
+        })
+    }
+
+    /// Writes directories for sequencers that continue the log. `give_up`: the names of data that may be lost.
+    ///
+    /// # Errors
+    /// As [`Inspection::plan_promotion`], or if the sequencer would lack a certificate.
+    pub async fn promote(&self, to: &[PathBuf], give_up: &[String]) -> Result<Promoted, Refusal> {
+        let promoted = self.plan_promotion(to, give_up)?;
+        let parents = to.iter().map(|dir| check_target(dir));
+        let parents = parents.collect::<Result<BTreeSet<PathBuf>, _>>()?;
         let units: Vec<UnitFound> = self.units.iter().map(found_of).collect();
         let (now_us, mark) = (self.env.wall_us(), self.env.random_u64());
         let order = self.findings.rebuild(&self.order, &units, now_us, mark)?;
-        let next_lsn = order.next_lsn;
         for parent in &parents {
             let unusable = |e: io::Error| unreadable(&parent.display().to_string(), &e);
             // The directory is locked until the end, so that no process starts there.
@@ -123,10 +137,7 @@ impl Inspection {
         }
         let written = promotion::write(&self.env, to, order).await;
         written.map_err(|e| unreadable("the sequencer's new directory", &e))?;
-        Ok(Promoted {
-            next_lsn,
-            given_up: losses,
-        })
+        Ok(promoted)
     }
 
     /// Gives the data directory of a new sequencer the keys and the table of users that the processes of the units
@@ -212,6 +223,13 @@ async fn find(
                 hex::encode(newest)
             );
             let advice = "Name only directories of one cluster";
+            return Err(Refusal::new(Code::Mismatch, what, why).advice(advice));
+        }
+        if let Some(lsn) = unit.survey.outdated_from(&order.renewals) {
+            let what = unit.dir.display().to_string();
+            let why =
+                format!("the log was promoted without it, and has other records from LSN {lsn} on");
+            let advice = "Leave this directory out";
             return Err(Refusal::new(Code::Mismatch, what, why).advice(advice));
         }
         let mut rows = order.units.iter();

@@ -37,6 +37,7 @@ pub(crate) mod outdated;
 pub(crate) mod places;
 pub(crate) mod plan;
 pub(crate) mod release;
+pub(crate) mod renewals;
 pub(crate) mod report;
 pub(crate) mod runs;
 pub(crate) mod stamps;

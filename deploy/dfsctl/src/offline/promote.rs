@@ -32,7 +32,14 @@ pub(crate) struct Args {
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let found = args.directories.open(call).await?;
-    let promoted = found.promote(&args.to, &args.give_up).await;
+    let dry_run = call.options.dry_run;
+    let (promoted, did) = match dry_run {
+        true => (
+            found.plan_promotion(&args.to, &args.give_up),
+            "would have created",
+        ),
+        false => (found.promote(&args.to, &args.give_up).await, "created"),
+    };
     found.close().await;
     let promoted = promoted?;
     let to: Vec<String> = args
@@ -45,9 +52,10 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         true => "nothing is lost".to_owned(),
         false => format!("lost: {}", lost.join(" ")),
     };
-    let fields = json!({ "directories": to, "last_lsn": last_lsn, "lost": lost });
+    let fields =
+        json!({ "directories": to, "last_lsn": last_lsn, "lost": lost, "dry_run": dry_run });
     let dirs = to.join(" ");
-    let line = format!("created {dirs}: the log continues after LSN {last_lsn}; {losses}");
+    let line = format!("{did} {dirs}: the log continues after LSN {last_lsn}; {losses}");
     call.output
         .result("LogPromoted", last_lsn, fields, dirs.as_bytes(), &line)
 }

@@ -197,8 +197,29 @@ fn directories_that_do_not_belong_together_are_refused() {
         &["dev", other.to_str().expect("text")],
         "of two clusters",
     );
+    refused(2, &["dev", "--at", "1"], "cannot use --at");
+    let dry = system.ok("offline log promote dev --to new/sequencer-1 --dry-run".split(' '));
+    assert!(dry.starts_with("would have created") && !system.path("new").exists());
     let wrong = ["offline", "log", "promote", "dev", "--to", "new"];
     assert!(system.refused(2, wrong).contains("DATA/sequencer-1"));
+}
+
+#[test]
+fn a_directory_that_an_earlier_promotion_has_lacked_is_refused() {
+    let mut story = Story::begin();
+    let [unit, early, late] = ["dev/unit-1", "early", "late"].map(|it| story.system.path(it));
+    story.system.ok(["dev", "down"]);
+    copy(&unit, &early);
+    story.up();
+    story.put("/given-up");
+    story.system.ok(["dev", "down"]);
+    story.move_sequencer("lost");
+    std::fs::rename(&unit, late).expect("moved");
+    std::fs::rename(early, &unit).expect("moved");
+    story.promote(&[]);
+    let again = "offline log promote late --old dev/sequencer-1 --to new/sequencer-1";
+    let said = story.system.refused(2, again.split(' '));
+    assert!(said.contains("promoted without it"), "{said}");
 }
 
 /// Each record is on two of three units.

@@ -10,6 +10,7 @@ use crate::unit::Unit;
 use crate::unit::cuts::Heard;
 use crate::unit::events::trim::is_trimmed;
 use crate::unit::lane::Lane;
+use crate::unit::renewals::{is_restore, of_this_log, outdated_from};
 use crate::unit::runs::Runs;
 
 impl Unit {
@@ -152,29 +153,14 @@ impl Unit {
 /// Refuses if the log was promoted without this unit. The order above that place has changed since this unit stamped
 /// it.
 fn check_renewals(runs: &Runs, renewals: &[v1::Renewal]) -> Result<(), Refusal> {
-    let is_old = |renewal: &&v1::Renewal| {
-        let first = runs.from(renewal.from_lsn).first();
-        first.is_some_and(|run| run.log_time_us < renewal.log_time_us)
-    };
-    let Some(renewal) = of_this_log(renewals).iter().find(is_old) else {
+    let Some(lsn) = outdated_from(runs, renewals) else {
         return Ok(());
     };
     let why = format!(
-        "the sequencer was recovered without this unit: from LSN {} on, the log has other records than this directory",
-        renewal.from_lsn
+        "the sequencer was recovered without this unit: from LSN {lsn} on, the log has other records than this directory"
     );
     let advice = "Keep this directory, and start the process with another, empty one";
     Err(Refusal::new(Code::Mismatch, "the unit's directory", why).advice(advice))
-}
-
-fn is_restore(renewal: &v1::Renewal) -> bool {
-    !renewal.former_cluster_id.is_empty()
-}
-
-/// Leaves out the renewals before the last restore, which are from other logs. A unit of a promoted mirror had its
-/// journal at their LSNs (LOG-M3). A unit of any other restored cluster has no stamp from before the restore.
-fn of_this_log(renewals: &[v1::Renewal]) -> &[v1::Renewal] {
-    &renewals[renewals.iter().rposition(is_restore).unwrap_or(0)..]
 }
 
 #[cfg(test)]
