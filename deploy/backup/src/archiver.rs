@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use dfs_env::{Backoff, Env};
 use dfs_fs::{Fs, When};
+use dfs_keys::MasterKeys;
 use dfs_log::SharedLog;
 use dfs_node::config::EncryptionConfig;
 use dfs_wire::{Code, Refusal, v1};
@@ -156,12 +157,7 @@ pub(crate) async fn open(
         .target
         .parse()
         .map_err(|why: String| Refusal::new(Code::Invalid, what, why))?;
-    let source = EncryptionConfig {
-        key_file: (!schedule.key_file.is_empty()).then(|| PathBuf::from(&schedule.key_file)),
-        ..EncryptionConfig::default()
-    };
-    let keys = source.read(fs.env()).await;
-    let keys = keys.map_err(|refusal| refusal.naming("the key of the archive"))?;
+    let keys = read_keys(fs.env(), schedule).await?;
     let if_missing = if pin.first_lsn == 0 {
         IfMissing::Create
     } else {
@@ -169,6 +165,15 @@ pub(crate) async fn open(
     };
     let store = Store::open(fs.env(), &target, if_missing).await?;
     Archive::open_for(store, keys.as_ref(), &lineage, if_missing).await
+}
+
+async fn read_keys(env: &Env, schedule: &Schedule) -> Result<Option<MasterKeys>, Refusal> {
+    let source = EncryptionConfig {
+        key_file: (!schedule.key_file.is_empty()).then(|| PathBuf::from(&schedule.key_file)),
+        ..EncryptionConfig::default()
+    };
+    let keys = source.read(env).await;
+    keys.map_err(|refusal| refusal.naming("the key of the archive"))
 }
 
 impl Archiver {
@@ -462,6 +467,7 @@ impl Archiver {
             if is_due && self.is_present(Job::Checks).await {
                 read_again = self.env.now() + CHECKS_EVERY;
                 let outcome = Box::pin(self.check()).await;
+                let outcome = outcome.and(Box::pin(self.check_key()).await);
                 self.note(Job::Checks, &outcome);
                 self.pause_after(&outcome, &mut failures).await;
                 if outcome.is_err() {
@@ -481,6 +487,14 @@ impl Archiver {
             is_old || !check.damage.is_empty() && check.backup < number
         });
         (every_us > 0 && is_due).then_some(number)
+    }
+
+    /// Checks that the key file still opens the archive. The archiver itself has the key in memory.
+    async fn check_key(&self) -> Result<(), Refusal> {
+        if let Some(keys) = read_keys(&self.env, &self.schedule).await? {
+            Archive::open(self.archive.store.clone(), Some(&keys)).await?;
+        }
+        Ok(())
     }
 
     async fn check(&self) -> Result<(), Refusal> {

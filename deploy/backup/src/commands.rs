@@ -1,4 +1,5 @@
 //! `dfsctl backup` and `dfsctl replay`, and the arguments that they share.
+pub(crate) mod after_restore;
 mod create;
 mod list;
 mod prune;

@@ -38,5 +38,6 @@ mod tests;
 mod tree;
 mod verify;
 
+pub use commands::after_restore::first_steps;
 pub use commands::{Command, run};
 pub use serving::serve;

@@ -28,6 +28,8 @@ const PAGE_EXTENTS: u64 = 1 << 16;
 const AT_ONCE: usize = 48;
 const LARGE_AT_ONCE: usize = 4;
 const LARGE_BYTES: u64 = 2 << 20;
+/// The set-uid and set-gid bits of a mode.
+const SET_IDS: u32 = 0o6000;
 /// This directory says that the entry beside it is complete.
 const COMPLETE: &str = "complete";
 
@@ -187,7 +189,7 @@ impl TreeRestore<'_> {
             });
         }
         if !is_resumed && self.exists(&stage).await? {
-            fs.remove(&stage, true).await?; // it has another moment
+            fs.remove_read_only(&stage, true).await?; // it has another moment
         }
         let owner_differs = Box::pin(self.make_stage(&stage)).await?;
         let writer = Writer {
@@ -201,11 +203,26 @@ impl TreeRestore<'_> {
         Box::pin(writer.finish_directories()).await?;
         fs.mkdir(&complete, None, true).await?;
         let lsn = match self.exists(&top).await? {
-            true => fs.rename(&top, &to, true).await?.lsn,
+            true => Box::pin(self.move_out(&top, &to)).await?,
             false => 0, // the path is a single file, which was given up
         };
         fs.remove(&stage, true).await?;
         Ok(Written { lsn, ..written })
+    }
+
+    /// Gives the complete entry its name, and returns the LSN of that. Users can move only directories that they may write.
+    async fn move_out(&self, top: &Address, to: &Address) -> Result<u64, Refusal> {
+        let fs = self.fs;
+        let denied = match fs.rename(top, to, true).await {
+            Err(refusal) if refusal.code() == Code::Denied => refusal,
+            moved => return Ok(moved?.lsn),
+        };
+        let entry = fs.stat(top, When::Head).await?.value;
+        if !fs.open_to_owner(top, &entry).await {
+            return Err(denied);
+        }
+        fs.rename(top, to, true).await?;
+        Ok(fs.set_attr(to, AttrChange::mode(entry.mode)).await?.lsn)
     }
 
     /// Makes a private directory whose entries inherit nothing. Returns whether the cluster gives it another owner than
@@ -226,14 +243,7 @@ impl TreeRestore<'_> {
         }
         if own.mode != 0o700 {
             // With the bit setgid, new entries would get its group.
-            fs.set_attr(
-                stage,
-                AttrChange {
-                    mode: Some(0o700),
-                    ..AttrChange::default()
-                },
-            )
-            .await?;
+            fs.set_attr(stage, AttrChange::mode(0o700)).await?;
         }
         Ok((own.uid, own.gid) != (fs.config().uid, fs.config().gid))
     }
@@ -362,16 +372,9 @@ impl Writer<'_> {
             }
         }
         let config = self.restore.fs.config();
-        if self.owner_differs && (entry.uid == config.uid || entry.gid == config.gid) {
-            let mode = (entry.kind != Kind::Symlink).then_some(entry.mode);
-            Box::pin(self.restore.fs.set_attr(
-                &at,
-                AttrChange {
-                    mode,
-                    ..AttrChange::of(&entry)
-                },
-            ))
-            .await?;
+        let is_like_client = entry.uid == config.uid || entry.gid == config.gid;
+        if (self.owner_differs && is_like_client) || entry.mode & SET_IDS != 0 {
+            Box::pin(self.set_attr(&at, &entry)).await?;
         }
         Box::pin(self.xattrs(&at, std::mem::take(&mut entry.xattrs))).await?;
         Box::pin(self.acls_and_times(&at, &entry)).await
@@ -449,10 +452,26 @@ impl Writer<'_> {
             self.top.join(&walked.path)?,
             Entry::from_wire(walked.entry)?,
         );
-        self.restore
-            .fs
-            .set_attr(&at, AttrChange::of(&entry))
-            .await?;
+        Box::pin(self.set_attr(&at, &entry)).await?;
         self.acls_and_times(&at, &entry).await
+    }
+
+    /// Leaves out the owner, and then also the group, if the user may not set them. No file then gets a bit that would
+    /// lend the rights of this user.
+    async fn set_attr(&self, at: &Address, entry: &Entry) -> Result<(), Refusal> {
+        let mut change = AttrChange::of(entry);
+        change.mode.take_if(|_| entry.kind == Kind::Symlink);
+        loop {
+            let denied = match self.restore.fs.set_attr(at, change).await {
+                Err(refusal) if refusal.code() == Code::Denied => refusal,
+                done => return done.map(drop),
+            };
+            if change.uid.take().or_else(|| change.gid.take()).is_none() {
+                return Err(denied);
+            }
+            if !entry.is_directory() {
+                change.mode = change.mode.map(|mode| mode & !SET_IDS);
+            }
+        }
     }
 }

@@ -1,4 +1,5 @@
 //! `dfsctl cert list|rotate|issue`: shows and renews the certificates of members, and issues those of users.
+use super::access;
 use super::security::members::{Member, Members};
 use super::security::token::parse_lifetime;
 use bytes::Bytes;
@@ -126,6 +127,7 @@ async fn issue(call: &Call, members: &Members, args: Issue) -> Outcome {
     }
     let issuer = members.issuer(&what)?;
     if call.options.dry_run {
+        access::user(&access::read(call).await?.value, &user)?;
         let fields = json!({ "user": user, "file": file, "dry_run": true });
         let line = format!("would write {file}");
         return call.output.result("Certificate", 0, fields, b"", &line);

@@ -144,6 +144,12 @@ async fn change_mode(call: &Call, mode: Security) -> Outcome {
     let (lsn, line) = if access.security() == mode {
         (access.lsn, format!("security is already {word}"))
     } else if dry_run {
+        change(
+            call,
+            &fs.with_dry_run(true),
+            Change::SetSecurity(mode as i32),
+        )
+        .await?;
         (access.lsn, format!("security would be {word}"))
     } else {
         let lsn = change(call, &fs, Change::SetSecurity(mode as i32));

@@ -10,16 +10,18 @@ use bytes::Bytes;
 use dfs_cli::address;
 use dfs_cli::moment::Moment;
 use dfs_cli::options::local_path;
-use dfs_cli::{Call, Exit, Failure, Outcome, figures, json, pins, quote};
+use dfs_cli::{Call, Exit, Failure, Outcome, figures, json, pins};
 use dfs_env::hex;
 use dfs_fs::{Address, Fs};
 use dfs_materializer::replay::ExtentSource;
 use dfs_node::config::{EncryptionConfig, NodeConfig};
 use dfs_node::restore::{Restore, Restored, into_directory};
+use dfs_rpc::access::Access;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 use serde_json::Value;
 
+use super::after_restore::{first_steps, other_owners};
 use super::{Need, Reached, Reading, archived_address, branch_of};
 use crate::losses::{GIVE_UP, IfLost, LostFiles, Top};
 use crate::replaying::Replayed;
@@ -112,6 +114,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             to: &to,
             if_lost: args.if_lost(),
         };
+        compare_owners(call, &fs, reached).await?;
         tree(call, &restore, reached).await
     };
     args.reading.with_state(call, Need::Tree, using).await
@@ -128,6 +131,7 @@ async fn branch(call: &Call, args: &Args, name: &str) -> Outcome {
             name,
             if_lost: args.if_lost(),
         };
+        compare_owners(call, &fs, reached).await?;
         announce(call, reached);
         let written = match call.options.dry_run {
             true => Box::pin(restore.measure()).await?,
@@ -165,6 +169,19 @@ async fn destination(call: &Call, from: &[u8], to: Option<&OsStr>) -> Outcome<(F
         .place_unresolved(OsString::from_vec(to.to_bytes()))
         .await?;
     Ok((place.fs, place.at))
+}
+
+async fn compare_owners(call: &Call, fs: &Fs, reached: &Reached) -> Outcome {
+    let archived = reached.replayed.state.access()?;
+    let present = match Box::pin(fs.access()).await {
+        // An older build has no users.
+        Err(refusal) if refusal.code() == Code::Mismatch => return Ok(()),
+        present => Access::new(present?),
+    };
+    if let Some(warning) = other_owners(&archived, &present) {
+        call.messages.note(&warning);
+    }
+    Ok(())
 }
 
 fn announce(call: &Call, reached: &Reached) {
@@ -383,18 +400,11 @@ fn notes(args: &Args, restored: &Restored, security: v1::Security) -> Vec<String
             "the archive lacks {extents}, so the versions of files that need them cannot be read; dfsctl fsck lists such files"
         ));
     }
-    let dir = args.destination.to_dir.as_ref();
-    let dir = dir.map(|dir| quote::for_shell(dir.as_os_str().as_encoded_bytes()));
-    if let Some(dir) = &dir {
-        notes.push(format!("start it: dfsctl dev up --dir {dir}"));
-    }
-    if security != v1::Security::Off {
-        let dir = dir.as_deref().unwrap_or("DATA_DIR");
-        let recover = format!("dfsctl security recover admin --dir {dir}");
-        notes.push(format!(
-            "no earlier key or certificate is valid there; get a new key: {recover}"
-        ));
-    }
+    let (dir, key_file) = (
+        args.destination.to_dir.as_deref(),
+        args.to_key_file.as_deref(),
+    );
+    notes.extend(first_steps(dir, key_file, security));
     notes.push("it needs an archive of its own: dfsctl backup schedule NEW_TARGET".to_owned());
     notes
 }

@@ -154,10 +154,7 @@ impl BranchRestore<'_> {
             let names = entry.xattrs.into_iter().map(|it| it.name).collect();
             fs.set_xattrs(root, Vec::new(), names).await?;
         }
-        let private = AttrChange {
-            mode: Some(0o700),
-            ..AttrChange::default()
-        };
+        let private = AttrChange::mode(0o700);
         fs.set_attr(root, private).await.map(drop)
     }
 }

@@ -9,7 +9,6 @@ use dfs_node::config::{EncryptionConfig, NodeConfig};
 use dfs_node::offline::{Inspection, Loss, LostFile, Salvage};
 use dfs_node::restore::replay::{NamedChange, Replay};
 use dfs_node::restore::{Restored, Weaker, into_directory};
-use dfs_wire::v1;
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -82,10 +81,12 @@ async fn salvage(
     work_dir: Option<PathBuf>,
 ) -> Outcome {
     let salvage = found.salvage(work_dir).await?;
-    let (restore, dir) = (
-        salvage.restore.clone(),
-        config.as_ref().map(|it| it.dir.clone()),
-    );
+    let restore = salvage.restore.clone();
+    let dir = config.as_ref().map(|it| it.dir.as_path());
+    let key_file = config
+        .as_ref()
+        .and_then(|it| it.encryption.key_file.as_deref());
+    let steps = dfs_backup::first_steps(dir, key_file, restore.state.security()?);
     let restored = match config {
         _ if call.options.dry_run => None,
         Some(config) => Some(into_directory(&call.env, config, restore).await?),
@@ -114,15 +115,8 @@ async fn salvage(
     if !made.files.is_empty() || !salvage.loss.lsns.is_empty() {
         call.exit.add(Exit::Partial);
     }
-    if let Some(dir) = &dir {
-        let dir = quote::for_shell(dir.as_os_str().as_encoded_bytes());
-        call.messages
-            .note(&format!("start it: dfsctl dev up --dir {dir}"));
-    }
-    if salvage.restore.state.security()? != v1::Security::Off {
-        call.messages.note(
-            "no earlier key or certificate is valid there; get a new key: dfsctl security recover admin --dir DATA_DIR",
-        );
+    for step in steps {
+        call.messages.note(&step);
     }
     Ok(())
 }

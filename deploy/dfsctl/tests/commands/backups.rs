@@ -326,3 +326,32 @@ fn branches_are_archived_with_their_own_and_their_inherited_files() {
         );
     }
 }
+
+#[test]
+fn a_key_that_has_left_its_file_is_reported_and_the_advice_starts_an_encrypted_copy() {
+    let system = System::up();
+    for file in ["first.key", "second.key"] {
+        ok(&system, &format!("encrypt new-key --to {file}"));
+    }
+    let copy = |from| std::fs::copy(system.path(from), system.path("used.key")).expect("copied");
+    copy("first.key");
+    ok(
+        &system,
+        "backup schedule ./archive --key-file used.key --verify-every 1s",
+    );
+    archive(&system, |it| it["verified_us"].is_u64());
+    copy("second.key");
+    archive(&system, |it| {
+        it["trouble"].as_str().is_some_and(|it| it.contains("key"))
+    });
+
+    ok(&system, "dev down");
+    std::fs::remove_dir_all(system.path("dev")).expect("lost");
+    let restore =
+        "backup restore ./archive --key-file first.key --to-dir dev --to-key-file second.key";
+    let said = system.run(restore.split(' ')).stderr;
+    let start = said
+        .lines()
+        .find_map(|it| it.strip_prefix("start it: dfsctl "));
+    ok(&system, &format!("{} --port 0", start.expect(&said)));
+}

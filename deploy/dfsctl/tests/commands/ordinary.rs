@@ -223,3 +223,68 @@ fn assert_walks_pass_a_private_directory(alice: &Alice) {
     let sums: serde_json::Value = serde_json::from_str(&printed("du /w -o json")).expect("JSON");
     assert_eq!(sums["items"][0]["files"], 1, "{sums}");
 }
+
+/// FOLD-K7
+#[test]
+fn a_user_restores_own_files_also_in_a_restored_cluster() {
+    let mut alice = Alice::new();
+    let as_admin = |system: &System, lines: &str| {
+        lines
+            .split(", ")
+            .for_each(|line| drop(system.ok(line.split(' '))));
+    };
+    as_admin(
+        &alice.system,
+        "mkdir /shared, touch /shared/gone /shared/kept, chmod 4755 /shared/kept",
+    );
+    alice.ok("mkdir /home/d");
+    alice.ok("touch /home/d/gone");
+    let then = lsn(&alice.ok("chmod 555 /home/d"));
+    for line in [
+        "chmod 755 /home/d",
+        "mkdir -p /home/d/new/in",
+        "chmod -R 555 /home/d",
+    ] {
+        alice.ok(line);
+    }
+    as_admin(
+        &alice.system,
+        "rm /home/d/gone /shared/gone, chmod 555 /shared, \
+         backup create early, user add carl, backup create late, dev down",
+    );
+    std::fs::remove_dir_all(alice.system.path("dev")).expect("lost");
+    as_admin(
+        &alice.system,
+        "backup restore early --to-dir dev, dev up --port 0, security recover admin --dir dev, user add dave",
+    );
+    alice.token = alice
+        .system
+        .ok(["token", "issue", "alice"])
+        .trim()
+        .to_owned();
+
+    alice.ok(&format!("restore /home/d --at {then} -y"));
+    assert_eq!(alice.ok("ls /home/d"), "gone\n");
+    assert_eq!(alice.run(&format!("cat /shared/gone@{then}")).code, 5);
+
+    as_admin(
+        &alice.system,
+        "mkdir -p /home/d/own/theirs/in, chown alice /home/d/own, chmod 500 /home/d/own",
+    );
+    assert_ne!(
+        alice.run(&format!("restore /home/d --at {then} -y")).code,
+        0
+    );
+    assert!(alice.ok("ls -l /home/d").contains("dr-x------"));
+
+    let restored = alice.run("backup restore late --path /shared --to /home/copy");
+    assert_eq!(restored.code, 0, "{}", restored.stderr);
+    assert!(restored.stderr.contains("carl will belong to dave"));
+    assert!(alice.ok("ls -l /home/copy/kept").contains("-rwxr-xr-x"));
+    assert_eq!(alice.ok("ls -l /home").matches("dr-xr-xr-x").count(), 2);
+
+    assert_eq!(alice.run("security off --dry-run").code, 5);
+    alice
+        .system
+        .refused(3, "cert issue nobody --dry-run".split(' '));
+}

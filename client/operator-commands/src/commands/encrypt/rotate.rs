@@ -50,7 +50,7 @@ pub(super) async fn run(call: &Call) -> Outcome {
     let old = match unneeded.is_empty() {
         true => "no process has an older master key".to_owned(),
         false => format!(
-            "master key {unneeded} may be destroyed, unless you keep older copies of the directories"
+            "master key {unneeded} may be destroyed, unless you keep older copies of the directories, or an archive of backups that began with it"
         ),
     };
     let line = format!("the keys of {directories} are wrapped with master key {in_use}\n{old}");
