@@ -3,7 +3,8 @@ use crate::consistency::Consistency;
 use crate::failure::{Failure, Outcome};
 use crate::moment::Moment;
 use clap::builder::{OsStr, PathBufValueParser, Resettable, TypedValueParser};
-use clap::{Args, ValueEnum};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, ValueEnum};
 use dfs_env::given;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -77,21 +78,51 @@ pub struct GlobalOptions {
     /// How to show the progress of transfers on standard error; default: a bar on a terminal, otherwise nothing
     #[arg(long, global = true, value_enum, value_name = "HOW")]
     pub progress: Option<Progress>,
+    #[arg(skip)]
+    pub from_variables: FromVariables,
+}
+
+/// Says which options have the value of their variable, because no flag was given.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FromVariables {
+    profile: bool,
+    sequencers: bool,
+    consistency: bool,
+    timeout: bool,
+}
+
+impl FromVariables {
+    pub fn of(matches: &ArgMatches) -> FromVariables {
+        let is_variable = |id| matches.value_source(id) == Some(ValueSource::EnvVariable);
+        FromVariables {
+            profile: is_variable("profile") && !matches.contains_id("short_profile"),
+            sequencers: is_variable("sequencers"),
+            consistency: is_variable("consistency"),
+            timeout: is_variable("timeout_given"),
+        }
+    }
 }
 
 impl GlobalOptions {
     /// Adds the options that were given for a whole batch (`all`). Each line decides itself how its results look (-o,
     /// -0, -q). `--if-lsn` is about a single entry, so a batch does not accept it.
     pub fn under(mut self, all: &GlobalOptions) -> GlobalOptions {
-        if self.profile().is_none() {
+        // The batch has read the same variables, and its flags have priority over them.
+        if self.profile_flag().is_none() {
             self.short_profile = all.short_profile.clone();
             self.profile = all.profile.clone();
+            self.from_variables.profile = all.from_variables.profile;
         }
-        if self.sequencers.is_empty() {
+        if self.sequencers.is_empty() || self.from_variables.sequencers {
             self.sequencers = all.sequencers.clone();
+            self.from_variables.sequencers = all.from_variables.sequencers;
         }
-        self.consistency = self.consistency.or(all.consistency);
-        self.timeout_given = self.timeout_given.or(all.timeout_given);
+        if self.consistency.is_none() || self.from_variables.consistency {
+            self.consistency = all.consistency;
+        }
+        if self.timeout_given.is_none() || self.from_variables.timeout {
+            self.timeout_given = all.timeout_given;
+        }
         self.at = self.at.or(all.at);
         self.literal |= all.literal;
         self.dry_run |= all.dry_run;
@@ -108,6 +139,28 @@ impl GlobalOptions {
     /// Returns true if `--at` names another moment than the present.
     pub fn asks_for_past(&self) -> bool {
         !matches!(self.at, None | Some(Moment::Head))
+    }
+
+    /// Refuses `--at` for a change.
+    pub fn check_present(&self, what: impl FnOnce() -> String) -> Outcome {
+        match self.asks_for_past() {
+            true => Err(Failure::usage(
+                what(),
+                "the past cannot be changed",
+                "Omit --at",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns true for a word such as `--dry-run` or `--profile=a`.
+    pub fn is_long_flag(word: &str) -> bool {
+        let Some(flag) = word.strip_prefix("--") else {
+            return false;
+        };
+        let all = GlobalOptions::augment_args(clap::Command::default());
+        let name = flag.split('=').next();
+        all.get_arguments().any(|option| option.get_long() == name)
     }
 
     /// Refuses `--if-lsn` for commands that make more than one record. The condition would apply to each of them, and
@@ -133,15 +186,19 @@ impl GlobalOptions {
         self.short_profile.as_deref().or(self.profile.as_deref())
     }
 
+    /// Returns the profile if a flag has named it.
+    pub fn profile_flag(&self) -> Option<&str> {
+        self.profile().filter(|_| !self.from_variables.profile)
+    }
+
     /// Sequencers replace the profile, but their variable does not replace its flag.
     pub(crate) fn profile_unless_replaced(&self) -> Option<&str> {
-        let is_from =
-            |variable, value: &str| given::text_variable(variable).as_deref() == Some(value);
-        self.profile().filter(|name| {
-            self.sequencers.is_empty()
-                || is_from("DFSCTL_SEQUENCERS", &self.sequencers.join(","))
-                    && !is_from("DFSCTL_PROFILE", name)
-        })
+        match self.sequencers.is_empty() {
+            true => self.profile(),
+            false => self
+                .profile_flag()
+                .filter(|_| self.from_variables.sequencers),
+        }
     }
 
     /// Returns how long a request may take.

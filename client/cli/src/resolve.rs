@@ -63,10 +63,7 @@ impl Call {
             let advice = "Omit the moment; if the @ is part of the name, write @@";
             return Err(Failure::usage(what(), why, advice));
         }
-        if self.options.asks_for_past() {
-            let why = "the past cannot be changed";
-            return Err(Failure::usage(what(), why, "Omit --at"));
-        }
+        self.options.check_present(what)?;
         self.place(argument).await
     }
 

@@ -37,6 +37,7 @@ mod xattr;
 use dfs_cli::Doing;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::options::GlobalOptions;
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress, say};
 use dfs_fs::{Code, Refusal, v1};
@@ -202,6 +203,7 @@ async fn begun(call: &Call, args: Args) -> Outcome {
     call.options
         .one_record("an HDFS command may change many entries")?;
     let mut words = args.words;
+    check_no_global_flag(&words)?;
     let program = words.remove(0).to_string_lossy().into_owned();
     if program == "dfsadmin" {
         if let Err(complaint) = dfsadmin::run(call, Words::new(words)).await {
@@ -225,12 +227,39 @@ async fn begun(call: &Call, args: Args) -> Outcome {
         call.exit.add(Exit::HdfsUsage);
         return Ok(());
     }
+    let wants_help = possible_flags(&words).any(|word| word == "--help");
     let command = words.remove(0).to_string_lossy().into_owned();
     let name = command.trim_start_matches('-');
-    if let Err(complaint) = dispatch(call, name, Words::new(words)).await {
+    let done = match wants_help {
+        true => usage::show(call, true, Words::new(vec![name.into()])),
+        false => dispatch(call, name, Words::new(words)).await,
+    };
+    if let Err(complaint) = done {
         complain(call, name, &complaint);
     }
     Ok(())
+}
+
+/// Returns the words after the first one, except for paths after `--` and the value of an extended attribute.
+fn possible_flags(words: &[OsString]) -> impl Iterator<Item = &str> {
+    let pairs = words.windows(2).take_while(|pair| pair[1] != "--");
+    pairs
+        .filter(|pair| pair[0] != "-v")
+        .filter_map(|pair| pair[1].to_str())
+}
+
+/// HDFS would take `--dry-run` after a path for another path, and so remove the first one.
+fn check_no_global_flag(words: &[OsString]) -> Outcome {
+    let Some(flag) = possible_flags(words).find(|word| GlobalOptions::is_long_flag(word)) else {
+        return Ok(());
+    };
+    let what = format!("{flag} is not an option of HDFS");
+    let advice = format!("Write it before the word hdfs; if it is a path, write ./{flag}");
+    Err(Failure::usage(
+        what,
+        "options of dfsctl have no effect here",
+        advice,
+    ))
 }
 
 fn complain(call: &Call, name: &str, complaint: &Complaint) {
@@ -274,8 +303,16 @@ const REPLACING: [&str; 13] = [
     "setfattr",
 ];
 
+/// The other commands that change files.
+const ADDING: [&str; 6] = ["appendToFile", "mkdir", "mv", "setrep", "touch", "touchz"];
+
 async fn dispatch(call: &Call, name: &str, words: Words) -> ShellResult {
     let known = usage::find(name).map_or("", |usage| usage.name);
+    // They would choose their files in the past, and change them in the present. The source of a copy is only read.
+    if known != "cp" && (REPLACING.contains(&known) || ADDING.contains(&known)) {
+        call.options
+            .check_present(|| "cannot change files".into())?;
+    }
     // Scripts for HDFS may take any line on standard error for a failure.
     if REPLACING.contains(&known) && std::io::IsTerminal::is_terminal(&std::io::stderr()) {
         call.undoing.replaces();

@@ -178,7 +178,9 @@ impl Target {
 
 /// Finds the target. One with a slash at its end must be a directory, and a pattern must match exactly one entry.
 pub(super) async fn target(call: &Call, word: &OsString, several: bool) -> ShellResult<Target> {
-    let path = one(call, word).await?;
+    let mut path = one(call, word).await?;
+    // `--at` is the moment of the sources.
+    path.place.when = dfs_fs::When::Head;
     let must_be_directory = several || path.place.typed.directory;
     let is_directory = match path.find().await? {
         Some(entry) if entry.is_directory() => true,
@@ -322,10 +324,7 @@ impl Change {
 
     fn of(&self, entry: &Entry, owner: OwnerIds) -> AttrChange {
         match self {
-            Change::Mode(mode) => AttrChange {
-                mode: Some(mode.apply(entry.mode, entry.is_directory())),
-                ..AttrChange::default()
-            },
+            Change::Mode(mode) => AttrChange::mode(mode.apply(entry.mode, entry.is_directory())),
             Change::Owner(_) => AttrChange {
                 uid: owner.uid,
                 gid: owner.gid,

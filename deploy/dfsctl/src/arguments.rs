@@ -2,7 +2,7 @@
 use crate::{batch, bench, client, completions, config, dev, habits, man, offline, serve};
 use clap::error::ErrorKind;
 use clap::{Arg, CommandFactory, Error, FromArgMatches, Parser, Subcommand};
-use dfs_cli::options::GlobalOptions;
+use dfs_cli::options::{FromVariables, GlobalOptions};
 use std::ffi::OsString;
 
 /// Stands for the global options in the help of a subcommand.
@@ -102,7 +102,14 @@ struct FileArguments {
 fn parse_file_command(words: &[OsString]) -> Option<Arguments> {
     let mut texts = words.iter().filter_map(|word| word.to_str());
     texts.find(|word| dfs_file_commands::Command::has_subcommand(word))?;
-    let FileArguments { options, command } = FileArguments::try_parse_from(words).ok()?;
+    let mut matches = FileArguments::command().try_get_matches_from(words).ok()?;
+    let from_variables = FromVariables::of(&matches);
+    let parsed = FileArguments::from_arg_matches_mut(&mut matches);
+    let FileArguments {
+        mut options,
+        command,
+    } = parsed.ok()?;
+    options.from_variables = from_variables;
     let command = Command::Client(client::Command::Files(command));
     Some(Arguments { options, command })
 }
@@ -135,7 +142,11 @@ fn parse_with_help(words: &[OsString]) -> Result<Arguments, Error> {
 
 fn parse_exactly(tree: &mut clap::Command, words: &[OsString]) -> Result<Arguments, Error> {
     let mut matches = tree.try_get_matches_from_mut(words)?;
-    Arguments::from_arg_matches_mut(&mut matches).map_err(|error| error.format(tree))
+    let from_variables = FromVariables::of(&matches);
+    let parsed = Arguments::from_arg_matches_mut(&mut matches);
+    let mut arguments = parsed.map_err(|error| error.format(tree))?;
+    arguments.options.from_variables = from_variables;
+    Ok(arguments)
 }
 
 /// Returns the tree of commands with its help. The help of `dfsctl` lists the global options, and that of each

@@ -121,7 +121,7 @@ async fn run(arguments: arguments::Arguments) -> Exit {
         Command::Run(args) => traced(&call, true, batch::run(&call, args)).await,
         Command::Completions(args) => call.end(completions::run(&args)),
         Command::Config(args) => traced(&call, true, config::run(&call, args)).await,
-        Command::Man(args) => call.end(man::run(&args)),
+        Command::Man(args) => call.end(man::run(&call, &args)),
         Command::Offline(args) => call.end(Box::pin(offline::run(&call, args)).await),
         // These commands handle signals themselves, and stop everything that they have started.
         Command::Mount(command) => {

@@ -2,7 +2,7 @@
 use crate::arguments;
 use clap_mangen::Man;
 use dfs_cli::options::local_path;
-use dfs_cli::{Exit, Failure, Outcome};
+use dfs_cli::{Call, Exit, Failure, Outcome};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -19,10 +19,16 @@ pub(crate) struct Args {
     dir: Option<PathBuf>,
 }
 
-pub(crate) fn run(args: &Args) -> Outcome {
+pub(crate) fn run(call: &Call, args: &Args) -> Outcome {
     let mut tree = arguments::tree().disable_help_subcommand(true);
     tree.build();
     match &args.dir {
+        Some(directory) if call.options.dry_run => {
+            let dir = directory.display();
+            call.messages
+                .note(&format!("would write the pages into {dir}"));
+            Ok(())
+        }
         Some(directory) => {
             let made = std::fs::create_dir_all(directory).and_then(|()| write(&tree, directory));
             made.map_err(|e| Failure::local("write pages into", directory, &e))

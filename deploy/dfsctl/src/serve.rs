@@ -75,6 +75,11 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
     config.tls.token = args.token.clone().or(variable);
     let roles: Vec<&str> = config.roles.iter().map(|role| role.as_str()).collect();
     let roles = roles.join(", ");
+    if call.options.dry_run {
+        let dir = config.dir.display();
+        call.messages.note(&format!("would serve {roles} in {dir}"));
+        return Ok(End::Done);
+    }
     let mut signals = Signals::catch()?;
     let node = match system::start(call, config, &mut signals).await? {
         Ok(node) => node,

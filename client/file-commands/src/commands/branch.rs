@@ -132,6 +132,7 @@ fn prefix_of(call: &Call, name: &str) -> Outcome<String> {
 }
 
 async fn list(call: &Call) -> Outcome {
+    call.note_present_only();
     let fs = pins::client(call).await?;
     let seen = fs.pins(NamedPinKind::Branch).await?;
     let costs = Costs::of(&fs, &seen.value).await?;

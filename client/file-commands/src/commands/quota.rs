@@ -69,7 +69,10 @@ impl Args {
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let (path, bytes_max, entries_max) = match args {
-        Args::Get { paths } => return show(call, "Quota", &paths, describe, describe).await,
+        Args::Get { paths } => {
+            let describe = async |place: &ResolvedAddress| describe(call, place).await;
+            return show(call, "Quota", &paths, describe, describe).await;
+        }
         Args::Set {
             path,
             bytes,
@@ -142,7 +145,11 @@ fn usage(rules: v1::DirectoryRules, totals: v1::Totals) -> String {
     )
 }
 
-async fn describe(place: &ResolvedAddress) -> Outcome<Description> {
+async fn describe(call: &Call, place: &ResolvedAddress) -> Outcome<Description> {
+    if place.typed.moment.is_some() || call.options.asks_for_past() {
+        call.messages
+            .note("quotas have no history, so this shows the present");
+    }
     let seen = Box::pin(place.fs.ruled_directories(&place.at)).await?;
     let (mut lines, mut quotas) = (Vec::new(), Vec::<Value>::new());
     for ruled in &seen.value {

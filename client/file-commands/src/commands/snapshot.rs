@@ -78,7 +78,7 @@ pub struct Diff {
     /// The name of the snapshot
     #[arg(value_name = "NAME")]
     name: SnapshotName,
-    /// Another snapshot; default: the present
+    /// Another snapshot; default: the moment of --at, or else the present
     #[arg(value_name = "OTHER")]
     other: Option<SnapshotName>,
     /// Also compare modes, owners and times, of directories too
@@ -133,7 +133,8 @@ async fn compare(call: &Call, args: Diff) -> Outcome {
     let at =
         |moment: Moment| OsString::from_vec([&path[..], format!("@{moment}").as_bytes()].concat());
     let left = at(Moment::Snapshot(args.name));
-    let right = at(args.other.map_or(Moment::Head, Moment::Snapshot));
+    let other = args.other.map(Moment::Snapshot).or(call.options.at);
+    let right = at(other.unwrap_or(Moment::Head));
     diff::run(
         call,
         diff::Args::between(left, right, args.attributes, args.filter),
@@ -142,6 +143,7 @@ async fn compare(call: &Call, args: Diff) -> Outcome {
 }
 
 async fn list(call: &Call) -> Outcome {
+    call.note_present_only();
     let fs = pins::client(call).await?;
     let mut seen = fs.pins(NamedPinKind::Snapshot).await?;
     seen.value

@@ -88,10 +88,8 @@ async fn seen_by(call: &Call) -> Outcome<(Fs, When)> {
 
 /// Makes all changes in one record.
 pub(super) async fn change(call: &Call, changes: Vec<(&'static Setting, Option<u64>)>) -> Outcome {
-    if call.options.asks_for_past() {
-        let why = "the past cannot be changed";
-        return Err(Failure::usage("cannot change settings", why, "Omit --at"));
-    }
+    call.options
+        .check_present(|| "cannot change settings".into())?;
     let one = |(setting, value): &(&Setting, Option<u64>)| match value {
         Some(value) => format!("{} = {value} {}", setting.name, setting.unit),
         None => format!("{} back to its default", setting.name),

@@ -1,7 +1,7 @@
 //! `dfsctl connect`: asks a cluster for its identity, and stores it as a profile.
 use dfs_cli::CredentialFlags;
 use dfs_cli::call::Call;
-use dfs_cli::failure::Outcome;
+use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::profile::{self, Profile, check_sequencer};
 use dfs_cli::remote::Cluster;
 use dfs_cli::tls::TlsFiles;
@@ -17,15 +17,26 @@ pub struct Args {
     sequencers: Vec<String>,
     #[command(flatten)]
     tls: TlsFiles,
-    /// Name of the profile, which becomes the current one
-    #[arg(long, default_value = "default")]
-    name: String,
+    /// Name of the profile, which becomes the current one; without this option, it is named `default`
+    #[arg(long)]
+    name: Option<String>,
     #[command(flatten)]
     credentials: CredentialFlags,
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
-    profile::check_name(&args.name)?;
+    let name = args.name.as_deref().unwrap_or("default");
+    let other = call.options.profile_flag().filter(|it| *it != name);
+    if let (None, Some(other)) = (&args.name, other) {
+        let why = format!("it would replace the profile `{name}`, and not `{other}`");
+        let advice = format!("Name the profile that it stores: --name {other}");
+        return Err(Failure::usage(
+            "connect does not use --profile",
+            why,
+            advice,
+        ));
+    }
+    profile::check_name(name)?;
     let mut found = Profile {
         sequencers: args.sequencers,
         tls: args.tls.absolute()?,
@@ -43,9 +54,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         }
     }
     if !call.options.dry_run {
-        profile::remember(&args.name, found, true)?;
+        profile::remember(name, found, true)?;
         call.messages
-            .note(&format!("profile {} is saved and in use", args.name));
+            .note(&format!("profile {name} is saved and in use"));
     }
     tell(call, &cluster).await
 }

@@ -8,13 +8,15 @@ use dfs_wire::v1;
 use serde_json::json;
 
 pub(crate) async fn take(call: &Call) -> Outcome {
-    let made = call
-        .connections
-        .cluster()
-        .await?
-        .fs
-        .take_snapshot_and_trim()
-        .await?;
+    let fs = call.connections.cluster().await?.fs;
+    if call.options.dry_run {
+        let (fields, line) = (
+            json!({ "dry_run": true }),
+            "would take a snapshot, and trim the log",
+        );
+        return call.output.result("Snapshot", 0, fields, b"", line);
+    }
+    let made = fs.take_snapshot_and_trim().await?;
     let v1::SnapshotMade {
         shard,
         lsn,

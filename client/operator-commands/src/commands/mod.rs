@@ -169,6 +169,30 @@ impl Command {
             )
     }
 
+    /// Returns true if the command has no version that `--if-lsn` could name.
+    fn has_no_condition(&self) -> bool {
+        match self {
+            Command::Repl(args) => !matches!(
+                args,
+                repl::Args::Create(repl::Create::Stream(_))
+                    | repl::Args::Pause { .. }
+                    | repl::Args::Resume(_)
+                    | repl::Args::Delete { .. }
+            ),
+            _ => matches!(
+                self,
+                Command::Gc(_)
+                    | Command::Scrub(_)
+                    | Command::Encrypt(_)
+                    | Command::Shard(_)
+                    | Command::Security(_)
+                    | Command::Cert(_)
+                    | Command::Node(_)
+                    | Command::Rack(_)
+            ),
+        }
+    }
+
     /// Returns the verb after `cannot` in errors.
     fn verb(&self) -> &'static str {
         match self {
@@ -211,6 +235,10 @@ pub fn run(call: &Call, command: Command) -> LocalBoxFuture<'_, Exit> {
 async fn begun(call: &Call, command: Command) -> Outcome {
     if command.only_knows_present() {
         call.note_present_only();
+    }
+    if command.has_no_condition() {
+        call.options
+            .one_record("this command does not change a single entry")?;
     }
     // Boxed, because a future of all commands together would be as large as the largest.
     match command {

@@ -183,8 +183,9 @@ fn remove(call: &Call, name: &str) -> Outcome {
 }
 
 fn keep(call: &Call, profiles: &Profiles, name: &str, line: String) -> Outcome {
-    if !call.options.dry_run {
-        profiles.save(&profile::path()?)?;
+    match call.options.dry_run {
+        true => call.messages.note("this is a dry run, so nothing is saved"),
+        false => profiles.save(&profile::path()?)?,
     }
     let fields =
         json!({ "name": name, "current": profiles.current, "dry_run": call.options.dry_run });

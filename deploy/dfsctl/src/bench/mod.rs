@@ -26,6 +26,11 @@ pub(crate) enum Args {
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
+    if call.options.dry_run {
+        call.messages
+            .note("would write files, and measure how long that takes");
+        return Ok(End::Done);
+    }
     match args {
         Args::Quick(args) => Box::pin(quick::run(call, args)).await,
         Args::Files(args) => Box::pin(files::run(call, args)).await,

@@ -40,6 +40,13 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
     let directory = DevDirectory::new(args.place.dir.clone())?;
+    if call.options.dry_run {
+        let dir = directory.path().display();
+        call.messages.note(&format!(
+            "would write the files of the demo into a system in {dir}"
+        ));
+        return Ok(End::Done);
+    }
     if directory.is_served()? {
         say("# using the system that is already running");
         let running = up::use_running(call, &directory).await?;

@@ -175,7 +175,9 @@ pub(super) async fn use_running(call: &Call, directory: &DevDirectory) -> Outcom
     let running = running.map_err(|not_ready| not_ready.failure)?;
     let name = Name::of_running(call, &running)?;
     name.check(call, directory).await?;
-    name.remember(&running)?;
+    if !call.options.dry_run {
+        name.remember(&running)?;
+    }
     Ok(running)
 }
 

@@ -314,4 +314,32 @@ fn sequencers_do_not_lead_a_named_profile_to_another_cluster() {
     let listed = system.ok(["--profile", "dev", "--sequencers", &other, "ls", "/"]);
     assert_eq!(listed, "a\nb\nc\n");
     assert_eq!(system.ok(["ls", "/"]), "");
+    system.refused(2, ["connect", &other, "--profile", "three"]);
+    assert_flags_have_priority_over_variables(&system, &other);
+}
+
+/// `other` is the address of the profile `two`.
+fn assert_flags_have_priority_over_variables(system: &System, other: &str) {
+    system.write("lines", "ls /\n");
+    let run = |line: &str, variables: &[(&str, &str)]| {
+        let mut command = system.command(line.split(' '));
+        let ended = command.envs(variables.iter().copied()).output();
+        let ended = ended.expect("it runs");
+        (ended.status.code(), ended.stdout.starts_with(b"a\nb\nc\n"))
+    };
+    let (profile, sequencers) = (("DFSCTL_PROFILE", "dev"), ("DFSCTL_SEQUENCERS", other));
+    for line in ["run lines --profile two", "-p two run lines"] {
+        assert_eq!(run(line, &[profile]), (Some(0), true), "{line}");
+    }
+    let own = system.ok(["dev", "up", "-o", "name"]);
+    let line = format!("run lines --sequencers {}", own.trim());
+    assert_eq!(run(&line, &[sequencers]), (Some(0), false));
+    for line in ["ls /", "run lines"] {
+        let both = [profile, sequencers];
+        assert_eq!(run(line, &both), (Some(0), true), "{line}");
+        assert_eq!(
+            run(&format!("{line} --profile dev"), &both),
+            (Some(2), false)
+        );
+    }
 }
