@@ -23,6 +23,7 @@ pub(crate) fn errno(refusal: Refusal) -> Errno {
         }
         Code::NoSpace => Errno::ENOSPC,
         Code::State if refusal.state_cause() == StateCause::SafeMode => Errno::EROFS,
+        Code::State if refusal.state_cause() == StateCause::Mirror => Errno::EROFS,
         Code::State if refusal.state_cause() == StateCause::TooManyLocks => Errno::ENOLCK,
         // A limit of the cluster is reached, for example that for the entries of a directory.
         Code::State => Errno::ENOSPC,

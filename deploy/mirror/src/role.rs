@@ -171,7 +171,9 @@ fn is_change(asked: &Asked) -> bool {
 fn read_only() -> Refusal {
     let why = "it is a mirror, which serves only reads of files";
     let advice = "Use its source, which dfsctl repl list names";
-    Refusal::new(Code::State, "this cluster refuses the request", why).advice(advice)
+    Refusal::new(Code::State, "this cluster refuses the request", why)
+        .because(v1::StateCause::Mirror)
+        .advice(advice)
 }
 
 /// The LSN 0 means the newest state.

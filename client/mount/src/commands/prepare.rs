@@ -65,7 +65,7 @@ async fn find(call: &Call, args: &Args) -> Outcome<Target> {
     }
     let (lsn, view) = (root.lsn, 0);
     let past = (place.when != When::Head).then_some(Past { lsn, view });
-    let shares_locks = past.is_none() && has_format(&cluster.fs).await?;
+    let shares_locks = past.is_none() && has_format(&cluster.fs, args).await?;
     Ok(Target {
         cluster,
         source,
@@ -208,7 +208,7 @@ fn leads_through(file: &Path, directory: &Path) -> bool {
 }
 
 /// Plans an unlock, which needs the same format as writes. Unlike the status of the cluster, this is open to every user.
-async fn has_format(fs: &Fs) -> Outcome<bool> {
+async fn has_format(fs: &Fs, args: &Args) -> Outcome<bool> {
     let lock = v1::FileLock {
         end: u64::MAX,
         ..v1::FileLock::default()
@@ -217,6 +217,7 @@ async fn has_format(fs: &Fs) -> Outcome<bool> {
     match Box::pin(fs.unlock(MAIN_TREE, any_inode, lock)).await {
         Ok(()) => Ok(true),
         Err(it) if it.state_cause() == v1::StateCause::SafeMode => Ok(true),
+        Err(it) if it.state_cause() == v1::StateCause::Mirror && !args.read_only => Err(it.into()),
         Err(it) if matches!(it.code(), Code::State | Code::Mismatch | Code::Invalid) => Ok(false),
         Err(refusal) => Err(refusal.into()),
     }

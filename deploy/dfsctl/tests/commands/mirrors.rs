@@ -51,12 +51,21 @@ fn pair() -> (System, System) {
     (east, west)
 }
 
+fn assert_refusals(east: &System, west: &System) {
+    west.refused(11, ["audit"]);
+    west.refused(2, "repl promote west --force -y --if-lsn 1".split(' '));
+    east.refused(2, "shard split /a --if-lsn 1".split(' '));
+    std::fs::create_dir(west.path("mounted")).expect("made");
+    let said = west.refused(11, ["mount", "/", "mounted", "--dry-run"]);
+    assert!(said.contains("it is a mirror"), "{said}");
+    west.refused(11, ["log", "tail"]);
+}
+
 #[test]
 fn a_mirror_outlives_its_source() {
     let (east, west) = pair();
     assert_eq!(east.json("repl list")["items"][0]["pin"], "mirror/west");
-    west.refused(11, ["audit"]);
-    west.refused(11, ["log", "tail"]);
+    assert_refusals(&east, &west);
     assert!(ok(&west, "why /first").contains("this cluster is a mirror"));
     for verb in ["pause", "resume", "run", "delete"] {
         for system in [&east, &west] {
