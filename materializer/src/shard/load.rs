@@ -3,6 +3,7 @@ use bytes::Bytes;
 use dfs_wire::shards::{FIRST_PATH_BYTES_MAX, compare, names};
 use dfs_wire::v1;
 use std::collections::VecDeque;
+use std::ops::Range;
 
 /// The time over which changes are counted. A burst that is shorter than this is no reason for a split.
 const WINDOW_US: u64 = 5_000_000;
@@ -87,12 +88,20 @@ impl Load {
             first_path: path.clone(),
             ..v1::Shard::default()
         });
-        let only_in = |shard: u64| {
+        let only_in = |shard: u64, part: Range<usize>| {
             let is_in = |path: &Bytes| map.covering(path).only() == Some(shard);
-            let samples = self.samples.iter();
+            let samples = self.samples.range(part);
             samples.filter(|paths| paths.iter().all(is_in)).count()
         };
-        let (all, before, after) = (self.samples.len(), only_in(0), only_in(1));
+        let (all, mut before, mut after) = (self.samples.len(), 0, 0);
+        for half in [0..all / 2, all / 2..all] {
+            let [first, second] = [0, 1].map(|shard| only_in(shard, half.clone()));
+            // With rising names, such as those of logs, all further changes would go to one side.
+            if first.min(second) * 8 < half.len() {
+                return false;
+            }
+            (before, after) = (before + first, after + second);
+        }
         before.min(after) * 4 >= all && (all - before - after) * 20 <= all
     }
 }
@@ -125,13 +134,17 @@ mod tests {
 
     #[test]
     fn a_busy_directory_is_split_between_its_names() {
-        let path = split_path(1, |n| vec![format!("/d/{n:03}")]).unwrap();
+        let path = split_path(1, |n| vec![format!("/d/{:03}", n * 377 % 1000)]).unwrap();
         assert!(("d/450".."d/550").contains(&path.as_str()), "{path}");
     }
 
     #[test]
     fn no_split_is_proposed_that_would_not_help() {
         assert_eq!(split_path(1, |_| vec!["/bucket".into()]).unwrap(), "");
+        assert_eq!(
+            split_path(1, |n| vec![format!("/logs/{n:03}")]).unwrap(),
+            ""
+        );
         let renames = |n: u64| vec![format!("/a/{n}"), format!("/b/{n}")];
         assert_eq!(split_path(1, renames).unwrap(), "");
     }

@@ -283,6 +283,28 @@ fn a_change_of_a_leased_file_waits_also_under_another_name() {
 }
 
 #[test]
+fn a_request_that_changes_nothing_leaves_a_lease_held() {
+    SimWorld::run(2611, |world| async move {
+        let mut two = Two::start(&world).await;
+        lease(&mut two).await;
+        let held_lsn = shards(&mut two.first).await.map.unwrap().lsn;
+        let missing = two.routed(1, 0, remove("b/none"));
+        assert_eq!(code(&two.second.ask(missing).await), Some(Code::NotFound));
+        let exists = two.first.mutate(1, 1, mkdir("b")).await;
+        assert_eq!(code(&exists), Some(Code::Exists));
+        let ensure = v1::mutate::Op::MakeDirectory(v1::MakeDirectory {
+            path: Some(at("b")),
+            parents: true,
+            exist_ok: true,
+            ..v1::MakeDirectory::default()
+        });
+        two.first.mutate(2, 1, ensure).await.unwrap();
+        two.first.env.sleep(Duration::from_secs(1)).await;
+        assert_eq!(shards(&mut two.first).await.map.unwrap().lsn, held_lsn);
+    });
+}
+
+#[test]
 fn steady_changes_in_another_shard_keep_a_lease_paused() {
     SimWorld::run(2610, |world| async move {
         let mut two = Two::start(&world).await;

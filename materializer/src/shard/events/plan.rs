@@ -1,7 +1,7 @@
 //! Turns the next request into a record or a refusal (FOLD P).
 use crate::control::sharding;
 use crate::failure::Failure;
-use crate::plan::{self, Context, Planned, Planning, Unplanned};
+use crate::plan::{self, Context, Planned, Planning, Reach, Unplanned};
 use crate::shard::input::Clocks;
 use crate::shard::node_role::{NodeRole, Primary};
 use crate::shard::records::PendingAnswer;
@@ -26,7 +26,10 @@ impl<A> Shard<A> {
         let Some(id) = self.requests.next() else {
             return Ok(());
         };
-        if self.division.is_some() && !self.may_plan(id)? {
+        let Some(reach) = self.route(id)? else {
+            return Ok(());
+        };
+        if self.duty_waits_for_read_leases(id, &reach) {
             return Ok(());
         }
         let Some(op) = self.requests.get(id) else {
@@ -42,7 +45,7 @@ impl<A> Shard<A> {
             return self.refuse(id, refusal);
         }
         match &op.work {
-            Work::Mutate { .. } => self.plan_mutation(id),
+            Work::Mutate { .. } => self.plan_mutation(id, &reach),
             Work::OpenSession(_) => self.open_session(id),
             Work::Place(_) => self.place(id),
             Work::KeepSession(session) => {
@@ -77,7 +80,7 @@ impl<A> Shard<A> {
         }
     }
 
-    fn plan_mutation(&mut self, id: OpId) -> Result<(), Failure> {
+    fn plan_mutation(&mut self, id: OpId, reach: &Reach) -> Result<(), Failure> {
         let (NodeRole::Primary(primary), Some(op)) = (&mut self.node_role, self.requests.get(id))
         else {
             return Ok(());
@@ -124,6 +127,11 @@ impl<A> Shard<A> {
             primary.ids = ids;
         }
         if self.plans_again_with_all(id) {
+            return Ok(());
+        }
+        if let Ok(planned) = &planned
+            && self.plan_waits_for_read_leases(id, reach, planned)
+        {
             return Ok(());
         }
         let wanted = Wanted {

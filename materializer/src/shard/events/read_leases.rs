@@ -1,5 +1,5 @@
 //! Keeps changes back while replicas may read their paths under a lease (FOLD-L10).
-use crate::plan::{Reach, safe_mode};
+use crate::plan::{Planned, Reach, safe_mode};
 use crate::shard::Shard;
 use crate::shard::read_leases::Met;
 use crate::shard::requests::{OpId, Work};
@@ -8,10 +8,34 @@ use dfs_wire::shards::ShardSet;
 use dfs_wire::v1;
 use dfs_wire::v1::change_shards::Change;
 use dfs_wire::v1::mutate::Op;
+use dfs_wire::v1::mutation::Kind;
 
 impl<A> Shard<A> {
+    /// The work of the cluster itself meets the leases before it is planned.
+    pub(super) fn duty_waits_for_read_leases(&mut self, id: OpId, reach: &Reach) -> bool {
+        !self.read_leases.is_empty()
+            && self
+                .requests
+                .get(id)
+                .is_some_and(|op| !matches!(op.work, Work::Mutate { .. }))
+            && self.waits_for_read_leases(id, reach)
+    }
+
+    /// The request of a client meets them only if its plan changes something. Otherwise a user without any permission
+    /// could keep all leases paused. A request that has waited is planned again.
+    pub(super) fn plan_waits_for_read_leases(
+        &mut self,
+        id: OpId,
+        reach: &Reach,
+        planned: &Planned,
+    ) -> bool {
+        let mut mutations = planned.record.mutations.iter();
+        mutations.any(|it| !matches!(it.kind, Some(Kind::SessionOpened(_))))
+            && self.waits_for_read_leases(id, reach)
+    }
+
     /// Returns true if the request now waits, or has its answer.
-    pub(super) fn waits_for_read_leases(&mut self, id: OpId, reach: &Reach) -> bool {
+    fn waits_for_read_leases(&mut self, id: OpId, reach: &Reach) -> bool {
         let Some(op) = self
             .requests
             .get(id)

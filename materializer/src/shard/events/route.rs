@@ -43,21 +43,24 @@ impl<A> Shard<A> {
         Ok(())
     }
 
-    /// Returns true if this node may plan the request now. Otherwise the request waits, or has its answer.
-    pub(super) fn may_plan(&mut self, id: OpId) -> Result<bool, Failure> {
+    /// Returns the reach of the request if this node may plan it now. Otherwise the request waits, or has its answer.
+    pub(super) fn route(&mut self, id: OpId) -> Result<Option<Reach>, Failure> {
+        if self.division.is_none() {
+            return Ok(Some(Reach::default()));
+        }
         let reach = match self.reach_of(id) {
             Ok(reach) => reach,
             Err(Unplanned::Blocked(ticket)) => {
                 self.requests.block(id, ticket);
-                return Ok(false);
+                return Ok(None);
             }
             Err(Unplanned::Refused(refusal)) => {
                 self.finish(id, Err(refusal));
-                return Ok(false);
+                return Ok(None);
             }
         };
-        if self.waits_for_lock(id) || self.waits_for_read_leases(id, &reach) {
-            return Ok(false);
+        if self.waits_for_lock(id) {
+            return Ok(None);
         }
         let slot = self.requests.get(id).and_then(|op| op.work.slot());
         let is_routed = slot.is_some_and(|it| it.follows_redirects && it.newcomer.is_none());
@@ -70,7 +73,7 @@ impl<A> Shard<A> {
                     Some(shard) => self.redirect(id, shard, false),
                     None => self.pass_on(id),
                 }
-                return Ok(false);
+                return Ok(None);
             }
         } else if !lacking.is_empty() {
             let served = self.division.as_ref().map(|it| it.served);
@@ -78,14 +81,14 @@ impl<A> Shard<A> {
                 Some(shard) => self.redirect(id, shard, false),
                 None => self.rounds.wait(id, reach.shards),
             }
-            return Ok(false);
+            return Ok(None);
         }
         if only.is_some() && only == self.node_role.primary().map(|it| it.shard) {
             self.load.note(&reach.paths);
         }
         match slot {
-            Some(slot) => self.is_undecided(id, slot),
-            None => Ok(true),
+            Some(slot) if !self.is_undecided(id, slot)? => Ok(None),
+            _ => Ok(Some(reach)),
         }
     }
 
