@@ -2,7 +2,8 @@
 //! that need a person.
 //!
 //! - `gather.rs`, `losses.rs`: ask the members; `problems.rs`, `repairs.rs`, `drains.rs`, `health.rs`: judge the answers (pure)
-//! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`, `mirror.rs`, `shards.rs`: parts of the screen
+//! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`, `mirror.rs`, `shards.rs`, `spares.rs`:
+//!   parts of the screen
 //! - `json.rs`: the same in raw numbers
 mod backups;
 pub(crate) mod drains;
@@ -18,6 +19,7 @@ pub(crate) mod problems;
 mod removed;
 mod repairs;
 mod shards;
+mod spares;
 pub(crate) mod streams;
 mod stripes;
 
@@ -79,7 +81,7 @@ pub(crate) fn to_text(seen: &Seen, wide: bool) -> String {
     for repair in repairs::repairs(seen) {
         let _ = writeln!(text, "repair: {repair}");
     }
-    for line in removed::lines(seen) {
+    for line in removed::lines(seen).into_iter().chain(spares::line(seen)) {
         let _ = writeln!(text, "{line}");
     }
     if let Some(line) = formats::line(seen) {

@@ -456,7 +456,7 @@ fn materializers(seen: &Seen, is_written: bool) -> Vec<Problem> {
         let what = "no materializer is the primary: nothing can be written";
         let act = match opens {
             true => String::new(),
-            false => successor(materializers),
+            false => successor(seen),
         };
         found.push(Problem::of(what).act(act).stops(true));
     }
@@ -478,19 +478,25 @@ fn is_silent(materializers: &Materializers) -> bool {
 }
 
 /// A replica does not take over from an owner that may come back; removing the owner says that it will not.
-fn successor(materializers: &Materializers) -> String {
-    let replaced = materializers
-        .iter()
-        .filter(|(_, answer)| is_replaced(answer));
-    let removals =
-        replaced.map(|(member, _)| format!("dfsctl node remove materializer/{}", member.node_id));
-    let removals: Vec<String> = removals.collect();
-    match removals.is_empty() {
-        true => "wait some seconds until another one takes over; if none does, start those that are away".into(),
-        false => format!(
-            "remove the materializers that were replaced, so that another one takes over: {}",
-            removals.join(" && ")
-        ),
+fn successor(seen: &Seen) -> String {
+    let all = || seen.status.materializers.iter();
+    let removal = |(member, _): &(v1::Member, _)| {
+        format!("dfsctl node remove materializer/{}", member.node_id)
+    };
+    let replaced = Vec::from_iter(all().filter(|(_, answer)| is_replaced(answer)).map(removal));
+    let away = Vec::from_iter(all().filter(|(member, _)| member.gone).map(removal));
+    let spares = super::spares::all(seen).len();
+    if !replaced.is_empty() {
+        let removals = replaced.join(" && ");
+        format!(
+            "remove the materializers that were replaced, so that another one takes over: {removals}"
+        )
+    } else if spares > 0 && !away.is_empty() && spares + away.len() == all().len() {
+        let removals = away.join(" && ");
+        format!("start those that are away; if they are lost, let a spare take over: {removals}")
+    } else {
+        "wait some seconds until another one takes over; if none does, start those that are away"
+            .into()
     }
 }
 

@@ -64,15 +64,20 @@ fn without_units_nobody_is_advised_to_ask_for_fewer_copies() {
     assert!(!problem.act.contains("config set"), "{problem:?}");
 }
 
-/// A materializer whose directory was emptied joins as a new one, which does not take over by itself.
-#[test]
-fn where_the_only_primary_was_replaced_the_way_to_another_is_told() {
+fn with_writable_log() -> Seen {
     let mut seen = seen();
     seen.status.sequencer.stripes = vec![v1::StripeState {
         units: vec![seen.status.units[0].0.clone()],
         write_quorum: 1,
         ..Default::default()
     }];
+    seen
+}
+
+/// A materializer whose directory was emptied joins as a new one, which does not take over by itself.
+#[test]
+fn where_the_only_primary_was_replaced_the_way_to_another_is_told() {
+    let mut seen = with_writable_log();
     let mut other = seen.status.materializers[0].clone();
     other.0.node_id = 5;
     other.1.as_mut().unwrap().role = "replica".into();
@@ -91,6 +96,25 @@ fn where_the_only_primary_was_replaced_the_way_to_another_is_told() {
     seen.status.materializers.insert(1, second);
     let both = "dfsctl node remove materializer/0 && dfsctl node remove materializer/1";
     assert!(problems(&seen)[0].act.ends_with(both), "{seen:?}");
+}
+
+#[test]
+fn a_spare_is_named_and_nobody_is_told_to_wait_for_it() {
+    let mut seen = with_writable_log();
+    let mut spare = seen.status.materializers[0].clone();
+    let answer = spare.1.as_mut().unwrap();
+    (spare.0.node_id, answer.role) = (5, "replica".into());
+    answer.settings.get_or_insert_default().replicas = 1;
+    seen.status.materializers.push(spare);
+    let text = to_text(&seen, false);
+    assert!(text.contains("\nspare: materializer/5; "), "{text}");
+    let (primary, answer) = &mut seen.status.materializers[0];
+    primary.gone = true;
+    *answer = Err(Refusal::new(Code::Unavailable, "node 0", "it is down"));
+    let advice = "let a spare take over: dfsctl node remove materializer/0";
+    assert!(problems(&seen).iter().any(|it| it.act.ends_with(advice)));
+    seen.status.materializers[1].0.replica_of = vec![0];
+    assert!(!to_text(&seen, false).contains("spare"));
 }
 
 /// Its data are there: advice to give them up would lose them.

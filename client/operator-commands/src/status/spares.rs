@@ -1,0 +1,28 @@
+//! Finds the materializers outside the replica set. They answer reads, but do not take over (FOLD-T0). Pure.
+use super::Seen;
+use dfs_wire::v1;
+
+/// A materializer that is about to join is no spare, so there must be more of them than the setting allows.
+pub(super) fn all(seen: &Seen) -> Vec<u64> {
+    let materializers = &seen.status.materializers;
+    let is_full = |it: &v1::Settings| (1..materializers.len()).contains(&(it.replicas as usize));
+    let spares = materializers.iter().filter(|(member, answer)| {
+        let sees_full_set = |it: &v1::MaterializerStatusAnswer| {
+            it.role == "replica" && it.settings.as_ref().is_some_and(is_full)
+        };
+        !member.gone && member.replica_of.is_empty() && answer.as_ref().is_ok_and(sees_full_set)
+    });
+    spares.map(|(member, _)| member.node_id).collect()
+}
+
+/// Spares are no problem, because an operator may want them for reads.
+pub(super) fn line(seen: &Seen) -> Option<String> {
+    let names = all(seen).into_iter().map(|id| format!("materializer/{id}"));
+    let (names, count) = (
+        Vec::from_iter(names).join(", "),
+        seen.status.materializers.len(),
+    );
+    (!names.is_empty()).then(|| {
+        format!("spare: {names}; to let a spare take over or lead a shard: dfsctl config set shard_replicas {count}")
+    })
+}
