@@ -10,7 +10,7 @@ use dfs_cli::json;
 use dfs_cli::output::{Column, Item};
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
-use dfs_fs::{Entry, Seen, Status, v1};
+use dfs_fs::{Status, v1};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 
@@ -79,23 +79,19 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 struct Statuses(BTreeMap<Option<String>, Status>);
 
 impl Statuses {
-    /// Asks again only if no answer names one of the groups, because it was opened since.
+    /// Asks again only if it lacks one of these units, because that has joined since.
     async fn get(
         &mut self,
         place: &ResolvedAddress,
-        groups: &BTreeMap<u64, u64>,
-    ) -> Outcome<(&Status, BTreeMap<u64, u64>)> {
+        units: &BTreeMap<u64, u64>,
+    ) -> Outcome<&Status> {
+        let has = |status: &Status, id: &u64| status.units.iter().any(|(it, _)| it.unit_id == *id);
         let known = self.0.get(&place.profile);
-        let units = match known.and_then(|status| extents_by_unit(groups, status).ok()) {
-            Some(units) => units,
-            None => {
-                let status = place.fs.status().await?;
-                let units = extents_by_unit(groups, &status)?;
-                self.0.insert(place.profile.clone(), status);
-                units
-            }
-        };
-        Ok((&self.0[&place.profile], units))
+        if !known.is_some_and(|status| units.keys().all(|id| has(status, id))) {
+            self.0
+                .insert(place.profile.clone(), place.fs.status().await?);
+        }
+        Ok(&self.0[&place.profile])
     }
 }
 
@@ -111,47 +107,36 @@ async fn locate(
         let why = format!("it is a {}", seen.value.kind_name());
         return Err(Failure::new(Exit::Conflict, what, why, "Name a file"));
     }
-    let groups = extents_by_group(&seen);
-    if groups.is_empty() {
+    let extents = seen.content.as_ref().map_or(&[][..], |it| &it.extents);
+    let units = extents_by_unit(extents, &place.fs.groups_of(extents).await?)?;
+    if units.is_empty() {
         let (path, lsn) = (&place.typed, seen.value.lsn);
         call.messages.note(&format!(
             "{path} has no extents: its contents are in the log, in the record with LSN {lsn}"
         ));
         return Ok((seen.lsn, Vec::new()));
     }
-    let (status, units) = statuses.get(&place, &groups).await?;
+    let status = statuses.get(&place, &units).await?;
     let units = units.into_iter();
     let items = units.map(|(unit, extents)| item(&place, status, unit, extents));
     Ok((seen.lsn, items.collect()))
 }
 
-/// Returns the groups of units, each with the number of extents that it holds.
-fn extents_by_group(seen: &Seen<Entry>) -> BTreeMap<u64, u64> {
-    let extents = seen.content.iter().flat_map(|content| &content.extents);
-    let mut groups = BTreeMap::new();
-    for stored in extents.filter(|it| it.extent.is_some()) {
-        *groups.entry(stored.group).or_default() += 1;
-    }
-    groups
-}
-
-fn extents_by_unit(groups: &BTreeMap<u64, u64>, status: &Status) -> Outcome<BTreeMap<u64, u64>> {
-    let answers = status.materializers.iter();
-    let answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
-    let known: BTreeMap<u64, &v1::Group> = answers
-        .flat_map(|answer| &answer.groups)
-        .map(|group| (group.group, group))
-        .collect();
+/// Returns the number of these extents that each unit holds.
+fn extents_by_unit(
+    extents: &[v1::ExtentRef],
+    groups: &BTreeMap<u64, v1::Group>,
+) -> Outcome<BTreeMap<u64, u64>> {
     let mut units = BTreeMap::new();
-    for (group, extents) in groups {
-        let Some(group) = known.get(group) else {
-            let what = format!("cannot locate group {group}");
-            let why = "none of the materializers that answered knows this group";
+    for stored in extents.iter().filter(|it| it.extent.is_some()) {
+        let Some(group) = groups.get(&stored.group) else {
+            let what = format!("cannot locate group {}", stored.group);
+            let why = "the materializer that answered does not know this group";
             let advice = "Run dfsctl status, and then this command again";
             return Err(Failure::new(Exit::Unavailable, what, why, advice));
         };
         for unit in &group.unit_ids {
-            *units.entry(*unit).or_default() += extents;
+            *units.entry(*unit).or_default() += 1;
         }
     }
     Ok(units)
@@ -207,18 +192,15 @@ mod tests {
             unit_ids: unit_ids.to_vec(),
             ..v1::Group::default()
         };
-        let answer = v1::MaterializerStatusAnswer {
-            groups: vec![group(1, &[1, 2]), group(2, &[2, 3])],
-            ..v1::MaterializerStatusAnswer::default()
+        let groups = BTreeMap::from([(1, group(1, &[1, 2])), (2, group(2, &[2, 3]))]);
+        let extent = |group| v1::ExtentRef {
+            extent: Some(v1::ExtentId::default()),
+            group,
+            ..v1::ExtentRef::default()
         };
-        let status = Status {
-            sequencer: v1::SequencerStatusAnswer::default(),
-            units: Vec::new(),
-            materializers: vec![(v1::Member::default(), Ok(answer))],
-        };
-        let units = extents_by_unit(&BTreeMap::from([(1, 5), (2, 1)]), &status).expect("known");
+        let units = extents_by_unit(&[1, 1, 1, 2, 1, 1].map(extent), &groups).expect("known");
         assert_eq!(units, BTreeMap::from([(1, 5), (2, 6), (3, 1)]));
-        let unknown = extents_by_unit(&BTreeMap::from([(3, 1)]), &status).expect_err("unknown");
+        let unknown = extents_by_unit(&[extent(3)], &groups).expect_err("unknown");
         assert_eq!(unknown.exit, Exit::Unavailable);
     }
 }

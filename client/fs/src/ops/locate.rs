@@ -44,7 +44,8 @@ impl Fs {
         Ok(found.entry.map(|_| stretches))
     }
 
-    pub(super) async fn groups_of(
+    /// Returns the groups of these extents by their ids, as far as the block map knows them.
+    pub async fn groups_of(
         &self,
         extents: &[v1::ExtentRef],
     ) -> Result<BTreeMap<u64, v1::Group>, Refusal> {
