@@ -10,6 +10,7 @@ mod in_place;
 mod layout;
 mod target;
 
+pub(crate) use in_place::IDS_SKIPPED;
 pub use in_place::InPlace;
 #[cfg(test)]
 pub(crate) use layout::pins_of_copies;

@@ -2,6 +2,7 @@
 //! into the journal (MIRROR-M1). Between batches it writes bases, deletes garbage, completes units, and moves the pin.
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dfs_env::{Backoff, Env, Tasks};
@@ -208,14 +209,11 @@ async fn follow(
         completion: None,
         complete_at: hub.env.now(),
         suspect_at: hub.env.now(),
+        judged_units: 0,
         mirrored,
     });
     loop {
-        let is_outdated = copier
-            .mirrored
-            .placement
-            .is_outdated(&usable(&hub.members()));
-        if is_outdated || hub.mirror().wants_repair {
+        if Box::pin(copier.judge_units()).await? || hub.mirror().wants_repair {
             return Ok(());
         }
         let is_behind = Box::pin(copier.copy_batch()).await?;
@@ -263,9 +261,35 @@ struct Copier {
     complete_at: Instant,
     /// From this time on, every unit counts as incomplete: an earlier copier may have left it out, or it was slow.
     suspect_at: Instant,
+    /// The number of units with which no group could have a safer redundancy.
+    judged_units: usize,
 }
 
 impl Copier {
+    /// Returns true if the groups need other units. Otherwise lets the sequencer remove those that leave (LOG-M4).
+    async fn judge_units(&mut self) -> Result<bool, Refusal> {
+        let members = self.hub.members();
+        let units = usable(&members);
+        if self.mirrored.placement.is_outdated(&units) {
+            return Ok(true);
+        }
+        if std::mem::replace(&mut self.judged_units, units.len()) < units.len() {
+            let Mirrored {
+                placement, state, ..
+            } = self.mirrored.clone();
+            let judging = move || placement.could_be_safer(units.len(), |id| state.group(id));
+            if self.hub.env.blocking(judging).await? {
+                return Ok(true);
+            }
+        }
+        if self.mirrored.lost_extents == 0 {
+            self.hub
+                .judged_index
+                .store(members.raft_index, Ordering::Relaxed);
+        }
+        Ok(false)
+    }
+
     /// Returns true if the source has more.
     async fn copy_batch(&mut self) -> Result<bool, Refusal> {
         let (hub, source) = (self.hub.clone(), self.source.clone());

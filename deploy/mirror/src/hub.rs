@@ -75,6 +75,8 @@ pub(crate) struct Hub {
     /// The units that may lack copies.
     pub(crate) incomplete: Mutex<BTreeSet<u64>>,
     pub(crate) fetched_bytes: AtomicU64,
+    /// LOG-M4: the Raft index of the newest members whose usable units held all extents; 0 if there were none.
+    pub(crate) judged_index: AtomicU64,
     pub(crate) is_seeding: AtomicBool,
     pub(crate) is_stopped: watch::Sender<bool>,
     /// The newest settings that this process has heard of. Their version is 0 at first.
@@ -103,6 +105,7 @@ impl Hub {
             mirrored: watch::Sender::new(None),
             lag: Mutex::default(),
             fetched_bytes: AtomicU64::new(0),
+            judged_index: AtomicU64::new(0),
             is_seeding: AtomicBool::new(false),
             is_stopped: watch::Sender::new(false),
             mirror: Mutex::default(),

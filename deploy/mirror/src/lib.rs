@@ -1,5 +1,5 @@
 //! Keeps a cluster equal to another one, its source. This role runs in place of each materializer of a mirror.
-//! `decisions/` has the reasons, and LOG.md the rules of the sequencer (LOG-M1 to M3).
+//! `decisions/` has the reasons, and LOG.md the rules of the sequencer (LOG-M1 to M4).
 //!
 //! The log of a mirror is its *journal*: it has a state of the source, the *base*, and the source's frames after it. Every
 //! materializer folds the journal. One of them, the *copier*, also writes it.
@@ -20,6 +20,7 @@
 //! - M3 A state is served only while every digest of the source that the journal has is equal to its own.
 //! - M4 The pin on the source moves only to an LSN that the journal has.
 //! - M5 A copy is deleted only if no record can name its extent again, or if no later copier has listed its unit.
+//!   The former copies of a group stay while any extent counts as lost.
 //! - M6 A mirror never drops records that it has. It stops if the source does not continue them.
 //! - M7 A mirror takes no state that requires credentials, unless it requires them too.
 mod base;

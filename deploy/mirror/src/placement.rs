@@ -104,14 +104,42 @@ impl Placement {
         loads
     }
 
+    /// Returns whether all units of a group are among these.
+    pub(crate) fn lies_on(&self, group: u64, units: &[v1::UnitRef]) -> bool {
+        let is_among = |id: &u64| units.iter().any(|unit| unit.unit_id == *id);
+        self.groups
+            .get(&group)
+            .is_some_and(|it| it.unit_ids.iter().all(is_among))
+    }
+
     /// Returns whether a group has lost a unit, or could have more of them.
     pub(crate) fn is_outdated(&self, units: &[v1::UnitRef]) -> bool {
-        let is_usable = |id: &u64| units.iter().any(|unit| unit.unit_id == *id);
         self.groups.values().any(|group| {
             let needs = group.redundancy.and_then(|it| it.needs().ok());
             let possible = units.len().min(needs.map_or(0, |it| it.units as usize));
-            group.unit_ids.len() < possible || !group.unit_ids.iter().all(is_usable)
+            group.unit_ids.len() < possible || !self.lies_on(group.group, units)
         })
+    }
+
+    /// Returns whether a group that got whole copies for lack of units could survive more losses with this many.
+    pub(crate) fn could_be_safer(
+        &self,
+        units: usize,
+        of_source: impl Fn(u64) -> Result<Option<v1::Group>, Refusal>,
+    ) -> Result<bool, Refusal> {
+        let losses = |redundancy: v1::Redundancy| {
+            let needs = redundancy.needs();
+            needs.map(|it| it.units.min(units as u32).saturating_sub(it.to_read))
+        };
+        for group in self.groups.values() {
+            let theirs = of_source(group.group)?.and_then(|it| it.redundancy);
+            if let Some((own, theirs)) = group.redundancy.zip(theirs)
+                && losses(fitted(theirs, units as u32))? > losses(own)?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the shard of the extents of a group that the unit is to hold, if any.
@@ -197,6 +225,24 @@ mod tests {
         assert_eq!(left("replicated-3", &[2]), [1, 3]);
         assert_eq!(left("replicated-3", &[2, 3]), [1, 2, 3]);
         assert_eq!(left("rs-1-2", &[2]), [1, 2, 3]);
+    }
+
+    #[test]
+    fn copies_become_shards_again_only_if_that_is_safer() {
+        let theirs = group(1, "rs-4-2");
+        for (had, has, is_safer) in [
+            (1, 1, false),
+            (1, 2, true),
+            (2, 5, false),
+            (2, 6, true),
+            (3, 5, false),
+            (6, 9, false),
+        ] {
+            let (mut placement, units) = (Placement::default(), units(&Vec::from_iter(1..=had)));
+            placement.place(&theirs, &units, &Counts::new()).unwrap();
+            let found = placement.could_be_safer(has, |_| Ok(Some(theirs.clone())));
+            assert_eq!(found, Ok(is_safer), "{had} units, then {has}");
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Starts and stops the role, and answers the requests of clients from the newest state of the source.
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
 use dfs_env::Env;
@@ -60,6 +61,11 @@ impl MirrorRole {
             };
             hub.env.blocking(removing).await;
         })
+    }
+
+    /// Returns the Raft index of members in which no unit that leaves has the last copy of an extent (LOG-M4).
+    pub fn judged_index(&self) -> u64 {
+        self.hub.judged_index.load(Ordering::Relaxed)
     }
 
     pub fn report(&self) -> v1::MirrorReport {

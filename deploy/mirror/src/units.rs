@@ -5,6 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use dfs_extents::{Extents, ExtentsConfig, Placer, crc32c};
+use dfs_materializer::replay::ExtentUse;
 use dfs_rpc::caller::Caller;
 use dfs_wire::limits::EXTENT_BYTES_MAX;
 use dfs_wire::v1::load_part::Part;
@@ -13,8 +14,8 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use tokio::sync::Semaphore;
 
-use crate::hub::Hub;
-use crate::placement::{Placement, leave_out, shard_at};
+use crate::hub::{Hub, Mirrored};
+use crate::placement::{Placement, leave_out, shard_at, usable};
 use crate::source::Source;
 
 /// The most extents and bytes between the source and the units. Many short extents hide the latency of the link.
@@ -52,28 +53,26 @@ pub(crate) struct Storer {
     source: Arc<Source>,
     placement: Arc<Placement>,
     extents: Extents,
+    former: Option<Arc<(Extents, Mirrored)>>,
     room: Arc<Semaphore>,
 }
 
 impl Storer {
     pub(crate) fn new(hub: &Arc<Hub>, source: &Arc<Source>, placement: Arc<Placement>) -> Storer {
-        let placer = Placed {
-            hub: hub.clone(),
-            placement: placement.clone(),
-        };
-        // No other group can take an extent, so a unit gets the time to write everything that is on its way to it.
-        let config = ExtentsConfig {
-            store_timeout: ANSWER_WITHIN,
-            ..ExtentsConfig::default()
-        };
-        let (env, connector) = (hub.env.clone(), hub.connector.clone());
         Storer {
             hub: hub.clone(),
             source: source.clone(),
+            extents: extents_in(hub, placement.clone()),
             placement,
-            extents: Extents::new(env, connector, Arc::new(placer), config),
+            former: None,
             room: Arc::new(Semaphore::new(BYTES_AT_ONCE)),
         }
+    }
+
+    /// Takes the extents that the source has lost from the places that they have in this state.
+    pub(crate) fn rescuing_from(self, former: Option<Mirrored>) -> Storer {
+        let former = former.map(|it| Arc::new((extents_in(&self.hub, it.placement.clone()), it)));
+        Storer { former, ..self }
     }
 
     /// Returns when all extents are durable. The record or snapshot at `named_lsn` names them.
@@ -107,7 +106,7 @@ impl Storer {
                     lost: 0,
                 });
             }
-            Err(refusal) if matches!(refusal.code(), Code::Lost | Code::Corrupt) => {
+            Err(refusal) if is_lost(&refusal) => {
                 tracing::debug!(%refusal, "an extent has no intact copy");
                 return Ok(Missing {
                     deleted: 0,
@@ -132,7 +131,12 @@ impl Storer {
         named_lsn: u64,
     ) -> Result<(v1::ExtentRef, Bytes), Refusal> {
         match lacking {
-            Lacking::New(extent) => Ok((extent, self.source.fetch(&extent, named_lsn).await?)),
+            Lacking::New(extent) => match self.source.fetch(&extent, named_lsn).await {
+                Err(refusal) if is_lost(&refusal) => {
+                    Ok((extent, Box::pin(self.rescue(extent)).await?.ok_or(refusal)?))
+                }
+                fetched => Ok((extent, fetched?)),
+            },
             Lacking::Moved {
                 id,
                 from_group,
@@ -149,6 +153,31 @@ impl Storer {
                 };
                 Ok((extent, bytes))
             }
+        }
+    }
+
+    /// Returns `None` if the mirror has no intact copy either.
+    async fn rescue(&self, extent: v1::ExtentRef) -> Result<Option<Bytes>, Refusal> {
+        let Some((extents, former)) = self.former.as_deref() else {
+            return Ok(None);
+        };
+        let (state, id) = (former.state.clone(), extent.extent.unwrap_or_default());
+        let ExtentUse::Needed(group) = self.hub.env.blocking(move || state.use_of(id)).await?
+        else {
+            return Ok(None);
+        };
+        // A unit that may never return must not stop the mirror.
+        let may_return = || {
+            former
+                .placement
+                .lies_on(group, &usable(&self.hub.members()))
+        };
+        match extents
+            .load_verbatim(&v1::ExtentRef { group, ..extent })
+            .await
+        {
+            Err(refusal) if refusal.is_retryable() && may_return() => Err(refusal),
+            loaded => Ok(loaded.ok().filter(|it| extent.check_stored(it).is_ok())),
         }
     }
 
@@ -191,6 +220,28 @@ impl Storer {
         }
         Ok(())
     }
+}
+
+fn is_lost(refusal: &Refusal) -> bool {
+    matches!(refusal.code(), Code::Lost | Code::Corrupt)
+}
+
+fn extents_in(hub: &Arc<Hub>, placement: Arc<Placement>) -> Extents {
+    let placer = Placed {
+        hub: hub.clone(),
+        placement,
+    };
+    // No other group can take an extent, so a unit gets the time to write everything that is on its way to it.
+    let config = ExtentsConfig {
+        store_timeout: ANSWER_WITHIN,
+        ..ExtentsConfig::default()
+    };
+    Extents::new(
+        hub.env.clone(),
+        hub.connector.clone(),
+        Arc::new(placer),
+        config,
+    )
 }
 
 async fn within<T>(hub: &Hub, asking: BoxFuture<'_, Result<T, Refusal>>) -> Result<T, Refusal> {

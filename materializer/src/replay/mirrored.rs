@@ -16,6 +16,7 @@ use prost::Message;
 use super::{Replay, State};
 use crate::objects;
 use crate::read::{self, At};
+use crate::restore::IDS_SKIPPED;
 use crate::state::swept::Sweep;
 use crate::state::walk::store_failed;
 use crate::state::{self, Kept, keys};
@@ -126,7 +127,9 @@ impl State {
         }
         let largest = state::largest_id(read, shard_of_id(id.session)).map_err(store_failed)?;
         let session = state::session(read, id.session).map_err(store_failed)?;
-        Ok(match session.is_some() || id.session > largest {
+        // Ids that are much further ahead are left from a promotion that was given up (FOLD-Y6).
+        let coming = largest + 1..largest + IDS_SKIPPED / 2;
+        Ok(match session.is_some() || coming.contains(&id.session) {
             true => ExtentUse::Awaited,
             false => ExtentUse::Gone,
         })

@@ -2,6 +2,7 @@
 use crate::board::Seen;
 use crate::counted::counted;
 use crate::membership::holders::{Evidence, parts};
+use crate::membership::leaving::LeavingMember;
 use crate::order::Member;
 use dfs_wire::lsns::joined;
 use dfs_wire::roles::RoleName;
@@ -118,7 +119,9 @@ impl Losses {
         if !order.members.values().any(folds) {
             return;
         }
-        let judgement = newest_judgement(seen);
+        // LOG-M4: the judgement of a mirror is only about the units that leave.
+        let leaves = !order.is_active(unit) || seen.memory.leaving.has(LeavingMember::Unit(unit));
+        let judgement = newest_judgement(seen).filter(|_| order.mirror.is_none() || leaves);
         if let Some(beat) = judgement.filter(|beat| beat.last_copies_index >= members_index) {
             let own = beat.last_copies.iter().find(|own| own.unit_id == unit);
             self.extents = Some(own.map_or(0, |own| own.extents));

@@ -90,6 +90,10 @@ fn files_are_judged_by_a_materializer_that_is_there_and_new_enough() {
     assert_eq!(judged(&seen), Judged::Yes);
     assert_eq!(losses(&seen, UNIT).extents, Some(3));
     assert_eq!(last_extents(&seen), [(UNIT, 3)].into());
+    seen.order.mirror = Some(v1::Mirror::default());
+    assert_eq!(judged(&seen), Judged::Soon, "LOG-M4");
+    seen.memory.leaving.begin(LeavingMember::Unit(UNIT));
+    assert_eq!(judged(&seen), Judged::Yes);
     seen.memory.pulses.broke(MATERIALIZER, 77);
     assert_eq!(judged(&seen), Judged::No);
     assert!(last_extents(&seen).is_empty());

@@ -13,6 +13,15 @@ pub(crate) struct Placed {
     pub(crate) write_quorum: u32,
 }
 
+impl Placed {
+    fn like(stripe: &Stripe) -> Placed {
+        Placed {
+            units: stripe.units.clone(),
+            write_quorum: stripe.write_quorum,
+        }
+    }
+}
+
 /// Fewer units live than a record needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TooFew {
@@ -75,7 +84,8 @@ impl Sight<'_> {
             .or_else(|| self.whole(redundancy, usable))
             .or_else(|| self.quorate(redundancy, usable))
             .or_else(|| self.whole(redundancy, live))
-            .or_else(|| self.quorate(redundancy, live));
+            .or_else(|| self.quorate(redundancy, live))
+            .or_else(|| self.of_journal(redundancy));
         placed.ok_or_else(|| TooFew {
             live: self.order.units.keys().filter(|unit| live(**unit)).count(),
             needed: redundancy.units,
@@ -91,12 +101,20 @@ impl Sight<'_> {
 
     /// Returns an open stripe with a write quorum of units that `takes` accepts.
     fn quorate(&self, redundancy: Redundancy, takes: impl Fn(u64) -> bool) -> Option<Placed> {
-        let quorate = |stripe: &Stripe| {
-            let taking = stripe.units.iter().filter(|unit| takes(**unit));
-            taking.count() >= stripe.write_quorum as usize
-        };
-        let (_, placed) = self.least_used(redundancy, quorate)?;
+        let (_, placed) = self.least_used(redundancy, |stripe| has_quorum(stripe, &takes))?;
         Some(placed)
+    }
+
+    /// LOG-M3: the promotion of a mirror closes all stripes. The log may begin on the units of one that still has its
+    /// quorum, or a single unit that is away would stop the cluster.
+    fn of_journal(&self, redundancy: Redundancy) -> Option<Placed> {
+        let order = self.order;
+        if order.history.trim_lsn < order.next_lsn {
+            return None;
+        }
+        let fits =
+            |it: &&Stripe| meets(it, redundancy) && has_quorum(it, |unit| self.is_live(unit));
+        order.stripes.values().rfind(fits).map(Placed::like)
     }
 
     /// Returns the open stripe with the fewest open lanes whose units are all accepted by `takes`. If every such
@@ -126,12 +144,7 @@ impl Sight<'_> {
         redundancy: Redundancy,
         fits: impl Fn(&Stripe) -> bool,
     ) -> Option<(usize, Placed)> {
-        let wanted = |stripe: &Stripe| {
-            !stripe.closed
-                && stripe.units.len() >= redundancy.units as usize
-                && stripe.write_quorum >= redundancy.write_quorum
-                && fits(stripe)
-        };
+        let wanted = |stripe: &Stripe| !stripe.closed && meets(stripe, redundancy) && fits(stripe);
         let open_lanes = |id: u64| {
             self.order
                 .lanes
@@ -146,11 +159,7 @@ impl Sight<'_> {
             .filter(|(_, stripe)| wanted(stripe));
         let counted = stripes.map(|(id, stripe)| (open_lanes(*id), *id, stripe));
         let (lanes, _, stripe) = counted.min_by_key(|(lanes, id, _)| (*lanes, *id))?;
-        let placed = Placed {
-            units: stripe.units.clone(),
-            write_quorum: stripe.write_quorum,
-        };
-        Some((lanes, placed))
+        Some((lanes, Placed::like(stripe)))
     }
 
     fn spread(&self, mut free: Vec<u64>, count: usize) -> Vec<u64> {
@@ -204,4 +213,14 @@ impl Sight<'_> {
             .and_then(|row| self.order.members.get(&row.node_id));
         member.map_or("", |member| member.rack_in_force())
     }
+}
+
+fn meets(stripe: &Stripe, redundancy: Redundancy) -> bool {
+    stripe.units.len() >= redundancy.units as usize
+        && stripe.write_quorum >= redundancy.write_quorum
+}
+
+fn has_quorum(stripe: &Stripe, takes: impl Fn(u64) -> bool) -> bool {
+    let taking = stripe.units.iter().filter(|unit| takes(**unit));
+    taking.count() >= stripe.write_quorum as usize
 }

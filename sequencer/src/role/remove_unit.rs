@@ -209,6 +209,9 @@ pub(crate) fn way_out(seen: &Seen, unit: u64, losses: &Losses) -> String {
     }
     if losses.ranges.is_empty() && losses.judged != Judged::Yes {
         return match losses.judged {
+            Judged::Soon if seen.order.mirror.is_some() => {
+                "Try again when the mirror follows its source, and has copied the files to other units: dfsctl repl list"
+            }
             Judged::Soon => {
                 "Try again in a few seconds: the primary materializer is still comparing the contents of the units"
             }

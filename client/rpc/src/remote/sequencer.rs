@@ -174,7 +174,9 @@ impl Sequencer for RemoteSequencer {
         caller: &Caller,
         asked: v1::RemoveUnitRequest,
     ) -> Result<v1::UnitRemoved, Refusal> {
-        let request = self.connection.call(caller, asked);
+        // The sequencer may wait longer for the judgement of the files than other calls may take.
+        let mut request = self.connection.opening(caller, asked);
+        request.set_timeout(ADMIN_TIMEOUT);
         self.connection
             .answer(self.client().remove_unit(request).await)
     }

@@ -147,6 +147,22 @@ fn a_damaged_file_of_a_mirror_is_named() {
 }
 
 #[test]
+fn a_demotion_warns_of_files_that_the_mirror_lacks() {
+    let (east, west) = (System::up(), System::up());
+    let last = put(&east, "broken");
+    ok(&east, "dev down");
+    damage(&east.path("dev"), "brokenbroken");
+    ok(
+        &west,
+        &format!("repl create mirror west --peer {}", address(&east)),
+    );
+    follows(&west, last);
+    let demote = format!("repl demote east --peer {} --dry-run", address(&west));
+    let said = east.run(demote.split(' ')).stderr;
+    assert!(said.contains("damaged or missing copies"), "{said}");
+}
+
+#[test]
 fn roles_are_exchanged_and_a_former_source_is_rewound() {
     let (east, west) = pair();
     let (at_east, at_west) = (address(&east), address(&west));
@@ -198,14 +214,14 @@ fn roles_are_exchanged_and_a_former_source_is_rewound() {
     assert_has(&west, "fourth");
 }
 
-#[test]
-fn a_mirror_follows_without_one_of_its_units_and_completes_it_later() {
+/// Returns a source with three units and the file `/first`, and a mirror with these units.
+fn pair_on(units: &[&str]) -> (System, Host) {
     let east = System::new();
     ok(&east, "dev up --port 0 --units 3");
     let mut west = Host::with_copies("\"sequencer\", \"materializer\"", 3);
-    west.units(&["one", "two", "three"]);
-    west.until("three units", |status| {
-        status["health"] == "healthy" && live_units(status) == 3
+    west.units(units);
+    west.until("all units", |status| {
+        status["health"] == "healthy" && live_units(status) == units.len()
     });
     let create = format!("repl create mirror west --peer {} -y", address(&east));
     let first = put(&east, "first");
@@ -213,16 +229,110 @@ fn a_mirror_follows_without_one_of_its_units_and_completes_it_later() {
         (west.system.run(create.split(' ')).code == 0).then_some(())
     });
     follows(&west.system, first);
+    (east, west)
+}
 
+/// Returns the number of copies and shards on each unit that answers.
+fn extents(status: &Value) -> Vec<u64> {
+    let units = status["units"].as_array().into_iter().flatten();
+    units
+        .filter_map(|unit| unit["status"]["extents"].as_u64())
+        .collect()
+}
+
+#[test]
+fn a_mirror_follows_and_is_promoted_without_one_of_its_units() {
+    let (east, mut west) = pair_on(&["one", "two", "three"]);
     west.stop(&["one"]);
     follows(&west.system, put(&east, "second"));
     west.units(&["one"]);
-    west.until("all units have both files", |status| {
-        let units = status["units"].as_array().into_iter().flatten();
-        units.filter(|unit| unit["status"]["extents"] == 2).count() == 3
-    });
+    west.until("all units have both files", |it| extents(it) == [2; 3]);
+    assert_eq!(
+        west.system.json("block locate /second")["items"][2]["extents"],
+        1
+    );
     west.stop(&["two"]);
     assert_has(&west.system, "second");
+
+    ok(&west.system, "repl promote west -y --force");
+    put(&west.system, "third");
+    west.units(&["two"]);
+    west.until("the unit has caught up", |it| it["health"] == "healthy");
+    west.stop(&["three"]);
+    put(&west.system, "fourth");
+    assert_has(&west.system, "third");
+}
+
+#[test]
+fn a_mirror_keeps_what_its_source_has_lost_while_its_units_change() {
+    let (east, mut west) = pair_on(&["one", "two", "three"]);
+    ok(&east, "ec set / rs-2-1");
+    follows(&west.system, put(&east, "coded"));
+    ok(&east, "dev down");
+    damage(&east.path("dev"), "codedcoded");
+    ok(&east, "dev up");
+    east.refused(8, ["cat", "/coded"]);
+    follows(&west.system, lsn(&ok(&east, "mkdir /later")));
+
+    // Two units are too few for the shards, so they get whole copies.
+    let remove = format!("node remove {} --lost -y", west.unit("one"));
+    west.stop(&["one"]);
+    until("was the unit removed", || {
+        (west.system.run(remove.split(' ')).code == 0).then_some(())
+    });
+    west.until("the shards are deleted", |it| extents(it) == [2; 2]);
+    assert_has(&west.system, "coded");
+
+    west.units(&["four", "five"]);
+    west.until("four units", |it| live_units(it) == 4);
+    let two = west.unit("two");
+    ok(&west.system, &format!("node drain {two}"));
+    ok(&west.system, &format!("node remove {two} -y"));
+    west.stop(&["two", "three"]);
+    assert_has(&west.system, "coded");
+    assert_has(&west.system, "first");
+}
+
+#[test]
+fn the_files_of_a_trial_promotion_are_deleted_after_the_rewind() {
+    let (east, west) = pair();
+    ok(&west, "repl promote west -y --force");
+    for name in ["one", "two", "three", "four"] {
+        put(&west, name);
+    }
+    ok(&east, "pin delete mirror/west -y");
+    ok(
+        &west,
+        &format!(
+            "repl rewind west --peer {} --export ./trial -y",
+            address(&east)
+        ),
+    );
+    follows(&west, put(&east, "second"));
+    // The two extents of the promotion's snapshot stay until the source has passed the id of their session.
+    until("were they deleted", || {
+        (extents(&west.json("status"))[0] <= 4).then_some(())
+    });
+    assert_has(&west, "first");
+}
+
+#[test]
+fn a_rewind_gives_up_an_unreadable_file_only_on_request() {
+    let (east, west) = pair();
+    ok(&west, "repl promote west -y --force");
+    put(&east, "broken");
+    put(&east, "whole");
+    ok(&east, "dev down");
+    damage(&east.path("dev"), "brokenbroken");
+    ok(&east, "dev up");
+    let rewind = format!("repl rewind east --peer {} -y --export", address(&west));
+    for (flags, code) in [("one", 8), ("two --give-up-lost", 9)] {
+        let ended = east.run(format!("{rewind} {flags}").split(' '));
+        assert_eq!(ended.code, code, "{}", ended.stderr);
+        assert!(ended.stderr.contains("files/broken"), "{}", ended.stderr);
+    }
+    assert!(east.path("two/files/whole").exists() && !east.path("two/files/broken").exists());
+    follows(&east, put(&west, "second"));
 }
 
 /// Adds a user to a system with security, and returns the flags with which another one signs in as this user.

@@ -208,9 +208,10 @@ impl Materializers {
         if let Some(role) = running {
             return role.progress();
         }
-        if self.mirror.lock().is_some() {
-            // LOG-D7: a mirror has no settings of its own.
+        if let Some(mirror) = &*self.mirror.lock() {
             return Progress {
+                last_copies_index: mirror.judged_index(),
+                // LOG-D7: a mirror has no settings of its own.
                 repair_after_s: Some(of(v1::Setting::RepairAfterSeconds).default),
                 ..Progress::default()
             };

@@ -1,9 +1,11 @@
 //! `dfsctl repl demote`: ends the log of a source when its mirror has all of it, and makes the source a mirror.
 use super::{CreateArgs, begin, check_ordinary, history};
+use crate::status::mirror::reports;
 use dfs_cli::Exit;
 use dfs_cli::ask;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
+use dfs_fs::Status;
 
 pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     let own = call.connections.cluster().await?;
@@ -19,6 +21,11 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     }
     // This also shows that the mirror has a whole state, before any client is refused.
     let has_lsn = peer.fs.digest(None).await?.lsn;
+    if knows_damage(&Box::pin(peer.fs.status()).await?) {
+        call.messages.note(
+            "the mirror has damaged or missing copies of files, and cannot fetch them from here afterwards\n  do: first run on the peer: dfsctl repl verify NAME --repair",
+        );
+    }
     if call.options.dry_run {
         return args.report(call, "MirrorDemoted", has_lsn, "");
     }
@@ -46,4 +53,10 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
         );
     }
     Ok(())
+}
+
+/// This is no reason to refuse, because other copies may be intact, or the source may have lost the same files.
+fn knows_damage(mirror: &Status) -> bool {
+    let mut units = mirror.units.iter().filter_map(|(_, it)| it.as_ref().ok());
+    units.any(|it| it.damaged_extents > 0) || reports(mirror).any(|it| it.lost_extents > 0)
 }

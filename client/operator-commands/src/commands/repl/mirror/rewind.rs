@@ -6,7 +6,7 @@ use crate::commands::log;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::options::local_path;
-use dfs_cli::{Exit, ask, events, figures};
+use dfs_cli::{Exit, ask, events, figures, quote};
 use dfs_fs::{Address, Fs, Kind, MAIN_TREE, Part, When};
 use dfs_wire::{Code, v1};
 use futures::TryStreamExt;
@@ -26,6 +26,9 @@ pub struct Args {
     /// Write the records, the changes and the files that only this cluster has into this new directory
     #[arg(long, value_name = "DIR", value_parser = local_path())]
     export: PathBuf,
+    /// Continue without the files whose bytes are lost or damaged, and exit with 9
+    #[arg(long)]
+    give_up_lost: bool,
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
@@ -57,6 +60,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         dir.display()
     );
     ask::confirm(&question, call.options.yes)?;
+    let first_lsn = Box::pin(past_voids(&own.fs, fork + 1..seen.trim_lsn)).await?;
     let made = DirBuilder::new().mode(0o700).create(dir);
     made.map_err(|e| Failure::local("create", dir, &e))?;
     let lsn = Box::pin(own.fs.set_safe_mode(true)).await?.lsn;
@@ -64,7 +68,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         call,
         fs: &own.fs,
         dir,
-        lsns: fork + 1..lsn + 1,
+        lsns: first_lsn..lsn + 1,
+        gives_up_lost: args.give_up_lost,
     };
     let files = Box::pin(export.write(seen.trim_lsn)).await.inspect_err(|_| {
         call.messages.note("nothing was given up, and the cluster is in safe mode\n  do: run this again with a new directory, or: dfsctl safemode leave");
@@ -84,12 +89,36 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     args.mirror.report(call, "MirrorRewound", fork, &done)
 }
 
+/// Returns the first LSN after the void frames at the beginning of these trimmed records. A promotion may have left such
+/// frames (FOLD-Y6), and an export without them lacks nothing.
+async fn past_voids(fs: &Fs, trimmed: Range<u64>) -> Outcome<u64> {
+    let mut lsn = trimmed.start;
+    if !trimmed.is_empty() {
+        for frame in fs.voids(lsn, trimmed.end).await?.value.frames {
+            if frame.first_lsn == lsn {
+                lsn += frame.records;
+            }
+        }
+    }
+    Ok(lsn)
+}
+
 /// The records that only this cluster has.
 struct Export<'a> {
     call: &'a Call,
     fs: &'a Fs,
     dir: &'a Path,
     lsns: Range<u64>,
+    gives_up_lost: bool,
+}
+
+/// The files that an export has met.
+#[derive(Default)]
+struct Met {
+    written: u64,
+    unreadable: u64,
+    /// The inodes and LSNs of the versions in the main tree.
+    in_main: BTreeSet<(u64, u64)>,
 }
 
 /// A file of the export.
@@ -144,17 +173,29 @@ impl Export<'_> {
                 "the oldest of these records are no longer kept, so the export has all files, but not all changes",
             );
         }
-        let (top, mut in_main) = (self.dir.join("files"), BTreeSet::new());
-        let mut files = Box::pin(self.files(MAIN_TREE, top, &mut in_main)).await?;
+        let mut met = Met::default();
+        Box::pin(self.files(MAIN_TREE, self.dir.join("files"), &mut met)).await?;
         let branches = self.fs.pins(v1::NamedPinKind::Branch).await?.value;
         for pin in branches.into_iter().filter_map(|report| report.pin) {
             let tree = self.fs.branch(&pin.name).await?.tree;
             let top = self.dir.join("branches").join(&pin.name);
-            files += Box::pin(self.files(tree, top, &mut in_main)).await?;
+            Box::pin(self.files(tree, top, &mut met)).await?;
+        }
+        if met.unreadable > 0 {
+            if !self.gives_up_lost {
+                let files = figures::count(met.unreadable, "file", "files");
+                let (what, why) = (
+                    format!("cannot export {files}"),
+                    "bytes are lost or damaged",
+                );
+                let advice = "To continue without them, add --give-up-lost";
+                return Err(Failure::new(Exit::Integrity, what, why, advice));
+            }
+            self.call.exit.add(Exit::Partial);
         }
         let synced = File::open(self.dir).and_then(|dir| Ok(rustix::fs::syncfs(dir)?));
         synced.map_err(|error| Failure::local("sync", self.dir, &error))?;
-        Ok(files)
+        Ok(met.written)
     }
 
     /// Writes the events of the main tree. Returns false if they are no longer kept.
@@ -175,16 +216,10 @@ impl Export<'_> {
         changes.end().map(|()| true)
     }
 
-    /// Writes the last version of each file of a tree that these records have changed, and returns their number.
-    /// The main tree adds the inodes and LSNs of its versions to `in_main`, and a branch leaves these out. Other versions that
-    /// a branch has inherited are written, because the main tree no longer has them.
-    async fn files(
-        &self,
-        tree: u64,
-        top: PathBuf,
-        in_main: &mut BTreeSet<(u64, u64)>,
-    ) -> Outcome<u64> {
-        let (when, mut count) = (When::Lsn(self.lsns.end - 1), 0);
+    /// Writes the last version of each file of a tree that these records have changed. A branch leaves out the versions
+    /// of the main tree. Others that it has inherited are written, because the main tree no longer has them.
+    async fn files(&self, tree: u64, top: PathBuf, met: &mut Met) -> Outcome {
+        let when = When::Lsn(self.lsns.end - 1);
         let mut walk = self.fs.walk(&Address::root(tree), when);
         while let Some(found) = walk.try_next().await? {
             let entry = &found.entry;
@@ -193,22 +228,38 @@ impl Export<'_> {
             }
             let version = (entry.inode, entry.lsn);
             if tree == MAIN_TREE {
-                in_main.insert(version);
-            } else if in_main.contains(&version) {
+                met.in_main.insert(version);
+            } else if met.in_main.contains(&version) {
                 continue;
             }
-            let mut file = Written::create(top.join(OsStr::from_bytes(found.address.path())))?;
-            let whole = Box::pin(self.fs.stat_with_content(&found.address, when)).await?;
-            let mut parts = self.fs.read_entry(&found.address, when, &whole, None)?;
-            while let Some(part) = parts.try_next().await? {
-                match part {
-                    Part::Bytes(bytes) => file.push(&bytes)?,
-                    Part::Hole(zeros) => file.push_hole(zeros)?,
+            let path = top.join(OsStr::from_bytes(found.address.path()));
+            match Box::pin(self.file(&found.address, when, path.clone())).await {
+                Ok(()) => met.written += 1,
+                Err(failure) if failure.exit == Exit::Integrity => {
+                    std::fs::remove_file(&path).map_err(|e| Failure::local("remove", &path, &e))?;
+                    let what = format!(
+                        "cannot export {}",
+                        quote::shown(path.as_os_str().as_bytes())
+                    );
+                    dfs_cli::say(&format!("{what}: {}", failure.why));
+                    met.unreadable += 1;
                 }
+                Err(failure) => return Err(failure),
             }
-            file.end()?;
-            count += 1;
         }
-        Ok(count)
+        Ok(())
+    }
+
+    async fn file(&self, at: &Address, when: When, path: PathBuf) -> Outcome {
+        let mut file = Written::create(path)?;
+        let whole = Box::pin(self.fs.stat_with_content(at, when)).await?;
+        let mut parts = self.fs.read_entry(at, when, &whole, None)?;
+        while let Some(part) = parts.try_next().await? {
+            match part {
+                Part::Bytes(bytes) => file.push(&bytes)?,
+                Part::Hole(zeros) => file.push_hole(zeros)?,
+            }
+        }
+        file.end()
     }
 }
