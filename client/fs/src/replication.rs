@@ -136,8 +136,9 @@ struct Attempt {
     is_conflict: bool,
     /// A change of the other cluster waits for the same entry or name, so the order of the two may matter.
     has_rival: bool,
-    /// The other cluster does not accept the change as it was made. A later one may have removed the cause.
-    is_over_limit: bool,
+    /// The other cluster does not accept the change as it was made, or its bytes cannot be read. A later change may have
+    /// removed the cause.
+    sends_present: bool,
 }
 
 /// An open stream. After a refusal, or after a call was dropped, continue only with [`Stream::reopen`].
@@ -458,12 +459,13 @@ impl Stream {
                     }
                     Box::pin(self.read_feeds()).await?;
                 }
-                Err(refusal) if !is_of_limit(&refusal) => return Err(refusal),
-                Err(refusal) if self.attempt.is_over_limit => {
-                    let what = format!("{} in the {}", refusal.get().what, changed.word());
-                    return Err(refusal.naming(what));
+                Err(refusal) if !is_of_limit(&refusal) && !is_unreadable(&refusal) => {
+                    return Err(refusal);
                 }
-                Err(_) => self.attempt.is_over_limit = true,
+                Err(refusal) if self.attempt.sends_present => {
+                    return Err(with_side(refusal, changed));
+                }
+                Err(_) => self.attempt.sends_present = true,
             }
         }
         let what = format!("cannot send the change of LSN {}", change.lsn());
@@ -514,6 +516,22 @@ fn is_outdated(refusal: &Refusal) -> bool {
 /// Returns whether a cluster refuses this size or name, and may accept another one.
 fn is_of_limit(refusal: &Refusal) -> bool {
     refusal.state_cause() == StateCause::QuotaExceeded || refusal.code() == Code::Invalid
+}
+
+fn is_unreadable(refusal: &Refusal) -> bool {
+    matches!(refusal.code(), Code::Lost | Code::Corrupt)
+}
+
+/// Names the cluster in which a person can remove the cause. `side` was to be written.
+fn with_side(mut refusal: Refusal, mut side: Side) -> Refusal {
+    if is_unreadable(&refusal) {
+        side = side.other();
+        refusal = refusal.advice(
+            "Find the file there with dfsctl fsck --unreadable, and write it again or remove it",
+        );
+    }
+    let what = format!("{} in the {}", refusal.get().what, side.word());
+    refusal.naming(what)
 }
 
 fn as_busy(refusal: &Refusal) -> Refusal {

@@ -87,7 +87,7 @@ impl Decision<'_> {
     }
 
     /// Returns the entry as a change has left it. If the other cluster has overwritten it since, that state would make the
-    /// clusters differ, so the present one is sent (FS-F11). It is also sent if the other cluster has refused that state.
+    /// clusters differ, so the present one is sent (FS-F11). It is also sent if that state was refused or unreadable.
     pub(super) async fn version(
         &self,
         own: &Node,
@@ -95,7 +95,7 @@ impl Decision<'_> {
     ) -> Result<Option<Version>, Refusal> {
         let later = own.later;
         if let Some(place) = &change.to
-            && !self.attempt.is_over_limit
+            && !self.attempt.sends_present
             && (!later.has_unsent || own.entry.is_none())
             && let Some(version) = self.version_at(own, place, change.lsn()).await?
         {

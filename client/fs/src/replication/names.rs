@@ -103,7 +103,7 @@ impl<'a> Decision<'a> {
             false => present,
             true if !is_creation => None,
             // An entry that still exists is not left out: the next change may remove the file that it is to replace.
-            true if self.attempt.is_over_limit && Box::pin(self.is_free(present)).await? => present,
+            true if self.attempt.sends_present && Box::pin(self.is_free(present)).await? => present,
             true => change.to.as_ref(),
         };
         let Some(place) = place.cloned() else {
@@ -152,7 +152,7 @@ impl<'a> Decision<'a> {
         }
         let may_wait = own.later.parts.names;
         let difference = match may_wait {
-            true if self.attempt.is_over_limit => None,
+            true if self.attempt.sends_present => None,
             true => self.single_step(own, partner, change).await?,
             false => self.first_difference(own, partner).await?,
         };
