@@ -64,15 +64,12 @@ pub(crate) async fn load_stored(
     Err(stopped())
 }
 
-/// Advises how to repair a file if no unit has an intact copy. `@` begins a moment in an address, `@@` does not.
+/// Advises how to repair a file if no unit has an intact copy. The command has no path, because the name lacks the
+/// cluster, the branch and the moment, and so might be that of a healthy file.
 pub(crate) fn write_again(file: &str) -> String {
-    let file = file.replace('@', "@@");
-    let is_plain = |c: char| c.is_alphanumeric() || "/._-+,=@%:".contains(c);
-    let address = match file.chars().all(is_plain) {
-        true => file,
-        false => format!("'{}'", file.replace('\'', r"'\''")),
-    };
-    format!("Write the file again as it should be now: dfsctl put --skip never LOCAL {address}")
+    format!(
+        "If this is the present version of {file}, write it again in the same cluster and branch: dfsctl put --skip never LOCAL ADDRESS"
+    )
 }
 
 async fn ask_all(shared: &Shared, piece: &Piece, refresh: bool) -> Result<Vec<Bytes>, Unserved> {

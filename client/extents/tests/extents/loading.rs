@@ -139,10 +139,10 @@ async fn a_file_whose_copies_are_all_damaged_is_to_be_written_again() {
         let (extents, stored) = stored(&cluster, &crate::fake::bytes(3000)).await;
         cluster.set(1, Fault::FlipsBit(9));
         cluster.set(2, other);
-        let mut parts = extents.read_parts(&stored.extents, 0..3000, Some("/it's @5"));
+        let mut parts = extents.read_parts(&stored.extents, 0..3000, Some("/f"));
         let refusal = parts.try_next().await.unwrap_err();
         let advice = &refusal.get().advice;
-        let command = r"dfsctl put --skip never LOCAL '/it'\''s @@5'";
+        let command = "dfsctl put --skip never LOCAL ADDRESS";
         assert_eq!(advice.ends_with(command), is_advised, "{advice}");
     }
 }

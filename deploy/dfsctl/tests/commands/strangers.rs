@@ -99,7 +99,7 @@ fn damage_is_told_once_and_never_as_success() {
         .lines()
         .next()
         .expect("a line")
-        .replace("LOCAL", "f");
+        .replace("LOCAL ADDRESS", "f /d/f");
     assert_eq!(advised, "put --skip never f /d/f");
     system.ok(advised.split(' '));
     system.ok(["get", "/d/f", "back"]);
