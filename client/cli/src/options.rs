@@ -3,6 +3,7 @@ use crate::consistency::Consistency;
 use crate::failure::{Failure, Outcome};
 use crate::moment::Moment;
 use clap::builder::{OsStr, PathBufValueParser, Resettable, TypedValueParser};
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, ValueEnum};
 use dfs_env::given;
@@ -92,14 +93,23 @@ pub struct FromVariables {
 }
 
 impl FromVariables {
-    pub fn of(matches: &ArgMatches) -> FromVariables {
+    /// # Errors
+    /// If two flags name different profiles, because either cluster may be meant.
+    pub fn of(matches: &ArgMatches) -> Result<FromVariables, clap::Error> {
         let is_variable = |id| matches.value_source(id) == Some(ValueSource::EnvVariable);
-        FromVariables {
+        let flag = |id| matches.get_one::<String>(id).filter(|_| !is_variable(id));
+        if let (Some(short), Some(long)) = (flag("short_profile"), flag("profile"))
+            && short != long
+        {
+            let why = "-p and --profile name different profiles";
+            return Err(clap::Error::raw(ErrorKind::ArgumentConflict, why));
+        }
+        Ok(FromVariables {
             profile: is_variable("profile") && !matches.contains_id("short_profile"),
             sequencers: is_variable("sequencers"),
             consistency: is_variable("consistency"),
             timeout: is_variable("timeout_given"),
-        }
+        })
     }
 }
 

@@ -14,6 +14,7 @@ pub(crate) async fn run(call: &Call, words: Words) -> ShellResult {
     let ["-safemode", what] = words[..] else {
         return Err(Complaint::usage(USAGE.into()));
     };
+    call.note_present_only();
     let fs = call.connections.cluster().await?.fs;
     let refused = |refusal: dfs_fs::Refusal| Complaint::of(refusal.get().why.clone());
     match what {

@@ -151,7 +151,10 @@ pub(super) async fn rmdir(call: &Call, mut words: Words) -> ShellResult {
 /// # Errors
 /// If a pattern matches more than one entry.
 pub(super) async fn one(call: &Call, word: &OsString) -> ShellResult<Path> {
-    let mut meant = resolve::paths(call, word).await?;
+    only(word, resolve::paths(call, word).await?)
+}
+
+fn only(word: &OsString, mut meant: Vec<Path>) -> ShellResult<Path> {
     let one = meant.pop().filter(|_| meant.is_empty());
     one.ok_or_else(|| {
         let shown = quote::shown(word.as_bytes());
@@ -178,9 +181,11 @@ impl Target {
 
 /// Finds the target. One with a slash at its end must be a directory, and a pattern must match exactly one entry.
 pub(super) async fn target(call: &Call, word: &OsString, several: bool) -> ShellResult<Target> {
-    let mut path = one(call, word).await?;
     // `--at` is the moment of the sources.
-    path.place.when = dfs_fs::When::Head;
+    let path = match call.options.asks_for_past() {
+        true => only(word, resolve::present_paths(call, word).await?)?,
+        false => one(call, word).await?,
+    };
     let must_be_directory = several || path.place.typed.directory;
     let is_directory = match path.find().await? {
         Some(entry) if entry.is_directory() => true,

@@ -21,6 +21,8 @@ pub(super) async fn change(call: &Call, mut words: Words) -> ShellResult {
             "there are no quotas for storage types".into(),
         ));
     }
+    call.options
+        .check_present(|| "cannot change quotas".into())?;
     let (command, mut quota) = (words.argument()?, v1::QuotaChange::default());
     match command.as_str() {
         "-setQuota" => {

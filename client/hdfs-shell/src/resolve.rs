@@ -17,12 +17,29 @@ pub(super) async fn paths(call: &Call, word: &OsString) -> ShellResult<Vec<Path>
 
 /// Does the same for a word that may also mean files of this machine.
 pub(super) async fn locations(call: &Call, word: &OsString) -> ShellResult<Vec<Location>> {
+    locations_at(call, word, "").await
+}
+
+/// Returns the paths that a word means now, whichever moment `--at` names.
+pub(super) async fn present_paths(call: &Call, word: &OsString) -> ShellResult<Vec<Path>> {
+    let mut paths = Vec::new();
+    for location in locations_at(call, word, "@head").await? {
+        let mut path = location.in_cluster()?;
+        path.place.typed.moment = None;
+        paths.push(path);
+    }
+    Ok(paths)
+}
+
+/// `moment` is added to the address.
+async fn locations_at(call: &Call, word: &OsString, moment: &str) -> ShellResult<Vec<Location>> {
     if let Some(path) = uri::local_path(word.as_bytes())? {
         let found = local_path::meant(call, word.as_bytes(), path).await?;
         return Ok(found.into_iter().map(Location::Local).collect());
     }
     let shown = uri::shown(word.as_bytes());
-    let argument = OsString::from_vec(address(call, word.as_bytes())?);
+    let mut argument = OsString::from_vec(address(call, word.as_bytes())?);
+    argument.push(moment);
     // An unknown cluster or profile must not be reported as a missing file.
     call.place(&argument).await?;
     let meant = call.meant(std::slice::from_ref(&argument)).await;

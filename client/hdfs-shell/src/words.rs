@@ -1,5 +1,6 @@
 //! Parses the options and paths of an HDFS command. Options come first. Each is a letter or a word.
 use super::{Complaint, ShellResult};
+use dfs_cli::profile;
 use std::ffi::OsString;
 
 /// The arguments after the name of a command.
@@ -80,6 +81,14 @@ impl Words {
 
     /// Returns all remaining words as paths. If one of them is empty, the command does nothing.
     fn named(self) -> ShellResult<Vec<OsString>> {
+        // The paths before these two words would be changed in another cluster than the intended one.
+        for pair in self.words.windows(2).skip(1) {
+            if pair[0] == "-p" && profile::exists(&pair[1].to_string_lossy())? {
+                let why =
+                    "Write -p and its profile before the word hdfs; if it is a path, write ./-p";
+                return Err(Complaint::usage(why.into()));
+            }
+        }
         match self.words.iter().any(|word| word.is_empty()) {
             true => Err(Complaint::empty_path()),
             false => Ok(self.words),

@@ -63,6 +63,9 @@ pub fn run(call: &Call, command: Command) -> LocalBoxFuture<'_, Exit> {
         reports_problems: false,
     };
     dfs_cli::run(call, doing, async move {
+        if matches!(command, Command::Backup(Verb::Create(_) | Verb::Prune(_))) {
+            call.options.one_record("an archive has no version")?;
+        }
         match command {
             Command::Backup(Verb::Create(args)) => Box::pin(create::run(call, args)).await,
             Command::Backup(Verb::Schedule(args)) => Box::pin(schedule::run(call, args)).await,

@@ -98,20 +98,18 @@ struct FileArguments {
     command: dfs_file_commands::Command,
 }
 
+impl From<FileArguments> for Arguments {
+    fn from(FileArguments { options, command }: FileArguments) -> Arguments {
+        let command = Command::Client(client::Command::Files(command));
+        Arguments { options, command }
+    }
+}
+
 /// Returns `None` for all other commands, for help and for errors.
 fn parse_file_command(words: &[OsString]) -> Option<Arguments> {
     let mut texts = words.iter().filter_map(|word| word.to_str());
     texts.find(|word| dfs_file_commands::Command::has_subcommand(word))?;
-    let mut matches = FileArguments::command().try_get_matches_from(words).ok()?;
-    let from_variables = FromVariables::of(&matches);
-    let parsed = FileArguments::from_arg_matches_mut(&mut matches);
-    let FileArguments {
-        mut options,
-        command,
-    } = parsed.ok()?;
-    options.from_variables = from_variables;
-    let command = Command::Client(client::Command::Files(command));
-    Some(Arguments { options, command })
+    parse_exactly::<FileArguments>(&mut FileArguments::command(), words).ok()
 }
 
 /// Parses any number of command lines. To build the tree of commands takes much longer than to parse a line.
@@ -125,26 +123,32 @@ impl LineParser {
     /// Parses a line, which begins with the name of the program. `find` also understands the options of find(1).
     pub(crate) fn parse(&mut self, words: Vec<OsString>) -> Result<Arguments, Error> {
         // Only help and errors need the larger tree.
-        parse_exactly(&mut self.0, &words).or_else(|_| parse_with_help(&words))
+        parse_exactly::<Arguments>(&mut self.0, &words).or_else(|_| parse_with_help(&words))
     }
 }
 
 fn parse_with_help(words: &[OsString]) -> Result<Arguments, Error> {
-    let error = match parse_exactly(&mut tree(), words) {
+    let error = match parse_exactly::<Arguments>(&mut tree(), words) {
         Err(error) if error.kind() != ErrorKind::DisplayHelp => error,
         parsed => return parsed,
     };
     match habits::as_find(words, &tree())? {
-        Some(translated) if translated != words => parse_exactly(&mut tree(), &translated),
+        Some(translated) if translated != words => {
+            parse_exactly::<Arguments>(&mut tree(), &translated)
+        }
         _ => Err(error),
     }
 }
 
-fn parse_exactly(tree: &mut clap::Command, words: &[OsString]) -> Result<Arguments, Error> {
+/// `tree` has the commands of `T`.
+fn parse_exactly<T: FromArgMatches + Into<Arguments>>(
+    tree: &mut clap::Command,
+    words: &[OsString],
+) -> Result<Arguments, Error> {
     let mut matches = tree.try_get_matches_from_mut(words)?;
-    let from_variables = FromVariables::of(&matches);
-    let parsed = Arguments::from_arg_matches_mut(&mut matches);
-    let mut arguments = parsed.map_err(|error| error.format(tree))?;
+    let from_variables = FromVariables::of(&matches).map_err(|error| error.format(tree))?;
+    let parsed = T::from_arg_matches_mut(&mut matches);
+    let mut arguments = parsed.map_err(|error| error.format(tree))?.into();
     arguments.options.from_variables = from_variables;
     Ok(arguments)
 }

@@ -121,6 +121,10 @@ async fn tail_consumer(call: &Call, name: &str, args: &TailArgs) -> Outcome {
         let advice = "Omit --at; dfsctl feed consumer seek moves a consumer";
         return Err(Failure::usage(what, "it has its own beginning", advice));
     }
+    if args.ack {
+        call.options
+            .one_record("--ack moves the consumer many times")?;
+    }
     let fs = pins::client(call).await?;
     let consumer = match args.ack {
         true => Box::pin(fs.open_consumer(name)).await?,
