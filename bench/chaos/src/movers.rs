@@ -181,6 +181,17 @@ impl Mover {
     }
 }
 
+/// Counts the acknowledged renames from one of the [`DIRECTORIES`] to another.
+pub(crate) fn renames_across(history: &[Operation]) -> usize {
+    fn top(path: Option<&v1::Path>) -> Option<&[u8]> {
+        path?.path.split(|byte| *byte == b'/').next()
+    }
+    let is_across =
+        |op: &Op| matches!(op, Op::Rename(it) if top(it.from.as_ref()) != top(it.to.as_ref()));
+    let counts = |it: &&Operation| matches!(&it.call, Call::Done(op) if is_across(op));
+    history.iter().filter(counts).count()
+}
+
 /// The history has its paths without this beginning.
 fn address(name: &str) -> Address {
     Address::new(format!("{ROOT}/names/{name}")).expect("all names are valid")

@@ -32,6 +32,8 @@ pub(crate) struct Report {
     pub(crate) reads: Reads,
     /// The operations that were checked for linearizability.
     pub(crate) checked_operations: usize,
+    /// The acknowledged renames between the directories of the movers.
+    pub(crate) renames_across: usize,
     pub(crate) latencies: Vec<Latency>,
     pub(crate) phases: Vec<Latency>,
     pub(crate) faults: Vec<Injected>,
@@ -295,6 +297,11 @@ impl Report {
         text.push_str(&self.reads.table());
         let checked = self.checked_operations;
         let _ = writeln!(text, "operations checked for linearizability {checked}");
+        let _ = writeln!(
+            text,
+            "acknowledged renames between directories {}",
+            self.renames_across
+        );
         if let Some((rose, of)) = self.gaps.gaps_with_fsyncs {
             let _ = writeln!(text, "units went on with fsyncs in {rose} of {of} gaps");
         }

@@ -10,7 +10,7 @@ use crate::history::Operation;
 use crate::judge::{Fault, Wrong, judge};
 use crate::linearizable;
 use crate::load::{Load, Pace};
-use crate::movers::Movers;
+use crate::movers::{self, Movers};
 use crate::network::Network;
 use crate::readers;
 use crate::report::{self, Counts, Gaps, Machine, Report};
@@ -280,6 +280,7 @@ fn compose(
         gaps: Gaps::of(history, &faults, ended.end_us),
         reads,
         checked_operations,
+        renames_across: movers::renames_across(&ended.moves),
         latencies: report::latencies(history),
         phases: match options.scenario {
             Scenario::SlowUnit => report::phases(history, marks),
