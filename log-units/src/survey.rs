@@ -60,10 +60,12 @@ pub struct LaneSurvey {
 /// # Errors
 /// If the disk does not belong to a unit, cannot be read, or was written by a newer build.
 pub async fn survey(log: &dyn Disk, keys: Option<KeyRing>) -> Result<Survey, RecoverError> {
-    Ok(examine(log, keys).await?.0)
+    let (found, _, state) = examine(log, keys).await?;
+    let runs = state.all_runs().cloned().collect();
+    Ok(Survey { runs, ..found })
 }
 
-/// Also returns the stream, and the state that a unit would recover from it.
+/// Returns the survey without its runs, the stream, and the state that a unit would recover from it.
 pub(crate) async fn examine(
     log: &dyn Disk,
     keys: Option<KeyRing>,
@@ -114,7 +116,6 @@ pub(crate) async fn examine(
         recover(&mut state, at, entry);
     }
     state.recovered();
-    found.runs = state.all_runs().cloned().collect();
     found.lsns = state.provable();
     found.lanes = state.surveyed_lanes(&owners);
     for lane in &mut found.lanes {

@@ -205,5 +205,9 @@ fn a_bucket_at_its_quota_is_emptied() {
     assert_eq!(rig.change(by_user).map(drop), Err(Code::NoSpace));
     let current = judged(&rig, "k", 0, Expiry::Current);
     assert_eq!(expire(&mut rig, "k", current), Ok(()));
-    assert!(rig.alone.stat("/b/k").is_err());
+    for (index, expiry) in [(1, Expiry::Earlier), (0, Expiry::Marker)] {
+        let version = judged(&rig, "k", index, expiry);
+        assert_eq!(expire(&mut rig, "k", version), Ok(()));
+    }
+    assert_eq!(ages(&rig, "").unwrap().objects, []);
 }

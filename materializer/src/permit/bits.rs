@@ -10,6 +10,7 @@ pub(super) const FOUND: u32 = 8;
 
 pub(crate) const SET_UID: u32 = 0o4000;
 pub(crate) const SET_GID: u32 = 0o2000;
+pub(crate) const SET_IDS: u32 = SET_UID | SET_GID;
 pub(super) const STICKY: u32 = 0o1000;
 
 /// The attributes of an inode that permissions depend on.

@@ -35,7 +35,7 @@ mod who;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use bits::{SET_GID, SET_UID};
+pub(crate) use bits::{SET_GID, SET_IDS};
 pub(crate) use changes::{Permitted, change};
 pub(crate) use explain::explain;
 pub(crate) use machines::check_machine;

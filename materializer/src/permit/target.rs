@@ -1,5 +1,5 @@
 //! An entry that a change names. Has the rules for adding and removing its name, and for its attributes (FOLD-M2).
-use super::bits::{Node, READ, SEARCH, SET_GID, SET_UID, STICKY, WRITE};
+use super::bits::{Node, READ, SEARCH, SET_GID, SET_IDS, STICKY, WRITE};
 use super::way::{Reached, shown};
 use super::who::Who;
 use crate::state::values::EntryValue;
@@ -65,7 +65,7 @@ impl Imposed {
         Imposed {
             uid,
             gid,
-            mode: Some(mode.unwrap_or(file.attr.mode & !(SET_UID | SET_GID))),
+            mode: Some(mode.unwrap_or(file.attr.mode & !SET_IDS)),
             mtime_ns: (!who.owns(file)).then_some(now_ns),
             cleared: if who.is_in(gid) { 0 } else { SET_GID },
             added: 0,
@@ -87,7 +87,7 @@ impl Imposed {
     /// A copy keeps set-uid and set-gid only with the owner and the group of its source.
     pub(super) fn copied_from(mut self, source: v1::Attr) -> Imposed {
         if (source.uid, source.gid) != (self.uid, self.gid) {
-            self.cleared |= SET_UID | SET_GID;
+            self.cleared |= SET_IDS;
         }
         self
     }
@@ -195,7 +195,7 @@ impl Target<'_> {
         let is_shared = |entry: &EntryValue| {
             let node = Node::from(entry);
             is_regular(entry)
-                && node.attr.mode & (SET_UID | SET_GID) == 0
+                && node.attr.mode & SET_IDS == 0
                 && self.who.may_use(node, READ | WRITE)
         };
         match self.entry().is_some_and(is_shared) {
@@ -240,7 +240,7 @@ impl Target<'_> {
         Ok(match op.mode {
             mode if entry.kind() == v1::Kind::Directory => mode,
             Some(mode) if !who.is_in(gid) => Some(mode & !SET_GID),
-            None if is_chown => Some(before.mode & !(SET_UID | SET_GID)),
+            None if is_chown => Some(before.mode & !SET_IDS),
             mode => mode,
         })
     }
@@ -263,12 +263,12 @@ impl Target<'_> {
     pub(super) fn without_set_ids(&self) -> Option<v1::AttrSet> {
         let (at, entry) = (&self.reached.located, self.entry()?);
         let mode = entry.attr?.mode;
-        (mode & (SET_UID | SET_GID) != 0).then(|| v1::AttrSet {
+        (mode & SET_IDS != 0).then(|| v1::AttrSet {
             tree: at.tree,
             parent: at.parent,
             name: at.name.clone(),
             inode: entry.inode,
-            mode: Some(mode & !(SET_UID | SET_GID)),
+            mode: Some(mode & !SET_IDS),
             ..v1::AttrSet::default()
         })
     }

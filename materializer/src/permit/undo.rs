@@ -1,7 +1,7 @@
 //! Decides who may undo a change or restore an entry (FOLD-U7).
 //!
 //! The owner of a directory or a file needs no permission to write it, because the owner could change its mode.
-use super::bits::{Node, READ, SEARCH, SET_GID, SET_UID, STICKY, WRITE};
+use super::bits::{Node, READ, SEARCH, SET_GID, SET_IDS, STICKY, WRITE};
 use super::subtree;
 use super::target::{Imposed, is_regular};
 use super::way::{Above, climb, is_open_to_users};
@@ -14,8 +14,6 @@ use crate::view::Snapshot;
 use dfs_wire::pins::HISTORY_ATTRIBUTE;
 use dfs_wire::v1::SpecialKind;
 use dfs_wire::{Code, Refusal, v1};
-
-const SET_IDS: u32 = SET_UID | SET_GID;
 
 impl Who<'_> {
     /// Returns the directory of a name if the user may search it, and all directories above it.

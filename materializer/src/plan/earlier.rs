@@ -64,7 +64,8 @@ impl Earlier {
             Ok(target) if target.entry.is_some() => Name::of(&target),
             _ => Name::of_inode(path.tree, old.entry.inode),
         };
-        let old = old.compared_with(head, &present)?.without_settled();
+        // A restore can always write the bytes again, so it does not rely on the checksum of moved patches.
+        let old = old.compared_exactly_with(head, &present)?;
         let mut removed = old.before_removal(at.snapshot)?;
         if let (Some(who), Some(last)) = (Who::of(caller), &removed)
             && !(who.may_bring_back(&last.entry) && who.may_use_past(at.snapshot, last, false)?)

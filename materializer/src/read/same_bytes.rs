@@ -83,34 +83,39 @@ impl Version {
     }
 
     /// Compares the chunk rows with those of the entry at this name, if nothing else shows whether the bytes are the same.
+    pub(crate) fn compared_exactly_with(
+        mut self,
+        head: At<'_>,
+        at: &Name,
+    ) -> Result<Version, Refusal> {
+        self.compare_with_present(head, at)?;
+        Ok(self)
+    }
+
+    /// Does the same, but patches that have moved to extents since also count as the same bytes.
     pub(crate) fn compared_with(mut self, head: At<'_>, at: &Name) -> Result<Version, Refusal> {
-        if !is_in_extents(&self.entry) {
-            return Ok(self);
-        }
-        let Some(present) = head.entry(at.tree, at.parent, &at.name)? else {
-            return Ok(self);
-        };
-        match self.has_bytes_of(at.tree, &present) {
-            None => {
-                let compared = self.compare(head, at.tree, &present);
-                self.compared = Some(compared.map_err(store_failed)?);
-            }
-            Some(false) if sum_of(&self.entry) == sum_of(&present.value) => {
-                if let Some(settled) = self.after_settling(head, at)? {
-                    self.settled = Some(Box::new(settled.compared_with(head, at)?));
-                }
-            }
-            Some(_) => {}
+        if self.compare_with_present(head, at)?
+            && let Some(settled) = self.after_settling(head, at)?
+        {
+            self.settled = Some(Box::new(settled.compared_exactly_with(head, at)?));
         }
         Ok(self)
     }
 
-    /// A restore can always write the bytes again, so it does not rely on the checksum of moved patches.
-    pub(crate) fn without_settled(self) -> Version {
-        Version {
-            settled: None,
-            ..self
+    /// Returns true if the present entry has the same size and checksum, but shows that it is stored in another way.
+    fn compare_with_present(&mut self, head: At<'_>, at: &Name) -> Result<bool, Refusal> {
+        if !is_in_extents(&self.entry) {
+            return Ok(false);
         }
+        let Some(present) = head.entry(at.tree, at.parent, &at.name)? else {
+            return Ok(false);
+        };
+        let is_same = self.is_stored_like(at.tree, &present);
+        if is_same.is_none() {
+            let compared = self.compare(head, at.tree, &present);
+            self.compared = Some(compared.map_err(store_failed)?);
+        }
+        Ok(is_same == Some(false) && sum_of(&self.entry) == sum_of(&present.value))
     }
 
     /// Returns the version that a later record has made by only moving the patches to extents, as a mount does at

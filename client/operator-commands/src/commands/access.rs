@@ -1,8 +1,8 @@
-//! The parts that `user`, `key`, `role` and `token` share: reading the table of users, and reporting a change.
+//! The parts that `user`, `key`, `role`, `token` and `security` share: reading the table of users, and reporting a change.
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_fs::Seen;
+use dfs_fs::{Fs, Seen};
 use dfs_rpc::access::Access;
 use dfs_wire::v1;
 use dfs_wire::v1::access_change::Change;
@@ -60,6 +60,11 @@ pub(super) fn user<'a>(access: &'a Access, name: &str) -> Outcome<&'a v1::User> 
 pub(super) async fn change(call: &Call, change: Change) -> Outcome<v1::AccessDone> {
     let fs = call.connections.cluster().await?.fs;
     let fs = fs.with_if_lsn(call.options.if_lsn);
+    change_in(call, &fs, change).await
+}
+
+/// Does the same with another client than that of the command.
+pub(super) async fn change_in(call: &Call, fs: &Fs, change: Change) -> Outcome<v1::AccessDone> {
     let fs = fs.with_dry_run(call.options.dry_run);
     let change = Some(change);
     let done = Box::pin(fs.change_access(v1::AccessChange { change })).await?;

@@ -4,14 +4,14 @@ pub(super) mod members;
 mod on;
 pub(super) mod token;
 
+use super::access::change_in;
 use administrator::OperatorFlags;
 use clap::Subcommand;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_fs::Fs;
+use dfs_wire::v1::Security;
 use dfs_wire::v1::access_change::Change;
-use dfs_wire::v1::{self, Security};
 use members::Members;
 use serde_json::json;
 
@@ -143,30 +143,16 @@ async fn change_mode(call: &Call, mode: Security) -> Outcome {
     let (word, dry_run) = (word(mode), call.options.dry_run);
     let (lsn, line) = if access.security() == mode {
         (access.lsn, format!("security is already {word}"))
-    } else if dry_run {
-        change(
-            call,
-            &fs.with_dry_run(true),
-            Change::SetSecurity(mode as i32),
-        )
-        .await?;
-        (access.lsn, format!("security would be {word}"))
     } else {
-        let lsn = change(call, &fs, Change::SetSecurity(mode as i32));
-        let lsn = lsn.await?.lsn;
-        (lsn, format!("security is {word}  lsn {lsn}"))
+        let lsn = change_in(call, &fs, Change::SetSecurity(mode as i32))
+            .await?
+            .lsn;
+        match dry_run {
+            true => (access.lsn, format!("security would be {word}")),
+            false => (lsn, format!("security is {word}  lsn {lsn}")),
+        }
     };
     let fields = json!({ "mode": word, "dry_run": dry_run });
     call.output
         .result("Security", lsn, fields, word.as_bytes(), &line)
-}
-
-async fn change(call: &Call, fs: &Fs, change: Change) -> Outcome<v1::AccessDone> {
-    let change = Some(change);
-    let done = Box::pin(fs.change_access(v1::AccessChange { change })).await?;
-    for node in &done.late_nodes {
-        let note = format!("node/{node} has not confirmed the change yet");
-        call.messages.note(&note);
-    }
-    Ok(done)
 }

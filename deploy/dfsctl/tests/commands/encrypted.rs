@@ -108,6 +108,8 @@ fn disks_reveal_nothing_and_open_only_with_the_rotated_key() {
     let rotated = json(&system, "rotate");
     assert_eq!(rotated["master_keys"][0], new.as_str(), "{rotated}");
     assert_eq!(rotated["unneeded_keys"][0], old.as_str(), "{rotated}");
+    let advice = system.ok(["encrypt", "rotate"]);
+    assert!(advice.contains("or an archive of backups"), "{advice}");
     system.ok(["dev", "down"]);
     assert_eq!(files_with(&system, PLANTED), Vec::<String>::new());
     assert!(!files_with(&system, "clear-51be02").is_empty());

@@ -1,7 +1,7 @@
 //! Checks the changes that name a file by its place and its inode: writes and copies of ranges, locks and reservations. If
 //! another entry is at that place, the plan refuses the change.
 use super::{Check, Checked, Permitted};
-use crate::permit::bits::{Node, READ, SET_GID, SET_UID, WRITE};
+use crate::permit::bits::{Node, READ, SET_IDS, SET_UID, WRITE};
 use crate::permit::target::{Target, is_regular};
 use crate::state::values::EntryValue;
 use dfs_wire::v1;
@@ -30,7 +30,7 @@ impl Check<'_> {
         if !self.who.owns(file) {
             // Bytes may be stored long after they were written, so a time is ignored and not refused.
             (allowed.mtime_ns, allowed.atime_ns) = (None, None);
-            let kept = [0, SET_UID, SET_UID | SET_GID].map(|cleared| file.attr.mode & !cleared);
+            let kept = [0, SET_UID, SET_IDS].map(|cleared| file.attr.mode & !cleared);
             allowed.mode = op.mode.filter(|mode| !kept.contains(mode));
         }
         allowed.mode = target.need_attr(&v1::SetAttr {

@@ -1,7 +1,7 @@
 //! Gives a file its content. The file is made or replaced.
 use super::content::Given;
 use super::{FILE_MODE, Plan, condition, content, is_regular, kind_in_words, path_of, place};
-use crate::permit::{SET_GID, SET_UID};
+use crate::permit::SET_IDS;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::values::EntryValue;
@@ -66,7 +66,7 @@ pub(crate) fn put(
 /// Keeps what a user who has signed in has not chosen, so that new contents do not open a private file.
 fn replacing(plan: &Plan<'_>, old: v1::Attr, mut new: v1::Attr) -> v1::Attr {
     if plan.mode_not_chosen && plan.context.caller.verified().is_some() {
-        new.mode = old.mode & !(SET_UID | SET_GID);
+        new.mode = old.mode & !SET_IDS;
         // A chosen mode was meant for the new owner, so the old one stays only with the old mode.
         if plan.has_default_owner {
             (new.uid, new.gid) = (old.uid, old.gid);

@@ -60,15 +60,16 @@ fn a_write_before_or_after_the_close_is_a_later_change() {
             rig.write(Some(4), content);
         },
     ];
-    for (extents, change) in [3, 200]
+    // The restore has already done what the undo would do.
+    let cases = changes
         .into_iter()
-        .flat_map(|it| changes.map(|change| (it, change)))
-    {
+        .zip([Already, Changed, Changed, Changed]);
+    for ((change, outcome), extents) in cases.flat_map(|case| [(case, 3), (case, 200)]) {
         let mut rig = Rig::with_extents(extents);
         rig.write(Some(5), inline(b"xy"));
         rig.settle();
         let first = rig.write(Some(5), inline(b"ab"));
         change(&mut rig);
-        assert!(matches!(rig.undo(first)[..], [Changed | Already]));
+        assert_eq!(rig.undo(first), [outcome], "{extents} extents");
     }
 }

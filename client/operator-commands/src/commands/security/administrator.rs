@@ -1,6 +1,6 @@
 //! Makes an administrator, and writes the CA and the access key into a profile. Also `dfsctl security recover`.
-use super::change;
 use super::members::Members;
+use crate::commands::access::change_in;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -109,13 +109,13 @@ impl Operator {
     /// Makes the user an administrator, and writes a new key into the profile. Returns the LSN of the key.
     pub(super) async fn appoint(&mut self, call: &Call, fs: &Fs, user: &str) -> Outcome<u64> {
         if let Some(needed) = promotion(&fs.access().await?, user) {
-            change(call, fs, needed).await?;
+            change_in(call, fs, needed).await?;
         }
         let create = v1::CreateKey {
             user: user.to_owned(),
             ..v1::CreateKey::default()
         };
-        let key = change(call, fs, Change::CreateKey(create)).await?;
+        let key = change_in(call, fs, Change::CreateKey(create)).await?;
         let (name, id) = (&self.name, &key.key_id);
         let note = format!("{user} is an administrator; profile {name} has the access key {id}");
         self.saved.use_access_key(key.key_id, key.secret);

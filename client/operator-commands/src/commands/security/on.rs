@@ -4,7 +4,8 @@
 //! members speak TLS, because it connects only with TLS from then on.
 use super::administrator::{Operator, OperatorFlags};
 use super::members::{Member, Members};
-use super::{change, word};
+use super::word;
+use crate::commands::access::change_in;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -113,6 +114,6 @@ async fn admit(
     if access.security() != Security::Off {
         return Ok((access.security(), access.lsn));
     }
-    let done = change(call, fs, Change::SetSecurity(Security::Optional as i32)).await?;
+    let done = change_in(call, fs, Change::SetSecurity(Security::Optional as i32)).await?;
     Ok((Security::Optional, done.lsn))
 }

@@ -1,4 +1,5 @@
 //! The parts of an entry that an undo compares and sets separately, so that it keeps later changes of other parts.
+use crate::permit::SET_IDS;
 use crate::read::sum_of;
 use crate::state::values::EntryValue;
 use dfs_wire::v1::{self, UndoOutcome};
@@ -15,9 +16,6 @@ enum Part {
     DefaultAcl,
     Xattrs,
 }
-
-/// The set-uid and set-gid bits of a mode.
-const SET_IDS: u32 = 0o6000;
 
 const ALL: [Part; 7] = [
     Part::Bytes,

@@ -2,6 +2,7 @@
 //! (FOLD-O2).
 use crate::objects::names::{Area, Ending, HiddenPath, KeyPath};
 use crate::objects::{self, Bucket, Entries, Spot, Version};
+use crate::permit::SET_GID;
 use crate::plan::draft::RecordDraft;
 use crate::plan::ops::content::Given;
 use crate::plan::ops::{DIRECTORY_MODE, FILE_MODE, Plan, commit, place};
@@ -17,7 +18,6 @@ use dfs_wire::{Code, v1};
 use prost::Message;
 use std::collections::BTreeMap;
 
-const SET_GID: u32 = 0o2000;
 const GROUP_BITS: u32 = 0o070;
 const OTHER_BITS: u32 = 0o007;
 const SEARCH_BITS: u32 = 0o111;
