@@ -6,6 +6,8 @@
 Three log units have a disk each, of this size. Files are put until the cluster refuses them. The refusal must name the
 full disks, everything must still be readable, and deleting must work. After `gc run --keep 0s`, new files must fit. Then
 everything is deleted, and each disk must be empty again but for 1 % of its size.
+
+Then a mirror fills its disk. It must follow again after the advice that it prints, and a full one must be promoted.
 """
 import argparse
 import itertools
@@ -15,7 +17,7 @@ import random
 import tempfile
 import time
 
-from cluster import PATIENCE, Cluster, Disks
+from cluster import PATIENCE, Cluster, Disks, until
 
 OWN = pathlib.Path(__file__).resolve().parents[2] / "target/release/dfsctl"
 UNITS = 3
@@ -95,6 +97,35 @@ def size(disk):
     return space.f_blocks * space.f_frsize
 
 
+def check_mirror(source, mirror, disks):
+    content = random.randbytes(FILE_BYTES)
+
+    def overfill(directory):
+        source.run("mkdir", directory)
+        for number in range(disks.megabytes):
+            source.call("put", "-q", "-", f"{directory}/{number}", input=content).check_returncode()
+            if b"node drain" in mirror.call("repl", "get", "west").stdout:
+                return f"{directory}/{number}"
+        raise AssertionError("the mirror does not say that its disk is full")
+
+    mirror.add_unit(directory=disks.add() / "data")
+    source.connect()
+    mirror.connect()
+    mirror.run("repl", "create", "mirror", "west", "--peer", source.sequencer)
+    # These lie in their records, so the snapshot of the state is larger than the space that a full disk has left.
+    source.store_files("/small", 400, 12_000, 1)
+    last = overfill("/first")
+    disks.megabytes *= 2
+    mirror.add_unit(directory=disks.add() / "data")
+    until("the full unit is drained", lambda: mirror.call("node", "drain", "unit/1").returncode == 0)
+    until("the mirror follows again", lambda: mirror.call("cat", last).stdout == content)
+    overfill("/second")
+    mirror.run("repl", "promote", "west", "--force", "--yes")
+    assert mirror.call("cat", last).stdout == content
+    mirror.run("rm", last)
+    print("a full mirror followed again after a drain, and was promoted when it was full again")
+
+
 def main():
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("dfsctl", nargs="?", default=str(OWN))
@@ -105,6 +136,10 @@ def main():
             for _ in range(UNITS):
                 cluster.add_unit(directory=disks.add() / "data")
             check(cluster, disks.mounted)
+        east, west = (tempfile.mkdtemp(dir=work) for _ in range(2))
+        with Cluster(arguments.dfsctl, east, 1, (1, 1), file_copies=1) as source:
+            with Cluster(arguments.dfsctl, west, 0, (1, 1), file_copies=1) as mirror:
+                check_mirror(source, mirror, disks)
 
 
 if __name__ == "__main__":

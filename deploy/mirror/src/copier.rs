@@ -20,7 +20,7 @@ use crate::placement::usable;
 use crate::purge::Purge;
 use crate::seed;
 use crate::source::{Source, diverged};
-use crate::units::{self, Storer};
+use crate::units::{self, Lacking, Storer};
 
 /// The pause after the end of the source is reached. It makes batches larger, so the source answers fewer questions.
 const BATCH_EVERY: Duration = Duration::from_millis(50);
@@ -69,9 +69,11 @@ pub(crate) async fn run(hub: Arc<Hub>) {
         if refusal.code() != Code::Conflict {
             hub.note(Job::Copier, Some(&refusal));
         }
-        let pause = match refusal.is_retryable() || refusal.code() == Code::Conflict {
-            true => RETRY_EVERY,
-            false => REFUSED_PAUSE,
+        let pause = match refusal.code() {
+            // Each attempt fetches its extents again.
+            Code::NoSpace => REFUSED_PAUSE,
+            code if code == Code::Conflict || refusal.is_retryable() => RETRY_EVERY,
+            _ => REFUSED_PAUSE,
         };
         let _ = hub.env.timeout(pause, unwanted(&hub, &mirror)).await;
     }
@@ -273,16 +275,20 @@ impl Copier {
         if self.mirrored.placement.is_outdated(&units) {
             return Ok(true);
         }
-        if std::mem::replace(&mut self.judged_units, units.len()) < units.len() {
+        let count = units.len();
+        if std::mem::replace(&mut self.judged_units, count) < count {
             let Mirrored {
                 placement, state, ..
             } = self.mirrored.clone();
-            let judging = move || placement.could_be_safer(units.len(), |id| state.group(id));
+            let judging = move || placement.could_be_safer(count, |id| state.group(id));
             if self.hub.env.blocking(judging).await? {
                 return Ok(true);
             }
         }
-        if self.mirrored.lost_extents == 0 {
+        let is_complete =
+            |it: &v1::UnitRef| it.live && !self.hub.incomplete.lock().contains(&it.unit_id);
+        let is_compared = self.hub.env.now() < self.suspect_at && self.completion.is_none();
+        if is_compared && units.iter().all(is_complete) && self.mirrored.lost_extents == 0 {
             self.hub
                 .judged_index
                 .store(members.raft_index, Ordering::Relaxed);
@@ -314,6 +320,15 @@ impl Copier {
         let storer = Storer::new(&hub, &source, draft.placement.clone());
         let missing = Box::pin(storer.copy(draft.lacking.clone(), last_lsn)).await?;
         if missing.lost > 0 {
+            if draft
+                .lacking
+                .iter()
+                .any(|it| matches!(it, Lacking::Moved { .. }))
+            {
+                // The source has just read it, so a seed can fetch it.
+                let why = "the mirror has no intact copy";
+                return Err(Refusal::new(Code::Lost, "an extent that has moved", why));
+            }
             tracing::warn!(
                 extents = missing.lost,
                 "extents are lost, and mirroring continues"

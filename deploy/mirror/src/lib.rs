@@ -20,7 +20,7 @@
 //! - M3 A state is served only while every digest of the source that the journal has is equal to its own.
 //! - M4 The pin on the source moves only to an LSN that the journal has.
 //! - M5 A copy is deleted only if no record can name its extent again, or if no later copier has listed its unit.
-//!   The former copies of a group stay while any extent counts as lost.
+//!   All copies of needed extents stay while any extent counts as lost.
 //! - M6 A mirror never drops records that it has. It stops if the source does not continue them.
 //! - M7 A mirror takes no state that requires credentials, unless it requires them too.
 mod base;

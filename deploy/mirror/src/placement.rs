@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use dfs_materializer::restore::fitted;
+use dfs_rpc::room::takes_extents;
 use dfs_wire::v1::redundancy::Rule;
 use dfs_wire::{Code, Refusal, v1};
 
@@ -76,7 +77,9 @@ impl Placement {
                 let id = unit.unit_id;
                 (
                     Reverse(held.get(&(id, shard)).copied()),
-                    !unit.live || unit.full,
+                    !unit.live
+                        || unit.full
+                        || !takes_extents(unit.total_bytes, unit.available_bytes),
                     held.keys().any(|(holder, _)| *holder == id),
                     chosen.iter().filter(|it| it.rack == unit.rack).count(),
                     chosen
@@ -104,20 +107,13 @@ impl Placement {
         loads
     }
 
-    /// Returns whether all units of a group are among these.
-    pub(crate) fn lies_on(&self, group: u64, units: &[v1::UnitRef]) -> bool {
-        let is_among = |id: &u64| units.iter().any(|unit| unit.unit_id == *id);
-        self.groups
-            .get(&group)
-            .is_some_and(|it| it.unit_ids.iter().all(is_among))
-    }
-
     /// Returns whether a group has lost a unit, or could have more of them.
     pub(crate) fn is_outdated(&self, units: &[v1::UnitRef]) -> bool {
+        let is_usable = |id: &u64| units.iter().any(|unit| unit.unit_id == *id);
         self.groups.values().any(|group| {
             let needs = group.redundancy.and_then(|it| it.needs().ok());
             let possible = units.len().min(needs.map_or(0, |it| it.units as usize));
-            group.unit_ids.len() < possible || !self.lies_on(group.group, units)
+            group.unit_ids.len() < possible || !group.unit_ids.iter().all(is_usable)
         })
     }
 

@@ -71,7 +71,7 @@ fn judge(mirrored: &Mirrored, unit: u64, list: &[v1::ReportedExtent]) -> Result<
             ExtentUse::Needed(group) => {
                 verdict.has_damage |= is_in(group) && copy.state() == v1::ExtentState::Damaged;
                 // This may be the last copy of an extent that the present units of the group did not get.
-                is_in(group) || (group == copy.group && mirrored.lost_extents > 0)
+                is_in(group) || mirrored.lost_extents > 0
             }
             ExtentUse::Unneeded(group) => is_in(group),
             ExtentUse::Awaited => true,

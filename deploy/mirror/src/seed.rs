@@ -119,7 +119,6 @@ async fn fill(
             return Ok((comparison.placement, lost));
         };
         let storer = Storer::new(hub, source, Arc::new(comparison.placement.clone()));
-        let storer = storer.rescuing_from(hub.mirrored());
         lost += Box::pin(storer.copy(lacking, lsn)).await?.lost;
     }
 }

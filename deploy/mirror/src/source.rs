@@ -271,7 +271,12 @@ impl Source {
         named_lsn: u64,
     ) -> Result<Bytes, Refusal> {
         self.pay(extent.stored_length.into()).await;
-        Box::pin(self.fs.load_extent(extent, named_lsn)).await
+        let loaded = Box::pin(self.fs.load_extent(extent, named_lsn)).await;
+        // The refusal may name units, whose numbers the mirror has too.
+        loaded.map_err(|refusal| {
+            let what = format!("in the source, {}", refusal.get().what);
+            refusal.naming(what)
+        })
     }
 }
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use dfs_extents::{Extents, ExtentsConfig, Placer, crc32c};
-use dfs_materializer::replay::ExtentUse;
 use dfs_rpc::caller::Caller;
 use dfs_wire::limits::EXTENT_BYTES_MAX;
 use dfs_wire::v1::load_part::Part;
@@ -14,8 +13,8 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use tokio::sync::Semaphore;
 
-use crate::hub::{Hub, Mirrored};
-use crate::placement::{Placement, leave_out, shard_at, usable};
+use crate::hub::Hub;
+use crate::placement::{Placement, leave_out, shard_at};
 use crate::source::Source;
 
 /// The most extents and bytes between the source and the units. Many short extents hide the latency of the link.
@@ -23,6 +22,9 @@ const EXTENTS_AT_ONCE: usize = 128;
 const BYTES_AT_ONCE: usize = 128 << 20;
 /// The time in which a unit must answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+
+/// The source decides which group gets new files, so a further unit alone does not help.
+const MAKE_ROOM: &str = "Enlarge its disk; or start a unit with a larger one, and run dfsctl node drain for the full one";
 
 /// An extent that the units lack. Its reference names the group that it gets.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -53,26 +55,28 @@ pub(crate) struct Storer {
     source: Arc<Source>,
     placement: Arc<Placement>,
     extents: Extents,
-    former: Option<Arc<(Extents, Mirrored)>>,
     room: Arc<Semaphore>,
 }
 
 impl Storer {
     pub(crate) fn new(hub: &Arc<Hub>, source: &Arc<Source>, placement: Arc<Placement>) -> Storer {
+        let placer = Placed {
+            hub: hub.clone(),
+            placement: placement.clone(),
+        };
+        // No other group can take an extent, so a unit gets the time to write everything that is on its way to it.
+        let config = ExtentsConfig {
+            store_timeout: ANSWER_WITHIN,
+            ..ExtentsConfig::default()
+        };
+        let (env, connector) = (hub.env.clone(), hub.connector.clone());
         Storer {
             hub: hub.clone(),
             source: source.clone(),
-            extents: extents_in(hub, placement.clone()),
             placement,
-            former: None,
+            extents: Extents::new(env, connector, Arc::new(placer), config),
             room: Arc::new(Semaphore::new(BYTES_AT_ONCE)),
         }
-    }
-
-    /// Takes the extents that the source has lost from the places that they have in this state.
-    pub(crate) fn rescuing_from(self, former: Option<Mirrored>) -> Storer {
-        let former = former.map(|it| Arc::new((extents_in(&self.hub, it.placement.clone()), it)));
-        Storer { former, ..self }
     }
 
     /// Returns when all extents are durable. The record or snapshot at `named_lsn` names them.
@@ -120,6 +124,9 @@ impl Storer {
                 Box::pin(self.delete_namesake(&extent)).await?;
                 Box::pin(self.extents.store_verbatim(&extent, bytes)).await?;
             }
+            Err(refusal) if refusal.code() == Code::NoSpace => {
+                return Err(refusal.naming("a log unit of the mirror").advice(MAKE_ROOM));
+            }
             stored => stored?,
         }
         Ok(Missing::default())
@@ -133,7 +140,7 @@ impl Storer {
         match lacking {
             Lacking::New(extent) => match self.source.fetch(&extent, named_lsn).await {
                 Err(refusal) if is_lost(&refusal) => {
-                    Ok((extent, Box::pin(self.rescue(extent)).await?.ok_or(refusal)?))
+                    Ok((extent, Box::pin(self.rescue(&extent)).await?))
                 }
                 fetched => Ok((extent, fetched?)),
             },
@@ -142,7 +149,12 @@ impl Storer {
                 from_group,
                 to_group,
             } => {
-                let bytes = self.load_own(id, from_group).await?;
+                // Only the rows of its files have its checksum.
+                let units = self
+                    .placement
+                    .answer(&[from_group], &self.hub.members())
+                    .units;
+                let bytes = self.load_own(id, units, None).await?;
                 let extent = v1::ExtentRef {
                     extent: Some(id),
                     group: to_group,
@@ -156,44 +168,41 @@ impl Storer {
         }
     }
 
-    /// Returns `None` if the mirror has no intact copy either.
-    async fn rescue(&self, extent: v1::ExtentRef) -> Result<Option<Bytes>, Refusal> {
-        let Some((extents, former)) = self.former.as_deref() else {
-            return Ok(None);
-        };
-        let (state, id) = (former.state.clone(), extent.extent.unwrap_or_default());
-        let ExtentUse::Needed(group) = self.hub.env.blocking(move || state.use_of(id)).await?
-        else {
-            return Ok(None);
-        };
-        // A unit that may never return must not stop the mirror.
-        let may_return = || {
-            former
-                .placement
-                .lies_on(group, &usable(&self.hub.members()))
-        };
-        match extents
-            .load_verbatim(&v1::ExtentRef { group, ..extent })
-            .await
-        {
-            Err(refusal) if refusal.is_retryable() && may_return() => Err(refusal),
-            loaded => Ok(loaded.ok().filter(|it| extent.check_stored(it).is_ok())),
+    /// Looks on all units for an extent that the source has lost, because its group may have had others.
+    async fn rescue(&self, extent: &v1::ExtentRef) -> Result<Bytes, Refusal> {
+        let mut units = self.hub.members().units.clone();
+        units.retain(|unit| unit.state() != v1::UnitState::Dead);
+        let is_one_away = units.iter().any(|unit| !unit.live);
+        units.retain(|unit| unit.live);
+        let id = extent.extent.unwrap_or_default();
+        match self.load_own(id, units, Some(extent)).await {
+            // That unit may be lost. If it returns, a repair can use the shards, which are not deleted (MIRROR-M5).
+            Err(refusal) if is_one_away && refusal.code() != Code::Busy => Err(not_held(id)),
+            loaded => loaded,
         }
     }
 
-    /// Loads an extent whose checksum only the rows of its files have. A unit with a shard assembles it.
-    async fn load_own(&self, id: v1::ExtentId, group: u64) -> Result<Bytes, Refusal> {
-        let what = format!("extent {}/{}", id.session, id.counter);
-        let mut failure = Refusal::new(Code::Lost, what, "no unit of the mirror has it");
-        for unit in self.placement.answer(&[group], &self.hub.members()).units {
+    /// A unit with a shard assembles the extent. `expected` tells it from another one with the same id.
+    async fn load_own(
+        &self,
+        id: v1::ExtentId,
+        units: Vec<v1::UnitRef>,
+        expected: Option<&v1::ExtentRef>,
+    ) -> Result<Bytes, Refusal> {
+        let mut failure = not_held(id);
+        for unit in units {
             let loaded = match unit.live {
                 true => within(&self.hub, Box::pin(load_from(&self.hub, &unit, id))).await,
                 false => Err(silent()),
             };
             match loaded {
-                Ok(bytes) => return Ok(bytes),
-                Err(refusal) if refusal.is_retryable() => failure = refusal,
-                Err(_) => {}
+                Ok(bytes) if expected.is_none_or(|it| it.check_stored(&bytes).is_ok()) => {
+                    return Ok(bytes);
+                }
+                Err(refusal) if refusal.is_retryable() && refusal.code() != Code::Absent => {
+                    failure = refusal;
+                }
+                _ => {}
             }
         }
         Err(failure)
@@ -226,22 +235,9 @@ fn is_lost(refusal: &Refusal) -> bool {
     matches!(refusal.code(), Code::Lost | Code::Corrupt)
 }
 
-fn extents_in(hub: &Arc<Hub>, placement: Arc<Placement>) -> Extents {
-    let placer = Placed {
-        hub: hub.clone(),
-        placement,
-    };
-    // No other group can take an extent, so a unit gets the time to write everything that is on its way to it.
-    let config = ExtentsConfig {
-        store_timeout: ANSWER_WITHIN,
-        ..ExtentsConfig::default()
-    };
-    Extents::new(
-        hub.env.clone(),
-        hub.connector.clone(),
-        Arc::new(placer),
-        config,
-    )
+fn not_held(id: v1::ExtentId) -> Refusal {
+    let what = format!("extent {}/{}", id.session, id.counter);
+    Refusal::new(Code::Lost, what, "no unit of the mirror has it")
 }
 
 async fn within<T>(hub: &Hub, asking: BoxFuture<'_, Result<T, Refusal>>) -> Result<T, Refusal> {
@@ -306,7 +302,13 @@ pub(crate) async fn list(
         let mut parts = role.report_extents(Caller::own(), request).await?;
         parts.next().await.unwrap_or_else(|| Err(silent()))
     };
-    within(hub, Box::pin(asking)).await
+    let what = format!(
+        "cannot list the files of unit {} of the mirror",
+        unit.unit_id
+    );
+    within(hub, Box::pin(asking))
+        .await
+        .map_err(|it| it.naming(what))
 }
 
 pub(crate) async fn delete(

@@ -80,6 +80,8 @@ impl Copier {
         let config = ExtentsConfig {
             store_timeout: STORE_WITHIN,
             timeout: STORE_WITHIN,
+            // The files of a full mirror cannot be deleted before its promotion.
+            privileged: layout.is_in_place,
             ..ExtentsConfig::default()
         };
         let (env, connector) = (target.env.clone(), target.connector.clone());

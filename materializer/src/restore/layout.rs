@@ -1,12 +1,12 @@
 //! Gives the groups of a state units of the new cluster, and plans the mutations that say so (FOLD-Y2).
 //!
-//! The result depends only on the state and on the units with the sizes of their disks. So an attempt that continues
+//! The places of files depend only on the state and on the units with the sizes of their disks. So an attempt that continues
 //! another one finds its extents.
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use dfs_rpc::room::takes_bytes;
+use dfs_rpc::room::{takes_bytes, takes_extents};
 use dfs_wire::format::LINEAGE;
 use dfs_wire::limits::RECORD_BYTES_MAX;
 use dfs_wire::v1::mutation::Kind;
@@ -55,6 +55,8 @@ pub(super) struct Layout {
     pub(super) session: u64,
     /// The beginning of the first record.
     pub(super) mutations: Vec<v1::Mutation>,
+    /// Only the snapshot is stored (FOLD-Y6).
+    pub(super) is_in_place: bool,
     /// The bytes that each unit gets.
     loads: BTreeMap<u64, u64>,
 }
@@ -88,6 +90,7 @@ impl Layout {
             },
             groups: Vec::new(),
             session: ids.allocate(),
+            is_in_place: in_place.is_some(),
             mutations: Vec::new(),
             loads: BTreeMap::new(),
         };
@@ -114,7 +117,7 @@ impl Layout {
             redundancy: usual,
             ..v1::Group::default()
         };
-        layout.place(for_snapshot, 0, units)?;
+        layout.place_snapshot(for_snapshot, units)?;
         let started = v1::LineageStarted {
             cluster_id,
             former_cluster_id: origin.cluster_id.clone(),
@@ -128,6 +131,17 @@ impl Layout {
         }
         layout.plan(started, &census.of_snapshots, more)?;
         Ok(layout)
+    }
+
+    /// Each attempt stores the snapshot again, so its group can depend on the free space.
+    fn place_snapshot(&mut self, group: v1::Group, units: &[v1::UnitRef]) -> Result<(), Refusal> {
+        let mut with_room = units.to_vec();
+        with_room.retain(|it| takes_extents(it.total_bytes, it.available_bytes));
+        let least = group.redundancy.unwrap_or(copies(1)).needs()?.least as usize;
+        match with_room.len() >= least {
+            true => self.place(group, 0, &with_room),
+            false => self.place(group, 0, units),
+        }
     }
 
     /// The units of `here` already hold the extents of the group.
@@ -318,6 +332,7 @@ mod tests {
             outline: Outline::default(),
             groups: Vec::new(),
             session: 0,
+            is_in_place: false,
             mutations: Vec::new(),
             loads: BTreeMap::new(),
         };
@@ -342,6 +357,22 @@ mod tests {
         assert_eq!(layout.check_space(&units(6)), Ok(()));
         let refused = placed("replicated-3", &[1 << 39], 6).check_space(&units(6));
         assert_eq!(refused.unwrap_err().code(), Code::NoSpace);
+    }
+
+    #[test]
+    fn the_snapshot_avoids_full_units_if_enough_others_are_left() {
+        for (full, expected) in [(2, vec![3, 4]), (3, vec![1, 3, 2])] {
+            let (mut layout, mut units) = (placed("replicated-3", &[], 4), units(4));
+            units[..full]
+                .iter_mut()
+                .for_each(|it| it.available_bytes = 0);
+            let group = v1::Group {
+                redundancy: Some(copies(3)),
+                ..v1::Group::default()
+            };
+            layout.place_snapshot(group, &units).unwrap();
+            assert_eq!(layout.groups[0].unit_ids, expected);
+        }
     }
 
     #[test]

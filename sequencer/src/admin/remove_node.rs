@@ -91,6 +91,10 @@ impl SequencerRole {
 /// Returns the shard that would have no replica if this node were removed. Returns `None` for a node that this voter
 /// does not know.
 fn left_without(seen: &Seen, node_id: u64) -> Option<Left> {
+    // The journal has the whole state of a mirror.
+    if seen.order.mirror.as_ref().is_some_and(|it| it.is_bound) {
+        return None;
+    }
     let mut members = seen.members().members;
     // Processes that are removed at the same time do not count as each other's replacement.
     members.retain(|it| {

@@ -110,8 +110,13 @@ pub(super) fn progress(seen: &Seen, id: u64) -> v1::DrainProgress {
     if progress.files_move {
         progress.parts = 1; // at least one, until the number is known
         if progress.waits_for.is_empty() {
-            progress.waits_for =
-                "the primary materializer, which compares the contents of the units".into();
+            let awaited = match order.mirror {
+                Some(_) => {
+                    "the mirror, which fetches the files for the other units from its source"
+                }
+                None => "the primary materializer, which compares the contents of the units",
+            };
+            progress.waits_for = awaited.into();
         }
     }
     progress

@@ -210,7 +210,8 @@ pub(crate) fn way_out(seen: &Seen, unit: u64, losses: &Losses) -> String {
     if losses.ranges.is_empty() && losses.judged != Judged::Yes {
         return match losses.judged {
             Judged::Soon if seen.order.mirror.is_some() => {
-                "Try again when the mirror follows its source, and has copied the files to other units: dfsctl repl list"
+                "Mend the other problems that dfsctl status names, and try again when the unit has been away for ten minutes. \
+                 If the source of this mirror is lost, promote it first"
             }
             Judged::Soon => {
                 "Try again in a few seconds: the primary materializer is still comparing the contents of the units"

@@ -22,7 +22,8 @@ pub(super) fn line(seen: &Seen) -> Option<String> {
         Vec::from_iter(names).join(", "),
         seen.status.materializers.len(),
     );
-    (!names.is_empty()).then(|| {
-        format!("spare: {names}; to let a spare take over or lead a shard: dfsctl config set shard_replicas {count}")
+    (!names.is_empty()).then(|| match seen.primary() {
+        Some(_) => format!("spare: {names}; to let a spare take over or lead a shard: dfsctl config set shard_replicas {count}"),
+        None => format!("spare: {names}"),
     })
 }

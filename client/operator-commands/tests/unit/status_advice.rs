@@ -113,6 +113,7 @@ fn a_spare_is_named_and_nobody_is_told_to_wait_for_it() {
     *answer = Err(Refusal::new(Code::Unavailable, "node 0", "it is down"));
     let advice = "let a spare take over: dfsctl node remove materializer/0";
     assert!(problems(&seen).iter().any(|it| it.act.ends_with(advice)));
+    assert!(to_text(&seen, false).contains("\nspare: materializer/5\n"));
     seen.status.materializers[1].0.replica_of = vec![0];
     assert!(!to_text(&seen, false).contains("spare"));
 }

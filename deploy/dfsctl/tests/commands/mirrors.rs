@@ -53,6 +53,7 @@ fn pair() -> (System, System) {
 
 fn assert_refusals(east: &System, west: &System) {
     west.refused(11, ["audit"]);
+    west.refused(11, ["job", "list"]);
     west.refused(2, "repl promote west --force -y --if-lsn 1".split(' '));
     east.refused(2, "shard split /a --if-lsn 1".split(' '));
     std::fs::create_dir(west.path("mounted")).expect("made");
@@ -251,6 +252,10 @@ fn a_mirror_follows_and_is_promoted_without_one_of_its_units() {
         west.system.json("block locate /second")["items"][2]["extents"],
         1
     );
+    west.serve("other", "\"materializer\"");
+    west.until("two materializers", |it| it["materializers"][1].is_object());
+    west.stop(&["other"]);
+    west.follow("materializer of node");
     west.stop(&["two"]);
     assert_has(&west.system, "second");
 
@@ -263,9 +268,9 @@ fn a_mirror_follows_and_is_promoted_without_one_of_its_units() {
     assert_has(&west.system, "third");
 }
 
-#[test]
-fn a_mirror_keeps_what_its_source_has_lost_while_its_units_change() {
-    let (east, mut west) = pair_on(&["one", "two", "three"]);
+/// Only the three units of the mirror still have the shards of the file `/coded`.
+fn pair_with_lost_shards() -> (System, Host) {
+    let (east, west) = pair_on(&["one", "two", "three"]);
     ok(&east, "ec set / rs-2-1");
     follows(&west.system, put(&east, "coded"));
     ok(&east, "dev down");
@@ -273,7 +278,12 @@ fn a_mirror_keeps_what_its_source_has_lost_while_its_units_change() {
     ok(&east, "dev up");
     east.refused(8, ["cat", "/coded"]);
     follows(&west.system, lsn(&ok(&east, "mkdir /later")));
+    (east, west)
+}
 
+#[test]
+fn a_mirror_keeps_what_its_source_has_lost_while_its_units_change() {
+    let (_east, mut west) = pair_with_lost_shards();
     // Two units are too few for the shards, so they get whole copies.
     let remove = format!("node remove {} --lost -y", west.unit("one"));
     west.stop(&["one"]);
@@ -291,6 +301,63 @@ fn a_mirror_keeps_what_its_source_has_lost_while_its_units_change() {
     west.stop(&["two", "three"]);
     assert_has(&west.system, "coded");
     assert_has(&west.system, "first");
+}
+
+#[test]
+fn the_last_shards_of_a_file_stay_until_a_repair_has_used_them() {
+    let (east, mut west) = pair_with_lost_shards();
+    west.units(&["four", "five"]);
+    west.until("five units", |it| live_units(it) == 5);
+    let leaving = [west.unit("one"), west.unit("two")];
+    ok(&east, "dev down");
+    for unit in &leaving {
+        ok(&west.system, &format!("node drain {unit} --no-wait"));
+    }
+    west.stop(&["one", "two"]);
+    ok(&east, "dev up");
+    mirror(&west.system, |it| it["lost_extents"] == 1);
+
+    west.units(&["one", "two"]);
+    west.until("five units", |it| live_units(it) == 5);
+    for unit in &leaving {
+        let progress = west.system.json(&format!("node drain {unit} --no-wait"));
+        assert_ne!(progress["parts"], 0, "{progress}");
+        ok(&west.system, &format!("node drain {unit} --undo"));
+    }
+    // A new limit restarts the copier, which then deletes the unneeded copies of one unit after each batch.
+    ok(
+        &west.system,
+        &format!(
+            "repl create mirror west --peer {} --bandwidth 1GiB",
+            address(&east)
+        ),
+    );
+    for batch in 0..12 {
+        follows(&west.system, lsn(&ok(&east, &format!("mkdir /{batch}"))));
+    }
+    west.follow("lacks 1 extent");
+    mirror(&west.system, |it| {
+        it["lost_extents"] == 0 && it["state"] == "following"
+    });
+    assert_has(&west.system, "coded");
+}
+
+#[test]
+fn a_damaged_copy_that_moves_is_fetched_again() {
+    let (east, west) = (System::new(), System::up());
+    ok(&east, "dev up --port 0 --units 3");
+    let first = put(&east, "first");
+    ok(
+        &west,
+        &format!("repl create mirror west --peer {}", address(&east)),
+    );
+    follows(&west, first);
+    ok(&west, "dev down");
+    damage(&west.path("dev"), "firstfirst");
+    ok(&east, "setrep 1 /first -w");
+    ok(&west, "dev up");
+    follows(&west, put(&east, "second"));
+    assert_has(&west, "first");
 }
 
 #[test]

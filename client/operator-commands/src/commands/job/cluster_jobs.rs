@@ -1,5 +1,6 @@
 //! Gathers the jobs that the members of the cluster report, and describes them.
 use crate::status::gather::{Seen, gather};
+use crate::status::mirror;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -32,6 +33,11 @@ impl ClusterJobs {
             }
             let formats = cluster.primary().and_then(|(_, it)| it.formats.as_ref());
             let (exit, why, advice) = match formats {
+                _ if mirror::report(&cluster.status).is_some() => (
+                    Exit::State,
+                    "this cluster is a mirror",
+                    "dfsctl status shows its work, and dfsctl node drain --undo ends a drain",
+                ),
                 Some(formats) if formats.understood < PAUSED_JOBS => (
                     Exit::State,
                     "the primary materializer runs an older build",

@@ -34,7 +34,8 @@ pub struct Args {
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let group = Group::find(call).await?;
-    let lsn = group.status().await?.next_lsn.saturating_sub(1);
+    let status = group.status().await?;
+    let lsn = status.next_lsn.saturating_sub(1);
     let name = format!("unit/{}", args.unit);
     let done = |is: &str, progress: &v1::DrainProgress| {
         let fields = json!({
@@ -48,7 +49,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         call.output
             .result("NodeDrained", lsn, fields, name.as_bytes(), &line)
     };
-    check_policies(call, &group, &args).await?;
+    check_policies(call, &group, &status, &args).await?;
     if call.options.dry_run {
         let is = match args.undo {
             true => "would get new data again",
@@ -95,8 +96,17 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
 }
 
 /// Refuses to wait for a drain that cannot end. With `--no-wait` it only warns, because the caller may add units next.
-async fn check_policies(call: &Call, group: &Group<'_>, args: &Args) -> Outcome {
+async fn check_policies(
+    call: &Call,
+    group: &Group<'_>,
+    status: &v1::GroupStatus,
+    args: &Args,
+) -> Outcome {
     if args.undo {
+        return Ok(());
+    }
+    if status.members.as_ref().is_some_and(|it| it.is_mirror) {
+        call.messages.note("warning: if too few units remain for a policy, a mirror keeps fewer copies than its source");
         return Ok(());
     }
     match missing_units::refusal(call, group, args.unit).await {

@@ -1,5 +1,5 @@
 //! Finds the problems of the materializers of a mirror, which has no primary.
-use super::Problem;
+use super::{Problem, unwell};
 use crate::status::{Seen, mirror};
 use dfs_cli::{figures, quote};
 
@@ -34,13 +34,12 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     if report.lost_extents > 0 {
         let extents = figures::count(report.lost_extents, "extent", "extents");
         let what = format!("the mirror {name} lacks {extents} that had no intact copy");
-        found.push(Problem::of(what).act(format!("find the files: dfsctl repl verify {name}")));
+        let verify = format!("dfsctl repl verify {name}");
+        let act =
+            format!("find the files: {verify}; fetch and count them again: {verify} --repair");
+        found.push(Problem::of(what).act(act));
     }
-    for (member, answer) in &status.materializers {
-        if let (Err(_), false) = (answer, member.removed) {
-            let what = format!("the materializer at {} does not answer", member.address);
-            found.push(Problem::of(what).act("start its process again"));
-        }
-    }
+    let members = status.materializers.iter().filter(|(it, _)| !it.removed);
+    found.extend(members.filter_map(|(member, answer)| unwell(seen, member, answer)));
     found
 }
