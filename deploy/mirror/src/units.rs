@@ -176,7 +176,7 @@ impl Storer {
         units.retain(|unit| unit.live);
         let id = extent.extent.unwrap_or_default();
         match self.load_own(id, units, Some(extent)).await {
-            // That unit may be lost. If it returns, a repair can use the shards, which are not deleted (MIRROR-M5).
+            // The absent unit may be lost, so the mirror continues. The shards are kept for a later repair (MIRROR-M5).
             Err(refusal) if is_one_away && refusal.code() != Code::Busy => Err(not_held(id)),
             loaded => loaded,
         }
