@@ -102,6 +102,9 @@ struct Arguments {
     /// for healthy 0
     #[arg(long, value_parser = clap::value_parser!(u64).range(0..=16))]
     movers: Option<u64>,
+    /// Renames per second between the directories of the movers, besides their own
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    renames: Option<u32>,
     /// Operations that may wait at the same time; default 64, for leader-kill 256
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=4_096))]
     workers: Option<u64>,
@@ -303,6 +306,7 @@ fn options(arguments: &Arguments, size: Size, dir: PathBuf) -> Options {
         },
         readers: arguments.readers.unwrap_or(arguments.scenario.readers()),
         movers: arguments.movers.unwrap_or(movers),
+        renames: arguments.renames,
         shards: arguments.shards as usize,
         every: arguments.every.map(Duration::from_secs_f64),
         errors: arguments.errors,

@@ -1,6 +1,7 @@
 //! Renames, makes, removes and lists a few names in three directories, for the checker of linearizability.
 //!
 //! Each mover makes one operation at a time, so few operations overlap even while the cluster does not answer.
+//! Most random renames are refused, so *carriers* add renames that succeed, at a given rate.
 use crate::dice::Dice;
 use crate::linearizable::{before_the_run, commit};
 use crate::load::{Load, ROOT};
@@ -22,8 +23,10 @@ const NAMES: [&str; 2] = ["a", "b"];
 const PAUSE: Duration = Duration::from_millis(40);
 /// Files have different sizes, so that a listing shows which file has a name. All of them fit in a record.
 const FILE_BYTES_MAX: u64 = 200;
+/// Enough to catch up after a fault, at some hundred renames per second.
+const CARRIERS: u32 = 16;
 
-/// The running movers.
+/// The running movers and carriers.
 pub(crate) struct Movers {
     operations: Vec<Operation>,
     tasks: Vec<Task<Vec<Operation>>>,
@@ -38,11 +41,20 @@ struct Mover {
     dice: Dice,
 }
 
+/// Renames its own file between the first directory and one of the others.
+struct Carrier {
+    load: Arc<Load>,
+    fs: Fs,
+    /// Also the name of the file.
+    name: String,
+    dice: Dice,
+}
+
 /// A call with its hint; `None` if the answer says nothing about the tree.
 type Hinted = Option<(Call, u64)>;
 
 impl Movers {
-    /// Makes the directories, and starts a task for each mover.
+    /// Makes the directories, and starts a task for each mover and carrier.
     pub(crate) async fn begin(
         load: &Arc<Load>,
         clients: &[Fs],
@@ -50,13 +62,31 @@ impl Movers {
         options: &Options,
     ) -> Result<Movers> {
         let (mut operations, mut tasks) = (Vec::new(), Vec::new());
-        if options.movers == 0 {
+        if options.movers == 0 && options.renames.is_none() {
             return Ok(Movers { operations, tasks });
         }
         for directory in DIRECTORIES {
             let made = clients[0].mkdir(&address(directory), None, true).await;
             made.context("cannot make a directory")?;
             operations.push(before_the_run(mkdir(directory)));
+        }
+        if let Some(per_second) = options.renames {
+            let mut carriers = Vec::new();
+            for number in 0..CARRIERS {
+                let carrier = Carrier {
+                    load: load.clone(),
+                    fs: clients[number as usize % clients.len()].clone(),
+                    name: format!("carrier-{number}"),
+                    dice: Dice::new(options.seed.rotate_left(16) ^ u64::from(number)),
+                };
+                operations.push(carrier.make_file().await?);
+                carriers.push((number, carrier));
+            }
+            let step = Duration::from_secs(1) / per_second;
+            for (number, carrier) in carriers {
+                let working = carrier.work(step * number, step * CARRIERS);
+                tasks.push(load.env.spawn("chaos-carrier", working));
+            }
         }
         let consistency = match options.shards {
             1 => Consistency::Linearizable,
@@ -89,18 +119,10 @@ impl Movers {
 impl Mover {
     async fn work(mut self) -> Vec<Operation> {
         let mut operations = Vec::new();
-        while self.load.env.now() < self.load.until {
-            let start_us = self.load.now_us();
-            if let Some((call, hint)) = Box::pin(self.once()).await {
-                operations.push(Operation {
-                    client: self.name.clone(),
-                    start_us,
-                    end_us: self.load.now_us(),
-                    hint,
-                    call,
-                });
-            }
-            self.load.env.sleep(PAUSE).await;
+        let (load, name) = (self.load.clone(), self.name.clone());
+        while load.env.now() < load.until {
+            operations.extend(timed(&load, &name, Box::pin(self.once())).await);
+            load.env.sleep(PAUSE).await;
         }
         operations
     }
@@ -147,16 +169,7 @@ impl Mover {
 
     async fn rename(&mut self, from: &str) -> Hinted {
         let (to, no_replace) = (self.entry(), self.dice.below(2) == 0);
-        let op = Op::Rename(v1::Rename {
-            from: Some(path(from)),
-            to: Some(path(&to)),
-            no_replace,
-        });
-        let (from, to) = (address(from), address(&to));
-        if from != to && from.contains(&to) {
-            return None; // the client refuses it without looking at the tree
-        }
-        changed(op, self.fs.rename(&from, &to, no_replace).await)
+        rename(&self.fs, from, &to, no_replace).await
     }
 
     async fn list(&mut self) -> Hinted {
@@ -181,13 +194,78 @@ impl Mover {
     }
 }
 
-/// Counts the acknowledged renames from one of the [`DIRECTORIES`] to another.
-pub(crate) fn renames_across(history: &[Operation]) -> usize {
-    fn top(path: Option<&v1::Path>) -> Option<&[u8]> {
-        path?.path.split(|byte| *byte == b'/').next()
+impl Carrier {
+    fn file_in(&self, directory: usize) -> String {
+        format!("{}/{}", DIRECTORIES[directory], self.name)
     }
-    let is_across =
-        |op: &Op| matches!(op, Op::Rename(it) if top(it.from.as_ref()) != top(it.to.as_ref()));
+
+    async fn make_file(&self) -> Result<Operation> {
+        let name = self.file_in(0);
+        let (at, source) = (address(&name), source_of(Bytes::new()));
+        let writing = self.fs.write(&at, source, WriteOptions::default());
+        Box::pin(writing).await.context("cannot make a file")?;
+        Ok(before_the_run(commit(&name, Bytes::new())))
+    }
+
+    /// Renames that are late follow each other without a pause.
+    async fn work(mut self, delay: Duration, every: Duration) -> Vec<Operation> {
+        let env = self.load.env.clone();
+        let (mut operations, mut due, mut at) = (Vec::new(), env.now() + delay, 0);
+        while due.max(env.now()) < self.load.until {
+            env.sleep(due.saturating_duration_since(env.now())).await;
+            due += every;
+            let next = match at {
+                0 => self.dice.between(1, DIRECTORIES.len() as u64 - 1) as usize,
+                _ => 0,
+            };
+            let (from, to) = (self.file_in(at), self.file_in(next));
+            let renaming = rename(&self.fs, &from, &to, true);
+            operations.extend(timed(&self.load, &self.name, renaming).await);
+            // After a failure, the file may be elsewhere. Renames are then refused until one meets it again.
+            at = next;
+        }
+        operations
+    }
+}
+
+async fn timed(
+    load: &Load,
+    client: &str,
+    calling: impl Future<Output = Hinted>,
+) -> Option<Operation> {
+    let start_us = load.now_us();
+    let (call, hint) = Box::pin(calling).await?;
+    Some(Operation {
+        client: client.to_owned(),
+        start_us,
+        end_us: load.now_us(),
+        hint,
+        call,
+    })
+}
+
+async fn rename(fs: &Fs, from: &str, to: &str, no_replace: bool) -> Hinted {
+    let op = Op::Rename(v1::Rename {
+        from: Some(path(from)),
+        to: Some(path(to)),
+        no_replace,
+    });
+    let (from, to) = (address(from), address(to));
+    if from != to && from.contains(&to) {
+        return None; // the client refuses it without looking at the tree
+    }
+    changed(op, fs.rename(&from, &to, no_replace).await)
+}
+
+/// Counts the acknowledged renames into and out of the first directory. With shards, these always cross a border.
+pub(crate) fn renames_across(history: &[Operation]) -> usize {
+    fn is_in_first(path: Option<&v1::Path>) -> bool {
+        path.is_some_and(|it| it.path.starts_with(DIRECTORIES[0].as_bytes()))
+    }
+    let is_across = |op: &Op| match op {
+        Op::Rename(it) => is_in_first(it.from.as_ref()) != is_in_first(it.to.as_ref()),
+        _ => false,
+    };
     let counts = |it: &&Operation| matches!(&it.call, Call::Done(op) if is_across(op));
     history.iter().filter(counts).count()
 }

@@ -32,7 +32,7 @@ pub(crate) struct Report {
     pub(crate) reads: Reads,
     /// The operations that were checked for linearizability.
     pub(crate) checked_operations: usize,
-    /// The acknowledged renames between the directories of the movers.
+    /// The acknowledged renames into and out of the first directory of the movers.
     pub(crate) renames_across: usize,
     pub(crate) latencies: Vec<Latency>,
     pub(crate) phases: Vec<Latency>,
@@ -299,7 +299,7 @@ impl Report {
         let _ = writeln!(text, "operations checked for linearizability {checked}");
         let _ = writeln!(
             text,
-            "acknowledged renames between directories {}",
+            "acknowledged renames into and out of d0 {}",
             self.renames_across
         );
         if let Some((rose, of)) = self.gaps.gaps_with_fsyncs {

@@ -48,6 +48,8 @@ pub(crate) struct Options {
     pub(crate) readers: u64,
     /// The number of clients that rename and list besides the load.
     pub(crate) movers: u64,
+    /// The renames per second of all carriers.
+    pub(crate) renames: Option<u32>,
     /// The number of shards at the start.
     pub(crate) shards: usize,
     pub(crate) every: Option<Duration>,

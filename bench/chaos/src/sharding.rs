@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The first paths of shards, below the root of the run. The first ones divide the directories of the movers.
+/// The very first border is never removed, so that each rename of a carrier crosses it.
 const FIRST_PATHS: [&str; 6] = [
     "names/d1",
     "names/d2",
@@ -96,12 +97,15 @@ async fn change(fs: &Fs, wanted: usize, dice: &mut Dice) -> Result<Change, Refus
     let shard = dice.one_of(others).map_or(1, |it| it.id);
     let node_id = dice.one_of(others).map_or(0, |it| it.node_id);
     let path = dice.one_of(&FIRST_PATHS).copied().unwrap_or_default();
+    let border = whole(FIRST_PATHS[0]).slice(1..);
+    let mergeable: Vec<_> = others.iter().filter(|it| it.first_path != border).collect();
+    let merge = Change::Merge(dice.one_of(&mergeable).map_or(shard, |it| it.id));
     let change = match dice.below(4) {
         0 if map.read_leases.is_empty() => Change::AddLease(whole(LEASED)),
         0 => Change::RemoveLease(whole(LEASED)),
         1 if count > 2 => Change::MoveTo(v1::MoveShard { shard, node_id }),
-        2 if count > 2 && count >= wanted => Change::Merge(shard),
-        _ if count > wanted => Change::Merge(shard),
+        2 if count > 2 && count >= wanted => merge,
+        _ if count > wanted => merge,
         _ => Change::SplitAt(whole(path)),
     };
     fs.change_shards(change.clone()).await?;
