@@ -115,6 +115,8 @@ def check_mirror(source, mirror, disks):
     # These lie in their records, so the snapshot of the state is larger than the space that a full disk has left.
     source.store_files("/small", 400, 12_000, 1)
     last = overfill("/first")
+    advice = mirror.call("status").stdout + mirror.call("doctor").stdout
+    assert b"then drain the full one" in advice and b"gc run" not in advice, advice
     disks.megabytes *= 2
     mirror.add_unit(directory=disks.add() / "data")
     until("the full unit is drained", lambda: mirror.call("node", "drain", "unit/1").returncode == 0)

@@ -229,6 +229,7 @@ def main():
         early = call(NEW, "compress", "zstd", "/").stderr.decode().strip()
         print(f"compression on the released build is refused: {early}", flush=True)
         good.append("data format" in early)
+        good.append(b"Upgrade all materializers" in call(NEW, "shard", "split", "/early").stderr)
     good.append(under_writes(there_and_back))
     equal_digests("back on the released build")
     good.append(under_writes(lambda: exchange(PROCESSES, NEW)))

@@ -182,7 +182,8 @@ fn empty_store(dir: Option<&Path>) -> Result<Arc<dyn View>, Refusal> {
 
 fn unusable(path: &Path, error: &std::io::Error) -> Refusal {
     let what = format!("cannot use {}", path.display());
-    Refusal::new(Code::State, what, error.to_string()).advice("Check the path and its permissions")
+    Refusal::new(Code::State, what, error.to_string())
+        .advice("Check the path, its permissions and its free space")
 }
 
 /// A store that is being filled from a snapshot.

@@ -99,7 +99,7 @@ impl Fs {
             Err(refusal) if may_be_unknown => {
                 return Err(Box::pin(self.explain_unknown(what, view, refusal)).await);
             }
-            answered => answered?,
+            answered => answered.map_err(older_build::advise_upgrade)?,
         };
         let value = answer
             .body
@@ -157,7 +157,8 @@ impl Fs {
             Box::pin(stepping.turn.take()).await;
         }
         if !self.dry_run {
-            let committed = self.mutate_stored(what, mutate).await?;
+            let answered = self.mutate_stored(what, mutate).await;
+            let committed = answered.map_err(older_build::advise_upgrade)?;
             if let Some(operation) = &self.operation {
                 operation.note(&committed);
             }

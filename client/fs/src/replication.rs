@@ -190,7 +190,7 @@ impl Stream {
         let made = Box::pin(target.make_pin(&target.fs, of_target)).await;
         made.map_err(|refusal| match refusal.code() {
             Code::Exists => target.name_is_taken(),
-            _ => refusal,
+            _ => with_side(refusal, Side::Target),
         })?;
         let made = Box::pin(source.make_pin(&source.fs, of_source)).await;
         if made.as_ref().is_err_and(|refusal| refusal.get().not_done) {
@@ -459,12 +459,10 @@ impl Stream {
                     }
                     Box::pin(self.read_feeds()).await?;
                 }
-                Err(refusal) if !is_of_limit(&refusal) && !is_unreadable(&refusal) => {
+                Err(refusal) if !is_of_limit(&refusal) && !refusal.is_data_loss() => {
                     return Err(refusal);
                 }
-                Err(refusal) if self.attempt.sends_present => {
-                    return Err(with_side(refusal, changed));
-                }
+                Err(refusal) if self.attempt.sends_present => return Err(refusal),
                 Err(_) => self.attempt.sends_present = true,
             }
         }
@@ -518,17 +516,15 @@ fn is_of_limit(refusal: &Refusal) -> bool {
     refusal.state_cause() == StateCause::QuotaExceeded || refusal.code() == Code::Invalid
 }
 
-fn is_unreadable(refusal: &Refusal) -> bool {
-    matches!(refusal.code(), Code::Lost | Code::Corrupt)
-}
-
-/// Names the cluster in which a person can remove the cause. `side` was to be written.
+/// Names the cluster in which a person can remove the cause, if that is known. `side` was to be written.
 fn with_side(mut refusal: Refusal, mut side: Side) -> Refusal {
-    if is_unreadable(&refusal) {
+    if refusal.is_data_loss() {
         side = side.other();
         refusal = refusal.advice(
             "Find the file there with dfsctl fsck --unreadable, and write it again or remove it",
         );
+    } else if !is_of_limit(&refusal) && !matches!(refusal.code(), Code::State | Code::NoSpace) {
+        return refusal;
     }
     let what = format!("{} in the {}", refusal.get().what, side.word());
     refusal.naming(what)

@@ -11,6 +11,7 @@ mod members;
 
 use crate::status::Seen;
 use crate::status::problems::disks::is_full;
+use crate::status::problems::more_space;
 use crate::tellers::ProcessAnswer;
 
 /// Below this free share of a disk, doctor warns, so that there is still time to free space.
@@ -96,7 +97,7 @@ impl Finding {
 pub(crate) fn examine(seen: &Seen, answers: &[ProcessAnswer], own_version: &str) -> Vec<Finding> {
     let mut findings = cluster::findings(seen, answers, own_version);
     for answer in answers {
-        findings.extend(members::findings(answer));
+        findings.extend(members::findings(answer, more_space(seen)));
     }
     findings.extend(members::disks(answers));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.verdict));

@@ -111,8 +111,17 @@ impl Connection {
 
     /// Makes a unary request with the deadline of small calls.
     pub(crate) fn call<T>(&self, caller: &Caller, message: T) -> tonic::Request<T> {
+        self.call_within(CALL_TIMEOUT, caller, message)
+    }
+
+    pub(crate) fn call_within<T>(
+        &self,
+        timeout: Duration,
+        caller: &Caller,
+        message: T,
+    ) -> tonic::Request<T> {
         let mut request = self.opening(caller, message);
-        request.set_timeout(CALL_TIMEOUT);
+        request.set_timeout(timeout);
         request
     }
 

@@ -88,6 +88,8 @@ pub const RACKS: u32 = 7;
 pub const LONG_AWAY: u32 = 8;
 /// The first format in which an operator can set the speed of repairs.
 pub const REPAIR_SPEED: u32 = 10;
+/// The first format in which the units of a group can change, for a repair or a drain (FOLD-B9).
+pub const CHANGES_UNITS: u32 = 5;
 /// The first format with compressed extents.
 pub const COMPRESSED: u32 = 8;
 /// The first format in which a change opens the session of its client, and sessions end together (FOLD-S1).

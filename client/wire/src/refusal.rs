@@ -132,6 +132,11 @@ impl Refusal {
         self.0.sent.retryable
     }
 
+    /// Returns whether the bytes that were asked for are lost or damaged.
+    pub fn is_data_loss(&self) -> bool {
+        matches!(self.code(), Code::Lost | Code::Corrupt)
+    }
+
     pub fn into_wire(self) -> v1::Refusal {
         self.0.sent
     }

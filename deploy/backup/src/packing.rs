@@ -191,7 +191,7 @@ impl Packer {
 async fn load(fs: Fs, extent: v1::ExtentRef, named_lsn: u64) -> Result<Loaded, Refusal> {
     match Box::pin(fs.load_extent(&extent, named_lsn)).await {
         Err(refusal) if refusal.code() == Code::Reaped => Ok(Loaded::Deleted),
-        Err(refusal) if matches!(refusal.code(), Code::Lost | Code::Corrupt) => {
+        Err(refusal) if refusal.is_data_loss() => {
             tracing::warn!(%refusal, "the cluster has lost an extent, and archiving goes on");
             Ok(Loaded::Lost)
         }

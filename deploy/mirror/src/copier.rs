@@ -17,7 +17,7 @@ use crate::completion::Completion;
 use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY, changed};
 use crate::journal::{Batch, Entry, Facts, SourceFrame};
 use crate::placement::usable;
-use crate::purge::Purge;
+use crate::purge::{Damage, Purge};
 use crate::seed;
 use crate::source::{Source, diverged};
 use crate::units::{self, Lacking, Storer};
@@ -113,17 +113,20 @@ async fn copy(
     };
     // After this entry, nothing of an earlier attempt is on its way.
     let claim_lsn = hub.journal.append(Entry::default()).await?;
+    let mut damage = Damage::new();
     if let Some(mirrored) = loaded(hub, base.epoch, claim_lsn).await? {
         match Box::pin(follow(hub, &source, mirrored, claim_lsn)).await {
             Err(refusal) if matches!(refusal.code(), Code::Trimmed | Code::Lost) => {
                 tracing::warn!(%refusal, "the mirror catches up from a snapshot of the source");
             }
-            outcome => outcome?,
+            outcome => damage = outcome?,
         }
     }
     let former = hub.mirror().base.filter(|it| it.epoch == base.epoch);
     let former = former.ok_or_else(|| changed("it has got another epoch"))?;
-    reseed(hub, &source, Some(former), failed_seeds).await
+    reseed(hub, &source, Some(former), failed_seeds).await?;
+    hub.tried_damage.lock().extend(damage);
+    Ok(())
 }
 
 async fn reseed(
@@ -139,6 +142,7 @@ async fn reseed(
     hub.note(Job::Copier, Some(&refusal));
     hub.env.sleep(AFTER_SEED.pause(*failures)).await;
     *failures = failures.saturating_add(1);
+    hub.step_down(&refusal); // after the pause, because the next copier begins at once
     Err(refusal)
 }
 
@@ -175,13 +179,13 @@ async fn check_log_time(source: &Source, mirrored: &Mirrored) -> Result<(), Refu
     Err(diverged(why))
 }
 
-/// Returns without a refusal if the units need a repair.
+/// Returns without a refusal if the units need a repair, and with their damage if that is the reason.
 async fn follow(
     hub: &Arc<Hub>,
     source: &Arc<Source>,
     mirrored: Mirrored,
     claim_lsn: u64,
-) -> Result<(), Refusal> {
+) -> Result<Damage, Refusal> {
     let end = source.end().await?;
     end.check_continues(&mirrored)?;
     Box::pin(check_log_time(source, &mirrored)).await?;
@@ -216,15 +220,15 @@ async fn follow(
     });
     loop {
         if Box::pin(copier.judge_units()).await? || hub.mirror().wants_repair {
-            return Ok(());
+            return Ok(Damage::new());
         }
         let is_behind = Box::pin(copier.copy_batch()).await?;
         hub.note(Job::Copier, None);
         Box::pin(copier.move_pin()).await?;
         Box::pin(copier.write_base()).await?;
-        if Box::pin(copier.purge()).await? {
+        if let Some(damage) = Box::pin(copier.purge()).await? {
             tracing::warn!("a unit has a damaged copy, which is fetched from the source again");
-            return Ok(());
+            return Ok(damage);
         }
         Box::pin(copier.complete()).await;
         if !is_behind && copier.writing.is_none() && copier.completion.is_none() {
@@ -490,8 +494,8 @@ impl Copier {
         }
     }
 
-    /// Continues the pass through the units. Returns true if it has ended, and has found damage.
-    async fn purge(&mut self) -> Result<bool, Refusal> {
+    /// Continues the pass through the units. At its end, returns the damage if a seed may repair it.
+    async fn purge(&mut self) -> Result<Option<Damage>, Refusal> {
         let (hub, now) = (self.hub.clone(), self.hub.env.now());
         let pause = if self.has_garbage {
             PURGE_EVERY
@@ -502,14 +506,16 @@ impl Copier {
             (self.purge, self.has_garbage) = (Some(Purge::new(&hub, self.claim_lsn)), false);
         }
         let Some(mut purge) = self.purge.take() else {
-            return Ok(false);
+            return Ok(None);
         };
         if Box::pin(purge.step(&hub, self.mirrored.clone())).await? {
             self.purged = now;
-            // Extents that the source has lost cannot be fetched again.
-            return Ok(purge.found_damage && self.mirrored.lost_extents == 0);
+            // Extents that the source has lost stay damaged, so this process makes only one seed for each copy.
+            let mut tried = hub.tried_damage.lock();
+            tried.retain(|it| self.mirrored.lost_extents > 0 && purge.damage.contains(it));
+            return Ok(Some(purge.damage).filter(|found| *found != *tried));
         }
         self.purge = Some(purge);
-        Ok(false)
+        Ok(None)
     }
 }

@@ -15,9 +15,11 @@ use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::election;
 use crate::journal::Writer;
 use crate::lag::Lag;
 use crate::placement::Placement;
+use crate::purge::Damage;
 use crate::role::MirrorConfig;
 
 /// Replaces the advice of a source that denies a request, which is meant for a person with a profile.
@@ -41,6 +43,8 @@ pub(crate) struct Mirrored {
     pub(crate) placement: Arc<Placement>,
     pub(crate) proven_lsn: u64,
     pub(crate) lost_extents: u64,
+    /// The number of units with which all groups would be as safe as in the source; 0: they are.
+    pub(crate) units_wanted: u32,
 }
 
 impl Mirrored {
@@ -78,6 +82,9 @@ pub(crate) struct Hub {
     /// LOG-M4: the Raft index of the newest members whose usable units held all extents; 0 if there were none.
     pub(crate) judged_index: AtomicU64,
     pub(crate) is_seeding: AtomicBool,
+    pub(crate) has_stepped_down: AtomicBool,
+    /// The damaged copies for which this process has completed a seed.
+    pub(crate) tried_damage: Mutex<Damage>,
     pub(crate) is_stopped: watch::Sender<bool>,
     /// The newest settings that this process has heard of. Their version is 0 at first.
     mirror: Mutex<v1::Mirror>,
@@ -107,6 +114,8 @@ impl Hub {
             fetched_bytes: AtomicU64::new(0),
             judged_index: AtomicU64::new(0),
             is_seeding: AtomicBool::new(false),
+            has_stepped_down: AtomicBool::new(false),
+            tried_damage: Mutex::default(),
             is_stopped: watch::Sender::new(false),
             mirror: Mutex::default(),
             digests: Mutex::default(),
@@ -126,12 +135,26 @@ impl Hub {
         self.mirrored.borrow().clone()
     }
 
-    /// Returns whether this is the live materializer with the lowest id.
     pub(crate) fn is_copier(&self) -> bool {
-        let members = self.members();
-        let all = members.members.iter();
-        let live = all.filter(|it| it.is_materializer() && !it.gone && !it.removed);
-        live.map(|it| it.node_id).min() == Some(self.owner.node_id)
+        election::copier(&self.members()) == Some(self.owner.node_id)
+    }
+
+    /// MIRROR-M8: leaves the copying to another materializer, unless the work was only overtaken.
+    pub(crate) fn step_down(&self, refusal: &Refusal) {
+        if refusal.code() != Code::Conflict {
+            self.has_stepped_down.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// A repair needs no fold of the journal.
+    pub(crate) fn can_copy(&self) -> bool {
+        !self.fails(Job::Replica) || self.mirror.lock().wants_repair
+    }
+
+    pub(crate) fn return_if_needed(&self) {
+        if self.can_copy() && election::first_ready(&self.members()).is_none() {
+            self.has_stepped_down.store(false, Ordering::Relaxed);
+        }
     }
 
     /// Reads the settings from the sequencer.
@@ -255,6 +278,7 @@ impl Hub {
             lag_us: mirrored.map_or(0, |_| self.lag_us(mirrored)),
             fetched_bytes: self.fetched_bytes.load(Ordering::Relaxed),
             lost_extents: mirrored.map_or(0, |it| it.lost_extents),
+            units_wanted: mirrored.map_or(0, |it| it.units_wanted),
             trouble: trouble.unwrap_or_default(),
             bytes_per_s: mirror.bytes_per_s,
             is_closed: mirror.is_closed,

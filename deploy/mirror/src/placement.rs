@@ -46,6 +46,23 @@ pub(crate) fn leave_out(group: &mut v1::Group, away: &[u64]) {
     }
 }
 
+/// Returns the number of failed units that a group survives, if there are this many units.
+fn losses(redundancy: v1::Redundancy, units: usize) -> u32 {
+    let needs = redundancy.needs();
+    needs.map_or(0, |it| {
+        it.units.min(units as u32).saturating_sub(it.to_read)
+    })
+}
+
+/// Returns the number of units of a group in the source if it is safer there, and else 0.
+pub(crate) fn units_wanted(own: &v1::Group, theirs: &v1::Group) -> u32 {
+    let of = |it: &v1::Group| losses(it.redundancy.unwrap_or_default(), it.unit_ids.len());
+    match of(own) < of(theirs) {
+        true => theirs.unit_ids.len() as u32,
+        false => 0,
+    }
+}
+
 impl Placement {
     /// Gives a group of the source its units, and returns it. Units that hold its extents already come first.
     pub(crate) fn place(
@@ -123,14 +140,10 @@ impl Placement {
         units: usize,
         of_source: impl Fn(u64) -> Result<Option<v1::Group>, Refusal>,
     ) -> Result<bool, Refusal> {
-        let losses = |redundancy: v1::Redundancy| {
-            let needs = redundancy.needs();
-            needs.map(|it| it.units.min(units as u32).saturating_sub(it.to_read))
-        };
         for group in self.groups.values() {
             let theirs = of_source(group.group)?.and_then(|it| it.redundancy);
             if let Some((own, theirs)) = group.redundancy.zip(theirs)
-                && losses(fitted(theirs, units as u32))? > losses(own)?
+                && losses(fitted(theirs, units as u32), units) > losses(own, units)
             {
                 return Ok(true);
             }
@@ -238,6 +251,29 @@ mod tests {
             placement.place(&theirs, &units, &Counts::new()).unwrap();
             let found = placement.could_be_safer(has, |_| Ok(Some(theirs.clone())));
             assert_eq!(found, Ok(is_safer), "{had} units, then {has}");
+        }
+    }
+
+    #[test]
+    fn more_units_are_wanted_only_if_the_source_is_safer() {
+        let placed = |redundancy: &str, count: u64| {
+            let (theirs, units) = (group(1, redundancy), units(&Vec::from_iter(1..=count)));
+            Placement::default()
+                .place(&theirs, &units, &Counts::new())
+                .unwrap()
+        };
+        for (redundancy, in_source, in_mirror, wanted) in [
+            ("replicated-3", 9, 2, 3),
+            ("replicated-3", 9, 3, 0),
+            ("replicated-3", 2, 2, 0),
+            ("rs-4-2", 6, 3, 0),
+            ("rs-4-2", 6, 5, 6),
+        ] {
+            let found = units_wanted(
+                &placed(redundancy, in_mirror),
+                &placed(redundancy, in_source),
+            );
+            assert_eq!(found, wanted, "{redundancy} on {in_mirror} units");
         }
     }
 

@@ -1,4 +1,6 @@
 //! Deletes the copies on the mirror's units that its state does not need, and finds damaged ones (MIRROR-M5).
+use std::collections::BTreeSet;
+
 use dfs_materializer::replay::ExtentUse;
 use dfs_wire::{Refusal, v1};
 
@@ -6,14 +8,16 @@ use crate::hub::{Hub, Mirrored};
 use crate::placement::usable;
 use crate::units;
 
+/// Damaged copies of needed extents: the unit, the session and the counter.
+pub(crate) type Damage = BTreeSet<(u64, u64, u64)>;
+
 /// A pass through the lists of all live units. It runs between batches, so no copy is on its way to a group.
 pub(crate) struct Purge {
     units: Vec<v1::UnitRef>,
     position: Option<v1::ReportPosition>,
     /// The LSN of the journal at which this copier began.
     claim_lsn: u64,
-    /// A unit has reported a damaged copy that is needed.
-    pub(crate) found_damage: bool,
+    pub(crate) damage: Damage,
 }
 
 impl Purge {
@@ -24,7 +28,7 @@ impl Purge {
             units,
             position: None,
             claim_lsn,
-            found_damage: false,
+            damage: Damage::new(),
         }
     }
 
@@ -37,7 +41,7 @@ impl Purge {
         let (position, unit_id) = (part.position.unwrap_or_default(), unit.unit_id);
         let judging = move || judge(&mirrored, unit_id, &part.list);
         let verdict = hub.env.blocking(judging).await?;
-        self.found_damage |= verdict.has_damage;
+        self.damage.extend(verdict.damage);
         if !verdict.unneeded.is_empty() {
             let request = v1::DeleteRequest {
                 unit_id,
@@ -58,7 +62,7 @@ impl Purge {
 #[derive(Default)]
 struct Verdict {
     unneeded: Vec<v1::ExtentCopy>,
-    has_damage: bool,
+    damage: Damage,
 }
 
 fn judge(mirrored: &Mirrored, unit: u64, list: &[v1::ReportedExtent]) -> Result<Verdict, Refusal> {
@@ -67,9 +71,12 @@ fn judge(mirrored: &Mirrored, unit: u64, list: &[v1::ReportedExtent]) -> Result<
         let is_in = |group: u64| {
             group == copy.group && mirrored.placement.has_place(group, unit, copy.shard)
         };
-        let stays = match mirrored.state.use_of(copy.extent.unwrap_or_default())? {
+        let id = copy.extent.unwrap_or_default();
+        let stays = match mirrored.state.use_of(id)? {
             ExtentUse::Needed(group) => {
-                verdict.has_damage |= is_in(group) && copy.state() == v1::ExtentState::Damaged;
+                if is_in(group) && copy.state() == v1::ExtentState::Damaged {
+                    verdict.damage.insert((unit, id.session, id.counter));
+                }
                 // This may be the last copy of an extent that the present units of the group did not get.
                 is_in(group) || mirrored.lost_extents > 0
             }

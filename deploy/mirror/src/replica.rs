@@ -8,7 +8,7 @@ use dfs_wire::{Code, Refusal, v1};
 
 use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY};
 use crate::journal::{Batch, Facts, Reader};
-use crate::placement::Placement;
+use crate::placement::{Placement, units_wanted};
 use crate::{base, promote};
 
 /// The pause after each step of a sweep, so that it uses only a part of one thread.
@@ -33,6 +33,9 @@ pub(crate) async fn run(hub: Arc<Hub>) {
         // A replica that the trim has overtaken only loads the newer base.
         if refusal.code() != Code::Trimmed {
             hub.note(Job::Replica, Some(&refusal));
+            if !hub.can_copy() {
+                hub.step_down(&refusal);
+            }
         }
         let pause = match refusal.code() {
             Code::Corrupt => WRONG_PAUSE,
@@ -113,20 +116,25 @@ impl Folding {
             placement: Arc::default(),
             proven_lsn: facts.proven_lsn,
             lost_extents: 0,
+            units_wanted: 0,
         };
         let mut folding = Box::new(Folding { replay, mirrored });
-        folding.learn(facts);
+        folding.learn(facts)?;
         Ok(folding)
     }
 
-    fn learn(&mut self, facts: Facts) {
+    fn learn(&mut self, facts: Facts) -> Result<(), Refusal> {
         let mirrored = &mut self.mirrored;
         mirrored.lineage = Arc::new(facts.lineage.unwrap_or_default());
         mirrored.lost_extents += facts.lost_extents;
         for group in facts.groups {
+            if let Some(theirs) = mirrored.state.group(group.group)? {
+                mirrored.units_wanted = mirrored.units_wanted.max(units_wanted(&group, &theirs));
+            }
             let placement: &mut Placement = Arc::make_mut(&mut mirrored.placement);
             placement.groups.insert(group.group, group);
         }
+        Ok(())
     }
 
     fn fold(mut self: Box<Self>, hub: &Hub, batch: Batch) -> Result<Box<Folding>, Refusal> {
@@ -145,7 +153,7 @@ impl Folding {
             }
         }
         self.mirrored.state = self.replay.state()?;
-        self.learn(batch.facts.unwrap_or_default());
+        self.learn(batch.facts.unwrap_or_default())?;
         Ok(self)
     }
 }

@@ -68,6 +68,11 @@ impl MirrorRole {
         self.hub.judged_index.load(Ordering::Relaxed)
     }
 
+    /// Returns whether another materializer should copy (MIRROR-M8).
+    pub fn has_stepped_down(&self) -> bool {
+        self.hub.has_stepped_down.load(Ordering::Relaxed)
+    }
+
     pub fn report(&self) -> v1::MirrorReport {
         self.hub.report()
     }
@@ -78,6 +83,7 @@ async fn refresh(hub: Arc<Hub>) {
         if let Err(refusal) = hub.refresh().await {
             tracing::debug!(%refusal, "the sequencer did not send the settings of the mirror");
         }
+        hub.return_if_needed();
         hub.env.sleep(LOOK_EVERY).await;
     }
 }

@@ -60,6 +60,7 @@ pub(crate) async fn run(
         placement: Arc::new(placement),
         proven_lsn: lsn,
         lost_extents,
+        units_wanted: 0,
     };
     let mut writing = Writing::of(hub, &mirrored, former);
     drop(mirrored);

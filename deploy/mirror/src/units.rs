@@ -110,7 +110,7 @@ impl Storer {
                     lost: 0,
                 });
             }
-            Err(refusal) if is_lost(&refusal) => {
+            Err(refusal) if refusal.is_data_loss() => {
                 tracing::debug!(%refusal, "an extent has no intact copy");
                 return Ok(Missing {
                     deleted: 0,
@@ -139,7 +139,7 @@ impl Storer {
     ) -> Result<(v1::ExtentRef, Bytes), Refusal> {
         match lacking {
             Lacking::New(extent) => match self.source.fetch(&extent, named_lsn).await {
-                Err(refusal) if is_lost(&refusal) => {
+                Err(refusal) if refusal.is_data_loss() => {
                     Ok((extent, Box::pin(self.rescue(&extent)).await?))
                 }
                 fetched => Ok((extent, fetched?)),
@@ -229,10 +229,6 @@ impl Storer {
         }
         Ok(())
     }
-}
-
-fn is_lost(refusal: &Refusal) -> bool {
-    matches!(refusal.code(), Code::Lost | Code::Corrupt)
 }
 
 fn not_held(id: v1::ExtentId) -> Refusal {

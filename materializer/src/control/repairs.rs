@@ -7,13 +7,12 @@ use super::placing::{Loads, Units};
 use super::{ControlFacts, Duty};
 use crate::state;
 use crate::view::ViewError;
+use dfs_wire::format::CHANGES_UNITS;
 use dfs_wire::jobs::Kind;
 use dfs_wire::v1;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The first format in which the units of a group can change.
-pub(crate) const CHANGES_UNITS: u32 = 5;
 /// The first format in which they change only because other units have more space.
 pub(crate) const BALANCES: u32 = 6;
 /// How often the groups are checked.

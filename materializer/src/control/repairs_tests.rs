@@ -1,12 +1,11 @@
 //! Groups change their units record by record, while units are lost, leave and return.
-use super::repairs::{
-    Absent, CHANGES_UNITS, Finding, Repairs, due, is_to_change, joining, lacks_room,
-};
+use super::repairs::{Absent, Finding, Repairs, due, is_to_change, joining, lacks_room};
 use super::{ControlFacts, Duty, ExpiryTime, placing::Units, session_leases::Now};
 use crate::alone::Alone;
 use crate::mutants::Mutant;
 use crate::plan::control;
 use crate::state;
+use dfs_wire::format::CHANGES_UNITS;
 use dfs_wire::jobs::Kind;
 use dfs_wire::v1::UnitState::{self, Active, Dead, Draining};
 use dfs_wire::{CONTROL_SHARD, v1};

@@ -3,7 +3,7 @@ use super::Unplanned;
 use super::pins_tests::{create, unpin};
 use crate::alone::{Alone, inline, make, op, put};
 use crate::state::{self, ROOT_INODE, stream_rows};
-use dfs_wire::format::{MIRRORS, STREAMS};
+use dfs_wire::format::{MIRRORS, PINS, STREAMS};
 use dfs_wire::replication::MADE;
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::{Code, v1};
@@ -188,8 +188,14 @@ fn the_rows_end_with_their_pin() {
 
 #[test]
 fn an_older_format_has_no_streams() {
-    let refused = Alone::in_format(STREAMS - 1).act(create("stream/s", 0));
-    assert!(matches!(refused, Err(Unplanned::Refused(it)) if it.code() == Code::State));
+    for format in [PINS - 1, STREAMS - 1] {
+        let refused = Alone::in_format(format).act(create("stream/s", 0));
+        let Err(Unplanned::Refused(refusal)) = refused else {
+            panic!("format {format} has a stream")
+        };
+        assert_eq!(refusal.code(), Code::State);
+        assert!(refusal.to_string().contains("format 14"), "{refusal}");
+    }
 }
 
 #[test]

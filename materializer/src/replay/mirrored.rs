@@ -199,6 +199,7 @@ impl State {
                 let space = read::space(snapshot, request).map_err(store_failed)?;
                 Body::Space(Box::new(space))
             }
+            Asked::References(request) => Body::References(read::references(snapshot, request)?),
             Asked::BranchChanges(request) => {
                 Body::BranchChanges(read::branch_changes(at, request)?)
             }

@@ -295,9 +295,13 @@ pub(crate) fn directory(
 
 /// Returns the refusal if the store failed. The fold notices the failure too, and stops.
 pub(crate) fn store_failed(error: crate::view::ViewError) -> Refusal {
-    Refusal::new(
+    let refusal = Refusal::new(
         Code::Unavailable,
         "the materializer's store",
         error.to_string(),
-    )
+    );
+    match error {
+        crate::view::ViewError::Full(_) => refusal.advice("Free some space on its disk"),
+        _ => refusal,
+    }
 }

@@ -3,7 +3,8 @@ use crate::board::Seen;
 use crate::counted::counted;
 use crate::membership::holders::{Evidence, parts};
 use crate::membership::leaving::LeavingMember;
-use crate::order::Member;
+use crate::order::{Member, Order};
+use dfs_wire::format::CHANGES_UNITS;
 use dfs_wire::lsns::joined;
 use dfs_wire::roles::RoleName;
 use dfs_wire::v1;
@@ -15,8 +16,6 @@ use std::fmt::Write;
 const RANGES_NAMED_MAX: usize = 3;
 /// Materializers that understand this format judge extents. Older ones do not.
 const JUDGES_SINCE: u32 = 2;
-/// The first format in which files leave units that are drained.
-const MOVES_SINCE: u32 = 5;
 
 /// The requirements for evidence: the cuts that other units must have stamped, and the members on which a judgement
 /// must be based.
@@ -116,7 +115,7 @@ impl Losses {
     fn look_for_files(&mut self, seen: &Seen, unit: u64, members_index: u64) {
         let order = &seen.order;
         self.extents = Some(0);
-        if !order.members.values().any(folds) {
+        if !has_tree(order) {
             return;
         }
         // LOG-M4: the judgement of a mirror is only about the units that leave.
@@ -242,6 +241,11 @@ fn newest_judgement(seen: &Seen) -> Option<&v1::Beat> {
     judged.max_by_key(|beat| beat.last_copies_index)
 }
 
+/// Returns whether any state may refer to extents. That of a mirror is in its journal, also without a materializer.
+fn has_tree(order: &Order) -> bool {
+    order.mirror.is_some() || order.members.values().any(folds)
+}
+
 /// Returns whether a live materializer judges extents, now or once it is primary.
 fn can_be_judged(seen: &Seen) -> bool {
     let (order, pulses) = (&seen.order, &seen.memory.pulses);
@@ -255,7 +259,7 @@ fn can_be_judged(seen: &Seen) -> bool {
 /// The progress of moving the files of a drained unit.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum FilesLeft {
-    /// The files stay on the unit: the format is older, there is no materializer, or the unit is not being drained.
+    /// The files stay on the unit: the format is older, there is no tree, or the unit is not being drained.
     Stay,
     /// The primary has not compared the units since the drain began.
     NotCounted,
@@ -267,7 +271,7 @@ impl FilesLeft {
         let order = &seen.order;
         let row = order.units.get(&unit);
         let is_drained = row.is_some_and(|row| row.state() == v1::UnitState::Draining);
-        let move_away = order.format >= MOVES_SINCE && order.members.values().any(folds);
+        let move_away = order.format >= CHANGES_UNITS && has_tree(order);
         if !is_drained || !move_away {
             return FilesLeft::Stay;
         }

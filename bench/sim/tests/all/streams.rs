@@ -515,6 +515,13 @@ fn a_file_above_a_quota_stops_the_stream_only_until_it_is_removed_or_shrinks() {
             .await;
         Box::pin(stream.advance(100)).await.unwrap_err();
         assert_eq!(target.read(&target.at("f"), When::Head).await, "1");
+
+        source.run_all("put f 3").await;
+        Box::pin(stream.reopen()).await.unwrap();
+        Box::pin(target.fs.set_safe_mode(true)).await.unwrap();
+        let refusal = Box::pin(stream.advance(100)).await.unwrap_err();
+        assert_eq!(refusal.state_cause(), v1::StateCause::SafeMode);
+        assert!(refusal.to_string().contains("in the target"), "{refusal}");
     });
 }
 

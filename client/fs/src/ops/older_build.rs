@@ -9,6 +9,14 @@ use dfs_wire::{Code, Refusal, v1};
 
 use crate::fs::Fs;
 
+const UPGRADE: &str = "Upgrade all materializers";
+/// The reasons with which released builds refuse an unknown change or request. Nothing else marks these refusals.
+const UNKNOWN: [&str; 3] = [
+    "this build does not know the operation",
+    "it asks for nothing",
+    "it has no operation",
+];
+
 /// Returns whether `Invalid` without an LSN can mean that the materializer is too old for this request.
 pub(super) fn may_be_unknown(op: &Op) -> bool {
     match op {
@@ -44,7 +52,17 @@ impl Fs {
     }
 }
 
+/// Corrects the advice of a materializer that does not know a request. The code stays, because callers may test it.
+pub(super) fn advise_upgrade(refusal: Refusal) -> Refusal {
+    match refusal.code() == Code::Invalid && UNKNOWN.contains(&refusal.get().why.as_str()) {
+        true => refusal
+            .naming("a materializer with an older build refuses the request")
+            .advice(UPGRADE),
+        false => refusal,
+    }
+}
+
 pub(crate) fn too_old(what: &str) -> Refusal {
     let why = "the materializer runs an older build, which does not know the request";
-    Refusal::new(Code::Mismatch, what, why).advice("Upgrade all materializers")
+    Refusal::new(Code::Mismatch, what, why).advice(UPGRADE)
 }

@@ -397,7 +397,7 @@ impl Stream {
             side,
             noted,
             position,
-            committed: committed?,
+            committed: committed.map_err(|refusal| super::with_side(refusal, side))?,
         })
     }
 

@@ -1,7 +1,6 @@
 //! Checks each process: whether it answers, its limits, its memory, and its disks.
 use super::{Finding, Verdict};
 use crate::rates::Book;
-use crate::status::problems::FREE_SPACE;
 use crate::status::problems::disks::FREE_OWN_SPACE;
 use crate::tellers::ProcessAnswer;
 use dfs_cli::figures;
@@ -25,7 +24,8 @@ const FILES_WARN: f64 = 4_096.0;
 const MEMORY_WARN: f64 = 0.10;
 const MEMORY_BAD: f64 = 0.03;
 
-pub(super) fn findings(reply: &ProcessAnswer) -> Vec<Finding> {
+/// `more_space` is the advice for the disk of a unit.
+pub(super) fn findings(reply: &ProcessAnswer, more_space: &str) -> Vec<Finding> {
     let answer = match &reply.answer {
         Ok(answer) => answer,
         Err(refusal) => {
@@ -55,7 +55,7 @@ pub(super) fn findings(reply: &ProcessAnswer) -> Vec<Finding> {
     let mut findings = vec![reach];
     findings.extend(limits(&reply.address, &book));
     findings.extend(memory(&reply.address, &book));
-    findings.extend(space(&reply.address, &book));
+    findings.extend(space(&reply.address, &book, more_space));
     findings
 }
 
@@ -85,7 +85,7 @@ fn memory(of: &str, book: &Book) -> Option<Finding> {
 }
 
 /// Checks the disk of the data directory, and the disk of a unit if that is another one.
-fn space(of: &str, book: &Book) -> Vec<Finding> {
+fn space(of: &str, book: &Book, more_space: &str) -> Vec<Finding> {
     let mut disks = Vec::new();
     let figure = |name: &str, labels: &[(&str, &str)]| book.one(name, labels);
     let node = figure("dfs_node_disk_total_bytes", &[]);
@@ -96,7 +96,7 @@ fn space(of: &str, book: &Book) -> Vec<Finding> {
     let units = book.values_of("dfs_unit_disk_total_bytes", "unit");
     let act = match units.is_empty() {
         true => FREE_OWN_SPACE,
-        false => FREE_SPACE,
+        false => more_space,
     };
     for unit in units {
         let own = [("unit", unit.as_str())];

@@ -8,6 +8,11 @@ const NAMED_MAX: usize = 8;
 
 /// Returns the line of `status`; `None` if the newest format that the build understands is in force.
 pub(super) fn line(seen: &Seen) -> Option<String> {
+    if seen.is_led() && seen.status.sequencer.formats.is_none() {
+        let line =
+            "upgrade: the leading sequencer runs an older build, which does not say who else does";
+        return Some(line.to_owned());
+    }
     let late = deciding(seen).find(|formats| !formats.waits_for.is_empty())?;
     let mut waits: Vec<String> = late.waits_for.iter().take(NAMED_MAX).map(reason).collect();
     let more = late.waits_for.len() - waits.len();
@@ -41,8 +46,13 @@ fn deciding(seen: &Seen) -> impl Iterator<Item = &v1::Formats> {
         .chain(primary.filter_map(|answer| answer.formats.as_ref()))
 }
 
+/// `None`: only builds that know the first format alone have answered.
+pub(super) fn in_force(seen: &Seen) -> Option<u32> {
+    deciding(seen).map(|formats| formats.in_force).min()
+}
+
 pub(super) fn to_json(seen: &Seen) -> Value {
-    let in_force = deciding(seen).map(|formats| formats.in_force).min();
+    let in_force = in_force(seen);
     // Takes the newest format: a primary of an older build is one of the members that the format waits for.
     let understood = deciding(seen).map(|formats| formats.understood).max();
     let waits = deciding(seen).flat_map(|formats| &formats.waits_for);

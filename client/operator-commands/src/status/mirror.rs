@@ -21,6 +21,22 @@ pub(crate) fn lag(report: &v1::MirrorReport) -> String {
     figures::span(Duration::from_millis(report.lag_us.div_ceil(1000)))
 }
 
+/// This is no problem, because a mirror may be smaller on purpose.
+pub(crate) fn lack_of_units(report: &v1::MirrorReport) -> Option<String> {
+    let units = report.units_wanted;
+    (units > 0).then(|| format!("lower than in the source, until the mirror has {units} log units"))
+}
+
+pub(crate) fn has_damaged_copies(status: &Status) -> bool {
+    let units = status
+        .units
+        .iter()
+        .filter(|(unit, _)| unit.state() != v1::UnitState::Dead && !unit.drained);
+    units
+        .filter_map(|(_, it)| it.as_ref().ok())
+        .any(|it| it.damaged_extents > 0)
+}
+
 pub(super) fn to_text(text: &mut String, status: &Status) {
     let Some(report) = report(status) else { return };
     let (name, source, state) = (&report.name, report.source.join(","), report.state_word());
@@ -32,6 +48,9 @@ pub(super) fn to_text(text: &mut String, status: &Status) {
         }
     };
     let _ = writeln!(text, "mirror        {name} of {source}: {state}{has}");
+    if let Some(lack) = lack_of_units(report) {
+        let _ = writeln!(text, "redundancy    {lack}");
+    }
 }
 
 pub(crate) fn to_json(report: &v1::MirrorReport) -> Value {
@@ -40,7 +59,7 @@ pub(crate) fn to_json(report: &v1::MirrorReport) -> Value {
         "mirrored_lsn": report.lsn, "log_time_us": report.log_time_us, "proven_lsn": report.proven_lsn,
         "source_lsn": report.source_lsn, "lag_records": report.lag_records(),
         "lag_us": (report.lsn > 0).then_some(report.lag_us), "fetched_bytes": report.fetched_bytes,
-        "bytes_per_s": report.bytes_per_s, "lost_extents": report.lost_extents,
+        "bytes_per_s": report.bytes_per_s, "lost_extents": report.lost_extents, "units_wanted": report.units_wanted,
         "trouble": (!report.trouble.is_empty()).then_some(&report.trouble),
     })
 }

@@ -30,7 +30,7 @@ use super::{Seen, drains};
 use dfs_cli::figures;
 use dfs_wire::roles::RoleName;
 use dfs_wire::{Code, Refusal, v1};
-pub(crate) use room::{FREE_SPACE, reported, unmet_settings};
+pub(crate) use room::{more_space, reported, unmet_settings};
 use starting::{has_just_started, is_opening};
 
 /// A problem.

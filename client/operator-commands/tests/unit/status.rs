@@ -4,6 +4,7 @@ use super::problems::{Drain, Problem, damage, problems};
 use super::{Health, Seen, health, to_json, to_text};
 use dfs_cli::exit::Exit;
 use dfs_fs::{Refusal, Status};
+use dfs_wire::format::FORMAT;
 use dfs_wire::{Code, v1};
 
 #[path = "status_advice.rs"]
@@ -14,6 +15,8 @@ mod holdings;
 mod repairs;
 #[path = "status_scrubs.rs"]
 mod scrubs;
+#[path = "status_upgrade.rs"]
+mod upgrade;
 #[path = "status_waiting.rs"]
 mod waiting;
 
@@ -39,6 +42,11 @@ fn seen() -> Seen {
     let status = Status {
         sequencer: v1::SequencerStatusAnswer {
             cluster_id: vec![0xab].into(),
+            formats: Some(v1::Formats {
+                in_force: FORMAT,
+                understood: FORMAT,
+                waits_for: Vec::new(),
+            }),
             role: "leader".into(),
             next_lsn: 42,
             ..Default::default()
@@ -664,31 +672,4 @@ fn a_sequencer_outside_of_the_group_is_told_once_all_voters_are_known() {
     );
     seen.group.group[1].node_id = 9;
     assert_eq!(health(&seen), Health::Healthy);
-}
-
-#[test]
-fn an_upgrade_says_for_whom_it_waits_and_is_no_problem() {
-    let mut seen = seen();
-    let wait = |member: &str, away| v1::FormatWait {
-        member: member.into(),
-        away,
-        format: 1,
-    };
-    seen.status.sequencer.formats = Some(v1::Formats {
-        in_force: 1,
-        understood: 2,
-        waits_for: vec![wait("node/2", false), wait("node/5", true)],
-    });
-    let line = "upgrade: data format 2 is switched on when these processes run the new build: node/2 (older build), node/5 (away)";
-    assert!(to_text(&seen, false).contains(line));
-    assert_eq!(health(&seen), Health::Healthy);
-    assert_eq!(to_json(&seen)["format"]["waits_for"][1]["member"], "node/5");
-    seen.status.materializers[0].1.as_mut().unwrap().formats = Some(v1::Formats {
-        in_force: 1,
-        understood: 1,
-        waits_for: Vec::new(),
-    });
-    assert_eq!(to_json(&seen)["format"]["understood"], 2);
-    seen.status.sequencer.formats = Some(v1::Formats::default());
-    assert!(!to_text(&seen, false).contains("upgrade"));
 }

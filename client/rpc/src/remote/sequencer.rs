@@ -132,8 +132,7 @@ impl Sequencer for RemoteSequencer {
         request: v1::AdminRequest,
     ) -> Result<v1::AdminAnswer, Refusal> {
         // Some changes wait for other processes' disks. Each of them has its own limit.
-        let mut request = self.connection.opening(caller, request);
-        request.set_timeout(ADMIN_TIMEOUT);
+        let request = self.connection.call_within(ADMIN_TIMEOUT, caller, request);
         self.connection
             .answer(self.admin().administer(request).await)
     }
@@ -175,8 +174,7 @@ impl Sequencer for RemoteSequencer {
         asked: v1::RemoveUnitRequest,
     ) -> Result<v1::UnitRemoved, Refusal> {
         // The sequencer may wait longer for the judgement of the files than other calls may take.
-        let mut request = self.connection.opening(caller, asked);
-        request.set_timeout(ADMIN_TIMEOUT);
+        let request = self.connection.call_within(ADMIN_TIMEOUT, caller, asked);
         self.connection
             .answer(self.client().remove_unit(request).await)
     }

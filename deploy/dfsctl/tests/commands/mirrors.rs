@@ -2,6 +2,10 @@
 use crate::backups::damage;
 use crate::host::{Host, live_units};
 use crate::system::{System, assert_equal_trees, lsn, until};
+use dfs_env::Env;
+use dfs_rpc::caller::Caller;
+use dfs_rpc::roles::Connector;
+use dfs_wire::v1::{self, history_change::Change};
 use serde_json::Value;
 use std::os::unix::fs::MetadataExt;
 
@@ -145,11 +149,15 @@ fn a_damaged_file_of_a_mirror_is_named() {
         "{}",
         verified.stderr
     );
+    let advice = "dfsctl repl verify west --repair";
+    assert!(String::from_utf8_lossy(&west.run(["status"]).stdout).contains(advice));
+    assert_eq!(west.run(["gc", "run"]).stderr, "");
 }
 
 #[test]
-fn a_demotion_warns_of_files_that_the_mirror_lacks() {
+fn a_mirror_that_lacks_a_file_warns_at_a_demotion_and_repairs_others() {
     let (east, west) = (System::up(), System::up());
+    put(&east, "first");
     let last = put(&east, "broken");
     ok(&east, "dev down");
     damage(&east.path("dev"), "brokenbroken");
@@ -161,6 +169,22 @@ fn a_demotion_warns_of_files_that_the_mirror_lacks() {
     let demote = format!("repl demote east --peer {} --dry-run", address(&west));
     let said = east.run(demote.split(' ')).stderr;
     assert!(said.contains("damaged or missing copies"), "{said}");
+
+    ok(&west, "dev down");
+    damage(&west.path("dev"), "firstfirst");
+    ok(&west, "dev up");
+    west.run(["cat", "/first"]); // the unit finds the damage
+    // A new limit restarts the copier, which then lists the units.
+    ok(
+        &west,
+        &format!(
+            "repl create mirror west --peer {} --bandwidth 1GiB",
+            address(&east)
+        ),
+    );
+    until("was it repaired", || {
+        (west.run(["cat", "/first"]).code == 0).then_some(())
+    });
 }
 
 #[test]
@@ -215,14 +239,17 @@ fn roles_are_exchanged_and_a_former_source_is_rewound() {
     assert_has(&west, "fourth");
 }
 
-/// Returns a source with three units and the file `/first`, and a mirror with these units.
-fn pair_on(units: &[&str]) -> (System, Host) {
+/// Returns a source with the file `/first`, and its mirror. Each has three units.
+fn pair_with_units() -> (System, Host) {
+    pair_on(Host::with_copies("\"sequencer\", \"materializer\"", 3))
+}
+
+fn pair_on(mut west: Host) -> (System, Host) {
     let east = System::new();
     ok(&east, "dev up --port 0 --units 3");
-    let mut west = Host::with_copies("\"sequencer\", \"materializer\"", 3);
-    west.units(units);
+    west.units(&["one", "two", "three"]);
     west.until("all units", |status| {
-        status["health"] == "healthy" && live_units(status) == units.len()
+        status["health"] == "healthy" && live_units(status) == 3
     });
     let create = format!("repl create mirror west --peer {} -y", address(&east));
     let first = put(&east, "first");
@@ -243,7 +270,7 @@ fn extents(status: &Value) -> Vec<u64> {
 
 #[test]
 fn a_mirror_follows_and_is_promoted_without_one_of_its_units() {
-    let (east, mut west) = pair_on(&["one", "two", "three"]);
+    let (east, mut west) = pair_with_units();
     west.stop(&["one"]);
     follows(&west.system, put(&east, "second"));
     west.units(&["one"]);
@@ -268,9 +295,101 @@ fn a_mirror_follows_and_is_promoted_without_one_of_its_units() {
     assert_has(&west.system, "third");
 }
 
+#[test]
+fn another_materializer_copies_if_the_first_cannot_keep_a_state() {
+    let mut west = Host::with_copies("\"sequencer\"", 3);
+    for (place, name) in ["broken", "other"].into_iter().enumerate() {
+        west.serve(name, "\"materializer\"");
+        west.until("it is a member", |it| {
+            it["materializers"][place].is_object()
+        });
+    }
+    west.system.write("broken/mirror-work", "no directory");
+    let (east, mut west) = pair_on(west);
+    // That was a failed seed. Now the folds of both fail, and the second one recovers.
+    west.stop(&["broken", "other"]);
+    let _ = std::fs::remove_dir_all(west.system.path("other/mirror-work"));
+    let obstacle = west.system.write("other/mirror-work", "no directory");
+    for (node, name) in [(2, "broken"), (3, "other")] {
+        west.serve(name, "\"materializer\"");
+        let advice = west.advice(&format!("materializer of node {node} fails"));
+        assert!(advice.contains("remove the cause"), "{advice}");
+    }
+    std::fs::remove_file(obstacle).expect("removed");
+    follows(&west.system, put(&east, "second"));
+    assert_has(&west.system, "second");
+    ok(&west.system, "repl promote west -y --force");
+    put(&west.system, "third");
+}
+
+#[test]
+fn a_mirror_without_a_materializer_keeps_its_units() {
+    let mut west = Host::with_copies("\"sequencer\"", 3);
+    west.serve("only", "\"materializer\"");
+    let (_east, mut west) = pair_on(west);
+    west.stop(&["only"]);
+    west.follow("materializer of node");
+    let remove = format!("node remove {} --lost -y", west.unit("one"));
+    west.stop(&["one"]);
+    let said = west.system.refused(11, remove.split(' '));
+    assert!(said.contains("extents:"), "{said}");
+}
+
+/// Leaves a mirror as if its copier had failed while it wrote the first base (LOG-M2).
+async fn bind(address: String) -> anyhow::Result<()> {
+    let cluster = v1::PeerCluster {
+        sequencers: vec![address],
+        ..v1::PeerCluster::default()
+    };
+    let connector = dfs_rpc::peer_cluster::connector(&Env::real(), &cluster)?;
+    let sequencer = connector.sequencer().await?;
+    let mut mirror = *sequencer
+        .history(Caller::own())
+        .await?
+        .mirror
+        .expect("it is one");
+    mirror.is_bound = true;
+    let set = v1::SetMirror {
+        version: mirror.version,
+        mirror: Some(mirror),
+        next_lsn: 0,
+    };
+    let change = Some(Change::SetMirror(Box::new(set)));
+    sequencer
+        .change_history(Caller::own(), v1::HistoryChange { change })
+        .await?;
+    Ok(())
+}
+
+#[test]
+fn a_demoted_source_is_salvaged_if_its_peer_is_lost_during_the_first_copy() {
+    let (east, west) = pair();
+    ok(
+        &east,
+        &format!("repl demote east --peer {} -y", address(&west)),
+    );
+    ok(&west, "dev down");
+    let runtime = tokio::runtime::Runtime::new().expect("it runs");
+    runtime.block_on(bind(address(&east))).expect("it is bound");
+    let said = east.refused(11, "repl promote east -y --force".split(' '));
+    assert!(
+        said.contains("offline log salvage DIR --to NEW_DIR"),
+        "{said}"
+    );
+
+    ok(&east, "dev down");
+    std::fs::rename(east.path("dev"), east.path("former")).expect("renamed");
+    ok(&east, "offline log salvage former --to dev -y");
+    ok(&east, "dev up --port 0");
+    assert_has(&east, "first");
+
+    let said = west.refused(11, "offline log salvage dev --to new -y".split(' '));
+    assert!(said.contains("they belong to a mirror"), "{said}");
+}
+
 /// Only the three units of the mirror still have the shards of the file `/coded`.
 fn pair_with_lost_shards() -> (System, Host) {
-    let (east, west) = pair_on(&["one", "two", "three"]);
+    let (east, west) = pair_with_units();
     ok(&east, "ec set / rs-2-1");
     follows(&west.system, put(&east, "coded"));
     ok(&east, "dev down");
@@ -352,6 +471,7 @@ fn a_damaged_copy_that_moves_is_fetched_again() {
         &format!("repl create mirror west --peer {}", address(&east)),
     );
     follows(&west, first);
+    assert!(ok(&west, "repl get west").contains("until the mirror has 3 log units"));
     ok(&west, "dev down");
     damage(&west.path("dev"), "firstfirst");
     ok(&east, "setrep 1 /first -w");

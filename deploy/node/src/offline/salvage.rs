@@ -70,9 +70,23 @@ impl Inspection {
     /// memory, or below `work_dir` ([`Replay::new`]). The result is the same as long as the directories are.
     ///
     /// # Errors
-    /// LOST if neither a snapshot nor the first record can be read.
+    /// LOST if neither a snapshot nor the first record can be read. STATE for a mirror with a copy of its source.
     pub fn salvage(&self, work_dir: Option<PathBuf>) -> BoxFuture<'_, Result<Salvage, Refusal>> {
         Box::pin(async move {
+            // The fold would pass the journal as void, and find at most the tree that the cluster has given up.
+            if self
+                .order
+                .mirror
+                .as_ref()
+                .is_some_and(|it| it.base.is_some())
+            {
+                let advice = "Start the mirror, and run dfsctl repl promote. If its sequencers are lost, first run dfsctl offline log promote";
+                let (what, why) = (
+                    "cannot salvage these directories",
+                    "they belong to a mirror",
+                );
+                return Err(Refusal::new(Code::State, what, why).advice(advice));
+            }
             let (log, extents) = self.open_units().await?;
             let source: Arc<dyn ExtentSource> = Arc::new(Extents(extents));
             let mut replay = self.begin(&source, work_dir).await?;
@@ -165,7 +179,7 @@ impl Inspection {
                 Ok(replay) if (replay.stamp().lsn, replay.stamp().digest) == registered => {
                     return Ok(replay);
                 }
-                Err(refusal) if !matches!(refusal.code(), Code::Lost | Code::Corrupt) => {
+                Err(refusal) if !refusal.is_data_loss() => {
                     return Err(refusal);
                 }
                 _ => tracing::warn!(

@@ -209,7 +209,10 @@ impl Materializers {
             return role.progress();
         }
         if let Some(mirror) = &*self.mirror.lock() {
+            let is_ready = !mirror.has_stepped_down();
             return Progress {
+                stepped_down: Vec::from_iter((!is_ready).then_some(SERVED)),
+                ready_for: Vec::from_iter(is_ready.then_some(SERVED)),
                 last_copies_index: mirror.judged_index(),
                 // LOG-D7: a mirror has no settings of its own.
                 repair_after_s: Some(of(v1::Setting::RepairAfterSeconds).default),

@@ -86,14 +86,13 @@ impl<'a> Changing<'a> {
         let bad_name = |why| Refusal::new(Code::Invalid, format!("cannot {verb} a {kind}"), why);
         check_name(&id.name).map_err(bad_name)?;
         let what = format!("cannot {verb} {id}");
-        placing::require_format(&what, PINS, plan.planning.format()?)?;
+        match id.kind() {
+            NamedPinKind::Stream | NamedPinKind::Mirror => stream_step::check_allowed(plan, &what)?,
+            _ => placing::require_format(&what, PINS, plan.planning.format()?)?,
+        }
         let changing = Changing { plan, id, what };
         match changing.id.kind() {
             NamedPinKind::Unspecified => Err(changing.invalid("this build does not know its kind")),
-            NamedPinKind::Stream | NamedPinKind::Mirror => {
-                stream_step::check_allowed(plan, &changing.what)?;
-                Ok(changing)
-            }
             _ => Ok(changing),
         }
     }

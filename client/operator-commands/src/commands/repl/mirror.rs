@@ -428,6 +428,7 @@ fn of_mirror(report: &v1::MirrorReport) -> Replication {
             or_none(report.bytes_per_s > 0, format!("{limit}/s")),
         ),
     ];
+    details.extend(shown::lack_of_units(report).map(|lack| ("REDUNDANCY", lack)));
     if report.lost_extents > 0 {
         details.push(("LOST EXTENTS", report.lost_extents.to_string()));
     }

@@ -1,8 +1,9 @@
 //! Groups whose extents have too few copies. Those that lack the same are one problem, however many they are. Pure.
 use super::starting::has_just_started;
 use super::{Problem, awaited, disks, room};
-use crate::status::Seen;
+use crate::status::{Seen, formats};
 use dfs_cli::figures;
+use dfs_wire::format::CHANGES_UNITS;
 use dfs_wire::v1::{self, UnitState};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -274,6 +275,11 @@ fn problem(seen: &Seen, lack: &Lack, ids: &BTreeSet<u64>) -> Problem {
                 "{named} {is} under-replicated: only units {units:?} have {it}; {}",
                 may_fail(*spare)
             );
+            if formats::in_force(seen) < Some(CHANGES_UNITS) {
+                let act = "continue the upgrade, because copies are made only in the new data format; or first store \
+                           the files again: dfsctl put --skip never LOCAL PATH";
+                return Problem::of(what).act(act);
+            }
             let act = "other units copy the files as soon as there are enough units with free space; if the \
                        problem remains, start another unit: dfsctl serve unit --config FILE";
             Problem::of(what).act(act)

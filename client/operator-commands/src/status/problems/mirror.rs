@@ -7,17 +7,21 @@ use dfs_cli::{figures, quote};
 const LAG_US: u64 = 300_000_000;
 
 pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
-    let (status, mut found) = (&seen.status, Vec::new());
+    let status = &seen.status;
+    let members = status.materializers.iter().filter(|(it, _)| !it.removed);
+    let mut found: Vec<_> = members
+        .filter_map(|(member, answer)| unwell(seen, member, answer))
+        .collect();
     let Some(report) = mirror::report(status) else {
         let what = "no materializer of the mirror answers: nothing is copied or served";
-        return vec![Problem::of(what).act("start one of them").stops(true)];
+        found.push(Problem::of(what).act("start one of them").stops(true));
+        return found;
     };
     let (name, see) = (&report.name, format!("dfsctl repl get {}", report.name));
-    let failing = mirror::reports(status).filter(|it| !it.trouble.is_empty());
-    if let Some(failing) = failing.max_by_key(|it| it.is_copier) {
+    if !report.trouble.is_empty() {
         let what = format!(
             "the mirror {name} fails: {}",
-            quote::one_line(&failing.trouble)
+            quote::one_line(&report.trouble)
         );
         found.push(Problem::of(what).act(see.as_str()));
     } else if report.lag_us > LAG_US {
@@ -38,8 +42,25 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
         let act =
             format!("find the files: {verify}; fetch and count them again: {verify} --repair");
         found.push(Problem::of(what).act(act));
+    } else if mirror::has_damaged_copies(status) {
+        let what = format!("the mirror {name} has damaged copies");
+        found.push(Problem::of(what).act(format!(
+            "fetch them from the source: dfsctl repl verify {name} --repair"
+        )));
     }
-    let members = status.materializers.iter().filter(|(it, _)| !it.removed);
-    found.extend(members.filter_map(|(member, answer)| unwell(seen, member, answer)));
+    for (member, answer) in &status.materializers {
+        let own = answer.as_ref().ok().and_then(|it| it.mirror.as_deref());
+        // If the source is away, all have trouble.
+        let is_own = report.trouble.is_empty() || !member.stepped_down.is_empty();
+        if let Some(own) = own.filter(|it| is_own && !it.trouble.is_empty()) {
+            let (id, trouble) = (member.node_id, quote::one_line(&own.trouble));
+            let what = format!("the materializer of node {id} fails: {trouble}");
+            let act = format!(
+                "remove the cause for the process at {}; it then continues",
+                member.address
+            );
+            found.push(Problem::of(what).act(act));
+        }
+    }
     found
 }

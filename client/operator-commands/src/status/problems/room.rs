@@ -13,9 +13,19 @@ use std::collections::BTreeSet;
 const LOW_BYTES: u64 = 8 * EXTENT_BYTES_MAX as u64;
 /// With less space, a unit refuses a file of a whole extent with its frame.
 const FULL_BYTES: u64 = EXTENT_BYTES_MAX as u64 + (64 << 10);
-pub(crate) const FREE_SPACE: &str = "make the disk larger; or start a log unit on another disk: dfsctl serve unit \
+const FREE_SPACE: &str = "make the disk larger; or start a log unit on another disk: dfsctl serve unit \
                                     --config FILE; or delete files, then dfsctl gc run --keep 0s: what is deleted can \
                                     then not be restored. --keep 1h frees only what was deleted more than an hour ago";
+const FREE_MIRROR_SPACE: &str = "make the disk larger; or start a log unit on a larger disk: dfsctl serve unit --config FILE; \
+                                 then drain the full one: dfsctl node drain unit/N";
+
+/// Advises what to do about a full unit. A mirror cannot delete files.
+pub(crate) fn more_space(seen: &Seen) -> &'static str {
+    match seen.members().is_mirror {
+        true => FREE_MIRROR_SPACE,
+        false => FREE_SPACE,
+    }
+}
 
 /// Returns the settings that the current members cannot meet.
 pub(crate) fn unmet_settings(seen: &Seen) -> Vec<Problem> {
@@ -165,6 +175,7 @@ pub(super) fn full(seen: &Seen) -> Vec<Problem> {
          }| {
             let is_full = left < FULL_BYTES;
             let what = match left {
+                0 if seen.members().is_mirror => format!("the disk of unit {id} is full"),
                 0 => format!("the disk of unit {id} is full: it accepts only deletions"),
                 left if is_full => format!(
                     "the disk of unit {id} is full: it accepts only files up to {}",
@@ -192,11 +203,12 @@ pub(super) fn is_low(seen: &Seen, id: u64) -> bool {
 ///
 /// Stores of materializers and journals of sequencers may be among it: only what is not of dfs can go.
 pub(super) fn free_space(seen: &Seen, id: u64) -> String {
+    let advice = more_space(seen);
     let answers = seen.status.units.iter();
     let answers = answers.filter_map(|(unit, it)| Some((unit.unit_id, it.as_ref().ok()?)));
     let answers: Vec<(u64, &v1::UnitStatusAnswer)> = answers.collect();
     let Some((_, own)) = answers.iter().find(|(unit, _)| *unit == id) else {
-        return FREE_SPACE.to_owned();
+        return advice.to_owned();
     };
     let same = |(unit, it): &&(u64, &v1::UnitStatusAnswer)| {
         *unit == id || it.disk != 0 && it.disk == own.disk
@@ -206,11 +218,11 @@ pub(super) fn free_space(seen: &Seen, id: u64) -> String {
     let used = own.total_bytes.saturating_sub(own.available_bytes);
     let others = used.saturating_sub(units);
     if others <= units {
-        return FREE_SPACE.to_owned();
+        return advice.to_owned();
     }
     let (units, others) = (figures::bytes(units), figures::bytes(others));
     format!(
-        "log units use {units} of this disk, and other files {others}: delete files of other programs; or {FREE_SPACE}"
+        "log units use {units} of this disk, and other files {others}: delete files of other programs; or {advice}"
     )
 }
 

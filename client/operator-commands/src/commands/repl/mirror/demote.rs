@@ -1,6 +1,6 @@
 //! `dfsctl repl demote`: ends the log of a source when its mirror has all of it, and makes the source a mirror.
 use super::{CreateArgs, begin, check_ordinary, history};
-use crate::status::mirror::reports;
+use crate::status::mirror::{has_damaged_copies, reports};
 use dfs_cli::Exit;
 use dfs_cli::ask;
 use dfs_cli::call::Call;
@@ -57,6 +57,5 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
 
 /// This is no reason to refuse, because other copies may be intact, or the source may have lost the same files.
 fn knows_damage(mirror: &Status) -> bool {
-    let mut units = mirror.units.iter().filter_map(|(_, it)| it.as_ref().ok());
-    units.any(|it| it.damaged_extents > 0) || reports(mirror).any(|it| it.lost_extents > 0)
+    has_damaged_copies(mirror) || reports(mirror).any(|it| it.lost_extents > 0)
 }

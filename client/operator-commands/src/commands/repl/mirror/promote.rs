@@ -136,7 +136,8 @@ async fn take_back(
             Exit::State,
             what,
             why,
-            "Wait until dfsctl repl list says `following`",
+            "Wait until dfsctl repl list says `following`. If the source is lost, stop this cluster, and get back the files \
+             that it had before: dfsctl offline log salvage DIR --to NEW_DIR",
         )
     };
     if mirror.is_bound {

@@ -8,8 +8,8 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::options::local_path;
 use dfs_cli::{Exit, ask, events, figures, quote};
 use dfs_fs::{Address, Fs, Kind, MAIN_TREE, Part, When};
-use dfs_wire::{Code, v1};
-use futures::TryStreamExt;
+use dfs_wire::{Code, Refusal, v1};
+use futures::{StreamExt, TryStreamExt};
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, File};
@@ -233,33 +233,35 @@ impl Export<'_> {
                 continue;
             }
             let path = top.join(OsStr::from_bytes(found.address.path()));
-            match Box::pin(self.file(&found.address, when, path.clone())).await {
-                Ok(()) => met.written += 1,
-                Err(failure) if failure.exit == Exit::Integrity => {
+            match Box::pin(self.file(&found.address, when, path.clone())).await? {
+                None => met.written += 1,
+                Some(loss) => {
                     std::fs::remove_file(&path).map_err(|e| Failure::local("remove", &path, &e))?;
                     let what = format!(
                         "cannot export {}",
                         quote::shown(path.as_os_str().as_bytes())
                     );
-                    dfs_cli::say(&format!("{what}: {}", failure.why));
+                    dfs_cli::say(&format!("{what}: {}", loss.get().why));
                     met.unreadable += 1;
                 }
-                Err(failure) => return Err(failure),
             }
         }
         Ok(())
     }
 
-    async fn file(&self, at: &Address, when: When, path: PathBuf) -> Outcome {
+    /// Returns the refusal if bytes of the file are lost or damaged.
+    async fn file(&self, at: &Address, when: When, path: PathBuf) -> Outcome<Option<Refusal>> {
         let mut file = Written::create(path)?;
         let whole = Box::pin(self.fs.stat_with_content(at, when)).await?;
         let mut parts = self.fs.read_entry(at, when, &whole, None)?;
-        while let Some(part) = parts.try_next().await? {
+        while let Some(part) = parts.next().await {
             match part {
-                Part::Bytes(bytes) => file.push(&bytes)?,
-                Part::Hole(zeros) => file.push_hole(zeros)?,
+                Ok(Part::Bytes(bytes)) => file.push(&bytes)?,
+                Ok(Part::Hole(zeros)) => file.push_hole(zeros)?,
+                Err(refusal) if refusal.is_data_loss() => return Ok(Some(refusal)),
+                Err(refusal) => return Err(refusal.into()),
             }
         }
-        file.end()
+        file.end().map(|()| None)
     }
 }

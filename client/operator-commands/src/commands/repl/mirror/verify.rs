@@ -5,7 +5,7 @@ use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::{Exit, figures};
 use dfs_fs::{Address, Fs, Kind, Walked, When};
-use dfs_wire::{Code, Refusal};
+use dfs_wire::Refusal;
 use futures::{StreamExt, TryStreamExt};
 use serde_json::json;
 use std::time::Duration;
@@ -137,7 +137,7 @@ async fn read_all(call: &Call, fs: &Fs, lsn: u64, name: &str) -> Outcome<Content
         match outcome {
             Ok(None) => continue,
             Ok(Some(bytes)) => contents.bytes += bytes,
-            Err(refusal) if matches!(refusal.code(), Code::Lost | Code::Corrupt) => {
+            Err(refusal) if refusal.is_data_loss() => {
                 contents.unreadable += 1;
                 call.failed(&Failure {
                     exit: Exit::Violation,

@@ -32,6 +32,9 @@ pub(super) async fn way_to(
     target: &Cluster,
     files: &PeerFiles,
 ) -> Outcome<v1::PeerCluster> {
+    // Credentials are not the cause if the target also refuses this client, for example because its build is older.
+    let asked = Box::pin(target.fs.pins(NamedPinKind::Stream)).await;
+    asked.map_err(|refusal| refusal.naming("cannot use the target"))?;
     let mut peer = files.to_cluster(target.connector.sequencers().to_vec())?;
     peer.cluster_id = target.id().await?;
     let config = call.connections.config(&Profile::default());
