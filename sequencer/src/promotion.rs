@@ -96,6 +96,14 @@ impl Findings {
         runs.map(|run| run.to_idx - run.from_idx).sum()
     }
 
+    /// Returns whether a gap lies after the newest snapshot, so that no state can be computed beyond it.
+    pub fn has_hole(&self, order: &Order) -> bool {
+        let rows = order.history.snapshots.values().flat_map(|it| &it.rows);
+        let kept = rows.filter(|row| row.lsn < self.stamped_end);
+        let folded_from = kept.map(|row| row.lsn + 1).fold(self.first_lsn, u64::max);
+        self.gaps.iter().any(|gap| gap.end > folded_from)
+    }
+
     /// Returns the names of the losses, which a user types to accept them.
     pub fn losses(&self) -> Vec<String> {
         let units = self.needed.iter().map(|unit| format!("unit/{unit}"));

@@ -74,7 +74,7 @@ impl End {
 
 pub(crate) fn diverged(why: String) -> Refusal {
     let advice = "Name the right source with dfsctl repl create mirror. To follow this one, keep the other records with \
-                  dfsctl repl promote --force, and export them with dfsctl repl rewind";
+                  dfsctl repl promote --force, run dfsctl pin delete mirror/NAME on the source, and export them with dfsctl repl rewind";
     Refusal::new(
         Code::Mismatch,
         "the source does not continue the mirror",

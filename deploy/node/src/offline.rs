@@ -173,12 +173,21 @@ impl Inspection {
             let why = "a materializer became the primary shortly before the end, and the order of its records is not known";
             (format!("{why}: {names}"), all)
         } else {
-            let why = format!("these records are in none of the directories: {names}");
+            let why = format!(
+                "these records, or their places in the log, are in none of the directories: {names}"
+            );
             (why, all)
         };
         let given = unnamed.iter().map(|name| format!(" --give-up {name}"));
         let given: String = given.collect();
-        let advice = format!("{first}; if they are lost, continue without them:{given}");
+        let otherwise = match self.findings.has_hole(&self.order) {
+            true => {
+                "use dfsctl offline log salvage. With a hole, this cluster serves only if a materializer has a usable state \
+                     after it; to try that, copy all data directories first, and add"
+            }
+            false => "continue without them",
+        };
+        let advice = format!("{first}; if they are lost, {otherwise}:{given}");
         Refusal::new(Code::State, "the log is not whole", why).advice(advice)
     }
 

@@ -148,6 +148,23 @@ fn what_would_be_lost_has_a_name() {
 }
 
 #[test]
+fn a_gap_is_a_hole_unless_a_kept_snapshot_follows_it() {
+    let mut torn = [1, 2, 3].map(|id| unit(id, 10, &[12]));
+    for unit in &mut torn {
+        unit.lsns = vec![1..4, 6..11];
+    }
+    for (lsn, is_hole) in [(4, true), (5, false), (10, false), (11, true)] {
+        let mut order = order();
+        let row = v1::SnapshotRow {
+            lsn,
+            ..v1::SnapshotRow::default()
+        };
+        order.history.snapshots.entry(0).or_default().rows.push(row);
+        assert_eq!(judged(&torn).has_hole(&order), is_hole, "LSN {lsn}");
+    }
+}
+
+#[test]
 fn records_whose_lsns_only_the_order_has_count_if_a_unit_has_them() {
     let mut order = order();
     let run = v1::StampedRun {

@@ -40,8 +40,20 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         ),
         false => (found.promote(&args.to, &args.give_up).await, "created"),
     };
+    let (lanes, from_lsn) = (found.findings.tail.len(), found.findings.stamped_end);
     found.close().await;
     let promoted = promoted?;
+    if lanes > 0 {
+        call.messages.note(&format!(
+            "the records from LSN {from_lsn} on get a later time, so mirrors, streams and consumers that have read them stop"
+        ));
+    }
+    if lanes > 1 {
+        call.messages.note(
+            "warning: their order is a guess, so an acknowledged change among them may have no effect\n  \
+             do: check the changes of the last second before the failure",
+        );
+    }
     let to: Vec<String> = args
         .to
         .iter()

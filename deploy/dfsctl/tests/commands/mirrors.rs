@@ -306,7 +306,7 @@ fn another_materializer_copies_if_the_first_cannot_keep_a_state() {
     }
     west.system.write("broken/mirror-work", "no directory");
     let (east, mut west) = pair_on(west);
-    // That was a failed seed. Now the folds of both fail, and the second one recovers.
+    // So far a seed has failed. Now both fail to fold, and the second one recovers.
     west.stop(&["broken", "other"]);
     let _ = std::fs::remove_dir_all(west.system.path("other/mirror-work"));
     let obstacle = west.system.write("other/mirror-work", "no directory");
@@ -385,6 +385,12 @@ fn a_demoted_source_is_salvaged_if_its_peer_is_lost_during_the_first_copy() {
 
     let said = west.refused(11, "offline log salvage dev --to new -y".split(' '));
     assert!(said.contains("they belong to a mirror"), "{said}");
+    ok(&east, "dev down");
+    std::fs::remove_dir_all(west.path("dev/sequencer-1")).expect("lost");
+    ok(&west, "offline log promote dev --to dev/sequencer-1");
+    ok(&west, "dev up");
+    ok(&west, "repl promote west -y");
+    assert_has(&west, "first");
 }
 
 /// Only the three units of the mirror still have the shards of the file `/coded`.

@@ -64,6 +64,11 @@ fn the_records_before_a_hole_become_a_new_cluster_and_the_rest_is_named() {
     damage(&system.path("data/unit-1/log"), "in-the-hole");
     damage(&system.path("data/unit-1/extents"), "harmed bytes");
     let before = local_tree(&system.path("data"));
+    let said = system.refused(
+        11,
+        "offline log promote data --to new/sequencer-1".split(' '),
+    );
+    assert!(said.contains("use dfsctl offline log salvage"), "{said}");
 
     let plan = salvage(&system, &["--to", "dev", "--dry-run", "-o", "json"]);
     let plan: Value = serde_json::from_str(&plan).expect("JSON");
