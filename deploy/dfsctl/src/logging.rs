@@ -19,7 +19,7 @@ pub(crate) enum Lines {
 /// The only errors that `openraft::raft::api::management` logs are refused changes of voters, for example after the
 /// leader's lease has expired. It also returns them, and the sequencer tries again or passes them to its caller.
 const SERVER: &str = "warn,openraft=error,openraft::raft::api::management=off,\
-                      dfsctl=info,dfs_node=info,dfs_sequencer=info,dfs_materializer=info,dfs_log_units=info";
+                      dfsctl=info,dfs_node=info,dfs_sequencer=info,dfs_materializer=info,dfs_log_units=info,dfs_mirror=info";
 /// This library logs every missing key as an error, and signatures for debugging.
 const WITHOUT_S3S: &str = "s3s=off";
 

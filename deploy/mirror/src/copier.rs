@@ -142,6 +142,7 @@ async fn reseed(
     hub.note(Job::Copier, Some(&refusal));
     hub.env.sleep(AFTER_SEED.pause(*failures)).await;
     *failures = failures.saturating_add(1);
+    hub.fresh_dir("seed").await; // its store may fill the disk, and this process may never seed again
     hub.step_down(&refusal); // after the pause, because the next copier begins at once
     Err(refusal)
 }

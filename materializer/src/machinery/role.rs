@@ -284,13 +284,15 @@ async fn run(hub: Arc<RoleHub>, view: Arc<dyn View>, shard: ShardLoop) {
 /// Adds the name of the broken store that is kept to the refusal, because no new state can be built.
 fn name_kept(hub: &RoleHub, refusal: Refusal) -> Refusal {
     let kept = hub.dir().and_then(|dir| kept_stores::kept(&dir));
-    match kept {
-        Some(kept) => refusal.advice(format!(
-            "Keep {}: it may be the only state that is left",
-            kept.display()
-        )),
-        None => refusal,
+    let Some(kept) = kept else { return refusal };
+    let mut advice = format!(
+        "Keep {}: it may be the only state that is left",
+        kept.display()
+    );
+    if refusal.code() == Code::NoSpace {
+        advice = format!("{}. {advice}", refusal.get().advice);
     }
+    refusal.advice(advice)
 }
 
 /// Gives up the folded state, because the log no longer continues from it. When the role is opened again, it begins

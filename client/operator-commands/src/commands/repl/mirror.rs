@@ -258,7 +258,7 @@ async fn check_source(args: &CreateArgs, peer: &Peer) -> Outcome {
                 .filter_map(|(_, it)| it.as_ref().ok())
                 .any(predates_mirrors)
             {
-                return Err(refusal.into());
+                return Err(refusal.naming(what).into());
             }
             let (why, advice) = (
                 "it runs an older build",
@@ -266,7 +266,7 @@ async fn check_source(args: &CreateArgs, peer: &Peer) -> Outcome {
             );
             Err(Failure::new(Exit::State, what, why, advice))
         }
-        Err(refusal) if refusal.code() != Code::Exists => Err(refusal.into()),
+        Err(refusal) if refusal.code() != Code::Exists => Err(refusal.naming(what).into()),
         Err(_) => {
             let why = format!("it has a mirror named {} already", args.name);
             let advice = format!(
