@@ -306,11 +306,13 @@ fn another_materializer_copies_if_the_first_cannot_keep_a_state() {
     }
     west.system.write("broken/mirror-work", "no directory");
     let (east, mut west) = pair_on(west);
+    let members = west.status()["materializers"].clone();
     // So far a seed has failed. Now both fail to fold, and the second one recovers.
     west.stop(&["broken", "other"]);
     let _ = std::fs::remove_dir_all(west.system.path("other/mirror-work"));
     let obstacle = west.system.write("other/mirror-work", "no directory");
-    for (node, name) in [(2, "broken"), (3, "other")] {
+    for (place, name) in ["broken", "other"].into_iter().enumerate() {
+        let node = members[place]["node_id"].as_u64().expect("an id");
         west.serve(name, "\"materializer\"");
         let advice = west.advice(&format!("materializer of node {node} fails"));
         assert!(advice.contains("remove the cause"), "{advice}");
