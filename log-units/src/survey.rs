@@ -17,6 +17,7 @@ use crate::unit::Unit;
 use crate::unit::note::{Note, Stamp};
 use crate::unit::renewals::outdated_from;
 use crate::unit::runs::Runs;
+use crate::unit::witness::Witness;
 
 /// The part of the log that a unit can prove.
 #[derive(Clone, Debug, Default)]
@@ -28,7 +29,9 @@ pub struct Survey {
     /// LSNs whose place is stamped here and whose records are intact here, in ascending order and without overlaps.
     pub lsns: Vec<Range<u64>>,
     pub lanes: Vec<LaneSurvey>,
-    /// The highest numbers of all stamps. `lsn` is the last LSN that was given.
+    /// The last runs of lanes on other units (LOG-U12).
+    pub witnessed: Vec<v1::StampedRun>,
+    /// The highest numbers of all cuts that it knows. `lsn` is the last LSN that its stamps cover.
     pub newest: v1::Stamp,
     pub log_time_us: u64,
     /// Damaged or missing records.
@@ -53,6 +56,8 @@ pub struct LaneSurvey {
     pub ends: Vec<(u64, u128)>,
     /// For each term that frames of this lane name in their `order`, the idx of the first of them.
     pub terms: BTreeMap<u64, u64>,
+    /// The shard that these frames name.
+    pub shard: u64,
 }
 
 /// Reads the disk of a unit's log. `keys`: its ring, if it has one.
@@ -84,7 +89,8 @@ pub(crate) async fn examine(
         order: order_copy::read(log, keys.as_ref()).await?,
         ..Survey::default()
     };
-    let mut owners = BTreeMap::new();
+    let (mut owners, mut shards) = (BTreeMap::new(), BTreeMap::new());
+    let mut witness = Witness::default();
     let mut terms: BTreeMap<u64, BTreeMap<u64, u64>> = BTreeMap::new();
     let mut scan = reader.scan(reader.start());
     while let Some(scanned) = scan.next().await? {
@@ -103,9 +109,11 @@ pub(crate) async fn examine(
                 owners.insert(note.lane, owner);
             }
             Entry::Note(Note::Stamp(stamp) | Note::Copied(_, stamp)) => found.note(stamp),
+            Entry::Note(Note::Witnessed(runs)) => runs.iter().for_each(|run| witness.hear(*run)),
             Entry::Frame(frame) => {
                 let header = &frame.header;
                 if let Some(order) = header.order {
+                    shards.insert(header.lane, order.shard);
                     let first = terms.entry(header.lane).or_default().entry(order.term);
                     let first = first.or_insert(header.first_idx);
                     *first = header.first_idx.min(*first);
@@ -120,7 +128,9 @@ pub(crate) async fn examine(
     found.lanes = state.surveyed_lanes(&owners);
     for lane in &mut found.lanes {
         lane.terms = terms.remove(&lane.lane).unwrap_or_default();
+        lane.shard = shards.remove(&lane.lane).unwrap_or_default();
     }
+    found.note_witnessed(witness);
     found.damage = state.bad_ranges();
     Ok((found, reader, state))
 }
@@ -130,6 +140,14 @@ impl Survey {
     pub fn outdated_from(&self, renewals: &[v1::Renewal]) -> Option<u64> {
         let all = self.runs.iter();
         all.filter_map(|runs| outdated_from(runs, renewals)).min()
+    }
+
+    fn note_witnessed(&mut self, mut witness: Witness) {
+        for run in witness.take_all() {
+            self.newest.cut_seq = self.newest.cut_seq.max(run.cut_seq);
+            self.log_time_us = self.log_time_us.max(run.log_time_us);
+            self.witnessed.push(run.into());
+        }
     }
 
     fn note(&mut self, stamp: &Stamp) {

@@ -268,8 +268,8 @@ impl Seen {
 }
 
 fn copy_of(order: &Order) -> v1::UnitOrder {
-    let order = order.encode_copy().into();
-    let copy = v1::unit_order::Order::OrderCopy(v1::OrderCopy { order });
+    let (format, order) = (order.format, order.encode_copy().into());
+    let copy = v1::unit_order::Order::OrderCopy(v1::OrderCopy { order, format });
     v1::UnitOrder { order: Some(copy) }
 }
 

@@ -181,7 +181,9 @@ fn order(seen: &Seen, leads: bool, now_us: u64, samples: &mut Samples) {
     samples.level("dfs_sequencer_lanes_open", open as u64);
     let open = order.stripes.values().filter(|stripe| !stripe.closed);
     samples.level("dfs_sequencer_stripes_open", open.count() as u64);
-    let waiting = order.waiting_runs() as u64;
+    let closed = order.stripes.values().filter(|stripe| stripe.closed);
+    let rows = closed.flat_map(|stripe| &stripe.waiting);
+    let waiting = rows.map(|row| row.runs.len() as u64).sum();
     samples.level("dfs_sequencer_runs_waiting", waiting);
     let halted = u64::from(seen.went_back.is_some());
     samples.level("dfs_sequencer_halted", halted);

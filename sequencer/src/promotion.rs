@@ -11,6 +11,7 @@ mod tail;
     reason = "a log without gaps is the usual case"
 )]
 mod tests;
+mod witnessed;
 mod write;
 
 use crate::order::{Order, Stripe};
@@ -19,6 +20,7 @@ use dfs_wire::{Code, Refusal, frame};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+pub use witnessed::is_current;
 pub use write::{read, write};
 
 /// The part of the log that the directory of one log unit proves.
@@ -28,6 +30,8 @@ pub struct UnitFound {
     /// LSNs whose place is stamped and whose records are intact, in ascending order and without overlaps.
     pub lsns: Vec<Range<u64>>,
     pub lanes: Vec<LaneFound>,
+    /// The last runs of lanes on other units.
+    pub witnessed: Vec<v1::StampedRun>,
     /// The highest numbers of all stamps.
     pub newest: v1::Stamp,
     pub log_time_us: u64,
@@ -48,6 +52,7 @@ pub struct LaneFound {
     pub ends: Vec<(u64, u128)>,
     /// For each term of a primary, the idx of the first frame that needs the term.
     pub terms: BTreeMap<u64, u64>,
+    pub shard: u64,
 }
 
 /// The result of comparing the units, which shows how much of the log can be rebuilt.
@@ -61,8 +66,10 @@ pub struct Findings {
     pub needed: BTreeSet<u64>,
     /// The first LSN of the log.
     pub first_lsn: u64,
-    /// The first LSN that no stamp names.
+    /// The first LSN that no stamp and no witnessed run names.
     pub stamped_end: u64,
+    /// The runs below it whose LSNs only the units of other stripes know, in order.
+    pub witnessed: Vec<v1::StampedRun>,
     /// LSNs below it whose records are in none of the directories.
     pub gaps: Vec<Range<u64>>,
     /// Runs of lanes that are placed after the stamped end, in this order.
@@ -128,7 +135,7 @@ pub fn judge(order: &Order, units: &[UnitFound]) -> Result<Findings, Refusal> {
         .filter(|id| !present.contains(id))
         .collect();
     let order = &newer::complete(order, units, &missing)?;
-    let lanes = merge(order, units)?;
+    let mut lanes = merge(order, units)?;
     let mut found = Findings {
         needed: needed(order, &lanes, &missing),
         first_lsn: order.history.trim_lsn.max(1),
@@ -139,6 +146,7 @@ pub fn judge(order: &Order, units: &[UnitFound]) -> Result<Findings, Refusal> {
     let stamped = units.iter().map(|unit| unit.newest.lsn + 1);
     let stamped = stamped.chain(waiting(order).map(|run| lsns(run).end));
     found.stamped_end = stamped.max().unwrap_or(1).max(found.first_lsn);
+    found.find_witnessed(order, &mut lanes, units);
     found.find_gaps(order, &lanes, units);
     found.find_tail(order, &lanes);
     Ok(found)
@@ -203,8 +211,7 @@ fn merge<'a>(order: &Order, units: &'a [UnitFound]) -> Result<BTreeMap<u64, Merg
             && run.to_idx > lane.cut_idx
             && lane.has(run)
         {
-            let chain = frame::chain_of(run.chain_high, run.chain_low);
-            (lane.cut_idx, lane.cut_chain) = (run.to_idx, Some(chain));
+            lane.cut_after(run);
         }
     }
     Ok(lanes)
@@ -235,7 +242,10 @@ fn needed(
 impl Findings {
     fn find_gaps(&mut self, order: &Order, lanes: &BTreeMap<u64, Merged<'_>>, units: &[UnitFound]) {
         let is_held = |run: &&v1::StampedRun| lanes.get(&run.lane).is_some_and(|it| it.has(run));
-        let waiting = waiting(order).filter(is_held).map(lsns);
+        let waiting = waiting(order)
+            .filter(is_held)
+            .chain(&self.witnessed)
+            .map(lsns);
         let held = units.iter().flat_map(|unit| unit.lsns.iter().cloned());
         let mut held: Vec<Range<u64>> = held.chain(waiting).collect();
         held.sort_by_key(|lsns| lsns.start);
@@ -259,6 +269,11 @@ impl Findings {
 }
 
 impl Merged<'_> {
+    fn cut_after(&mut self, run: &v1::StampedRun) {
+        let chain = frame::chain_of(run.chain_high, run.chain_low);
+        (self.cut_idx, self.cut_chain) = (run.to_idx, Some(chain));
+    }
+
     /// Returns whether a unit has these records without a stamp.
     fn has(&self, run: &v1::StampedRun) -> bool {
         let end = (run.to_idx, frame::chain_of(run.chain_high, run.chain_low));

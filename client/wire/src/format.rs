@@ -20,7 +20,8 @@
 //! | 11 | the eleventh release | `AccessChanged`; `SessionOpened.uid`, `Done.rights`; `Record.verified` |
 //! | 12 | the twelfth release | the forms in the first list below |
 //! | 13 | the thirteenth release | the forms in the second list below |
-//! | 14 | not released | the forms in the third list below |
+//! | 14 | the fourteenth release | the forms in the third list below |
+//! | 15 | not released | witnessed runs in the files of log units (LOG-U12) |
 //!
 //! Format 12 has added:
 //! - `Content.patches` and references to them, `Spliced.keeps_bytes`, `Locked`; `Refusal.state_cause` in slots
@@ -47,7 +48,9 @@
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
-pub const FORMAT: u32 = 14;
+pub const FORMAT: u32 = 15;
+/// The first format in which log units note the LSNs of other stripes (LOG-U12).
+pub const WITNESSED_RUNS: u32 = 15;
 /// The first format with several shards (FOLD-L1).
 pub const SHARDS: u32 = 14;
 /// The first format in which a cluster can mirror another one (LOG-M1).

@@ -333,11 +333,13 @@ fn found_of(unit: &SurveyedUnit) -> UnitFound {
         cut_chain: lane.cut_chain,
         ends: lane.ends.clone(),
         terms: lane.terms.clone(),
+        shard: lane.shard,
     });
     UnitFound {
         nonce: survey.nonce.to_vec(),
         lsns: survey.lsns.clone(),
         lanes: lanes.collect(),
+        witnessed: survey.witnessed.clone(),
         newest: survey.newest,
         log_time_us: survey.log_time_us,
         is_trimmed: survey.is_trimmed,

@@ -188,6 +188,7 @@ impl Conversation {
     fn keep_copies(&self, mut orders: Vec<v1::UnitOrder>) -> Vec<v1::UnitOrder> {
         orders.retain_mut(|order| match &mut order.order {
             Some(v1::unit_order::Order::OrderCopy(copy)) => {
+                self.ledger.state.lock().know_format(copy.format);
                 self.keeper.take(std::mem::take(&mut copy.order));
                 false
             }

@@ -1,20 +1,21 @@
 //! The layout of the entries in the log stream of a unit, in little-endian. FORMAT.md describes the same layout.
 //!
-//! The kind of an entry says what it is: a frame as it was sent, a stamp, a lane, or the place where a trimmed lane
-//! begins.
+//! The kind of an entry says what it is: a frame as it was sent, a stamp, a lane, the place where a trimmed lane
+//! begins, or witnessed runs.
 
 use bytes::{Bytes, BytesMut};
 use dfs_wire::frame::{Frame, FrameError};
 use zerocopy::little_endian::{U64, U128};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-use crate::unit::note::{BeginNote, LaneNote, Note, Stamp, StampedRun};
+use crate::unit::note::{BeginNote, LaneNote, Note, Stamp, StampedRun, WitnessedRun};
 
 pub(crate) const KIND_FRAME: u8 = 1;
 pub(crate) const KIND_STAMP: u8 = 2;
 pub(crate) const KIND_LANE: u8 = 3;
 pub(crate) const KIND_BEGIN: u8 = 4;
 pub(crate) const KIND_COPIED: u8 = 5;
+pub(crate) const KIND_WITNESSED: u8 = 6;
 
 #[derive(FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned, Clone, Copy, Debug)]
 #[repr(C)]
@@ -38,6 +39,37 @@ pub(crate) struct RunEntry {
     pub(crate) chain: U128,
 }
 const _: () = assert!(size_of::<RunEntry>() == 48);
+
+impl RunEntry {
+    fn of(run: &StampedRun) -> RunEntry {
+        RunEntry {
+            lane: run.lane.into(),
+            from_idx: run.from_idx.into(),
+            to_idx: run.to_idx.into(),
+            first_lsn: run.first_lsn.into(),
+            chain: run.chain.into(),
+        }
+    }
+
+    fn run(&self) -> StampedRun {
+        StampedRun {
+            lane: self.lane.get(),
+            from_idx: self.from_idx.get(),
+            to_idx: self.to_idx.get(),
+            first_lsn: self.first_lsn.get(),
+            chain: self.chain.get(),
+        }
+    }
+}
+
+#[derive(FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned, Clone, Copy, Debug)]
+#[repr(C)]
+pub(crate) struct WitnessedEntry {
+    pub(crate) cut_seq: U64,
+    pub(crate) log_time_us: U64,
+    pub(crate) run: RunEntry,
+}
+const _: () = assert!(size_of::<WitnessedEntry>() == 64);
 
 #[derive(FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned, Clone, Copy, Debug)]
 #[repr(C)]
@@ -102,7 +134,21 @@ pub(crate) fn encode_note(note: &Note) -> (u8, Bytes) {
             out.unsplit(encode_stamp(stamp));
             (KIND_COPIED, out.freeze())
         }
+        Note::Witnessed(runs) => (KIND_WITNESSED, encode_witnessed(runs).freeze()),
     }
+}
+
+fn encode_witnessed(runs: &[WitnessedRun]) -> BytesMut {
+    let mut out = BytesMut::with_capacity(runs.len() * size_of::<WitnessedEntry>());
+    for heard in runs {
+        let entry = WitnessedEntry {
+            cut_seq: heard.cut_seq.into(),
+            log_time_us: heard.log_time_us.into(),
+            run: RunEntry::of(&heard.run),
+        };
+        out.extend_from_slice(entry.as_bytes());
+    }
+    out
 }
 
 fn encode_begin(note: &BeginNote) -> BytesMut {
@@ -127,14 +173,7 @@ fn encode_stamp(stamp: &Stamp) -> BytesMut {
     };
     let mut out = BytesMut::from(header.as_bytes());
     for run in &stamp.runs {
-        let run = RunEntry {
-            lane: run.lane.into(),
-            from_idx: run.from_idx.into(),
-            to_idx: run.to_idx.into(),
-            first_lsn: run.first_lsn.into(),
-            chain: run.chain.into(),
-        };
-        out.extend_from_slice(run.as_bytes());
+        out.extend_from_slice(RunEntry::of(run).as_bytes());
     }
     out
 }
@@ -161,25 +200,15 @@ pub(crate) fn decode(kind: u8, bytes: Bytes) -> Result<Entry, EntryError> {
             let (header, stamp) = copied.map_err(|_| EntryError::Short)?;
             Entry::Note(Note::Copied(header.stripe.get(), decode_stamp(stamp)?))
         }
+        KIND_WITNESSED => Entry::Note(Note::Witnessed(decode_witnessed(&bytes)?)),
         unknown => return Err(EntryError::Unknown(unknown)),
     })
 }
 
 fn decode_stamp(payload: &[u8]) -> Result<Stamp, EntryError> {
-    let (header, mut rest) =
-        StampHeader::read_from_prefix(payload).map_err(|_| EntryError::Short)?;
-    let mut runs = Vec::new();
-    while !rest.is_empty() {
-        let (run, more) = RunEntry::read_from_prefix(rest).map_err(|_| EntryError::Short)?;
-        rest = more;
-        runs.push(StampedRun {
-            lane: run.lane.get(),
-            from_idx: run.from_idx.get(),
-            to_idx: run.to_idx.get(),
-            first_lsn: run.first_lsn.get(),
-            chain: run.chain.get(),
-        });
-    }
+    let (header, rest) = StampHeader::read_from_prefix(payload).map_err(|_| EntryError::Short)?;
+    let entries = <[RunEntry]>::ref_from_bytes(rest).map_err(|_| EntryError::Short)?;
+    let runs = entries.iter().map(RunEntry::run).collect();
     Ok(Stamp {
         cut_seq: header.cut_seq.get(),
         raft_index: header.raft_index.get(),
@@ -189,6 +218,16 @@ fn decode_stamp(payload: &[u8]) -> Result<Stamp, EntryError> {
         previous_cut_seq: header.previous_cut_seq.get(),
         runs,
     })
+}
+
+fn decode_witnessed(payload: &[u8]) -> Result<Vec<WitnessedRun>, EntryError> {
+    let entries = <[WitnessedEntry]>::ref_from_bytes(payload).map_err(|_| EntryError::Short)?;
+    let runs = entries.iter().map(|entry| WitnessedRun {
+        cut_seq: entry.cut_seq.get(),
+        log_time_us: entry.log_time_us.get(),
+        run: entry.run.run(),
+    });
+    Ok(runs.collect())
 }
 
 fn decode_lane(payload: &[u8]) -> Result<LaneNote, EntryError> {
@@ -261,7 +300,13 @@ mod tests {
             })
         };
         let begins = [begin(Some(1), Some(7)), begin(None, None)];
-        for note in [stamp, lane, copied].into_iter().chain(begins) {
+        let heard = |cut_seq| WitnessedRun {
+            cut_seq,
+            log_time_us: 13,
+            run,
+        };
+        let witnessed = Note::Witnessed(vec![heard(11), heard(12)]);
+        for note in [stamp, lane, copied, witnessed].into_iter().chain(begins) {
             let (kind, bytes) = encode_note(&note);
             assert!(matches!(decode(kind, bytes).unwrap(), Entry::Note(found) if found == note));
         }

@@ -83,5 +83,6 @@ pub(crate) fn recover(state: &mut Unit, at: Position, entry: Entry) {
         Entry::Note(Note::Stamp(stamp)) => state.recover_stamp(&stamp),
         Entry::Note(Note::Begin(begin)) => state.recover_begin(begin),
         Entry::Note(Note::Copied(stripe, stamp)) => state.recover_copied(stripe, &stamp),
+        Entry::Note(Note::Witnessed(_)) => {} // only a survey needs them
     }
 }

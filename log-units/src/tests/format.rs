@@ -64,6 +64,14 @@ fn layouts_of_the_log_are_as_written() {
     );
     same!("### Copied stamp (kind 5)", log::CopiedHeader { stripe });
     same!(
+        "### Witnessed runs (kind 6)",
+        log::WitnessedEntry {
+            cut_seq,
+            log_time_us,
+            run
+        }
+    );
+    same!(
         "### Lane (kind 3)",
         log::LaneEntry {
             lane,

@@ -23,7 +23,7 @@ fn stamped_records_are_told_from_those_that_were_only_durable() {
             rig.fake
                 .known
                 .lock()
-                .tell(Order::OrderCopy(v1::OrderCopy { order }));
+                .tell(Order::OrderCopy(v1::OrderCopy { order, format: 0 }));
         };
         copy(b"an older order");
         copy(b"the order");

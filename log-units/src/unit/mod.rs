@@ -8,6 +8,7 @@
 //! - `stripes.rs`: the stripes of this unit; `copies.rs`: stripes of other units that it copies; `complete_stripes.rs`: closed
 //!   stripes that it holds completely
 //! - `note.rs`: stamps and lanes, which are written beside frames
+//! - `witness.rs`: the last runs of lanes on other units (LOG-U12)
 //! - `outdated.rs`: finds missing data that no other unit has
 //! - `release.rs`: finds the part of the stream that is still needed; `fullness.rs`: decides which frames a full disk
 //!   accepts (LOG-U8)
@@ -43,6 +44,7 @@ pub(crate) mod runs;
 pub(crate) mod stamps;
 pub(crate) mod stripes;
 pub(crate) mod survey;
+pub(crate) mod witness;
 
 use crate::unit::complete_stripes::CompleteStripes;
 use crate::unit::copies::Copies;
@@ -57,6 +59,7 @@ use crate::unit::report::Reported;
 use crate::unit::runs::Runs;
 use crate::unit::stamps::Stamps;
 use crate::unit::stripes::{Peer, Stripe, Stripes};
+use crate::unit::witness::Witness;
 
 /// The complete state of a unit. It takes input and returns output, and never waits.
 #[derive(Debug, Default)]
@@ -69,6 +72,7 @@ pub(crate) struct Unit {
     copies: Copies,
     complete_stripes: CompleteStripes,
     notes: Notes,
+    witness: Witness,
     /// Records below it are released; 0: none are.
     trim_lsn: u64,
     release: Release,
@@ -134,9 +138,18 @@ impl Unit {
     /// Returns the notes to write into the stream, the oldest first. The caller writes them before any frame that it
     /// stages from now on.
     pub(crate) fn take_notes(&mut self) -> Vec<Note> {
+        let witnessed = self.witness.take();
+        if !witnessed.is_empty() {
+            self.notes.push(Note::Witnessed(witnessed));
+        }
         self.notes.take()
     }
 
+    pub(crate) fn know_format(&mut self, format: u32) {
+        self.witness.format = format;
+    }
+
+    /// Witnessed runs do not count, because they are no reason for a write.
     pub(crate) fn notes_waiting(&self) -> usize {
         self.notes.waiting()
     }

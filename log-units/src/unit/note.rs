@@ -1,4 +1,7 @@
-//! The notes that a unit writes into its log stream beside frames: stamps and lanes.
+//! The notes that a unit writes into its log stream beside frames: stamps, lanes and witnessed runs.
+
+use dfs_wire::frame::chain_halves;
+use dfs_wire::v1;
 
 use crate::unit::runs::Run;
 
@@ -40,6 +43,30 @@ impl Stamp {
     }
 }
 
+/// LOG-U12: a run of a lane on other units, with its cut.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WitnessedRun {
+    pub(crate) cut_seq: u64,
+    pub(crate) log_time_us: u64,
+    pub(crate) run: StampedRun,
+}
+
+impl From<WitnessedRun> for v1::StampedRun {
+    fn from(heard: WitnessedRun) -> v1::StampedRun {
+        let (chain_high, chain_low) = chain_halves(heard.run.chain);
+        v1::StampedRun {
+            lane: heard.run.lane,
+            from_idx: heard.run.from_idx,
+            to_idx: heard.run.to_idx,
+            first_lsn: heard.run.first_lsn,
+            cut_seq: heard.cut_seq,
+            log_time_us: heard.log_time_us,
+            chain_high,
+            chain_low,
+        }
+    }
+}
+
 /// This note is written before the first frame of a lane, so that the log can be read without the sequencer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LaneNote {
@@ -69,6 +96,7 @@ pub(crate) enum Note {
     Begin(BeginNote),
     /// A stamp that covers only one stripe, which this unit copies.
     Copied(u64, Stamp),
+    Witnessed(Vec<WitnessedRun>),
 }
 
 /// Notes that wait to be written into the stream, the oldest first.

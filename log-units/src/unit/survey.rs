@@ -49,7 +49,7 @@ impl Unit {
             cut_idx: lane.cut_idx(),
             cut_chain: lane.chain_at_cut(),
             ends: lane.ends_above_cut(),
-            terms: BTreeMap::new(),
+            ..LaneSurvey::default()
         });
         survey.collect()
     }

@@ -10,6 +10,18 @@ use dfs_wire::v1;
 /// were held when it was closed, and gets no new ones.
 pub(crate) const WAITING_RUNS_MAX: usize = 65_536;
 
+impl Stripe {
+    /// Returns the row that gets all runs from this LSN on. A row from a promotion may end earlier. It keeps its runs,
+    /// but must not claim that the stripe has none between.
+    pub(crate) fn waiting_from(&mut self, id: u64, lsn: u64) -> &mut v1::WaitingRuns {
+        let waiting = self.waiting.get_or_insert_default();
+        if waiting.to_lsn < lsn {
+            (waiting.stripe, waiting.from_lsn) = (id, lsn);
+        }
+        waiting
+    }
+}
+
 impl Order {
     pub(crate) fn waiting_runs(&self) -> usize {
         let rows = self.stripes.values().filter_map(|row| row.waiting.as_ref());
@@ -57,11 +69,7 @@ impl Order {
         for id in rows {
             let (runs, to_lsn) = self.runs_on(id, cut);
             if let Some(row) = self.stripes.get_mut(&id) {
-                let waiting = row.waiting.get_or_insert_with(|| v1::WaitingRuns {
-                    stripe: id,
-                    from_lsn: cut.first_lsn,
-                    ..v1::WaitingRuns::default()
-                });
+                let waiting = row.waiting_from(id, cut.first_lsn);
                 waiting.runs.extend(runs);
                 waiting.to_lsn = to_lsn;
             }

@@ -26,6 +26,7 @@ impl Findings {
         mark: u64,
     ) -> Result<Order, Refusal> {
         let mut new = newer::complete(order, units, &self.missing)?;
+        self.set_witnessed_aside(&mut new, units);
         for (id, merged) in merge(&new, units)? {
             if let Some(row) = new.lanes.get_mut(&id) {
                 row.cut_at(merged.cut_idx, merged.cut_chain);
@@ -70,28 +71,26 @@ impl Findings {
         Ok(new)
     }
 
+    /// Each run gets a cut of its own, because a cut has its lanes in the order of their ids.
     fn append_tail(&self, new: &mut Order) {
-        let lanes: Vec<v1::CutLane> = self.tail.clone();
-        for run in &lanes {
+        for run in &self.tail {
             if let Some(row) = new.lanes.get_mut(&run.lane) {
                 row.cut_at(
                     run.to_idx,
                     Some(frame::chain_of(run.chain_high, run.chain_low)),
                 );
             }
+            new.cut_seq += 1;
+            new.applied_index += 1;
+            new.cuts.push_back(v1::Cut {
+                cut_seq: new.cut_seq,
+                raft_index: new.applied_index,
+                first_lsn: new.next_lsn,
+                log_time_us: new.log_time_us,
+                lanes: vec![*run],
+            });
+            new.next_lsn += run.to_idx - run.from_idx;
         }
-        if lanes.is_empty() {
-            return;
-        }
-        new.cut_seq += 1;
-        new.cuts.push_back(v1::Cut {
-            cut_seq: new.cut_seq,
-            raft_index: new.applied_index,
-            first_lsn: self.stamped_end,
-            log_time_us: new.log_time_us,
-            lanes,
-        });
-        new.next_lsn = self.next_lsn();
     }
 
     /// Removes snapshots of states above the stamps, because the order of those records has changed.

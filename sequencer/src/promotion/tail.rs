@@ -80,7 +80,10 @@ impl Findings {
                 chain_low,
             })
         });
-        runs.collect()
+        let mut runs: Vec<v1::CutLane> = runs.collect();
+        // Records of shard 0, such as locks, can make those of other shards void, but not the other way round.
+        runs.sort_by_key(|run| lanes[&run.lane].found.iter().all(|lane| lane.shard == 0));
+        runs
     }
 }
 

@@ -251,6 +251,81 @@ fn a_stripe_that_was_opened_after_the_copy_is_kept() {
     assert_eq!(refused.code(), Code::State);
 }
 
+/// Returns a log whose lane 2 has three records on unit 4 alone, without stamps. Unit 1 has witnessed these LSNs of
+/// them. Lane 1 has the LSNs up to 10, except 6, and two more records.
+fn with_idle_stripe(lsns: &[u64]) -> (Order, Vec<UnitFound>) {
+    let mut order = order();
+    let (mut row, mut stripe) = (order.units[&1].clone(), order.stripes[&1].clone());
+    (row.nonce, stripe.units, stripe.write_quorum) = (vec![4; 16], vec![4], 1);
+    order.units.insert(4, row);
+    order.stripes.insert(2, stripe);
+    order.lanes.entry(2).or_default().stripe = 2;
+    let mut units: Vec<_> = (1..=3).map(|id| unit(id, 10, &[12])).collect();
+    for unit in &mut units {
+        unit.lsns = vec![1..6, 7..11];
+    }
+    let runs = (0..).zip(lsns).map(|(from_idx, lsn)| v1::StampedRun {
+        lane: 2,
+        from_idx,
+        to_idx: from_idx + 1,
+        first_lsn: *lsn,
+        chain_low: from_idx + 1,
+        ..v1::StampedRun::default()
+    });
+    units[0].witnessed = runs.collect();
+    let mut idle = unit(4, 0, &[1, 2, 3]);
+    let lane = &mut idle.lanes[0];
+    (lane.lane, lane.stripe, lane.shard) = (2, 2, 1);
+    units.push(idle);
+    (order, units)
+}
+
+#[test]
+fn witnessed_runs_keep_their_lsns() {
+    let with = |lsns: &[u64], renewed_from| {
+        let (mut order, units) = with_idle_stripe(lsns);
+        order.renewals.push(v1::Renewal {
+            from_lsn: renewed_from,
+            log_time_us: 1,
+            ..v1::Renewal::default()
+        });
+        let found = judge(&order, &units).expect("judged");
+        (found.stamped_end, found.tail_records(), found.losses())
+    };
+    assert_eq!(with(&[], 99), (11, 5, vec!["lsn:6-6".into()]));
+    assert_eq!(with(&[6], 99), (11, 4, vec![]));
+    assert_eq!(with(&[6, 11, 12], 99), (13, 2, vec![]));
+    assert_eq!(with(&[6, 11, 13], 99), (12, 3, vec![]), "12 is not known");
+    assert_eq!(with(&[6, 11, 12], 11), (11, 4, vec![]), "an earlier order");
+}
+
+#[test]
+fn each_stripe_is_told_what_it_has_above_its_stamps() {
+    let (order, units) = with_idle_stripe(&[6, 11]);
+    let found = judge(&order, &units).expect("judged");
+    let mut new = found.rebuild(&order, &units, DAY_US, MARK).expect("made");
+    let rows = new.stripes.values().flat_map(|it| &it.waiting);
+    let rows: Vec<_> = rows
+        .map(|it| (it.stripe, it.from_lsn..it.to_lsn, it.runs.len()))
+        .collect();
+    assert_eq!(rows, [(1, 11..12, 0), (2, 1..12, 2)]);
+    // The stripe has had other records when its runs are set aside again.
+    let stripe = new.stripes.get_mut(&2).expect("it is there");
+    assert_eq!(stripe.waiting_from(2, 12).from_lsn, 1);
+    let later = stripe.waiting_from(2, 50);
+    assert_eq!((later.from_lsn, later.runs.len()), (50, 2));
+}
+
+#[test]
+fn the_tail_of_shard_0_follows_those_of_other_shards() {
+    let (order, units) = with_idle_stripe(&[6]);
+    let found = judge(&order, &units).expect("judged");
+    let new = found.rebuild(&order, &units, DAY_US, MARK).expect("made");
+    let cuts = new.cuts.iter().map(|it| (it.first_lsn, it.lanes[0].lane));
+    assert_eq!(cuts.collect::<Vec<_>>(), [(11, 2), (13, 1)]);
+    assert_eq!(new.next_lsn, 15);
+}
+
 /// The term of a primary is the LSN of its first record.
 #[test]
 fn records_of_a_term_that_may_begin_elsewhere_are_named() {

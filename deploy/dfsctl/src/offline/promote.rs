@@ -50,7 +50,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     }
     if lanes > 1 {
         call.messages.note(
-            "warning: their order is a guess, so an acknowledged change among them may have no effect\n  \
+            "warning: their order is not known, so in rare cases an acknowledged change among them may have no effect\n  \
              do: check the changes of the last second before the failure",
         );
     }

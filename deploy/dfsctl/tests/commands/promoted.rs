@@ -21,14 +21,20 @@ fn assert_nothing_is_lost(output: &str, last: u64) {
 /// A system of `dev up`, whose process is killed.
 struct Story {
     system: System,
+    flags: &'static [&'static str],
     process: i32,
     files: Vec<String>,
 }
 
 impl Story {
     fn begin() -> Story {
+        Story::begin_with(&[])
+    }
+
+    fn begin_with(flags: &'static [&str]) -> Story {
         let mut story = Story {
             system: System::new(),
+            flags,
             process: 0,
             files: Vec::new(),
         };
@@ -37,7 +43,9 @@ impl Story {
     }
 
     fn up(&mut self) {
-        let output = self.system.ok(["dev", "up", "--port", "0"]);
+        let output = self
+            .system
+            .ok(["dev", "up", "--port", "0"].iter().chain(self.flags));
         let (_, behind) = output.split_once("process ").expect("it says its process");
         let process = behind.split_whitespace().next().expect("a number");
         self.process = process.parse().expect("a number");
@@ -143,6 +151,25 @@ fn a_lost_sequencer_is_made_anew_from_the_log_units() {
         assert_eq!(past, format!("/d{round}/last\n"));
     }
     story.reads_all();
+}
+
+/// The stamps of an idle stripe wait for a second, while another stripe syncs those of later LSNs (LOG-U12).
+#[test]
+fn shards_on_several_stripes_keep_their_order() {
+    let mut story = Story::begin_with(&["--units", "6", "--materializers", "2"]);
+    story.system.ok(["shard", "split", "/m"]);
+    for round in 0..2 {
+        let names = ["a", "x", "b", "y", "c", "d"];
+        let lsns = names.map(|name| story.put(&format!("/{name}{round}")));
+        story.kill();
+        story.move_sequencer(&format!("lost-{round}"));
+        assert_nothing_is_lost(&story.promote(&[]), lsns[5]);
+        story.up();
+        story.reads_all();
+        let at = |lsn: u64| format!("/y{round}@{lsn}");
+        story.system.ok(["stat", &at(lsns[3])]);
+        story.system.refused(3, ["stat", &at(lsns[3] - 1)]);
+    }
 }
 
 /// Units from older builds have no list of the cluster's members.

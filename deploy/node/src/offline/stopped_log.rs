@@ -2,7 +2,7 @@
 use dfs_log_units::StoppedLog;
 use dfs_materializer::replay::FrameAt;
 use dfs_sequencer::order::Order;
-use dfs_sequencer::promotion::Findings;
+use dfs_sequencer::promotion::{Findings, is_current};
 use dfs_wire::v1;
 
 /// The most frames that are folded together. Each may have 1 MiB.
@@ -29,6 +29,7 @@ impl JoinedLog {
             .values()
             .filter_map(|row| row.waiting.as_ref());
         let mut unstamped: Vec<_> = waiting.flat_map(|row| row.runs.iter().copied()).collect();
+        unstamped.extend(&findings.witnessed);
         let mut first_lsn = findings.stamped_end;
         for run in &findings.tail {
             unstamped.push(v1::StampedRun {
@@ -63,10 +64,7 @@ impl JoinedLog {
             .unstamped
             .get(self.unstamped.partition_point(ends_before));
         // A unit that was missing at a promotion has the stamps of another order.
-        let is_valid = |run: &v1::StampedRun| {
-            let mut renewals = self.renewals.iter();
-            renewals.all(|it| run.first_lsn < it.from_lsn || run.log_time_us >= it.log_time_us)
-        };
+        let is_valid = |run: &v1::StampedRun| is_current(run, &self.renewals);
         let stamped = self.units.iter().filter_map(|unit| unit.run_from(lsn));
         let runs = stamped.filter(is_valid).chain(unstamped.copied());
         runs.min_by_key(|run| run.first_lsn)

@@ -6,7 +6,7 @@ use dfs_wire::{Refusal, v1};
 use crate::unit::Unit;
 use crate::unit::cuts::Heard;
 use crate::unit::lane::{Agrees, Lane};
-use crate::unit::note::{Note, Stamp, StampedRun};
+use crate::unit::note::{Note, Stamp, StampedRun, WitnessedRun};
 
 impl Unit {
     /// Applies the next cut, in order. An error means that this conversation has skipped or contradicted a cut.
@@ -18,7 +18,7 @@ impl Unit {
     }
 
     pub(super) fn learn(&mut self, cut: &v1::Cut) {
-        let (next_lsn, runs) = self.runs_of_cut(cut);
+        let (next_lsn, runs) = self.divide(cut);
         self.cuts.heard = Heard {
             cut_seq: cut.cut_seq,
             next_lsn,
@@ -32,21 +32,28 @@ impl Unit {
         }
     }
 
-    /// Returns the first LSN after the cut, and its runs on lanes of this unit.
-    fn runs_of_cut(&self, cut: &v1::Cut) -> (u64, Vec<StampedRun>) {
+    /// Returns the first LSN after the cut, and its runs on lanes of this unit. The witness gets the others.
+    fn divide(&mut self, cut: &v1::Cut) -> (u64, Vec<StampedRun>) {
         let mut next_lsn = cut.first_lsn;
         let mut runs = Vec::new();
         for part in &cut.lanes {
             let first_lsn = next_lsn;
             next_lsn += part.to_idx.saturating_sub(part.from_idx);
-            if self.lanes.get(part.lane).is_some() && part.to_idx > part.from_idx {
-                runs.push(StampedRun {
-                    lane: part.lane,
-                    from_idx: part.from_idx,
-                    to_idx: part.to_idx,
-                    first_lsn,
-                    chain: chain_of(part.chain_high, part.chain_low),
-                });
+            let run = StampedRun {
+                lane: part.lane,
+                from_idx: part.from_idx,
+                to_idx: part.to_idx,
+                first_lsn,
+                chain: chain_of(part.chain_high, part.chain_low),
+            };
+            match self.lanes.get(part.lane) {
+                _ if next_lsn == first_lsn => {}
+                Some(_) => runs.push(run),
+                None => self.witness.hear(WitnessedRun {
+                    cut_seq: cut.cut_seq,
+                    log_time_us: cut.log_time_us,
+                    run,
+                }),
             }
         }
         (next_lsn, runs)
