@@ -444,6 +444,7 @@ impl Stream {
             let (write, attempt) = Box::pin(self.decide(side, change)).await?;
             self.attempt = attempt;
             let (changed, completes) = (write.side, write.completes);
+            let directories = write.directories();
             match Box::pin(self.write(write, side, change)).await {
                 Ok(lsn) => {
                     Box::pin(self.end_mut(changed).read_until(lsn)).await?;
@@ -459,11 +460,15 @@ impl Stream {
                     }
                     Box::pin(self.read_feeds()).await?;
                 }
-                Err(refusal) if !is_of_limit(&refusal) && !refusal.is_data_loss() => {
-                    return Err(refusal);
+                Err(it)
+                    if !self.attempt.sends_present && (is_of_limit(&it) || it.is_data_loss()) =>
+                {
+                    self.attempt.sends_present = true;
                 }
-                Err(refusal) if self.attempt.sends_present => return Err(refusal),
-                Err(_) => self.attempt.sends_present = true,
+                Err(it) if is_of_limit(&it) || it.state_cause() == StateCause::ObjectLocked => {
+                    return Err(Box::pin(self.with_paths(it, changed, directories)).await);
+                }
+                Err(refusal) => return Err(refusal),
             }
         }
         let what = format!("cannot send the change of LSN {}", change.lsn());
@@ -516,14 +521,11 @@ fn is_of_limit(refusal: &Refusal) -> bool {
     refusal.state_cause() == StateCause::QuotaExceeded || refusal.code() == Code::Invalid
 }
 
-/// Names the cluster in which a person can remove the cause, if that is known. `side` was to be written.
-fn with_side(mut refusal: Refusal, mut side: Side) -> Refusal {
-    if refusal.is_data_loss() {
-        side = side.other();
-        refusal = refusal.advice(
-            "Find the file there with dfsctl fsck --unreadable, and write it again or remove it",
-        );
-    } else if !is_of_limit(&refusal) && !matches!(refusal.code(), Code::State | Code::NoSpace) {
+/// Names the cluster that has refused, if a person can remove the cause there.
+fn with_side(refusal: Refusal, side: Side) -> Refusal {
+    let is_of_state = matches!(refusal.code(), Code::State | Code::NoSpace)
+        || refusal.state_cause() == StateCause::ObjectLocked;
+    if !is_of_state && !is_of_limit(&refusal) && !refusal.is_data_loss() {
         return refusal;
     }
     let what = format!("{} in the {}", refusal.get().what, side.word());

@@ -37,7 +37,7 @@ impl Site {
     /// A path that begins with `^` is outside the directory.
     fn at(&self, path: &str) -> Address {
         let path = match path.strip_prefix('^') {
-            Some(path) => format!("{}-outside/{path}", self.top),
+            Some(path) => format!("outside/{}/{path}", self.top),
             None => format!("{}/{path}", self.top),
         };
         Address::new(path).unwrap()
@@ -310,7 +310,7 @@ fn random_changes_of_both_ends_converge() {
 }
 
 /// The tree of both ends, an earlier change of one end, a later change of the other, and the result.
-const CONFLICTS: [[&str; 4]; 12] = [
+const CONFLICTS: [[&str; 4]; 17] = [
     ["", "put f 1", "put f 2", "f=2"],
     [
         "",
@@ -328,6 +328,22 @@ const CONFLICTS: [[&str; 4]; 12] = [
     ["mkdir d, put d/a 0", "rm d", "put d/b 2", "d/= d/b=2"],
     ["mkdir a, mkdir b", "mv a b/a", "mv b a/b", "a/= a/b/="],
     ["mkdir c", "mv c b, rm b, mkdir c", "mkdir b", "b/= c/="],
+    // An entry that only enters the directory undoes no write.
+    ["put f 0", "put f 1", "ln f ^f, ln ^f g", "f=1 g=1"],
+    ["put f 0", "put f 1, append f 2", "mv f ^f, mv ^f f", "f=12"],
+    [
+        "mkdir d, put d/f 0",
+        "put d/f 1",
+        "mv d ^d, mv ^d e",
+        "e/= e/f=1",
+    ],
+    [
+        "put f 0",
+        "put f 1",
+        "mv f ^f, append ^f 2, mv ^f f",
+        "f=02",
+    ],
+    ["put f 0", "put f 1", "mv f ^f, mv ^f f, put f 0", "f=0"],
 ];
 
 #[test]
@@ -345,6 +361,7 @@ fn a_conflict_has_one_result_whichever_end_comes_first() {
                     ..site
                 });
                 case[0].run_all(base).await;
+                case[1 - first].run_all("mkdir ^").await;
                 drain(&mut stream, &case).await;
                 case[first].run_all(earlier).await;
                 processes.sleep(Duration::from_millis(5)).await;
@@ -464,6 +481,54 @@ fn changes_through_a_name_outside_the_directory_are_sent() {
             assert_eq!(drain(&mut stream, &sites).await, 0);
         }
         assert_eq!(target.tree().await.len(), 1);
+    });
+}
+
+#[test]
+fn a_file_that_comes_back_does_not_undo_a_change_of_its_mode() {
+    quiet_with(5, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "back").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        source.run_all("put f 1").await;
+        drain(&mut stream, &sites).await;
+        target.run_all("chmod f 0").await;
+        let closed = target.tree().await;
+        source.run_all("mv f ^f, mv ^f f").await;
+        drain(&mut stream, &sites).await;
+        assert_eq!(source.tree().await, closed);
+    });
+}
+
+#[test]
+fn a_name_above_a_quota_stops_the_stream_only_until_its_file_shrinks() {
+    quiet_with(7, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "moved").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        source
+            .run_all("mkdir d/e, put f too-large, put g too-large")
+            .await;
+        drain(&mut stream, &sites).await;
+        let limits = v1::QuotaChange {
+            entries_max: None,
+            bytes_max: Some(5),
+        };
+        Box::pin(target.fs.set_quota(&target.at("d"), limits))
+            .await
+            .unwrap();
+        for (command, path) in [("mv f", "d/e/f"), ("ln g", "d/e/g")] {
+            source.run_all(&format!("{command} {path}")).await;
+            let said = Box::pin(stream.advance(100)).await.unwrap_err().to_string();
+            assert!(
+                said.contains("/moved-target/") && !said.contains("inode"),
+                "{said}"
+            );
+            source.run_all(&format!("put {path} 1")).await;
+            Box::pin(stream.reopen()).await.unwrap();
+            drain(&mut stream, &sites).await;
+        }
+        assert_once_and_in_order(target).await;
     });
 }
 

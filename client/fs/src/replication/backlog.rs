@@ -207,6 +207,9 @@ pub(super) struct Last {
     /// The record that has the earlier marks.
     #[prost(uint64, tag = "7")]
     more_at: u64,
+    /// As `parts`, without the changes that give a name.
+    #[prost(uint64, repeated, tag = "8")]
+    in_place: Vec<u64>,
 }
 
 impl Last {
@@ -221,11 +224,17 @@ impl Last {
                 is_there,
             });
         }
-        self.parts.resize(4, 0);
         if change.route == Route::Sent {
             self.sent_us = change.order_us;
-            for (part, is_changed) in self.parts.iter_mut().zip(change.parts.each()) {
-                *part = if is_changed { at } else { *part };
+            let note = |offsets: &mut Vec<u64>| {
+                offsets.resize(4, 0);
+                for (part, is_changed) in offsets.iter_mut().zip(change.parts.each()) {
+                    *part = if is_changed { at } else { *part };
+                }
+            };
+            note(&mut self.parts);
+            if !change.parts.names {
+                note(&mut self.in_place);
             }
         } else {
             self.unsent = at;
@@ -239,10 +248,13 @@ impl Last {
 
     /// Takes the changes from this offset on together.
     pub(super) fn since(&self, at: u64) -> Waiting {
-        let is_changed = |part: usize| self.parts.get(part).is_some_and(|it| *it >= at);
-        let parts = Parts::of(std::array::from_fn(is_changed));
+        let [parts, in_place] = [&self.parts, &self.in_place].map(|offsets| {
+            let is_changed = |part: usize| offsets.get(part).is_some_and(|it| *it >= at);
+            Parts::of(std::array::from_fn(is_changed))
+        });
         Waiting {
             parts,
+            in_place,
             latest_us: (parts != Parts::default()).then_some(self.sent_us),
             has_unsent: self.unsent >= at,
             sent_bytes_lsn: if parts.bytes { self.sent_bytes_lsn } else { 0 },
@@ -256,6 +268,8 @@ impl Last {
 pub(super) struct Waiting {
     /// The parts that will be sent.
     pub(super) parts: Parts,
+    /// Those that were set. The others are sent only because the entry has entered the directory.
+    pub(super) in_place: Parts,
     /// The time of the last change that will be sent.
     pub(super) latest_us: Option<u64>,
     /// Some of the changes will not be sent.

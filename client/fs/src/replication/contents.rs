@@ -42,6 +42,12 @@ impl Version {
         }
     }
 
+    fn has_access_of(&self, other: &Version) -> bool {
+        let place = StreamPlace::default();
+        let of = |it: &Version| (it.entry.uid, it.entry.gid, it.access(&place));
+        of(self) == of(other)
+    }
+
     fn attr(&self) -> v1::Attr {
         v1::Attr {
             mode: self.entry.mode,
@@ -142,11 +148,13 @@ impl Decision<'_> {
             bytes: change.parts.bytes && own.row.bytes_lsn < change.lsn(),
             ..change.parts
         };
+        let later = Box::pin(self.changed_later(own, &partner, change)).await?;
+        let has_new_bytes = theirs.sent_bytes_lsn > partner.row.bytes_lsn;
         let parts = Parts {
             names: false,
-            bytes: asked.bytes && theirs.sent_bytes_lsn <= partner.row.bytes_lsn,
-            time: asked.time && !theirs.parts.time,
-            access: asked.access && !theirs.parts.access,
+            bytes: asked.bytes && !(later.bytes && has_new_bytes),
+            time: asked.time && !later.time,
+            access: asked.access && !later.access,
         };
         self.attempt.is_conflict |= parts != asked;
         if parts == Parts::default() {
@@ -156,7 +164,9 @@ impl Decision<'_> {
             return Ok(None);
         };
         // A range is enough only if the partner has exactly the bytes that the file had before the change.
-        let was_equal = own.row.bytes_lsn > 0 && partner.row.bytes_lsn > theirs.kept_bytes_lsn;
+        let was_equal = own.row.bytes_lsn > 0
+            && partner.row.bytes_lsn > theirs.kept_bytes_lsn
+            && !has_new_bytes;
         let is_exact = was_equal && version.lsn == change.lsn() && self.attempt.refusals == 0;
         let written = change.written.clone().filter(|_| is_exact);
         let mut rows = [own.row.clone(), partner.row.clone()];
@@ -169,6 +179,50 @@ impl Decision<'_> {
         let write = Box::pin(self.fill(&partner, version, parts, written)).await?;
         Ok(write.map(|write| Write {
             rows: rows.into(),
+            ..write
+        }))
+    }
+
+    /// Returns the parts that the other cluster has changed later. An entry that comes back into the directory, or gets a name
+    /// from outside, sends all its parts. Those that are still as this change has found them must not undo it.
+    async fn changed_later(
+        &self,
+        own: &Node,
+        partner: &Node,
+        change: &Change,
+    ) -> Result<Parts, Refusal> {
+        let (sent, set) = (partner.waiting.parts, partner.waiting.in_place);
+        if sent == Parts::ALL
+            && !change.parts.names
+            && let Some(place) = change.to.as_ref().or(own.row.places.first())
+            && let Some(found) = self.version_at(own, place, change.lsn() - 1).await?
+            && let Some(theirs) = self.present_version(partner).await?
+        {
+            return Ok(Parts {
+                bytes: set.bytes || summary(&theirs.entry) != summary(&found.entry),
+                time: set.time || theirs.entry.mtime_ns != found.entry.mtime_ns,
+                access: set.access || !theirs.has_access_of(&found),
+                ..sent
+            });
+        }
+        Ok(sent)
+    }
+
+    /// Sends the bytes of a file that has become shorter ahead of their turn, if a quota has refused its new name.
+    pub(super) async fn shorten(
+        &mut self,
+        own: &Node,
+        partner: &Node,
+    ) -> Result<Option<Write>, Refusal> {
+        let sizes = own.entry.as_ref().zip(partner.entry.as_ref());
+        if !own.later.parts.bytes || sizes.is_none_or(|(own, theirs)| own.size >= theirs.size) {
+            return Ok(None);
+        }
+        let mut later = Change::default();
+        (later.after.lsn, later.parts.bytes) = (own.later.sent_bytes_lsn, true);
+        let write = self.contents(own, partner.clone(), &later).await?;
+        Ok(write.map(|write| Write {
+            completes: false,
             ..write
         }))
     }
@@ -188,7 +242,6 @@ impl Decision<'_> {
             return Ok(None);
         };
         // So two copies of a tree are not sent again when a stream begins.
-        let summary = |it: &Entry| (it.size, it.mtime_ns, it.crc32c);
         let is_copy = (version.entry.crc32c != 0 || version.entry.size == 0)
             && loser.entry.as_ref().map(summary) == Some(summary(&version.entry));
         let parts = Parts {
@@ -223,9 +276,7 @@ impl Decision<'_> {
             return Ok(None);
         };
         let (had, mut attr) = (old.attr(), version.attr());
-        let is_same_access = (had.uid, had.gid) == (attr.uid, attr.gid)
-            && old.access(place) == version.access(place);
-        let access = (parts.access && !is_same_access).then(|| version.access(place));
+        let access = (parts.access && !old.has_access_of(&version)).then(|| version.access(place));
         if access.is_none() {
             attr = v1::Attr {
                 mtime_ns: attr.mtime_ns,
@@ -256,6 +307,10 @@ impl Decision<'_> {
             ..Write::at(node, place.clone(), action, node.row.clone())
         }))
     }
+}
+
+fn summary(entry: &Entry) -> (u64, i64, u32) {
+    (entry.size, entry.mtime_ns, entry.crc32c)
 }
 
 /// Returns the bytes that make `old` equal to `new`, or `None` if the whole file must be sent.

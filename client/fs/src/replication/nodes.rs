@@ -143,6 +143,40 @@ impl Stream {
         try_join_all(reading).await.map(drop)
     }
 
+    /// Replaces the inodes of these directories by their paths, so that a person finds the entry that was refused.
+    pub(super) async fn with_paths(
+        &self,
+        refusal: Refusal,
+        side: Side,
+        directories: Vec<u64>,
+    ) -> Refusal {
+        let mut what = refusal.get().what.clone();
+        for inode in directories {
+            if let Some(path) = self.path_of(side, inode).await {
+                what = what.replace(&format!("inode {inode}:"), path.trim_end_matches('/'));
+            }
+        }
+        refusal.naming(what)
+    }
+
+    async fn path_of(&self, side: Side, mut inode: u64) -> Option<String> {
+        let (end, mut names, mut seen) = (self.end(side), Vec::new(), BTreeSet::new());
+        while inode != end.top_inode {
+            let copies = self.copies(side, inode).await.ok()?;
+            // Rows of different steps can form a circle.
+            let place = newest(&copies)?
+                .places
+                .first()
+                .filter(|_| seen.insert(inode))?;
+            names.push(place.name.clone());
+            inode = place.parent;
+        }
+        let path = names
+            .iter()
+            .try_rfold(end.top.clone(), |path, name| path.join(name).ok());
+        Some(path?.to_string())
+    }
+
     pub(super) async fn copies(&self, side: Side, inode: u64) -> Result<Copies, Refusal> {
         let remembered = self.rows.remembered.lock().get(&(side, inode)).cloned();
         if let Some(copies) = remembered {

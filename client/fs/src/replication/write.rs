@@ -132,7 +132,7 @@ impl Write {
     }
 
     /// Returns the directories in which it changes an entry.
-    fn directories(&self) -> Vec<u64> {
+    pub(super) fn directories(&self) -> Vec<u64> {
         match &self.action {
             Action::Note => Vec::new(),
             Action::Rename { to } | Action::Link { to } => vec![self.place.parent, to.parent],
@@ -397,7 +397,7 @@ impl Stream {
             side,
             noted,
             position,
-            committed: committed.map_err(|refusal| super::with_side(refusal, side))?,
+            committed: committed.map_err(|refusal| explain_failed(refusal, side))?,
         })
     }
 
@@ -515,5 +515,15 @@ fn options(attr: v1::Attr) -> WriteOptions {
         gid: Some(attr.gid),
         mtime_ns: Some(attr.mtime_ns),
         ..WriteOptions::default()
+    }
+}
+
+/// Explains a failed write to `side`. Lost bytes are those of the file that was read from the other side.
+fn explain_failed(refusal: Refusal, side: Side) -> Refusal {
+    let advice =
+        "Find the file there with dfsctl fsck --unreadable, and write it again or remove it";
+    match refusal.is_data_loss() {
+        true => super::with_side(refusal.advice(advice), side.other()),
+        false => super::with_side(refusal, side),
     }
 }
