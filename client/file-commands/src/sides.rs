@@ -165,8 +165,12 @@ fn differences(pair: &Pair, attributes: bool) -> Vec<String> {
         parts.push(format!("owner {} → {}", owner(left), owner(right)));
     }
     if changes.mtime {
-        let time = |node: &Node| calendar::format_mtime(node.attr.mtime_ns);
-        parts.push(format!("modified {} → {}", time(left), time(right)));
+        let times = [left, right].map(|node| node.attr.mtime_ns);
+        let [from, to] = match times.map(calendar::format_mtime) {
+            [from, to] if from == to => times.map(calendar::format_mtime_ns),
+            seconds => seconds,
+        };
+        parts.push(format!("modified {from} → {to}"));
     }
     parts
 }
