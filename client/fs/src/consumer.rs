@@ -86,10 +86,11 @@ impl Fs {
             let why = "the path of a consumer must begin at the root of the main tree";
             return Err(Refusal::new(Code::Invalid, top.to_string(), why));
         }
+        let after = Box::pin(self.after_promotion(beginning.after)).await;
         let create = v1::CreatePin {
             tree: path.tree,
             path: path.path,
-            lsn: self.lsn_to_pin(beginning.after).await?,
+            lsn: self.lsn_to_pin(after).await?,
             position: beginning.position(),
             options: Some(options),
         };
@@ -100,8 +101,18 @@ impl Fs {
     /// Moves a consumer to any moment that is still kept, also one that has lost changes. A process that has it open
     /// then gets `Conflict`.
     pub async fn seek_consumer(&self, name: &str, to: Beginning) -> Result<Committed, Refusal> {
-        self.seek_pin(&Consumer::id(name), to.after, to.position())
+        let after = Box::pin(self.after_promotion(to.after)).await;
+        self.seek_pin(&Consumer::id(name), after, to.position())
             .await
+    }
+
+    /// Skips the void records after an LSN, which a promoted mirror cannot pin. If that fails, the pin names the cause.
+    async fn after_promotion(&self, after: When) -> When {
+        let When::Lsn(lsn) = after else {
+            return after;
+        };
+        let past = self.past_voids(lsn.saturating_add(1)).await;
+        past.map_or(after, |next| When::Lsn(lsn.max(next - 1)))
     }
 
     /// Opens a consumer, and takes it over with one record: a process that had it open before gets `Conflict`.

@@ -13,7 +13,7 @@ use dfs_wire::v1;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The first format in which they change only because other units have more space.
+/// The first format in which the units of a group change only because other units have more space.
 pub(crate) const BALANCES: u32 = 6;
 /// How often the groups are checked.
 const LOOK_EVERY_US: u64 = 1_000_000;

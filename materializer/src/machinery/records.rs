@@ -33,7 +33,13 @@ pub(super) async fn records_in(
     voids: &[v1::VoidFrame],
 ) -> Result<Fetched, Refusal> {
     let (mut records, mut next, mut bytes) = (Vec::new(), lsns.start, 0);
-    if lsns.is_empty() {
+    // The log of a promoted mirror begins after its void frames (FOLD-Y6).
+    for void in voids {
+        if void.first_lsn <= next {
+            next = lsns.end.min(void.first_lsn + void.records).max(next);
+        }
+    }
+    if next >= lsns.end {
         let end_lsn = next;
         return Ok(Fetched { records, end_lsn });
     }

@@ -173,6 +173,7 @@ impl Dialog {
             format!("the materializer at {address}"),
             why,
         )
+        .advice("Try again. If the cluster was rewound or has lost records, restart this client")
     }
 
     /// Chooses another member after a refusal that the other might not give.

@@ -7,6 +7,7 @@ use dfs_wire::{Refusal, v1};
 
 use crate::entry::Seen;
 use crate::fs::Fs;
+use crate::when::When;
 
 impl Fs {
     /// Returns the void frames in [`from_lsn`, `until_lsn`), as far as they are known. A materializer that does not
@@ -21,5 +22,18 @@ impl Fs {
             _ => None,
         });
         voids.await
+    }
+
+    /// Returns the first LSN after the void frames that begin at `lsn`. A promotion may have left such frames before the
+    /// beginning of its log (FOLD-Y6), and a reader that skips them misses nothing.
+    pub async fn past_voids(&self, lsn: u64) -> Result<u64, Refusal> {
+        let end = self.resolve(When::Head).await?.lsn + 1;
+        let frames = self.voids(lsn, end).await?.value.frames;
+        Ok(frames
+            .iter()
+            .fold(lsn, |lsn, it| match it.first_lsn <= lsn {
+                true => it.first_lsn + it.records,
+                false => lsn,
+            }))
     }
 }

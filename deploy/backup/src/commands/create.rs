@@ -75,7 +75,10 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let made = Box::pin(base::make(&packer, sharing, args.work.work_dir.clone())).await;
     let unpinned = packer.fs.remove_pin(&packer.pin).await;
     let made = args.work.end(made.map_err(Failure::from))?;
-    if let Err(refusal) = unpinned {
+    // A demoted cluster gives up its pins, and the promotion of its mirror removes this one there.
+    if let Err(refusal) = unpinned
+        && refusal.state_cause() != dfs_wire::v1::StateCause::Mirror
+    {
         call.messages.note(&format!(
             "{refusal}\n  do: dfsctl pin delete {}",
             packer.pin

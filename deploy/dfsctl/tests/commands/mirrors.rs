@@ -495,6 +495,8 @@ fn the_files_of_a_trial_promotion_are_deleted_after_the_rewind() {
     for name in ["one", "two", "three", "four"] {
         put(&west, name);
     }
+    let names = (0..100).map(|number| format!("/d{number}"));
+    west.ok(["mkdir".to_owned()].into_iter().chain(names));
     ok(&east, "pin delete mirror/west -y");
     ok(
         &west,
@@ -509,6 +511,29 @@ fn the_files_of_a_trial_promotion_are_deleted_after_the_rewind() {
         (extents(&west.json("status"))[0] <= 4).then_some(())
     });
     assert_has(&west, "first");
+    assert_readers_miss_nothing(&east, &west);
+}
+
+/// Exchanges the roles. The journal of `west` is longer than the log of `east`, so void records fill the gap.
+fn assert_readers_miss_nothing(east: &System, west: &System) {
+    let archive = east.path("archive").display().to_string();
+    ok(east, &format!("backup schedule {archive}"));
+    ok(east, "feed consumer create / late");
+    ok(east, "feed consumer create /elsewhere quiet");
+    put(east, "last");
+    let ended = east.run(["repl", "demote", "east", "-y", "--peer", &address(west)]);
+    let said = &ended.stderr;
+    assert!(
+        said.contains(" consumer/late") && !said.contains("quiet"),
+        "{said}"
+    );
+    let next = lsn(&String::from_utf8_lossy(&ended.stdout)) + 1;
+    let is_archived = ok(east, &format!("replay {archive} /")).contains("last");
+    assert!(is_archived || said.contains("archive/"), "{said}");
+    ok(west, "repl promote west -y");
+    put(west, "next");
+    assert!(ok(west, &format!("feed tail / --from {next}")).contains("/next"));
+    ok(west, &format!("feed consumer seek late --from {next}"));
 }
 
 #[test]

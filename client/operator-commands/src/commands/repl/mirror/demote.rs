@@ -1,11 +1,16 @@
 //! `dfsctl repl demote`: ends the log of a source when its mirror has all of it, and makes the source a mirror.
-use super::{CreateArgs, begin, check_ordinary, history};
+use super::{ASK_EVERY, CreateArgs, begin, check_ordinary, history};
 use crate::status::mirror::{has_damaged_copies, reports};
 use dfs_cli::Exit;
 use dfs_cli::ask;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_fs::Status;
+use dfs_fs::{Address, Fs, Status};
+use dfs_wire::v1::{self, NamedPinKind};
+use std::time::Duration;
+
+/// Archives take two seconds. A longer wait for a consumer that does not run would only prolong the pause of all writers.
+const READERS_WAIT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     let own = call.connections.cluster().await?;
@@ -31,7 +36,8 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     }
     let question = "demote this cluster? Files cannot be changed until its mirror is promoted";
     ask::confirm(question, call.options.yes)?;
-    Box::pin(own.fs.set_safe_mode(true)).await?;
+    let last_lsn = Box::pin(own.fs.set_safe_mode(true)).await?.lsn;
+    let behind = Box::pin(wait_for_readers(call, &own.fs, last_lsn)).await?;
     let has_all = async |lsn: u64| -> Outcome<bool> {
         let (ours, theirs) = (own.fs.digest(None).await?, peer.fs.digest(None).await?);
         Ok((ours.lsn, theirs.lsn, theirs.digest) == (lsn, lsn, ours.digest))
@@ -43,6 +49,14 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     };
     let done = format!("the peer has all records up to lsn {lsn}, and ");
     args.report(call, "MirrorDemoted", lsn, &done)?;
+    if !behind.is_empty() {
+        call.messages.note(&format!(
+            "warning: these have not got the last changes, and cannot get them after the promotion: {}\n  \
+             do: if they need them, go back here with dfsctl repl promote {}, let them catch up, and demote again",
+            behind.join(" "),
+            args.name
+        ));
+    }
     let name = peer.mirror.map(|it| it.name).unwrap_or_default();
     call.messages.note(&format!(
         "neither cluster accepts changes now\n  do: run on the peer: dfsctl repl promote {name}"
@@ -53,6 +67,39 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
         );
     }
     Ok(())
+}
+
+/// Waits for the archives, streams and consumers to pass the changes up to an LSN. Returns those that have not.
+async fn wait_for_readers(call: &Call, fs: &Fs, lsn: u64) -> Outcome<Vec<String>> {
+    let pins = fs.pins(NamedPinKind::Unspecified).await?.value;
+    let pins = pins.into_iter().filter_map(|it| it.pin);
+    let reads = |pin: &v1::NamedPin| {
+        pin.cursor().is_some() && pin.kind() != NamedPinKind::Mirror && !pin.id().is_of_backup()
+    };
+    let waits = pins.filter(reads).map(|pin| async move {
+        let id = pin.id();
+        let waited = call.env.timeout(READERS_WAIT, async {
+            while !Box::pin(has_passed(fs, &id, lsn)).await.is_ok_and(|it| it) {
+                call.env.sleep(ASK_EVERY).await;
+            }
+        });
+        waited.await.err().map(|_| id.to_string())
+    });
+    let behind = futures::future::join_all(waits).await;
+    Ok(behind.into_iter().flatten().collect())
+}
+
+/// A pin stays behind records that change nothing in its path, so its LSN alone does not show this.
+async fn has_passed(fs: &Fs, id: &v1::PinId, lsn: u64) -> Outcome<bool> {
+    let pin = fs.pin(id).await?.value.pin.unwrap_or_default();
+    let top = Address::in_tree(pin.tree, &pin.path)?;
+    let mut feed = fs.feed(&top, pin.lsn + 1).until(lsn);
+    while let Some(events) = feed.next_page().await? {
+        if !events.is_empty() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// This is no reason to refuse, because other copies may be intact, or the source may have lost the same files.

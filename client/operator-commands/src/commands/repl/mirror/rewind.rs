@@ -60,7 +60,10 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         dir.display()
     );
     ask::confirm(&question, call.options.yes)?;
-    let first_lsn = Box::pin(past_voids(&own.fs, fork + 1..seen.trim_lsn)).await?;
+    let first_lsn = match fork + 1 < seen.trim_lsn {
+        true => Box::pin(own.fs.past_voids(fork + 1)).await?,
+        false => fork + 1,
+    };
     let made = DirBuilder::new().mode(0o700).create(dir);
     made.map_err(|e| Failure::local("create", dir, &e))?;
     let lsn = Box::pin(own.fs.set_safe_mode(true)).await?.lsn;
@@ -86,21 +89,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         "exported the records after lsn {fork} and {files} to {}, and ",
         dir.display()
     );
-    args.mirror.report(call, "MirrorRewound", fork, &done)
-}
-
-/// Returns the first LSN after the void frames at the beginning of these trimmed records. A promotion may have left such
-/// frames (FOLD-Y6), and an export without them lacks nothing.
-async fn past_voids(fs: &Fs, trimmed: Range<u64>) -> Outcome<u64> {
-    let mut lsn = trimmed.start;
-    if !trimmed.is_empty() {
-        for frame in fs.voids(lsn, trimmed.end).await?.value.frames {
-            if frame.first_lsn == lsn {
-                lsn += frame.records;
-            }
-        }
-    }
-    Ok(lsn)
+    args.mirror.report(call, "MirrorRewound", fork, &done)?;
+    call.messages.note("running clients still remember the records that were given up\n  do: restart the gateways and mounts of this cluster");
+    Ok(())
 }
 
 /// The records that only this cluster has.
