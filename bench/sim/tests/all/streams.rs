@@ -310,7 +310,7 @@ fn random_changes_of_both_ends_converge() {
 }
 
 /// The tree of both ends, an earlier change of one end, a later change of the other, and the result.
-const CONFLICTS: [[&str; 4]; 17] = [
+const CONFLICTS: [[&str; 4]; 18] = [
     ["", "put f 1", "put f 2", "f=2"],
     [
         "",
@@ -330,6 +330,7 @@ const CONFLICTS: [[&str; 4]; 17] = [
     ["mkdir c", "mv c b, rm b, mkdir c", "mkdir b", "b/= c/="],
     // An entry that only enters the directory undoes no write.
     ["put f 0", "put f 1", "ln f ^f, ln ^f g", "f=1 g=1"],
+    ["put f 0", "put f 1", "mv f ^f, put ^f 0, mv ^f f", "f=1"],
     ["put f 0", "put f 1, append f 2", "mv f ^f, mv ^f f", "f=12"],
     [
         "mkdir d, put d/f 0",
@@ -501,13 +502,13 @@ fn a_file_that_comes_back_does_not_undo_a_change_of_its_mode() {
 }
 
 #[test]
-fn a_name_above_a_quota_stops_the_stream_only_until_its_file_shrinks() {
+fn a_name_above_a_quota_stops_the_stream_only_until_it_is_taken_back() {
     quiet_with(7, |processes, clients| async move {
         processes.until_newest_format().await;
         let sites = sites(&clients, "moved").await;
         let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
         source
-            .run_all("mkdir d/e, put f too-large, put g too-large")
+            .run_all("mkdir d/e, mkdir c, put f too-large, put c/g too-large")
             .await;
         drain(&mut stream, &sites).await;
         let limits = v1::QuotaChange {
@@ -517,14 +518,18 @@ fn a_name_above_a_quota_stops_the_stream_only_until_its_file_shrinks() {
         Box::pin(target.fs.set_quota(&target.at("d"), limits))
             .await
             .unwrap();
-        for (command, path) in [("mv f", "d/e/f"), ("ln g", "d/e/g")] {
-            source.run_all(&format!("{command} {path}")).await;
+        for (command, remedy) in [
+            ("mv f d/e/f", "mv d/e/f f"),
+            ("ln f d/e/g", "rm d/e/g"),
+            ("mv c d/c", "mv d/c c"),
+        ] {
+            source.run_all(command).await;
             let said = Box::pin(stream.advance(100)).await.unwrap_err().to_string();
             assert!(
                 said.contains("/moved-target/") && !said.contains("inode"),
                 "{said}"
             );
-            source.run_all(&format!("put {path} 1")).await;
+            source.run_all(remedy).await;
             Box::pin(stream.reopen()).await.unwrap();
             drain(&mut stream, &sites).await;
         }

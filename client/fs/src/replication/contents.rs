@@ -42,6 +42,16 @@ impl Version {
         }
     }
 
+    /// Compares two versions of one file. The time decides if a checksum is not known.
+    fn has_bytes_of(&self, other: &Version) -> bool {
+        let (own, other) = (&self.entry, &other.entry);
+        let is_same = match own.crc32c == 0 || other.crc32c == 0 {
+            true => own.size == 0 || own.mtime_ns == other.mtime_ns,
+            false => own.crc32c == other.crc32c,
+        };
+        own.size == other.size && is_same
+    }
+
     fn has_access_of(&self, other: &Version) -> bool {
         let place = StreamPlace::default();
         let of = |it: &Version| (it.entry.uid, it.entry.gid, it.access(&place));
@@ -194,37 +204,19 @@ impl Decision<'_> {
         let (sent, set) = (partner.waiting.parts, partner.waiting.in_place);
         if sent == Parts::ALL
             && !change.parts.names
-            && let Some(place) = change.to.as_ref().or(own.row.places.first())
+            && let earlier = self.row(own.side, own.inode()).await?.places
+            && let Some(place) = change.to.as_ref().or(earlier.first())
             && let Some(found) = self.version_at(own, place, change.lsn() - 1).await?
             && let Some(theirs) = self.present_version(partner).await?
         {
             return Ok(Parts {
-                bytes: set.bytes || summary(&theirs.entry) != summary(&found.entry),
+                bytes: set.bytes || !theirs.has_bytes_of(&found),
                 time: set.time || theirs.entry.mtime_ns != found.entry.mtime_ns,
                 access: set.access || !theirs.has_access_of(&found),
                 ..sent
             });
         }
         Ok(sent)
-    }
-
-    /// Sends the bytes of a file that has become shorter ahead of their turn, if a quota has refused its new name.
-    pub(super) async fn shorten(
-        &mut self,
-        own: &Node,
-        partner: &Node,
-    ) -> Result<Option<Write>, Refusal> {
-        let sizes = own.entry.as_ref().zip(partner.entry.as_ref());
-        if !own.later.parts.bytes || sizes.is_none_or(|(own, theirs)| own.size >= theirs.size) {
-            return Ok(None);
-        }
-        let mut later = Change::default();
-        (later.after.lsn, later.parts.bytes) = (own.later.sent_bytes_lsn, true);
-        let write = self.contents(own, partner.clone(), &later).await?;
-        Ok(write.map(|write| Write {
-            completes: false,
-            ..write
-        }))
     }
 
     /// Makes one entry of two that were made under the same name. The one that was changed last keeps its content.
@@ -242,6 +234,7 @@ impl Decision<'_> {
             return Ok(None);
         };
         // So two copies of a tree are not sent again when a stream begins.
+        let summary = |it: &Entry| (it.size, it.mtime_ns, it.crc32c);
         let is_copy = (version.entry.crc32c != 0 || version.entry.size == 0)
             && loser.entry.as_ref().map(summary) == Some(summary(&version.entry));
         let parts = Parts {
@@ -307,10 +300,6 @@ impl Decision<'_> {
             ..Write::at(node, place.clone(), action, node.row.clone())
         }))
     }
-}
-
-fn summary(entry: &Entry) -> (u64, i64, u32) {
-    (entry.size, entry.mtime_ns, entry.crc32c)
 }
 
 /// Returns the bytes that make `old` equal to `new`, or `None` if the whole file must be sent.

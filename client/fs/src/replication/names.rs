@@ -172,11 +172,6 @@ impl<'a> Decision<'a> {
                 write
             }));
         };
-        if self.attempt.sends_present
-            && let Some(write) = Box::pin(self.shorten(own, partner)).await?
-        {
-            return Ok(Some(write));
-        }
         let placing = Placing {
             own: own.clone(),
             place,
