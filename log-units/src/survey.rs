@@ -109,7 +109,7 @@ pub(crate) async fn examine(
                 owners.insert(note.lane, owner);
             }
             Entry::Note(Note::Stamp(stamp) | Note::Copied(_, stamp)) => found.note(stamp),
-            Entry::Note(Note::Witnessed(runs)) => runs.iter().for_each(|run| witness.hear(*run)),
+            Entry::Note(Note::Witnessed(runs)) => runs.iter().for_each(|run| witness.keep(*run)),
             Entry::Frame(frame) => {
                 let header = &frame.header;
                 if let Some(order) = header.order {

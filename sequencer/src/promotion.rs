@@ -32,7 +32,7 @@ pub struct UnitFound {
     pub lanes: Vec<LaneFound>,
     /// The last runs of lanes on other units.
     pub witnessed: Vec<v1::StampedRun>,
-    /// The highest numbers of all stamps.
+    /// The highest numbers of all cuts that it knows. `lsn` is the last LSN that its stamps cover.
     pub newest: v1::Stamp,
     pub log_time_us: u64,
     /// The oldest part of its log was released.

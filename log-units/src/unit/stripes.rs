@@ -42,7 +42,7 @@ pub(crate) struct Stripes {
     own: BTreeMap<u64, Stripe>,
     /// The other units of each stripe, including copied stripes, from the latest message.
     peers: BTreeMap<u64, Vec<Peer>>,
-    /// The runs of closed stripes from the last Base, for LSNs whose cuts the sequencer no longer holds.
+    /// The runs of stripes from the last Base, for LSNs whose cuts the sequencer no longer holds.
     set_aside: BTreeMap<u64, v1::WaitingRuns>,
 }
 

@@ -19,12 +19,17 @@ pub(crate) struct Witness {
 }
 
 impl Witness {
-    pub(crate) fn hear(&mut self, heard: WitnessedRun) {
+    pub(super) fn hear(&mut self, heard: WitnessedRun) {
         if !self.lanes.contains_key(&heard.run.lane) {
             let since_us = heard.log_time_us.saturating_sub(AGE_MAX_US);
             self.lanes
                 .retain(|_, runs| runs.back().is_some_and(|it| it.log_time_us >= since_us));
         }
+        self.keep(heard);
+    }
+
+    /// Forgets no lane. A survey needs that, because the units of a lane may have stopped long before this one.
+    pub(crate) fn keep(&mut self, heard: WitnessedRun) {
         let runs = self.lanes.entry(heard.run.lane).or_default();
         if runs.len() == RUNS_OF_LANE_MAX {
             runs.pop_front();

@@ -1,5 +1,5 @@
 //! Sets aside the runs that only a closed stripe still needs. They are kept in its row, so that they do not delay
-//! other stripes (LOG-U6).
+//! other stripes (LOG-U6). A promotion may also give such a row to an open stripe.
 use crate::order::command::StripeWaits;
 use crate::order::restore_unit::RESTORES_SINCE;
 use crate::order::{Order, Stripe};
@@ -123,7 +123,7 @@ impl Order {
             let end = |run: &v1::StampedRun| run.first_lsn + (run.to_idx - run.from_idx);
             waiting.runs.retain(|run| end(run) > trim_lsn);
             waiting.from_lsn = waiting.from_lsn.max(trim_lsn);
-            if waiting.to_lsn <= trim_lsn {
+            if waiting.to_lsn <= trim_lsn && waiting.runs.is_empty() {
                 row.waiting = None;
             }
         }

@@ -309,6 +309,15 @@ fn each_stripe_is_told_what_it_has_above_its_stamps() {
         .map(|it| (it.stripe, it.from_lsn..it.to_lsn, it.runs.len()))
         .collect();
     assert_eq!(rows, [(1, 11..12, 0), (2, 1..12, 2)]);
+    // A second promotion knows less, and gives these LSNs again.
+    let (mut order, units) = with_idle_stripe(&[6]);
+    order.stripes.insert(1, new.stripes[&1].clone());
+    let found = judge(&order, &units).expect("judged");
+    let second = found.rebuild(&order, &units, DAY_US, MARK).expect("made");
+    assert_eq!(
+        second.stripes[&1].waiting.as_ref().map(|it| it.to_lsn),
+        Some(11)
+    );
     // The stripe has had other records when its runs are set aside again.
     let stripe = new.stripes.get_mut(&2).expect("it is there");
     assert_eq!(stripe.waiting_from(2, 12).from_lsn, 1);

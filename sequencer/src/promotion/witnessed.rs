@@ -34,6 +34,11 @@ impl Findings {
     /// other unit can tell them.
     pub(super) fn set_witnessed_aside(&self, new: &mut Order, units: &[UnitFound]) {
         for (id, stripe) in &mut new.stripes {
+            // An earlier promotion may have described LSNs that are now given again.
+            if let Some(row) = &mut stripe.waiting {
+                row.to_lsn = row.to_lsn.min(self.stamped_end);
+                row.from_lsn = row.from_lsn.min(row.to_lsn);
+            }
             let is_on_it = |lane| new.lanes.get(&lane).is_some_and(|it| it.stripe == *id);
             let holds = |unit: &&UnitFound| unit.lanes.iter().any(|it| is_on_it(it.lane));
             let ends = units.iter().filter(holds).map(|unit| unit.newest.lsn + 1);
