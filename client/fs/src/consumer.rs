@@ -86,33 +86,44 @@ impl Fs {
             let why = "the path of a consumer must begin at the root of the main tree";
             return Err(Refusal::new(Code::Invalid, top.to_string(), why));
         }
-        let after = Box::pin(self.after_promotion(beginning.after)).await;
-        let create = v1::CreatePin {
+        let mut create = v1::CreatePin {
             tree: path.tree,
             path: path.path,
-            lsn: self.lsn_to_pin(after).await?,
+            lsn: self.lsn_to_pin(beginning.after).await?,
             position: beginning.position(),
             options: Some(options),
         };
-        self.change_pin(&Consumer::id(name), Change::Create(create))
-            .await
+        let id = Consumer::id(name);
+        loop {
+            match self.change_pin(&id, Change::Create(create.clone())).await {
+                Err(refusal) => create.lsn = Box::pin(self.skip_voids(create.lsn, refusal)).await?,
+                created => return created,
+            }
+        }
     }
 
     /// Moves a consumer to any moment that is still kept, also one that has lost changes. A process that has it open
     /// then gets `Conflict`.
     pub async fn seek_consumer(&self, name: &str, to: Beginning) -> Result<Committed, Refusal> {
-        let after = Box::pin(self.after_promotion(to.after)).await;
-        self.seek_pin(&Consumer::id(name), after, to.position())
-            .await
+        let (id, mut after) = (Consumer::id(name), to.after);
+        loop {
+            match (self.seek_pin(&id, after, to.position()).await, after) {
+                (Err(refusal), When::Lsn(lsn)) => {
+                    after = When::Lsn(Box::pin(self.skip_voids(lsn, refusal)).await?)
+                }
+                (moved, _) => return moved,
+            }
+        }
     }
 
-    /// Skips the void records after an LSN, which a promoted mirror cannot pin. If that fails, the pin names the cause.
-    async fn after_promotion(&self, after: When) -> When {
-        let When::Lsn(lsn) = after else {
-            return after;
-        };
-        let past = self.past_voids(lsn.saturating_add(1)).await;
-        past.map_or(after, |next| When::Lsn(lsn.max(next - 1)))
+    /// Returns the last void record after an LSN that is too old for a pin, or else the refusal. A promoted mirror can
+    /// pin only that one.
+    async fn skip_voids(&self, lsn: u64, refusal: Refusal) -> Result<u64, Refusal> {
+        if refusal.code() != Code::Trimmed {
+            return Err(refusal);
+        }
+        let last = self.past_voids(lsn + 1).await? - 1;
+        if last > lsn { Ok(last) } else { Err(refusal) }
     }
 
     /// Opens a consumer, and takes it over with one record: a process that had it open before gets `Conflict`.

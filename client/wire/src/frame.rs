@@ -127,6 +127,14 @@ pub struct FrameDraft {
     pub records: Vec<Bytes>,
 }
 
+/// Returns the first LSN from this one on that is in none of these void frames, which are in order.
+pub fn past_voids(lsn: u64, voids: &[crate::v1::VoidFrame]) -> u64 {
+    voids.iter().fold(lsn, |lsn, it| match it.first_lsn <= lsn {
+        true => lsn.max(it.first_lsn + it.records),
+        false => lsn,
+    })
+}
+
 /// The chain of an empty lane.
 pub fn first_chain(
     cluster_id: &[u8],

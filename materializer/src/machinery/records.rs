@@ -2,6 +2,7 @@
 use std::ops::Range;
 
 use dfs_log::Event;
+use dfs_wire::frame::past_voids;
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
 
@@ -26,19 +27,15 @@ pub(super) async fn record_at(hub: &RoleHub, lsn: u64) -> Result<v1::Record, Ref
     Ok(fetched.records.pop().ok_or_else(missing)?.record)
 }
 
-/// Reads at least one frame of a range that is not empty. `voids` has all void frames of the range.
+/// Passes at least one frame of a range that is not empty. `voids` has all void frames of the range.
 pub(super) async fn records_in(
     hub: &RoleHub,
     lsns: Range<u64>,
     voids: &[v1::VoidFrame],
 ) -> Result<Fetched, Refusal> {
-    let (mut records, mut next, mut bytes) = (Vec::new(), lsns.start, 0);
     // The log of a promoted mirror begins after its void frames (FOLD-Y6).
-    for void in voids {
-        if void.first_lsn <= next {
-            next = lsns.end.min(void.first_lsn + void.records).max(next);
-        }
-    }
+    let first = past_voids(lsns.start, voids).min(lsns.end).max(lsns.start);
+    let (mut records, mut next, mut bytes) = (Vec::new(), first, 0);
     if next >= lsns.end {
         let end_lsn = next;
         return Ok(Fetched { records, end_lsn });

@@ -26,14 +26,14 @@ impl Fs {
 
     /// Returns the first LSN after the void frames that begin at `lsn`. A promotion may have left such frames before the
     /// beginning of its log (FOLD-Y6), and a reader that skips them misses nothing.
-    pub async fn past_voids(&self, lsn: u64) -> Result<u64, Refusal> {
+    pub async fn past_voids(&self, mut lsn: u64) -> Result<u64, Refusal> {
         let end = self.resolve(When::Head).await?.lsn + 1;
-        let frames = self.voids(lsn, end).await?.value.frames;
-        Ok(frames
-            .iter()
-            .fold(lsn, |lsn, it| match it.first_lsn <= lsn {
-                true => it.first_lsn + it.records,
-                false => lsn,
-            }))
+        loop {
+            let known = self.voids(lsn, end).await?.value;
+            match dfs_wire::frame::past_voids(lsn, &known.frames) {
+                next if next > lsn => lsn = next,
+                _ => return Ok(lsn),
+            }
+        }
     }
 }
