@@ -23,7 +23,7 @@ use bytes::Bytes;
 use dfs_env::{Env, Tasks};
 use dfs_rpc::roles::Connector;
 use dfs_wire::v1::history_change::Change;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Code, Refusal, format, v1};
 use futures::future::BoxFuture;
 use prost::Message;
 
@@ -180,8 +180,13 @@ impl Restore {
     ) -> Result<Prepared, Refusal> {
         let (state, lineage) = (self.state.clone(), self.lineage.clone());
         let (cluster_id, units) = (target.cluster_id.clone(), target.units.clone());
+        let in_force = target.format;
         let prepared = target.env.blocking(move || {
             let origin = origin_of(&state)?;
+            // A mirror has the state already, and its source may be lost. The sequencer refuses earlier formats itself.
+            if in_place.is_none() && in_force >= format::LINEAGE {
+                format::import("the state", state.format()?, "the new cluster", in_force)?;
+            }
             let lineage = lineage_of(&state, &origin, &lineage)?;
             let census = Census::of(state.snapshot()).map_err(store_failed)?;
             let (read, in_place) = (state.snapshot(), in_place.as_ref());
@@ -198,8 +203,7 @@ impl Restore {
 }
 
 fn origin_of(state: &State) -> Result<v1::RestoreOrigin, Refusal> {
-    let format = crate::state::format(state.snapshot()).map_err(store_failed)?;
-    dfs_wire::format::understand("the state", format)?;
+    format::understand("the state", state.format()?)?;
     let stamp = state.stamp();
     Ok(v1::RestoreOrigin {
         cluster_id: state.cluster_id()?,

@@ -412,15 +412,7 @@ fn unopened(e: &std::io::Error, config: &SequencerConfig) -> Refusal {
             "Keep this directory; start the sequencer with another, empty one and `join = true`, \
              then run `dfsctl node add` with its address",
         ),
-        _ if dfs_env::is_full(e) => (Code::NoSpace, "Free some space and start again"),
-        std::io::ErrorKind::Unsupported => (
-            Code::Mismatch,
-            "Start the build that the other processes of the cluster run",
-        ),
-        _ => (
-            Code::State,
-            "Look at the directory named in the configuration and start again",
-        ),
+        _ => crate::seating::advise(e),
     };
     let advice = KeyError::behind(e).map_or(advice, KeyError::advice);
     Refusal::new(code, "the sequencer's journal", e.to_string()).advice(advice)

@@ -73,7 +73,21 @@ impl Seating {
 }
 
 fn unusable(e: &io::Error) -> Refusal {
-    let what = "the sequencer's directory";
-    Refusal::new(Code::State, what, e.to_string())
-        .advice("Look at the directory named in the configuration and start again")
+    let (code, advice) = advise(e);
+    Refusal::new(code, "the sequencer's directory", e.to_string()).advice(advice)
+}
+
+/// Returns the code and the advice for a directory that cannot be opened.
+pub(crate) fn advise(e: &io::Error) -> (Code, &'static str) {
+    match e.kind() {
+        _ if dfs_env::is_full(e) => (Code::NoSpace, "Free some space and start again"),
+        io::ErrorKind::Unsupported => (
+            Code::Mismatch,
+            "Start the build that the other processes of the cluster run",
+        ),
+        _ => (
+            Code::State,
+            "Look at the directory named in the configuration and start again",
+        ),
+    }
 }

@@ -133,6 +133,21 @@ pub fn understand(what: impl Into<String>, in_force: u32) -> Result<(), Refusal>
         .advice("Start the build that the other processes of the cluster run"))
 }
 
+/// Refuses to bring data of this format into a cluster that may still run builds which do not understand it.
+///
+/// # Errors
+/// [`Code::Mismatch`], until `cluster` has switched the format on.
+pub fn import(what: &str, format: u32, cluster: &str, in_force: u32) -> Result<(), Refusal> {
+    if format <= in_force.max(FIRST_FORMAT) {
+        return Ok(());
+    }
+    let why = format!("it uses data format {format}, and {cluster} only {in_force}");
+    let advice = format!(
+        "Upgrade all processes of {cluster}; dfsctl status there names those that are left"
+    );
+    Err(Refusal::new(Code::Mismatch, what, why).advice(advice))
+}
+
 /// `PeerHead.to` has the voter in this many low bits, and the format that the voter must understand above them.
 const VOTER_BITS: u32 = 32;
 
@@ -160,6 +175,12 @@ mod tests {
         assert_eq!(addressed_voter(3), (3, 0));
         assert_ne!(address_voter(3, 2), 3);
         assert_eq!(addressed_voter(address_voter(3, 2)), (3, 2));
+    }
+
+    #[test]
+    fn a_cluster_imports_no_format_above_its_own() {
+        let fits = |format, in_force| import("the source", format, "the mirror", in_force).is_ok();
+        assert!(fits(1, 0) && fits(14, 14) && fits(14, 15) && !fits(15, 14));
     }
 
     #[test]

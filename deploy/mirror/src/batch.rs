@@ -20,6 +20,8 @@ const EXTENTS_MAX: usize = 4096;
 pub(crate) struct Draft {
     mirrored: Mirrored,
     units: Vec<v1::UnitRef>,
+    /// The data format that the mirror has switched on.
+    format: u32,
     /// The groups that its frames open.
     opened: BTreeMap<u64, v1::Group>,
     /// The extents in `lacking`, with their groups.
@@ -43,6 +45,7 @@ impl Draft {
     pub(crate) fn of(
         mirrored: Mirrored,
         units: Vec<v1::UnitRef>,
+        format: u32,
         frames: &mut VecDeque<FrameAt>,
         extent_bytes_max: u64,
     ) -> Result<Box<Draft>, Refusal> {
@@ -50,6 +53,7 @@ impl Draft {
             placement: mirrored.placement.clone(),
             mirrored,
             units,
+            format,
             opened: BTreeMap::new(),
             named: BTreeSet::new(),
             lacking_bytes: 0,
@@ -83,8 +87,10 @@ impl Draft {
     fn push(&mut self, at: FrameAt, kinds: Vec<Kind>) -> Result<(), Refusal> {
         for kind in kinds {
             match kind {
-                // The journal must take nothing that this build cannot fold.
-                Kind::FormatRaised(raised) => format::understand("the source", raised.format)?,
+                // The journal must take nothing that another process of the mirror cannot fold.
+                Kind::FormatRaised(raised) => {
+                    format::import("the source", raised.format, "the mirror", self.format)?
+                }
                 Kind::GroupOpened(opened) => {
                     self.opened.extend(opened.group.map(|it| (it.group, it)));
                 }

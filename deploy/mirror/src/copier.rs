@@ -414,7 +414,13 @@ impl Copier {
             0 => EXTENT_BYTES_MAX,
             limit => limit.min(EXTENT_BYTES_MAX),
         };
-        let drafting = move || (Draft::of(mirrored, units, &mut frames, bytes_max), frames);
+        let format = self.hub.members().format;
+        let drafting = move || {
+            (
+                Draft::of(mirrored, units, format, &mut frames, bytes_max),
+                frames,
+            )
+        };
         let (draft, mut rest) = self.hub.env.blocking(drafting).await;
         rest.append(&mut self.frames);
         self.frames = rest;

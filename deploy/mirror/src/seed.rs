@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use dfs_fs::{Address, When};
 use dfs_materializer::replay::{NeededExtents, Replay, State, stored_snapshot};
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Code, Refusal, format, v1};
 
 use crate::base::Writing;
 use crate::hub::{Hub, Job, Mirrored, changed};
@@ -90,7 +90,13 @@ async fn fetch_state(hub: &Arc<Hub>, source: &Arc<Source>) -> Result<State, Refu
         let why = "it has another digest than the source has registered";
         return Err(Refusal::new(Code::Corrupt, "the snapshot", why));
     }
-    hub.env.blocking(move || replay.state()).await
+    let in_force = hub.members().format;
+    let checking = hub.env.blocking(move || {
+        let state = replay.state()?;
+        format::import("the source", state.format()?, "the mirror", in_force)?;
+        Ok(state)
+    });
+    checking.await
 }
 
 /// Compares the extents of a state with the copies on the units.

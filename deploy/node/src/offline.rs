@@ -392,6 +392,10 @@ fn unreadable_unit(dir: &Path, error: &RecoverError) -> Refusal {
     {
         return locked(what, key);
     }
+    if error.is_of_newer_build() {
+        return Refusal::new(Code::Mismatch, what, error.to_string())
+            .advice("Use the build that the cluster ran last");
+    }
     Refusal::new(Code::Corrupt, what, error.to_string())
         .advice("Omit this directory: the command then names the data that only it has")
 }

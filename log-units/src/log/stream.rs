@@ -26,6 +26,12 @@ pub enum RecoverError {
     Entry(Position, EntryError),
 }
 
+impl RecoverError {
+    pub fn is_of_newer_build(&self) -> bool {
+        matches!(self, RecoverError::Entry(_, EntryError::Unknown(_)))
+    }
+}
+
 /// A missing key is always [`RecoverError::Read`], so that callers find it in one place, and never take it for damage.
 impl From<OpenError> for RecoverError {
     fn from(error: OpenError) -> RecoverError {

@@ -36,6 +36,11 @@ impl State {
         Ok(cluster.ok_or_else(empty)?.cluster_id)
     }
 
+    /// Returns its data format.
+    pub fn format(&self) -> Result<u32, Refusal> {
+        state::format(self.snapshot()).map_err(store_failed)
+    }
+
     /// Returns its mode of security.
     pub fn security(&self) -> Result<v1::Security, Refusal> {
         Ok(self.access()?.security())

@@ -28,6 +28,8 @@ pub(super) struct Target {
     pub(super) env: Env,
     pub(super) connector: Arc<dyn Connector>,
     pub(super) cluster_id: Bytes,
+    /// The data format that it has switched on.
+    pub(super) format: u32,
     /// Its Active units that are live. There is at least one.
     pub(super) units: Vec<v1::UnitRef>,
 }
@@ -42,6 +44,7 @@ impl Target {
             env,
             connector,
             cluster_id: Bytes::new(),
+            format: 0,
             units: Vec::new(),
         };
         let deadline = target.deadline();
@@ -52,7 +55,7 @@ impl Target {
                 .and_then(|it| with_live_units(it, needed))
             {
                 Ok(found) => {
-                    (target.cluster_id, target.units) = found;
+                    (target.cluster_id, target.format, target.units) = found;
                     return Ok(target);
                 }
                 Err(refusal) => target.pause(refusal, deadline).await?,
@@ -134,12 +137,14 @@ impl Target {
     }
 }
 
-/// Returns the id of the cluster and its Active units.
+/// Returns the id of the cluster, its format and its Active units.
 fn with_live_units(
     status: v1::SequencerStatusAnswer,
     needed: Units,
-) -> Result<(Bytes, Vec<v1::UnitRef>), Refusal> {
-    let mut units = status.members.unwrap_or_default().units;
+) -> Result<(Bytes, u32, Vec<v1::UnitRef>), Refusal> {
+    let v1::Members {
+        mut units, format, ..
+    } = status.members.unwrap_or_default();
     units.retain(|unit| unit.state() == v1::UnitState::Active);
     units.retain(|unit| needed == Units::All || unit.live);
     let away = units
@@ -148,7 +153,7 @@ fn with_live_units(
     let why = match away {
         Some(unit) => format!("unit/{} at {} does not answer", unit.unit_id, unit.address),
         None if units.is_empty() => "it has no log units".to_owned(),
-        None => return Ok((status.cluster_id, units)),
+        None => return Ok((status.cluster_id, format, units)),
     };
     let refusal = Refusal::new(Code::Unavailable, "cannot restore into this cluster", why);
     Err(refusal.advice("Start all its log units, and run this again"))

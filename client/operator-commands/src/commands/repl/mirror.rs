@@ -19,7 +19,7 @@ use dfs_rpc::connector::NodeConnector;
 use dfs_rpc::roles::Connector;
 use dfs_wire::v1::NamedPinKind;
 use dfs_wire::v1::history_change::Change;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Code, Refusal, format, v1};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,6 +50,7 @@ fn mirror_name(name: &str) -> Result<String, String> {
 /// The other cluster.
 struct Peer {
     fs: Fs,
+    connector: Arc<NodeConnector>,
     lineage: v1::LogLineage,
     /// Present if it is a mirror.
     mirror: Option<v1::Mirror>,
@@ -66,6 +67,7 @@ impl Peer {
                 lineage: fs.lineage().await?,
                 mirror: history(call, &connector).await?.mirror.map(|it| *it),
                 fs,
+                connector,
             })
         };
         Box::pin(opening).await.map_err(|refusal| {
@@ -234,7 +236,7 @@ fn never_quiet() -> Failure {
 }
 
 /// Refuses a peer that cannot be the source of a new mirror.
-async fn check_source(args: &CreateArgs, peer: &Peer) -> Outcome {
+async fn check_source(args: &CreateArgs, own: &Cluster, peer: &Peer) -> Outcome {
     let what = format!("cannot mirror {}", args.peers());
     if peer.mirror.is_some() {
         let advice = "Name its source instead, or promote it first";
@@ -245,6 +247,7 @@ async fn check_source(args: &CreateArgs, peer: &Peer) -> Outcome {
             advice,
         ));
     }
+    check_formats(&what, &peer.connector, &own.connector).await?;
     let pin = v1::PinId::of_mirror(&args.name);
     let (trial, root) = (peer.fs.with_dry_run(true), Address::default());
     let creating = trial.create_pin(&pin, &root, When::Head, v1::PinOptions::default());
@@ -277,9 +280,24 @@ async fn check_source(args: &CreateArgs, peer: &Peer) -> Outcome {
     }
 }
 
+/// Refuses a mirror with an older data format than its source. One of format 14 would follow, but could not be promoted.
+async fn check_formats(what: &str, source: &NodeConnector, mirror: &NodeConnector) -> Outcome {
+    let (theirs, own) = (format_of(source).await?, format_of(mirror).await?);
+    // The sequencer refuses earlier formats itself.
+    if own >= format::MIRRORS {
+        format::import(what, theirs, "the mirror", own)?;
+    }
+    Ok(())
+}
+
+async fn format_of(cluster: &NodeConnector) -> Result<u32, Refusal> {
+    let status = cluster.sequencer().await?.status().await?;
+    Ok(status.members.map_or(0, |it| it.format))
+}
+
 fn predates_mirrors(materializer: &v1::MaterializerStatusAnswer) -> bool {
     let formats = materializer.formats.as_ref();
-    formats.is_some_and(|it| it.understood < dfs_wire::format::MIRRORS)
+    formats.is_some_and(|it| it.understood < format::MIRRORS)
 }
 
 /// Refuses early what the copier would refuse: afterwards the security of this cluster cannot be changed.
@@ -313,7 +331,7 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
         return args.report(call, "MirrorChanged", 0, "");
     }
     let last_lsn = seen.next_lsn.saturating_sub(1);
-    Box::pin(check_source(&args, &peer)).await?;
+    Box::pin(check_source(&args, &own, &peer)).await?;
     Box::pin(check_security(&own, &peer, last_lsn)).await?;
     let had_files = Box::pin(check_empty(&own, last_lsn)).await?;
     if !call.options.dry_run {

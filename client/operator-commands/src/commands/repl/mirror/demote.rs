@@ -1,5 +1,5 @@
 //! `dfsctl repl demote`: ends the log of a source when its mirror has all of it, and makes the source a mirror.
-use super::{ASK_EVERY, CreateArgs, begin, check_ordinary, history};
+use super::{ASK_EVERY, CreateArgs, begin, check_formats, check_ordinary, history};
 use crate::status::mirror::{has_damaged_copies, reports};
 use dfs_cli::Exit;
 use dfs_cli::ask;
@@ -24,6 +24,7 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
             "Name its mirror with --peer. If that was promoted already, use dfsctl repl rewind";
         return Err(Failure::new(Exit::State, what, why, advice));
     }
+    Box::pin(check_formats(what, &own.connector, &peer.connector)).await?;
     // This also shows that the mirror has a whole state, before any client is refused.
     let has_lsn = peer.fs.digest(None).await?.lsn;
     if knows_damage(&Box::pin(peer.fs.status()).await?) {
@@ -36,8 +37,9 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     }
     let question = "demote this cluster? Files cannot be changed until its mirror is promoted";
     ask::confirm(question, call.options.yes)?;
+    let pins = own.fs.pins(NamedPinKind::Unspecified).await?.value;
     let last_lsn = Box::pin(own.fs.set_safe_mode(true)).await?.lsn;
-    let behind = Box::pin(wait_for_readers(call, &own.fs, last_lsn)).await?;
+    let behind = Box::pin(wait_for_readers(call, &own.fs, pins, last_lsn)).await;
     let has_all = async |lsn: u64| -> Outcome<bool> {
         let (ours, theirs) = (own.fs.digest(None).await?, peer.fs.digest(None).await?);
         Ok((ours.lsn, theirs.lsn, theirs.digest) == (lsn, lsn, ours.digest))
@@ -51,8 +53,9 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     args.report(call, "MirrorDemoted", lsn, &done)?;
     if !behind.is_empty() {
         call.messages.note(&format!(
-            "warning: these have not got the last changes, and cannot get them after the promotion: {}\n  \
-             do: if they need them, go back here with dfsctl repl promote {}, let them catch up, and demote again",
+            "warning: these may lack the last changes, and cannot get them after the promotion: {}\n  \
+             do: if they need them, go back here with dfsctl repl promote {}, let them catch up, and demote again; \
+             the cluster stays in safe mode until dfsctl safemode leave",
             behind.join(" "),
             args.name
         ));
@@ -69,9 +72,8 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     Ok(())
 }
 
-/// Waits for the archives, streams and consumers to pass the changes up to an LSN. Returns those that have not.
-async fn wait_for_readers(call: &Call, fs: &Fs, lsn: u64) -> Outcome<Vec<String>> {
-    let pins = fs.pins(NamedPinKind::Unspecified).await?.value;
+/// Waits for the archives, streams and consumers to pass the changes up to an LSN. Returns those that may not have.
+async fn wait_for_readers(call: &Call, fs: &Fs, pins: Vec<v1::PinReport>, lsn: u64) -> Vec<String> {
     let pins = pins.into_iter().filter_map(|it| it.pin);
     let reads = |pin: &v1::NamedPin| {
         pin.cursor().is_some() && pin.kind() != NamedPinKind::Mirror && !pin.id().is_of_backup()
@@ -86,7 +88,7 @@ async fn wait_for_readers(call: &Call, fs: &Fs, lsn: u64) -> Outcome<Vec<String>
         waited.await.err().map(|_| id.to_string())
     });
     let behind = futures::future::join_all(waits).await;
-    Ok(behind.into_iter().flatten().collect())
+    behind.into_iter().flatten().collect()
 }
 
 /// A pin stays behind records that change nothing in its path, so its LSN alone does not show this.

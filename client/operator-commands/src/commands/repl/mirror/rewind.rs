@@ -36,7 +36,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let seen = history(call, &own.connector).await?;
     check_ordinary(&seen)?;
     let (mirror, peer) = Box::pin(args.mirror.resolve(call, &own)).await?;
-    Box::pin(check_source(&args.mirror, &peer)).await?;
+    Box::pin(check_source(&args.mirror, &own, &peer)).await?;
     let last_lsn = seen.next_lsn.saturating_sub(1);
     Box::pin(check_security(&own, &peer, last_lsn)).await?;
     let fork = own.fs.lineage().await?.common_until(&peer.lineage);
