@@ -109,7 +109,7 @@ impl Fs {
         loop {
             match (self.seek_pin(&id, after, to.position()).await, after) {
                 (Err(refusal), When::Lsn(lsn)) => {
-                    after = When::Lsn(Box::pin(self.skip_voids(lsn, refusal)).await?)
+                    after = When::Lsn(Box::pin(self.skip_voids(lsn, refusal)).await?);
                 }
                 (moved, _) => return moved,
             }

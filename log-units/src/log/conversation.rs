@@ -126,7 +126,8 @@ impl Conversation {
         // Set it before the warning, so that `/readyz` already has the reason when the warning appears.
         self.ledger.set_refused(Some(refused.clone()));
         if is_new {
-            tracing::warn!(unit_id, %refused, "the sequencer refuses this unit, so the unit accepts no extents");
+            let advice = &refused.get().advice;
+            tracing::warn!(unit_id, %refused, advice, "the sequencer refuses this unit, so the unit accepts no extents");
         }
         true
     }

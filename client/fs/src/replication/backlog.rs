@@ -268,7 +268,7 @@ impl Last {
 pub(super) struct Waiting {
     /// The parts that will be sent.
     pub(super) parts: Parts,
-    /// Those that were set. The others are sent only because the entry has entered the directory.
+    /// The parts that somebody has set. The others are sent only because the entry has entered the directory.
     pub(super) in_place: Parts,
     /// The time of the last change that will be sent.
     pub(super) latest_us: Option<u64>,

@@ -174,7 +174,8 @@ fn not_taken(unit: &v1::UnitRef, answer: &v1::UnitStatusAnswer) -> Problem {
     let (id, address, refused) = (unit.unit_id, &unit.address, &answer.refused);
     let what = format!("the sequencer refuses unit {id}, whose process runs: {refused}");
     let act = format!(
-        "wait for ten seconds; if the problem remains, start the process at {address} with the directory of unit {id}"
+        "wait for ten seconds; if the problem remains, start the process at {address} with the directory of unit {id}; \
+         if it has that already, its log says what to do"
     );
     Problem::of(what).act(act)
 }

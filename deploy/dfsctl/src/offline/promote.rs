@@ -41,8 +41,17 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         false => (found.promote(&args.to, &args.give_up).await, "created"),
     };
     let (lanes, from_lsn) = (found.findings.tail.len(), found.findings.stamped_end);
+    let left_out = found.findings.missing.difference(&found.findings.needed);
+    let left_out: Vec<String> = left_out.map(|unit| found.described(*unit)).collect();
     found.close().await;
     let promoted = promoted?;
+    if !left_out.is_empty() {
+        call.messages.note(&format!(
+            "warning: these units were not given, and may be refused when they return: {}\n  \
+             do: if their directories exist, start nothing: move the new directory aside, and run this again with them",
+            left_out.join(", ")
+        ));
+    }
     if lanes > 0 {
         call.messages.note(&format!(
             "the records from LSN {from_lsn} on get a later time, so mirrors, streams and consumers that have read them stop"

@@ -276,6 +276,12 @@ fn units_that_may_have_the_rest_are_named() {
     for name in &names[1..] {
         assert!(output.contains(&format!("--give-up {name}")), "{output}");
     }
+    let dry = ["one", "three", "--dry-run"];
+    let said = host
+        .system
+        .run(promote.iter().chain(&dry).chain(&to))
+        .stderr;
+    assert!(said.contains(&format!("return: {}", names[1])), "{said}");
     let output = host
         .system
         .ok(promote.iter().chain(&["one", "three"]).chain(&to));
