@@ -54,7 +54,7 @@ pub fn format_mtime(mtime_ns: i64) -> String {
 /// Does the same with all nine digits, because times are stored in ns.
 pub fn format_mtime_ns(mtime_ns: i64) -> String {
     let since = SignedDuration::from_nanos(mtime_ns);
-    formatted(since, "%Y-%m-%d %H:%M:%S.%9f UTC")
+    formatted(since, "%Y-%m-%d %H:%M:%S.%9f")
 }
 
 fn formatted(since: SignedDuration, form: &str) -> String {
@@ -117,8 +117,8 @@ mod tests {
             "0000-01-01T00:00:00Z"
         );
         assert_eq!(format_mtime(i64::MAX), "2262-04-11 23:47:16");
-        assert_eq!(format_mtime_ns(-1), "1969-12-31 23:59:59.999999999 UTC");
-        assert_eq!(format_mtime_ns(0), "1970-01-01 00:00:00.000000000 UTC");
+        assert_eq!(format_mtime_ns(-1), "1969-12-31 23:59:59.999999999");
+        assert_eq!(format_mtime_ns(0), "1970-01-01 00:00:00.000000000");
         let _ = (format(u64::MAX), format_signed(i64::MIN));
     }
 
