@@ -117,7 +117,7 @@ impl Rounds {
         let mut round = self.turned_away.take().unwrap_or_default();
         let again = !round.frames.is_empty() || !round.notes.is_empty();
         if !again {
-            round.notes = self.take_notes(now, !staged.is_empty(), stopping);
+            round.notes = self.take_notes(now, staged.len(), stopping);
             self.stage(&mut round, staged)
                 .map_err(|e| format!("write the log: {e}"))?;
         }
@@ -188,15 +188,15 @@ impl Rounds {
         }))
     }
 
-    fn take_notes(&mut self, now: Instant, has_frames: bool, stopping: bool) -> Vec<Note> {
+    fn take_notes(&mut self, now: Instant, frames: usize, stopping: bool) -> Vec<Note> {
         let mut state = self.ledger.state.lock();
         let waiting = state.notes_waiting();
-        if waiting == 0 && !has_frames {
+        if waiting == 0 && frames == 0 {
             self.notes_since = None;
             return Vec::new();
         }
         let since = *self.notes_since.get_or_insert(now);
-        if !has_frames && !stopping && waiting <= NOTES_MAX && now < since + STAMP_IDLE {
+        if frames == 0 && !stopping && waiting <= NOTES_MAX && now < since + STAMP_IDLE {
             return Vec::new();
         }
         self.notes_since = None;
