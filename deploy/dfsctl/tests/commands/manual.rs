@@ -261,7 +261,10 @@ impl Shell {
                 assert!(is_told, "{command}: exit code {code}, and not a word");
                 return printed;
             }
-            printed.push(self.as_on_the_page(line.trim_end_matches('\n')));
+            // On a busy machine, any command may say what it waits for.
+            if !line.starts_with("waiting: ") {
+                printed.push(self.as_on_the_page(line.trim_end_matches('\n')));
+            }
         }
     }
 
