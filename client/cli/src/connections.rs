@@ -10,7 +10,7 @@ use crate::consistency::Consistency;
 use crate::failure::{Failure, Outcome};
 use crate::options::GlobalOptions;
 use crate::owner::user_name;
-use cause::{Diagnose, Stop};
+use cause::{Diagnose, LastLook, Stop};
 use dfs_env::given::text_variable;
 use dfs_env::{Env, hex};
 use dfs_fs::FsConfig;
@@ -21,6 +21,7 @@ use remote::Cluster;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
 /// The clusters that a command uses.
 pub struct Connections {
@@ -46,6 +47,7 @@ struct Open {
     clusters: tokio::sync::Mutex<BTreeMap<Option<String>, Cluster>>,
     /// The connections to them, one for each profile. They are kept here after the cluster was closed.
     connectors: Mutex<Vec<Arc<NodeConnector>>>,
+    last_look: LastLook,
 }
 
 impl Connections {
@@ -273,6 +275,16 @@ impl Connections {
 
     /// Asks the clusters that have answered for a problem that stops them.
     pub async fn stop(&self) -> Option<Stop> {
+        self.recent_stop(Duration::ZERO).await
+    }
+
+    /// Does the same, and accepts an answer of this age.
+    pub(crate) async fn recent_stop(&self, age: Duration) -> Option<Stop> {
+        let last = &self.open.last_look;
+        last.or_look(&self.env, age, self.look()).await
+    }
+
+    async fn look(&self) -> Option<Stop> {
         for connector in self.connectors() {
             let stop = (self.diagnose)(&self.env, &connector).await;
             if stop.is_some() {

@@ -36,7 +36,7 @@ impl Messages {
             request_id: request_id.to_owned(),
             is_json: options.format().is_json(),
             is_quiet: options.quiet,
-            verb: Mutex::new("do"),
+            verb: Mutex::new("use"),
             heading: Mutex::default(),
             without_moment: Mutex::default(),
             id_printed: AtomicBool::new(false),

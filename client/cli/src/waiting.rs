@@ -30,7 +30,7 @@ async fn watch(call: &Call, reports_problems: bool) -> Infallible {
             None if reports_problems => None,
             // A cluster that nothing stops may still refuse this command for a while. Else the command is busy, and there is
             // no message.
-            None => match Box::pin(call.connections.stop()).await {
+            None => match Box::pin(call.connections.recent_stop(WONDERS_AFTER)).await {
                 Some(stop) => Some(stop.what),
                 None => call.connections.held_up(),
             },

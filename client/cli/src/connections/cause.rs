@@ -6,6 +6,8 @@ use dfs_env::Env;
 use dfs_rpc::connector::NodeConnector;
 use futures::future::LocalBoxFuture;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// A problem that keeps a cluster from serving.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +21,28 @@ pub struct Stop {
 ///
 /// Each [`crate::Call`] gets such a function, because only the operator commands know how to judge a cluster.
 pub type Diagnose = for<'a> fn(&'a Env, &'a Arc<NodeConnector>) -> LocalBoxFuture<'a, Option<Stop>>;
+
+/// The beginning and the result of the last diagnosis. The lines of a batch share it: each diagnosis calls all members, and
+/// one for each waiting line would keep an overloaded cluster from recovering.
+#[derive(Default)]
+pub(super) struct LastLook(tokio::sync::Mutex<Option<(Instant, Option<Stop>)>>);
+
+impl LastLook {
+    /// Returns a result that was at most so old at the call. Only one `look` runs at a time.
+    pub(super) async fn or_look(
+        &self,
+        env: &Env,
+        age: Duration,
+        look: impl Future<Output = Option<Stop>>,
+    ) -> Option<Stop> {
+        let asked = env.now();
+        let mut last = self.0.lock().await;
+        if let Some((_, stop)) = last.as_ref().filter(|(began, _)| *began + age >= asked) {
+            return stop.clone();
+        }
+        last.insert((env.now(), look.await)).1.clone()
+    }
+}
 
 /// Returns true if a problem of the cluster can be the reason for this failure.
 pub(crate) fn is_of_cluster(failure: &Failure) -> bool {
@@ -42,5 +66,29 @@ pub fn explained(failure: Failure, stops: Option<&Stop>) -> Failure {
         why,
         advice,
         ..failure
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn lines_that_wait_together_share_a_diagnosis() {
+        let (env, last) = (Env::real(), LastLook::default());
+        let looks = std::cell::Cell::new(0);
+        let ask = |age| {
+            last.or_look(&env, age, async {
+                looks.set(looks.get() + 1);
+                tokio::task::yield_now().await;
+                None
+            })
+        };
+        futures::future::join_all((0..20).map(|_| ask(Duration::from_secs(3600)))).await;
+        assert_eq!(looks.take(), 1);
+        // A failure needs one that has begun after it.
+        env.sleep(Duration::from_millis(1)).await;
+        futures::future::join_all((0..20).map(|_| ask(Duration::ZERO))).await;
+        assert!((1..=2).contains(&looks.get()), "{looks:?}");
     }
 }
