@@ -100,6 +100,10 @@ impl<'a> Asking<'a> {
         else {
             return;
         };
+        // On a full link, a second load would only delay the first.
+        if !self.shared.loads.has_room(next.unit_id, self.piece.length) {
+            return;
+        }
         let (late, health) = (late.clone(), &self.shared.health);
         if health.has_turned_slow(&late, *standing, next) || health.may_ask_further(1) {
             self.start_next(Some(late.unit_id));

@@ -12,6 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::alarm::Alarm;
 use crate::compression::Index;
 use crate::health::Health;
+use crate::pace::Pace;
 use crate::placement::PlacementCache;
 use crate::placer::Placer;
 use crate::recent::Recent;
@@ -40,11 +41,11 @@ pub struct ExtentsConfig {
     pub write_bytes: u64,
     /// Bytes loaded ahead of readers, in all: four whole extents. A compressed extent counts with its stored bytes, too.
     pub ahead_bytes: u64,
-    /// If a member has not stored an extent after this time, the extent is stored in another group.
+    /// If a member takes no bytes and does not answer for this time, the extent is stored in another group.
     pub store_timeout: Duration,
     /// If a member sends nothing for this time, another member is asked.
     pub part_timeout: Duration,
-    /// How long to retry when no unit can store or serve an extent.
+    /// How long to retry when no unit can store or serve an extent. While other transfers move, it gets three attempts in any case.
     pub timeout: Duration,
     /// Stores may use a part of the units' headroom if there is no other space. This is for snapshots, after which
     /// the log can be trimmed.
@@ -76,6 +77,8 @@ pub(crate) struct Shared {
     pub(crate) placer: Arc<dyn Placer>,
     pub(crate) placement: PlacementCache,
     pub(crate) health: Health,
+    pub(crate) stores: Pace,
+    pub(crate) loads: Pace,
     pub(crate) alarm: Alarm,
     pub(crate) config: ExtentsConfig,
     pub(crate) late: Arc<Semaphore>,
@@ -97,6 +100,8 @@ impl Extents {
             shared: Arc::new(Shared {
                 placement: PlacementCache::new(env.clone(), placer.clone()),
                 health: Health::new(env.clone()),
+                stores: Pace::new(env.clone(), config.store_timeout),
+                loads: Pace::new(env.clone(), config.part_timeout),
                 alarm: Alarm::new(env.clone()),
                 write_budget: budget(config.write_bytes),
                 ahead_budget: budget(config.ahead_bytes),

@@ -242,6 +242,11 @@ pub(crate) struct Load<'a> {
 }
 
 impl Load<'_> {
+    /// Its wait for room on the link does not make its answer late.
+    pub(crate) fn sent(&mut self) {
+        self.begun = self.health.env.now();
+    }
+
     /// Notes that all bytes have come.
     pub(crate) fn answered(mut self) {
         self.is_answered = true;

@@ -20,6 +20,7 @@
 //! - `verbatim.rs`: loads and stores the stored bytes of an extent under its id, for archives and restores.
 //! - `health.rs`: chooses which member to ask first; `lateness.rs`: says when an answer is late, and how many further
 //!   requests that may cause; `alarm.rs`: ends waits for late answers.
+//! - `pace.rs`: limits the bytes on the link to each unit.
 //! - `checksum.rs`: CRC-32/ISCSI, running and combined; `hole.rs`: runs of zeros that are not stored, and [`Part`], the
 //!   unit in which contents are read and written.
 //!
@@ -35,6 +36,8 @@
 //! - R3 Only the extent that a reader needs now may be loaded without a share of the read-ahead budget.
 //! - R4 Late answers cause at most 4 % more requests to units, and 8 more of a new client. Only the requests that wait
 //!   for a unit when it proves slow are made again beside these.
+//! - P1 A store or a load times out only if it shows no progress, which takes up to 2 MiB. Those that the link to a
+//!   unit cannot carry soon wait in order, and fail together if the unit is silent.
 //! - C1 A refused capability counts against no unit and no group. A writer asks the placer for a new one; a read ends
 //!   with `Denied`, and its caller does so. A unit that does not know the key yet is asked again (FOLD-B20).
 
@@ -54,6 +57,7 @@ mod hole;
 mod lateness;
 mod load;
 mod load_any;
+mod pace;
 mod placement;
 mod placer;
 mod plain;

@@ -74,7 +74,7 @@ async fn load_at(
     piece: &Piece,
     late: Option<u64>,
 ) -> Result<Loaded, Refusal> {
-    let load = shared.health.begin(member.unit_id, piece.length);
+    let mut load = shared.health.begin(member.unit_id, piece.length);
     let request = v1::LoadRequest {
         unit_id: member.unit_id,
         extent: piece.extent.extent,
@@ -92,27 +92,30 @@ async fn load_at(
             .load(Caller::own(), request)
             .await
     };
-    let mut parts = within(shared, piece, begun).await??;
+    let silent = || Refusal::new(Code::Unavailable, piece.name(), "a unit does not answer");
+    let transfer = shared.loads.begin(member.unit_id, piece.length).await;
+    let transfer = transfer.ok_or_else(silent)?;
+    load.sent();
+    let mut parts = transfer.watch(begun).await.ok_or_else(silent)??;
     let mut checked = Checked::new(piece, member.unit_id);
     while !checked.is_complete() {
-        match within(shared, piece, parts.next()).await? {
+        match transfer.watch(parts.next()).await.ok_or_else(silent)? {
             Some(part) => checked.take(part?)?,
             None => {
                 let why = format!("unit {} ended its answer early", member.unit_id);
                 return Err(Refusal::new(Code::Unavailable, piece.name(), why));
             }
         }
+        if !checked.bytes.is_empty() {
+            transfer.progress.note();
+        }
     }
+    transfer.complete();
     load.answered();
     Ok(Loaded {
         bytes: checked.bytes,
         label: checked.header.unwrap_or_default().label,
     })
-}
-
-async fn within<F: Future>(shared: &Shared, piece: &Piece, f: F) -> Result<F::Output, Refusal> {
-    let waited = shared.env.timeout(shared.config.part_timeout, f).await;
-    waited.map_err(|_| Refusal::new(Code::Unavailable, piece.name(), "a unit does not answer"))
 }
 
 /// Checks the answer while it arrives: first the checksums of all blocks, then the blocks.

@@ -53,7 +53,7 @@ pub(crate) async fn load_stored(
         // holders are away.
         let last = round > 0
             && (!refusal.is_retryable() || (away && waited >= shared.config.timeout / AWAY_SHARE));
-        if last || waited >= shared.config.timeout {
+        if last || (waited >= shared.config.timeout && !shared.loads.grants_retry(round)) {
             return Err(match file.filter(|_| is_damaged) {
                 Some(file) => refusal.advice(write_again(&file)),
                 None => refusal,

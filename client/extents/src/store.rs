@@ -64,7 +64,8 @@ pub(crate) async fn store(
             }
         };
         full += u32::from(refusal.code() == Code::NoSpace);
-        if refused >= REFUSED_MAX || full >= FULL_MAX || shared.env.now() >= deadline {
+        let is_over = shared.env.now() >= deadline && !shared.stores.grants_retry(round);
+        if refused >= REFUSED_MAX || full >= FULL_MAX || is_over {
             return Err(refusal);
         }
         shared.pause(round).await;

@@ -11,6 +11,10 @@ use futures::{StreamExt, stream};
 
 use crate::extents::Shared;
 use crate::health::Took;
+use crate::pace::Progress;
+
+/// The connection takes so many bytes of a store before it has sent any.
+const BUFFERED_BYTES: usize = 2 << 20;
 
 /// The bytes of one extent or of one of its shards, cut into blocks with checksums.
 pub(crate) struct Cut {
@@ -57,40 +61,52 @@ async fn store_at(
         unit_id,
         ..header.clone()
     };
+    let silent = || {
+        let what = format!("storing on unit {unit_id}");
+        Refusal::new(Code::Unavailable, what, "the unit did not answer in time")
+    };
+    let transfer = shared.stores.begin(unit_id, cut.length).await;
+    let transfer = transfer.ok_or_else(silent)?;
+    let progress = &transfer.progress;
     let storing = async {
         let unit = shared.unit(member).await?;
-        match send_until_known(shared, unit, &header, cut).await {
+        match send_until_known(shared, unit, &header, cut, progress).await {
             Err(refusal)
-                if !matches!(refusal.code(), Code::NoSpace | Code::Busy | Code::Denied) =>
+                if !matches!(
+                    refusal.code(),
+                    Code::NoSpace | Code::Busy | Code::Denied | Code::NotYet
+                ) =>
             {
                 tracing::info!(unit = unit_id, %refusal, "storing an extent again on this unit");
                 // The unit ends the first attempt when it notices that the connection is broken.
                 shared.pause(0).await;
                 let unit = shared.unit(member).await?;
-                send_until_known(shared, unit, &header, cut).await
+                send_until_known(shared, unit, &header, cut, progress).await
             }
             sent => sent,
         }
     };
-    let stored = shared.env.timeout(shared.config.store_timeout, storing);
-    stored.await.unwrap_or_else(|_| {
-        let what = format!("storing on unit {unit_id}");
-        let why = "the unit did not answer in time";
-        Err(Refusal::new(Code::Unavailable, what, why))
-    })
+    transfer
+        .watch(Box::pin(storing))
+        .await
+        .ok_or_else(silent)??;
+    transfer.complete();
+    Ok(())
 }
 
-/// Sends the bytes again while the unit has not heard of the key that signed the capability. The caller limits the time.
+/// Sends the bytes again while the unit has not heard of the key that signed the capability.
 async fn send_until_known(
     shared: &Shared,
     unit: Arc<dyn LogUnit>,
     header: &v1::StoreHeader,
     cut: &Cut,
+    progress: &Progress,
 ) -> Result<(), Refusal> {
-    let mut round = 0;
+    let (mut round, deadline) = (0, shared.env.now() + shared.config.store_timeout);
+    let has_time = || shared.env.now() < deadline && !shared.env.is_crashed();
     loop {
-        match send(unit.clone(), header, cut).await {
-            Err(refusal) if refusal.code() == Code::NotYet && !shared.env.is_crashed() => {}
+        match send(unit.clone(), header, cut, progress.clone()).await {
+            Err(refusal) if refusal.code() == Code::NotYet && has_time() => {}
             sent => return sent,
         }
         shared.pause(round).await;
@@ -98,7 +114,12 @@ async fn send_until_known(
     }
 }
 
-async fn send(unit: Arc<dyn LogUnit>, header: &v1::StoreHeader, cut: &Cut) -> Result<(), Refusal> {
+async fn send(
+    unit: Arc<dyn LogUnit>,
+    header: &v1::StoreHeader,
+    cut: &Cut,
+    progress: Progress,
+) -> Result<(), Refusal> {
     let part = |part| v1::StorePart { part: Some(part) };
     let trailer = v1::StoreTrailer { crc32c: cut.crc32c };
     let mut parts = vec![part(v1::store_part::Part::Header(header.clone()))];
@@ -110,7 +131,16 @@ async fn send(unit: Arc<dyn LogUnit>, header: &v1::StoreHeader, cut: &Cut) -> Re
         }));
     }
     parts.push(part(v1::store_part::Part::Trailer(trailer)));
-    let stored = unit.store(Caller::own(), stream::iter(parts).boxed());
+    let mut taken = 0;
+    let parts = stream::iter(parts).inspect(move |next| {
+        if let Some(v1::store_part::Part::Data(bytes)) = &next.part {
+            taken += bytes.len();
+        }
+        if taken > BUFFERED_BYTES {
+            progress.note();
+        }
+    });
+    let stored = unit.store(Caller::own(), parts.boxed());
     let stored = stored.await?;
     let is_same = stored.extent == header.extent
         && (stored.length, stored.crc32c) == (cut.length, cut.crc32c);

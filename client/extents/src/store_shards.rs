@@ -2,7 +2,7 @@
 //!
 //! An extent counts as stored once k + 1 of its k + m shards are durable. With only k, the next loss would destroy
 //! it. The writer still tries to store all shards: it waits for the others as long as it has waited so far, and at
-//! least a second. After that they continue in the background, up to the time limit of a store. If shards are still
+//! least a second. After that they continue in the background, unless their unit is silent. If shards are still
 //! missing then, the primary finds them when it compares the unit with the block map. It counts only the shards that
 //! a unit has listed.
 

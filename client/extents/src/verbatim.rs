@@ -49,7 +49,8 @@ impl Extents {
                 return Ok(());
             };
             let may_pass = refusal.is_retryable() && refusal.code() != Code::NoSpace;
-            if !may_pass || shared.env.now() >= deadline {
+            let is_over = shared.env.now() >= deadline && !shared.stores.grants_retry(round);
+            if !may_pass || is_over {
                 return Err(refusal);
             }
             shared.pause(round).await;

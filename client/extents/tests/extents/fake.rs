@@ -17,6 +17,8 @@ use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::narrow::Link;
+
 /// Small blocks, so that small extents have many.
 pub(crate) const BLOCK: usize = 4096;
 
@@ -64,6 +66,7 @@ pub(crate) struct Unit {
     pub(crate) released: Notify,
     /// The time for a load or a store is between these; none by default.
     pub(crate) takes: Mutex<Range<Duration>>,
+    pub(crate) link: Arc<Link>,
 }
 
 /// The session, the counter, and the number of a shard.
@@ -172,7 +175,10 @@ impl LogUnit for Unit {
         while let Some(part) = parts.next().await {
             match part.part.expect("a part") {
                 v1::store_part::Part::Header(first) => header = Some(first),
-                v1::store_part::Part::Data(bytes) => data.extend_from_slice(&bytes),
+                v1::store_part::Part::Data(bytes) => {
+                    self.link.carry(bytes.len()).await;
+                    data.extend_from_slice(&bytes);
+                }
                 v1::store_part::Part::Trailer(trailer) => sum = trailer.crc32c,
             }
         }
@@ -241,8 +247,12 @@ impl LogUnit for Unit {
             return Err(Refusal::new(Code::Absent, "load", "never heard of it"));
         };
         let parts = self.parts(&request, stored).into_iter();
-        let parts = parts.map(|part| Ok(v1::LoadPart { part: Some(part) }));
-        Ok(stream::iter(parts.collect::<Vec<_>>()).boxed())
+        let parts = stream::iter(parts.zip(std::iter::repeat(self.link.clone())));
+        let parts = parts.then(|(part, link)| async move {
+            link.carry(part.encoded_len()).await;
+            Ok(v1::LoadPart { part: Some(part) })
+        });
+        Ok(parts.boxed())
     }
 
     async fn status(&self, _: v1::UnitStatusRequest) -> Result<v1::UnitStatusAnswer, Refusal> {
@@ -271,8 +281,13 @@ impl Cluster {
 
     pub(crate) fn with(groups: &[&[u64]], redundancy: Option<v1::Redundancy>) -> Arc<Cluster> {
         let ids = groups.iter().flat_map(|units| units.iter().copied());
+        let link = Arc::<Link>::default();
+        let unit = || Unit {
+            link: link.clone(),
+            ..Unit::default()
+        };
         Arc::new(Cluster {
-            units: ids.map(|id| (id, Arc::default())).collect(),
+            units: ids.map(|id| (id, Arc::new(unit()))).collect(),
             groups: (1..)
                 .zip(groups)
                 .map(|(id, units)| (id, units.to_vec()))

@@ -7,6 +7,7 @@ mod compressed;
 mod fake;
 mod late;
 mod loading;
+mod narrow;
 mod scattered;
 mod shards;
 mod storing;

@@ -11,7 +11,11 @@ use futures::TryStreamExt;
 
 const MIB: usize = 1 << 20;
 
-async fn store(extents: &Extents, bytes: &Bytes, piece: usize) -> Result<Stored, Refusal> {
+pub(crate) async fn store(
+    extents: &Extents,
+    bytes: &Bytes,
+    piece: usize,
+) -> Result<Stored, Refusal> {
     let mut writer = extents.writer(Some(bytes.len() as u64), None);
     for at in (0..bytes.len()).step_by(piece) {
         writer
@@ -21,7 +25,7 @@ async fn store(extents: &Extents, bytes: &Bytes, piece: usize) -> Result<Stored,
     writer.finish().await
 }
 
-async fn load(extents: &Extents, stored: &Stored) -> Result<Bytes, Refusal> {
+pub(crate) async fn load(extents: &Extents, stored: &Stored) -> Result<Bytes, Refusal> {
     let parts: Vec<Bytes> = extents
         .read(&stored.extents, 0..stored.size)
         .try_collect()

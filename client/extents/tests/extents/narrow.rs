@@ -1,0 +1,93 @@
+//! Tests that transfers which share a narrow link arrive, and cross it once (EXTENTS-P1).
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use dfs_env::Env;
+use dfs_extents::ExtentsConfig;
+use futures::future::try_join_all;
+
+use crate::fake::{Cluster, Fault, bytes};
+use crate::storing::{load, store};
+
+const MIB: usize = 1 << 20;
+const TEN_MBIT: u64 = 1_250_000;
+
+/// The way to all units. Transfers take turns on it.
+#[derive(Default)]
+pub(crate) struct Link {
+    /// 0: it takes no time.
+    bytes_per_s: AtomicU64,
+    busy: tokio::sync::Mutex<()>,
+}
+
+impl Link {
+    pub(crate) async fn carry(&self, bytes: usize) {
+        let rate = self.bytes_per_s.load(Ordering::SeqCst);
+        if let Some(us) = (bytes as u64 * 1_000_000).checked_div(rate) {
+            let _turn = self.busy.lock().await;
+            Env::real().sleep(Duration::from_micros(us)).await;
+        }
+    }
+}
+
+/// Returns the result and the seconds.
+async fn timed<T>(work: impl Future<Output = T>) -> (T, f64) {
+    let begun = Env::real().now();
+    (work.await, (Env::real().now() - begun).as_secs_f64())
+}
+
+#[tokio::test(start_paused = true)]
+async fn files_cross_a_narrow_link_at_its_rate() {
+    for (files, length) in [(1, 24 * MIB), (128, 200_000)] {
+        let cluster = Cluster::new(&[&[1, 2, 3]]);
+        let (extents, content) = (cluster.extents(ExtentsConfig::default()), bytes(length));
+        cluster.units[&1]
+            .link
+            .bytes_per_s
+            .store(TEN_MBIT, Ordering::SeqCst);
+        let least = (files * length) as f64 / TEN_MBIT as f64;
+        let stores = (0..files).map(|_| store(&extents, &content, MIB));
+        let (stored, took) = timed(try_join_all(stores)).await;
+        let stored = stored.unwrap();
+        assert!(took < 3.3 * least, "{files} files: {took} s for {least} s");
+        let (loaded, took) = timed(try_join_all(stored.iter().map(|it| load(&extents, it)))).await;
+        assert!(loaded.unwrap().iter().all(|it| *it == content));
+        assert!(took < 1.5 * least, "{files} files: {took} s for {least} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stores_that_wait_for_a_silent_unit_leave_it_together() {
+    for (files, length) in [(6, 3 * MIB), (40, 400_000)] {
+        let cluster = Cluster::new(&[&[1], &[2]]);
+        cluster.set(1, Fault::Hangs);
+        let (extents, content) = (cluster.extents(ExtentsConfig::default()), bytes(length));
+        let stores = (0..files).map(|_| store(&extents, &content, MIB));
+        let (stored, took) = timed(try_join_all(stores)).await;
+        assert!(stored.is_ok() && took < 11.0, "{files} files: {took} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_extents_still_share_the_syncs_of_a_slow_disk() {
+    let cluster = Cluster::new(&[&[1]]);
+    let sync = Duration::from_secs(4);
+    cluster.set_times(sync..sync, (0, Duration::ZERO));
+    let extents = cluster.extents(ExtentsConfig::default());
+    let (stored, took) = timed(store(&extents, &bytes(32 * MIB), MIB)).await;
+    assert!(stored.is_ok() && took < 9.0, "{took} s");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wide_link_is_used_after_the_first_answers() {
+    let cluster = Cluster::new(&[&[1]]);
+    let answer = Duration::from_millis(100);
+    cluster.set_times(answer..answer, (0, Duration::ZERO));
+    let (extents, content) = (cluster.extents(ExtentsConfig::default()), bytes(250_000));
+    for rounds in [2.0, 1.0] {
+        let stores = (0..32).map(|_| store(&extents, &content, MIB));
+        let (stored, took) = timed(try_join_all(stores)).await;
+        assert!(stored.is_ok() && took < 0.11 * rounds, "{took} s");
+    }
+}
