@@ -26,7 +26,7 @@ pub(crate) struct Draft {
     opened: BTreeMap<u64, v1::Group>,
     /// The extents in `lacking`, with their groups.
     named: BTreeSet<(u64, u64, u64)>,
-    lacking_bytes: u64,
+    pub(crate) lacking_bytes: u64,
     pub(crate) frames: Vec<FrameAt>,
     pub(crate) frame_bytes: usize,
     pub(crate) lacking: Vec<Lacking>,

@@ -20,7 +20,7 @@ use crate::placement::usable;
 use crate::purge::{Damage, Purge};
 use crate::seed;
 use crate::source::{Source, diverged};
-use crate::units::{self, Lacking, Storer};
+use crate::units::{self, Lacking, Missing, Storer};
 
 /// The pause after the end of the source is reached. It makes batches larger, so the source answers fewer questions.
 const BATCH_EVERY: Duration = Duration::from_millis(50);
@@ -28,6 +28,9 @@ const BATCH_EVERY: Duration = Duration::from_millis(50);
 const READ_WITHIN: Duration = Duration::from_secs(15);
 /// The extents of a batch have at most this many bytes, or those of a second at the limit. A failure repeats no more.
 const EXTENT_BYTES_MAX: u64 = 256 << 20;
+/// On a narrow link that would take minutes. So the bound begins here, and doubles while batches take less than this time.
+const EXTENT_BYTES_FIRST: u64 = 8 << 20;
+const BATCH_WITHIN: Duration = Duration::from_secs(5);
 /// The pin moves after this many records or this time. Each move is a record, so it must not follow every other one.
 const PIN_RECORDS: u64 = 4096;
 const PIN_EVERY: Duration = Duration::from_secs(60);
@@ -204,6 +207,7 @@ async fn follow(
         source: source.clone(),
         follower: follower.map_err(|_| unread())??,
         frames: VecDeque::new(),
+        extent_bytes: EXTENT_BYTES_FIRST,
         lineage: end.lineage,
         pinned: (pin.lsn.max(pin.version), hub.env.now()),
         claim_lsn,
@@ -250,6 +254,8 @@ struct Copier {
     follower: Follower,
     /// The frames that were read and are not in the journal yet.
     frames: VecDeque<FrameAt>,
+    /// The bound for the extents of the next batch.
+    extent_bytes: u64,
     /// The lineage of the log that `follower` reads.
     lineage: v1::LogLineage,
     mirrored: Mirrored,
@@ -322,8 +328,7 @@ impl Copier {
             source.check_security().await?;
         }
         let last_lsn = draft.frames.last().map_or(lsn, FrameAt::last_lsn);
-        let storer = Storer::new(&hub, &source, draft.placement.clone());
-        let missing = Box::pin(storer.copy(draft.lacking.clone(), last_lsn)).await?;
+        let missing = Box::pin(self.copy_extents(&draft, last_lsn)).await?;
         if missing.lost > 0 {
             if draft
                 .lacking
@@ -370,6 +375,19 @@ impl Copier {
         Ok(last_lsn < goal)
     }
 
+    /// Also fits the bound for the next batch to the time that this one takes.
+    async fn copy_extents(&mut self, draft: &Draft, last_lsn: u64) -> Result<Missing, Refusal> {
+        let due = self.hub.env.now() + BATCH_WITHIN;
+        let storer = Storer::new(&self.hub, &self.source, draft.placement.clone());
+        let missing = Box::pin(storer.copy(draft.lacking.clone(), last_lsn)).await?;
+        if self.hub.env.now() > due {
+            self.extent_bytes = EXTENT_BYTES_FIRST.max(self.extent_bytes / 2);
+        } else if draft.lacking_bytes >= self.extent_bytes {
+            self.extent_bytes = EXTENT_BYTES_MAX.min(self.extent_bytes * 2);
+        }
+        Ok(missing)
+    }
+
     /// Reads frames up to an LSN that the source has, or enough for a batch.
     async fn read_until(&mut self, lsn: u64) -> Result<(), Refusal> {
         loop {
@@ -393,6 +411,7 @@ impl Copier {
                     self.frames.push_back(at);
                 }
             }
+            self.source.count_fetched(bytes);
             self.source.pay(bytes).await;
         }
     }
@@ -411,8 +430,8 @@ impl Copier {
         let mut frames: VecDeque<FrameAt> = self.frames.drain(..count.max(1)).collect();
         let (mirrored, units) = (self.mirrored.clone(), usable(&self.hub.members()));
         let bytes_max = match self.hub.mirror().bytes_per_s {
-            0 => EXTENT_BYTES_MAX,
-            limit => limit.min(EXTENT_BYTES_MAX),
+            0 => self.extent_bytes,
+            limit => limit.min(self.extent_bytes),
         };
         let format = self.hub.members().format;
         let drafting = move || {

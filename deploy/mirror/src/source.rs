@@ -261,6 +261,9 @@ impl Source {
             let pause = Duration::from_micros(until_us - now_us);
             self.env.sleep(pause).await;
         }
+    }
+
+    pub(crate) fn count_fetched(&self, bytes: u64) {
         self.hub.fetched_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
@@ -272,6 +275,7 @@ impl Source {
     ) -> Result<Bytes, Refusal> {
         self.pay(extent.stored_length.into()).await;
         let loaded = Box::pin(self.fs.load_extent(extent, named_lsn)).await;
+        self.count_fetched(loaded.as_ref().map_or(0, |it| it.len() as u64));
         // The refusal may name units, whose numbers the mirror has too.
         loaded.map_err(|refusal| {
             let what = format!("in the source, {}", refusal.get().what);
