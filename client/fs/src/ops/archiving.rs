@@ -6,6 +6,7 @@ use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
 use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 
+use crate::dialog::Pauses;
 use crate::fs::Fs;
 
 impl Fs {
@@ -83,8 +84,20 @@ impl Fs {
         Err(Refusal::new(code, what, why))
     }
 
-    /// Returns the id of the cluster, and the leader's answer about the history.
+    /// Returns the id of the cluster, and the leader's answer about the history. Waits for an election.
     async fn log_history(&self) -> Result<(Bytes, v1::HistoryAnswer), Refusal> {
+        let patience = self.config().attempt_timeout.min(self.config().timeout);
+        let (mut pauses, deadline) = (Pauses::default(), self.env().now() + patience);
+        loop {
+            let answer = Box::pin(self.ask_history()).await;
+            let may_pass = answer.as_ref().is_err_and(Refusal::is_retryable);
+            if !may_pass || !pauses.pause(self.env(), deadline).await {
+                return answer;
+            }
+        }
+    }
+
+    async fn ask_history(&self) -> Result<(Bytes, v1::HistoryAnswer), Refusal> {
         let asked = async {
             let sequencer = self.shared.dialog.connector.sequencer().await?;
             let cluster_id = sequencer.status().await?.cluster_id;
