@@ -86,6 +86,11 @@ impl Processes {
         statuses
     }
 
+    /// From now on, the messages of only this client take so much longer in each direction.
+    pub fn move_away(&self, client: usize, by: Duration) {
+        self.cluster.network.slow_down(&[CLIENTS[client]], by);
+    }
+
     /// Waits until all processes use the newest format.
     pub async fn until_newest_format(&self) {
         for _ in 0..FORMAT_TICKS_MAX {

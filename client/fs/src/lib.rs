@@ -46,6 +46,8 @@
 //!   that entry then send its present state.
 //! - F12 Changes of different entries that meet no change of the other cluster are sent together. Each names the position
 //!   that the one before it stores, so the cluster applies them in order, and none after a refused one.
+//! - F13 While a stream reads its last records in the feed, it also reads what its next decisions need. So a change or a run
+//!   without conflicts and extents usually takes two round trips.
 
 mod acting;
 mod address;

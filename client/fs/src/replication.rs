@@ -1,4 +1,4 @@
-//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F12).
+//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F13).
 //!
 //! The stream reads the feeds of both clusters, and handles the earliest waiting change first. So every change that waits in
 //! the receiving cluster is a later one, which its sender did not know. `deploy/docs/streams.md` has the rule for these.
@@ -6,11 +6,12 @@
 //! - `end.rs`: one cluster, with its pin and its cursor; `changes.rs`: makes changes of single entries from its events
 //! - `backlog.rs`: the changes that wait; `spool.rs`: keeps most of them on a disk
 //! - `nodes.rs`: the rows that say which inodes are the same entry, and where they are
-//! - `names.rs`, `obstacles.rs`, `contents.rs`: decide the next write for a change
+//! - `names.rs`, `obstacles.rs`, `contents.rs`: decide the next write for a change; `ahead.rs`: reads for them
 //! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
 //! - `overlap.rs`: refuses a second stream for the same entries
 //! - `retry.rs`: the size of a round, and the pauses after refusals
 
+mod ahead;
 mod backlog;
 mod changes;
 mod contents;
@@ -309,7 +310,7 @@ impl Stream {
             rows: Rows::default(),
             position,
             attempt: Attempt::default(),
-            run_length: backlog::FRONT_MAX,
+            run_length: run::RUN_MAX,
             options: options.clone(),
         })
     }
@@ -371,7 +372,9 @@ impl Stream {
                 break;
             };
             self.attempt = Attempt::default();
-            Box::pin(self.read_rows_ahead(side, &change)).await?;
+            if change.route != Route::Own {
+                Box::pin(self.read_ahead(side)).await?;
+            }
             let together = Box::pin(self.send_run(side, left)).await?;
             left -= together.len().max(1) as u64;
             for change in &together {
@@ -441,13 +444,13 @@ impl Stream {
     /// Writes records until one of them completes the change.
     async fn deliver(&mut self, side: Side, change: &Change) -> Result<(), Refusal> {
         for _ in 0..WRITES_MAX {
-            let (write, attempt) = Box::pin(self.decide(side, change)).await?;
+            let (write, attempt) = Box::pin(self.decide(side, change, &[])).await?;
             self.attempt = attempt;
             let (changed, completes) = (write.side, write.completes);
             let directories = write.directories();
             match Box::pin(self.write(write, side, change)).await {
                 Ok(lsn) => {
-                    Box::pin(self.end_mut(changed).read_until(lsn)).await?;
+                    Box::pin(self.read_after(changed, lsn, side, completes.into())).await?;
                     if completes {
                         return Ok(());
                     }

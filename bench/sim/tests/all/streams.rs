@@ -3,6 +3,8 @@
 //! A stream treats its ends as two clusters, so one simulated cluster can have both.
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
+mod distance;
+
 use dfs_fs::v1::{self, FeedAction, PinId};
 use dfs_fs::{
     Address, AppendOptions, AttrChange, Code, Fs, Part, Refusal, Stream, StreamEnd, StreamOptions,

@@ -10,8 +10,8 @@ use prost::Message;
 
 use super::spool::{Spool, Spooled};
 
-/// The first changes that are kept decoded. At most so many are sent together.
-pub(super) const FRONT_MAX: usize = 64;
+/// The first changes that are kept decoded: a run, and those for which the stream reads ahead.
+const FRONT_MAX: usize = 4 * super::run::RUN_MAX;
 /// A record repeats at most so many earlier names of its inode, and refers to the record that has the others.
 const MARKS_MAX: usize = 8;
 
@@ -418,16 +418,16 @@ mod tests {
     async fn names_follow_from_a_row_of_any_age_and_changes_keep_their_order() {
         let routes = [Route::Sent, Route::Own, Route::Kept];
         let step = |it: usize| moved(&it.to_string(), &(it + 1).to_string(), routes[it % 3]);
-        let mut backlog = backlog_of((0..100).map(step).collect()).await;
-        for noted in ["0", "50", "100"] {
+        let mut backlog = backlog_of((0..300).map(step).collect()).await;
+        for noted in ["0", "50", "300"] {
             let (last, mut places) = (
                 backlog.last(7).await.unwrap(),
                 vec![place("link"), place(noted)],
             );
             backlog.update(last, &mut places).await.unwrap();
-            assert_eq!(places, [place("link"), place("100")], "{noted}");
+            assert_eq!(places, [place("link"), place("300")], "{noted}");
         }
-        for expected in (0..100).map(step) {
+        for expected in (0..300).map(step) {
             assert!(backlog.front().len() <= FRONT_MAX);
             let change = backlog.pop().await.unwrap().unwrap();
             assert_eq!(

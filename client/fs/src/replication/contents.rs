@@ -4,17 +4,16 @@ use std::ops::Range;
 
 use dfs_wire::replication::MADE;
 use dfs_wire::v1::{StreamPlace, StreamRow};
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Refusal, v1};
 
 use super::Side;
 use super::backlog::{Change, Parts};
-use super::end::address;
+use super::end::{Lookup, address};
 use super::names::{Decision, Placing};
 use super::nodes::{Node, empty_row};
 use super::write::{Action, Write};
 use crate::address::Address;
 use crate::entry::Entry;
-use crate::when::When;
 
 /// Only these extended attributes are sent. The others say how a cluster stores its files.
 const OF_USERS: &[u8] = b"user.";
@@ -76,10 +75,8 @@ impl Decision<'_> {
         lsn: u64,
     ) -> Result<Option<Version>, Refusal> {
         let (side, at) = (node.side, address(place)?);
-        let found = Box::pin(self.end(side).fs.stat_with_xattrs(&at, When::Lsn(lsn))).await;
-        let mut entry = match found {
-            Err(refusal) if refusal.code() == Code::NotFound => return Ok(None),
-            found => found?.value,
+        let Some(mut entry) = self.end(side).entry(Lookup::of(place, lsn)).await? else {
+            return Ok(None);
         };
         entry
             .xattrs

@@ -1,5 +1,8 @@
 //! Reads the pin and the feed of a stream in one of its clusters.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use dfs_wire::v1::{FeedCursor, PinId, PinState, StreamPlace};
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
@@ -29,6 +32,8 @@ pub(super) struct End {
     /// The place of the first change that is not handled.
     pub(super) cursor: FeedCursor,
     pub(super) backlog: Backlog,
+    /// The entries that were read ahead.
+    pub(super) known: BTreeMap<Lookup, Option<Entry>>,
     /// The feed continues here, at the beginning of a record.
     unread: FeedCursor,
     /// Since the pin was moved, changes were handled, or changes that are not sent were passed.
@@ -73,6 +78,7 @@ impl End {
             stored,
             cursor,
             backlog: Backlog::new(Spool::new(fs.env().clone(), options)),
+            known: BTreeMap::new(),
             unread: cursor,
             has_news: false,
             has_passed: false,
@@ -214,9 +220,53 @@ impl End {
 
     /// Returns the entry that has a name in the state that was read.
     pub(super) async fn entry_at(&self, place: &StreamPlace) -> Result<Option<Entry>, Refusal> {
-        let (at, when) = (address(place)?, When::Lsn(self.seen_lsn()));
-        let found = Box::pin(self.fs.find(&at, when)).await?;
-        Ok(found.map(|seen| seen.value))
+        self.entry(Lookup::of(place, self.seen_lsn())).await
+    }
+
+    pub(super) async fn entry(&self, lookup: Lookup) -> Result<Option<Entry>, Refusal> {
+        match self.known.get(&lookup) {
+            Some(entry) => Ok(entry.clone()),
+            None => Box::pin(self.reader().entry(&lookup)).await,
+        }
+    }
+
+    pub(super) fn reader(&self) -> Reader {
+        Reader {
+            fs: self.fs.clone(),
+            name: self.name.clone(),
+        }
+    }
+}
+
+/// A name at an LSN.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Lookup {
+    lsn: u64,
+    parent: u64,
+    name: Bytes,
+}
+
+impl Lookup {
+    pub(super) fn of(place: &StreamPlace, lsn: u64) -> Lookup {
+        let StreamPlace { parent, name } = place.clone();
+        Lookup { lsn, parent, name }
+    }
+}
+
+/// Asks the cluster of an end, also while that end reads its feed.
+pub(super) struct Reader {
+    pub(super) fs: Fs,
+    pub(super) name: String,
+}
+
+impl Reader {
+    /// The entry has its extended attributes.
+    pub(super) async fn entry(&self, lookup: &Lookup) -> Result<Option<Entry>, Refusal> {
+        let at = Address::below(MAIN_TREE, lookup.parent, &lookup.name)?;
+        match Box::pin(self.fs.stat_with_xattrs(&at, When::Lsn(lookup.lsn))).await {
+            Err(refusal) if refusal.code() == Code::NotFound => Ok(None),
+            found => Ok(Some(found?.value)),
+        }
     }
 }
 

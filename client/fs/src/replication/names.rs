@@ -54,10 +54,12 @@ pub(super) struct Decision<'a> {
 
 impl Stream {
     /// Returns the write, and the attempt with what the decision has met. No earlier change of the same entry may wait.
+    /// `before` are the earlier changes of its run.
     pub(super) async fn decide(
         &self,
         sender: Side,
         change: &Change,
+        before: &[Change],
     ) -> Result<(Write, Attempt), Refusal> {
         let mut decision = Decision {
             stream: self,
@@ -65,7 +67,7 @@ impl Stream {
             change_at: change.at,
             attempt: self.attempt,
         };
-        let write = Box::pin(decision.next_write(change)).await?;
+        let write = Box::pin(decision.next_write(change, before)).await?;
         Ok((write, decision.attempt))
     }
 }
@@ -75,7 +77,7 @@ impl<'a> Decision<'a> {
         self.stream.end(side)
     }
 
-    async fn next_write(&mut self, change: &Change) -> Result<Write, Refusal> {
+    async fn next_write(&mut self, change: &Change, before: &[Change]) -> Result<Write, Refusal> {
         let (side, is_sent) = (self.sender, change.route == Route::Sent);
         if !is_sent && self.row(side, change.inode).await?.step == 0 {
             return Ok(Write::note(side, Vec::new()));
@@ -84,7 +86,14 @@ impl<'a> Decision<'a> {
         if !is_sent {
             return Ok(passed(own, change, side));
         }
-        let write = match self.partner(side, change.inode).await? {
+        let mut partner = self.partner(side, change.inode).await?;
+        // The run may have emptied a directory by then. If it has not, the cluster refuses the removal.
+        if let Some(entry) = partner.as_mut().and_then(|it| it.entry.as_mut())
+            && entry.children == removals_from(change.inode, before)
+        {
+            entry.children = 0;
+        }
+        let write = match partner {
             None => Box::pin(self.bring(&own, change)).await?,
             Some(partner) => match Box::pin(self.names(&own, &partner, change)).await? {
                 None => Box::pin(self.contents(&own, partner, change)).await?,
@@ -258,6 +267,12 @@ impl<'a> Decision<'a> {
         let row = partner.row_after(Some(&from), None);
         Some(Write::at(partner, from, Action::Remove, row))
     }
+}
+
+fn removals_from(directory: u64, changes: &[Change]) -> u64 {
+    let removals = changes.iter().filter(|it| it.to.is_none());
+    let places = removals.filter_map(|it| it.from.as_ref());
+    places.filter(|it| it.parent == directory).count() as u64
 }
 
 /// Passes a change without effect. `side` notes the row of its entry.

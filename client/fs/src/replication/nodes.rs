@@ -9,8 +9,8 @@ use dfs_wire::{Code, Refusal, v1};
 use futures::future::{try_join, try_join_all};
 use parking_lot::Mutex;
 
-use super::backlog::{Change, Waiting};
-use super::end::{End, place_of};
+use super::backlog::Waiting;
+use super::end::{End, Reader, place_of};
 use super::names::Decision;
 use super::{Side, Stream};
 use crate::entry::Entry;
@@ -34,6 +34,21 @@ pub(super) struct Rows {
 }
 
 impl Rows {
+    /// Returns `None` if the clusters must be asked.
+    pub(super) fn remembered(&self, side: Side, inode: u64) -> Option<StreamRow> {
+        let remembered = self.remembered.lock();
+        let row = newest(remembered.get(&(side, inode))?);
+        Some(row.map_or_else(|| empty_row(side, inode), StreamRow::clone))
+    }
+
+    pub(super) fn remember(&self, side: Side, inode: u64, copies: Copies) {
+        let mut remembered = self.remembered.lock();
+        if remembered.len() == REMEMBERED_MAX {
+            remembered.clear();
+        }
+        remembered.insert((side, inode), copies);
+    }
+
     /// Notes what one cluster has for a key from now on.
     pub(super) fn written(&mut self, side: Side, key: StreamKey, row: Option<StreamRow>) {
         if let Some(copies) = self
@@ -108,7 +123,12 @@ pub(super) fn newest(copies: &Copies) -> Option<&StreamRow> {
     copies.iter().flatten().max_by_key(|row| row.step)
 }
 
-impl End {
+pub(super) async fn read_copies(readers: &[Reader; 2], key: StreamKey) -> Result<Copies, Refusal> {
+    let [source, target] = readers;
+    Ok(try_join(source.row(key), target.row(key)).await?.into())
+}
+
+impl Reader {
     async fn row(&self, key: StreamKey) -> Result<Option<StreamRow>, Refusal> {
         let request = v1::PinsRequest {
             kind: NamedPinKind::Stream as i32,
@@ -127,20 +147,8 @@ impl End {
 }
 
 impl Stream {
-    /// Reads the rows of the next changes together. Many changes in a row may be of linked files outside the directory.
-    pub(super) async fn read_rows_ahead(&self, side: Side, first: &Change) -> Result<(), Refusal> {
-        if first.has_name()
-            || self
-                .rows
-                .remembered
-                .lock()
-                .contains_key(&(side, first.inode))
-        {
-            return Ok(());
-        }
-        let next = self.end(side).backlog.front().iter();
-        let reading: Vec<_> = next.map(|it| self.copies(side, it.inode)).collect();
-        try_join_all(reading).await.map(drop)
+    pub(super) fn readers(&self) -> [Reader; 2] {
+        self.ends.each_ref().map(End::reader)
     }
 
     /// Replaces the inodes of these directories by their paths, so that a person finds the entry that was refused.
@@ -182,15 +190,8 @@ impl Stream {
         if let Some(copies) = remembered {
             return Ok(copies);
         }
-        let ([source, target], key) = (&self.ends, key(side, inode));
-        let copies: Copies = Box::pin(try_join(source.row(key), target.row(key)))
-            .await?
-            .into();
-        let mut remembered = self.rows.remembered.lock();
-        if remembered.len() == REMEMBERED_MAX {
-            remembered.clear();
-        }
-        remembered.insert((side, inode), copies.clone());
+        let copies = Box::pin(read_copies(&self.readers(), key(side, inode))).await?;
+        self.rows.remember(side, inode, copies.clone());
         Ok(copies)
     }
 }

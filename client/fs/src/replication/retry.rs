@@ -24,7 +24,17 @@ impl Stream {
             // Opening writes records, and succeeds even if files cannot be written. So these get the longest pause at once.
             Code::NoSpace => u32::MAX,
             Code::State if refusal.state_cause() == StateCause::SafeMode => u32::MAX,
-            Code::Unavailable
+            _ if is_outage(refusal) => failures,
+            _ => return None,
+        };
+        Some(Stream::AFTER_OUTAGE.random_pause(earlier, env))
+    }
+}
+
+pub(super) fn is_outage(refusal: &Refusal) -> bool {
+    matches!(
+        refusal.code(),
+        Code::Unavailable
             | Code::Void
             | Code::Moved
             | Code::Busy
@@ -32,11 +42,8 @@ impl Stream {
             | Code::NotYet
             | Code::Reaped
             | Code::TimedOut
-            | Code::SessionGone => failures,
-            _ => return None,
-        };
-        Some(Stream::AFTER_OUTAGE.random_pause(earlier, env))
-    }
+            | Code::SessionGone
+    )
 }
 
 #[cfg(test)]

@@ -9,10 +9,12 @@ use futures::future::join_all;
 use prost::Message;
 use tokio::sync::watch;
 
-use super::backlog::{Change, FRONT_MAX, Route};
+use super::backlog::{Change, Route};
 use super::write::{Step, Write};
 use super::{Side, Stream};
 
+/// A session can have at most this many changes in flight.
+pub(super) const RUN_MAX: usize = dfs_wire::limits::SESSION_SLOTS as usize;
 /// The files of a run have at most so many bytes, unless it has only one. They are in memory on their way.
 const BYTES_MAX: u64 = 64 << 20;
 
@@ -49,8 +51,8 @@ impl Turn {
     }
 }
 
-/// Returns the first changes, as long as none of them names an entry or a name that an earlier one changes.
-fn independent<'a>(changes: impl Iterator<Item = &'a Change>) -> Vec<Change> {
+/// Counts the first changes, as long as none of them names an entry or a name that an earlier one changes.
+pub(super) fn independent<'a>(changes: impl Iterator<Item = &'a Change>) -> usize {
     let (mut inodes, mut names) = (BTreeSet::new(), BTreeSet::new());
     let changes = changes.take_while(|change| {
         let is_plain = change.route == Route::Sent && change.replaced == 0;
@@ -60,7 +62,7 @@ fn independent<'a>(changes: impl Iterator<Item = &'a Change>) -> Vec<Change> {
                 !inodes.contains(&place.parent) && names.insert((place.parent, place.name.clone()))
             })
     });
-    changes.cloned().collect()
+    changes.count()
 }
 
 impl Stream {
@@ -72,14 +74,18 @@ impl Stream {
         most: u64,
     ) -> Result<Vec<Change>, Refusal> {
         let most = most.min(self.run_length as u64) as usize;
-        let mut changes = independent(self.end(sender).backlog.front().iter().take(most));
-        if changes.len() < 2 {
+        let front = self.end(sender).backlog.front();
+        let length = independent(front.iter().take(most));
+        if length < 2 {
             return Ok(Vec::new());
         }
+        let mut changes: Vec<Change> = front.iter().take(length).cloned().collect();
         let writes = Box::pin(self.plain_writes(sender, &changes)).await?;
-        let handled = Box::pin(self.send_all(sender, &changes, writes)).await?;
+        let (handled, lsn) = Box::pin(self.send_all(sender, &changes, writes)).await?;
         // Decisions and steps after the end of a run are in vain.
-        self.run_length = (2 * handled).clamp(2, FRONT_MAX);
+        let least = if handled < length { 2 } else { self.run_length };
+        self.run_length = (2 * handled).clamp(least, RUN_MAX);
+        Box::pin(self.read_after(sender.other(), lsn, sender, handled)).await?;
         changes.truncate(handled);
         Ok(changes)
     }
@@ -87,8 +93,8 @@ impl Stream {
     /// Returns the writes for the first changes, as long as each needs only one, and meets no change of the other cluster.
     async fn plain_writes(&self, sender: Side, changes: &[Change]) -> Result<Vec<Write>, Refusal> {
         let mut deciding = Vec::new();
-        for change in changes {
-            deciding.push(Box::pin(self.decide(sender, change)));
+        for (index, change) in changes.iter().enumerate() {
+            deciding.push(Box::pin(self.decide(sender, change, &changes[..index])));
         }
         let (mut writes, mut bytes) = (Vec::new(), 0u64);
         let mut changed = BTreeSet::new();
@@ -112,13 +118,13 @@ impl Stream {
         Ok(writes)
     }
 
-    /// Returns the number of changes before the first one that was refused.
+    /// Returns the number of changes before the first one that was refused, and the last LSN.
     async fn send_all(
         &mut self,
         sender: Side,
         changes: &[Change],
         writes: Vec<Write>,
-    ) -> Result<usize, Refusal> {
+    ) -> Result<(usize, u64), Refusal> {
         let (mut handled, mut steps) = (writes.len(), Vec::<(usize, Step)>::new());
         for (index, write) in writes.into_iter().enumerate() {
             let number = self.position.step + 1 + steps.len() as u64;
@@ -148,8 +154,7 @@ impl Stream {
                 Err(_) => handled = handled.min(index),
             }
         }
-        Box::pin(self.end_mut(sender.other()).read_until(lsn)).await?;
-        Ok(handled)
+        Ok((handled, lsn))
     }
 }
 
@@ -172,8 +177,7 @@ mod tests {
             route: Route::Own,
             ..made(9, 1, "c")
         };
-        let length =
-            |third: Change| independent([made(7, 1, "a"), made(8, 1, "b"), third].iter()).len();
+        let length = |third: Change| independent([made(7, 1, "a"), made(8, 1, "b"), third].iter());
         assert_eq!(length(made(9, 1, "c")), 3);
         for third in [made(7, 1, "c"), made(9, 7, "c"), made(9, 1, "b"), own] {
             assert_eq!(length(third), 2);

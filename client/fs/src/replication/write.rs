@@ -413,6 +413,10 @@ impl Stream {
             self.rows.written(side, removed, None);
         }
         for row in noted.rows {
+            if row.inode == MADE {
+                // No cluster has a row of a new inode yet.
+                self.rows.remember(side, committed.inode, [None, None]);
+            }
             let row = row.with_made(committed.inode);
             self.rows.written(side, row.key(), Some(row));
         }
