@@ -86,7 +86,7 @@ mod tests {
         };
         futures::future::join_all((0..20).map(|_| ask(Duration::from_secs(3600)))).await;
         assert_eq!(looks.take(), 1);
-        // A failure needs one that has begun after it.
+        // A failure needs a diagnosis that began after it.
         env.sleep(Duration::from_millis(1)).await;
         futures::future::join_all((0..20).map(|_| ask(Duration::ZERO))).await;
         assert!((1..=2).contains(&looks.get()), "{looks:?}");

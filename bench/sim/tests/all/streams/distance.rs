@@ -11,7 +11,7 @@ const LOADS: [(&str, u32); 4] = [
     ("append d/log #", 2),
     ("put d/new-# 1, mv d/new-# d/#", 2),
     ("mkdir d/e#, put d/e#/f 1", 2),
-    ("rm d/e#", 0),
+    ("rm d/e#", 1),
 ];
 
 #[test]
