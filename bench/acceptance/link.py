@@ -1,9 +1,11 @@
-"""A link to a cluster that can be cut for the processes of another one."""
+"""A link to a cluster that can be cut or delayed for the processes of another one."""
 import contextlib
 import os
 import pathlib
+import queue
 import socket
 import threading
+import time
 
 from free_ports import free_ports
 from three_nodes import Relay
@@ -14,6 +16,7 @@ class Link:
 
     def __init__(self):
         self.relays, self.outsiders, self.is_up, self.held = [], [], threading.Event(), 0
+        self.round_trip = 0
         self.is_up.set()
 
     def __enter__(self):
@@ -29,6 +32,10 @@ class Link:
         (port,) = free_ports(1)
         self.relays.append(Gate(self, port, to_port))
         return port
+
+    def delay_for(self, processes, round_trip):
+        """The connections that these processes open from now on need so many seconds there and back."""
+        self.outsiders, self.round_trip = [process.child.pid for process in processes], round_trip
 
     @contextlib.contextmanager
     def cut_for(self, processes):
@@ -66,7 +73,10 @@ class Gate(Relay):
         with contextlib.suppress(OSError):
             near = source if source.getsockname()[1] == self.port else target
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while part := source.recv(1 << 16):
+            parts = iter(lambda: source.recv(1 << 16), b"")
+            if self.link.round_trip and self.link.is_of_outsider(near):
+                parts = delayed(parts, self.link.round_trip / 2)
+            for part in parts:
                 if not self.link.is_up.is_set() and not is_insider:
                     is_insider = not self.link.is_of_outsider(near)
                     if not is_insider:
@@ -75,3 +85,19 @@ class Gate(Relay):
                 target.sendall(part)
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_WR)
+
+
+def delayed(parts, seconds):
+    """Yields each part so long after it has arrived. The bandwidth has no limit."""
+    on_the_way = queue.SimpleQueue()
+
+    def receive():
+        with contextlib.suppress(OSError):
+            for part in parts:
+                on_the_way.put((time.monotonic() + seconds, part))
+        on_the_way.put(None)
+
+    threading.Thread(target=receive, daemon=True).start()
+    for due, part in iter(on_the_way.get, None):
+        time.sleep(max(0, due - time.monotonic()))
+        yield part
