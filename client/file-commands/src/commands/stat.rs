@@ -121,7 +121,10 @@ fn lines(
     lines.extend([
         ("mode", format!("{:04o}", entry.mode)),
         ("owner", names.owner(entry.uid, entry.gid)),
-        ("modified", calendar::format_mtime_ns(entry.mtime_ns) + " UTC"),
+        (
+            "modified",
+            calendar::format_mtime_ns(entry.mtime_ns) + " UTC",
+        ),
         ("inode", entry.inode.to_string()),
         ("links", entry.links.to_string()),
         ("version", format!("lsn {} of {time}", entry.lsn)),
