@@ -65,25 +65,28 @@ impl Default for ExtentsConfig {
     }
 }
 
+/// The indexes of compressed extents that were read in part, by session and counter.
+type Indexes = Recent<Arc<Index>, (u64, u64)>;
+
 /// Stores and loads extents on all units. Cloning is cheap, and clones share everything.
 #[derive(Clone)]
 pub struct Extents {
     pub(crate) shared: Arc<Shared>,
 }
 
+#[derive(Clone)]
 pub(crate) struct Shared {
     pub(crate) env: Env,
     pub(crate) connector: Arc<dyn Connector>,
     pub(crate) placer: Arc<dyn Placer>,
-    pub(crate) placement: PlacementCache,
-    pub(crate) health: Health,
-    pub(crate) stores: Pace,
-    pub(crate) loads: Pace,
-    pub(crate) alarm: Alarm,
+    pub(crate) placement: Arc<PlacementCache>,
+    pub(crate) health: Arc<Health>,
+    pub(crate) stores: Arc<Pace>,
+    pub(crate) loads: Arc<Pace>,
+    pub(crate) alarm: Arc<Alarm>,
     pub(crate) config: ExtentsConfig,
     pub(crate) late: Arc<Semaphore>,
-    /// The indexes of compressed extents that were read in part, by session and counter.
-    pub(crate) indexes: Mutex<Recent<Arc<Index>, (u64, u64)>>,
+    pub(crate) indexes: Arc<Mutex<Indexes>>,
     write_budget: Arc<Semaphore>,
     ahead_budget: Arc<Semaphore>,
 }
@@ -98,21 +101,31 @@ impl Extents {
         let budget = |bytes| Arc::new(Semaphore::new(permits(bytes) as usize));
         Extents {
             shared: Arc::new(Shared {
-                placement: PlacementCache::new(env.clone(), placer.clone()),
-                health: Health::new(env.clone()),
-                stores: Pace::new(env.clone(), config.store_timeout),
-                loads: Pace::new(env.clone(), config.part_timeout),
-                alarm: Alarm::new(env.clone()),
+                placement: Arc::new(PlacementCache::new(env.clone(), placer.clone())),
+                health: Arc::new(Health::new(env.clone())),
+                stores: Arc::new(Pace::new(env.clone(), config.store_timeout)),
+                loads: Arc::new(Pace::new(env.clone(), config.part_timeout)),
+                alarm: Arc::new(Alarm::new(env.clone())),
                 write_budget: budget(config.write_bytes),
                 ahead_budget: budget(config.ahead_bytes),
                 late: Arc::new(Semaphore::new(LATE_MAX)),
-                indexes: Mutex::new(Recent::new(INDEXES_MAX)),
+                indexes: Arc::new(Mutex::new(Recent::new(INDEXES_MAX))),
                 env,
                 connector,
                 placer,
                 config,
             }),
         }
+    }
+
+    /// Asks another placer of the same cluster. The budgets, the windows and the health of the units stay shared.
+    pub fn with_placer(&self, placer: Arc<dyn Placer>) -> Extents {
+        let shared = Arc::new(Shared {
+            placement: Arc::new(PlacementCache::new(self.shared.env.clone(), placer.clone())),
+            placer,
+            ..Shared::clone(&self.shared)
+        });
+        Extents { shared }
     }
 }
 

@@ -23,6 +23,7 @@ pub(crate) async fn load_stored(
     file: Option<Arc<str>>,
 ) -> Result<Vec<Bytes>, Refusal> {
     let begun = shared.env.now();
+    let deadline = begun + shared.config.timeout;
     for round in 0.. {
         if shared.env.is_crashed() {
             break; // the client was closed, and nothing ends waits for late units any more
@@ -53,7 +54,7 @@ pub(crate) async fn load_stored(
         // holders are away.
         let last = round > 0
             && (!refusal.is_retryable() || (away && waited >= shared.config.timeout / AWAY_SHARE));
-        if last || (waited >= shared.config.timeout && !shared.loads.grants_retry(round)) {
+        if last || !shared.loads.grants_retry(round, deadline) {
             return Err(match file.filter(|_| is_damaged) {
                 Some(file) => refusal.advice(write_again(&file)),
                 None => refusal,

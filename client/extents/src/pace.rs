@@ -116,10 +116,11 @@ impl Pace {
         self.line(unit_id).state.lock().fits(bytes.into())
     }
 
-    /// Returns whether to try again after the time for retries, which the wait for a narrow link may have used up. `round`
-    /// counts the earlier retries.
-    pub(crate) fn grants_retry(&self, round: u32) -> bool {
-        round < 2 && self.lines.lock().values().any(|line| line.is_moving())
+    /// Returns whether to try again after `round` retries. Two may come after the deadline, which the wait for a narrow link
+    /// may have used up.
+    pub(crate) fn grants_retry(&self, round: u32, deadline: Instant) -> bool {
+        self.env.now() < deadline
+            || (round < 2 && self.lines.lock().values().any(|line| line.is_moving()))
     }
 }
 

@@ -64,7 +64,7 @@ pub(crate) async fn store(
             }
         };
         full += u32::from(refusal.code() == Code::NoSpace);
-        let is_over = shared.env.now() >= deadline && !shared.stores.grants_retry(round);
+        let is_over = !shared.stores.grants_retry(round, deadline);
         if refused >= REFUSED_MAX || full >= FULL_MAX || is_over {
             return Err(refusal);
         }

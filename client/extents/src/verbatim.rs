@@ -49,7 +49,7 @@ impl Extents {
                 return Ok(());
             };
             let may_pass = refusal.is_retryable() && refusal.code() != Code::NoSpace;
-            let is_over = shared.env.now() >= deadline && !shared.stores.grants_retry(round);
+            let is_over = !shared.stores.grants_retry(round, deadline);
             if !may_pass || is_over {
                 return Err(refusal);
             }

@@ -93,7 +93,7 @@ impl Fs {
         let dialog = Arc::new(Dialog::new(env.clone(), connector.clone(), config));
         let session = Arc::new(Session::after_others(dialog.clone(), succession));
         let placing = Placing::new(dialog.clone(), session.clone());
-        let uploads = Uploads::new(connector.clone(), extents.clone(), env.now());
+        let uploads = Uploads::new(env.now());
         let extents = Extents::new(env.clone(), connector, Arc::new(placing), extents);
         let shared = Shared {
             env,

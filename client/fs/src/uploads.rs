@@ -4,8 +4,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use dfs_extents::{Extents, ExtentsConfig};
-use dfs_rpc::roles::Connector;
+use dfs_extents::Extents;
 use dfs_wire::Refusal;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -25,8 +24,6 @@ pub(crate) struct UploadSession {
 }
 
 pub(crate) struct Uploads {
-    connector: Arc<dyn Connector>,
-    config: ExtentsConfig,
     newest: Mutex<Newest>,
 }
 
@@ -37,20 +34,12 @@ struct Newest {
 }
 
 impl Uploads {
-    pub(crate) fn new(
-        connector: Arc<dyn Connector>,
-        config: ExtentsConfig,
-        now: Instant,
-    ) -> Uploads {
+    pub(crate) fn new(now: Instant) -> Uploads {
         let newest = Mutex::new(Newest {
             session: Weak::new(),
             until: now + BEGIN_FOR,
         });
-        Uploads {
-            connector,
-            config,
-            newest,
-        }
+        Uploads { newest }
     }
 
     /// Returns the session for an upload that begins now. `None`: the client's own.
@@ -63,8 +52,7 @@ impl Uploads {
         let session = Arc::new(Session::new(shared.dialog.clone()));
         let placing = Placing::new(shared.dialog.clone(), shared.session.clone());
         let placing = Arc::new(placing.storing_in(session.clone()));
-        let (connector, config) = (self.connector.clone(), self.config.clone());
-        let extents = Extents::new(shared.env.clone(), connector, placing, config);
+        let extents = shared.extents.with_placer(placing);
         let next = Arc::new(UploadSession { session, extents });
         (newest.session, newest.until) = (Arc::downgrade(&next), now + BEGIN_FOR);
         // The session also ends if no further upload begins.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use dfs_env::Env;
+use dfs_extents::Extents;
 use dfs_log::{ClusterLog, SharedLog};
 use dfs_materializer::replay::State;
 use dfs_rpc::access::Gate;
@@ -15,12 +16,12 @@ use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::election;
 use crate::journal::Writer;
 use crate::lag::Lag;
 use crate::placement::Placement;
 use crate::purge::Damage;
 use crate::role::MirrorConfig;
+use crate::{election, units};
 
 /// Replaces the advice of a source that denies a request, which is meant for a person with a profile.
 const NEW_CREDENTIALS: &str = "Give the mirror the credentials of an administrator of the source: run `dfsctl repl create mirror` here again, with --peer-ca and the flags after it";
@@ -71,13 +72,14 @@ pub(crate) struct Hub {
     pub(crate) dir: PathBuf,
     pub(crate) log: Arc<dyn SharedLog>,
     pub(crate) journal: Writer,
+    pub(crate) extents: Extents,
     /// `None` until a base is loaded and the journal is folded.
     pub(crate) mirrored: watch::Sender<Option<Mirrored>>,
     pub(crate) lag: Mutex<Lag>,
     /// The elapsed time of the last question that the source has answered, or of the start. `None`: it is a mirror itself.
     pub(crate) source_heard_us: Mutex<Option<u64>>,
     /// The units that may lack copies.
-    pub(crate) incomplete: Mutex<BTreeSet<u64>>,
+    pub(crate) incomplete: Arc<Mutex<BTreeSet<u64>>>,
     pub(crate) fetched_bytes: AtomicU64,
     /// LOG-M4: the Raft index of the newest members whose usable units held all extents; 0 if there were none.
     pub(crate) judged_index: AtomicU64,
@@ -101,7 +103,8 @@ impl Hub {
         Hub {
             journal: Writer::new(env.clone(), log.clone(), config.owner),
             source_heard_us: Mutex::new(Some(env.elapsed_us())),
-            incomplete: Mutex::default(),
+            incomplete: Arc::default(),
+            extents: units::client(&env, &config),
             env,
             owner: config.owner,
             connector: config.connector,
@@ -268,6 +271,7 @@ impl Hub {
         let (heard_us, now_us) = (*self.source_heard_us.lock(), self.env.elapsed_us());
         v1::MirrorReport {
             source_silent_us: heard_us.map_or(u64::MAX, |it| now_us.saturating_sub(it)),
+            source_may_answer: !self.fails(Job::Source),
             name: mirror.name,
             source: mirror.source.unwrap_or_default().sequencers,
             is_copier: self.is_copier(),

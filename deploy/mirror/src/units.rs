@@ -1,9 +1,11 @@
 //! Stores extents on the log units of the mirror, and lists and deletes their copies.
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
+use dfs_env::Env;
 use dfs_extents::{Extents, ExtentsConfig, Placer, crc32c};
 use dfs_rpc::caller::Caller;
 use dfs_wire::limits::EXTENT_BYTES_MAX;
@@ -11,10 +13,12 @@ use dfs_wire::v1::load_part::Part;
 use dfs_wire::{Code, Refusal, v1};
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
-use tokio::sync::Semaphore;
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, watch};
 
 use crate::hub::Hub;
 use crate::placement::{Placement, leave_out, shard_at};
+use crate::role::MirrorConfig;
 use crate::source::Source;
 
 /// The most extents and bytes between the source and the units. Many short extents hide the latency of the link.
@@ -48,6 +52,26 @@ pub(crate) struct Missing {
     pub(crate) lost: u64,
 }
 
+/// Returns the client of the units that all storers share. It knows no group.
+pub(crate) fn client(env: &Env, role: &MirrorConfig) -> Extents {
+    let placer = Placed {
+        members: role.members.clone(),
+        incomplete: Arc::default(),
+        placement: Arc::default(),
+    };
+    // No other group can take an extent, so a unit gets the time to write everything that is on its way to it.
+    let config = ExtentsConfig {
+        store_timeout: ANSWER_WITHIN,
+        ..ExtentsConfig::default()
+    };
+    Extents::new(
+        env.clone(),
+        role.connector.clone(),
+        Arc::new(placer),
+        config,
+    )
+}
+
 /// Copies extents into the groups of one placement. Clones share everything.
 #[derive(Clone)]
 pub(crate) struct Storer {
@@ -61,20 +85,15 @@ pub(crate) struct Storer {
 impl Storer {
     pub(crate) fn new(hub: &Arc<Hub>, source: &Arc<Source>, placement: Arc<Placement>) -> Storer {
         let placer = Placed {
-            hub: hub.clone(),
+            members: hub.members.clone(),
+            incomplete: hub.incomplete.clone(),
             placement: placement.clone(),
         };
-        // No other group can take an extent, so a unit gets the time to write everything that is on its way to it.
-        let config = ExtentsConfig {
-            store_timeout: ANSWER_WITHIN,
-            ..ExtentsConfig::default()
-        };
-        let (env, connector) = (hub.env.clone(), hub.connector.clone());
         Storer {
             hub: hub.clone(),
             source: source.clone(),
             placement,
-            extents: Extents::new(env, connector, Arc::new(placer), config),
+            extents: hub.extents.with_placer(Arc::new(placer)),
             room: Arc::new(Semaphore::new(BYTES_AT_ONCE)),
         }
     }
@@ -321,7 +340,8 @@ pub(crate) async fn delete(
 
 /// The groups of a placement, without the units that are away. A mirror makes no extents of its own.
 struct Placed {
-    hub: Arc<Hub>,
+    members: watch::Receiver<Arc<v1::Members>>,
+    incomplete: Arc<Mutex<BTreeSet<u64>>>,
     placement: Arc<Placement>,
 }
 
@@ -336,13 +356,13 @@ impl Placer for Placed {
     }
 
     async fn groups(&self, ids: Vec<u64>) -> Result<v1::Placement, Refusal> {
-        let mut placed = self.placement.answer(&ids, &self.hub.members());
+        let mut placed = self.placement.answer(&ids, &self.members.borrow());
         let away = placed.units.iter().filter(|it| !it.live);
         let away: Vec<u64> = away.map(|it| it.unit_id).collect();
         for group in &mut placed.groups {
             leave_out(group, &away);
         }
-        self.hub.incomplete.lock().extend(away);
+        self.incomplete.lock().extend(away);
         Ok(placed)
     }
 

@@ -85,7 +85,8 @@ async fn a_wide_link_is_used_after_the_first_answers() {
     let answer = Duration::from_millis(100);
     cluster.set_times(answer..answer, (0, Duration::ZERO));
     let (extents, content) = (cluster.extents(ExtentsConfig::default()), bytes(250_000));
-    for rounds in [2.0, 1.0] {
+    let of_next_session = extents.with_placer(cluster);
+    for (extents, rounds) in [(extents, 2.0), (of_next_session, 1.0)] {
         let stores = (0..32).map(|_| store(&extents, &content, MIB));
         let (stored, took) = timed(try_join_all(stores)).await;
         assert!(stored.is_ok() && took < 0.11 * rounds, "{took} s");
