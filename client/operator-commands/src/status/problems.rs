@@ -452,6 +452,10 @@ fn materializers(seen: &Seen, is_written: bool) -> Vec<Problem> {
             at.collect::<Vec<_>>().join(", ")
         );
         found.push(Problem::of(what).act(act).stops(true));
+    } else if !served && !opens && is_written && is_primary_out_of_reach(materializers) {
+        let what = "the primary materializer does not answer, although the sequencer hears it";
+        let act = "check its load, and the network between this machine and it";
+        found.push(Problem::of(what).act(act).stops(true));
     } else if !silent && !served && is_written {
         // Replicas answer reads.
         let what = "no materializer is the primary: nothing can be written";
@@ -476,6 +480,15 @@ type Materializers = [(v1::Member, Result<v1::MaterializerStatusAnswer, Refusal>
 
 fn is_silent(materializers: &Materializers) -> bool {
     materializers.iter().all(|(_, answer)| answer.is_err())
+}
+
+fn is_primary_out_of_reach(materializers: &Materializers) -> bool {
+    materializers.iter().any(|(member, answer)| {
+        let is_silent = answer
+            .as_ref()
+            .is_err_and(|it| it.code() == Code::Unavailable);
+        is_silent && !member.gone && member.primary_of.contains(&dfs_wire::CONTROL_SHARD)
+    })
 }
 
 /// A replica does not take over from an owner that may come back; removing the owner says that it will not.

@@ -99,6 +99,20 @@ fn where_the_only_primary_was_replaced_the_way_to_another_is_told() {
 }
 
 #[test]
+fn a_primary_behind_a_full_link_is_not_called_missing() {
+    let mut seen = with_writable_log();
+    let mut other = seen.status.materializers[0].clone();
+    (other.0.node_id, other.1.as_mut().unwrap().role) = (5, "replica".into());
+    seen.status.materializers.push(other);
+    let (primary, answer) = &mut seen.status.materializers[0];
+    primary.primary_of = vec![dfs_wire::CONTROL_SHARD];
+    *answer = Err(Refusal::new(Code::Unavailable, "node 0", "it is silent"));
+    assert!(whats(&seen)[0].ends_with("although the sequencer hears it"));
+    seen.status.materializers[0].0.gone = true;
+    assert!(whats(&seen)[0].starts_with("no materializer is the primary"));
+}
+
+#[test]
 fn a_spare_is_named_and_nobody_is_told_to_wait_for_it() {
     let mut seen = with_writable_log();
     let mut spare = seen.status.materializers[0].clone();

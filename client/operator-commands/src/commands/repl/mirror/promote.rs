@@ -9,7 +9,7 @@ use dfs_fs::{Status, When};
 use dfs_wire::{Code, v1};
 use serde_json::json;
 
-/// A source counts as lost after this time without an answer. The materializers ask it five times a second.
+/// A source counts as lost after this time without an answer, if a question has failed too. The materializers ask it five times a second.
 const SILENT_US: u64 = 3_000_000;
 
 #[derive(clap::Args, Debug)]
@@ -83,6 +83,7 @@ async fn check_source_silent(call: &Call, own: &Cluster, name: &str) -> Outcome 
         let waited_us = begun.map_or(0, |us| call.env.elapsed_us() - us);
         let status = Box::pin(own.fs.status()).await?;
         let silent_us = shown::reports(&status).map(|it| it.source_silent_us).min();
+        let may_answer = shown::reports(&status).any(|it| it.source_may_answer);
         // The start of a materializer counts as an answer, so the time begins with the first report.
         begun = begun.or(silent_us.map(|_| call.env.elapsed_us()));
         let (exit, why, advice) = match silent_us {
@@ -91,7 +92,7 @@ async fn check_source_silent(call: &Call, own: &Cluster, name: &str) -> Outcome 
                 "its source still answers, so two clusters would accept changes",
                 "Run dfsctl repl demote on the source first. If that cannot work, stop its clients, and add --force",
             ),
-            Some(us) if us >= SILENT_US => return Ok(()),
+            Some(us) if us >= SILENT_US && !may_answer => return Ok(()),
             None if call.env.now() >= deadline => (
                 Exit::Unavailable,
                 "no materializer of the mirror answers",
