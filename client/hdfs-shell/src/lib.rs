@@ -193,7 +193,7 @@ impl Path {
 /// Runs a command and returns its exit code.
 pub fn run(call: &Call, args: Args) -> LocalBoxFuture<'_, Exit> {
     let doing = Doing {
-        verb: "do",
+        verb: "use",
         reports_problems: false,
     };
     dfs_cli::run(call, doing, begun(call, args))

@@ -17,6 +17,21 @@ pub struct Stop {
     pub act: String,
 }
 
+impl Stop {
+    /// Names the cluster with these `sequencers`, unless it is the user's `own`. The advised command would otherwise be run on
+    /// a healthy cluster, whose nodes have the same numbers.
+    pub(super) fn located(mut self, sequencers: &[String], own: &[String]) -> Stop {
+        if sequencers.iter().any(|it| own.contains(it)) {
+            return self;
+        }
+        self.what = format!("in the cluster at {}, {}", sequencers.join(","), self.what);
+        if !self.act.is_empty() {
+            self.act.insert_str(0, "with the profile of that cluster, ");
+        }
+        self
+    }
+}
+
 /// Asks a cluster which problem keeps it from serving. Returns `None` if there is none, or no process answers.
 ///
 /// Each [`crate::Call`] gets such a function, because only the operator commands know how to judge a cluster.
@@ -90,5 +105,18 @@ mod tests {
         env.sleep(Duration::from_millis(1)).await;
         futures::future::join_all((0..20).map(|_| ask(Duration::ZERO))).await;
         assert!((1..=2).contains(&looks.get()), "{looks:?}");
+    }
+
+    #[test]
+    fn the_problem_of_another_cluster_names_it() {
+        let stop = Stop {
+            what: "unit 3 is away".into(),
+            act: "remove it".into(),
+        };
+        let own = ["a:1".to_owned(), "b:1".to_owned()];
+        assert_eq!(stop.clone().located(&own[1..], &own), stop);
+        let other = stop.located(&["c:1".into()], &own);
+        assert_eq!(other.what, "in the cluster at c:1, unit 3 is away");
+        assert_eq!(other.act, "with the profile of that cluster, remove it");
     }
 }
