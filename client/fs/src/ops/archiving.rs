@@ -86,8 +86,7 @@ impl Fs {
 
     /// Returns the id of the cluster, and the leader's answer about the history. Waits for an election.
     async fn log_history(&self) -> Result<(Bytes, v1::HistoryAnswer), Refusal> {
-        let patience = self.config().attempt_timeout.min(self.config().timeout);
-        let (mut pauses, deadline) = (Pauses::default(), self.env().now() + patience);
+        let (mut pauses, deadline) = (Pauses::default(), self.env().now() + self.patience());
         loop {
             let answer = Box::pin(self.ask_history()).await;
             let may_pass = answer.as_ref().is_err_and(Refusal::is_retryable);

@@ -1,5 +1,7 @@
 //! Reads the status of every role: the sequencer, each unit that it lists, and each materializer.
 
+use std::time::Duration;
+
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
 use futures::future::join_all;
@@ -136,10 +138,14 @@ impl Fs {
         who: &str,
         asked: impl Future<Output = Result<T, Refusal>>,
     ) -> Result<T, Refusal> {
-        let patience = self.config().attempt_timeout.min(self.config().timeout);
-        match self.env().timeout(patience, asked).await {
+        match self.env().timeout(self.patience(), asked).await {
             Ok(answered) => answered,
             Err(_) => Err(silent(who)),
         }
+    }
+
+    /// Returns the time in which one member must answer.
+    pub(super) fn patience(&self) -> Duration {
+        self.config().attempt_timeout.min(self.config().timeout)
     }
 }

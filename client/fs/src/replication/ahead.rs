@@ -146,11 +146,12 @@ impl Stream {
         sender: Side,
         handled: usize,
     ) -> Result<(), Refusal> {
-        let (mut lsns, readers) = (self.seen_lsns(), self.readers());
+        let mut lsns = self.seen_lsns();
         if lsn <= lsns[changed as usize] {
             return Ok(());
         }
         lsns[changed as usize] = lsn;
+        let readers = self.readers();
         let ahead = Box::pin(self.wanted(sender, handled, lsns).read(&readers));
         let (read, found) = join(Box::pin(self.end_mut(changed).read_until(lsn)), ahead).await;
         read?;

@@ -37,8 +37,7 @@ impl Rows {
     /// Returns `None` if the clusters must be asked.
     pub(super) fn remembered(&self, side: Side, inode: u64) -> Option<StreamRow> {
         let remembered = self.remembered.lock();
-        let row = newest(remembered.get(&(side, inode))?);
-        Some(row.map_or_else(|| empty_row(side, inode), StreamRow::clone))
+        Some(row_of(remembered.get(&(side, inode))?, side, inode))
     }
 
     pub(super) fn remember(&self, side: Side, inode: u64, copies: Copies) {
@@ -123,6 +122,11 @@ pub(super) fn newest(copies: &Copies) -> Option<&StreamRow> {
     copies.iter().flatten().max_by_key(|row| row.step)
 }
 
+/// Returns the newest copy, or an empty row.
+pub(super) fn row_of(copies: &Copies, side: Side, inode: u64) -> StreamRow {
+    newest(copies).map_or_else(|| empty_row(side, inode), StreamRow::clone)
+}
+
 pub(super) async fn read_copies(readers: &[Reader; 2], key: StreamKey) -> Result<Copies, Refusal> {
     let [source, target] = readers;
     Ok(try_join(source.row(key), target.row(key)).await?.into())
@@ -199,7 +203,7 @@ impl Stream {
 impl Decision<'_> {
     pub(super) async fn row(&self, side: Side, inode: u64) -> Result<StreamRow, Refusal> {
         let copies = self.stream.copies(side, inode).await?;
-        Ok(newest(&copies).map_or_else(|| empty_row(side, inode), StreamRow::clone))
+        Ok(row_of(&copies, side, inode))
     }
 
     pub(super) async fn node(&self, side: Side, inode: u64) -> Result<Node, Refusal> {

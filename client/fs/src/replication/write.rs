@@ -14,7 +14,7 @@ use prost::Message;
 use super::backlog::Change;
 use super::contents::Version;
 use super::end::address;
-use super::nodes::{Node, empty_row, key, newest, side_of};
+use super::nodes::{Node, empty_row, key, newest, row_of, side_of};
 use super::run::{Stepping, Turn};
 use super::{Side, Stream};
 use crate::address::Address;
@@ -263,9 +263,7 @@ impl Stream {
                 self.rows.ended.insert((of, inode));
                 row = empty_row(of, inode);
             }
-            let stored = newest(&copies)
-                .cloned()
-                .unwrap_or_else(|| empty_row(of, inode));
+            let stored = row_of(&copies, of, inode);
             row.step = stored.step;
             if row != stored {
                 row.step = step;
