@@ -58,7 +58,7 @@ class Process:
 
     def __init__(self, cluster, role, more="", directory=None, command="dfsctl serve --config FILE"):
         port, self.metrics = free_ports(2)
-        self.cluster, self.address, self.child, self.command = cluster, f"127.0.0.1:{port}", None, command
+        self.cluster, self.address, self.child, self.command = cluster, f"{cluster.host}:{port}", None, command
         self.name, listen = f"{role}-{port}", self.address
         if cluster.link:
             self.address = f"127.0.0.1:{cluster.link.before(port)}"
@@ -106,7 +106,7 @@ class Cluster:
     and on how many of them it must be before it is acknowledged. `more`: further lines for each materializer.
     `link`: a `Link`, through which all its processes are reached."""
 
-    link = None
+    link, host = None, "127.0.0.1"
 
     def __init__(self, dfsctl, work, units, log_copies=(3, 2), materializers=1, file_copies=3, more="", link=None):
         self.prepare(dfsctl, work)
