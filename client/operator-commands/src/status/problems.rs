@@ -452,18 +452,18 @@ fn materializers(seen: &Seen, is_written: bool) -> Vec<Problem> {
             at.collect::<Vec<_>>().join(", ")
         );
         found.push(Problem::of(what).act(act).stops(true));
-    } else if !served && !opens && is_written && is_primary_out_of_reach(materializers) {
-        let what = "the primary materializer does not answer, although the sequencer hears it";
-        let act = "check its load, and the network between this machine and it";
-        found.push(Problem::of(what).act(act).stops(true));
     } else if !silent && !served && is_written {
         // Replicas answer reads.
-        let what = "no materializer is the primary: nothing can be written";
-        let act = match opens {
-            true => String::new(),
-            false => successor(seen),
+        let missing = Problem::of("no materializer is the primary: nothing can be written");
+        let problem = if opens {
+            missing
+        } else if is_primary_out_of_reach(materializers) {
+            Problem::of("the primary materializer does not answer, although the sequencer hears it")
+                .act("check its load, and the network between this machine and it")
+        } else {
+            missing.act(successor(seen))
         };
-        found.push(Problem::of(what).act(act).stops(true));
+        found.push(problem.stops(true));
     }
     found.extend(
         materializers

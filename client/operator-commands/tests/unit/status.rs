@@ -11,6 +11,8 @@ use dfs_wire::{Code, v1};
 mod advice;
 #[path = "status_holdings.rs"]
 mod holdings;
+#[path = "status_primary.rs"]
+mod primary;
 #[path = "status_repairs.rs"]
 mod repairs;
 #[path = "status_scrubs.rs"]

@@ -1,4 +1,4 @@
-//! Tests the advice of `status` in states with special causes: a new log, a refused unit, no unit, a replaced primary.
+//! Tests the advice of `status` in states with special causes: a new log, a refused unit, no unit.
 use super::super::drains::shortage;
 use super::super::gather::Unheard;
 use super::super::problems::problems;
@@ -62,74 +62,6 @@ fn without_units_nobody_is_advised_to_ask_for_fewer_copies() {
         "{problem:?}"
     );
     assert!(!problem.act.contains("config set"), "{problem:?}");
-}
-
-fn with_writable_log() -> Seen {
-    let mut seen = seen();
-    seen.status.sequencer.stripes = vec![v1::StripeState {
-        units: vec![seen.status.units[0].0.clone()],
-        write_quorum: 1,
-        ..Default::default()
-    }];
-    seen
-}
-
-/// A materializer whose directory was emptied joins as a new one, which does not take over by itself.
-#[test]
-fn where_the_only_primary_was_replaced_the_way_to_another_is_told() {
-    let mut seen = with_writable_log();
-    let mut other = seen.status.materializers[0].clone();
-    other.0.node_id = 5;
-    other.1.as_mut().unwrap().role = "replica".into();
-    seen.status.materializers[0].1 = Err(Refusal::new(Code::Absent, "node 0", "it has gone"));
-    seen.status.materializers.push(other);
-    let found = problems(&seen);
-    let what = "no materializer is the primary: nothing can be written";
-    assert_eq!(found[0].what, what);
-    assert!(
-        found[0].act.ends_with("dfsctl node remove materializer/0"),
-        "{found:?}"
-    );
-    // Both had lost their directories, and the second removal was advised only after the first.
-    let mut second = seen.status.materializers[0].clone();
-    second.0.node_id = 1;
-    seen.status.materializers.insert(1, second);
-    let both = "dfsctl node remove materializer/0 && dfsctl node remove materializer/1";
-    assert!(problems(&seen)[0].act.ends_with(both), "{seen:?}");
-}
-
-#[test]
-fn a_primary_behind_a_full_link_is_not_called_missing() {
-    let mut seen = with_writable_log();
-    let mut other = seen.status.materializers[0].clone();
-    (other.0.node_id, other.1.as_mut().unwrap().role) = (5, "replica".into());
-    seen.status.materializers.push(other);
-    let (primary, answer) = &mut seen.status.materializers[0];
-    primary.primary_of = vec![dfs_wire::CONTROL_SHARD];
-    *answer = Err(Refusal::new(Code::Unavailable, "node 0", "it is silent"));
-    assert!(whats(&seen)[0].ends_with("although the sequencer hears it"));
-    seen.status.materializers[0].0.gone = true;
-    assert!(whats(&seen)[0].starts_with("no materializer is the primary"));
-}
-
-#[test]
-fn a_spare_is_named_and_nobody_is_told_to_wait_for_it() {
-    let mut seen = with_writable_log();
-    let mut spare = seen.status.materializers[0].clone();
-    let answer = spare.1.as_mut().unwrap();
-    (spare.0.node_id, answer.role) = (5, "replica".into());
-    answer.settings.get_or_insert_default().replicas = 1;
-    seen.status.materializers.push(spare);
-    let text = to_text(&seen, false);
-    assert!(text.contains("\nspare: materializer/5; "), "{text}");
-    let (primary, answer) = &mut seen.status.materializers[0];
-    primary.gone = true;
-    *answer = Err(Refusal::new(Code::Unavailable, "node 0", "it is down"));
-    let advice = "let a spare take over: dfsctl node remove materializer/0";
-    assert!(problems(&seen).iter().any(|it| it.act.ends_with(advice)));
-    assert!(to_text(&seen, false).contains("\nspare: materializer/5\n"));
-    seen.status.materializers[1].0.replica_of = vec![0];
-    assert!(!to_text(&seen, false).contains("spare"));
 }
 
 /// Its data are there: advice to give them up would lose them.
