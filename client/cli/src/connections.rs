@@ -46,14 +46,8 @@ struct Open {
     /// The clusters by profile. The first use connects.
     clusters: tokio::sync::Mutex<BTreeMap<Option<String>, Cluster>>,
     /// The connections to them, one for each profile. They are kept here after the cluster was closed.
-    connectors: Mutex<Vec<Reached>>,
+    connectors: Mutex<Vec<Arc<NodeConnector>>>,
     last_look: LastLook,
-}
-
-#[derive(Clone)]
-struct Reached {
-    sequencers: Vec<String>,
-    connector: Arc<NodeConnector>,
 }
 
 impl Connections {
@@ -237,10 +231,7 @@ impl Connections {
         let reached = reached?;
         reached.speak_for(&self.config(profile).caller());
         // From now on the sequencer can be asked why the cluster does not serve.
-        locked(&self.open.connectors).push(Reached {
-            sequencers: profile.sequencers.clone(),
-            connector: reached.clone(),
-        });
+        locked(&self.open.connectors).push(reached.clone());
         Ok(reached)
     }
 
@@ -267,8 +258,7 @@ impl Connections {
 
     /// Returns the connectors of all clusters that have answered.
     pub(crate) fn connectors(&self) -> Vec<Arc<NodeConnector>> {
-        let all = locked(&self.open.connectors);
-        all.iter().map(|it| it.connector.clone()).collect()
+        locked(&self.open.connectors).clone()
     }
 
     /// Returns the addresses of the sequencers that have not answered yet.
@@ -295,13 +285,11 @@ impl Connections {
     }
 
     async fn look(&self) -> Option<Stop> {
-        let all = locked(&self.open.connectors).clone();
-        for reached in all {
-            if let Some(stop) = (self.diagnose)(&self.env, &reached.connector).await {
+        for connector in self.connectors() {
+            if let Some(stop) = (self.diagnose)(&self.env, &connector).await {
                 let own = self.profile(self.options.profile_unless_replaced());
-                return Some(
-                    stop.located(&reached.sequencers, &own.unwrap_or_default().sequencers),
-                );
+                let own = own.unwrap_or_default().sequencers;
+                return Some(stop.located(connector.sequencers(), &own));
             }
         }
         None
