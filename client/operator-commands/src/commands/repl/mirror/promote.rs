@@ -9,8 +9,11 @@ use dfs_fs::{Status, When};
 use dfs_wire::{Code, v1};
 use serde_json::json;
 
-/// A source counts as lost after this time without an answer, if a question has failed too. The materializers ask it five times a second.
+/// A source counts as lost after this time without an answer, if a question has failed too.
+/// The materializers ask it five times a second.
 const SILENT_US: u64 = 3_000_000;
+/// Each question to the source is answered or fails well within this time, unless its materializer hangs.
+const UNDECIDED_US: u64 = 60_000_000;
 
 #[derive(clap::Args, Debug)]
 pub struct Args {
@@ -75,6 +78,29 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     Ok(())
 }
 
+/// What the materializers of a mirror know of its source.
+#[derive(Debug, PartialEq)]
+enum Source {
+    Answers,
+    Lost,
+    /// A question to it is still open, or its silence is too short.
+    Undecided,
+    Unreported,
+}
+
+/// Only answers of the last `waited_us` show that the source runs.
+fn judge(reports: &[&v1::MirrorReport], waited_us: u64) -> Source {
+    let may_answer = reports.iter().any(|it| it.source_may_answer);
+    match reports.iter().map(|it| it.source_silent_us).min() {
+        Some(us) if us < waited_us => Source::Answers,
+        // The source has said that it is a mirror itself.
+        Some(u64::MAX) => Source::Lost,
+        Some(us) if us >= SILENT_US && !may_answer => Source::Lost,
+        Some(_) => Source::Undecided,
+        None => Source::Unreported,
+    }
+}
+
 /// Refuses if the source answers a question that a materializer has asked after this call began.
 async fn check_source_silent(call: &Call, own: &Cluster, name: &str) -> Outcome {
     let deadline = call.env.now() + call.options.timeout();
@@ -82,33 +108,33 @@ async fn check_source_silent(call: &Call, own: &Cluster, name: &str) -> Outcome 
     loop {
         let waited_us = begun.map_or(0, |us| call.env.elapsed_us() - us);
         let status = Box::pin(own.fs.status()).await?;
-        let silent_us = shown::reports(&status).map(|it| it.source_silent_us).min();
-        let may_answer = shown::reports(&status).any(|it| it.source_may_answer);
+        let reports = Vec::from_iter(shown::reports(&status));
         // The start of a materializer counts as an answer, so the time begins with the first report.
-        begun = begun.or(silent_us.map(|_| call.env.elapsed_us()));
-        let (exit, why, advice) = match silent_us {
-            Some(us) if us < waited_us => (
+        begun = begun.or(reports.first().map(|_| call.env.elapsed_us()));
+        let (exit, why, advice) = match judge(&reports, waited_us) {
+            Source::Lost => return Ok(()),
+            Source::Answers => (
                 Exit::State,
                 "its source still answers, so two clusters would accept changes",
                 "Run dfsctl repl demote on the source first. If that cannot work, stop its clients, and add --force",
             ),
-            Some(us) if us >= SILENT_US && !may_answer => return Ok(()),
-            None if call.env.now() >= deadline => (
+            Source::Undecided if waited_us >= UNDECIDED_US => (
+                Exit::Unavailable,
+                "the mirror cannot tell whether its source still runs",
+                "Stop the source or its clients, and add --force",
+            ),
+            Source::Unreported if call.env.now() >= deadline => (
                 Exit::Unavailable,
                 "no materializer of the mirror answers",
                 "Start one of them",
             ),
-            _ => {
+            Source::Undecided | Source::Unreported => {
                 call.env.sleep(ASK_EVERY).await;
                 continue;
             }
         };
-        return Err(Failure::new(
-            exit,
-            format!("cannot promote {name}"),
-            why,
-            advice,
-        ));
+        let what = format!("cannot promote {name}");
+        return Err(Failure::new(exit, what, why, advice));
     }
 }
 
@@ -213,4 +239,25 @@ fn trouble_of(status: &Status) -> Option<String> {
     }
     let report = shown::report(status).filter(|report| report.is_closed)?;
     Some(report.trouble.clone()).filter(|trouble| !trouble.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SILENT_US, Source, judge, v1};
+
+    #[test]
+    fn a_source_is_lost_only_when_every_materializer_has_given_up_on_it() {
+        let report = |source_silent_us, source_may_answer| v1::MirrorReport {
+            source_silent_us,
+            source_may_answer,
+            ..Default::default()
+        };
+        let (failed, asking) = (report(SILENT_US, false), report(SILENT_US, true));
+        assert_eq!(judge(&[&failed], 0), Source::Lost);
+        assert_eq!(judge(&[&failed, &asking], 0), Source::Undecided);
+        assert_eq!(judge(&[&report(10, false)], 5), Source::Undecided);
+        assert_eq!(judge(&[&failed, &report(10, true)], 20), Source::Answers);
+        assert_eq!(judge(&[&report(u64::MAX, true)], 0), Source::Lost);
+        assert_eq!(judge(&[], 0), Source::Unreported);
+    }
 }
