@@ -43,6 +43,12 @@ impl Durations {
     }
 }
 
+/// Returns whether the reader's own link is the likely cause: several units are `sending`, and none has finished in a long
+/// time. A further request would then only delay them.
+pub(crate) fn is_link_full(sending: usize, waited: Duration) -> bool {
+    sending > 1 && waited >= UNKNOWN
+}
+
 fn size(bytes: u32) -> usize {
     SIZES.partition_point(|limit| *limit < bytes)
 }

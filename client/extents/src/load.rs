@@ -3,6 +3,9 @@
 //! A unit checks each block before it sends it, and notes damage of its own copy. So bytes that arrive with a wrong
 //! checksum were damaged on the way.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use bytes::Bytes;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::trace::{Span, Who};
@@ -32,6 +35,21 @@ pub(crate) struct Loaded {
     pub(crate) label: Bytes,
 }
 
+/// Counts the messages of an answer while it arrives. Clones share the count.
+#[derive(Clone, Default)]
+pub(crate) struct Arrived(Arc<AtomicU32>);
+
+impl Arrived {
+    /// The header has come, so the unit runs and has found the extent.
+    pub(crate) fn has_begun(&self) -> bool {
+        self.0.load(Ordering::Relaxed) > 0
+    }
+
+    pub(crate) fn data_parts(&self) -> u32 {
+        self.0.load(Ordering::Relaxed).saturating_sub(1)
+    }
+}
+
 impl Piece {
     pub(crate) fn name(&self) -> String {
         let id = self.extent.extent.unwrap_or_default();
@@ -56,6 +74,7 @@ pub(crate) async fn load_from(
     member: &v1::UnitRef,
     piece: &Piece,
     late: Option<u64>,
+    arrived: Arrived,
 ) -> Result<Loaded, Refusal> {
     let span = Span::here(&shared.env, "extents.load", Who::CLIENT)
         .with("unit", member.unit_id)
@@ -65,7 +84,8 @@ pub(crate) async fn load_from(
         span.set("late_unit", late);
     }
     span.waits_for(|| format!("unit {}", member.unit_id));
-    span.covers(load_at(shared, member, piece, late)).await
+    span.covers(load_at(shared, member, piece, late, arrived))
+        .await
 }
 
 async fn load_at(
@@ -73,6 +93,7 @@ async fn load_at(
     member: &v1::UnitRef,
     piece: &Piece,
     late: Option<u64>,
+    arrived: Arrived,
 ) -> Result<Loaded, Refusal> {
     let mut load = shared.health.begin(member.unit_id, piece.length);
     let request = v1::LoadRequest {
@@ -106,6 +127,7 @@ async fn load_at(
                 return Err(Refusal::new(Code::Unavailable, piece.name(), why));
             }
         }
+        arrived.0.fetch_add(1, Ordering::Relaxed);
         if !checked.bytes.is_empty() {
             transfer.progress.note();
         }

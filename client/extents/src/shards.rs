@@ -22,7 +22,8 @@ use crate::coding::{Cell, Scheme, Stripes, restore};
 use crate::extents::Shared;
 use crate::failures::{Failures, Unserved};
 use crate::health::Standing;
-use crate::load::{Loaded, Piece, load_from};
+use crate::lateness::is_link_full;
+use crate::load::{Arrived, Loaded, Piece, load_from};
 use crate::placement::Holders;
 
 /// Returns exactly the bytes of `piece`. `refresh`: the list of holders is fresh.
@@ -91,7 +92,7 @@ struct Gathering<'a> {
     /// Shards that were requested, or will not be.
     tried: BTreeSet<u32>,
     /// Shards whose unit has not answered, with its standing when it was asked.
-    awaited: BTreeMap<u32, Standing>,
+    awaited: BTreeMap<u32, (Standing, Arrived)>,
     loading: FuturesUnordered<Loading<'a>>,
     /// A unit has answered.
     has_answer: bool,
@@ -207,9 +208,14 @@ impl<'a> Gathering<'a> {
     /// Requests other shards in place of the late ones, if there are requests to spare.
     fn ask_further(&mut self) {
         let now = self.shared.env.now();
-        self.late_at = now + now.saturating_duration_since(self.begun);
+        let waited = now.saturating_duration_since(self.begun);
+        self.late_at = now + waited;
+        let all_send = self.awaited.values().all(|(_, it)| it.has_begun());
+        if all_send && self.held.is_empty() && is_link_full(self.awaited.len(), waited) {
+            return;
+        }
         let others = self.others(0);
-        let Some((late, before)) = self.awaited.first_key_value() else {
+        let Some((late, (before, _))) = self.awaited.first_key_value() else {
             return;
         };
         let is_well = |shard: &u32| self.standing(*shard) == Standing::Well;
@@ -229,7 +235,8 @@ impl<'a> Gathering<'a> {
         let (shared, Some(unit)) = (self.shared, self.holders.holder(shard)) else {
             return;
         };
-        self.awaited.insert(shard, shared.health.standing(unit));
+        let (standing, arrived) = (shared.health.standing(unit), Arrived::default());
+        self.awaited.insert(shard, (standing, arrived.clone()));
         let piece = Piece {
             extent: v1::ExtentRef {
                 stored_length: self.stripes.shard_length(),
@@ -241,7 +248,7 @@ impl<'a> Gathering<'a> {
             capability: self.piece.capability.clone(),
         };
         self.loading.push(Box::pin(async move {
-            (shard, load_from(shared, unit, &piece, late).await)
+            (shard, load_from(shared, unit, &piece, late, arrived).await)
         }));
     }
 

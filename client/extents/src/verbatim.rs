@@ -5,7 +5,7 @@ use futures::future::join_all;
 
 use crate::coding::Scheme;
 use crate::extents::Extents;
-use crate::load::{Piece, load_from};
+use crate::load::{Arrived, Piece, load_from};
 use crate::load_any::load_stored;
 use crate::store::store_in;
 use crate::store_on::Cut;
@@ -71,7 +71,11 @@ impl Extents {
             let mut first = piece(extent, 1);
             first.extent.stored_length = Scheme::copy_length(scheme, extent.stored_length);
             first.shard = scheme.map_or(0, |_| index + 1);
-            loads.push(async move { load_from(shared, unit, &first, None).await.is_ok() });
+            loads.push(async move {
+                load_from(shared, unit, &first, None, Arrived::default())
+                    .await
+                    .is_ok()
+            });
         }
         let loaded = join_all(loads).await;
         Ok(!loaded.contains(&false))

@@ -1,10 +1,12 @@
 //! Tests that transfers which share a narrow link arrive, and cross it once (EXTENTS-P1).
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use dfs_env::Env;
 use dfs_extents::ExtentsConfig;
+use dfs_wire::v1;
 use futures::future::try_join_all;
 
 use crate::fake::{Cluster, Fault, bytes};
@@ -31,6 +33,11 @@ impl Link {
     }
 }
 
+fn narrow(cluster: &Cluster) {
+    let link = &cluster.units[&1].link;
+    link.bytes_per_s.store(TEN_MBIT, Ordering::SeqCst);
+}
+
 /// Returns the result and the seconds.
 async fn timed<T>(work: impl Future<Output = T>) -> (T, f64) {
     let begun = Env::real().now();
@@ -42,10 +49,7 @@ async fn files_cross_a_narrow_link_at_its_rate() {
     for (files, length) in [(1, 24 * MIB), (128, 200_000)] {
         let cluster = Cluster::new(&[&[1, 2, 3]]);
         let (extents, content) = (cluster.extents(ExtentsConfig::default()), bytes(length));
-        cluster.units[&1]
-            .link
-            .bytes_per_s
-            .store(TEN_MBIT, Ordering::SeqCst);
+        narrow(&cluster);
         let least = (files * length) as f64 / TEN_MBIT as f64;
         let stores = (0..files).map(|_| store(&extents, &content, MIB));
         let (stored, took) = timed(try_join_all(stores)).await;
@@ -54,6 +58,38 @@ async fn files_cross_a_narrow_link_at_its_rate() {
         let (loaded, took) = timed(try_join_all(stored.iter().map(|it| load(&extents, it)))).await;
         assert!(loaded.unwrap().iter().all(|it| *it == content));
         assert!(took < 1.5 * least, "{files} files: {took} s for {least} s");
+    }
+}
+
+/// Stores one extent. Returns the time in which a new client reads it over a narrow link, as a multiple of the least.
+async fn read_alone(cluster: &Arc<Cluster>, fault: (u64, Fault)) -> f64 {
+    let (client, content) = (|| cluster.extents(ExtentsConfig::default()), bytes(4 * MIB));
+    let stored = store(&client(), &content, MIB).await.unwrap();
+    cluster.set(fault.0, fault.1);
+    narrow(cluster);
+    let (loaded, took) = timed(load(&client(), &stored)).await;
+    assert!(loaded.unwrap() == content);
+    took * TEN_MBIT as f64 / content.len() as f64
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_extent_crosses_a_narrow_link_once() {
+    let faults = (1..=3).map(|unit| (unit, Fault::Hangs));
+    for fault in faults.chain([(1, Fault::None)]) {
+        let times = read_alone(&Cluster::new(&[&[1, 2, 3]]), fault).await;
+        assert!(times < 1.4, "{fault:?}: {times}");
+    }
+    let encoded = Cluster::with(&[&[1, 2, 3, 4, 5]], v1::Redundancy::by_name("rs-3-2").ok());
+    let times = read_alone(&encoded, (1, Fault::None)).await;
+    assert!(times < 1.1, "{times}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_unit_whose_load_was_cancelled_serves_if_the_faster_one_fails() {
+    for unit in [1, 2] {
+        let damaged = (unit, Fault::FlipsBit(8 * 2 * MIB));
+        let times = read_alone(&Cluster::new(&[&[1, 2]]), damaged).await;
+        assert!(times < 1.9, "unit {unit}: {times}");
     }
 }
 
