@@ -78,6 +78,8 @@ pub(crate) struct Hub {
     pub(crate) lag: Mutex<Lag>,
     /// The elapsed time of the last question that the source has answered, or of the start. `None`: it is a mirror itself.
     pub(crate) source_heard_us: Mutex<Option<u64>>,
+    /// The last question to the source has ended without an answer. A denial is an answer.
+    pub(crate) is_source_unreached: AtomicBool,
     /// The units that may lack copies.
     pub(crate) incomplete: Arc<Mutex<BTreeSet<u64>>>,
     pub(crate) fetched_bytes: AtomicU64,
@@ -103,6 +105,7 @@ impl Hub {
         Hub {
             journal: Writer::new(env.clone(), log.clone(), config.owner),
             source_heard_us: Mutex::new(Some(env.elapsed_us())),
+            is_source_unreached: AtomicBool::new(false),
             incomplete: Arc::default(),
             extents: units::client(&env, &config),
             env,
@@ -271,7 +274,7 @@ impl Hub {
         let (heard_us, now_us) = (*self.source_heard_us.lock(), self.env.elapsed_us());
         v1::MirrorReport {
             source_silent_us: heard_us.map_or(u64::MAX, |it| now_us.saturating_sub(it)),
-            source_may_answer: !self.fails(Job::Source),
+            source_may_answer: !self.is_source_unreached.load(Ordering::Relaxed),
             name: mirror.name,
             source: mirror.source.unwrap_or_default().sequencers,
             is_copier: self.is_copier(),

@@ -149,12 +149,16 @@ pub(crate) async fn watch(hub: Arc<Hub>) {
 
 async fn watch_one(hub: &Hub, settings: v1::PeerCluster) -> Result<(), Refusal> {
     let tasks = Tasks::new(&hub.env, "source");
-    let connector = connect(tasks.env(), &settings).await?;
+    let set_unreached = |is| hub.is_source_unreached.store(is, Ordering::Relaxed);
+    let connector = connect(tasks.env(), &settings).await;
+    let connector = connector.inspect_err(|_| set_unreached(true))?;
     while hub.mirror().source.as_ref() == Some(&settings) {
         let (asked_us, mirrored) = (hub.env.elapsed_us(), hub.mirrored());
         let answer = ask(&hub.env, &connector, &settings).await;
         // A source that refuses the mirror, or that is being promoted itself, may still take changes from clients.
-        if answer.as_ref().is_err_and(|it| it.code() == Code::Denied) {
+        let is_denied = answer.as_ref().is_err_and(|it| it.code() == Code::Denied);
+        set_unreached(answer.is_err() && !is_denied);
+        if is_denied {
             *hub.source_heard_us.lock() = Some(asked_us);
         }
         let (next_lsn, history) = answer?;

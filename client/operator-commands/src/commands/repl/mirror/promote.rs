@@ -78,7 +78,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     Ok(())
 }
 
-/// What the materializers of a mirror know of its source.
+/// The state of the source, as the mirror's materializers report it.
 #[derive(Debug, PartialEq)]
 enum Source {
     Answers,
