@@ -7,8 +7,10 @@ use dfs_wire::v1;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// A process on this machine answers sooner than this.
-const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
+/// The kernel accepts a connection sooner than this, even for a busy process.
+const CONNECTS_WITHIN: Duration = Duration::from_millis(500);
+/// A busy system must not count as stopped, because another one could then take its profile.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
 /// A cluster that commands can reach with its profile.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +25,7 @@ pub struct Answering {
 pub async fn answering(env: &Env, profile: &Profile) -> Option<Answering> {
     for address in &profile.sequencers {
         // If no process listens there, this fails at once.
-        let connected = env.timeout(ANSWERS_WITHIN, TcpStream::connect(address.as_str()));
+        let connected = env.timeout(CONNECTS_WITHIN, TcpStream::connect(address.as_str()));
         if !matches!(connected.await, Ok(Ok(_))) {
             continue;
         }
@@ -35,7 +37,7 @@ pub async fn answering(env: &Env, profile: &Profile) -> Option<Answering> {
             let connector = remote::reach(env, &only, ANSWERS_WITHIN).await.ok()?;
             connector.sequencer().await.ok()?.status().await.ok()
         };
-        if let Ok(Some(status)) = env.timeout(2 * ANSWERS_WITHIN, asked).await {
+        if let Ok(Some(status)) = env.timeout(ANSWERS_WITHIN, asked).await {
             let members = status.members.unwrap_or_default();
             return Some(Answering {
                 directory: directory_at(&members, address),

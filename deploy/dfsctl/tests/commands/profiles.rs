@@ -1,7 +1,9 @@
 //! Tests several systems on one machine: a command reaches only the system in its profile.
 use crate::system::{Ended, System};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::process::Command;
+use std::time::Duration;
 
 /// Stops a second system at the end of the test, even if the test fails.
 struct Second<'a>(&'a System, &'static str);
@@ -106,6 +108,23 @@ fn a_profile_that_is_named_is_the_one_that_is_stopped_and_reset() {
     let said = system.refused(11, ["--profile", "dev-2", "dev", "reset", "-y"]);
     assert!(said.contains("has the data of another system"), "{said}");
     system.ok(["--profile", "dev", "dev", "reset", "-y"]);
+}
+
+#[test]
+fn a_busy_system_keeps_its_profile() {
+    let system = System::up();
+    let _second = Second(&system, "other");
+    let pid = system.json("dev up")["pid"].as_i64();
+    let pid = pid.and_then(|it| Pid::from_raw(it as i32)).expect("a pid");
+    kill_process(pid, Signal::STOP).expect("it runs");
+    let said = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            dfs_env::hold_thread(Duration::from_millis(1500));
+            kill_process(pid, Signal::CONT).expect("it is there");
+        });
+        system.refused(4, ["dev", "up", "--dir", "other", "--port", "0"])
+    });
+    assert!(said.contains("it belongs to another system"), "{said}");
 }
 
 /// Both have the same cluster id.
