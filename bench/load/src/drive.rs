@@ -122,7 +122,9 @@ impl Pace {
             Some(every) => self.first + every.mul_f64(n as f64),
             None => now,
         };
-        let over = n >= self.operations || self.until.is_some_and(|until| due >= until);
+        // On a busy machine, a short loop may be over before a worker starts. Ratios need at least one operation.
+        let is_late = n > 0 && self.until.is_some_and(|until| due >= until);
+        let over = n >= self.operations || is_late;
         (!over).then_some(due)
     }
 }
@@ -245,4 +247,21 @@ fn stolen_seconds() -> f64 {
         .nth(8)
         .and_then(|it| it.parse().ok());
     ticks.unwrap_or(0.0) / rustix::param::clock_ticks_per_second() as f64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Env, Pace};
+
+    #[tokio::test]
+    async fn a_loop_that_starts_after_its_end_makes_one_operation() {
+        let now = Env::real().now();
+        let pace = Pace {
+            first: now,
+            every: None,
+            until: Some(now),
+            operations: u64::MAX,
+        };
+        assert_eq!((pace.due(0, now), pace.due(1, now)), (Some(now), None));
+    }
 }
