@@ -119,7 +119,8 @@ fn a_busy_system_keeps_its_profile() {
     kill_process(pid, Signal::STOP).expect("it runs");
     let said = std::thread::scope(|scope| {
         scope.spawn(|| {
-            dfs_env::hold_thread(Duration::from_millis(1500));
+            // The command asks several times, and the pause must outlast all short attempts.
+            dfs_env::hold_thread(Duration::from_secs(3));
             kill_process(pid, Signal::CONT).expect("it is there");
         });
         system.refused(4, ["dev", "up", "--dir", "other", "--port", "0"])
