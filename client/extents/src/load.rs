@@ -35,18 +35,27 @@ pub(crate) struct Loaded {
     pub(crate) label: Bytes,
 }
 
-/// Counts the messages of an answer while it arrives. Clones share the count.
+/// Counts the messages of a load: its request, the header and the data. Clones share the count.
 #[derive(Clone, Default)]
 pub(crate) struct Arrived(Arc<AtomicU32>);
 
 impl Arrived {
+    /// The request is not sent yet, because earlier loads fill the window of the unit.
+    pub(crate) fn is_queued(&self) -> bool {
+        self.0.load(Ordering::Relaxed) == 0
+    }
+
     /// The header has come, so the unit runs and has found the extent.
     pub(crate) fn has_begun(&self) -> bool {
-        self.0.load(Ordering::Relaxed) > 0
+        self.0.load(Ordering::Relaxed) > 1
     }
 
     pub(crate) fn data_parts(&self) -> u32 {
-        self.0.load(Ordering::Relaxed).saturating_sub(1)
+        self.0.load(Ordering::Relaxed).saturating_sub(2)
+    }
+
+    fn count(&self) {
+        self.0.fetch_add(1, Ordering::Relaxed);
     }
 }
 
@@ -117,6 +126,7 @@ async fn load_at(
     let transfer = shared.loads.begin(member.unit_id, piece.length).await;
     let transfer = transfer.ok_or_else(silent)?;
     load.sent();
+    arrived.count();
     let mut parts = transfer.watch(begun).await.ok_or_else(silent)??;
     let mut checked = Checked::new(piece, member.unit_id);
     while !checked.is_complete() {
@@ -127,7 +137,7 @@ async fn load_at(
                 return Err(Refusal::new(Code::Unavailable, piece.name(), why));
             }
         }
-        arrived.0.fetch_add(1, Ordering::Relaxed);
+        arrived.count();
         if !checked.bytes.is_empty() {
             transfer.progress.note();
         }

@@ -210,7 +210,8 @@ impl<'a> Gathering<'a> {
         let now = self.shared.env.now();
         let waited = now.saturating_duration_since(self.begun);
         self.late_at = now + waited;
-        let all_send = self.awaited.values().all(|(_, it)| it.has_begun());
+        let mut loads = self.awaited.values();
+        let all_send = loads.all(|(_, it)| it.has_begun() || it.is_queued());
         if all_send && self.held.is_empty() && is_link_full(self.awaited.len(), waited) {
             return;
         }

@@ -85,6 +85,20 @@ async fn a_single_extent_crosses_a_narrow_link_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn shards_that_wait_for_their_turn_are_not_late() {
+    let cluster = Cluster::with(&[&[1, 2, 3, 4, 5]], v1::Redundancy::by_name("rs-3-2").ok());
+    let (client, content) = (|| cluster.extents(ExtentsConfig::default()), bytes(3 * MIB));
+    let (writer, reader) = (client(), client());
+    let stored = try_join_all((0..4).map(|_| store(&writer, &content, MIB))).await;
+    let stored = stored.unwrap();
+    narrow(&cluster);
+    let (loaded, took) = timed(try_join_all(stored.iter().map(|it| load(&reader, it)))).await;
+    assert!(loaded.unwrap().iter().all(|it| *it == content));
+    let times = took * TEN_MBIT as f64 / (4 * content.len()) as f64;
+    assert!(times < 1.05, "{times}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_unit_whose_load_was_cancelled_serves_if_the_faster_one_fails() {
     for unit in [1, 2] {
         let damaged = (unit, Fault::FlipsBit(8 * 2 * MIB));
