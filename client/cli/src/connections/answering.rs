@@ -5,28 +5,42 @@ use dfs_env::Env;
 use dfs_rpc::roles::Connector;
 use dfs_wire::v1;
 use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// The kernel accepts a connection sooner than this, even for a busy process.
 const CONNECTS_WITHIN: Duration = Duration::from_millis(500);
 /// A busy system must not count as stopped, because another one could then take its profile.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
+/// The first bytes of HTTP/2. A server that runs answers them, or closes the connection.
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// A cluster that commands can reach with its profile.
+/// The process that was found at the addresses of a profile.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answering {
-    /// `host:port`
-    pub address: String,
-    /// The data directory of that process; empty if an older build does not report it.
-    pub directory: String,
+pub enum Answering {
+    Cluster {
+        /// `host:port`
+        address: String,
+        /// The data directory of that process; empty if it does not report it.
+        directory: String,
+    },
+    /// A process listens, but sends nothing. It may belong to the cluster, and be paused.
+    Silent { address: String },
+    /// No process listens, or only one that does not belong to the cluster.
+    Nobody,
 }
 
-/// Looks for the cluster of a profile. Returns `None` if no process answers, or only one of another cluster.
-pub async fn answering(env: &Env, profile: &Profile) -> Option<Answering> {
-    for address in &profile.sequencers {
+/// Looks for the cluster of a profile.
+pub async fn answering(env: &Env, profile: &Profile) -> Answering {
+    let mut found = Answering::Nobody;
+    for address in profile.sequencers.iter().cloned() {
         // If no process listens there, this fails at once.
         let connected = env.timeout(CONNECTS_WITHIN, TcpStream::connect(address.as_str()));
-        if !matches!(connected.await, Ok(Ok(_))) {
+        let Ok(Ok(socket)) = connected.await else {
+            continue;
+        };
+        if env.timeout(ANSWERS_WITHIN, reaction(socket)).await.is_err() {
+            found = Answering::Silent { address };
             continue;
         }
         let only = Profile {
@@ -38,14 +52,18 @@ pub async fn answering(env: &Env, profile: &Profile) -> Option<Answering> {
             connector.sequencer().await.ok()?.status().await.ok()
         };
         if let Ok(Some(status)) = env.timeout(ANSWERS_WITHIN, asked).await {
-            let members = status.members.unwrap_or_default();
-            return Some(Answering {
-                directory: directory_at(&members, address),
-                address: address.clone(),
-            });
+            let directory = directory_at(&status.members.unwrap_or_default(), &address);
+            return Answering::Cluster { address, directory };
         }
     }
-    None
+    found
+}
+
+/// Waits until the other side sends anything, or ends the connection.
+async fn reaction(mut socket: TcpStream) {
+    if socket.write_all(PREFACE).await.is_ok() {
+        let _ = socket.read_u8().await;
+    }
 }
 
 /// Returns the data directory of the process that answers at an address.

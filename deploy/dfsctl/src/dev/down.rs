@@ -4,7 +4,7 @@ use super::name::Name;
 use super::process::{Server, server_of};
 use dfs_cli::options::local_path;
 use dfs_cli::profile::{self, Profiles};
-use dfs_cli::{Call, Exit, Failure, Outcome, answering};
+use dfs_cli::{Answering, Call, Exit, Failure, Outcome, answering};
 use rustix::io::Errno;
 use rustix::process::{Signal, kill_process};
 use serde_json::json;
@@ -113,10 +113,13 @@ async fn refuse_another(call: &Call, what: &str) -> Outcome {
     let Some(profile) = profiles.profiles.get(&name) else {
         return Ok(());
     };
-    let Some(other) = answering(&call.env, profile).await else {
+    let Answering::Cluster {
+        address,
+        directory: place,
+    } = answering(&call.env, profile).await
+    else {
         return Ok(());
     };
-    let (address, place) = (&other.address, &other.directory);
     let (why, advice) = match place.as_str() {
         "" => (
             format!(

@@ -66,7 +66,7 @@ impl Name {
     }
 
     /// Refuses the default directory if it holds another system than the one that `--profile` names.
-    pub(super) fn check_meant(&self, directory: &DevDirectory, doing: &str) -> Outcome {
+    pub(super) fn check_meant(&self, directory: &DevDirectory, command: &str) -> Outcome {
         let Some(made) = directory.state()?.filter(|_| self.is_given) else {
             return Ok(());
         };
@@ -76,9 +76,9 @@ impl Name {
             return Ok(());
         }
         let (name, path) = (&self.profile, directory.path().display());
-        let what = format!("cannot {doing} the system of the profile \"{name}\"");
+        let what = format!("cannot run dev {command} for the profile \"{name}\"");
         let why = format!("{path} has the data of another system");
-        let advice = format!("Name the directory of the system: dfsctl dev {doing} --dir DIR");
+        let advice = format!("Name the directory of the system: dfsctl dev {command} --dir DIR");
         Err(Failure::new(Exit::State, what, why, advice))
     }
 
@@ -101,16 +101,29 @@ impl Name {
         }
         let asked = listed.map_or_else(|| known.clone(), Running::profile);
         let why = match answering(&call.env, &asked).await {
-            Some(Answering { address, directory }) => {
+            Answering::Cluster { address, directory } => {
                 let place = match directory.as_str() {
                     "" => String::new(),
                     directory => format!(" in {directory}"),
                 };
                 format!("it belongs to another system, which runs at {address}{place}")
             }
-            None if own.is_some() => return Ok(()),
-            None if is_of_one_process_here(known) => return self.keep(call, &profiles, known),
-            None => format!("it belongs to a cluster at {}", known.sequencers.join(", ")),
+            // Another program has the port of this system. A copy has the address of its original, which may be paused.
+            Answering::Silent { .. } if listed.is_some() && directory.original()?.is_none() => {
+                return Ok(());
+            }
+            Answering::Silent { address } => {
+                format!(
+                    "it belongs to another system at {address}, where a process listens but does not answer"
+                )
+            }
+            Answering::Nobody if own.is_some() => return Ok(()),
+            Answering::Nobody if is_of_one_process_here(known) => {
+                return self.keep(call, &profiles, known);
+            }
+            Answering::Nobody => {
+                format!("it belongs to a cluster at {}", known.sequencers.join(", "))
+            }
         };
         let what = format!(
             "cannot use the profile \"{}\" for {}",

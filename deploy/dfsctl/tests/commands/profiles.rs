@@ -3,7 +3,6 @@ use crate::system::{Ended, System};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::process::Command;
-use std::time::Duration;
 
 /// Stops a second system at the end of the test, even if the test fails.
 struct Second<'a>(&'a System, &'static str);
@@ -111,21 +110,17 @@ fn a_profile_that_is_named_is_the_one_that_is_stopped_and_reset() {
 }
 
 #[test]
-fn a_busy_system_keeps_its_profile() {
+fn a_paused_system_keeps_its_profile() {
     let system = System::up();
     let _second = Second(&system, "other");
     let pid = system.json("dev up")["pid"].as_i64();
     let pid = pid.and_then(|it| Pid::from_raw(it as i32)).expect("a pid");
     kill_process(pid, Signal::STOP).expect("it runs");
-    let said = std::thread::scope(|scope| {
-        scope.spawn(|| {
-            // The command asks several times, and the pause must outlast all short attempts.
-            dfs_env::hold_thread(Duration::from_secs(3));
-            kill_process(pid, Signal::CONT).expect("it is there");
-        });
-        system.refused(4, ["dev", "up", "--dir", "other", "--port", "0"])
-    });
-    assert!(said.contains("it belongs to another system"), "{said}");
+    let ended = system.run(["dev", "up", "--dir", "other", "--port", "0"]);
+    kill_process(pid, Signal::CONT).expect("it is there");
+    let said = ended.stderr;
+    assert_eq!(ended.code, 4, "{said}");
+    assert!(said.contains("listens but does not answer"), "{said}");
 }
 
 /// Both have the same cluster id.
