@@ -16,6 +16,7 @@ use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::contact::Contact;
 use crate::journal::Writer;
 use crate::lag::Lag;
 use crate::placement::Placement;
@@ -76,10 +77,7 @@ pub(crate) struct Hub {
     /// `None` until a base is loaded and the journal is folded.
     pub(crate) mirrored: watch::Sender<Option<Mirrored>>,
     pub(crate) lag: Mutex<Lag>,
-    /// The elapsed time of the last question that the source has answered, or of the start. `None`: it is a mirror itself.
-    pub(crate) source_heard_us: Mutex<Option<u64>>,
-    /// The last question to the source has ended without an answer. A denial is an answer.
-    pub(crate) is_source_unreached: AtomicBool,
+    pub(crate) contact: Mutex<Contact>,
     /// The units that may lack copies.
     pub(crate) incomplete: Arc<Mutex<BTreeSet<u64>>>,
     pub(crate) fetched_bytes: AtomicU64,
@@ -104,8 +102,7 @@ impl Hub {
             ClusterLog::open(env.clone(), config.connector.clone(), config.owner);
         Hub {
             journal: Writer::new(env.clone(), log.clone(), config.owner),
-            source_heard_us: Mutex::new(Some(env.elapsed_us())),
-            is_source_unreached: AtomicBool::new(false),
+            contact: Mutex::new(Contact::new(env.elapsed_us())),
             incomplete: Arc::default(),
             extents: units::client(&env, &config),
             env,
@@ -271,10 +268,8 @@ impl Hub {
             .find(|it| !it.is_empty())
             .cloned();
         let source_lsn = self.lag.lock().source_lsn();
-        let (heard_us, now_us) = (*self.source_heard_us.lock(), self.env.elapsed_us());
+        let of_contact = self.contact.lock().report(self.env.elapsed_us());
         v1::MirrorReport {
-            source_silent_us: heard_us.map_or(u64::MAX, |it| now_us.saturating_sub(it)),
-            source_may_answer: !self.is_source_unreached.load(Ordering::Relaxed),
             name: mirror.name,
             source: mirror.source.unwrap_or_default().sequencers,
             is_copier: self.is_copier(),
@@ -290,6 +285,7 @@ impl Hub {
             bytes_per_s: mirror.bytes_per_s,
             is_closed: mirror.is_closed,
             is_seeding: self.is_seeding.load(Ordering::Relaxed),
+            ..of_contact
         }
     }
 

@@ -10,7 +10,7 @@
 //! - `replica.rs`: folds the journal; `promote.rs`: makes the state that of an ordinary cluster
 //! - `copier.rs`: follows the source; `batch.rs`: finds the extents that its frames need; `seed.rs`: begins from its snapshot
 //! - `election.rs`: chooses the copier
-//! - `source.rs`: the connection to the source; `lag.rs`: how old the state is; `metrics.rs`: the figures
+//! - `source.rs`: the connection to the source; `contact.rs`: whether it runs; `lag.rs`: how old the state is; `metrics.rs`: the figures
 //! - `placement.rs`: chooses units for the source's groups; `units.rs`: stores and lists extents; `purge.rs`: deletes them
 //! - `completion.rs`: gives a unit the copies that it has missed; `listed.rs`: the lists of the units during a seed
 //!
@@ -29,6 +29,7 @@
 mod base;
 mod batch;
 mod completion;
+mod contact;
 mod copier;
 mod election;
 mod hub;

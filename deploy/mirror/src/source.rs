@@ -15,6 +15,7 @@ use dfs_rpc::roles::Connector;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 
+use crate::contact::Finding;
 use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY};
 
 /// The time in which a sequencer of the source must answer.
@@ -50,8 +51,7 @@ impl End {
         history: &v1::HistoryAnswer,
     ) -> Result<End, Refusal> {
         if history.mirror.is_some() {
-            let advice = "Promote one of the two clusters: dfsctl repl promote";
-            return Err(unavailable(settings, "it is a mirror too").advice(advice));
+            return Err(mirror_too(settings).advice("Wait for the end of the promotion"));
         }
         Ok(End {
             last_lsn: next_lsn.saturating_sub(1),
@@ -122,6 +122,10 @@ fn unavailable(settings: &v1::PeerCluster, why: &str) -> Refusal {
     Refusal::new(Code::Unavailable, what, why)
 }
 
+fn mirror_too(settings: &v1::PeerCluster) -> Refusal {
+    unavailable(settings, "it is a mirror too")
+}
+
 /// The end includes everything that was acknowledged before this call, and the lineage is not older than the end.
 async fn end_of(
     env: &Env,
@@ -149,21 +153,26 @@ pub(crate) async fn watch(hub: Arc<Hub>) {
 
 async fn watch_one(hub: &Hub, settings: v1::PeerCluster) -> Result<(), Refusal> {
     let tasks = Tasks::new(&hub.env, "source");
-    let set_unreached = |is| hub.is_source_unreached.store(is, Ordering::Relaxed);
+    hub.contact.lock().turn_to(&settings);
+    let note = |asked_us, finding| hub.contact.lock().note(asked_us, finding);
     let connector = connect(tasks.env(), &settings).await;
-    let connector = connector.inspect_err(|_| set_unreached(true))?;
+    let connector =
+        connector.inspect_err(|it| note(hub.env.elapsed_us(), Finding::Doubt(it.clone())))?;
     while hub.mirror().source.as_ref() == Some(&settings) {
         let (asked_us, mirrored) = (hub.env.elapsed_us(), hub.mirrored());
         let answer = ask(&hub.env, &connector, &settings).await;
-        // A source that refuses the mirror, or that is being promoted itself, may still take changes from clients.
-        let is_denied = answer.as_ref().is_err_and(|it| it.code() == Code::Denied);
-        set_unreached(answer.is_err() && !is_denied);
-        if is_denied {
-            *hub.source_heard_us.lock() = Some(asked_us);
+        let (next_lsn, history) =
+            answer.inspect_err(|it| note(asked_us, Finding::of_refusal(it, &settings)))?;
+        // A source that is being promoted will soon accept changes.
+        if let Some(theirs) = history.mirror.as_ref().filter(|it| !it.is_closed) {
+            let (finding, trouble) = Box::pin(judge_mirror(hub, &settings, theirs)).await?;
+            note(asked_us, finding);
+            hub.note(Job::Source, Some(&trouble));
+            // A promotion waits for the next answer.
+            hub.env.sleep(LOOK_EVERY).await;
+            continue;
         }
-        let (next_lsn, history) = answer?;
-        let takes_changes = history.mirror.as_ref().is_none_or(|it| it.is_closed);
-        *hub.source_heard_us.lock() = takes_changes.then_some(asked_us);
+        note(asked_us, Finding::Runs);
         let end = End::of(&settings, next_lsn, &history)?;
         if let Some(mirrored) = mirrored {
             end.check_continues(&mirrored)?;
@@ -174,6 +183,24 @@ async fn watch_one(hub: &Hub, settings: v1::PeerCluster) -> Result<(), Refusal> 
         hub.env.sleep(LOOK_EVERY).await;
     }
     Ok(())
+}
+
+/// Finds out whose mirror the source has become. Also returns the trouble that this causes.
+async fn judge_mirror(
+    hub: &Hub,
+    settings: &v1::PeerCluster,
+    theirs: &v1::Mirror,
+) -> Result<(Finding, Refusal), Refusal> {
+    let own_id = hub.connector.sequencer().await?.status().await?.cluster_id;
+    let followed = theirs.source.clone().unwrap_or_default();
+    if followed.cluster_id == own_id {
+        let advice = "Promote one of the two clusters: dfsctl repl promote";
+        return Ok((Finding::Demoted, mirror_too(settings).advice(advice)));
+    }
+    let (name, peer) = (hub.mirror().name, followed.sequencers.join(","));
+    let advice = format!("Follow that cluster: dfsctl repl create mirror {name} --peer {peer}");
+    let trouble = unavailable(settings, &format!("it is now a mirror of {peer}")).advice(advice);
+    Ok((Finding::Replaced(trouble.clone()), trouble))
 }
 
 impl Source {

@@ -37,6 +37,11 @@ pub(crate) fn has_damaged_copies(status: &Status) -> bool {
         .any(|it| it.damaged_extents > 0)
 }
 
+/// This is no reason to refuse a command, because other copies may be intact, or the source may have lost the same files.
+pub(crate) fn knows_damage(status: &Status) -> bool {
+    has_damaged_copies(status) || reports(status).any(|it| it.lost_extents > 0)
+}
+
 pub(super) fn to_text(text: &mut String, status: &Status) {
     let Some(report) = report(status) else { return };
     let (name, source, state) = (&report.name, report.source.join(","), report.state_word());

@@ -1,4 +1,6 @@
 //! Mirrors one system in another one, with the commands of the help texts.
+mod secured;
+
 use crate::backups::damage;
 use crate::host::{Host, live_units};
 use crate::system::{System, assert_equal_trees, lsn, until};
@@ -152,6 +154,10 @@ fn a_damaged_file_of_a_mirror_is_named() {
     let advice = "dfsctl repl verify west --repair";
     assert!(String::from_utf8_lossy(&west.run(["status"]).stdout).contains(advice));
     assert_eq!(west.run(["gc", "run"]).stderr, "");
+    let said = west
+        .run("repl promote west --force --dry-run".split(' '))
+        .stderr;
+    assert!(said.contains("damaged or missing copies"), "{said}");
 }
 
 #[test]
@@ -237,6 +243,42 @@ fn roles_are_exchanged_and_a_former_source_is_rewound() {
     assert_eq!(ok(&west, "ls /"), ok(&east, "ls /"));
     assert_eq!(west.json("repl verify west")["contents"]["files"], 4);
     assert_has(&west, "fourth");
+}
+
+#[test]
+fn no_exchange_of_roles_leaves_two_clusters_that_accept_changes() {
+    let ((east, west), north) = (pair(), System::up());
+    let (at_east, at_west) = (address(&east), address(&west));
+    let unrelated = format!("repl create mirror west --peer {}", address(&north));
+    assert_ne!(west.run(unrelated.split(' ')).code, 0);
+    ok(
+        &north,
+        &format!("repl create mirror north --peer {at_east}"),
+    );
+    follows(&north, put(&east, "second"));
+
+    let demote = format!("repl demote east --peer {at_west} -y");
+    ok(&east, &demote);
+    mirror(&west, |it| {
+        it["trouble"].to_string().contains("Promote one")
+    });
+    ok(&east, "repl promote east -y");
+    west.refused(11, "repl promote west -y".split(' '));
+
+    let advice = format!("repl create mirror north --peer {at_west}");
+    let said = east.run(demote.split(' ')).stderr;
+    assert!(said.contains(&advice), "{said}");
+    ok(&west, "repl promote west -y");
+    mirror(&north, |it| it["trouble"].to_string().contains(&advice));
+    ok(&east, "dev down");
+    mirror(&north, |it| {
+        it["trouble"].to_string().contains("does not answer")
+    });
+    let said = north.refused(6, "repl promote north -y".split(' '));
+    assert!(said.contains("it is now a mirror of"), "{said}");
+    ok(&north, &advice);
+    follows(&north, put(&west, "third"));
+    assert_has(&north, "third");
 }
 
 /// Returns a source with the file `/first`, and its mirror. Each has three units.
@@ -577,94 +619,4 @@ pub(crate) fn signed_in_as(system: &System, user: &str) -> String {
 pub(crate) fn require_security(system: &System) {
     ok(system, "security on");
     ok(system, "security require");
-}
-
-#[test]
-fn a_mirror_of_a_secured_source_is_only_for_administrators() {
-    let (east, west) = (System::up(), System::up());
-    let (first, at_east) = (put(&east, "first"), address(&east));
-    require_security(&east);
-    let create = |flags: &str| format!("repl create mirror west --peer {at_east} -y {flags}");
-    let (admin, alice) = (signed_in_as(&east, "admin"), signed_in_as(&east, "alice"));
-    let said = west.refused(11, create(&admin).split(' '));
-    assert!(said.contains("this cluster does not"), "{said}");
-    require_security(&west);
-    west.refused(5, create(&alice).split(' '));
-    let said = west.refused(5, create("").split_whitespace());
-    assert!(said.contains("with --peer-ca"), "{said}");
-
-    ok(&west, "user add bob");
-    let key = west.json("key create bob");
-    let as_bob = |line: &str| {
-        let mut command = west.command(line.split(' '));
-        command.env(
-            "DFSCTL_ACCESS_KEY",
-            key["access_key"].as_str().expect("an id"),
-        );
-        command.env(
-            "DFSCTL_SECRET_KEY",
-            key["secret_key"].as_str().expect("a secret"),
-        );
-        command.output().expect("it runs").status.code()
-    };
-    assert_eq!(as_bob("ls /"), Some(0));
-    // In the source, alice has the number of bob.
-    ok(&west, "cert issue bob");
-    let with_certificate = |file: &str, line: &str| {
-        let mut command = west.command(line.split(' '));
-        command.env("DFSCTL_CERTIFICATE", file);
-        command.env("DFSCTL_CA", "dev/security/ca.pem");
-        command.output().expect("it runs").status.code()
-    };
-    assert_eq!(with_certificate("bob.pem", "ls /"), Some(0));
-    ok(&west, &create(&admin));
-    follows(&west, first);
-    assert_has(&west, "first");
-    for line in ["ls /", "cat /first", "repl promote west -y --force"] {
-        assert_eq!(as_bob(line), Some(5), "{line}");
-    }
-
-    assert_eq!(
-        with_certificate("dev/security/member.pem", "cat /first"),
-        Some(0)
-    );
-
-    ok(&west, "repl promote west -y --force");
-    std::fs::remove_file(west.path("config.toml")).expect("its key is of no use");
-    until("was an administrator let in", || {
-        let recovered = west.run("security recover admin --dir dev".split(' '));
-        (recovered.code == 0).then_some(())
-    });
-    assert_has(&west, "first");
-    assert!(ok(&west, "user list").contains("alice"));
-    assert_eq!(as_bob("ls /"), Some(5));
-    assert_eq!(with_certificate("bob.pem", "ls /"), Some(5));
-}
-
-#[test]
-fn an_open_mirror_stops_when_its_source_begins_to_require_credentials() {
-    let (east, west) = (System::up(), System::up());
-    let (first, at_east) = (put(&east, "first"), address(&east));
-    ok(&east, "security on");
-    let admin = signed_in_as(&east, "admin");
-    ok(
-        &west,
-        &format!("repl create mirror west --peer {at_east} {admin}"),
-    );
-    follows(&west, first);
-    ok(&east, "security require");
-    put(&east, "secret");
-    mirror(&west, |it| {
-        it["trouble"]
-            .as_str()
-            .is_some_and(|it| it.contains("requires credentials"))
-    });
-    assert_eq!(ok(&west, "ls /"), "first\n");
-
-    ok(&west, "dev down");
-    east.write("admin", "wrong");
-    ok(&west, "dev up");
-    mirror(&west, |it| {
-        it["trouble"].to_string().contains("with --peer-ca")
-    });
 }

@@ -323,6 +323,13 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
     let (new, peer) = Box::pin(args.resolve(call, &own)).await?;
     let seen = history(call, &own.connector).await?;
     if seen.mirror.is_some() {
+        Box::pin(confirm_source(
+            call,
+            &args,
+            &named(&seen, &args.name)?,
+            &peer,
+        ))
+        .await?;
         let update = |mirror: &mut v1::Mirror| {
             (mirror.source, mirror.bytes_per_s) = (new.source.clone(), new.bytes_per_s);
             mirror.is_closed = false;
@@ -344,6 +351,31 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
         begun.ok_or_else(never_quiet)?;
     }
     args.report(call, "MirrorCreated", 0, "")
+}
+
+/// Asks before a mirror gets a source that neither continues its present one nor has its pin.
+async fn confirm_source(
+    call: &Call,
+    args: &CreateArgs,
+    mirror: &v1::Mirror,
+    peer: &Peer,
+) -> Outcome {
+    let present = mirror.source.clone().unwrap_or_default();
+    let mut parts = peer.lineage.parts.iter();
+    if mirror.base.is_none()
+        || call.options.dry_run
+        || parts.any(|it| it.cluster_id == present.cluster_id)
+        || Box::pin(peer.fs.pin(&v1::PinId::of_mirror(&mirror.name)))
+            .await
+            .is_ok()
+    {
+        return Ok(());
+    }
+    let (new, old) = (args.peers(), present.sequencers.join(","));
+    let question = format!(
+        "follow {new}? It does not continue the source at {old}, so the mirror will probably stop"
+    );
+    ask::confirm(&question, call.options.yes)
 }
 
 /// Refuses a cluster that has files or keeps some. Returns whether it has had any.

@@ -33,7 +33,7 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     }
     if mirror::reports(status).all(|it| it.lsn == 0) {
         let what = format!("the mirror {name} has not loaded a whole state of its source yet");
-        found.push(Problem::of(what).act(see.as_str()).stops(true));
+        found.push(Problem::of(what).stops(true));
     }
     if report.lost_extents > 0 {
         let extents = figures::count(report.lost_extents, "extent", "extents");

@@ -1,11 +1,11 @@
 //! `dfsctl repl demote`: ends the log of a source when its mirror has all of it, and makes the source a mirror.
 use super::{ASK_EVERY, CreateArgs, begin, check_formats, check_ordinary, history};
-use crate::status::mirror::{has_damaged_copies, reports};
+use crate::status::mirror::knows_damage;
 use dfs_cli::Exit;
 use dfs_cli::ask;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_fs::{Address, Fs, Status};
+use dfs_fs::{Address, Fs};
 use dfs_wire::v1::{self, NamedPinKind};
 use std::time::Duration;
 
@@ -38,6 +38,8 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     let question = "demote this cluster? Files cannot be changed until its mirror is promoted";
     ask::confirm(question, call.options.yes)?;
     let pins = own.fs.pins(NamedPinKind::Unspecified).await?.value;
+    let name = peer.mirror.as_ref().map_or("", |it| &it.name);
+    note_other_mirrors(call, &pins, name, &args);
     let last_lsn = Box::pin(own.fs.set_safe_mode(true)).await?.lsn;
     let behind = Box::pin(wait_for_readers(call, &own.fs, pins, last_lsn)).await;
     let has_all = async |lsn: u64| -> Outcome<bool> {
@@ -60,7 +62,6 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
             args.name
         ));
     }
-    let name = peer.mirror.map(|it| it.name).unwrap_or_default();
     call.messages.note(&format!(
         "neither cluster accepts changes now\n  do: run on the peer: dfsctl repl promote {name}"
     ));
@@ -70,6 +71,17 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
         );
     }
     Ok(())
+}
+
+fn note_other_mirrors(call: &Call, pins: &[v1::PinReport], successor: &str, args: &CreateArgs) {
+    for pin in pins.iter().filter_map(|it| it.pin.as_ref()) {
+        if pin.kind() == NamedPinKind::Mirror && pin.name != successor {
+            let (name, peer) = (&pin.name, args.peers());
+            call.messages.note(&format!(
+                "the mirror {name} cannot follow a demoted cluster\n  do: after the promotion, run on that mirror: dfsctl repl create mirror {name} --peer {peer}"
+            ));
+        }
+    }
 }
 
 /// Waits for the archives, streams and consumers to pass the changes up to an LSN. Returns those that may not have.
@@ -102,9 +114,4 @@ async fn has_passed(fs: &Fs, id: &v1::PinId, lsn: u64) -> Outcome<bool> {
         }
     }
     Ok(true)
-}
-
-/// This is no reason to refuse, because other copies may be intact, or the source may have lost the same files.
-fn knows_damage(mirror: &Status) -> bool {
-    has_damaged_copies(mirror) || reports(mirror).any(|it| it.lost_extents > 0)
 }

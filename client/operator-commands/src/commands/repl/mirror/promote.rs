@@ -4,7 +4,7 @@ use crate::status::mirror as shown;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::remote::Cluster;
-use dfs_cli::{Exit, ask, calendar, figures};
+use dfs_cli::{Exit, ask, calendar, figures, quote};
 use dfs_fs::{Status, When};
 use dfs_wire::{Code, v1};
 use serde_json::json;
@@ -14,6 +14,9 @@ use serde_json::json;
 const SILENT_US: u64 = 3_000_000;
 /// Each question to the source is answered or fails well within this time, unless its materializer hangs.
 const UNDECIDED_US: u64 = 60_000_000;
+
+const CANNOT_TELL: &str = "the mirror cannot tell whether another cluster accepts changes";
+const MAKE_SURE: &str = "If the mirror should continue, see dfsctl status. Otherwise stop the other cluster or its clients, and add --force";
 
 #[derive(clap::Args, Debug)]
 pub struct Args {
@@ -34,7 +37,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     if mirror.base.is_none() {
         return Box::pin(take_back(call, &own, &seen, &mirror)).await;
     }
-    let report = Box::pin(loaded(&own)).await?;
+    let report = Box::pin(loaded(call, &own)).await?;
     let (mut lsn, mut time_us) = (report.lsn, report.log_time_us);
     if !call.options.dry_run && !mirror.is_closed {
         let (time, lag) = (calendar::format(time_us), shown::lag(&report));
@@ -70,7 +73,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         .result("MirrorPromoted", lsn, fields, name.as_bytes(), &line)?;
     if !dry_run && report.source_silent_us != u64::MAX {
         call.messages.note(&format!(
-            "the former source does not know this, and accepts changes whenever it runs\n  \
+            "the former source does not know this; unless it was demoted, it accepts changes whenever it runs\n  \
              do: keep clients away from it, and run there: dfsctl repl rewind\n  \
              or: if it stays in use, give up this cluster instead, and run on the former source: dfsctl pin delete mirror/{name}"
         ));
@@ -82,29 +85,43 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 #[derive(Debug, PartialEq)]
 enum Source {
     Answers,
+    /// It mirrors this cluster.
+    Demoted,
     Lost,
     /// A question to it is still open, or its silence is too short.
     Undecided,
+    /// A materializer cannot tell, for this reason.
+    Unknown(String),
     Unreported,
 }
 
-/// Only answers of the last `waited_us` show that the source runs.
+/// Only answers of the last `waited_us` count, because the source may have changed its role just before.
 fn judge(reports: &[&v1::MirrorReport], waited_us: u64) -> Source {
-    let may_answer = reports.iter().any(|it| it.source_may_answer);
-    match reports.iter().map(|it| it.source_silent_us).min() {
-        Some(us) if us < waited_us => Source::Answers,
-        // The source has said that it is a mirror itself.
-        Some(u64::MAX) => Source::Lost,
-        Some(us) if us >= SILENT_US && !may_answer => Source::Lost,
-        Some(_) => Source::Undecided,
-        None => Source::Unreported,
+    let sure = reports.iter().filter(|it| it.doubt.is_empty());
+    let (demoted, others): (Vec<&v1::MirrorReport>, Vec<_>) = sure
+        .copied()
+        .partition(|it| it.source_silent_us == u64::MAX);
+    let is_heard_within = |us| others.iter().any(|it| it.source_silent_us < us);
+    let may_run = others.iter().any(|it| it.source_may_answer);
+    if is_heard_within(waited_us) {
+        Source::Answers
+    } else if !may_run && demoted.iter().any(|it| it.demoted_seen_us < waited_us) {
+        Source::Demoted
+    } else if may_run || !demoted.is_empty() || is_heard_within(SILENT_US) {
+        Source::Undecided
+    } else if let Some(report) = reports.iter().find(|it| !it.doubt.is_empty()) {
+        Source::Unknown(report.doubt.clone())
+    } else if reports.is_empty() {
+        Source::Unreported
+    } else {
+        Source::Lost
     }
 }
 
 /// Refuses if the source answers a question that a materializer has asked after this call began.
 async fn check_source_silent(call: &Call, own: &Cluster, name: &str) -> Outcome {
     let deadline = call.env.now() + call.options.timeout();
-    let mut begun = None::<u64>;
+    let (what, mut begun) = (format!("cannot promote {name}"), None::<u64>);
     loop {
         let waited_us = begun.map_or(0, |us| call.env.elapsed_us() - us);
         let status = Box::pin(own.fs.status()).await?;
@@ -112,17 +129,19 @@ async fn check_source_silent(call: &Call, own: &Cluster, name: &str) -> Outcome 
         // The start of a materializer counts as an answer, so the time begins with the first report.
         begun = begun.or(reports.first().map(|_| call.env.elapsed_us()));
         let (exit, why, advice) = match judge(&reports, waited_us) {
-            Source::Lost => return Ok(()),
+            Source::Demoted | Source::Lost => return Ok(()),
             Source::Answers => (
                 Exit::State,
                 "its source still answers, so two clusters would accept changes",
                 "Run dfsctl repl demote on the source first. If that cannot work, stop its clients, and add --force",
             ),
-            Source::Undecided if waited_us >= UNDECIDED_US => (
-                Exit::Unavailable,
-                "the mirror cannot tell whether its source still runs",
-                "Stop the source or its clients, and add --force",
-            ),
+            Source::Unknown(cause) => {
+                let why = format!("{CANNOT_TELL}: {}", quote::one_line(&cause));
+                return Err(Failure::new(Exit::Unavailable, what, why, MAKE_SURE));
+            }
+            Source::Undecided if waited_us >= UNDECIDED_US => {
+                (Exit::Unavailable, CANNOT_TELL, MAKE_SURE)
+            }
             Source::Unreported if call.env.now() >= deadline => (
                 Exit::Unavailable,
                 "no materializer of the mirror answers",
@@ -133,15 +152,20 @@ async fn check_source_silent(call: &Call, own: &Cluster, name: &str) -> Outcome 
                 continue;
             }
         };
-        let what = format!("cannot promote {name}");
         return Err(Failure::new(exit, what, why, advice));
     }
 }
 
 /// Returns the report of the materializer that is furthest. One that was just started has to load its state first.
-async fn loaded(own: &Cluster) -> Outcome<v1::MirrorReport> {
+/// Warns if files of that state may be unreadable.
+async fn loaded(call: &Call, own: &Cluster) -> Outcome<v1::MirrorReport> {
     own.fs.digest(None).await?;
     let status = Box::pin(own.fs.status()).await?;
+    if shown::knows_damage(&status) {
+        call.messages.note(
+            "warning: the mirror has damaged or missing copies of files\n  do: keep the disks of the source; after the promotion, dfsctl fsck names the files",
+        );
+    }
     let report = shown::reports(&status).max_by_key(|report| report.lsn);
     Ok(report.cloned().unwrap_or_default())
 }
@@ -257,7 +281,21 @@ mod tests {
         assert_eq!(judge(&[&failed, &asking], 0), Source::Undecided);
         assert_eq!(judge(&[&report(10, false)], 5), Source::Undecided);
         assert_eq!(judge(&[&failed, &report(10, true)], 20), Source::Answers);
-        assert_eq!(judge(&[&report(u64::MAX, true)], 0), Source::Lost);
+        let demoted = v1::MirrorReport {
+            demoted_seen_us: 10,
+            ..report(u64::MAX, true)
+        };
+        assert_eq!(judge(&[&demoted, &asking], 20), Source::Undecided);
+        assert_eq!(judge(&[&demoted], 5), Source::Undecided);
+        assert_eq!(judge(&[&demoted, &failed], 20), Source::Demoted);
         assert_eq!(judge(&[], 0), Source::Unreported);
+        let without_key = v1::MirrorReport {
+            doubt: "no key".into(),
+            ..asking
+        };
+        assert_eq!(
+            judge(&[&without_key, &failed], 0),
+            Source::Unknown("no key".into())
+        );
     }
 }

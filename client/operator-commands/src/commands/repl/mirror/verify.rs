@@ -51,6 +51,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         let does = if dry_run { "would fetch" } else { "fetches" };
         let line =
             format!("the mirror {name} {does} its state again, and the copies that it lacks");
+        call.messages.note(&format!(
+            "this runs in the background, and needs the source\n  do: see its progress: dfsctl repl get {name}"
+        ));
         let fields = json!({ "name": name, "dry_run": dry_run });
         return call
             .output
@@ -92,7 +95,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 async fn compare(call: &Call, source: &Peer, own: &Fs, args: &Args) -> Outcome<Vec<u64>> {
     if source.mirror.is_some() {
         let (what, why) = ("cannot compare the digests", "the source is a mirror too");
-        let advice = "Promote one of the two clusters, or add --only contents";
+        let advice = "Follow the advice of dfsctl status, or add --only contents";
         return Err(Failure::new(Exit::State, what, why, advice));
     }
     // The mirror must have a state that is not newer than the first sample.
