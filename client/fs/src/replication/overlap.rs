@@ -55,8 +55,13 @@ pub(super) async fn check(
                     "stream/{} between the same clusters has {}, which overlaps the {side} {}, so both would send or write the same entries",
                     old.name, old.top, new.top
                 );
+                // Another cluster may be in use, and have a stream of the same name.
+                let flag = match source.profile.as_str() {
+                    "" => String::new(),
+                    profile => format!(" --profile {profile}"),
+                };
                 let advice = format!(
-                    "Choose directories that are neither in nor above those of that stream, or delete it first: dfsctl repl delete {}",
+                    "Choose directories that are neither in nor above those of that stream, or delete it first: dfsctl repl delete {}{flag}",
                     here.name
                 );
                 let what = format!("cannot create stream/{}", source.name);

@@ -202,7 +202,13 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
         own => Some(own?),
     };
     if !call.options.dry_run {
-        let question = format!("delete {id}? All files stay, but changes that wait are not sent");
+        let ends = Box::pin(fs.pin(&id)).await?.value.pin.zip(own.as_ref());
+        let ends = ends.map_or(String::new(), |(pin, own)| {
+            let (path, peer) = (quote::shown(&pin.path), quote::one_line(&own.peer_profile));
+            format!(" between {path} and the cluster `{peer}`")
+        });
+        let question =
+            format!("delete {id}{ends}? All files stay, but changes that wait are not sent");
         ask::confirm(&question, call.options.yes)?;
     }
     let lsn = Box::pin(fs.remove_pin(&id)).await?.lsn;
