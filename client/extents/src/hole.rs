@@ -6,7 +6,7 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 
 /// A run of at least this many zeros in one piece becomes a hole. Shorter holes would cost more in further extents
 /// than they save.
-pub(crate) const HOLE_BYTES_MIN: usize = 1 << 20;
+const HOLE_BYTES_MIN: usize = 1 << 20;
 
 /// Zeros for readers and writers that need them as bytes. All share this array.
 pub(crate) static ZEROS: [u8; limits::BLOCK_BYTES] = [0; limits::BLOCK_BYTES];
@@ -28,6 +28,14 @@ impl Part {
         match self {
             Part::Bytes(bytes) => bytes.len() as u64,
             Part::Hole(zeros) => *zeros,
+        }
+    }
+
+    /// Returns whether a writer leaves it out.
+    pub fn is_stored_as_hole(&self) -> bool {
+        match self {
+            Part::Bytes(bytes) => bytes.len() >= HOLE_BYTES_MIN && is_zeros(bytes),
+            Part::Hole(zeros) => *zeros >= HOLE_BYTES_MIN as u64,
         }
     }
 }

@@ -14,7 +14,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::checksum::Crc32c;
 use crate::compressed::store_with;
 use crate::extents::{Extents, Shared, stopped};
-use crate::hole::{HOLE_BYTES_MIN, Part, ZEROS, is_zeros};
+use crate::hole::{Part, ZEROS};
 use crate::store_on::Cut;
 use dfs_wire::crc32c::{combine, of_zeros};
 
@@ -98,13 +98,13 @@ impl Writer {
     /// Takes the next bytes or the next hole. Waits while too many bytes are in flight (EXTENTS-W2).
     pub async fn push_part(&mut self, part: Part) -> Result<(), Refusal> {
         match part {
-            Part::Bytes(bytes) => self.push(bytes).await,
-            Part::Hole(zeros) if zeros >= HOLE_BYTES_MIN as u64 => self.leave_out(zeros).await,
+            _ if part.is_stored_as_hole() => self.leave_out(part.length()).await,
+            Part::Bytes(bytes) => self.fill(bytes).await,
             Part::Hole(mut zeros) => {
                 while zeros > 0 {
                     let next = zeros.min(ZEROS.len() as u64);
                     let bytes = Bytes::from_static(&ZEROS[..next as usize]);
-                    self.push(bytes).await?;
+                    self.fill(bytes).await?;
                     zeros -= next;
                 }
                 Ok(())
@@ -113,10 +113,11 @@ impl Writer {
     }
 
     /// Takes the next bytes. Waits while too many bytes are in flight (EXTENTS-W2).
-    pub async fn push(&mut self, mut bytes: Bytes) -> Result<(), Refusal> {
-        if bytes.len() >= HOLE_BYTES_MIN && is_zeros(&bytes) {
-            return self.leave_out(bytes.len() as u64).await;
-        }
+    pub async fn push(&mut self, bytes: Bytes) -> Result<(), Refusal> {
+        self.push_part(Part::Bytes(bytes)).await
+    }
+
+    async fn fill(&mut self, mut bytes: Bytes) -> Result<(), Refusal> {
         while !bytes.is_empty() {
             let mut filling = match self.filling.take() {
                 Some(filling) => filling,

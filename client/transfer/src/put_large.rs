@@ -4,11 +4,15 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
-use dfs_fs::{Address, AppendOptions, Committed, Entry, Source, When, WriteOptions};
+use dfs_fs::{
+    Address, AppendOptions, AttrChange, Committed, Entry, Part, Source, When, WriteOptions,
+};
+use dfs_wire::v1::StateCause;
 use dfs_wire::{Code, Refusal};
 use futures::stream::{self, StreamExt};
+use parking_lot::Mutex;
 
 use super::contents::Contents;
 use super::local::Found;
@@ -17,11 +21,13 @@ use super::progress::{Moved, add};
 use super::put::{Paths, Put};
 use super::unfinished;
 
-/// The largest number of pieces of one file, unless this makes them too long. Before data format 3, the record of
-/// each piece names all extents so far.
+/// The largest number of pieces of one file, unless they would be too long or have too many holes. Before data format 3,
+/// the record of each piece names all extents so far.
 pub(super) const PIECES_MAX: u32 = 64;
-/// The record of a longer piece might have no space for the list of its extents.
-const PIECE_BYTES_MAX: u64 = 64 << 30;
+/// For each longer piece, a stream would send the whole file. The list of its extents must also fit a record.
+const PIECE_BYTES_MAX: u64 = dfs_wire::limits::SENT_RANGE_BYTES_MAX;
+/// A stream sends up to 1,024 extents of a piece. The longest piece has 512, and each hole adds two.
+const PIECE_HOLES_MAX: u32 = 200;
 
 /// Puts the file at `place`, which stands for `remote`. `None`: it cannot be put in pieces, and nothing was done.
 /// `Conflict`: another put of the same file has stored a piece first. A retry then continues after that piece.
@@ -71,6 +77,27 @@ fn is_final(refusal: &Refusal) -> bool {
         refusal.code(),
         Code::NoSpace | Code::Invalid | Code::WrongKind
     )
+}
+
+/// Counts the parts of one piece.
+#[derive(Clone, Copy, Default)]
+struct Taken {
+    bytes: u64,
+    holes: u32,
+    is_in_hole: bool,
+}
+
+impl Taken {
+    fn add(&mut self, part: &Part) {
+        let is_hole = part.is_stored_as_hole();
+        self.bytes += part.length();
+        self.holes += u32::from(is_hole && !self.is_in_hole);
+        self.is_in_hole = is_hole;
+    }
+
+    fn is_full(&self) -> bool {
+        self.holes >= PIECE_HOLES_MAX
+    }
 }
 
 struct Large<'a> {
@@ -147,9 +174,45 @@ impl Large<'_> {
         // the new contents.
         let (fs, when) = (&self.put.fs, When::Lsn(at.lsn));
         let copied = fs.copy_bytes(&self.unfinished, when, place, found.attr);
-        let done = copied.await?;
+        let done = match copied.await {
+            Err(refusal) if refusal.state_cause() == StateCause::QuotaExceeded => {
+                let renamed = Box::pin(self.rename(at, place, found)).await?;
+                return renamed.ok_or(refusal).map(Some);
+            }
+            copied => copied?,
+        };
         unfinished::remove(self.put, &self.unfinished, at.version).await?;
         Ok(Some(done))
+    }
+
+    /// Makes the unfinished file the target, so that a quota needs no room for both. `None`: the result would differ from
+    /// that of a copy, because the target exists, or its directory decides its permissions.
+    async fn rename(
+        &self,
+        at: &mut At,
+        place: &Address,
+        found: &Found,
+    ) -> Result<Option<Committed>, Refusal> {
+        let (fs, parent) = (&self.put.fs, place.parent().unwrap_or_default());
+        let directory = fs.stat_with_xattrs(&parent, When::Head).await?;
+        let is_plain = directory.is_directory() && directory.default_acl.is_none();
+        if !is_plain
+            || self.unfinished.parent() != Some(parent)
+            || fs.stat(place, When::Head).await.is_ok()
+        {
+            return Ok(None);
+        }
+        let change = AttrChange {
+            mtime_ns: Some(found.attr.mtime_ns),
+            ..AttrChange::mode(found.attr.mode)
+        };
+        let unchanged = fs.with_if_lsn(Some(at.version));
+        at.version = unchanged.set_attr(&self.unfinished, change).await?.lsn;
+        let unchanged = fs.with_if_lsn(Some(at.version));
+        unchanged
+            .rename(&self.unfinished, place, true)
+            .await
+            .map(Some)
     }
 
     /// Refuses pieces that come from several versions, because no put could continue them.
@@ -177,7 +240,7 @@ impl Large<'_> {
         let piece_bytes = piece_bytes.max(found.size / u64::from(PIECES_MAX));
         let piece_bytes = piece_bytes.min(PIECE_BYTES_MAX);
         let piece_bytes = piece_bytes.min(found.size - at.size);
-        let taken = Arc::new(AtomicU64::new(0));
+        let taken = Arc::new(Mutex::new(Taken::default()));
         let source = self.source(piece_bytes, taken.clone());
         let size = Some(piece_bytes);
         let done = match at.version {
@@ -201,15 +264,15 @@ impl Large<'_> {
                 fs.append(&self.unfinished, source, options).await
             }
         };
-        let taken = taken.load(Ordering::Relaxed);
+        let taken = *taken.lock();
         let is_first = at.version == 0;
         let done = done.map_err(|refusal| self.explained(refusal, is_first))?;
         *at = At {
-            size: at.size + taken,
+            size: at.size + taken.bytes,
             version: done.lsn,
             lsn: done.lsn,
         };
-        Ok(taken == piece_bytes)
+        Ok(taken.bytes == piece_bytes || taken.is_full())
     }
 
     fn explained(&self, refusal: Refusal, is_first: bool) -> Refusal {
@@ -226,20 +289,20 @@ impl Large<'_> {
     }
 
     /// Returns at most `limit` bytes from the current position of the file. `taken` counts them.
-    fn source(&self, limit: u64, taken: Arc<AtomicU64>) -> Source {
+    fn source(&self, limit: u64, taken: Arc<Mutex<Taken>>) -> Source {
         let (env, contents) = (self.put.fs.env().clone(), self.contents.clone());
         let moved = self.moved.clone();
         let parts = stream::try_unfold(limit, move |left| {
             let (env, contents) = (env.clone(), contents.clone());
             let (moved, taken) = (moved.clone(), taken.clone());
             async move {
-                let part = match left {
-                    0 => return Ok(None),
-                    _ => env.blocking(move || contents.next(left, left)).await?,
-                };
+                if left == 0 || taken.lock().is_full() {
+                    return Ok(None);
+                }
+                let part = env.blocking(move || contents.next(left, left)).await?;
                 let length = part.length();
                 moved.add(length);
-                taken.fetch_add(length, Ordering::Relaxed);
+                taken.lock().add(&part);
                 Ok((length > 0).then_some((part, left - length)))
             }
         });

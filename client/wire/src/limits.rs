@@ -53,6 +53,8 @@ pub const FILE_BYTES_MAX: u64 = 1 << 44;
 pub const HOLE_BYTES_MAX: u64 = 1 << 31;
 /// Ranges of one write. The fold writes the entry of the file again for each of them.
 pub const WRITTEN_RANGES_MAX: usize = 64;
+/// A stream sends a longer written range with its whole file. One write of ranges takes twice as many whole extents.
+pub const SENT_RANGE_BYTES_MAX: u64 = 4 << 30;
 /// Patches of a file, if a write adds bytes to them. All of them are written again with each version of the file.
 pub const PATCHES_MAX: usize = 32;
 /// Locks on one file. They are in one row, which each lock writes again.
