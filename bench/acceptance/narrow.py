@@ -6,6 +6,7 @@
 Needs root, `ip` and `tc`. Two clusters run in network namespaces of their own. Half of the bytes are one file, and the others
 are files of 200 kB. For each way, it prints the time and the bytes on the link, also as multiples of the least possible.
 The files must arrive with equal bytes, and the mirror must refuse its promotion while it fills the link.
+From `--megabytes 68` on, the large file is put in pieces.
 """
 import argparse
 import pathlib
@@ -122,6 +123,7 @@ def run(arguments, way, work):
         subprocess.run(["diff", "-rq", local, arrived], check=True)
         slower = took * arguments.mbit * 125_000 / least
         print(f"{way.__name__}: {took:.1f} s ({slower:.2f} times), {carried / 1e6:.1f} MB ({carried / least:.2f} times)", flush=True)
+        assert way not in (put, stream) or carried < 1.2 * least, "bytes were sent twice"
         near.wait_until_healthy()
         far.wait_until_healthy()
 

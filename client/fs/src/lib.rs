@@ -48,6 +48,8 @@
 //!   that the one before it stores, so the cluster applies them in order, and none after a refused one.
 //! - F13 While a stream reads its last records in the feed, it also reads what its next decisions need. So a change or a run
 //!   without conflicts and extents usually takes two round trips.
+//! - F14 A put in pieces ends with a copy of its unfinished file. A stream repeats this copy in the receiving cluster if that
+//!   file has the same size, time and checksum there. So the bytes cross the link once.
 
 mod acting;
 mod address;

@@ -1,4 +1,4 @@
-//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F13).
+//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F14).
 //!
 //! The stream reads the feeds of both clusters, and handles the earliest waiting change first. So every change that waits in
 //! the receiving cluster is a later one, which its sender did not know. `deploy/docs/streams.md` has the rule for these.
@@ -8,6 +8,7 @@
 //! - `nodes.rs`: the rows that say which inodes are the same entry, and where they are
 //! - `names.rs`, `obstacles.rs`, `contents.rs`: decide the next write for a change; `ahead.rs`: reads for them
 //! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
+//! - `transfer.rs`: brings the bytes of a file to the other cluster
 //! - `overlap.rs`: refuses a second stream for the same entries
 //! - `retry.rs`: the size of a round, and the pauses after refusals
 
@@ -23,6 +24,7 @@ mod overlap;
 mod retry;
 mod run;
 mod spool;
+mod transfer;
 mod write;
 
 use std::path::PathBuf;
@@ -532,7 +534,11 @@ fn with_side(refusal: Refusal, side: Side) -> Refusal {
         return refusal;
     }
     let what = format!("{} in the {}", refusal.get().what, side.word());
-    refusal.naming(what)
+    let advice = match refusal.get().advice.as_str() {
+        "" => String::new(),
+        advice => format!("In the {}: {advice}", side.word()),
+    };
+    refusal.naming(what).advice(advice)
 }
 
 fn as_busy(refusal: &Refusal) -> Refusal {

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
 mod distance;
+mod large;
 
 use dfs_fs::v1::{self, FeedAction, PinId};
 use dfs_fs::{

@@ -71,7 +71,7 @@ impl Fs {
         self.copy_as(from, when, to, copy).await
     }
 
-    async fn copy_as(
+    pub(crate) async fn copy_as(
         &self,
         from: &Address,
         when: When,

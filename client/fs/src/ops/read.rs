@@ -14,6 +14,7 @@ use crate::fs::Fs;
 use crate::known::no_file;
 use crate::links::Last;
 use crate::ops::resumed::{Version, explained, resumed};
+use crate::ops::stat::InPart;
 use crate::ops::write::source_of;
 use crate::when::When;
 
@@ -106,20 +107,15 @@ impl Fs {
         let span = self.shared.dialog.operation("read");
         let asked = range.clone().unwrap_or(0..u64::MAX);
         let found = span.run(self.stat_with_extents(at, when, asked)).await?;
-        let (entry, begins) = (found.entry, found.begins);
+        let entry = &found.entry;
         if !entry.is_file() {
             let then = When::Lsn(entry.lsn);
-            if let Some(end) = Box::pin(self.led(&at.now_at(&entry), then, Last::Followed)).await? {
+            if let Some(end) = Box::pin(self.led(&at.now_at(entry), then, Last::Followed)).await? {
                 return Box::pin(self.read_there(&end, then, range)).await;
             }
-            return Err(no_file(at, &entry).at(entry.lsn));
+            return Err(no_file(at, entry).at(entry.lsn));
         }
-        let origin = Origin {
-            begins,
-            capabilities: &entry.capabilities,
-            version: Some(Version::of(self, at, When::Lsn(entry.lsn), &entry)),
-        };
-        let parts = self.read_from(&at.to_string(), entry.content.as_ref(), origin, range)?;
+        let (parts, entry) = (self.read_found(at, &found, range)?, found.entry);
         let (fs, then) = (self.clone(), When::Lsn(entry.lsn));
         let bytes = filled(parts).or_else(move |refusal| {
             let fs = fs.clone();
@@ -127,6 +123,32 @@ impl Fs {
         });
         let bytes = span.streams(bytes.boxed());
         Ok(Reading { entry, bytes })
+    }
+
+    /// Reads a range of a file, and returns holes as holes.
+    pub(crate) async fn read_with_holes(
+        &self,
+        at: &Address,
+        when: When,
+        range: Range<u64>,
+    ) -> Result<Parts, Refusal> {
+        let found = self.stat_with_extents(at, when, range.clone()).await?;
+        self.read_found(at, &found, Some(range))
+    }
+
+    fn read_found(
+        &self,
+        at: &Address,
+        found: &InPart,
+        range: Option<Range<u64>>,
+    ) -> Result<Parts, Refusal> {
+        let entry = &found.entry;
+        let origin = Origin {
+            begins: found.begins,
+            capabilities: &entry.capabilities,
+            version: Some(Version::of(self, at, When::Lsn(entry.lsn), entry)),
+        };
+        self.read_from(&at.to_string(), entry.content.as_ref(), origin, range)
     }
 
     /// Reads an entry that was looked up with all of its content at `at` and `when`, and returns holes as holes. Renews

@@ -1,19 +1,25 @@
 //! Writes ranges anywhere in an existing file, without reading what they replace (FOLD-W7).
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use bytes::Bytes;
 use dfs_extents::{Part, combine, crc32c};
+use dfs_wire::crc32c::of_zeros;
 use dfs_wire::limits::{FILE_BYTES_MAX, WRITTEN_RANGES_MAX};
 use dfs_wire::v1::{StateCause, WrittenRange, mutate};
 use dfs_wire::{Code, Refusal, v1};
+use futures::future::join;
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 
 use crate::address::Address;
-use crate::entry::Committed;
+use crate::entry::{Committed, Entry};
 use crate::fs::Fs;
+use crate::known::no_file;
 use crate::ops::append::TRIES_MAX;
+use crate::ops::policy::Storage;
 use crate::ops::stat::ExtentsAt;
-use crate::ops::write::{inline, inline_bytes_max};
+use crate::ops::write::{Source, inline, inline_bytes_max};
 use crate::when::When;
 
 /// Changes of a file, which are made in the order of these fields.
@@ -138,6 +144,47 @@ impl Fs {
         self.as_one("write_ranges", writing).await
     }
 
+    /// Writes a range with one record, without holding its bytes in memory. The source must have exactly its length.
+    pub(crate) async fn write_long_range(
+        &self,
+        at: &Address,
+        range: Range<u64>,
+        source: Source,
+        mtime_ns: i64,
+    ) -> Result<Committed, Refusal> {
+        let fs = self.clone().for_upload();
+        // The policy arrives in the same round trip, and is cached.
+        let looking = Box::pin(fs.stat_with_part(at, When::Head, ExtentsAt::End));
+        let last = join(looking, Box::pin(fs.storage_at(at))).await.0?;
+        if !last.entry.is_file() {
+            return Err(no_file(at, &last.entry));
+        }
+        let storage = Box::pin(fs.storage_like(at, &last)).await?;
+        let (length, moved, mut sum) = (range.end - range.start, patches_of(&last.entry), 0);
+        let source = source.inspect_ok(|part| {
+            let own = match part {
+                Part::Bytes(bytes) => crc32c(bytes),
+                Part::Hole(zeros) => of_zeros(*zeros),
+            };
+            sum = combine(sum, own, part.length());
+        });
+        let content = Box::pin(fs.store_before(&moved, source.boxed(), length, storage)).await?;
+        let request = v1::WriteRanges {
+            ranges: vec![WrittenRange {
+                offset: Some(range.start),
+                length,
+                position: Some(0),
+                crc32c: sum,
+            }],
+            content: Some(content),
+            moved,
+            mtime_ns: Some(mtime_ns),
+            ..v1::WriteRanges::default()
+        };
+        let file = Address::of_entry(at.tree(), &last.entry);
+        Box::pin(fs.send_ranges(&file, &request)).await
+    }
+
     /// Moves the patches of a file to an extent, so that clients of older releases can read it (FOLD-W6). This changes no
     /// byte and no time, and is no event. Returns `None` if there are no patches, which takes one read.
     pub async fn settle(&self, at: &Address) -> Result<Option<Committed>, Refusal> {
@@ -247,29 +294,49 @@ impl Fs {
         request: &mut v1::WriteRanges,
     ) -> Result<(), Refusal> {
         let (storage, moved) = match self.stat_with_part(file, When::Head, ExtentsAt::End).await {
-            Ok(last) => {
-                let content = last.entry.content.clone().unwrap_or_default();
-                let moved = content.with_inline_as_patch().patches().to_vec();
-                (self.storage_like(file, &last).await?, moved)
-            }
+            Ok(last) => (
+                self.storage_like(file, &last).await?,
+                patches_of(&last.entry),
+            ),
             // A writer need not be allowed to read.
             Err(it) if it.code() == Code::Denied => (self.storage_at(file).await?, Vec::new()),
             Err(refusal) => return Err(refusal),
         };
-        let mut parts = bytes.to_vec();
-        parts.extend(moved.iter().map(|patch| Part::Bytes(patch.data.clone())));
-        let mut writer = self.writer(storage, Some(parts.iter().map(Part::length).sum()));
-        for part in parts {
+        let size = bytes.iter().map(Part::length).sum();
+        let source = stream::iter(bytes.to_vec()).map(Ok).boxed();
+        request.content = Some(self.store_before(&moved, source, size, storage).await?);
+        request.moved = moved;
+        Ok(())
+    }
+
+    /// Stores the `size` bytes of a source, and then those of the patches.
+    async fn store_before(
+        &self,
+        patches: &[v1::Patch],
+        mut source: BoxStream<'_, Result<Part, Refusal>>,
+        size: u64,
+        storage: Storage,
+    ) -> Result<v1::Content, Refusal> {
+        let patched: u64 = patches.iter().map(|it| it.data.len() as u64).sum();
+        let mut writer = self.writer(storage, Some(size + patched));
+        while let Some(part) = source.try_next().await? {
             writer.push_part(part).await?;
         }
+        for patch in patches {
+            writer.push(patch.data.clone()).await?;
+        }
         let stored = writer.finish().await?;
-        request.moved = moved;
-        request.content = Some(v1::Content {
+        Ok(v1::Content {
             size: stored.size,
             crc32c: stored.crc32c,
             extents: stored.extents,
             ..v1::Content::default()
-        });
-        Ok(())
+        })
     }
+}
+
+/// Returns all bytes that are in the entry of a file.
+fn patches_of(file: &Entry) -> Vec<v1::Patch> {
+    let content = file.content.clone().unwrap_or_default();
+    content.with_inline_as_patch().patches().to_vec()
 }

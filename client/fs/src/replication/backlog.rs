@@ -77,8 +77,18 @@ pub(super) struct Change {
     pub(super) is_link: bool,
     /// The file that a rename has replaced, or 0. Its removal is the next change.
     pub(super) replaced: u64,
-    /// Present if only these bytes were written.
-    pub(super) written: Option<Range<u64>>,
+    /// Unless it is empty, only these bytes were written.
+    pub(super) written: Vec<Range<u64>>,
+}
+
+/// Reads pairs of a begin and an end, and leaves out the empty ones.
+pub(super) fn ranges_of(bounds: &[u64]) -> Vec<Range<u64>> {
+    let ranges = bounds
+        .as_chunks()
+        .0
+        .iter()
+        .map(|[from, until]| *from..*until);
+    ranges.filter(|it| !it.is_empty()).collect()
 }
 
 impl Change {
@@ -120,17 +130,15 @@ struct Record {
     is_link: bool,
     #[prost(uint64, tag = "10")]
     replaced: u64,
-    #[prost(uint64, tag = "11")]
-    written_from: u64,
-    #[prost(uint64, tag = "12")]
-    written_until: u64,
+    #[prost(uint64, repeated, tag = "11")]
+    written_bounds: Vec<u64>,
     #[prost(message, optional, tag = "13")]
     last: Option<Last>,
 }
 
 impl Record {
     fn of(change: Change, last: Last) -> Record {
-        let written = change.written.unwrap_or_default();
+        let written = change.written.into_iter();
         Record {
             after: Some(change.after),
             order_us: change.order_us,
@@ -142,8 +150,7 @@ impl Record {
             to: change.to,
             is_link: change.is_link,
             replaced: change.replaced,
-            written_from: written.start,
-            written_until: written.end,
+            written_bounds: written.flat_map(|it| [it.start, it.end]).collect(),
             last: Some(last),
         }
     }
@@ -156,7 +163,6 @@ impl Record {
     }
 
     fn into_change(self, at: u64) -> Change {
-        let written = self.written_from..self.written_until;
         let mut routes = [Route::Sent, Route::Own, Route::Kept].into_iter();
         Change {
             at,
@@ -172,7 +178,7 @@ impl Record {
             to: self.to,
             is_link: self.is_link,
             replaced: self.replaced,
-            written: (!written.is_empty()).then_some(written),
+            written: ranges_of(&self.written_bounds),
         }
     }
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use dfs_wire::v1::{FeedAction, FeedCursor, FeedEvent, StreamPlace};
 use dfs_wire::{Code, Refusal, v1};
 
-use super::backlog::{Change, Parts, Route};
+use super::backlog::{Change, Parts, Route, ranges_of};
 use super::end::{End, address, lost, place_of};
 use crate::address::{Address, MAIN_TREE};
 use crate::when::When;
@@ -334,12 +334,15 @@ fn in_place(
         time: details.sets_time && event.kind() != v1::Kind::Directory,
         access: details.sets_access,
     };
-    let written = details.written_from..details.written_until;
+    let written = match &details.written_bounds[..] {
+        [] => ranges_of(&[details.written_from, details.written_until]),
+        bounds => ranges_of(bounds),
+    };
     (parts != Parts::default()).then(|| Change {
         inode: event.inode,
         parts,
         to,
-        written: (!written.is_empty()).then_some(written),
+        written,
         ..Change::default()
     })
 }

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use dfs_wire::limits::{SENT_RANGE_BYTES_MAX, WRITTEN_RANGES_MAX};
 use dfs_wire::replication::MADE;
 use dfs_wire::v1::{StreamPlace, StreamRow};
 use dfs_wire::{Refusal, v1};
@@ -11,6 +12,7 @@ use super::backlog::{Change, Parts};
 use super::end::{Lookup, address};
 use super::names::{Decision, Placing};
 use super::nodes::{Node, empty_row};
+use super::transfer::bytes_in;
 use super::write::{Action, Write};
 use crate::address::Address;
 use crate::entry::Entry;
@@ -19,8 +21,8 @@ use crate::entry::Entry;
 const OF_USERS: &[u8] = b"user.";
 /// A smaller file is always sent whole, so that it gets no patches (FOLD-W6).
 const WHOLE_BYTES_MAX: u64 = 256 << 10;
-/// A written range is sent from memory, so a longer one is sent with its whole file.
-const RANGE_BYTES_MAX: u64 = 64 << 20;
+/// Separate ranges are sent from memory. If they are longer, they are sent as one, with the bytes between them.
+const SEPARATE_BYTES_MAX: u64 = 64 << 20;
 
 /// An entry at one LSN, with the extended attributes of users.
 pub(super) struct Version {
@@ -174,8 +176,9 @@ impl Decision<'_> {
         let was_equal = own.row.bytes_lsn > 0
             && partner.row.bytes_lsn > theirs.kept_bytes_lsn
             && !has_new_bytes;
-        let is_exact = was_equal && version.lsn == change.lsn() && self.attempt.refusals == 0;
-        let written = change.written.clone().filter(|_| is_exact);
+        let is_first = self.attempt.refusals == 0 && !self.attempt.sends_present;
+        let is_exact = was_equal && version.lsn == change.lsn() && is_first;
+        let written = if is_exact { &change.written[..] } else { &[] };
         let mut rows = [own.row.clone(), partner.row.clone()];
         if parts.bytes {
             (rows[0].bytes_lsn, rows[1].bytes_lsn) =
@@ -231,9 +234,10 @@ impl Decision<'_> {
             return Ok(None);
         };
         // So two copies of a tree are not sent again when a stream begins.
-        let summary = |it: &Entry| (it.size, it.mtime_ns, it.crc32c);
-        let is_copy = (version.entry.crc32c != 0 || version.entry.size == 0)
-            && loser.entry.as_ref().map(summary) == Some(summary(&version.entry));
+        let is_copy = loser
+            .entry
+            .as_ref()
+            .is_some_and(|it| is_copy_of(it, &version.entry));
         let parts = Parts {
             bytes: !is_copy && version.entry.is_file(),
             ..Parts::ALL
@@ -245,7 +249,7 @@ impl Decision<'_> {
             ..node.row.clone()
         };
         let rows = vec![joined(&winner, &loser), joined(&loser, &winner)];
-        let write = Box::pin(self.fill(&loser, version, parts, None)).await?;
+        let write = Box::pin(self.fill(&loser, version, parts, &[])).await?;
         Ok(write.map(|write| Write {
             rows,
             completes,
@@ -259,7 +263,7 @@ impl Decision<'_> {
         node: &Node,
         version: Version,
         parts: Parts,
-        written: Option<Range<u64>>,
+        written: &[Range<u64>],
     ) -> Result<Option<Write>, Refusal> {
         let (Some(place), Some(old)) = (node.row.places.first(), self.present_version(node).await?)
         else {
@@ -277,10 +281,10 @@ impl Decision<'_> {
             attr.mtime_ns = had.mtime_ns;
         }
         let action = if parts.bytes && version.entry.is_file() {
-            let range = written.and_then(|it| range_to_send(it, &old.entry, &version.entry));
+            let ranges = ranges_to_send(written, old.entry.size, version.entry.size);
             Action::Fill {
                 attr,
-                range: range.filter(|_| access.is_none()),
+                ranges: ranges.filter(|_| access.is_none()),
                 version: Box::new(version),
             }
         } else if access.is_some() || attr != had {
@@ -299,14 +303,62 @@ impl Decision<'_> {
     }
 }
 
-/// Returns the bytes that make `old` equal to `new`, or `None` if the whole file must be sent.
-fn range_to_send(written: Range<u64>, old: &Entry, new: &Entry) -> Option<Range<u64>> {
-    let until = if new.size > old.size {
-        new.size
-    } else {
-        written.end.min(new.size)
-    };
-    let range = written.start.min(old.size)..until;
-    let is_short = !range.is_empty() && range.end - range.start <= RANGE_BYTES_MAX;
-    (is_short && WHOLE_BYTES_MAX < old.size && old.size <= new.size).then_some(range)
+/// Compares files of different clusters by size, time and checksum. Without a known checksum, they differ.
+pub(super) fn is_copy_of(one: &Entry, other: &Entry) -> bool {
+    let summary = |it: &Entry| (it.size, it.mtime_ns, it.crc32c);
+    (one.crc32c != 0 || one.size == 0) && summary(one) == summary(other)
+}
+
+/// Returns the bytes that make the old version of a file equal to the new one, or `None` if all must be sent.
+fn ranges_to_send(written: &[Range<u64>], old_size: u64, size: u64) -> Option<Vec<Range<u64>>> {
+    if written.is_empty() || old_size <= WHOLE_BYTES_MAX || old_size > size {
+        return None;
+    }
+    let overwritten = written.iter().map(|it| it.start..it.end.min(old_size));
+    let mut ranges = united(overwritten.chain(std::iter::once(old_size..size)).collect());
+    let end = ranges.last()?.end;
+    if ranges.len() > WRITTEN_RANGES_MAX || bytes_in(&ranges) > SEPARATE_BYTES_MAX {
+        ranges.truncate(1);
+        ranges[0].end = end;
+    }
+    (bytes_in(&ranges) <= SENT_RANGE_BYTES_MAX).then_some(ranges)
+}
+
+/// Returns the same bytes in order, in as few ranges as possible.
+fn united(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
+    ranges.retain(|it| !it.is_empty());
+    ranges.sort_by_key(|it| it.start);
+    ranges.dedup_by(|next, kept| {
+        let touches = next.start <= kept.end;
+        if touches {
+            kept.end = kept.end.max(next.end);
+        }
+        touches
+    });
+    ranges
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_written_and_added_bytes_are_sent_while_they_fit_one_record() {
+        const GIB: u64 = 1 << 30;
+        let sent = |written: &[Range<u64>], size| {
+            let ranges = ranges_to_send(written, GIB, size)?;
+            Some(Vec::from_iter(ranges.iter().map(|it| (it.start, it.end))))
+        };
+        let scattered = [GIB + 5..GIB + 9, 3..4, 0..8, 8..9];
+        assert_eq!(
+            sent(&scattered, GIB + 9),
+            Some(vec![(0, 9), (GIB, GIB + 9)])
+        );
+        assert_eq!(sent(&scattered, 2 * GIB), Some(vec![(0, 2 * GIB)]));
+        assert_eq!(sent(&scattered, 5 * GIB), None);
+        assert_eq!(sent(&scattered, GIB - 1), None);
+        assert_eq!(sent(&[], GIB + 1), None);
+        let many = Vec::from_iter((1..=65).map(|it| 2 * it..2 * it + 1));
+        assert_eq!(sent(&many, GIB), Some(vec![(2, 131)]));
+    }
 }

@@ -10,6 +10,7 @@ use prost::Message;
 use tokio::sync::watch;
 
 use super::backlog::{Change, Route};
+use super::transfer::LARGE_BYTES;
 use super::write::{Step, Write};
 use super::{Side, Stream};
 
@@ -104,7 +105,9 @@ impl Stream {
                 Err(refusal) if writes.is_empty() => return Err(refusal),
                 Err(_) => break,
             };
-            bytes = bytes.saturating_add(write.bytes());
+            // A large write goes alone, because it looks at the results of the steps before it.
+            let is_large = write.bytes() > LARGE_BYTES;
+            bytes = bytes.saturating_add(if is_large { u64::MAX } else { write.bytes() });
             let is_plain = write.completes && write.side != sender && !write.is_sent;
             let fits = bytes <= BYTES_MAX || writes.is_empty();
             // A partner may have another name than its entry, so different changes can meet the same one.

@@ -1,7 +1,6 @@
 //! Makes one record of a change, of the rows that it makes necessary, and of the cursors of both clusters (FS-F9).
 
 use std::collections::VecDeque;
-
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -16,14 +15,11 @@ use super::contents::Version;
 use super::end::address;
 use super::nodes::{Node, empty_row, key, newest, row_of, side_of};
 use super::run::{Stepping, Turn};
+use super::transfer::{Destination, bytes_in};
 use super::{Side, Stream};
-use crate::address::Address;
 use crate::entry::{Committed, Kind};
 use crate::fs::Fs;
 use crate::ops::set_attr::AttrChange;
-use crate::ops::write::WriteOptions;
-use crate::ops::write_ranges::Writes;
-use crate::when::When;
 
 /// After so many refusals, a write that replaces nothing no longer needs an unchanged entry. Otherwise a file that is
 /// written all the time could never be renamed.
@@ -37,11 +33,11 @@ pub(super) enum Action {
         attr: v1::Attr,
         version: Box<Version>,
     },
-    /// Writes the bytes of a version: all of them, or a range.
+    /// Writes the bytes of a version: all of them, or these ranges.
     Fill {
         attr: v1::Attr,
         version: Box<Version>,
-        range: Option<Range<u64>>,
+        ranges: Option<Vec<Range<u64>>>,
     },
     /// `access` has the mode and the owner.
     Set {
@@ -144,8 +140,9 @@ impl Write {
     pub(super) fn bytes(&self) -> u64 {
         match &self.action {
             Action::Fill {
-                range: Some(range), ..
-            } => range.end - range.start,
+                ranges: Some(ranges),
+                ..
+            } => bytes_in(ranges),
             Action::Make { version, .. } | Action::Fill { version, .. } => version.entry.size,
             _ => 0,
         }
@@ -426,6 +423,13 @@ impl Stream {
     /// Makes exactly one request that changes something, so that the step is in one record.
     async fn act(&self, fs: &Fs, write: Write, to: v1::MovePin) -> Result<Committed, Refusal> {
         let (at, no_replace) = (&address(&write.place)?, !write.replaces());
+        let place = &write.place;
+        let destination = |attr, mode| Destination {
+            fs,
+            place,
+            attr,
+            mode,
+        };
         match write.action {
             Action::Note => {
                 let id = PinId::of_stream(&self.end(write.side).name);
@@ -438,21 +442,21 @@ impl Stream {
                 }
                 (Kind::File, Some(special)) => Box::pin(fs.make_special(at, special, attr)).await,
                 (Kind::File, None) => {
-                    let options = WriteOptions {
-                        create_only: true,
-                        ..options(attr)
-                    };
-                    Box::pin(self.copy(&version, fs, at, options)).await
+                    let to = destination(attr, v1::CommitMode::Create);
+                    Box::pin(self.send_whole(&version, to)).await
                 }
             },
             Action::Fill {
                 attr,
                 version,
-                range,
-            } => match range {
-                None => Box::pin(self.copy(&version, fs, at, options(attr))).await,
-                Some(range) => Box::pin(self.copy_part(&version, range, fs, at, attr)).await,
-            },
+                ranges,
+            } => {
+                let to = destination(attr, v1::CommitMode::Replace);
+                match ranges {
+                    None => Box::pin(self.send_whole(&version, to)).await,
+                    Some(ranges) => Box::pin(self.send_ranges(&version, ranges, to)).await,
+                }
+            }
             Action::Set { access, mtime_ns } => {
                 let change = AttrChange {
                     mode: access.map(|attr| attr.mode),
@@ -471,59 +475,11 @@ impl Stream {
             Action::Remove => Box::pin(fs.remove(at, false)).await,
         }
     }
-
-    async fn copy(
-        &self,
-        version: &Version,
-        fs: &Fs,
-        at: &Address,
-        options: WriteOptions,
-    ) -> Result<Committed, Refusal> {
-        let (from, when) = (&self.end(version.side).fs, When::Lsn(version.lsn));
-        let entry = Box::pin(from.stat_with_content(&version.at, when))
-            .await?
-            .value;
-        let source = from.read_entry(&version.at, when, &entry, None)?;
-        let size = Some(entry.size);
-        Box::pin(fs.write(at, source, WriteOptions { size, ..options })).await
-    }
-
-    async fn copy_part(
-        &self,
-        version: &Version,
-        range: Range<u64>,
-        fs: &Fs,
-        at: &Address,
-        attr: v1::Attr,
-    ) -> Result<Committed, Refusal> {
-        let from = &self.end(version.side).fs;
-        let file = Box::pin(from.open_version(&version.at, When::Lsn(version.lsn))).await?;
-        let (offset, bytes) = (range.start, Box::pin(file.read(range)).await?);
-        let writes = Writes {
-            mtime_ns: Some(attr.mtime_ns),
-            ..Writes::at(offset, dfs_extents::Part::Bytes(bytes))
-        };
-        Ok(Committed {
-            lsn: Box::pin(fs.write_ranges(at, writes)).await?.lsn,
-            ..Committed::default()
-        })
-    }
-}
-
-fn options(attr: v1::Attr) -> WriteOptions {
-    WriteOptions {
-        mode: Some(attr.mode),
-        uid: Some(attr.uid),
-        gid: Some(attr.gid),
-        mtime_ns: Some(attr.mtime_ns),
-        ..WriteOptions::default()
-    }
 }
 
 /// Explains a failed write to `side`. Lost bytes are those of the file that was read from the other side.
 fn explain_failed(refusal: Refusal, side: Side) -> Refusal {
-    let advice =
-        "Find the file there with dfsctl fsck --unreadable, and write it again or remove it";
+    let advice = "Find the file with dfsctl fsck --unreadable, and write it again or remove it";
     match refusal.is_data_loss() {
         true => super::with_side(refusal.advice(advice), side.other()),
         false => super::with_side(refusal, side),

@@ -3,6 +3,7 @@ use crate::backups::damage;
 use crate::consumers::rows;
 use crate::mirrors::{require_security, signed_in_as};
 use crate::system::{System, lsn, until};
+use std::os::unix::fs::FileExt;
 use std::process::{Child, Stdio};
 
 /// Two systems. The first one has the profiles `dev` for itself, and `other` for the second one.
@@ -56,6 +57,8 @@ fn a_two_way_stream_settles_conflicts_and_keeps_the_other_version() {
         &system,
         "repl create stream demo /demo other:/demo --two-way --paused",
     );
+    let said = system.refused(4, "repl create stream back other:/demo /demo".split(' '));
+    assert!(said.contains("repl delete demo --profile other"), "{said}");
     let behind = || system.json("repl get demo")["lag_records"].clone();
     assert_ne!(behind(), 0, "the entries that exist are not sent");
     let idle = ok(&system, "repl run demo --until-idle");
@@ -84,6 +87,63 @@ fn a_two_way_stream_settles_conflicts_and_keeps_the_other_version() {
     ok(&system, "repl delete demo -y");
     assert_eq!(ok(&system, "--profile other repl list -o name"), "");
     assert_eq!(ok(&system, "ls other:/demo"), "g\nlarge\n");
+}
+
+/// Writes the local file `image`, which has holes between its first blocks and after them.
+fn write_image(system: &System, size: u64, blocks: u64) {
+    let image = std::fs::File::create(system.path("image")).expect("made");
+    image.set_len(size).expect("it grows");
+    for block in 0..blocks {
+        image.write_all_at(b"block", block << 21).expect("written");
+    }
+}
+
+#[test]
+fn a_put_with_long_pieces_and_many_holes_is_stored_once_in_the_target() {
+    let (system, other) = two_systems();
+    ok(
+        &system,
+        "repl create stream demo /demo other:/demo --paused",
+    );
+    write_image(&system, 72 << 30, 1150);
+    ok(&system, "put image /demo/image");
+    ok(&system, "repl run demo --until-idle");
+    let of_file = |it: &System| it.json("stat /demo/image")["crc32c"].clone();
+    assert!(!of_file(&system).is_null() && of_file(&system) == of_file(&other));
+    let extents = |it: &System| it.json("status")["units"][0]["status"]["extents"].as_u64();
+    assert_eq!(
+        extents(&other).expect("counted"),
+        extents(&system).expect("counted")
+    );
+}
+
+#[test]
+fn a_put_in_pieces_needs_its_quota_only_once() {
+    let (system, other) = two_systems();
+    ok(
+        &system,
+        "repl create stream demo /demo other:/demo --paused",
+    );
+    for cluster in [&system, &other] {
+        ok(cluster, "quota set /demo --bytes 50MiB");
+    }
+    write_image(&system, 40 << 20, 20);
+    ok(&system, "put image /demo/image");
+    ok(&system, "put image /copied");
+    let (renamed, copied) = (system.json("stat /demo/image"), system.json("stat /copied"));
+    for field in ["mode", "uid", "mtime_ns", "crc32c"] {
+        assert!(
+            !copied[field].is_null() && renamed[field] == copied[field],
+            "{field}: {renamed}"
+        );
+    }
+    system.refused(10, "put image /demo/second".split(' '));
+    ok(&system, "repl run demo --until-idle");
+    assert_eq!(ok(&other, "ls -a /demo"), ok(&system, "ls -a /demo"));
+    assert!(
+        other.run(["cat", "/demo/image"]).stdout
+            == std::fs::read(system.path("image")).expect("read")
+    );
 }
 
 #[test]

@@ -1,6 +1,10 @@
 //! Adds to an event what a replication stream needs to know about its record (FOLD-V3).
 use super::changes::Change;
+use dfs_wire::limits::WRITTEN_RANGES_MAX;
 use dfs_wire::v1::{self, mutation::Kind};
+
+/// Keeps an event short. Each range of a write may have a hole before it.
+const RANGES_MAX: usize = 2 * WRITTEN_RANGES_MAX + 1;
 
 fn kinds(record: &v1::Record) -> impl DoubleEndedIterator<Item = &Kind> {
     record.mutations.iter().filter_map(|it| it.kind.as_ref())
@@ -21,6 +25,7 @@ pub(super) fn of(record: &v1::Record, change: &Change<'_>) -> Box<v1::ChangeDeta
         ..v1::ChangeDetails::default()
     };
     let (mut from, mut until, mut is_whole) = (u64::MAX, 0, false);
+    let mut bounds = Vec::new();
     for kind in kinds(record) {
         match kind {
             Kind::AttrSet(m) if m.inode == change.inode => {
@@ -32,10 +37,9 @@ pub(super) fn of(record: &v1::Record, change: &Change<'_>) -> Box<v1::ChangeDeta
             Kind::ContentSet(m) if m.inode == change.inode => is_whole = true,
             Kind::Spliced(m) if m.inode == change.inode && !m.keeps_bytes => {
                 let bytes = m.content.as_ref().map_or(0, |content| content.size);
-                (from, until) = (
-                    from.min(m.offset),
-                    until.max(m.offset.saturating_add(bytes)),
-                );
+                let end = m.offset.saturating_add(bytes);
+                (from, until) = (from.min(m.offset), until.max(end));
+                bounds.extend([m.offset, end]);
                 details.sets_time |= m.mtime_ns.is_some();
             }
             _ => {}
@@ -43,6 +47,9 @@ pub(super) fn of(record: &v1::Record, change: &Change<'_>) -> Box<v1::ChangeDeta
     }
     if !is_whole && from < until {
         (details.written_from, details.written_until) = (from, until);
+        if (2..=RANGES_MAX).contains(&(bounds.len() / 2)) {
+            details.written_bounds = bounds;
+        }
     }
     Box::new(details)
 }

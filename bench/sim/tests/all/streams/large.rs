@@ -1,0 +1,154 @@
+//! Checks by the extents of the receiver that the bytes of large files are sent once (FS-F14).
+use super::{Site, Stream, create, drain, open, quiet_with, sites};
+use dfs_fs::{AppendOptions, Part, Source, When, WriteOptions, Writes, v1};
+use futures::{StreamExt, stream};
+
+const MIB: u64 = 1 << 20;
+const PIECES: &str = ".dfs-unfinished-0123456789abcdef";
+
+/// A hole makes a file large at little cost.
+fn piece(letter: u8, zeros: u64) -> Source {
+    let parts = [Part::Bytes(vec![letter; 300_000].into()), Part::Hole(zeros)];
+    stream::iter(parts.map(Ok)).boxed()
+}
+
+impl Site {
+    async fn put(&self, path: &str, source: Source) {
+        Box::pin(
+            self.fs
+                .write(&self.at(path), source, WriteOptions::default()),
+        )
+        .await
+        .unwrap();
+    }
+
+    async fn append(&self, path: &str, source: Source) {
+        Box::pin(
+            self.fs
+                .append(&self.at(path), source, AppendOptions::default()),
+        )
+        .await
+        .unwrap();
+    }
+
+    /// Ends a put in pieces.
+    async fn complete(&self, path: &str) {
+        let attr = v1::Attr {
+            mode: 0o640,
+            mtime_ns: 7,
+            ..v1::Attr::default()
+        };
+        let (from, to) = (self.at(PIECES), self.at(path));
+        Box::pin(self.fs.copy_bytes(&from, When::Head, &to, attr))
+            .await
+            .unwrap();
+        self.run_all(&format!("rm {PIECES}")).await;
+    }
+
+    async fn content(&self, path: &str) -> v1::Content {
+        let entry = Box::pin(self.fs.stat_with_content(&self.at(path), When::Head)).await;
+        entry.unwrap().value.content.unwrap()
+    }
+
+    async fn stored_extents(&self) -> u64 {
+        let units = Box::pin(self.fs.status()).await.unwrap().units;
+        units.into_iter().map(|(_, it)| it.unwrap().extents).sum()
+    }
+}
+
+async fn advance(stream: &mut Stream) {
+    assert!(Box::pin(stream.advance(100)).await.unwrap().is_idle);
+}
+
+#[test]
+fn a_put_in_pieces_is_sent_once() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "pieces").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        // The first put makes the file, and the second one replaces it from the other end.
+        for (sender, receiver, zeros) in [(source, target, 65 * MIB), (target, source, MIB)] {
+            sender.put(PIECES, piece(b'a', 32 * MIB)).await;
+            advance(&mut stream).await;
+            let first = receiver.content(PIECES).await.extents[0];
+            sender.append(PIECES, piece(b'b', zeros)).await;
+            sender.complete("file").await;
+            stream = open(&sites).await;
+            drain(&mut stream, &sites).await;
+            let arrived = receiver.content("file").await.extents;
+            assert_eq!((arrived[0].extent, arrived.len()), (first.extent, 4));
+        }
+    });
+}
+
+#[test]
+fn a_put_arrives_whatever_became_of_its_pieces() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "copies").await;
+        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+        for letter in *b"ab" {
+            source.put(PIECES, piece(letter, 32 * MIB)).await;
+            advance(&mut stream).await;
+            match letter {
+                b'a' => target.put(PIECES, piece(b'x', 32 * MIB)).await,
+                _ => target.run_all(&format!("rm {PIECES}")).await,
+            }
+            source.complete("file").await;
+            advance(&mut stream).await;
+            assert_eq!(
+                target.content("file").await.crc32c,
+                source.content("file").await.crc32c
+            );
+        }
+    });
+}
+
+#[test]
+fn the_bytes_between_scattered_writes_are_not_sent() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "scattered").await;
+        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+        source.put("table", piece(b'a', MIB)).await;
+        advance(&mut stream).await;
+        let before = target.stored_extents().await;
+        let offsets = [0, 200_000, 300_000 + MIB];
+        let writes = Writes {
+            ranges: offsets.map(|at| (at, Part::Bytes("page".into()))).into(),
+            ..Writes::default()
+        };
+        Box::pin(source.fs.write_ranges(&source.at("table"), writes))
+            .await
+            .unwrap();
+        drain(&mut stream, &sites).await;
+        assert_eq!(target.stored_extents().await, before);
+        // A long range also moves these patches to its extents.
+        source.append("table", piece(b'b', MIB)).await;
+        drain(&mut stream, &sites).await;
+        assert!(target.content("table").await.patches().is_empty());
+    });
+}
+
+#[test]
+fn a_large_write_above_a_quota_stores_no_bytes() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "full").await;
+        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+        let limits = v1::QuotaChange {
+            entries_max: None,
+            bytes_max: Some(40 * MIB),
+        };
+        Box::pin(target.fs.set_quota(&target.at("."), limits))
+            .await
+            .unwrap();
+        source.put("file", piece(b'a', 32 * MIB)).await;
+        advance(&mut stream).await;
+        source.append("file", piece(b'b', 32 * MIB)).await;
+        let before = target.stored_extents().await;
+        let refusal = Box::pin(stream.advance(100)).await.unwrap_err();
+        assert_eq!(refusal.state_cause(), v1::StateCause::QuotaExceeded);
+        assert_eq!(target.stored_extents().await, before);
+    });
+}
