@@ -196,14 +196,14 @@ fn note_conflicts(call: &Call, progress: &StreamProgress) {
 /// Deletes both ends, first the one in the cluster in use. A copy of a cluster deletes only its own.
 pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Outcome {
     let (fs, id) = (pins::client(call).await?, PinId::of_stream(name));
-    let own = match settings(&fs, name).await {
+    let pin = Box::pin(fs.pin(&id)).await?.value.pin.unwrap_or_default();
+    let own = match Stream::settings_of(&pin) {
         // An earlier deletion was interrupted, so the other end is no longer known.
         Err(refusal) if refusal.code() == Code::State => None,
         own => Some(own?),
     };
     if !call.options.dry_run {
-        let ends = Box::pin(fs.pin(&id)).await?.value.pin.zip(own.as_ref());
-        let ends = ends.map_or(String::new(), |(pin, own)| {
+        let ends = own.as_ref().map_or(String::new(), |own| {
             let (path, peer) = (quote::shown(&pin.path), quote::one_line(&own.peer_profile));
             format!(" between {path} and the cluster `{peer}`")
         });
