@@ -16,6 +16,7 @@ use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::advice::command_to_follow;
 use crate::contact::Contact;
 use crate::journal::Writer;
 use crate::lag::Lag;
@@ -25,7 +26,7 @@ use crate::role::MirrorConfig;
 use crate::{election, units};
 
 /// Replaces the advice of a source that denies a request, which is meant for a person with a profile.
-const NEW_CREDENTIALS: &str = "Give the mirror the credentials of an administrator of the source: run `dfsctl repl create mirror` here again, with --peer-ca and the flags after it";
+const NEW_CREDENTIALS: &str = "Give the mirror the credentials of an administrator of the source, with --peer-ca and the flags after it";
 
 /// The pause between looks at the settings, the members and the end of the source.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -230,7 +231,12 @@ impl Hub {
     /// Notes why a task has failed, or that it works.
     pub(crate) fn note(&self, job: Job, refusal: Option<&Refusal>) {
         let trouble = refusal.map(|it| match it.code() {
-            Code::Denied => format!("{it}. {NEW_CREDENTIALS}"),
+            Code::Denied => {
+                let mirror = self.mirror();
+                let source = mirror.source.clone().unwrap_or_default();
+                let command = command_to_follow(&mirror, &source.sequencers, true);
+                format!("{it}. {NEW_CREDENTIALS}: {command}")
+            }
             _ => format!("{it}. {}", it.get().advice),
         });
         let trouble = trouble.unwrap_or_default();

@@ -9,7 +9,7 @@
 //! - `journal.rs`: the records of the journal; `base.rs`: writes and loads a base
 //! - `replica.rs`: folds the journal; `promote.rs`: makes the state that of an ordinary cluster
 //! - `copier.rs`: follows the source; `batch.rs`: finds the extents that its frames need; `seed.rs`: begins from its snapshot
-//! - `election.rs`: chooses the copier
+//! - `election.rs`: chooses the copier; `advice.rs`: the command that changes the settings
 //! - `source.rs`: the connection to the source; `contact.rs`: whether it runs; `lag.rs`: how old the state is; `metrics.rs`: the figures
 //! - `placement.rs`: chooses units for the source's groups; `units.rs`: stores and lists extents; `purge.rs`: deletes them
 //! - `completion.rs`: gives a unit the copies that it has missed; `listed.rs`: the lists of the units during a seed
@@ -26,6 +26,7 @@
 //! - M7 A mirror takes no state that requires credentials, unless it requires them too.
 //! - M8 The live materializer with the lowest id copies. One whose fold or seed has failed steps down, and a ready one
 //!   takes over. Until it restarts, it becomes ready again only when no other one is, so a long seed is not interrupted.
+mod advice;
 mod base;
 mod batch;
 mod completion;

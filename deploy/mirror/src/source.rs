@@ -15,6 +15,7 @@ use dfs_rpc::roles::Connector;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 
+use crate::advice::command_to_follow;
 use crate::contact::Finding;
 use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY};
 
@@ -73,7 +74,8 @@ impl End {
 }
 
 pub(crate) fn diverged(why: String) -> Refusal {
-    let advice = "Name the right source with dfsctl repl create mirror. To follow this one, keep the other records with \
+    let advice = "Name the right source with dfsctl repl create mirror, its flags for credentials, and --bandwidth keep. \
+                  To follow this one, keep the other records with \
                   dfsctl repl promote --force, run dfsctl pin delete mirror/NAME on the source, and export them with dfsctl repl rewind";
     Refusal::new(
         Code::Mismatch,
@@ -158,6 +160,7 @@ async fn watch_one(hub: &Hub, settings: v1::PeerCluster) -> Result<(), Refusal> 
     let connector = connect(tasks.env(), &settings).await;
     let connector =
         connector.inspect_err(|it| note(hub.env.elapsed_us(), Finding::Doubt(it.clone())))?;
+    let mut known_id = None;
     while hub.mirror().source.as_ref() == Some(&settings) {
         let (asked_us, mirrored) = (hub.env.elapsed_us(), hub.mirrored());
         let answer = ask(&hub.env, &connector, &settings).await;
@@ -165,7 +168,12 @@ async fn watch_one(hub: &Hub, settings: v1::PeerCluster) -> Result<(), Refusal> 
             answer.inspect_err(|it| note(asked_us, Finding::of_refusal(it, &settings)))?;
         // A source that is being promoted will soon accept changes.
         if let Some(theirs) = history.mirror.as_ref().filter(|it| !it.is_closed) {
-            let (finding, trouble) = Box::pin(judge_mirror(hub, &settings, theirs)).await?;
+            let own_id = match known_id.take() {
+                Some(id) => id,
+                None => hub.connector.sequencer().await?.status().await?.cluster_id,
+            };
+            let (finding, trouble) = judge_mirror(&own_id, &hub.mirror(), &settings, theirs);
+            known_id = Some(own_id);
             note(asked_us, finding);
             hub.note(Job::Source, Some(&trouble));
             // A promotion waits for the next answer.
@@ -186,21 +194,22 @@ async fn watch_one(hub: &Hub, settings: v1::PeerCluster) -> Result<(), Refusal> 
 }
 
 /// Finds out whose mirror the source has become. Also returns the trouble that this causes.
-async fn judge_mirror(
-    hub: &Hub,
+fn judge_mirror(
+    own_id: &[u8],
+    own: &v1::Mirror,
     settings: &v1::PeerCluster,
     theirs: &v1::Mirror,
-) -> Result<(Finding, Refusal), Refusal> {
-    let own_id = hub.connector.sequencer().await?.status().await?.cluster_id;
+) -> (Finding, Refusal) {
     let followed = theirs.source.clone().unwrap_or_default();
     if followed.cluster_id == own_id {
         let advice = "Promote one of the two clusters: dfsctl repl promote";
-        return Ok((Finding::Demoted, mirror_too(settings).advice(advice)));
+        return (Finding::Demoted, mirror_too(settings).advice(advice));
     }
-    let (name, peer) = (hub.mirror().name, followed.sequencers.join(","));
-    let advice = format!("Follow that cluster: dfsctl repl create mirror {name} --peer {peer}");
+    let command = command_to_follow(own, &followed.sequencers, !followed.ca_file.is_empty());
+    let advice = format!("Follow that cluster: {command}");
+    let peer = followed.sequencers.join(",");
     let trouble = unavailable(settings, &format!("it is now a mirror of {peer}")).advice(advice);
-    Ok((Finding::Replaced(trouble.clone()), trouble))
+    (Finding::Replaced(trouble.clone()), trouble)
 }
 
 impl Source {

@@ -1,0 +1,46 @@
+//! Writes the command that changes the settings of a mirror. It removes each setting whose flag is omitted, so advice must
+//! name them all.
+use dfs_wire::v1;
+
+/// Returns the command that lets `mirror` follow `source`. Credentials are placeholders, because the mirror needs new ones.
+pub(crate) fn command_to_follow(mirror: &v1::Mirror, source: &[String], signs_in: bool) -> String {
+    let (name, peer) = (&mirror.name, source.join(","));
+    let bandwidth = match mirror.bytes_per_s {
+        0 => String::new(),
+        limit if limit.is_multiple_of(1 << 20) => format!(" --bandwidth {}MiB", limit >> 20),
+        limit => format!(" --bandwidth {limit}"),
+    };
+    let credentials = match signs_in {
+        true => " --peer-ca FILE --peer-access-key ID --peer-secret-key-file FILE",
+        false => "",
+    };
+    format!("dfsctl repl create mirror {name} --peer {peer}{bandwidth}{credentials}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{command_to_follow, v1};
+
+    #[test]
+    fn the_command_repeats_the_exact_limit() {
+        for (bytes_per_s, signs_in, flags) in [
+            (0, false, ""),
+            (50 << 20, false, " --bandwidth 50MiB"),
+            (
+                1500,
+                true,
+                " --bandwidth 1500 --peer-ca FILE --peer-access-key ID --peer-secret-key-file FILE",
+            ),
+        ] {
+            let mirror = v1::Mirror {
+                name: "north".to_owned(),
+                bytes_per_s,
+                ..v1::Mirror::default()
+            };
+            assert_eq!(
+                command_to_follow(&mirror, &["a:1".into(), "b:1".into()], signs_in),
+                format!("dfsctl repl create mirror north --peer a:1,b:1{flags}")
+            );
+        }
+    }
+}
