@@ -1,4 +1,5 @@
 //! Mirrors one system in another one, with the commands of the help texts.
+mod obstacles;
 mod secured;
 
 use crate::backups::damage;
@@ -153,6 +154,8 @@ fn a_damaged_file_of_a_mirror_is_named() {
     );
     let advice = "dfsctl repl verify west --repair";
     assert!(String::from_utf8_lossy(&west.run(["status"]).stdout).contains(advice));
+    let tried = west.run("repl verify west --repair --dry-run".split(' '));
+    assert_eq!((tried.code, tried.stderr.as_str()), (0, ""));
     assert_eq!(west.run(["gc", "run"]).stderr, "");
     let said = west
         .run("repl promote west --force --dry-run".split(' '))
@@ -198,6 +201,7 @@ fn roles_are_exchanged_and_a_former_source_is_rewound() {
     let (east, west) = pair();
     let (at_east, at_west) = (address(&east), address(&west));
     put(&east, "second");
+    obstacles::assert_demotion_blames_the_mirror(&east, &west);
     ok(&east, &format!("repl demote east --peer {at_west} -y"));
     ok(&west, "repl promote west -y");
     assert_has(&west, "second");
@@ -253,7 +257,7 @@ fn no_exchange_of_roles_leaves_two_clusters_that_accept_changes() {
     assert_ne!(west.run(unrelated.split(' ')).code, 0);
     ok(
         &north,
-        &format!("repl create mirror north --peer {at_east}"),
+        &format!("repl create mirror north --peer {at_east} --bandwidth 20MiB"),
     );
     follows(&north, put(&east, "second"));
 
@@ -265,18 +269,20 @@ fn no_exchange_of_roles_leaves_two_clusters_that_accept_changes() {
     ok(&east, "repl promote east -y");
     west.refused(11, "repl promote west -y".split(' '));
 
-    let advice = format!("repl create mirror north --peer {at_west}");
+    let follow = format!("repl create mirror north --peer {at_west} --bandwidth");
+    let (advice, exact) = (format!("{follow} keep"), format!("{follow} 20MiB"));
     let said = east.run(demote.split(' ')).stderr;
     assert!(said.contains(&advice), "{said}");
     ok(&west, "repl promote west -y");
-    mirror(&north, |it| it["trouble"].to_string().contains(&advice));
+    mirror(&north, |it| it["trouble"].to_string().contains(&exact));
     ok(&east, "dev down");
     mirror(&north, |it| {
         it["trouble"].to_string().contains("does not answer")
     });
     let said = north.refused(6, "repl promote north -y".split(' '));
     assert!(said.contains("it is now a mirror of"), "{said}");
-    ok(&north, &advice);
+    assert_eq!(north.json(&advice)["bytes_per_s"], 20 << 20);
+    assert_eq!(north.json("repl list")["items"][0]["bytes_per_s"], 20 << 20);
     follows(&north, put(&west, "third"));
     assert_has(&north, "third");
 }

@@ -38,9 +38,23 @@ pub struct CreateArgs {
     peer: Vec<String>,
     #[command(flatten)]
     files: PeerFiles,
-    /// Fetch at most this much in a second: 20MiB; 0: no limit
-    #[arg(long, value_name = "SIZE", default_value = "0", value_parser = parse_bytes)]
-    bandwidth: u64,
+    /// Fetch at most this much in a second: 20MiB; 0: no limit, which is the default; keep: the limit that the mirror has
+    #[arg(long, value_name = "SIZE", value_parser = bandwidth)]
+    bandwidth: Option<Bandwidth>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Bandwidth {
+    BytesPerSecond(u64),
+    /// Advice uses it, because a source does not know the limits of its mirrors.
+    Keep,
+}
+
+fn bandwidth(text: &str) -> Result<Bandwidth, String> {
+    match text {
+        "keep" => Ok(Bandwidth::Keep),
+        _ => parse_bytes(text).map(Bandwidth::BytesPerSecond),
+    }
 }
 
 fn mirror_name(name: &str) -> Result<String, String> {
@@ -49,6 +63,8 @@ fn mirror_name(name: &str) -> Result<String, String> {
 
 /// The other cluster.
 struct Peer {
+    /// Its sequencers, for messages.
+    address: String,
     fs: Fs,
     connector: Arc<NodeConnector>,
     lineage: v1::LogLineage,
@@ -61,29 +77,49 @@ impl Peer {
         let config = call.connections.config(&Profile::default());
         let connector = dfs_rpc::peer_cluster::connector(&call.env, source)?;
         connector.speak_for(&config.caller());
+        let address = source.sequencers.join(", ");
         let opening = async {
             let fs = Fs::connect(call.env.clone(), connector.clone(), config).await?;
             Ok::<_, Refusal>(Peer {
+                address: address.clone(),
                 lineage: fs.lineage().await?,
                 mirror: history(call, &connector).await?.mirror.map(|it| *it),
                 fs,
                 connector,
             })
         };
-        Box::pin(opening).await.map_err(|refusal| {
-            let why = refusal.to_string();
-            let refusal = match refusal.code() {
-                Code::Denied => refusal.advice(
-                    "Name the credentials of an administrator there, with --peer-ca and the flags after it",
-                ),
-                _ => refusal,
-            };
-            Failure {
-                what: format!("cannot use the cluster at {}", source.sequencers.join(", ")),
-                why,
-                ..Failure::from(refusal)
-            }
-        })
+        let opened = Box::pin(opening).await;
+        opened.map_err(|refusal| unusable(call, &address, refusal))
+    }
+}
+
+/// Reports a refusal of the other cluster.
+fn unusable(call: &Call, address: &str, refusal: Refusal) -> Failure {
+    let why = refusal.to_string();
+    let refusal = match refusal.code() {
+        Code::Denied => refusal.advice(
+            "Name the credentials of an administrator there, with --peer-ca and the flags after it",
+        ),
+        Code::Unavailable | Code::TimedOut => refusal.advice(
+            "Check that it runs and that this machine reaches it; dfsctl status shows its problems if you run it there",
+        ),
+        _ => refusal,
+    };
+    let failure = Failure {
+        what: format!("cannot use the cluster at {address}"),
+        why,
+        ..Failure::from(refusal)
+    };
+    caused_by_peer(call, failure)
+}
+
+/// Prints a failure at once, and returns it only for its exit code. Otherwise dfsctl would give a problem of the cluster
+/// in use as its cause, such as the safe mode that `demote` and `rewind` enter.
+fn caused_by_peer(call: &Call, failure: Failure) -> Failure {
+    call.messages.failure(&failure);
+    Failure {
+        silent: true,
+        ..failure
     }
 }
 
@@ -104,10 +140,18 @@ impl CreateArgs {
         let mirror = v1::Mirror {
             name: self.name.clone(),
             source: Some(source),
-            bytes_per_s: self.bandwidth,
+            bytes_per_s: self.bytes_per_s(),
             ..v1::Mirror::default()
         };
         Ok((mirror, peer))
+    }
+
+    /// A cluster that is no mirror yet has no limit to keep.
+    fn bytes_per_s(&self) -> u64 {
+        match self.bandwidth {
+            Some(Bandwidth::BytesPerSecond(limit)) => limit,
+            Some(Bandwidth::Keep) | None => 0,
+        }
     }
 
     fn peers(&self) -> String {
@@ -117,7 +161,7 @@ impl CreateArgs {
     /// Prints that the cluster is a mirror now. `done` says what has happened before.
     fn report(&self, call: &Call, kind: &str, lsn: u64, done: &str) -> Outcome {
         let (name, dry_run) = (&self.name, call.options.dry_run);
-        let fields = json!({ "name": name, "peer": self.peer, "bytes_per_s": self.bandwidth, "dry_run": dry_run });
+        let fields = json!({ "name": name, "peer": self.peer, "bytes_per_s": self.bytes_per_s(), "dry_run": dry_run });
         let is = if dry_run { "would be" } else { "is" };
         let line = format!(
             "{done}this cluster {is} the mirror {name} of {}",
@@ -323,19 +367,9 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
     let (new, peer) = Box::pin(args.resolve(call, &own)).await?;
     let seen = history(call, &own.connector).await?;
     if seen.mirror.is_some() {
-        Box::pin(confirm_source(
-            call,
-            &args,
-            &named(&seen, &args.name)?,
-            &peer,
-        ))
-        .await?;
-        let update = |mirror: &mut v1::Mirror| {
-            (mirror.source, mirror.bytes_per_s) = (new.source.clone(), new.bytes_per_s);
-            mirror.is_closed = false;
-        };
-        Box::pin(edit(call, &own, &args.name, update)).await?;
-        return args.report(call, "MirrorChanged", 0, "");
+        let present = named(&seen, &args.name)?;
+        Box::pin(confirm_source(call, &args, &present, &peer)).await?;
+        return Box::pin(change(call, &own, args, &present, new.source)).await;
     }
     let last_lsn = seen.next_lsn.saturating_sub(1);
     Box::pin(check_source(&args, &own, &peer)).await?;
@@ -351,6 +385,46 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
         begun.ok_or_else(never_quiet)?;
     }
     args.report(call, "MirrorCreated", 0, "")
+}
+
+/// Replaces the settings of a mirror. An omitted flag removes its setting, and scripts may rely on that, so this only warns.
+async fn change(
+    call: &Call,
+    own: &Cluster,
+    mut args: CreateArgs,
+    present: &v1::Mirror,
+    source: Option<v1::PeerCluster>,
+) -> Outcome {
+    if args.bandwidth == Some(Bandwidth::Keep) {
+        args.bandwidth = Some(Bandwidth::BytesPerSecond(present.bytes_per_s));
+    }
+    let update = |mirror: &mut v1::Mirror| {
+        (mirror.source, mirror.bytes_per_s) = (source.clone(), args.bytes_per_s());
+        mirror.is_closed = false;
+    };
+    Box::pin(edit(call, own, &args.name, update)).await?;
+    args.report(call, "MirrorChanged", 0, "")?;
+    let removes = match call.options.dry_run {
+        true => "would remove",
+        false => "has removed",
+    };
+    let limit = present.bytes_per_s;
+    if args.bandwidth.is_none() && limit > 0 {
+        call.messages.note(&format!(
+            "warning: this {removes} the limit of {}/s\n  do: if the mirror needs it, run this again with --bandwidth {limit}",
+            figures::bytes(limit)
+        ));
+    }
+    let signs_in = |source: &Option<v1::PeerCluster>| {
+        let source = source.as_ref();
+        source.is_some_and(|it| !it.access_key.is_empty() || !it.certificate_file.is_empty())
+    };
+    if signs_in(&present.source) && !signs_in(&source) {
+        call.messages.note(&format!(
+            "warning: this {removes} the credentials for the source\n  do: if the mirror needs them, run this again with --peer-ca and the flags after it"
+        ));
+    }
+    Ok(())
 }
 
 /// Asks before a mirror gets a source that neither continues its present one nor has its pin.

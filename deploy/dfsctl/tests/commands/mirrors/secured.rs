@@ -75,6 +75,9 @@ fn an_open_mirror_stops_when_its_source_begins_to_require_credentials() {
         &format!("repl create mirror west --peer {at_east} {admin}"),
     );
     follows(&west, first);
+    let without = format!("repl create mirror west --peer {at_east} --dry-run");
+    let said = west.run(without.split(' ')).stderr;
+    assert!(said.contains("would remove the credentials"), "{said}");
     ok(&east, "security require");
     put(&east, "secret");
     mirror(&west, |it| {

@@ -1,33 +1,44 @@
 //! `dfsctl repl demote`: ends the log of a source when its mirror has all of it, and makes the source a mirror.
-use super::{ASK_EVERY, CreateArgs, begin, check_formats, check_ordinary, history};
-use crate::status::mirror::knows_damage;
-use dfs_cli::Exit;
-use dfs_cli::ask;
+use super::{
+    ASK_EVERY, CreateArgs, Peer, begin, caused_by_peer, check_formats, check_ordinary, history,
+    unusable,
+};
+use crate::status::mirror::{knows_damage, report};
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::remote::Cluster;
+use dfs_cli::{Exit, ask};
 use dfs_fs::{Address, Fs};
+use dfs_wire::Refusal;
 use dfs_wire::v1::{self, NamedPinKind};
+use std::convert::Infallible;
 use std::time::Duration;
 
 /// Archives take two seconds. A longer wait for a consumer that does not run would only prolong the pause of all writers.
 const READERS_WAIT: Duration = Duration::from_secs(5);
+/// After this time the command says that it waits for the mirror. A second later, dfsctl names only the safe mode.
+const NOTE_AFTER: Duration = Duration::from_secs(1);
+
+const WHAT: &str = "cannot demote this cluster";
+const OR_LEAVE: &str = "This cluster stays in safe mode until then; to accept changes again instead: dfsctl safemode leave";
 
 pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     let own = call.connections.cluster().await?;
     check_ordinary(&history(call, &own.connector).await?)?;
     let (mirror, peer) = Box::pin(args.resolve(call, &own)).await?;
-    let (what, own_id) = ("cannot demote this cluster", own.id().await?);
+    let own_id = own.id().await?;
     let source = peer.mirror.as_ref().and_then(|it| it.source.as_ref());
     if source.is_none_or(|source| source.cluster_id != own_id) {
         let why = format!("the cluster at {} is not its mirror", args.peers());
         let advice =
             "Name its mirror with --peer. If that was promoted already, use dfsctl repl rewind";
-        return Err(Failure::new(Exit::State, what, why, advice));
+        return Err(Failure::new(Exit::State, WHAT, why, advice));
     }
-    Box::pin(check_formats(what, &own.connector, &peer.connector)).await?;
+    Box::pin(check_formats(WHAT, &own.connector, &peer.connector)).await?;
+    let of_peer = |refusal| unusable(call, &peer.address, refusal);
     // This also shows that the mirror has a whole state, before any client is refused.
-    let has_lsn = peer.fs.digest(None).await?.lsn;
-    if knows_damage(&Box::pin(peer.fs.status()).await?) {
+    let has_lsn = peer.fs.digest(None).await.map_err(of_peer)?.lsn;
+    if knows_damage(&Box::pin(peer.fs.status()).await.map_err(of_peer)?) {
         call.messages.note(
             "the mirror has damaged or missing copies of files, and cannot fetch them from here afterwards\n  do: first run on the peer: dfsctl repl verify NAME --repair",
         );
@@ -42,14 +53,10 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     note_other_mirrors(call, &pins, name, &args);
     let last_lsn = Box::pin(own.fs.set_safe_mode(true)).await?.lsn;
     let behind = Box::pin(wait_for_readers(call, &own.fs, pins, last_lsn)).await;
-    let has_all = async |lsn: u64| -> Outcome<bool> {
-        let (ours, theirs) = (own.fs.digest(None).await?, peer.fs.digest(None).await?);
-        Ok((ours.lsn, theirs.lsn, theirs.digest) == (lsn, lsn, ours.digest))
-    };
-    let Some(lsn) = Box::pin(begin(call, &own, mirror, has_all)).await? else {
-        let why = "its mirror has not reached the same state, and it is in safe mode now";
-        let advice = "Run this again with a longer --timeout, or accept changes again: dfsctl safemode leave";
-        return Err(Failure::new(Exit::Unavailable, what, why, advice));
+    let lsn = tokio::select! {
+        biased;
+        ended = Box::pin(end_log(call, &own, mirror, &peer)) => ended?,
+        never = note_wait(call, &peer) => match never {},
     };
     let done = format!("the peer has all records up to lsn {lsn}, and ");
     args.report(call, "MirrorDemoted", lsn, &done)?;
@@ -66,19 +73,81 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
         "neither cluster accepts changes now\n  do: run on the peer: dfsctl repl promote {name}"
     ));
     if !args.files.is_empty() {
-        call.messages.note(
-            "the promotion ends the credentials that this cluster has for the peer\n  do: afterwards, make new ones there, and name them here with: dfsctl repl create mirror",
-        );
+        call.messages.note(&format!(
+            "the promotion ends the credentials that this cluster has for the peer\n  do: afterwards, create an access key of an administrator there, and run here: {}",
+            command_to_follow(&args.name, &args)
+        ));
     }
     Ok(())
+}
+
+/// Makes the cluster a mirror as soon as the peer has its whole log. Returns the last LSN.
+async fn end_log(call: &Call, own: &Cluster, mirror: v1::Mirror, peer: &Peer) -> Outcome<u64> {
+    let of_peer = |refusal: Refusal| {
+        let failure = Failure {
+            what: WHAT.to_owned(),
+            why: format!("cannot use its mirror at {}: {refusal}", peer.address),
+            advice: format!("Run this again when the mirror answers. {OR_LEAVE}"),
+            ..Failure::from(refusal)
+        };
+        caused_by_peer(call, failure)
+    };
+    let has_all = async |lsn: u64| -> Outcome<bool> {
+        let ours = own.fs.digest(None).await?;
+        let theirs = peer.fs.digest(None).await.map_err(of_peer)?;
+        Ok((ours.lsn, theirs.lsn, theirs.digest) == (lsn, lsn, ours.digest))
+    };
+    if let Some(lsn) = Box::pin(begin(call, own, mirror, has_all)).await? {
+        return Ok(lsn);
+    }
+    let last_lsn = own.fs.digest(None).await?.lsn;
+    let status = Box::pin(peer.fs.status()).await.map_err(of_peer)?;
+    let mut why = format!(
+        "its mirror at {} has not reached the same state",
+        peer.address
+    );
+    let mut again = "Run this again with a longer --timeout";
+    match report(&status) {
+        Some(report) if !report.trouble.is_empty() => {
+            why = format!("{why}, and fails: {}", report.trouble);
+            again = "Run this again when the mirror follows";
+        }
+        Some(report) => why = format!("{why}: it is at lsn {} of {last_lsn}", report.lsn),
+        None => {}
+    }
+    let failure = Failure::new(Exit::Unavailable, WHAT, why, format!("{again}. {OR_LEAVE}"));
+    Err(caused_by_peer(call, failure))
+}
+
+async fn note_wait(call: &Call, peer: &Peer) -> Infallible {
+    call.env.sleep(NOTE_AFTER).await;
+    call.messages.note(&format!(
+        "waiting: the mirror at {} has not confirmed the last record; this command has entered safe mode for that",
+        peer.address
+    ));
+    std::future::pending().await
+}
+
+/// Returns the command that lets a mirror follow the promoted peer. No present credentials are valid there.
+fn command_to_follow(name: &str, args: &CreateArgs) -> String {
+    let credentials = match args.files.is_empty() {
+        true => "",
+        false => " --peer-ca FILE --peer-access-key ID --peer-secret-key-file FILE",
+    };
+    let peer = args.peers();
+    format!("dfsctl repl create mirror {name} --peer {peer} --bandwidth keep{credentials}")
 }
 
 fn note_other_mirrors(call: &Call, pins: &[v1::PinReport], successor: &str, args: &CreateArgs) {
     for pin in pins.iter().filter_map(|it| it.pin.as_ref()) {
         if pin.kind() == NamedPinKind::Mirror && pin.name != successor {
-            let (name, peer) = (&pin.name, args.peers());
+            let (name, command) = (&pin.name, command_to_follow(&pin.name, args));
+            let first = match args.files.is_empty() {
+                true => "",
+                false => "create an access key of an administrator on the peer, and ",
+            };
             call.messages.note(&format!(
-                "the mirror {name} cannot follow a demoted cluster\n  do: after the promotion, run on that mirror: dfsctl repl create mirror {name} --peer {peer}"
+                "the mirror {name} cannot follow a demoted cluster\n  do: after the promotion, {first}run on that mirror: {command}"
             ));
         }
     }
@@ -114,4 +183,31 @@ async fn has_passed(fs: &Fs, id: &v1::PinId, lsn: u64) -> Outcome<bool> {
         }
     }
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Bandwidth;
+    use super::{CreateArgs, command_to_follow};
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: CreateArgs,
+    }
+
+    #[test]
+    fn the_advised_command_keeps_the_limit_and_has_credentials_if_the_peer_needs_them() {
+        for flags in ["", "--peer-ca ca.pem --peer-certificate admin.pem"] {
+            let typed = format!("demote east --peer a:1,b:1 --bandwidth 1MiB {flags}");
+            let demote = Line::parse_from(typed.split_whitespace()).args;
+            let command = command_to_follow("north", &demote);
+            let words = command.strip_prefix("dfsctl repl create ").expect("it is");
+            let advised = Line::parse_from(words.split(' ')).args;
+            assert_eq!((&*advised.name, &advised.peer), ("north", &demote.peer));
+            assert_eq!(advised.bandwidth, Some(Bandwidth::Keep));
+            assert_eq!(advised.files.is_empty(), flags.is_empty());
+        }
+    }
 }

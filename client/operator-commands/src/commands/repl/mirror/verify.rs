@@ -1,5 +1,5 @@
 //! `dfsctl repl verify`: compares the digests of a mirror with those of its source, and reads all its files.
-use super::{Peer, edit, history, named};
+use super::{Peer, edit, history, named, unusable};
 use clap::ValueEnum;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
@@ -51,9 +51,11 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         let does = if dry_run { "would fetch" } else { "fetches" };
         let line =
             format!("the mirror {name} {does} its state again, and the copies that it lacks");
-        call.messages.note(&format!(
-            "this runs in the background, and needs the source\n  do: see its progress: dfsctl repl get {name}"
-        ));
+        if !dry_run {
+            call.messages.note(&format!(
+                "this runs in the background, and needs the source\n  do: see its progress: dfsctl repl get {name}"
+            ));
+        }
         let fields = json!({ "name": name, "dry_run": dry_run });
         return call
             .output
@@ -104,7 +106,8 @@ async fn compare(call: &Call, source: &Peer, own: &Fs, args: &Args) -> Outcome<V
     for _ in 0..args.samples {
         let pause = Duration::from_micros(call.env.random_u64() % SAMPLE_WITHIN_US);
         call.env.sleep(pause).await;
-        samples.push(source.fs.digest(None).await?);
+        let sample = source.fs.digest(None).await;
+        samples.push(sample.map_err(|it| unusable(call, &source.address, it))?);
     }
     samples.sort_by_key(|sample| sample.lsn);
     samples.dedup();
