@@ -3,6 +3,7 @@ use crate::system::{Ended, System};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::process::Command;
+use std::time::Duration;
 
 /// Stops a second system at the end of the test, even if the test fails.
 struct Second<'a>(&'a System, &'static str);
@@ -121,6 +122,17 @@ fn a_paused_system_keeps_its_profile() {
     let said = ended.stderr;
     assert_eq!(ended.code, 4, "{said}");
     assert!(said.contains("listens but does not answer"), "{said}");
+
+    // An answer that comes late still counts.
+    kill_process(pid, Signal::STOP).expect("it runs");
+    let said = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            dfs_env::hold_thread(Duration::from_secs(2));
+            kill_process(pid, Signal::CONT).expect("it is there");
+        });
+        system.refused(4, ["dev", "up", "--dir", "other", "--port", "0"])
+    });
+    assert!(said.contains("another system, which runs at"), "{said}");
 }
 
 /// Both have the same cluster id.
