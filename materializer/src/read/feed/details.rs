@@ -24,8 +24,7 @@ pub(super) fn of(record: &v1::Record, change: &Change<'_>) -> Box<v1::ChangeDeta
         parent_after: change.after.map_or(0, |spot| spot.parent),
         ..v1::ChangeDetails::default()
     };
-    let (mut from, mut until, mut is_whole) = (u64::MAX, 0, false);
-    let mut bounds = Vec::new();
+    let (mut bounds, mut is_whole) = (Vec::new(), false);
     for kind in kinds(record) {
         match kind {
             Kind::AttrSet(m) if m.inode == change.inode => {
@@ -37,14 +36,14 @@ pub(super) fn of(record: &v1::Record, change: &Change<'_>) -> Box<v1::ChangeDeta
             Kind::ContentSet(m) if m.inode == change.inode => is_whole = true,
             Kind::Spliced(m) if m.inode == change.inode && !m.keeps_bytes => {
                 let bytes = m.content.as_ref().map_or(0, |content| content.size);
-                let end = m.offset.saturating_add(bytes);
-                (from, until) = (from.min(m.offset), until.max(end));
-                bounds.extend([m.offset, end]);
+                bounds.extend([m.offset, m.offset.saturating_add(bytes)]);
                 details.sets_time |= m.mtime_ns.is_some();
             }
             _ => {}
         }
     }
+    let from = bounds.iter().copied().min().unwrap_or(0);
+    let until = bounds.iter().copied().max().unwrap_or(0);
     if !is_whole && from < until {
         (details.written_from, details.written_until) = (from, until);
         if (2..=RANGES_MAX).contains(&(bounds.len() / 2)) {
