@@ -44,6 +44,8 @@ pub struct Fs {
     /// How files are stored, instead of the policies of their directories.
     pub(crate) redundancy: Option<v1::Redundancy>,
     pub(crate) codec: Option<v1::Codec>,
+    /// A write whose list of extents is longer takes several records.
+    pub(crate) listed_bytes_max: usize,
     pub(crate) extensions: Arc<Extensions>,
 }
 
@@ -117,6 +119,7 @@ impl Fs {
             mode_not_chosen: false,
             redundancy: None,
             codec: None,
+            listed_bytes_max: dfs_wire::limits::RECORD_BYTES_MAX,
             extensions: Arc::default(),
         };
         fs.shared.dialog.find_members().await?;

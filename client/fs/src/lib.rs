@@ -50,6 +50,9 @@
 //!   without conflicts and extents usually takes two round trips.
 //! - F14 A put in pieces ends with a copy of its unfinished file. A stream repeats this copy in the receiving cluster if that
 //!   file has the same size, time and checksum there. So the bytes cross the link once.
+//! - F15 A write whose extents do not fit one record appends them to a file without a name, and then copies that by reference.
+//!   So it is still one step for readers and for the feed, and an unfinished one ends with its session. As after any large copy,
+//!   only the end of the file can be changed until the primary has copied the list (FOLD-W5).
 
 mod acting;
 mod address;
@@ -115,7 +118,7 @@ pub use ops::write::{Source, WriteOptions, source_of};
 pub use ops::write_ranges::{Writes, Written};
 pub use replication::{Stream, StreamConflict, StreamEnd, StreamOptions, StreamProgress};
 pub use session::{Fate, Journal, Sent, Succession};
-pub use unfinished::{UNFINISHED_PREFIX, is_unfinished};
+pub use unfinished::{UNFINISHED_PIECE_BYTES, UNFINISHED_PREFIX, is_unfinished};
 pub use walk::Walked;
 pub use watch::{News, Notice, Notices, Watcher};
 pub use when::{Consistency, When};

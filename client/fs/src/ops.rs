@@ -63,6 +63,7 @@ mod truncate;
 pub(crate) mod undo;
 mod voids;
 pub(crate) mod write;
+mod write_in_pieces;
 pub(crate) mod write_ranges;
 
 use std::fmt::Display;

@@ -85,10 +85,6 @@ pub struct TransferOptions {
     pub unfinished_stays: Duration,
 }
 
-/// The number of bytes of one file that an interrupted transfer may have to move again. At 1 GB/s this makes thirty
-/// records a second.
-const PIECE_BYTES: u64 = 32 << 20;
-
 /// Defines when an existing file counts as equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Skip {
@@ -109,7 +105,7 @@ impl Default for TransferOptions {
             keep_attr: true,
             keep_owner: rustix::process::geteuid().is_root(),
             xattrs: false,
-            piece_bytes: PIECE_BYTES,
+            piece_bytes: dfs_fs::UNFINISHED_PIECE_BYTES,
             unfinished_stays: unfinished::STAYS,
         }
     }

@@ -11,6 +11,7 @@ mod encoded;
 mod failed_stores;
 mod full_disks;
 mod linearizable;
+mod long_lists;
 mod merged;
 mod ranges;
 mod seeds;

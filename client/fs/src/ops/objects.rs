@@ -20,7 +20,7 @@ use crate::address::Address;
 use crate::entry::Seen;
 use crate::fs::Fs;
 use crate::ops::policy::Storage;
-use crate::ops::write::{First, Source, inline, inline_bytes_max};
+use crate::ops::write::{Bounds, First, Source, inline, inline_bytes_max};
 use crate::when::When;
 
 /// The bytes of an object come from a client that may stall. A shorter time would cut the extents of healthy uploads.
@@ -167,8 +167,11 @@ impl Fs {
         };
         let settings = self.settings_in_force().await?;
         let span = self.shared.dialog.step("fs.store");
-        let pause = Some(GIVE_WAY_AFTER);
-        let storing = self.store_in_extents(first.parts, source, size, storage, &settings, pause);
+        let bounds = Bounds {
+            whole: None,
+            give_way_after: Some(GIVE_WAY_AFTER),
+        };
+        let storing = self.store_in_extents(first.parts, source, size, storage, &settings, bounds);
         span.covers(Box::pin(storing)).await
     }
 

@@ -8,6 +8,7 @@ use dfs_wire::limits::INLINE_BYTES_DEFAULT;
 use dfs_wire::v1::mutate;
 use dfs_wire::{Code, Refusal, limits, settings, v1};
 use futures::stream::{self, StreamExt, TryStreamExt};
+use prost::Message;
 
 use crate::address::Address;
 use crate::entry::Committed;
@@ -52,6 +53,18 @@ pub(crate) enum For {
     /// They are added to a file, and stored like its other bytes.
     Existing,
 }
+
+/// The limits while the bytes of one source are stored.
+#[derive(Clone, Copy)]
+pub(super) struct Bounds<'a> {
+    /// The file that gets them as its whole content. Only then may their list of extents be longer than a record.
+    pub(super) whole: Option<&'a Address>,
+    /// A source that pauses for this long keeps no memory that other writers need.
+    pub(super) give_way_after: Option<Duration>,
+}
+
+/// Bounds the memory of a write. It is enough for the 2^22 extents that a file may have (FOLD-W2).
+const FILE_LISTED_BYTES_MAX: usize = 256 << 20;
 
 impl Fs {
     /// Makes a file, or replaces content and attributes of the existing one. Readers see either the whole old file or
@@ -99,12 +112,29 @@ impl Fs {
             if_lsn: options.if_lsn,
         };
         let guess = is_guess.then(|| commit.clone());
-        match (self.mutate(at, mutate::Op::Commit(commit)).await, guess) {
+        match (self.commit(at, commit).await, guess) {
             (Err(refusal), Some(commit)) if refusal.code() == Code::State => {
                 Box::pin(self.write_unfitting(at, commit, purpose, refusal)).await
             }
             (answered, _) => answered,
         }
+    }
+
+    /// Commits with one record if that is possible.
+    async fn commit(&self, at: &Address, commit: v1::Commit) -> Result<Committed, Refusal> {
+        let with_extents = commit.content.as_ref().filter(|it| !it.extents.is_empty());
+        let listed = with_extents.map_or(0, Message::encoded_len);
+        if listed <= self.listed_bytes_max / 2 {
+            return self.mutate(at, mutate::Op::Commit(commit)).await;
+        }
+        if listed <= self.listed_bytes_max {
+            // Only the primary knows the length of the whole record.
+            match Box::pin(self.mutate(at, mutate::Op::Commit(commit.clone()))).await {
+                Err(refusal) if refusal.code() == Code::Invalid => {}
+                answered => return answered,
+            }
+        }
+        Box::pin(self.commit_in_pieces(at, commit)).await
     }
 
     /// Repeats a refused write with its bytes in extents, if they exceed this cluster's limit for a record. The first
@@ -158,7 +188,11 @@ impl Fs {
         }
         let storage = Box::pin(self.storage_for(at, purpose)).await?;
         let span = self.shared.dialog.step("fs.store");
-        let storing = self.store_in_extents(first.parts, source, size, storage, &settings, None);
+        let bounds = Bounds {
+            whole: matches!(purpose, For::New(_)).then_some(at),
+            give_way_after: None,
+        };
+        let storing = self.store_in_extents(first.parts, source, size, storage, &settings, bounds);
         span.covers(Box::pin(storing)).await
     }
 
@@ -173,7 +207,6 @@ impl Fs {
         })
     }
 
-    /// `give_way_after`: a source that pauses for this long keeps no memory that other writers need.
     pub(super) async fn store_in_extents(
         &self,
         first: Vec<Part>,
@@ -181,15 +214,16 @@ impl Fs {
         size: Option<u64>,
         storage: Storage,
         settings: &v1::Settings,
-        give_way_after: Option<Duration>,
+        mut bounds: Bounds<'_>,
     ) -> Result<v1::Content, Refusal> {
         let (mut length, codec) = (0, storage.codec);
+        let mut listed_max = limits::RECORD_BYTES_MAX;
         let mut writer = self.writer(storage, size);
         for part in first {
             take(&mut writer, part, &mut length, settings).await?;
         }
         loop {
-            let next = match give_way_after {
+            let next = match bounds.give_way_after {
                 Some(pause) => self.env().timeout(pause, source.try_next()).await.ok(),
                 None => Some(source.try_next().await),
             };
@@ -201,7 +235,12 @@ impl Fs {
                 break;
             };
             take(&mut writer, part, &mut length, settings).await?;
-            fits_record(writer.references_bytes(), length, codec)?;
+            let listed = writer.references_bytes();
+            if let Some(at) = bounds.whole.take_if(|_| listed > listed_max) {
+                Box::pin(self.check_pieces(at)).await?;
+                listed_max = FILE_LISTED_BYTES_MAX;
+            }
+            check_list(listed, listed_max, length, codec)?;
         }
         let stored = writer.finish().await?;
         Ok(v1::Content {
@@ -272,22 +311,16 @@ async fn take(
     Err(Refusal::new(Code::Invalid, "the file", why).advice(setting.advice()))
 }
 
-/// Refuses a file whose references to extents no longer fit a record. Otherwise the primary would refuse it after all
-/// bytes were stored.
-fn fits_record(references_bytes: usize, length: u64, codec: v1::Codec) -> Result<(), Refusal> {
-    let max = limits::RECORD_BYTES_MAX;
-    if references_bytes <= max {
+/// Refuses a list of extents that has become too long. Otherwise the primary would refuse it after all bytes were stored.
+fn check_list(listed: usize, max: usize, length: u64, codec: v1::Codec) -> Result<(), Refusal> {
+    if listed <= max {
         return Ok(());
     }
-    let why = format!(
-        "after {length} bytes, the list of its extents is longer than a record, which has at most {max} bytes"
-    );
+    let why = format!("after {length} bytes, the list of its extents has more than {max} bytes");
     let refusal = Refusal::new(Code::Invalid, "the file", why);
     Err(refusal.advice(match codec {
-        v1::Codec::None => "Write smaller files",
-        _ => {
-            "Write it with `--compress none`, which makes the list shorter, or write smaller files"
-        }
+        v1::Codec::None => "Write fewer bytes at a time",
+        _ => "Write it with `--compress none`, which makes the list shorter, or write fewer bytes at a time",
     }))
 }
 
@@ -318,9 +351,9 @@ mod tests {
     #[test]
     fn a_list_of_extents_that_no_record_holds_is_refused() {
         let max = limits::RECORD_BYTES_MAX;
-        assert_eq!(fits_record(max, 1 << 40, v1::Codec::Zstd), Ok(()));
+        assert_eq!(check_list(max, max, 1 << 40, v1::Codec::Zstd), Ok(()));
         for (codec, advises_none) in [(v1::Codec::Zstd, true), (v1::Codec::None, false)] {
-            let refusal = fits_record(max + 1, 1 << 40, codec).expect_err("too long");
+            let refusal = check_list(max + 1, max, 1 << 40, codec).expect_err("too long");
             assert_eq!(refusal.code(), Code::Invalid);
             let text = refusal.to_string();
             assert!(text.contains("1048576 bytes"), "{text}");

@@ -4,8 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
-use dfs_extents::{Part, combine, crc32c};
-use dfs_wire::crc32c::of_zeros;
+use dfs_extents::{Crc32c, Part, combine, crc32c};
 use dfs_wire::limits::{FILE_BYTES_MAX, WRITTEN_RANGES_MAX};
 use dfs_wire::v1::{StateCause, WrittenRange, mutate};
 use dfs_wire::{Code, Refusal, v1};
@@ -160,21 +159,16 @@ impl Fs {
             return Err(no_file(at, &last.entry));
         }
         let storage = Box::pin(fs.storage_like(at, &last)).await?;
-        let (length, moved, mut sum) = (range.end - range.start, patches_of(&last.entry), 0);
-        let source = source.inspect_ok(|part| {
-            let own = match part {
-                Part::Bytes(bytes) => crc32c(bytes),
-                Part::Hole(zeros) => of_zeros(*zeros),
-            };
-            sum = combine(sum, own, part.length());
-        });
+        let (length, moved) = (range.end - range.start, patches_of(&last.entry));
+        let mut sum = Box::<Crc32c>::default();
+        let source = source.inspect_ok(|part| sum.add(part));
         let content = Box::pin(fs.store_before(&moved, source.boxed(), length, storage)).await?;
         let request = v1::WriteRanges {
             ranges: vec![WrittenRange {
                 offset: Some(range.start),
                 length,
                 position: Some(0),
-                crc32c: sum,
+                crc32c: sum.value(),
             }],
             content: Some(content),
             moved,

@@ -97,7 +97,7 @@ impl Stream {
         for (index, change) in changes.iter().enumerate() {
             deciding.push(Box::pin(self.decide(sender, change, &changes[..index])));
         }
-        let (mut writes, mut bytes) = (Vec::new(), 0u64);
+        let (mut writes, mut bytes) = (Vec::new(), 0);
         let mut changed = BTreeSet::new();
         for decided in join_all(deciding).await {
             let (write, attempt) = match decided {
@@ -107,9 +107,9 @@ impl Stream {
             };
             // A large write goes alone, because it looks at the results of the steps before it.
             let is_large = write.bytes() > LARGE_BYTES;
-            bytes = bytes.saturating_add(if is_large { u64::MAX } else { write.bytes() });
+            bytes += write.bytes();
             let is_plain = write.completes && write.side != sender && !write.is_sent;
-            let fits = bytes <= BYTES_MAX || writes.is_empty();
+            let fits = writes.is_empty() || (!is_large && bytes <= BYTES_MAX);
             // A partner may have another name than its entry, so different changes can meet the same one.
             let mut rows = write.rows.iter().filter(|row| row.inode != MADE);
             let is_apart = rows.all(|row| changed.insert((row.is_of_target, row.inode)));
@@ -117,6 +117,9 @@ impl Stream {
                 break;
             }
             writes.push(write);
+            if is_large {
+                break;
+            }
         }
         Ok(writes)
     }

@@ -16,13 +16,13 @@ use crate::entry::{Committed, Entry};
 use crate::fs::Fs;
 use crate::ops::write::WriteOptions;
 use crate::ops::write_ranges::Writes;
-use crate::unfinished::{UNFINISHED_PREFIX, is_unfinished};
+use crate::unfinished::{UNFINISHED_PIECE_BYTES, UNFINISHED_PREFIX, is_unfinished};
 use crate::when::When;
 
 /// A single range of this length is not read into memory.
 const LONG_BYTES: u64 = 1 << 20;
-/// More bytes are worth the round trips that may save sending them. A put has pieces of this length.
-pub(super) const LARGE_BYTES: u64 = 32 << 20;
+/// More bytes are worth the round trips that may save sending them.
+pub(super) const LARGE_BYTES: u64 = UNFINISHED_PIECE_BYTES;
 /// The number of unfinished files of a directory that are compared with a large file.
 const UNFINISHED_MAX: u32 = 256;
 
@@ -52,8 +52,12 @@ impl Stream {
                 Ok(Some(done)) => return Ok(done),
                 Err(refusal) if ends_step(&refusal) => return Err(refusal),
                 // The receiver may lack the pieces.
-                Ok(None) | Err(_) => Box::pin(self.check_limits(version, &to)).await?,
+                Ok(None) | Err(_) => {}
             }
+        }
+        // A limit that has refused an earlier attempt probably refuses this one too.
+        if entry.size > LARGE_BYTES || (self.attempt.sends_present && entry.extents > 0) {
+            Box::pin(self.check_limits(version, &to)).await?;
         }
         let source = from.read_entry(&version.at, when, &entry, None)?;
         let options = WriteOptions {

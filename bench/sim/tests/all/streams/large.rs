@@ -45,6 +45,16 @@ impl Site {
         self.run_all(&format!("rm {PIECES}")).await;
     }
 
+    async fn limit(&self, bytes: u64) {
+        let limits = v1::QuotaChange {
+            entries_max: None,
+            bytes_max: Some(bytes),
+        };
+        Box::pin(self.fs.set_quota(&self.at("."), limits))
+            .await
+            .unwrap();
+    }
+
     async fn content(&self, path: &str) -> v1::Content {
         let entry = Box::pin(self.fs.stat_with_content(&self.at(path), When::Head)).await;
         entry.unwrap().value.content.unwrap()
@@ -136,13 +146,7 @@ fn a_large_write_above_a_quota_stores_no_bytes() {
         processes.until_newest_format().await;
         let sites = sites(&clients, "full").await;
         let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
-        let limits = v1::QuotaChange {
-            entries_max: None,
-            bytes_max: Some(40 * MIB),
-        };
-        Box::pin(target.fs.set_quota(&target.at("."), limits))
-            .await
-            .unwrap();
+        target.limit(40 * MIB).await;
         source.put("file", piece(b'a', 32 * MIB)).await;
         advance(&mut stream).await;
         source.append("file", piece(b'b', 32 * MIB)).await;
@@ -150,5 +154,64 @@ fn a_large_write_above_a_quota_stores_no_bytes() {
         let refusal = Box::pin(stream.advance(100)).await.unwrap_err();
         assert_eq!(refusal.state_cause(), v1::StateCause::QuotaExceeded);
         assert_eq!(target.stored_extents().await, before);
+    });
+}
+
+#[test]
+fn a_refused_append_does_not_send_its_whole_file() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "tight").await;
+        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+        target.limit(300_000 + MIB).await;
+        source.put("file", piece(b'a', MIB)).await;
+        advance(&mut stream).await;
+        let more = Writes::at(300_000 + MIB, Part::Bytes("more".into()));
+        Box::pin(source.fs.write_ranges(&source.at("file"), more))
+            .await
+            .unwrap();
+        let before = target.stored_extents().await;
+        let refusal = Box::pin(stream.advance(100)).await.unwrap_err();
+        assert_eq!(refusal.state_cause(), v1::StateCause::QuotaExceeded);
+        assert_eq!(target.stored_extents().await, before);
+    });
+}
+
+/// Returns a file with this many extents, and as many holes.
+fn sparse(letter: u8, extents: u8) -> Source {
+    let pair = move |n| [Part::Bytes(vec![letter, n].into()), Part::Hole(MIB)];
+    stream::iter((0..extents).flat_map(pair).map(Ok)).boxed()
+}
+
+#[test]
+fn a_file_whose_extents_fit_no_record_arrives_in_one_step() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let short = Vec::from_iter(clients.iter().map(|it| it.with_listed_bytes_max(2_000)));
+        let sites = sites(&short, "listed").await;
+        let [source, target] = &sites;
+        source.put("file", sparse(b'a', 120)).await;
+        let mut stream = create(&sites, true).await;
+        let before = target.fs.resolve(When::Head).await.unwrap().lsn;
+        advance(&mut stream).await;
+        let after = target.fs.resolve(When::Head).await.unwrap().lsn;
+        assert!(after > before + 20, "it had no pieces");
+        let first = target.content("file").await;
+        assert_eq!(first.extents.len(), 240);
+        assert_eq!(first.crc32c, source.content("file").await.crc32c);
+
+        target.put("file", sparse(b'b', 110)).await;
+        advance(&mut stream).await;
+        let second = source.content("file").await;
+        assert_eq!(second.extents.len(), 220);
+        assert_eq!(second.crc32c, target.content("file").await.crc32c);
+        assert_eq!(Box::pin(stream.advance(100)).await.unwrap().changes, 0);
+        for site in &sites {
+            let events = site.events().await.into_iter();
+            let of_file = events.filter(|it| it.path_after.ends_with(b"/file"));
+            assert_eq!(of_file.count(), 2);
+            let listed = Box::pin(site.fs.list(&site.at("."), When::Head, b"", 0)).await;
+            assert_eq!(listed.unwrap().value.entries.len(), 1);
+        }
     });
 }
