@@ -28,7 +28,7 @@ fn attempts_max(refusal: &Refusal, found: &Found) -> u32 {
             _ => 3,
         },
         // Another put of the same file has stored a piece first. This can happen at most once for each piece.
-        Code::Conflict => put_large::PIECES_MAX,
+        Code::Conflict => put_large::pieces_max(found.size),
         _ => 1,
     }
 }

@@ -23,11 +23,18 @@ use super::unfinished;
 
 /// The largest number of pieces of one file, unless they would be too long or have too many holes. Before data format 3,
 /// the record of each piece names all extents so far.
-pub(super) const PIECES_MAX: u32 = 64;
+const PIECES_MAX: u32 = 64;
 /// For each longer piece, a stream would send the whole file. The list of its extents must also fit a record.
 const PIECE_BYTES_MAX: u64 = dfs_wire::limits::SENT_RANGE_BYTES_MAX;
 /// A stream sends up to 1,024 extents of a piece. The longest piece has 512, and each hole adds two.
 const PIECE_HOLES_MAX: u32 = 200;
+
+/// Returns the largest number of pieces that a file of this size can have.
+pub(super) fn pieces_max(size: u64) -> u32 {
+    // Each hole has at least 1 MiB.
+    let shortened = size / (u64::from(PIECE_HOLES_MAX) << 20);
+    PIECES_MAX.saturating_add(u32::try_from(shortened).unwrap_or(u32::MAX))
+}
 
 /// Puts the file at `place`, which stands for `remote`. `None`: it cannot be put in pieces, and nothing was done.
 /// `Conflict`: another put of the same file has stored a piece first. A retry then continues after that piece.
@@ -198,7 +205,7 @@ impl Large<'_> {
         let is_plain = directory.is_directory() && directory.default_acl.is_none();
         if !is_plain
             || self.unfinished.parent() != Some(parent)
-            || fs.stat(place, When::Head).await.is_ok()
+            || fs.find(place, When::Head).await?.is_some()
         {
             return Ok(None);
         }
