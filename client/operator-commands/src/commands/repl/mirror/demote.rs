@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// Archives take two seconds. A longer wait for a consumer that does not run would only prolong the pause of all writers.
 const READERS_WAIT: Duration = Duration::from_secs(5);
-/// After this time the command says that it waits for the mirror. A second later, dfsctl names only the safe mode.
+/// After this time the command says what it waits for. Later messages of dfsctl name only the safe mode.
 const NOTE_AFTER: Duration = Duration::from_secs(1);
 
 const WHAT: &str = "cannot demote this cluster";
@@ -52,10 +52,14 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     let name = peer.mirror.as_ref().map_or("", |it| &it.name);
     note_other_mirrors(call, &pins, name, &args);
     let last_lsn = Box::pin(own.fs.set_safe_mode(true)).await?.lsn;
-    let behind = Box::pin(wait_for_readers(call, &own.fs, pins, last_lsn)).await;
-    let lsn = tokio::select! {
+    let ending = async {
+        let behind = Box::pin(wait_for_readers(call, &own.fs, pins, last_lsn)).await;
+        let ended = Box::pin(end_log(call, &own, mirror, &peer)).await;
+        ended.map(|lsn| (lsn, behind))
+    };
+    let (lsn, behind) = tokio::select! {
         biased;
-        ended = Box::pin(end_log(call, &own, mirror, &peer)) => ended?,
+        ended = ending => ended?,
         never = note_wait(call, &peer) => match never {},
     };
     let done = format!("the peer has all records up to lsn {lsn}, and ");
@@ -122,7 +126,7 @@ async fn end_log(call: &Call, own: &Cluster, mirror: v1::Mirror, peer: &Peer) ->
 async fn note_wait(call: &Call, peer: &Peer) -> Infallible {
     call.env.sleep(NOTE_AFTER).await;
     call.messages.note(&format!(
-        "waiting: the mirror at {} has not confirmed the last record; this command has entered safe mode for that",
+        "waiting: this command has entered safe mode, and needs the mirror at {} and the readers of the feed to catch up",
         peer.address
     ));
     std::future::pending().await

@@ -17,6 +17,10 @@ const UNDECIDED_US: u64 = 60_000_000;
 
 const CANNOT_TELL: &str = "the mirror cannot tell whether another cluster accepts changes";
 const MAKE_SURE: &str = "If the mirror should continue, see dfsctl status. Otherwise stop the other cluster or its clients, and add --force";
+const HANGS: &str =
+    "for a minute, a materializer has got neither an answer from the source nor a failure";
+/// `dfsctl status` shows no problem in this state, because nothing has failed.
+const END_THE_HANG: &str = "Check that each materializer can read the files with its credentials, and restart it. Otherwise stop the other cluster or its clients, and add --force";
 
 #[derive(clap::Args, Debug)]
 pub struct Args {
@@ -140,7 +144,8 @@ async fn check_source_silent(call: &Call, own: &Cluster, name: &str) -> Outcome 
                 return Err(Failure::new(Exit::Unavailable, what, why, MAKE_SURE));
             }
             Source::Undecided if waited_us >= UNDECIDED_US => {
-                (Exit::Unavailable, CANNOT_TELL, MAKE_SURE)
+                let why = format!("{CANNOT_TELL}: {HANGS}");
+                return Err(Failure::new(Exit::Unavailable, what, why, END_THE_HANG));
             }
             Source::Unreported if call.env.now() >= deadline => (
                 Exit::Unavailable,
