@@ -536,9 +536,20 @@ fn with_side(refusal: Refusal, side: Side) -> Refusal {
     let what = format!("{} in the {}", refusal.get().what, side.word());
     let advice = match refusal.get().advice.as_str() {
         "" => String::new(),
+        _ if refusal.state_cause() == StateCause::QuotaExceeded => quota_advice(side),
         advice => format!("In the {}: {advice}", side.word()),
     };
     refusal.naming(what).advice(advice)
+}
+
+/// Replaces the usual advice to remove files there, which is not safe in the directory of a stream.
+fn quota_advice(side: Side) -> String {
+    let (full, sender) = (side.word(), side.other().word());
+    format!(
+        "Raise the quota in the {full} with dfsctl quota set, or remove or shorten this entry in the {sender}. Do not \
+         remove other files in the {full}: a two-way stream removes them in the {sender} too, and a one-way stream \
+         does not send them again"
+    )
 }
 
 fn as_busy(refusal: &Refusal) -> Refusal {

@@ -283,8 +283,8 @@ pub(super) fn place_of(entry: &Entry) -> StreamPlace {
 
 fn begin_again(name: &str) -> String {
     format!(
-        "Delete the stream, which leaves all files. A new one overwrites files of its target that differ from those of its \
-         source: dfsctl repl delete {name}"
+        "Compare both directories with dfsctl diff first: a new stream overwrites files of its target that differ, even newer \
+         ones, and forgets removals that were waiting. Then delete this one, which leaves all files: dfsctl repl delete {name}"
     )
 }
 

@@ -174,6 +174,12 @@ fn a_refused_append_does_not_send_its_whole_file() {
         let refusal = Box::pin(stream.advance(100)).await.unwrap_err();
         assert_eq!(refusal.state_cause(), v1::StateCause::QuotaExceeded);
         assert_eq!(target.stored_extents().await, before);
+
+        let advice = &refusal.get().advice;
+        assert!(advice.starts_with("Raise the quota in the target"));
+        assert!(advice.contains("Do not remove other files"), "{advice}");
+        target.limit(2 * MIB).await;
+        drain(&mut open(&sites).await, &sites).await;
     });
 }
 
