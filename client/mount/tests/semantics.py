@@ -114,12 +114,12 @@ def start(call):
         os._exit(1)
 
 
-def code_of(pid):
-    deadline = time.monotonic() + PATIENCE
+def code_of(pid, name="a process", patience=PATIENCE):
+    deadline = time.monotonic() + patience
     while not (ended := os.waitpid(pid, os.WNOHANG))[0]:
         if time.monotonic() > deadline:
             os.kill(pid, signal.SIGKILL)
-            raise AssertionError("a process hangs")
+            raise AssertionError(f"{name} hangs")
         time.sleep(0.005)
     return os.waitstatus_to_exitcode(ended[1])
 
@@ -1358,7 +1358,8 @@ def check_all(a, b):
     for check in [it for it in PROMISES if it.__name__ in sys.argv[3:] or len(sys.argv) == 3]:
         name = check.__name__
         (a / name).mkdir()
-        if code_of(start(lambda: check(a / name, b / name))):
+        # A check that waits in vain gets the time to say where.
+        if code_of(start(lambda: check(a / name, b / name)), name, 2 * PATIENCE):
             failed.append(name)
     return failed
 

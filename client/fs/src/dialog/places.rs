@@ -124,6 +124,10 @@ impl Places {
             .iter()
             .filter(|member| member.is_materializer())
             .collect();
+        if listed.is_empty() {
+            // A sequencer that has just started knows no members yet. The known ones may still answer.
+            return;
+        }
         listed.sort_by_key(|member| (member.gone, member.rank, member.node_id));
         let live = listed.iter().filter(|member| !member.gone).count();
         listed.truncate(live.max(1)); // if all members are gone, the list may be out of date
@@ -245,5 +249,21 @@ mod tests {
         assert_eq!([address(0), address(1)], ["primary-0", "another"]);
         places.failed("another");
         assert_eq!([address(0), address(1)], ["primary-0", "primary-1"]);
+    }
+
+    #[test]
+    fn a_list_without_materializers_leaves_the_known_ones() {
+        let places = Places::new(0);
+        let member = v1::Member {
+            address: "known".into(),
+            roles: vec!["materializer".into()],
+            ..v1::Member::default()
+        };
+        places.learn(&v1::Members {
+            members: vec![member],
+            ..v1::Members::default()
+        });
+        places.learn(&v1::Members::default());
+        assert_eq!(places.known(0).as_deref(), Some("known"));
     }
 }
