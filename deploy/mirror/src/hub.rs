@@ -72,6 +72,7 @@ pub(crate) struct Hub {
     pub(crate) gate: Option<Gate>,
     /// States are kept below it.
     pub(crate) dir: PathBuf,
+    pub(crate) successor_file: PathBuf,
     pub(crate) log: Arc<dyn SharedLog>,
     pub(crate) journal: Writer,
     pub(crate) extents: Extents,
@@ -112,6 +113,7 @@ impl Hub {
             members: config.members,
             gate: config.gate,
             dir: config.dir,
+            successor_file: config.successor_file,
             log,
             mirrored: watch::Sender::new(None),
             lag: Mutex::default(),

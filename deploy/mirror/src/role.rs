@@ -30,6 +30,8 @@ pub struct MirrorConfig {
     pub gate: Option<Gate>,
     /// A directory for states. They are computed again at each start, and removed at the end.
     pub dir: PathBuf,
+    /// A file outside of `dir`. It exists while the source mirrors a third cluster.
+    pub successor_file: PathBuf,
 }
 
 /// A running materializer of a mirror. It never fails: its report says what keeps it from working.

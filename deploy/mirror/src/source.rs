@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use crate::advice::command_to_follow;
 use crate::contact::Finding;
 use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY};
+use crate::successor;
 
 /// The time in which a sequencer of the source must answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
@@ -157,9 +158,12 @@ async fn watch_one(hub: &Hub, settings: v1::PeerCluster) -> Result<(), Refusal> 
     let tasks = Tasks::new(&hub.env, "source");
     hub.contact.lock().turn_to(&settings);
     let note = |asked_us, finding| hub.contact.lock().note(asked_us, finding);
-    let connector = connect(tasks.env(), &settings).await;
-    let connector =
-        connector.inspect_err(|it| note(hub.env.elapsed_us(), Finding::Doubt(it.clone())))?;
+    let doubt = |it: &Refusal| note(hub.env.elapsed_us(), Finding::Doubt(it.clone()));
+    let mut stored = successor::load(hub, &settings).await.inspect_err(doubt)?;
+    if let Some(addresses) = &stored {
+        note(0, Finding::Replaced(replaced(&settings, addresses)));
+    }
+    let connector = connect(tasks.env(), &settings).await.inspect_err(doubt)?;
     let mut known_id = None;
     while hub.mirror().source.as_ref() == Some(&settings) {
         let (asked_us, mirrored) = (hub.env.elapsed_us(), hub.mirrored());
@@ -174,13 +178,17 @@ async fn watch_one(hub: &Hub, settings: v1::PeerCluster) -> Result<(), Refusal> 
             };
             let (finding, trouble) = judge_mirror(&own_id, &hub.mirror(), &settings, theirs);
             known_id = Some(own_id);
+            let followed = theirs.source.as_ref().map(|it| it.sequencers.join(","));
+            let followed = followed.filter(|_| matches!(finding, Finding::Replaced(_)));
             note(asked_us, finding);
+            successor::update(hub, &settings, &mut stored, followed).await?;
             hub.note(Job::Source, Some(&trouble));
             // A promotion waits for the next answer.
             hub.env.sleep(LOOK_EVERY).await;
             continue;
         }
         note(asked_us, Finding::Runs);
+        successor::update(hub, &settings, &mut stored, None).await?;
         let end = End::of(&settings, next_lsn, &history)?;
         if let Some(mirrored) = mirrored {
             end.check_continues(&mirrored)?;
@@ -207,9 +215,12 @@ fn judge_mirror(
     }
     let command = command_to_follow(own, &followed.sequencers, !followed.ca_file.is_empty());
     let advice = format!("Follow that cluster: {command}");
-    let peer = followed.sequencers.join(",");
-    let trouble = unavailable(settings, &format!("it is now a mirror of {peer}")).advice(advice);
+    let trouble = replaced(settings, &followed.sequencers.join(",")).advice(advice);
     (Finding::Replaced(trouble.clone()), trouble)
+}
+
+fn replaced(settings: &v1::PeerCluster, addresses: &str) -> Refusal {
+    unavailable(settings, &format!("it is now a mirror of {addresses}"))
 }
 
 impl Source {

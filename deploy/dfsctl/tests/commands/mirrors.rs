@@ -279,8 +279,13 @@ fn no_exchange_of_roles_leaves_two_clusters_that_accept_changes() {
     mirror(&north, |it| {
         it["trouble"].to_string().contains("does not answer")
     });
-    let said = north.refused(6, "repl promote north -y".split(' '));
-    assert!(said.contains("it is now a mirror of"), "{said}");
+    for restart in [&[][..], &["dev down", "dev up"]] {
+        for line in restart {
+            ok(&north, line);
+        }
+        let said = north.refused(6, "repl promote north -y".split(' '));
+        assert!(said.contains("it is now a mirror of"), "{said}");
+    }
     assert_eq!(north.json(&advice)["bytes_per_s"], 20 << 20);
     assert_eq!(north.json("repl list")["items"][0]["bytes_per_s"], 20 << 20);
     follows(&north, put(&west, "third"));

@@ -34,6 +34,8 @@ const RESTORED_EVERY: Duration = Duration::from_millis(50);
 const MEMBERS_WITHIN: Duration = Duration::from_secs(2);
 /// The directory for the states of a mirror, in the data directory of the process.
 const MIRROR_DIR: &str = "mirror-work";
+/// The file beside it in which a mirror notes the cluster that has replaced its source.
+const SUCCESSOR_FILE: &str = "mirror-successor";
 
 /// The only materializer of this process, in one incarnation after the other.
 pub(super) struct Materializers {
@@ -174,6 +176,7 @@ impl Materializers {
             members: opening.members.clone(),
             gate,
             dir: opening.mirror_dir.clone(),
+            successor_file: opening.mirror_dir.with_file_name(SUCCESSOR_FILE),
         };
         // The list of members may be older than the answer that has named the mirror.
         let _ = opening
