@@ -20,6 +20,8 @@ pub struct Failure {
     pub lsn: u64,
     /// The reader of our output has gone, so nothing is printed.
     pub silent: bool,
+    /// Another cluster has failed, so no problem of the cluster in use explains it.
+    pub is_of_peer: bool,
 }
 
 pub type Outcome<T = ()> = Result<T, Failure>;
@@ -38,6 +40,7 @@ impl Failure {
             advice: advice.into(),
             lsn: 0,
             silent: false,
+            is_of_peer: false,
         }
     }
 
@@ -158,6 +161,7 @@ impl From<Refusal> for Failure {
             advice: said.advice.clone(),
             lsn: said.lsn,
             silent: false,
+            is_of_peer: false,
         }
     }
 }

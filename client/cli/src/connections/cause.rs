@@ -61,7 +61,8 @@ impl LastLook {
 
 /// Returns true if a problem of the cluster can be the reason for this failure.
 pub(crate) fn is_of_cluster(failure: &Failure) -> bool {
-    !failure.silent && matches!(failure.exit, Exit::Unavailable | Exit::TimedOut)
+    let is_outage = matches!(failure.exit, Exit::Unavailable | Exit::TimedOut);
+    is_outage && !failure.silent && !failure.is_of_peer
 }
 
 /// Adds the problem that stops the cluster to a failure.

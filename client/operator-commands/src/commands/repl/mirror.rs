@@ -89,12 +89,12 @@ impl Peer {
             })
         };
         let opened = Box::pin(opening).await;
-        opened.map_err(|refusal| unusable(call, &address, refusal))
+        opened.map_err(|refusal| unusable(&address, refusal))
     }
 }
 
 /// Reports a refusal of the other cluster.
-fn unusable(call: &Call, address: &str, refusal: Refusal) -> Failure {
+fn unusable(address: &str, refusal: Refusal) -> Failure {
     let why = refusal.to_string();
     let refusal = match refusal.code() {
         Code::Denied => refusal.advice(
@@ -105,21 +105,11 @@ fn unusable(call: &Call, address: &str, refusal: Refusal) -> Failure {
         ),
         _ => refusal,
     };
-    let failure = Failure {
+    Failure {
         what: format!("cannot use the cluster at {address}"),
         why,
+        is_of_peer: true,
         ..Failure::from(refusal)
-    };
-    caused_by_peer(call, failure)
-}
-
-/// Prints a failure at once, and returns it only for its exit code. Otherwise dfsctl would give a problem of the cluster
-/// in use as its cause, such as the safe mode that `demote` and `rewind` enter.
-fn caused_by_peer(call: &Call, failure: Failure) -> Failure {
-    call.messages.failure(&failure);
-    Failure {
-        silent: true,
-        ..failure
     }
 }
 

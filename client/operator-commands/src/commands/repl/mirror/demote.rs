@@ -1,8 +1,5 @@
 //! `dfsctl repl demote`: ends the log of a source when its mirror has all of it, and makes the source a mirror.
-use super::{
-    ASK_EVERY, CreateArgs, Peer, begin, caused_by_peer, check_formats, check_ordinary, history,
-    unusable,
-};
+use super::{ASK_EVERY, CreateArgs, Peer, begin, check_formats, check_ordinary, history, unusable};
 use crate::status::mirror::{knows_damage, report};
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
@@ -16,7 +13,7 @@ use std::time::Duration;
 
 /// Archives take two seconds. A longer wait for a consumer that does not run would only prolong the pause of all writers.
 const READERS_WAIT: Duration = Duration::from_secs(5);
-/// After this time the command says what it waits for. Later messages of dfsctl name only the safe mode.
+/// After this time the command says what it waits for.
 const NOTE_AFTER: Duration = Duration::from_secs(1);
 
 const WHAT: &str = "cannot demote this cluster";
@@ -35,7 +32,7 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
         return Err(Failure::new(Exit::State, WHAT, why, advice));
     }
     Box::pin(check_formats(WHAT, &own.connector, &peer.connector)).await?;
-    let of_peer = |refusal| unusable(call, &peer.address, refusal);
+    let of_peer = |refusal| unusable(&peer.address, refusal);
     // This also shows that the mirror has a whole state, before any client is refused.
     let has_lsn = peer.fs.digest(None).await.map_err(of_peer)?.lsn;
     if knows_damage(&Box::pin(peer.fs.status()).await.map_err(of_peer)?) {
@@ -87,14 +84,12 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
 
 /// Makes the cluster a mirror as soon as the peer has its whole log. Returns the last LSN.
 async fn end_log(call: &Call, own: &Cluster, mirror: v1::Mirror, peer: &Peer) -> Outcome<u64> {
-    let of_peer = |refusal: Refusal| {
-        let failure = Failure {
-            what: WHAT.to_owned(),
-            why: format!("cannot use its mirror at {}: {refusal}", peer.address),
-            advice: format!("Run this again when the mirror answers. {OR_LEAVE}"),
-            ..Failure::from(refusal)
-        };
-        caused_by_peer(call, failure)
+    let of_peer = |refusal: Refusal| Failure {
+        what: WHAT.to_owned(),
+        why: format!("cannot use its mirror at {}: {refusal}", peer.address),
+        advice: format!("Run this again when the mirror answers. {OR_LEAVE}"),
+        is_of_peer: true,
+        ..Failure::from(refusal)
     };
     let has_all = async |lsn: u64| -> Outcome<bool> {
         let ours = own.fs.digest(None).await?;
@@ -119,8 +114,10 @@ async fn end_log(call: &Call, own: &Cluster, mirror: v1::Mirror, peer: &Peer) ->
         Some(report) => why = format!("{why}: it is at lsn {} of {last_lsn}", report.lsn),
         None => {}
     }
-    let failure = Failure::new(Exit::Unavailable, WHAT, why, format!("{again}. {OR_LEAVE}"));
-    Err(caused_by_peer(call, failure))
+    Err(Failure {
+        is_of_peer: true,
+        ..Failure::new(Exit::Unavailable, WHAT, why, format!("{again}. {OR_LEAVE}"))
+    })
 }
 
 async fn note_wait(call: &Call, peer: &Peer) -> Infallible {

@@ -107,7 +107,7 @@ async fn compare(call: &Call, source: &Peer, own: &Fs, args: &Args) -> Outcome<V
         let pause = Duration::from_micros(call.env.random_u64() % SAMPLE_WITHIN_US);
         call.env.sleep(pause).await;
         let sample = source.fs.digest(None).await;
-        samples.push(sample.map_err(|it| unusable(call, &source.address, it))?);
+        samples.push(sample.map_err(|it| unusable(&source.address, it))?);
     }
     samples.sort_by_key(|sample| sample.lsn);
     samples.dedup();
