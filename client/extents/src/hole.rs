@@ -6,7 +6,7 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 
 /// A run of at least this many zeros in one piece becomes a hole. Shorter holes would cost more in further extents
 /// than they save.
-const HOLE_BYTES_MIN: usize = 1 << 20;
+pub const HOLE_BYTES_MIN: usize = 1 << 20;
 
 /// Zeros for readers and writers that need them as bytes. All share this array.
 pub(crate) static ZEROS: [u8; limits::BLOCK_BYTES] = [0; limits::BLOCK_BYTES];

@@ -31,8 +31,7 @@ const PIECE_HOLES_MAX: u32 = 200;
 
 /// Returns the largest number of pieces that a file of this size can have.
 pub(super) fn pieces_max(size: u64) -> u32 {
-    // Each hole has at least 1 MiB.
-    let shortened = size / (u64::from(PIECE_HOLES_MAX) << 20);
+    let shortened = size / (u64::from(PIECE_HOLES_MAX) * dfs_extents::HOLE_BYTES_MIN as u64);
     PIECES_MAX.saturating_add(u32::try_from(shortened).unwrap_or(u32::MAX))
 }
 

@@ -27,6 +27,18 @@ async fn assert_has(fs: &Fs, path: &str, letter: u8) {
 }
 
 #[test]
+fn a_write_without_a_directory_is_refused_before_most_of_its_bytes() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let pair = |_| [Part::Bytes("ab".into()), Part::Hole(HOLE)];
+        let endless = stream::iter((0..).flat_map(pair).map(Ok)).boxed();
+        let (fs, to) = (clients[0].with_listed_bytes_max(300), at("missing/f"));
+        let written = Box::pin(fs.write(&to, endless, WriteOptions::default())).await;
+        assert_eq!(written.unwrap_err().code(), Code::NotFound);
+    });
+}
+
+#[test]
 fn a_write_in_pieces_has_the_result_of_a_single_record() {
     quiet_with(1, |processes, clients| async move {
         processes.until_newest_format().await;

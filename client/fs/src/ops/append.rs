@@ -108,7 +108,7 @@ impl Fs {
         }
     }
 
-    async fn join(
+    pub(super) async fn join(
         &self,
         at: &Address,
         content: v1::Content,

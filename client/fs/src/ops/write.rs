@@ -137,6 +137,21 @@ impl Fs {
         Box::pin(self.commit_in_pieces(at, commit)).await
     }
 
+    /// Refuses what the commit of a file of this size would refuse. It changes nothing, and needs no bytes.
+    pub(crate) async fn try_commit(
+        &self,
+        at: &Address,
+        mut commit: v1::Commit,
+        size: u64,
+    ) -> Result<(), Refusal> {
+        commit.content = Some(v1::Content::of_holes(size));
+        let trial = Fs {
+            stream_step: None,
+            ..self.with_dry_run(true)
+        };
+        trial.mutate(at, mutate::Op::Commit(commit)).await.map(drop)
+    }
+
     /// Repeats a refused write with its bytes in extents, if they exceed this cluster's limit for a record. The first
     /// attempt assumed the default limit. Returns the original refusal if the bytes are within the limit.
     async fn write_unfitting(
@@ -217,7 +232,7 @@ impl Fs {
         mut bounds: Bounds<'_>,
     ) -> Result<v1::Content, Refusal> {
         let (mut length, codec) = (0, storage.codec);
-        let mut listed_max = limits::RECORD_BYTES_MAX;
+        let mut listed_max = self.listed_bytes_max;
         let mut writer = self.writer(storage, size);
         for part in first {
             take(&mut writer, part, &mut length, settings).await?;

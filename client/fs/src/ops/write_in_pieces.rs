@@ -2,7 +2,6 @@
 
 use dfs_wire::contents::checksum_of;
 use dfs_wire::limits::RECORD_BYTES_MAX;
-use dfs_wire::v1::mutate::Op;
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
 
@@ -40,15 +39,7 @@ impl Fs {
     ) -> Result<Committed, Refusal> {
         let content = commit.content.take().unwrap_or_default();
         // Appended extents stay for the retention, even if the copy is refused.
-        let trial = Fs {
-            stream_step: None,
-            ..self.with_dry_run(true)
-        };
-        let of_holes = v1::Commit {
-            content: Some(v1::Content::of_holes(content.size)),
-            ..commit.clone()
-        };
-        Box::pin(trial.mutate(at, Op::Commit(of_holes))).await?;
+        Box::pin(self.try_commit(at, commit.clone(), content.size)).await?;
 
         // The unnamed file is deleted when its session ends, so all steps must use that session.
         let preparing = self.for_pieces();
@@ -119,12 +110,7 @@ impl Fs {
             };
             let if_size = Some(size);
             size += content.size;
-            let append = v1::Append {
-                path: Some(file.to_wire()),
-                content: Some(content),
-                if_size,
-            };
-            Box::pin(self.mutate_there(file, Op::Append(append))).await?;
+            Box::pin(self.join(file, content, if_size)).await?;
         }
         Ok(())
     }
