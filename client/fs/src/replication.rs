@@ -10,7 +10,7 @@
 //! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
 //! - `transfer.rs`: brings the bytes of a file to the other cluster
 //! - `overlap.rs`: refuses a second stream for the same entries
-//! - `retry.rs`: the size of a round, and the pauses after refusals
+//! - `retry.rs`: the size of a round, and the pauses after refusals; `stop.rs`: remembers and explains a refusal
 
 mod ahead;
 mod backlog;
@@ -24,6 +24,7 @@ mod overlap;
 mod retry;
 mod run;
 mod spool;
+mod stop;
 mod transfer;
 mod write;
 
@@ -44,6 +45,7 @@ use backlog::{Change, Route};
 use end::End;
 use nodes::Rows;
 pub(crate) use run::Stepping;
+use stop::with_side;
 
 /// Writes for one change. Each missing directory above its entry needs one, and so does each name.
 const WRITES_MAX: u32 = 8192;
@@ -117,6 +119,13 @@ enum Side {
 impl Side {
     const BOTH: [Side; 2] = [Side::Source, Side::Target];
 
+    fn of(settings: &v1::StreamSettings) -> Side {
+        match settings.is_target {
+            true => Side::Target,
+            false => Side::Source,
+        }
+    }
+
     fn word(self) -> &'static str {
         match self {
             Side::Source => "source",
@@ -154,6 +163,8 @@ pub struct Stream {
     attempt: Attempt,
     /// The most changes of the next run.
     run_length: usize,
+    /// FS-F16: a refusal has stopped it, and no change was sent since.
+    is_stopped: bool,
     options: StreamOptions,
 }
 
@@ -217,7 +228,7 @@ impl Stream {
         let settings = v1::StreamSettings::decode(&pin.settings[..]).ok();
         settings
             .filter(|_| !pin.settings.is_empty())
-            .ok_or_else(|| end::lost(&pin.name, Code::State, "it is partly deleted"))
+            .ok_or_else(|| stop::lost(&pin.name, Code::State, "it is partly deleted"))
     }
 
     /// Opens the stream with this name in `fs`, whose other end is in `peer`. A process that had it open gets `Conflict`.
@@ -308,6 +319,7 @@ impl Stream {
         source.cursor = position.source.unwrap_or(source.cursor);
         target.cursor = position.target.unwrap_or(target.cursor);
         Ok(Stream {
+            is_stopped: target.stored.is_stopped,
             ends,
             rows: Rows::default(),
             position,
@@ -325,7 +337,7 @@ impl Stream {
             let version = Box::pin(end::active_pin(fs, name)).await?.version;
             if version < self.end(side.other()).stored.peer_version {
                 let why = "its cluster has lost records that the stream had written";
-                return Err(end::lost(name, Code::Mismatch, why));
+                return Err(stop::lost(name, Code::Mismatch, why));
             }
             Box::pin(self.end(side).check_cursor()).await?;
         }
@@ -354,14 +366,8 @@ impl Stream {
     /// directories was moved or removed.
     pub async fn advance(&mut self, most: u64) -> Result<StreamProgress, Refusal> {
         match Box::pin(self.round(most)).await {
-            // The pins say why: they have another holder, or have exceeded their budgets.
-            Err(refusal) if matches!(refusal.code(), Code::Conflict | Code::Trimmed) => {
-                for end in &self.ends {
-                    Box::pin(end.check_version()).await?;
-                }
-                Err(refusal)
-            }
-            done => done,
+            Ok(progress) => Ok(progress),
+            Err(refusal) => Err(Box::pin(self.stop(refusal)).await),
         }
     }
 
@@ -399,13 +405,15 @@ impl Stream {
             }
         }
         Box::pin(self.forget_rows()).await?;
+        progress.is_idle = self.ends.iter().all(|end| end.backlog.first().is_none());
+        self.is_stopped &= !progress.is_idle;
         for side in Side::BOTH {
-            if self.end(side).is_due() {
+            let end = self.end(side);
+            if end.is_due() || (end.stored.is_stopped && !self.is_stopped) {
                 self.position.step += 1;
                 Box::pin(self.store_position(side)).await?;
             }
         }
-        progress.is_idle = self.ends.iter().all(|end| end.backlog.first().is_none());
         Ok(progress)
     }
 
@@ -454,6 +462,7 @@ impl Stream {
                 Ok(lsn) => {
                     Box::pin(self.read_after(changed, lsn, side, completes.into())).await?;
                     if completes {
+                        self.is_stopped &= lsn == 0;
                         return Ok(());
                     }
                 }
@@ -524,32 +533,6 @@ fn is_outdated(refusal: &Refusal) -> bool {
 /// Returns whether a cluster refuses this size or name, and may accept another one.
 fn is_of_limit(refusal: &Refusal) -> bool {
     refusal.state_cause() == StateCause::QuotaExceeded || refusal.code() == Code::Invalid
-}
-
-/// Names the cluster that has refused, if a person can remove the cause there.
-fn with_side(refusal: Refusal, side: Side) -> Refusal {
-    let is_of_state = matches!(refusal.code(), Code::State | Code::NoSpace)
-        || refusal.state_cause() == StateCause::ObjectLocked;
-    if !is_of_state && !is_of_limit(&refusal) && !refusal.is_data_loss() {
-        return refusal;
-    }
-    let what = format!("{} in the {}", refusal.get().what, side.word());
-    let advice = match refusal.get().advice.as_str() {
-        "" => String::new(),
-        _ if refusal.state_cause() == StateCause::QuotaExceeded => quota_advice(side),
-        advice => format!("In the {}: {advice}", side.word()),
-    };
-    refusal.naming(what).advice(advice)
-}
-
-/// Replaces the usual advice to remove files there, which is not safe in the directory of a stream.
-fn quota_advice(side: Side) -> String {
-    let (full, sender) = (side.word(), side.other().word());
-    format!(
-        "Raise the quota in the {full} with dfsctl quota set, or remove or shorten this entry in the {sender}. Do not \
-         remove other files in the {full}: a two-way stream removes them in the {sender} too, and a one-way stream \
-         does not send them again"
-    )
 }
 
 fn as_busy(refusal: &Refusal) -> Refusal {

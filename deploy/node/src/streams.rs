@@ -134,6 +134,7 @@ impl Runner {
                 tracing::warn!(stream, trouble, "a stream has failed, and is tried again");
             }
             self.report.lock().set_code(refusal.code());
+            self.report.lock().has_ended = refusal.state_cause() == v1::StateCause::StreamEnded;
             self.report.lock().trouble = trouble;
             self.env.sleep(self.pause_after(&refusal)).await;
             self.failures = self.failures.saturating_add(1);
@@ -175,11 +176,21 @@ impl Runner {
         let mut stream = Box::new(Box::pin(self.open(env)).await?);
         // Only the waiting changes show that a directory was moved, and `repl resume` must report that.
         Box::pin(stream.advance(0)).await?;
-        self.report.lock().is_open = true;
+        self.report.lock().is_open |= !stream.is_stopped();
+        // It also waits for a change that was refused before, so the first rounds are short then.
+        let mut most = match stream.is_stopped() {
+            true => 1,
+            false => Stream::ROUND_CHANGES,
+        };
         loop {
-            let progress = Box::pin(stream.advance(Stream::ROUND_CHANGES)).await?;
-            self.failures = 0;
-            self.report.lock().trouble.clear();
+            let progress = Box::pin(stream.advance(most)).await?;
+            most = Stream::ROUND_CHANGES.min(2 * most);
+            if !stream.is_stopped() {
+                self.failures = 0;
+                let mut report = self.report.lock();
+                (report.is_open, report.has_ended) = (true, false);
+                report.trouble.clear();
+            }
             for conflict in &progress.conflicts {
                 let cluster = if conflict.is_of_target {
                     "target"

@@ -5,8 +5,10 @@ use bytes::Bytes;
 use dfs_wire::v1::{FeedAction, FeedCursor, FeedEvent, StreamPlace};
 use dfs_wire::{Code, Refusal, v1};
 
+use super::Side;
 use super::backlog::{Change, Parts, Route, ranges_of};
-use super::end::{End, address, lost, place_of};
+use super::end::{End, address, place_of};
+use super::stop::lost;
 use crate::address::{Address, MAIN_TREE};
 use crate::when::When;
 
@@ -151,7 +153,8 @@ impl End {
         if !paths.iter().any(is_above) {
             return Ok(());
         }
-        let why = format!("{} was moved or removed at LSN {}", self.top, event.lsn);
+        let (top, side, lsn) = (&self.top, Side::of(&self.settings).word(), event.lsn);
+        let why = format!("{top} was moved or removed in the {side} at LSN {lsn}");
         Err(lost(&self.name, Code::State, why))
     }
 

@@ -9,7 +9,8 @@ use prost::Message;
 
 use super::backlog::Backlog;
 use super::spool::Spool;
-use super::{Stream, StreamOptions};
+use super::stop::{ended, lost};
+use super::{Side, Stream, StreamOptions};
 use crate::address::{Address, MAIN_TREE};
 use crate::consumer::{PASS_CHANGES_EVERY_US, PASS_LOG_TIME_US, PASS_RECORDS, checked};
 use crate::entry::Entry;
@@ -48,7 +49,9 @@ pub(super) async fn active_pin(fs: &Fs, name: &str) -> Result<v1::NamedPin, Refu
     let pin = pin.value.pin.unwrap_or_default();
     if pin.state() != PinState::Active {
         let range = pin.lost_range().unwrap_or_default();
-        let why = format!("it was {}, so it has not kept {range}", pin.state_word());
+        let side = Stream::settings_of(&pin).map_or("cluster", |it| Side::of(&it).word());
+        let state = pin.state_word();
+        let why = format!("it was {state} in the {side}, so it has not kept {range}");
         return Err(lost(name, Code::Trimmed, why));
     }
     Stream::settings_of(&pin)?;
@@ -93,7 +96,7 @@ impl End {
             return Ok(());
         }
         match Box::pin(checked(&self.fs, &self.top, self.cursor)).await {
-            Err(it) if it.code() == Code::Mismatch => Err(it.advice(begin_again(&self.name))),
+            Err(it) if it.code() == Code::Mismatch => Err(ended(&self.name, it)),
             // A process that still runs has moved the pin past the cursor that was read.
             Err(it) if it.code() == Code::Trimmed => {
                 Box::pin(self.check_version()).await.and(Err(it))
@@ -279,18 +282,6 @@ pub(super) fn place_of(entry: &Entry) -> StreamPlace {
         parent: entry.parent,
         name: entry.name.clone(),
     }
-}
-
-fn begin_again(name: &str) -> String {
-    format!(
-        "Compare both directories with dfsctl diff first: a new stream overwrites files of its target that differ, even newer \
-         ones, and forgets removals that were waiting. Then delete this one, which leaves all files: dfsctl repl delete {name}"
-    )
-}
-
-/// Returns the refusal for a stream that can never continue.
-pub(super) fn lost(name: &str, code: Code, why: impl Into<String>) -> Refusal {
-    Refusal::new(code, format!("cannot continue stream/{name}"), why).advice(begin_again(name))
 }
 
 pub(super) fn in_other_hands(name: &str) -> Refusal {

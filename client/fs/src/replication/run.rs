@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use super::backlog::{Change, Route};
 use super::transfer::LARGE_BYTES;
 use super::write::{Step, Write};
-use super::{Side, Stream};
+use super::{Side, Stream, is_of_limit};
 
 /// A session can have at most this many changes in flight.
 pub(super) const RUN_MAX: usize = dfs_wire::limits::SESSION_SLOTS as usize;
@@ -77,7 +77,7 @@ impl Stream {
         let most = most.min(self.run_length as u64) as usize;
         let front = self.end(sender).backlog.front();
         let length = independent(front.iter().take(most));
-        if length < 2 {
+        if length < 2 || self.is_stopped {
             return Ok(Vec::new());
         }
         let mut changes: Vec<Change> = front.iter().take(length).cloned().collect();
@@ -157,7 +157,10 @@ impl Stream {
                 // It may still take effect.
                 Err(refusal) if refusal.is_retryable() => return Err(refusal),
                 // Its delivery alone finds out why.
-                Err(_) => handled = handled.min(index),
+                Err(refusal) => {
+                    handled = handled.min(index);
+                    self.is_stopped |= is_of_limit(&refusal);
+                }
             }
         }
         Ok((handled, lsn))

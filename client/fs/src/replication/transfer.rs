@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use dfs_extents::Part;
-use dfs_wire::v1::{StreamPlace, mutate};
+use dfs_wire::v1::StreamPlace;
 use dfs_wire::{Code, Refusal, v1};
 use futures::future::try_join_all;
 
@@ -55,8 +55,7 @@ impl Stream {
                 Ok(None) | Err(_) => {}
             }
         }
-        // A limit that has refused an earlier attempt probably refuses this one too.
-        if entry.size > LARGE_BYTES || (self.attempt.sends_present && entry.extents > 0) {
+        if entry.extents > 0 && self.asks_for_limits(entry.size) {
             Box::pin(self.check_limits(version, &to)).await?;
         }
         let source = from.read_entry(&version.at, when, &entry, None)?;
@@ -121,18 +120,22 @@ impl Stream {
             .map(Some)
     }
 
-    /// Refuses a size that the receiver does not accept. Otherwise each attempt would leave its bytes on the units there.
+    /// Returns true if sending these bytes in vain is worse than a round trip. A limit that has refused an earlier attempt
+    /// probably refuses this one too, and each attempt would leave its bytes on the units of the receiver.
+    fn asks_for_limits(&self, bytes: u64) -> bool {
+        bytes > LARGE_BYTES || self.attempt.sends_present || self.is_stopped
+    }
+
+    /// Refuses a size that the receiver does not accept.
     async fn check_limits(&self, version: &Version, to: &Destination<'_>) -> Result<(), Refusal> {
         let at = address(to.place)?;
         let commit = v1::Commit {
             path: Some(at.to_wire()),
             attr: Some(to.attr),
-            content: Some(v1::Content::of_holes(version.entry.size)),
             mode: to.mode as i32,
-            if_lsn: None,
+            ..v1::Commit::default()
         };
-        let trial = self.end(version.side.other()).fs.with_dry_run(true);
-        only_limits(Box::pin(trial.mutate(&at, mutate::Op::Commit(commit))).await)
+        only_limits(Box::pin(to.fs.try_commit(&at, commit, version.entry.size)).await)
     }
 
     /// Writes ranges of a version into a file that has all its other bytes.
@@ -144,7 +147,7 @@ impl Stream {
     ) -> Result<Committed, Refusal> {
         let (from, when) = (&self.end(version.side).fs, When::Lsn(version.lsn));
         let (at, mtime_ns) = (&address(to.place)?, to.attr.mtime_ns);
-        if bytes_in(&ranges) > LARGE_BYTES {
+        if self.asks_for_limits(bytes_in(&ranges)) {
             // A file above a limit may still be overwritten, so only its growth is tried.
             let growth = Writes {
                 min_size: version.entry.size,

@@ -203,7 +203,7 @@ impl Stream {
             is_complete: is_for_change && write.completes,
         });
         let mut position = self.position_for(side);
-        position.step = number;
+        (position.step, position.is_stopped) = (number, false);
         if write.completes {
             position.conflicts += u64::from(self.attempt.is_conflict);
             match sender {
@@ -312,7 +312,7 @@ impl Stream {
             }
             for keys in removed.chunks(ROWS_MAX) {
                 self.position.step += 1;
-                Box::pin(self.note(side, keys.to_vec())).await?;
+                Box::pin(self.note(side, keys.to_vec(), self.position_for(side))).await?;
             }
         }
         Ok(())
@@ -321,10 +321,24 @@ impl Stream {
     /// Moves the pin of one cluster to its cursor. The step stays, so that a process which takes the stream over cannot hide
     /// a later step of the process before it.
     pub(super) async fn store_position(&mut self, side: Side) -> Result<(), Refusal> {
-        self.note(side, Vec::new()).await
+        self.note(side, Vec::new(), self.position_for(side)).await
     }
 
-    async fn note(&mut self, side: Side, removed: Vec<v1::StreamKey>) -> Result<(), Refusal> {
+    /// Marks the position that the target has. The cursors of a failed round must not be stored.
+    pub(super) async fn store_stop(&mut self) -> Result<(), Refusal> {
+        let position = v1::StreamPosition {
+            is_stopped: true,
+            ..self.end(Side::Target).stored
+        };
+        self.note(Side::Target, Vec::new(), position).await
+    }
+
+    async fn note(
+        &mut self,
+        side: Side,
+        removed: Vec<v1::StreamKey>,
+        position: v1::StreamPosition,
+    ) -> Result<(), Refusal> {
         let origin = v1::StreamOrigin {
             stream: self.end(side).name.clone(),
             ..v1::StreamOrigin::default()
@@ -337,7 +351,7 @@ impl Stream {
         let step = Step {
             write: Write::note(side, Vec::new()),
             noted,
-            position: self.position_for(side),
+            position,
         };
         let done = Box::pin(self.send(step, Turn::alone())).await?;
         self.note_done(done);
@@ -350,6 +364,7 @@ impl Stream {
             target: Some(self.end(Side::Target).cursor),
             peer_version: self.end(side.other()).version,
             run: 0,
+            is_stopped: self.is_stopped && self.end(side).stored.is_stopped,
             ..self.position
         }
     }

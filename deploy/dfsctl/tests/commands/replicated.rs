@@ -238,8 +238,38 @@ fn the_primary_runs_a_stream_unless_it_is_paused() {
     ok(&system, "repl pause demo");
     ok(&system, "mv /demo /moved");
     let said = system.refused(11, "repl resume demo".split(' '));
-    assert!(said.contains("/demo was moved or removed"), "{said}");
-    assert!(said.contains("dfsctl repl delete demo"), "{said}");
+    assert!(said.contains("moved or removed in the source"), "{said}");
+    assert_eq!(other.json("repl get demo")["state"], "failing");
+    let problems = system.json_with_any_code("status")["problems"].to_string();
+    for said in [said, problems] {
+        assert_eq!(said.matches("dfsctl repl delete demo").count(), 1, "{said}");
+        assert!(said.contains("dfsctl diff"), "{said}");
+        assert!(!said.contains("repl resume"), "{said}");
+    }
+    ok(&system, "diff /moved other:/demo");
+    ok(&system, "repl delete demo -y");
+    ok(&system, "repl create stream demo /moved other:/demo");
+    put(&system, "/moved/j", "anew");
+    arrives(&system, "other:/demo/j", "anew");
+}
+
+#[test]
+fn a_stream_is_not_resumed_while_a_quota_refuses_its_next_file() {
+    let (system, other) = two_systems();
+    ok(&other, "quota set /demo --bytes 1KiB");
+    ok(&system, "repl create stream demo /demo other:/demo");
+    let large = "0123456789".repeat(10_000);
+    put(&system, "/demo/large", &large);
+    let state = |it: &System| it.json("repl get demo")["state"].clone();
+    until("has the target shown the stop", || {
+        (state(&other) == "failing").then_some(())
+    });
+    let said = system.refused(10, "repl resume demo".split(' '));
+    assert!(said.contains("Raise the quota in the target"), "{said}");
+    ok(&other, "quota set /demo --bytes 1MiB");
+    ok(&system, "repl resume demo");
+    assert_eq!(ok(&other, "cat /demo/large"), large);
+    assert_eq!([state(&system), state(&other)], ["active", "active"]);
 }
 
 #[test]

@@ -183,6 +183,34 @@ fn a_refused_append_does_not_send_its_whole_file() {
     });
 }
 
+#[test]
+fn the_retries_of_refused_files_store_no_bytes_and_the_target_shows_the_stop() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "retried").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        target.limit(MIB).await;
+        for name in ["first", "second"] {
+            source.put(name, piece(b'a', MIB)).await;
+        }
+        let refusal = Box::pin(stream.advance(100)).await.unwrap_err();
+        assert!(refusal.get().why.ends_with("both directions wait"));
+        let before = target.stored_extents().await;
+        for _ in 0..2 {
+            let mut stream = open(&sites).await;
+            assert!(stream.is_stopped());
+            let refusal = Box::pin(stream.advance(100)).await.unwrap_err();
+            assert_eq!(refusal.state_cause(), v1::StateCause::QuotaExceeded);
+            assert_eq!(target.stored_extents().await, before);
+        }
+
+        // Without a record for a change, the stop must end too.
+        source.run_all("rm first, rm second").await;
+        drain(&mut open(&sites).await, &sites).await;
+        assert!(!open(&sites).await.is_stopped());
+    });
+}
+
 /// Returns a file with this many extents, and as many holes.
 fn sparse(letter: u8, extents: u8) -> Source {
     let pair = move |n| [Part::Bytes(vec![letter, n].into()), Part::Hole(MIB)];

@@ -19,6 +19,9 @@ use serde_json::json;
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
 
+/// The target knows only that its stream has stopped.
+const STOPPED: &str = "a refusal has stopped it. See why with dfsctl repl get in its source, or where dfsctl repl run was started";
+
 #[derive(clap::Args, Debug)]
 pub struct CreateArgs {
     /// The name of the stream in both clusters
@@ -204,7 +207,7 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
     };
     if !call.options.dry_run {
         let ends = own.as_ref().map_or(String::new(), |own| {
-            let (path, peer) = (quote::shown(&pin.path), quote::one_line(&own.peer_profile));
+            let (path, peer) = (pins::path(&pin), quote::one_line(&own.peer_profile));
             format!(" between {path} and the cluster `{peer}`")
         });
         let question =
@@ -292,9 +295,11 @@ fn shown(report: &v1::PinReport, lag: Lag, running: &[&v1::StreamReport], lsn: u
             (false, true) => "in",
         });
     let running = running.iter().find(|it| it.name == pin.name);
+    let position = v1::StreamPosition::decode(&pin.position[..]).unwrap_or_default();
     let trouble = running
         .map(|it| it.trouble.clone())
-        .filter(|it| !it.is_empty());
+        .filter(|it| !it.is_empty())
+        .or_else(|| position.is_stopped.then(|| STOPPED.to_owned()));
     let is_paused = settings
         .as_ref()
         .is_some_and(|it| !it.is_target && it.runner == 0);
@@ -308,7 +313,6 @@ fn shown(report: &v1::PinReport, lag: Lag, running: &[&v1::StreamReport], lsn: u
         _ => pin.state_word(),
     };
     let peer = settings.map(|it| format!("{}:{}", it.peer_profile, it.peer_path));
-    let position = v1::StreamPosition::decode(&pin.position[..]).unwrap_or_default();
     let mut json = pins::figures_json(report);
     json["state"] = state.into();
     json["lag_records"] = lag.records.into();

@@ -2,7 +2,8 @@
 //! branches that fill the disks (FOLD-K5).
 use super::Problem;
 use crate::status::{Seen, history, streams};
-use dfs_cli::{figures, pins, quote};
+use dfs_cli::{figures, pins};
+use dfs_fs::Stream;
 use dfs_wire::v1::{self, PinPolicy, PinState};
 use std::time::Duration;
 
@@ -24,12 +25,16 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
 }
 
 fn failing(stream: &v1::StreamReport) -> Option<Problem> {
-    let (name, trouble) = (&stream.name, quote::one_line(&stream.trouble));
-    let act = format!(
-        "follow this advice; unless you must delete the stream, it then continues by itself, or at once after: dfsctl repl resume {name}"
-    );
-    (!stream.trouble.is_empty())
-        .then(|| Problem::of(format!("stream/{name} fails: {trouble}")).act(act))
+    let (name, (cause, advice)) = (&stream.name, streams::cause_and_advice(stream));
+    let problem = Problem::of(format!("stream/{name} fails: {cause}")).act(as_act(&advice));
+    (!stream.trouble.is_empty()).then_some(problem)
+}
+
+/// The advice of a problem begins with a small letter.
+fn as_act(advice: &str) -> String {
+    let mut letters = advice.chars();
+    let first = letters.next().into_iter().flat_map(char::to_lowercase);
+    first.chain(letters).collect()
 }
 
 fn filling(shares: &[v1::PinCost]) -> Option<Problem> {
@@ -84,8 +89,13 @@ fn problem(report: &v1::PinReport) -> Option<Problem> {
             pin.state_word(),
             pins::loss(pin)?
         );
-        let again = begin_again(pin);
-        let act = format!("{again}; if it is no longer needed: dfsctl pin delete {id}");
+        let act = match pin.kind() {
+            v1::NamedPinKind::Stream => as_act(&Stream::advice_at_end(&pin.name)),
+            _ => format!(
+                "{}; if it is no longer needed: dfsctl pin delete {id}",
+                begin_again(pin)
+            ),
+        };
         return Some(Problem::of(what).act(act));
     }
     if report.is_near_budget() {
@@ -131,11 +141,6 @@ fn begin_again(pin: &v1::NamedPin) -> String {
         }
         v1::NamedPinKind::Consumer if !pin.id().is_of_backup() => {
             format!("{again}: dfsctl feed consumer seek {name} --from-snapshot")
-        }
-        v1::NamedPinKind::Stream => {
-            format!(
-                "delete it; a new one overwrites files of its target that differ from those of its source: dfsctl repl delete {name}"
-            )
         }
         _ => again.to_owned(),
     }

@@ -6,7 +6,7 @@ use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::profile::Profile;
 use dfs_cli::remote::Cluster;
-use dfs_cli::{Exit, pins, quote};
+use dfs_cli::{Exit, pins};
 use dfs_fs::Fs;
 use dfs_wire::v1::{self, NamedPinKind, PinId};
 use prost::Message;
@@ -122,15 +122,8 @@ pub(super) async fn start(
         return Ok(lsn);
     };
     let what = format!("stream/{name} exists, but the primary of its source cannot run it");
-    let advice = format!(
-        "Follow that advice; the primary keeps trying. Unless you must delete the stream, this tries again at once, and can name other credentials: dfsctl repl resume {name}"
-    );
-    Err(Failure::new(
-        Exit::of(failing.code()),
-        what,
-        quote::one_line(&failing.trouble),
-        advice,
-    ))
+    let (why, advice) = streams::cause_and_advice(&failing);
+    Err(Failure::new(Exit::of(failing.code()), what, why, advice))
 }
 
 pub(crate) async fn resume(call: &Call, args: ResumeArgs) -> Outcome {
