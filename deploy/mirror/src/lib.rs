@@ -11,7 +11,7 @@
 //! - `copier.rs`: follows the source; `batch.rs`: finds the extents that its frames need; `seed.rs`: begins from its snapshot
 //! - `election.rs`: chooses the copier; `advice.rs`: the command that changes the settings
 //! - `source.rs`: the connection to the source; `contact.rs`: whether it runs; `lag.rs`: how old the state is; `metrics.rs`: the figures
-//! - `successor.rs`: remembers that the source mirrors a third cluster
+//! - `watch.rs`: asks the source for its end and its role; `successor.rs`: remembers that the source mirrors a third cluster
 //! - `placement.rs`: chooses units for the source's groups; `units.rs`: stores and lists extents; `purge.rs`: deletes them
 //! - `completion.rs`: gives a unit the copies that it has missed; `listed.rs`: the lists of the units during a seed
 //!
@@ -48,6 +48,7 @@ mod seed;
 mod source;
 mod successor;
 mod units;
+mod watch;
 
 pub use metrics::{METRICS, samples};
 pub use role::{MirrorConfig, MirrorRole};

@@ -16,7 +16,7 @@ use futures::{StreamExt, stream};
 use tokio::sync::watch;
 
 use crate::hub::{Hub, LOOK_EVERY, Mirrored};
-use crate::{copier, replica, source};
+use crate::{copier, replica};
 
 /// The requests of one client that are answered at the same time. Each takes a thread that may block.
 const REQUESTS_AT_ONCE: usize = 16;
@@ -30,7 +30,7 @@ pub struct MirrorConfig {
     pub gate: Option<Gate>,
     /// A directory for states. They are computed again at each start, and removed at the end.
     pub dir: PathBuf,
-    /// A file outside of `dir`. It exists while the source mirrors a third cluster.
+    /// A file outside of `dir`. It names the third cluster that the source was last seen to mirror.
     pub successor_file: PathBuf,
 }
 
@@ -45,7 +45,7 @@ impl MirrorRole {
         let env = &hub.env;
         env.spawn("settings", Box::pin(refresh(hub.clone())));
         env.spawn("replica", Box::pin(replica::run(hub.clone())));
-        env.spawn("lag", Box::pin(source::watch(hub.clone())));
+        env.spawn("lag", Box::pin(crate::watch::run(hub.clone())));
         env.spawn("copier", Box::pin(copier::run(hub.clone())));
         Arc::new(MirrorRole { hub })
     }

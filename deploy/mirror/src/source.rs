@@ -1,11 +1,11 @@
-//! Connects to the source, limits what is fetched from it, and watches the end of its log.
+//! Connects to the source, and limits what is fetched from it.
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use dfs_env::{Env, Tasks};
+use dfs_env::Env;
 use dfs_fs::{Fs, FsConfig};
 use dfs_log::{ClusterLog, SharedLog};
 use dfs_materializer::replay::ExtentSource;
@@ -15,10 +15,7 @@ use dfs_rpc::roles::Connector;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 
-use crate::advice::command_to_follow;
-use crate::contact::Finding;
-use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY};
-use crate::successor;
+use crate::hub::{Hub, Mirrored};
 
 /// The time in which a sequencer of the source must answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
@@ -47,7 +44,7 @@ pub(crate) struct End {
 }
 
 impl End {
-    fn of(
+    pub(crate) fn of(
         settings: &v1::PeerCluster,
         next_lsn: u64,
         history: &v1::HistoryAnswer,
@@ -86,7 +83,10 @@ pub(crate) fn diverged(why: String) -> Refusal {
     .advice(advice)
 }
 
-async fn connect(env: &Env, settings: &v1::PeerCluster) -> Result<Arc<NodeConnector>, Refusal> {
+pub(crate) async fn connect(
+    env: &Env,
+    settings: &v1::PeerCluster,
+) -> Result<Arc<NodeConnector>, Refusal> {
     let (own, settings) = (env.clone(), settings.clone());
     let making = move || dfs_rpc::peer_cluster::connector(&own, &settings);
     let connector = env.blocking(making).await?;
@@ -95,7 +95,7 @@ async fn connect(env: &Env, settings: &v1::PeerCluster) -> Result<Arc<NodeConnec
 }
 
 /// Returns the next LSN of the source, and then its history.
-async fn ask(
+pub(crate) async fn ask(
     env: &Env,
     connector: &NodeConnector,
     settings: &v1::PeerCluster,
@@ -120,12 +120,12 @@ async fn ask(
     }
 }
 
-fn unavailable(settings: &v1::PeerCluster, why: &str) -> Refusal {
+pub(crate) fn unavailable(settings: &v1::PeerCluster, why: &str) -> Refusal {
     let what = format!("the source at {}", settings.sequencers.join(", "));
     Refusal::new(Code::Unavailable, what, why)
 }
 
-fn mirror_too(settings: &v1::PeerCluster) -> Refusal {
+pub(crate) fn mirror_too(settings: &v1::PeerCluster) -> Refusal {
     unavailable(settings, "it is a mirror too")
 }
 
@@ -137,90 +137,6 @@ async fn end_of(
 ) -> Result<End, Refusal> {
     let (next_lsn, history) = ask(env, connector, settings).await?;
     End::of(settings, next_lsn, &history)
-}
-
-/// Measures the lag until the role ends.
-pub(crate) async fn watch(hub: Arc<Hub>) {
-    loop {
-        let outcome = match hub.mirror().source {
-            Some(settings) => Box::pin(watch_one(&hub, settings)).await,
-            None => Ok(()),
-        };
-        if let Err(refusal) = outcome {
-            hub.note(Job::Source, Some(&refusal));
-            hub.env.sleep(RETRY_EVERY).await;
-        }
-        hub.env.sleep(LOOK_EVERY).await;
-    }
-}
-
-async fn watch_one(hub: &Hub, settings: v1::PeerCluster) -> Result<(), Refusal> {
-    let tasks = Tasks::new(&hub.env, "source");
-    hub.contact.lock().turn_to(&settings);
-    let note = |asked_us, finding| hub.contact.lock().note(asked_us, finding);
-    let doubt = |it: &Refusal| note(hub.env.elapsed_us(), Finding::Doubt(it.clone()));
-    let mut stored = successor::load(hub, &settings).await.inspect_err(doubt)?;
-    if let Some(addresses) = &stored {
-        note(0, Finding::Replaced(replaced(&settings, addresses)));
-    }
-    let connector = connect(tasks.env(), &settings).await.inspect_err(doubt)?;
-    let mut known_id = None;
-    while hub.mirror().source.as_ref() == Some(&settings) {
-        let (asked_us, mirrored) = (hub.env.elapsed_us(), hub.mirrored());
-        let answer = ask(&hub.env, &connector, &settings).await;
-        let (next_lsn, history) =
-            answer.inspect_err(|it| note(asked_us, Finding::of_refusal(it, &settings)))?;
-        // A source that is being promoted will soon accept changes.
-        if let Some(theirs) = history.mirror.as_ref().filter(|it| !it.is_closed) {
-            let own_id = match known_id.take() {
-                Some(id) => id,
-                None => hub.connector.sequencer().await?.status().await?.cluster_id,
-            };
-            let (finding, trouble) = judge_mirror(&own_id, &hub.mirror(), &settings, theirs);
-            known_id = Some(own_id);
-            let followed = theirs.source.as_ref().map(|it| it.sequencers.join(","));
-            let followed = followed.filter(|_| matches!(finding, Finding::Replaced(_)));
-            note(asked_us, finding);
-            successor::update(hub, &settings, &mut stored, followed).await?;
-            hub.note(Job::Source, Some(&trouble));
-            // A promotion waits for the next answer.
-            hub.env.sleep(LOOK_EVERY).await;
-            continue;
-        }
-        note(asked_us, Finding::Runs);
-        successor::update(hub, &settings, &mut stored, None).await?;
-        let end = End::of(&settings, next_lsn, &history)?;
-        if let Some(mirrored) = mirrored {
-            end.check_continues(&mirrored)?;
-        }
-        hub.lag.lock().heard(asked_us, end.last_lsn);
-        hub.lag_us(hub.mirrored().as_ref()); // drops the ends that are reached
-        hub.note(Job::Source, None);
-        hub.env.sleep(LOOK_EVERY).await;
-    }
-    Ok(())
-}
-
-/// Finds out whose mirror the source has become. Also returns the trouble that this causes.
-fn judge_mirror(
-    own_id: &[u8],
-    own: &v1::Mirror,
-    settings: &v1::PeerCluster,
-    theirs: &v1::Mirror,
-) -> (Finding, Refusal) {
-    let followed = theirs.source.clone().unwrap_or_default();
-    if followed.cluster_id == own_id {
-        let advice = "Promote one of the two clusters: dfsctl repl promote";
-        return (Finding::Demoted, mirror_too(settings).advice(advice));
-    }
-    let command = command_to_follow(own, &followed.sequencers, !followed.ca_file.is_empty());
-    let advice = format!("Follow that cluster: {command}");
-    let trouble = replaced(settings, &followed.sequencers.join(",")).advice(advice);
-    (Finding::Replaced(trouble.clone()), trouble)
-}
-
-fn replaced(settings: &v1::PeerCluster, addresses: &str) -> Refusal {
-    unavailable(settings, &format!("it is now a mirror of {addresses}"))
 }
 
 impl Source {

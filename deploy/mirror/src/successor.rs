@@ -1,57 +1,78 @@
-//! Remembers in a file that the source mirrors a third cluster. A stopped source cannot say this again after a restart of
-//! this process, and a promotion would then leave two clusters that accept changes.
+//! Remembers in a file that the source mirrors a third cluster, its *successor*. A stopped source cannot say this again after
+//! a restart of this process, and a promotion would then leave two clusters that accept changes.
+//!
+//! The file has one line: the id of the source in hex, the addresses of the successor, and `open` or `secured`.
 use std::io::{self, ErrorKind};
+use std::path::Path;
 
 use dfs_env::hex;
 use dfs_rpc::tls::write_private;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::v1;
 
-use crate::hub::Hub;
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Successor {
+    pub(crate) sequencers: Vec<String>,
+    pub(crate) needs_credentials: bool,
+}
 
-/// Returns the addresses of the cluster that `source` was last seen to mirror.
-pub(crate) async fn load(hub: &Hub, source: &v1::PeerCluster) -> Result<Option<String>, Refusal> {
-    let path = hub.successor_file.clone();
-    let reading = move || std::fs::read_to_string(path);
-    match hub.env.blocking(reading).await {
-        Ok(text) => Ok(text
-            .strip_prefix(&first_word(source))
-            .map(|it| it.trim().to_owned())),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(unusable(hub, &error)),
+impl Successor {
+    /// `theirs` are the settings with which the source follows it.
+    pub(crate) fn of(theirs: &v1::PeerCluster) -> Successor {
+        Successor {
+            sequencers: theirs.sequencers.clone(),
+            needs_credentials: !theirs.ca_file.is_empty(),
+        }
     }
 }
 
-/// Stores the addresses that were found, unless they are the `stored` ones.
-pub(crate) async fn update(
-    hub: &Hub,
-    source: &v1::PeerCluster,
-    stored: &mut Option<String>,
-    found: Option<String>,
-) -> Result<(), Refusal> {
-    if *stored == found {
-        return Ok(());
-    }
-    let path = hub.successor_file.clone();
-    let text = found
-        .as_ref()
-        .map(|it| format!("{}{it}\n", first_word(source)));
-    let writing = move || match text {
-        Some(text) => write_private(&path, &text),
-        None => std::fs::remove_file(path),
+/// Returns the successor of this source. A file about an earlier source is removed.
+pub(crate) fn load(path: &Path, source_id: &[u8]) -> io::Result<Option<Successor>> {
+    let text = match std::fs::read_to_string(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        text => text?,
     };
-    let written = hub.env.blocking(writing).await;
-    written.map_err(|error| unusable(hub, &error))?;
-    *stored = found;
-    Ok(())
+    let words = Vec::from_iter(text.split_whitespace());
+    let [id, addresses, security @ ("open" | "secured")] = words[..] else {
+        return Err(io::Error::new(ErrorKind::InvalidData, "it is damaged"));
+    };
+    if id != hex::encode(source_id) {
+        return store(path, source_id, None).map(|()| None);
+    }
+    Ok(Some(Successor {
+        sequencers: addresses.split(',').map(str::to_owned).collect(),
+        needs_credentials: security == "secured",
+    }))
 }
 
-/// The file may be about an earlier source.
-fn first_word(source: &v1::PeerCluster) -> String {
-    format!("{} ", hex::encode(&source.cluster_id))
+pub(crate) fn store(path: &Path, source_id: &[u8], found: Option<&Successor>) -> io::Result<()> {
+    let Some(found) = found else {
+        return std::fs::remove_file(path);
+    };
+    let (id, addresses) = (hex::encode(source_id), found.sequencers.join(","));
+    let security = match found.needs_credentials {
+        true => "secured",
+        false => "open",
+    };
+    write_private(path, &format!("{id} {addresses} {security}\n"))
 }
 
-fn unusable(hub: &Hub, error: &io::Error) -> Refusal {
-    let what = format!("cannot use {}", hub.successor_file.display());
-    Refusal::new(Code::State, what, error.to_string())
-        .advice("Check the disk of this materializer, and the permissions of its data directory")
+#[cfg(test)]
+mod tests {
+    use super::{Successor, load, store};
+
+    #[test]
+    fn the_file_counts_only_for_its_source_and_damage_is_no_answer() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = &dir.path().join("successor");
+        let successor = Successor {
+            sequencers: vec!["a:1".into(), "b:1".into()],
+            needs_credentials: true,
+        };
+        store(path, b"east", Some(&successor)).unwrap();
+        assert_eq!(load(path, b"east").unwrap(), Some(successor));
+        assert_eq!(load(path, b"west").unwrap(), None);
+        assert_eq!(load(path, b"east").unwrap(), None);
+        std::fs::write(path, "").unwrap();
+        assert!(load(path, b"east").is_err());
+    }
 }
