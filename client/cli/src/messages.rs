@@ -28,6 +28,8 @@ pub struct Messages {
     id_printed: AtomicBool,
     /// The last message about waiting. All lines of a batch share it, so that it is printed once.
     waiting: Arc<Mutex<String>>,
+    /// The command has said itself what it waits for.
+    is_wait_explained: AtomicBool,
 }
 
 impl Messages {
@@ -41,6 +43,7 @@ impl Messages {
             without_moment: Mutex::default(),
             id_printed: AtomicBool::new(false),
             waiting: Arc::default(),
+            is_wait_explained: AtomicBool::new(false),
         }
     }
 
@@ -91,9 +94,16 @@ impl Messages {
         }
     }
 
+    /// Prints what the command waits for from now on. No later message names a problem of the cluster instead.
+    pub fn explain_wait(&self, what: &str) {
+        self.waiting(what);
+        self.is_wait_explained.store(true, Ordering::Relaxed);
+    }
+
     /// Prints what the command waits for, unless that was the last message about waiting.
     pub(crate) fn waiting(&self, what: &str) {
-        if self.is_quiet || !self.is_news(what) {
+        let is_explained = self.is_wait_explained.load(Ordering::Relaxed);
+        if self.is_quiet || is_explained || !self.is_news(what) {
             return;
         }
         match self.is_json {

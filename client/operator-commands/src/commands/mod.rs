@@ -227,12 +227,7 @@ impl Command {
 pub fn run(call: &Call, command: Command) -> LocalBoxFuture<'_, Exit> {
     let doing = Doing {
         verb: command.verb(),
-        // A demotion enters safe mode itself, and says what it waits for.
-        reports_problems: command.only_shows()
-            || matches!(
-                command,
-                Command::Why(_) | Command::Repl(repl::Args::Demote(_))
-            ),
+        reports_problems: command.only_shows() || matches!(command, Command::Why(_)),
     };
     dfs_cli::run(call, doing, begun(call, command))
 }

@@ -262,6 +262,13 @@ fn no_exchange_of_roles_leaves_two_clusters_that_accept_changes() {
     follows(&north, put(&east, "second"));
 
     let demote = format!("repl demote east --peer {at_west} -y");
+    ok(&east, "feed consumer create / idle");
+    ok(&east, "mkdir /unread");
+    let said = east.run(format!("{demote} --dry-run").split(' ')).stderr;
+    for left_behind in ["consumer/idle", "the mirror north"] {
+        assert!(said.contains(left_behind), "{said}");
+    }
+    ok(&east, "feed consumer delete idle -y");
     ok(&east, &demote);
     mirror(&west, |it| {
         it["trouble"].to_string().contains("Promote one")
@@ -285,6 +292,10 @@ fn no_exchange_of_roles_leaves_two_clusters_that_accept_changes() {
         }
         let said = north.refused(6, "repl promote north -y".split(' '));
         assert!(said.contains("it is now a mirror of"), "{said}");
+        mirror(&north, |it| {
+            let trouble = it["trouble"].to_string();
+            trouble.contains("does not answer") && trouble.contains(&exact)
+        });
     }
     assert_eq!(north.json(&advice)["bytes_per_s"], 20 << 20);
     assert_eq!(north.json("repl list")["items"][0]["bytes_per_s"], 20 << 20);

@@ -40,14 +40,18 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
             "the mirror has damaged or missing copies of files, and cannot fetch them from here afterwards\n  do: first run on the peer: dfsctl repl verify NAME --repair",
         );
     }
+    let pins = own.fs.pins(NamedPinKind::Unspecified).await?;
+    let name = peer.mirror.as_ref().map_or("", |it| &it.name);
+    note_other_mirrors(call, &pins.value, name, &args);
+    if call.options.dry_run || !call.options.yes {
+        Box::pin(note_slow_readers(call, &own.fs, pins.value, pins.lsn)).await;
+    }
     if call.options.dry_run {
         return args.report(call, "MirrorDemoted", has_lsn, "");
     }
     let question = "demote this cluster? Files cannot be changed until its mirror is promoted";
     ask::confirm(question, call.options.yes)?;
     let pins = own.fs.pins(NamedPinKind::Unspecified).await?.value;
-    let name = peer.mirror.as_ref().map_or("", |it| &it.name);
-    note_other_mirrors(call, &pins, name, &args);
     let last_lsn = Box::pin(own.fs.set_safe_mode(true)).await?.lsn;
     let ending = async {
         let behind = Box::pin(wait_for_readers(call, &own.fs, pins, last_lsn)).await;
@@ -122,8 +126,8 @@ async fn end_log(call: &Call, own: &Cluster, mirror: v1::Mirror, peer: &Peer) ->
 
 async fn note_wait(call: &Call, peer: &Peer) -> Infallible {
     call.env.sleep(NOTE_AFTER).await;
-    call.messages.note(&format!(
-        "waiting: this command has entered safe mode, and needs the mirror at {} and the readers of the feed to catch up",
+    call.messages.explain_wait(&format!(
+        "this command has entered safe mode, and needs the mirror at {} and the readers of the feed to catch up",
         peer.address
     ));
     std::future::pending().await
@@ -148,9 +152,20 @@ fn note_other_mirrors(call: &Call, pins: &[v1::PinReport], successor: &str, args
                 false => "create an access key of an administrator on the peer, and ",
             };
             call.messages.note(&format!(
-                "the mirror {name} cannot follow a demoted cluster\n  do: after the promotion, {first}run on that mirror: {command}"
+                "note: the mirror {name} cannot follow a demoted cluster\n  do: after the promotion, {first}run on that mirror: {command}"
             ));
         }
+    }
+}
+
+async fn note_slow_readers(call: &Call, fs: &Fs, pins: Vec<v1::PinReport>, lsn: u64) {
+    let behind = Box::pin(wait_for_readers(call, fs, pins, lsn)).await;
+    if !behind.is_empty() {
+        call.messages.note(&format!(
+            "warning: these are behind, and cannot get the rest after the promotion: {}\n  \
+             do: if they need it, let them catch up first",
+            behind.join(" ")
+        ));
     }
 }
 
