@@ -54,7 +54,7 @@
 //!   So it is still one step for readers and for the feed, and an unfinished one ends with its session. As after any large copy,
 //!   only the end of the file can be changed until the primary has copied the list (FOLD-W5).
 //! - F16 A stream that a refusal stops notes this in the pin of its target, whose users can see it there. Until it has sent
-//!   another change, it sends each one alone, and asks for the limits first. So its retries store no bytes.
+//!   another change, it sends each one alone, and asks for the limits first. So a quota or a lock gets no bytes again.
 
 mod acting;
 mod address;

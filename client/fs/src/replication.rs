@@ -10,13 +10,15 @@
 //! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
 //! - `transfer.rs`: brings the bytes of a file to the other cluster
 //! - `overlap.rs`: refuses a second stream for the same entries
-//! - `retry.rs`: the size of a round, and the pauses after refusals; `stop.rs`: remembers and explains a refusal
+//! - `retry.rs`: the size of a round, and the pauses after refusals
+//! - `stop.rs`: remembers that a refusal has stopped it; `explain.rs`: says what to do then
 
 mod ahead;
 mod backlog;
 mod changes;
 mod contents;
 mod end;
+mod explain;
 mod names;
 mod nodes;
 mod obstacles;
@@ -43,9 +45,9 @@ use crate::fs::Fs;
 use crate::when::When;
 use backlog::{Change, Route};
 use end::End;
+use explain::with_side;
 use nodes::Rows;
 pub(crate) use run::Stepping;
-use stop::with_side;
 
 /// Writes for one change. Each missing directory above its entry needs one, and so does each name.
 const WRITES_MAX: u32 = 8192;
@@ -163,7 +165,7 @@ pub struct Stream {
     attempt: Attempt,
     /// The most changes of the next run.
     run_length: usize,
-    /// FS-F16: a refusal has stopped it, and no change was sent since.
+    /// FS-F16: a refusal has stopped it or its last run, and no change was sent since.
     is_stopped: bool,
     options: StreamOptions,
 }
@@ -228,7 +230,7 @@ impl Stream {
         let settings = v1::StreamSettings::decode(&pin.settings[..]).ok();
         settings
             .filter(|_| !pin.settings.is_empty())
-            .ok_or_else(|| stop::lost(&pin.name, Code::State, "it is partly deleted"))
+            .ok_or_else(|| explain::lost(&pin.name, Code::State, "it is partly deleted"))
     }
 
     /// Opens the stream with this name in `fs`, whose other end is in `peer`. A process that had it open gets `Conflict`.
@@ -284,7 +286,7 @@ impl Stream {
         let other = other.map_err(|refusal| match refusal.code() {
             Code::NotFound => {
                 let why = "the other cluster does not have its other end";
-                let advice = format!("Name the cluster with which it was created. If its end there was deleted, delete this one too: dfsctl repl delete {name}");
+                let advice = format!("Name the cluster with which it was created. If its end there was deleted, the stream cannot continue. {}", Stream::advice_at_end(name));
                 Refusal::new(Code::NotFound, format!("cannot open stream/{name}"), why).advice(advice)
             }
             _ => refusal,
@@ -337,7 +339,7 @@ impl Stream {
             let version = Box::pin(end::active_pin(fs, name)).await?.version;
             if version < self.end(side.other()).stored.peer_version {
                 let why = "its cluster has lost records that the stream had written";
-                return Err(stop::lost(name, Code::Mismatch, why));
+                return Err(explain::lost(name, Code::Mismatch, why));
             }
             Box::pin(self.end(side).check_cursor()).await?;
         }
@@ -406,7 +408,9 @@ impl Stream {
         }
         Box::pin(self.forget_rows()).await?;
         progress.is_idle = self.ends.iter().all(|end| end.backlog.first().is_none());
-        self.is_stopped &= !progress.is_idle;
+        if progress.is_idle {
+            self.is_stopped = false;
+        }
         for side in Side::BOTH {
             let end = self.end(side);
             if end.is_due() || (end.stored.is_stopped && !self.is_stopped) {
@@ -462,7 +466,10 @@ impl Stream {
                 Ok(lsn) => {
                     Box::pin(self.read_after(changed, lsn, side, completes.into())).await?;
                     if completes {
-                        self.is_stopped &= lsn == 0;
+                        // Changes without a record may be repeated before the refused one.
+                        if lsn > 0 {
+                            self.is_stopped = false;
+                        }
                         return Ok(());
                     }
                 }

@@ -1,4 +1,5 @@
-//! Runs the streams whose source is this cluster, while this process has the primary (`deploy/docs/streams.md`).
+//! Runs the streams whose source is this cluster, while this process has the primary (`deploy/docs/streams.md`). It also reports
+//! the stopped streams whose target it is.
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
@@ -48,12 +49,14 @@ struct Running {
 
 async fn as_primary(node: &Node, role: Arc<MaterializerRole>) {
     let mut running = BTreeMap::<String, Running>::new();
+    let mut arriving = Vec::new();
     while node
         .roles()
         .primary()
         .is_some_and(|it| Arc::ptr_eq(&it, &role))
     {
         if let Ok(pins) = role.stream_pins().await {
+            arriving = pins.iter().filter_map(stopped_in_target).collect();
             let mut before = std::mem::take(&mut running);
             for pin in pins {
                 let settings = Stream::settings_of(&pin).unwrap_or_default();
@@ -65,12 +68,8 @@ async fn as_primary(node: &Node, role: Arc<MaterializerRole>) {
                 }
             }
         }
-        role.report_streams(
-            running
-                .values()
-                .map(|it| it.report.lock().clone())
-                .collect(),
-        );
+        let reports = running.values().map(|it| it.report.lock().clone());
+        role.report_streams(reports.chain(arriving.iter().cloned()).collect());
         let works = join_all(running.values_mut().map(|it| &mut it.work));
         let _ = node
             .env()
@@ -78,6 +77,20 @@ async fn as_primary(node: &Node, role: Arc<MaterializerRole>) {
             .await;
     }
     role.report_streams(Vec::new());
+}
+
+/// Returns a report without a runner if this cluster is the target of a stream that has stopped. It cannot know the cause.
+fn stopped_in_target(pin: &v1::NamedPin) -> Option<v1::StreamReport> {
+    let (name, there) = (&pin.name, Stream::settings_of(pin).ok()?.peer_name);
+    let trouble = format!(
+        "it has stopped at an error. See why in its source, with dfsctl repl get {there}. If it is paused there, resume it. \
+         If it is gone there, run here: dfsctl pin delete stream/{name}"
+    );
+    Stream::shows_stop(pin).then(|| v1::StreamReport {
+        name: name.clone(),
+        trouble,
+        ..v1::StreamReport::default()
+    })
 }
 
 fn start(node: &Node, name: &str, settings: v1::StreamSettings) -> Running {
@@ -177,7 +190,7 @@ impl Runner {
         // Only the waiting changes show that a directory was moved, and `repl resume` must report that.
         Box::pin(stream.advance(0)).await?;
         self.report.lock().is_open |= !stream.is_stopped();
-        // It also waits for a change that was refused before, so the first rounds are short then.
+        // `repl resume` also waits until a refused change is sent, so a stopped stream begins with short rounds.
         let mut most = match stream.is_stopped() {
             true => 1,
             false => Stream::ROUND_CHANGES,

@@ -378,7 +378,7 @@ pub const METRICS: &[Metric] = &[
     Metric::of("dfs_materializer_pin_lag_seconds", Gauge, NODE, "Log time by which the slowest consumer, stream or mirror is behind."),
     Metric::of("dfs_materializer_pin_budget_used_ratio", Gauge, NODE, "The largest share of its budget that a consumer, an archive, a stream or a mirror uses. Only the primary counts files."),
     Metric::of("dfs_materializer_filling_pin_bytes", Gauge, &["node", "pin"], "Bytes that the snapshot or branch with the largest share keeps while they fill the disks; otherwise 0, without a pin."),
-    Metric::of("dfs_materializer_streams_failing", Gauge, NODE, "Streams from this cluster whose last attempt has failed; 0 unless this is the primary."),
+    Metric::of("dfs_materializer_streams_failing", Gauge, NODE, "Streams from this cluster whose last attempt has failed, and streams to it that have stopped at an error; 0 unless this is the primary."),
     Metric::of("dfs_materializer_archives", Gauge, &["node", "state"], "Scheduled backups by state: scheduled (all), failing, damaged, unverified; 0 unless this is the primary."),
     Metric::of("dfs_materializer_archive_age_seconds", Gauge, NODE, "Age of the newest restorable moment of the archive that is furthest behind; 0 unless this is the primary."),
     Metric::of("dfs_materializer_archive_unverified_seconds", Gauge, NODE, "Longest time since the last verification of an archive; 0 unless this is the primary."),

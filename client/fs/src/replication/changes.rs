@@ -8,7 +8,7 @@ use dfs_wire::{Code, Refusal, v1};
 use super::Side;
 use super::backlog::{Change, Parts, Route, ranges_of};
 use super::end::{End, address, place_of};
-use super::stop::lost;
+use super::explain::lost;
 use crate::address::{Address, MAIN_TREE};
 use crate::when::When;
 

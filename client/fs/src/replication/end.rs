@@ -8,8 +8,8 @@ use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
 
 use super::backlog::Backlog;
+use super::explain::{ended, lost};
 use super::spool::Spool;
-use super::stop::{ended, lost};
 use super::{Side, Stream, StreamOptions};
 use crate::address::{Address, MAIN_TREE};
 use crate::consumer::{PASS_CHANGES_EVERY_US, PASS_LOG_TIME_US, PASS_RECORDS, checked};

@@ -1,27 +1,26 @@
-//! Remembers that a refusal has stopped a stream, and says what a person can do (FS-F16).
+//! Remembers that a refusal has stopped a stream (FS-F16).
 
 use dfs_wire::v1::StateCause;
-use dfs_wire::{Code, Refusal};
+use dfs_wire::{Code, Refusal, v1};
+use prost::Message;
 
 use super::retry::is_outage;
-use super::{Side, Stream, is_of_limit};
+use super::{Side, Stream};
 
 impl Stream {
-    /// Returns true if a refusal has stopped the stream, also in an earlier process, and it has not continued since.
+    /// Returns true from a refusal that a person must remove, also in an earlier process, until the stream has sent another
+    /// change or is idle.
     pub fn is_stopped(&self) -> bool {
         self.is_stopped
     }
 
-    /// Returns the advice for a stream that can never continue.
-    pub fn advice_at_end(name: &str) -> String {
-        format!(
-            "Compare both directories with dfsctl diff first: a new stream overwrites files of its target that differ, even \
-             newer ones, and forgets removals that were waiting. Then delete this one, which leaves all files: dfsctl repl \
-             delete {name}"
-        )
+    /// Returns true for the pin in the target of a stream that has stopped. A dropped pin shows only that.
+    pub fn shows_stop(pin: &v1::NamedPin) -> bool {
+        let position = v1::StreamPosition::decode(&pin.position[..]);
+        pin.state() == v1::PinState::Active && position.is_ok_and(|it| it.is_stopped)
     }
 
-    /// Returns the refusal that the caller gets after a failed round.
+    /// Records the stop after a failed round in the pin of the target, and returns the refusal for the caller.
     pub(super) async fn stop(&mut self, refusal: Refusal) -> Refusal {
         let refusal = match refusal.code() {
             Code::Conflict | Code::Trimmed => {
@@ -30,22 +29,32 @@ impl Stream {
             }
             _ => refusal,
         };
-        // After these, a step may still take effect, or another process continues.
-        if is_outage(&refusal) || refusal.is_retryable() || refusal.code() == Code::Conflict {
+        if !is_stop(&refusal) {
             return refusal;
         }
-        if !self.end(Side::Target).stored.is_stopped {
-            // If the target refuses this too, it only does not show the stop.
-            let _ = Box::pin(self.store_stop()).await;
+        self.is_stopped = true;
+        if let Err(refusal) = Box::pin(self.store_stop()).await {
+            tracing::debug!(%refusal, "the target does not show that its stream has stopped");
         }
         let has_ended = refusal.state_cause() == StateCause::StreamEnded;
         if has_ended || !self.end(Side::Target).sends() {
             return refusal;
         }
-        let why = format!("{}; both directions wait", refusal.get().why);
-        let mut refusal = refusal.into_wire();
-        refusal.why = why;
-        refusal.into()
+        let advice = format!("Both directions wait. {}", refusal.get().advice);
+        refusal.advice(advice.trim_end())
+    }
+
+    /// Keeps the stored cursors, because those of a failed round may be wrong.
+    async fn store_stop(&self) -> Result<(), Refusal> {
+        let stored = self.end(Side::Target).stored;
+        if !stored.is_stopped {
+            let position = v1::StreamPosition {
+                is_stopped: true,
+                ..stored
+            };
+            Box::pin(self.send_note(Side::Target, Vec::new(), position)).await?;
+        }
+        Ok(())
     }
 
     /// Refuses if a pin has another holder, or has exceeded its budget.
@@ -57,40 +66,8 @@ impl Stream {
     }
 }
 
-/// Returns the refusal for a stream that can never continue.
-pub(super) fn lost(name: &str, code: Code, why: impl Into<String>) -> Refusal {
-    let what = format!("cannot continue stream/{name}");
-    ended(name, Refusal::new(code, what, why))
-}
-
-pub(super) fn ended(name: &str, refusal: Refusal) -> Refusal {
-    refusal
-        .because(StateCause::StreamEnded)
-        .advice(Stream::advice_at_end(name))
-}
-
-/// Names the cluster that has refused, if a person can remove the cause there.
-pub(super) fn with_side(refusal: Refusal, side: Side) -> Refusal {
-    let is_of_state = matches!(refusal.code(), Code::State | Code::NoSpace)
-        || refusal.state_cause() == StateCause::ObjectLocked;
-    if !is_of_state && !is_of_limit(&refusal) && !refusal.is_data_loss() {
-        return refusal;
-    }
-    let what = format!("{} in the {}", refusal.get().what, side.word());
-    let advice = match refusal.get().advice.as_str() {
-        "" => String::new(),
-        _ if refusal.state_cause() == StateCause::QuotaExceeded => quota_advice(side),
-        advice => format!("In the {}: {advice}", side.word()),
-    };
-    refusal.naming(what).advice(advice)
-}
-
-/// Replaces the usual advice to remove files there, which is not safe in the directory of a stream.
-fn quota_advice(side: Side) -> String {
-    let (full, sender) = (side.word(), side.other().word());
-    format!(
-        "Raise the quota in the {full} with dfsctl quota set, or remove or shorten this entry in the {sender}. Do not \
-         remove other files in the {full}: a two-way stream removes them in the {sender} too, and a one-way stream \
-         does not send them again"
-    )
+/// Returns false for outages and safe mode, and if another process continues.
+fn is_stop(refusal: &Refusal) -> bool {
+    let passes = is_outage(refusal) || refusal.is_retryable();
+    !passes && refusal.code() != Code::Conflict && refusal.state_cause() != StateCause::SafeMode
 }

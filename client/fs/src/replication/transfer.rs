@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use dfs_extents::Part;
-use dfs_wire::v1::StreamPlace;
+use dfs_wire::v1::{StateCause, StreamPlace};
 use dfs_wire::{Code, Refusal, v1};
 use futures::future::try_join_all;
 
@@ -181,9 +181,10 @@ impl Stream {
     }
 }
 
-/// Drops all other refusals of a dry run, because the write itself reports them.
+/// Keeps the refusals of a dry run for limits and locks. The write itself reports all others.
 fn only_limits<T>(tried: Result<T, Refusal>) -> Result<(), Refusal> {
-    tried.err().filter(is_of_limit).map_or(Ok(()), Err)
+    let stops = |it: &Refusal| is_of_limit(it) || it.state_cause() == StateCause::ObjectLocked;
+    tried.err().filter(stops).map_or(Ok(()), Err)
 }
 
 /// Returns whether a copy may still take effect, or a write of its bytes would be refused too.

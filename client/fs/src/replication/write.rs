@@ -312,7 +312,7 @@ impl Stream {
             }
             for keys in removed.chunks(ROWS_MAX) {
                 self.position.step += 1;
-                Box::pin(self.note(side, keys.to_vec(), self.position_for(side))).await?;
+                Box::pin(self.note(side, keys.to_vec())).await?;
             }
         }
         Ok(())
@@ -321,24 +321,22 @@ impl Stream {
     /// Moves the pin of one cluster to its cursor. The step stays, so that a process which takes the stream over cannot hide
     /// a later step of the process before it.
     pub(super) async fn store_position(&mut self, side: Side) -> Result<(), Refusal> {
-        self.note(side, Vec::new(), self.position_for(side)).await
+        self.note(side, Vec::new()).await
     }
 
-    /// Marks the position that the target has. The cursors of a failed round must not be stored.
-    pub(super) async fn store_stop(&mut self) -> Result<(), Refusal> {
-        let position = v1::StreamPosition {
-            is_stopped: true,
-            ..self.end(Side::Target).stored
-        };
-        self.note(Side::Target, Vec::new(), position).await
+    async fn note(&mut self, side: Side, removed: Vec<v1::StreamKey>) -> Result<(), Refusal> {
+        let done = Box::pin(self.send_note(side, removed, self.position_for(side))).await?;
+        self.note_done(done);
+        Ok(())
     }
 
-    async fn note(
-        &mut self,
+    /// Writes a record that changes no entry.
+    pub(super) async fn send_note(
+        &self,
         side: Side,
         removed: Vec<v1::StreamKey>,
         position: v1::StreamPosition,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Done, Refusal> {
         let origin = v1::StreamOrigin {
             stream: self.end(side).name.clone(),
             ..v1::StreamOrigin::default()
@@ -353,9 +351,7 @@ impl Stream {
             noted,
             position,
         };
-        let done = Box::pin(self.send(step, Turn::alone())).await?;
-        self.note_done(done);
-        Ok(())
+        Box::pin(self.send(step, Turn::alone())).await
     }
 
     fn position_for(&self, side: Side) -> v1::StreamPosition {

@@ -1,6 +1,5 @@
 //! Finds and explains the reports of the streams that the primary runs.
-use dfs_cli::quote;
-use dfs_fs::{Status, Stream};
+use dfs_fs::Status;
 use dfs_wire::v1;
 
 pub(crate) fn reports(status: &Status) -> impl Iterator<Item = &v1::StreamReport> {
@@ -9,16 +8,15 @@ pub(crate) fn reports(status: &Status) -> impl Iterator<Item = &v1::StreamReport
     answers.flat_map(|answer| &answer.streams)
 }
 
-/// Returns why a stream fails, and what to do.
-pub(crate) fn cause_and_advice(stream: &v1::StreamReport) -> (String, String) {
-    let (name, trouble) = (&stream.name, quote::one_line(&stream.trouble));
-    if !stream.has_ended {
-        let advice = format!(
-            "Follow this advice. The stream then continues by itself, or at once after: dfsctl repl resume {name}"
-        );
-        return (trouble, advice);
+/// Returns what happens after the advice at the end of `trouble` was followed. It continues a sentence.
+pub(crate) fn afterwards(stream: &v1::StreamReport) -> String {
+    match (stream.has_ended, stream.runner) {
+        (true, _) => ", because the stream can never continue".to_owned(),
+        // This cluster is its target.
+        (false, 0) => String::new(),
+        (false, _) => format!(
+            "; unless you must delete the stream, it then continues by itself, or at once after: dfsctl repl resume {}",
+            stream.name
+        ),
     }
-    let advice = Stream::advice_at_end(name);
-    let cause = trouble.strip_suffix(&format!(". {advice}"));
-    (cause.unwrap_or(&trouble).to_owned(), advice)
 }

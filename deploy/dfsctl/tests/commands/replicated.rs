@@ -32,6 +32,12 @@ fn arrives(system: &System, path: &str, bytes: &str) {
     });
 }
 
+fn has_state(system: &System, state: &str) {
+    until(&format!("was the stream {state}"), || {
+        (system.json("repl get demo")["state"] == state).then_some(())
+    });
+}
+
 /// Ends `repl run`, even if the test fails.
 struct Running(Child);
 
@@ -239,7 +245,7 @@ fn the_primary_runs_a_stream_unless_it_is_paused() {
     ok(&system, "mv /demo /moved");
     let said = system.refused(11, "repl resume demo".split(' '));
     assert!(said.contains("moved or removed in the source"), "{said}");
-    assert_eq!(other.json("repl get demo")["state"], "failing");
+    has_state(&other, "failing");
     let problems = system.json_with_any_code("status")["problems"].to_string();
     for said in [said, problems] {
         assert_eq!(said.matches("dfsctl repl delete demo").count(), 1, "{said}");
@@ -260,16 +266,16 @@ fn a_stream_is_not_resumed_while_a_quota_refuses_its_next_file() {
     ok(&system, "repl create stream demo /demo other:/demo");
     let large = "0123456789".repeat(10_000);
     put(&system, "/demo/large", &large);
-    let state = |it: &System| it.json("repl get demo")["state"].clone();
-    until("has the target shown the stop", || {
-        (state(&other) == "failing").then_some(())
-    });
+    has_state(&other, "failing");
+    let problems = other.json_with_any_code("status")["problems"].to_string();
+    assert!(problems.contains("See why in its source"), "{problems}");
     let said = system.refused(10, "repl resume demo".split(' '));
     assert!(said.contains("Raise the quota in the target"), "{said}");
     ok(&other, "quota set /demo --bytes 1MiB");
     ok(&system, "repl resume demo");
     assert_eq!(ok(&other, "cat /demo/large"), large);
-    assert_eq!([state(&system), state(&other)], ["active", "active"]);
+    assert_eq!(system.json("repl get demo")["state"], "active");
+    has_state(&other, "active");
 }
 
 #[test]

@@ -189,12 +189,12 @@ fn the_retries_of_refused_files_store_no_bytes_and_the_target_shows_the_stop() {
         processes.until_newest_format().await;
         let sites = sites(&clients, "retried").await;
         let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
-        target.limit(MIB).await;
+        target.limit(1).await;
         for name in ["first", "second"] {
             source.put(name, piece(b'a', MIB)).await;
         }
         let refusal = Box::pin(stream.advance(100)).await.unwrap_err();
-        assert!(refusal.get().why.ends_with("both directions wait"));
+        assert!(refusal.get().advice.starts_with("Both directions wait"));
         let before = target.stored_extents().await;
         for _ in 0..2 {
             let mut stream = open(&sites).await;

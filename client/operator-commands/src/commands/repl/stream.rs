@@ -19,9 +19,6 @@ use serde_json::json;
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
 
-/// The target knows only that its stream has stopped.
-const STOPPED: &str = "a refusal has stopped it. See why with dfsctl repl get in its source, or where dfsctl repl run was started";
-
 #[derive(clap::Args, Debug)]
 pub struct CreateArgs {
     /// The name of the stream in both clusters
@@ -298,8 +295,7 @@ fn shown(report: &v1::PinReport, lag: Lag, running: &[&v1::StreamReport], lsn: u
     let position = v1::StreamPosition::decode(&pin.position[..]).unwrap_or_default();
     let trouble = running
         .map(|it| it.trouble.clone())
-        .filter(|it| !it.is_empty())
-        .or_else(|| position.is_stopped.then(|| STOPPED.to_owned()));
+        .filter(|it| !it.is_empty());
     let is_paused = settings
         .as_ref()
         .is_some_and(|it| !it.is_target && it.runner == 0);

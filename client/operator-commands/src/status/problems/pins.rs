@@ -2,7 +2,7 @@
 //! branches that fill the disks (FOLD-K5).
 use super::Problem;
 use crate::status::{Seen, history, streams};
-use dfs_cli::{figures, pins};
+use dfs_cli::{figures, pins, quote};
 use dfs_fs::Stream;
 use dfs_wire::v1::{self, PinPolicy, PinState};
 use std::time::Duration;
@@ -15,7 +15,15 @@ const MIRROR_LAG_US: u64 = 300_000_000;
 pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     let reports = history::range_pins(&seen.status);
     let filling = filling(history::filling_pins(&seen.status));
-    let failing = streams::reports(&seen.status).filter_map(failing);
+    // A dropped pin is a problem already.
+    let is_dropped = |stream: &v1::StreamReport| {
+        let mut pins = reports.iter().filter_map(|it| it.pin.as_ref());
+        pins.any(|it| {
+            it.id() == v1::PinId::of_stream(&stream.name) && it.state() != PinState::Active
+        })
+    };
+    let streams = streams::reports(&seen.status).filter(|it| !is_dropped(it));
+    let failing = streams.filter_map(failing);
     reports
         .iter()
         .filter_map(problem)
@@ -25,16 +33,10 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
 }
 
 fn failing(stream: &v1::StreamReport) -> Option<Problem> {
-    let (name, (cause, advice)) = (&stream.name, streams::cause_and_advice(stream));
-    let problem = Problem::of(format!("stream/{name} fails: {cause}")).act(as_act(&advice));
-    (!stream.trouble.is_empty()).then_some(problem)
-}
-
-/// The advice of a problem begins with a small letter.
-fn as_act(advice: &str) -> String {
-    let mut letters = advice.chars();
-    let first = letters.next().into_iter().flat_map(char::to_lowercase);
-    first.chain(letters).collect()
+    let (name, trouble) = (&stream.name, quote::one_line(&stream.trouble));
+    let act = format!("follow this advice{}", streams::afterwards(stream));
+    (!stream.trouble.is_empty())
+        .then(|| Problem::of(format!("stream/{name} fails: {trouble}")).act(act))
 }
 
 fn filling(shares: &[v1::PinCost]) -> Option<Problem> {
@@ -90,7 +92,10 @@ fn problem(report: &v1::PinReport) -> Option<Problem> {
             pins::loss(pin)?
         );
         let act = match pin.kind() {
-            v1::NamedPinKind::Stream => as_act(&Stream::advice_at_end(&pin.name)),
+            v1::NamedPinKind::Stream => format!(
+                "the stream can never continue. {}",
+                Stream::advice_at_end(&pin.name)
+            ),
             _ => format!(
                 "{}; if it is no longer needed: dfsctl pin delete {id}",
                 begin_again(pin)

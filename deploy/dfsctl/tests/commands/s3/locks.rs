@@ -163,3 +163,22 @@ fn a_merge_skips_locked_objects_and_stops_at_a_quota() {
         assert_eq!(found.header("x-amz-object-lock-mode"), "GOVERNANCE");
     }
 }
+
+#[test]
+fn the_retries_of_a_stream_send_no_bytes_to_a_locked_object() {
+    let ((target, s3), source) = (with_vault(), System::up());
+    s3.ok("PUT /vault/k", "kept");
+    let address = target.ok("dev up -o name".split(' '));
+    source.ok(["profile", "add", "other", address.trim()]);
+    source.write("local", "0123456789".repeat(10_000));
+    source.ok(["put", "local", "/k"]);
+    source.ok("repl create stream demo / other:/vault --paused".split(' '));
+    let extents = [(); 2].map(|()| {
+        source.refused(5, "repl run demo --until-idle -q".split(' '));
+        let status = target.json_with_any_code("status");
+        status["units"][0]["status"]["extents"]
+            .as_u64()
+            .expect("counted")
+    });
+    assert_eq!(extents[0], extents[1]);
+}

@@ -6,7 +6,7 @@ use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::profile::Profile;
 use dfs_cli::remote::Cluster;
-use dfs_cli::{Exit, pins};
+use dfs_cli::{Exit, pins, quote};
 use dfs_fs::Fs;
 use dfs_wire::v1::{self, NamedPinKind, PinId};
 use prost::Message;
@@ -122,7 +122,8 @@ pub(super) async fn start(
         return Ok(lsn);
     };
     let what = format!("stream/{name} exists, but the primary of its source cannot run it");
-    let (why, advice) = streams::cause_and_advice(&failing);
+    let why = quote::one_line(&failing.trouble);
+    let advice = format!("Follow that advice{}", streams::afterwards(&failing));
     Err(Failure::new(Exit::of(failing.code()), what, why, advice))
 }
 
