@@ -255,8 +255,8 @@ fn the_primary_runs_a_stream_unless_it_is_paused() {
     ok(&system, "diff /moved other:/demo");
     ok(&system, "repl delete demo -y");
     ok(&system, "repl create stream demo /moved other:/demo");
-    put(&system, "/moved/j", "anew");
-    arrives(&system, "other:/demo/j", "anew");
+    put(&system, "/moved/j", "new");
+    arrives(&system, "other:/demo/j", "new");
 }
 
 #[test]
