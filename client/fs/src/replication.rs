@@ -165,8 +165,10 @@ pub struct Stream {
     attempt: Attempt,
     /// The most changes of the next run.
     run_length: usize,
-    /// FS-F16: a refusal has stopped it or its last run, and no change was sent since.
+    /// FS-F16: a refusal has stopped it, and no change was sent since.
     is_stopped: bool,
+    /// A limit has refused a step of a run, and no change was sent since.
+    has_met_limit: bool,
     options: StreamOptions,
 }
 
@@ -322,6 +324,7 @@ impl Stream {
         target.cursor = position.target.unwrap_or(target.cursor);
         Ok(Stream {
             is_stopped: target.stored.is_stopped,
+            has_met_limit: false,
             ends,
             rows: Rows::default(),
             position,
@@ -409,7 +412,7 @@ impl Stream {
         Box::pin(self.forget_rows()).await?;
         progress.is_idle = self.ends.iter().all(|end| end.backlog.first().is_none());
         if progress.is_idle {
-            self.is_stopped = false;
+            self.end_stop();
         }
         for side in Side::BOTH {
             let end = self.end(side);
@@ -468,7 +471,7 @@ impl Stream {
                     if completes {
                         // Changes without a record may be repeated before the refused one.
                         if lsn > 0 {
-                            self.is_stopped = false;
+                            self.end_stop();
                         }
                         return Ok(());
                     }
@@ -486,7 +489,7 @@ impl Stream {
                 {
                     self.attempt.sends_present = true;
                 }
-                Err(it) if is_of_limit(&it) || it.state_cause() == StateCause::ObjectLocked => {
+                Err(it) if is_of_limit_or_lock(&it) || it.state_cause() == StateCause::SafeMode => {
                     return Err(Box::pin(self.with_paths(it, changed, directories)).await);
                 }
                 Err(refusal) => return Err(refusal),
@@ -540,6 +543,10 @@ fn is_outdated(refusal: &Refusal) -> bool {
 /// Returns whether a cluster refuses this size or name, and may accept another one.
 fn is_of_limit(refusal: &Refusal) -> bool {
     refusal.state_cause() == StateCause::QuotaExceeded || refusal.code() == Code::Invalid
+}
+
+fn is_of_limit_or_lock(refusal: &Refusal) -> bool {
+    is_of_limit(refusal) || refusal.state_cause() == StateCause::ObjectLocked
 }
 
 fn as_busy(refusal: &Refusal) -> Refusal {

@@ -1,6 +1,9 @@
 //! Writes files whose lists of extents are longer than a record (FS-F15).
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+
 use dfs_fs::{Address, Code, Committed, Fs, MAIN_TREE, Part, Refusal, When, WriteOptions};
 use dfs_sim::quiet_with;
 use futures::{StreamExt, stream};
@@ -30,11 +33,19 @@ async fn assert_has(fs: &Fs, path: &str, letter: u8) {
 fn a_write_without_a_directory_is_refused_before_most_of_its_bytes() {
     quiet_with(1, |processes, clients| async move {
         processes.until_newest_format().await;
-        let pair = |_| [Part::Bytes("ab".into()), Part::Hole(HOLE)];
+        let taken = Arc::new(AtomicU8::new(0));
+        let counted = taken.clone();
+        let pair = move |_| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            [Part::Bytes("ab".into()), Part::Hole(HOLE)]
+        };
         let endless = stream::iter((0..).flat_map(pair).map(Ok)).boxed();
         let (fs, to) = (clients[0].with_listed_bytes_max(300), at("missing/f"));
         let written = Box::pin(fs.write(&to, endless, WriteOptions::default())).await;
         assert_eq!(written.unwrap_err().code(), Code::NotFound);
+        // Fewer would show that an earlier step than the check of the pieces has refused it.
+        let taken = taken.load(Ordering::Relaxed);
+        assert!((3..4 * EXTENTS).contains(&taken), "{taken}");
     });
 }
 

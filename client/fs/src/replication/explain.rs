@@ -3,15 +3,15 @@
 use dfs_wire::v1::StateCause;
 use dfs_wire::{Code, Refusal};
 
-use super::{Side, Stream, is_of_limit};
+use super::{Side, Stream, is_of_limit_or_lock};
 
 impl Stream {
     /// Returns the advice for a stream that can never continue.
     pub fn advice_at_end(name: &str) -> String {
         format!(
-            "Compare both directories with dfsctl diff first: a new stream overwrites files of its target that differ, even \
-             newer ones, and forgets removals that were waiting. Then delete this one, which leaves all files, and create it \
-             again: dfsctl repl delete {name}"
+            "Compare both directories with dfsctl diff first; dfsctl repl get {name} shows them as PATH and PEER. A new stream \
+             overwrites files of its target that differ, even newer ones, and forgets removals that were waiting. Then delete \
+             this one, which leaves all files, and create it again: dfsctl repl delete {name}"
         )
     }
 }
@@ -30,9 +30,8 @@ pub(super) fn ended(name: &str, refusal: Refusal) -> Refusal {
 
 /// Names the cluster that has refused, if a person can remove the cause there.
 pub(super) fn with_side(refusal: Refusal, side: Side) -> Refusal {
-    let is_of_state = matches!(refusal.code(), Code::State | Code::NoSpace)
-        || refusal.state_cause() == StateCause::ObjectLocked;
-    if !is_of_state && !is_of_limit(&refusal) && !refusal.is_data_loss() {
+    let is_of_state = matches!(refusal.code(), Code::State | Code::NoSpace);
+    if !is_of_state && !is_of_limit_or_lock(&refusal) && !refusal.is_data_loss() {
         return refusal;
     }
     let what = format!("{} in the {}", refusal.get().what, side.word());

@@ -11,23 +11,44 @@ use super::Stream;
 impl Stream {
     /// The usual limit for [`Stream::advance`]. After so many changes, the pins move and the conflicts are reported.
     pub const ROUND_CHANGES: u64 = 1024;
-    /// A stream continues within half a minute after both clusters work again.
+    /// Leaves ten seconds to open the stream, so that it continues within half a minute after both clusters work again.
     pub const AFTER_OUTAGE: Backoff = Backoff {
         first: Duration::from_millis(100),
-        longest: Duration::from_secs(30),
+        longest: Duration::from_secs(20),
     };
 
     /// Returns the pause before the next attempt, if the refusal is that of an outage. `failures` counts the earlier
     /// attempts that have failed. `None`: another process has taken the stream, or a person must usually act.
     pub fn pause_after(refusal: &Refusal, failures: u32, env: &Env) -> Option<Duration> {
-        let earlier = match refusal.code() {
+        let earlier = match Hindrance::of(refusal) {
             // Opening writes records, and succeeds even if files cannot be written. So these get the longest pause at once.
-            Code::NoSpace => u32::MAX,
-            Code::State if refusal.state_cause() == StateCause::SafeMode => u32::MAX,
-            _ if is_outage(refusal) => failures,
-            _ => return None,
+            Hindrance::FullDisks | Hindrance::SafeMode => u32::MAX,
+            Hindrance::Outage => failures,
+            Hindrance::OtherProcess | Hindrance::Lasting => return None,
         };
         Some(Stream::AFTER_OUTAGE.random_pause(earlier, env))
+    }
+}
+
+/// The reason why a round has failed.
+pub(super) enum Hindrance {
+    Outage,
+    SafeMode,
+    FullDisks,
+    OtherProcess,
+    /// Waiting does not help.
+    Lasting,
+}
+
+impl Hindrance {
+    pub(super) fn of(refusal: &Refusal) -> Hindrance {
+        match refusal.code() {
+            Code::NoSpace => Hindrance::FullDisks,
+            Code::Conflict => Hindrance::OtherProcess,
+            Code::State if refusal.state_cause() == StateCause::SafeMode => Hindrance::SafeMode,
+            _ if is_outage(refusal) => Hindrance::Outage,
+            _ => Hindrance::Lasting,
+        }
     }
 }
 

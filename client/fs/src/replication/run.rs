@@ -77,7 +77,7 @@ impl Stream {
         let most = most.min(self.run_length as u64) as usize;
         let front = self.end(sender).backlog.front();
         let length = independent(front.iter().take(most));
-        if length < 2 || self.is_stopped {
+        if length < 2 || self.expects_refusal() {
             return Ok(Vec::new());
         }
         let mut changes: Vec<Change> = front.iter().take(length).cloned().collect();
@@ -159,7 +159,7 @@ impl Stream {
                 // Its delivery alone finds out why.
                 Err(refusal) => {
                     handled = handled.min(index);
-                    self.is_stopped |= is_of_limit(&refusal);
+                    self.has_met_limit |= is_of_limit(&refusal);
                 }
             }
         }

@@ -4,7 +4,7 @@ use dfs_wire::v1::StateCause;
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
 
-use super::retry::is_outage;
+use super::retry::Hindrance;
 use super::{Side, Stream};
 
 impl Stream {
@@ -12,6 +12,16 @@ impl Stream {
     /// change or is idle.
     pub fn is_stopped(&self) -> bool {
         self.is_stopped
+    }
+
+    /// Returns true if a limit will probably refuse the next change, as it did before.
+    pub(super) fn expects_refusal(&self) -> bool {
+        self.is_stopped || self.has_met_limit
+    }
+
+    /// Notes that no change is refused any more.
+    pub(super) fn end_stop(&mut self) {
+        (self.is_stopped, self.has_met_limit) = (false, false);
     }
 
     /// Returns true for the pin in the target of a stream that has stopped. A dropped pin shows only that.
@@ -66,8 +76,10 @@ impl Stream {
     }
 }
 
-/// Returns false for outages and safe mode, and if another process continues.
 fn is_stop(refusal: &Refusal) -> bool {
-    let passes = is_outage(refusal) || refusal.is_retryable();
-    !passes && refusal.code() != Code::Conflict && refusal.state_cause() != StateCause::SafeMode
+    let needs_person = matches!(
+        Hindrance::of(refusal),
+        Hindrance::FullDisks | Hindrance::Lasting
+    );
+    needs_person && !refusal.is_retryable()
 }

@@ -3,14 +3,14 @@
 use std::ops::Range;
 
 use dfs_extents::Part;
-use dfs_wire::v1::{StateCause, StreamPlace};
+use dfs_wire::v1::StreamPlace;
 use dfs_wire::{Code, Refusal, v1};
 use futures::future::try_join_all;
 
 use super::contents::{Version, is_copy_of};
 use super::end::address;
 use super::retry::is_outage;
-use super::{Stream, is_of_limit};
+use super::{Stream, is_of_limit, is_of_limit_or_lock};
 use crate::address::{Address, MAIN_TREE};
 use crate::entry::{Committed, Entry};
 use crate::fs::Fs;
@@ -123,7 +123,7 @@ impl Stream {
     /// Returns true if sending these bytes in vain is worse than a round trip. A limit that has refused an earlier attempt
     /// probably refuses this one too, and each attempt would leave its bytes on the units of the receiver.
     fn asks_for_limits(&self, bytes: u64) -> bool {
-        bytes > LARGE_BYTES || self.attempt.sends_present || self.is_stopped
+        bytes > LARGE_BYTES || self.attempt.sends_present || self.expects_refusal()
     }
 
     /// Refuses a size that the receiver does not accept.
@@ -183,8 +183,7 @@ impl Stream {
 
 /// Keeps the refusals of a dry run for limits and locks. The write itself reports all others.
 fn only_limits<T>(tried: Result<T, Refusal>) -> Result<(), Refusal> {
-    let stops = |it: &Refusal| is_of_limit(it) || it.state_cause() == StateCause::ObjectLocked;
-    tried.err().filter(stops).map_or(Ok(()), Err)
+    tried.err().filter(is_of_limit_or_lock).map_or(Ok(()), Err)
 }
 
 /// Returns whether a copy may still take effect, or a write of its bytes would be refused too.

@@ -211,6 +211,24 @@ fn the_retries_of_refused_files_store_no_bytes_and_the_target_shows_the_stop() {
     });
 }
 
+#[test]
+fn a_process_that_is_refused_after_a_take_over_does_not_stop_its_successor() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "taken").await;
+        let (mut former, [source, target]) = (create(&sites, true).await, &sites);
+        target.limit(1).await;
+        // For a large file it asks for the limit, before a step could show that it has lost the stream.
+        source.put("file", piece(b'a', 65 * MIB)).await;
+        let mut successor = open(&sites).await;
+        let refusal = Box::pin(former.advance(100)).await.unwrap_err();
+        assert_eq!(refusal.state_cause(), v1::StateCause::QuotaExceeded);
+        target.limit(100 * MIB).await;
+        advance(&mut successor).await;
+        assert_eq!(target.content("file").await.size, 300_000 + 65 * MIB);
+    });
+}
+
 /// Returns a file with this many extents, and as many holes.
 fn sparse(letter: u8, extents: u8) -> Source {
     let pair = move |n| [Part::Bytes(vec![letter, n].into()), Part::Hole(MIB)];
