@@ -46,7 +46,11 @@ pub(crate) fn load(path: &Path, source_id: &[u8]) -> io::Result<Option<Successor
 
 pub(crate) fn store(path: &Path, source_id: &[u8], found: Option<&Successor>) -> io::Result<()> {
     let Some(found) = found else {
-        return std::fs::remove_file(path);
+        return match std::fs::remove_file(path) {
+            // The attempt to write it may have failed.
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        };
     };
     let (id, addresses) = (hex::encode(source_id), found.sequencers.join(","));
     let security = match found.needs_credentials {
@@ -72,6 +76,7 @@ mod tests {
         assert_eq!(load(path, b"east").unwrap(), Some(successor));
         assert_eq!(load(path, b"west").unwrap(), None);
         assert_eq!(load(path, b"east").unwrap(), None);
+        store(path, b"east", None).unwrap();
         std::fs::write(path, "").unwrap();
         assert!(load(path, b"east").is_err());
     }

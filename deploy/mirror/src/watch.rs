@@ -10,14 +10,19 @@ use crate::hub::{Hub, Job, LOOK_EVERY, RETRY_EVERY};
 use crate::source::{End, ask, connect, mirror_too, unavailable};
 use crate::successor::{self, Successor};
 
+/// The pause after the file of the successor could not be written.
+const STORE_AGAIN_US: u64 = 5_000_000;
+
 /// Measures the lag until the role ends.
 pub(crate) async fn run(hub: Arc<Hub>) {
     loop {
         if let Some(settings) = hub.mirror().source {
             let mut watch = Watch::recall(&hub, settings).await;
-            if let Err(refusal) = Box::pin(watch.run()).await {
-                hub.note(Job::Source, Some(&watch.explained(refusal)));
-                hub.env.sleep(RETRY_EVERY).await;
+            while watch.has_present_settings() {
+                if let Err(refusal) = Box::pin(watch.run()).await {
+                    hub.note(Job::Source, Some(&watch.explained(refusal)));
+                    hub.env.sleep(RETRY_EVERY).await;
+                }
             }
         }
         hub.env.sleep(LOOK_EVERY).await;
@@ -27,8 +32,9 @@ pub(crate) async fn run(hub: Arc<Hub>) {
 struct Watch<'a> {
     hub: &'a Hub,
     settings: v1::PeerCluster,
-    /// The content of its file. `Err`: the file cannot be read, or the last attempt to change it has failed.
-    successor: Result<Option<Successor>, ()>,
+    successor: Option<Successor>,
+    /// If its file may say something else: the elapsed time from which it is written again.
+    store_from_us: Option<u64>,
 }
 
 impl Watch<'_> {
@@ -50,8 +56,13 @@ impl Watch<'_> {
         Watch {
             hub,
             settings,
-            successor: loaded.map_err(drop),
+            store_from_us: loaded.is_err().then_some(0),
+            successor: loaded.unwrap_or_default(),
         }
+    }
+
+    fn has_present_settings(&self) -> bool {
+        self.hub.mirror().source.as_ref() == Some(&self.settings)
     }
 
     async fn run(&mut self) -> Result<(), Refusal> {
@@ -62,7 +73,7 @@ impl Watch<'_> {
         let connector =
             connector.inspect_err(|it| note(hub.env.elapsed_us(), Finding::Doubt(it.clone())))?;
         let mut known_id = None;
-        while hub.mirror().source.as_ref() == Some(&settings) {
+        while self.has_present_settings() {
             let (asked_us, mirrored) = (hub.env.elapsed_us(), hub.mirrored());
             let answer = ask(&hub.env, &connector, &settings).await;
             let (next_lsn, history) =
@@ -110,25 +121,27 @@ impl Watch<'_> {
 
     /// A failure does not end the watch, because an answer of the source is better than the file.
     async fn remember(&mut self, found: Option<Successor>) {
-        if self.successor.as_ref() == Ok(&found) {
+        let now_us = self.hub.env.elapsed_us();
+        if self.successor == found && self.store_from_us.is_none_or(|it| now_us < it) {
             return;
         }
+        self.successor = found.clone();
         let (path, id) = (
             self.hub.successor_file.clone(),
             self.settings.cluster_id.clone(),
         );
-        let storing = move || successor::store(&path, &id, found.as_ref()).map(|()| found);
+        let storing = move || successor::store(&path, &id, found.as_ref());
         let stored = self.hub.env.blocking(storing).await;
-        if let (Err(error), Ok(_)) = (&stored, &self.successor) {
+        if let (Err(error), None) = (&stored, self.store_from_us) {
             tracing::warn!(%error, "the mirror cannot store the cluster that its source follows");
         }
-        self.successor = stored.map_err(drop);
+        self.store_from_us = stored.is_err().then_some(now_us + STORE_AGAIN_US);
     }
 
     /// A silent source with a successor is no reason for a promotion.
     fn explained(&self, refusal: Refusal) -> Refusal {
         match &self.successor {
-            Ok(Some(successor)) if refusal.code() == Code::Unavailable => {
+            Some(successor) if refusal.code() == Code::Unavailable => {
                 let (why, addresses) = (&refusal.get().why, successor.sequencers.join(","));
                 let why = format!("{why}, and was last a mirror of {addresses}");
                 unavailable(&self.settings, &why).advice(advice_to_follow(self.hub, successor))
