@@ -147,6 +147,9 @@ pub async fn delete(call: &Call, fs: &Fs, id: &PinId) -> Outcome {
         _ if id.kind() == NamedPinKind::Branch => {
             Some("Its changes that are not merged are lost, and cannot be undone".to_owned())
         }
+        _ if id.kind() == NamedPinKind::Stream => Some(
+            "The stream then ends, and changes that wait are not sent. All files stay".to_owned(),
+        ),
         (Some(lsn), _) => Some(format!("The state of lsn {lsn} is {WITHIN_RETENTION}")),
         (_, Some(lsn)) => Some(format!(
             "The changes after lsn {lsn} are {WITHIN_RETENTION}"

@@ -161,7 +161,7 @@ async fn all(call: &Call) -> Outcome<Vec<Replication>> {
         return Ok(vec![own]);
     }
     let mut all = Box::pin(mirror::followers(call)).await?;
-    all.extend(Box::pin(stream::all(call)).await?);
+    all.extend(Box::pin(stream::list::all(call)).await?);
     Ok(all)
 }
 

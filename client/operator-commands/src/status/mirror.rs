@@ -21,6 +21,14 @@ pub(crate) fn lag(report: &v1::MirrorReport) -> String {
     figures::span(Duration::from_millis(report.lag_us.div_ceil(1000)))
 }
 
+/// Returns the words before the number of missing records. A mirror that fails may not have heard of the last ones.
+pub(crate) fn bound_of_records(report: &v1::MirrorReport) -> &'static str {
+    match report.trouble.is_empty() {
+        true => "",
+        false => "at least ",
+    }
+}
+
 /// This is no problem, because a mirror may be smaller on purpose.
 pub(crate) fn lack_of_units(report: &v1::MirrorReport) -> Option<String> {
     let units = report.units_wanted;
@@ -49,7 +57,8 @@ pub(super) fn to_text(text: &mut String, status: &Status) {
         0 => String::new(),
         lsn => {
             let records = figures::count(report.lag_records(), "record", "records");
-            format!(", at lsn {lsn}, {records} and {} behind", lag(report))
+            let (bound, lag) = (bound_of_records(report), lag(report));
+            format!(", at lsn {lsn}, {bound}{records} and {lag} behind")
         }
     };
     let _ = writeln!(text, "mirror        {name} of {source}: {state}{has}");

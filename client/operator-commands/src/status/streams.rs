@@ -8,15 +8,18 @@ pub(crate) fn reports(status: &Status) -> impl Iterator<Item = &v1::StreamReport
     answers.flat_map(|answer| &answer.streams)
 }
 
-/// Returns what happens after the advice at the end of `trouble` was followed. It continues a sentence.
-pub(crate) fn afterwards(stream: &v1::StreamReport) -> String {
-    match (stream.has_ended, stream.runner) {
-        (true, _) => ", because the stream can never continue".to_owned(),
-        // This cluster is its target.
-        (false, 0) => String::new(),
-        (false, _) => format!(
-            "; unless you must delete the stream, it then continues by itself, or at once after: dfsctl repl resume {}",
+/// Says what happens after the advice in `trouble` was followed.
+pub(crate) fn outlook(stream: &v1::StreamReport) -> String {
+    let is_of_target = stream.runner == 0;
+    if stream.has_ended {
+        "The stream can never continue".to_owned()
+    } else if is_of_target {
+        "This cluster is only its target".to_owned()
+    } else {
+        format!(
+            "Unless you must delete the stream, it then continues by itself. To continue at once, or with other \
+             credentials: dfsctl repl resume {}",
             stream.name
-        ),
+        )
     }
 }

@@ -237,6 +237,8 @@ fn the_primary_runs_a_stream_unless_it_is_paused() {
         let problems = system.json_with_any_code("status")["problems"].to_string();
         problems.contains("stream/demo fails").then_some(())
     });
+    let trouble = system.json("repl get demo")["trouble"].to_string();
+    assert!(trouble.contains("/demo/i in the target"), "{trouble}");
     ok(&other, "safemode leave");
     ok(&system, "repl resume demo");
     arrives(&system, "other:/demo/i", "later");
@@ -244,7 +246,10 @@ fn the_primary_runs_a_stream_unless_it_is_paused() {
     ok(&system, "repl pause demo");
     ok(&system, "mv /demo /moved");
     let said = system.refused(11, "repl resume demo".split(' '));
-    assert!(said.contains("moved or removed in the source"), "{said}");
+    assert!(
+        said.contains("/demo was moved or removed in the source"),
+        "{said}"
+    );
     has_state(&other, "failing");
     let problems = system.json_with_any_code("status")["problems"].to_string();
     for said in [said, problems] {
@@ -315,6 +320,36 @@ fn a_stream_between_secured_clusters_needs_administrators_and_keeps_permissions(
     other.write("admin", "wrong");
     let said = system.refused(5, "repl resume demo".split(' '));
     assert!(said.contains("with --peer-ca"), "{said}");
+    let said = system.run("repl delete demo -y".split(' ')).stderr;
+    assert!(
+        said.contains(&format!("boss:/demo --two-way {admin}")),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_stream_with_a_dropped_pin_is_one_problem_and_can_be_created_again() {
+    let (system, _other) = two_systems();
+    system.ok(["mkdir", "/me@@my place"]);
+    let create = "repl create stream demo --two-way --budget 100KiB".split(' ');
+    system.ok(create.chain(["/me@@my place", "other:/demo"]));
+    ok(&system, "repl pause demo");
+    for letter in ["a", "b"] {
+        put(&system, "/me@@my place/f", &letter.repeat(200_000));
+    }
+    ok(&system, "gc run --keep 0s -y");
+    has_state(&system, "dropped");
+    system.refused(12, "repl resume demo".split(' '));
+    let problems = system.json_with_any_code("status")["problems"].to_string();
+    assert_eq!(
+        problems.matches("repl delete demo").count(),
+        1,
+        "{problems}"
+    );
+
+    let said = system.run("repl delete demo -y".split(' ')).stderr;
+    let again = "repl create stream demo '/me@@my place' other:/demo --two-way --budget 102400";
+    assert!(said.ends_with(&format!(" dfsctl {again}\n")), "{said}");
 }
 
 #[test]

@@ -1,23 +1,19 @@
-//! Makes, runs, shows and deletes streams, which replicate a directory between two clusters.
+//! Makes, runs and deletes streams, which replicate a directory between two clusters.
+mod again;
 mod lag;
+pub(super) mod list;
 pub(super) mod running;
 
-use super::Replication;
 use super::peer_files::PeerFiles;
 use crate::commands::pin::Policy;
-use crate::status::streams;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_cli::output::Item;
 use dfs_cli::remote::Cluster;
 use dfs_cli::{Exit, ask, figures, parse_bytes, pins, quote};
 use dfs_fs::{Code, Fs, Refusal, Stream, StreamEnd, StreamOptions, StreamProgress};
-use dfs_wire::v1::{self, NamedPinKind, PinId, PinPolicy};
-use lag::Lag;
-use prost::Message;
+use dfs_wire::v1::{self, PinId, PinPolicy};
 use serde_json::json;
 use std::ffi::{OsStr, OsString};
-use std::time::Duration;
 
 #[derive(clap::Args, Debug)]
 pub struct CreateArgs {
@@ -232,6 +228,12 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
         profile.unwrap_or(&own.peer_profile),
     ))
     .await;
+    if !own.is_target && !call.options.dry_run {
+        let command = again::command(&pin, &own, profile.unwrap_or(&own.peer_profile));
+        call.messages.note(&format!(
+            "note: this creates it again, with the same paths and settings: {command}"
+        ));
+    }
     deleted.map_err(|failure| Failure {
         what: format!("cannot delete the other end of {id}"),
         why: format!("{}: {}", failure.what, failure.why),
@@ -252,93 +254,4 @@ async fn delete_peer(call: &Call, own: &v1::StreamSettings, profile: &str) -> Ou
         }
     }
     Ok(())
-}
-
-pub(super) async fn all(call: &Call) -> Outcome<Vec<Replication>> {
-    let fs = pins::client(call).await?;
-    let seen = match Box::pin(fs.pins(NamedPinKind::Stream)).await {
-        // An older build has no pins.
-        Err(refusal) if refusal.code() == Code::Mismatch => return Ok(Vec::new()),
-        seen => seen?,
-    };
-    if seen.value.is_empty() {
-        return Ok(Vec::new());
-    }
-    let status = Box::pin(fs.status()).await?;
-    let running: Vec<&v1::StreamReport> = streams::reports(&status).collect();
-    let mut all = Vec::new();
-    for report in &seen.value {
-        let pin = report.pin.clone().unwrap_or_default();
-        let lag = Box::pin(lag::at(&fs, &pin, seen.lsn, call.env.wall_us())).await;
-        let lag = lag.unwrap_or(Lag {
-            records: report.lag_records,
-            us: report.lag_us,
-            is_copying: false,
-        });
-        all.push(shown(report, lag, &running, seen.lsn));
-    }
-    Ok(all)
-}
-
-/// A cluster knows only the lag of its own changes. Users who may only observe see no settings.
-fn shown(report: &v1::PinReport, lag: Lag, running: &[&v1::StreamReport], lsn: u64) -> Replication {
-    let pin = report.pin.clone().unwrap_or_default();
-    let settings = Stream::settings_of(&pin).ok();
-    let direction = settings
-        .as_ref()
-        .map(|it| match (it.is_two_way, it.is_target) {
-            (true, _) => "both",
-            (false, false) => "out",
-            (false, true) => "in",
-        });
-    let running = running.iter().find(|it| it.name == pin.name);
-    let position = v1::StreamPosition::decode(&pin.position[..]).unwrap_or_default();
-    let trouble = running
-        .map(|it| it.trouble.clone())
-        .filter(|it| !it.is_empty());
-    let is_paused = settings
-        .as_ref()
-        .is_some_and(|it| !it.is_target && it.runner == 0);
-    let only_receives = settings
-        .as_ref()
-        .is_some_and(|it| it.is_target && !it.is_two_way);
-    let state = match pin.state() == v1::PinState::Active && !pin.blocks_writers {
-        true if trouble.is_some() => "failing",
-        true if is_paused => "paused",
-        true if lag.is_copying => "copying",
-        _ => pin.state_word(),
-    };
-    let peer = settings.map(|it| format!("{}:{}", it.peer_profile, it.peer_path));
-    let mut json = pins::figures_json(report);
-    json["state"] = state.into();
-    json["lag_records"] = lag.records.into();
-    json["lag_us"] = lag.us.into();
-    json["trouble"] = trouble.clone().into();
-    json["direction"] = direction.into();
-    json["peer"] = peer.clone().into();
-    json["conflicts"] = position.conflicts.into();
-    dfs_cli::json::put_bytes(&mut json, "path", &[b"/", &pin.path[..]].concat());
-    let sends = !only_receives && pin.cursor().is_some();
-    let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
-    let cells = vec![
-        pin.name.clone(),
-        "stream".to_owned(),
-        or_dash(peer.map(|it| quote::one_line(&it))),
-        state.to_owned(),
-        or_dash(sends.then(|| figures::thousands(lag.records))),
-        or_dash(sends.then(|| figures::span(Duration::from_micros(lag.us)))),
-    ];
-    let mut details = vec![
-        ("PATH", pins::path(&pin)),
-        ("DIRECTION", or_dash(direction.map(str::to_owned))),
-        ("CONFLICTS", figures::thousands(position.conflicts)),
-    ];
-    details.extend(pins::loss(&pin).map(|loss| ("LOST", loss)));
-    details.extend(trouble.map(|it| ("TROUBLE", quote::one_line(&it))));
-    let name = pin.name.into_bytes();
-    Replication {
-        item: Item { json, name, cells },
-        details,
-        lsn,
-    }
 }

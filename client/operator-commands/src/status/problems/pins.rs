@@ -34,7 +34,7 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
 
 fn failing(stream: &v1::StreamReport) -> Option<Problem> {
     let (name, trouble) = (&stream.name, quote::one_line(&stream.trouble));
-    let act = format!("follow this advice{}", streams::afterwards(stream));
+    let act = format!("follow this advice. {}", streams::outlook(stream));
     (!stream.trouble.is_empty())
         .then(|| Problem::of(format!("stream/{name} fails: {trouble}")).act(act))
 }
@@ -91,17 +91,7 @@ fn problem(report: &v1::PinReport) -> Option<Problem> {
             pin.state_word(),
             pins::loss(pin)?
         );
-        let act = match pin.kind() {
-            v1::NamedPinKind::Stream => format!(
-                "the stream can never continue. {}",
-                Stream::advice_at_end(&pin.name)
-            ),
-            _ => format!(
-                "{}; if it is no longer needed: dfsctl pin delete {id}",
-                begin_again(pin)
-            ),
-        };
-        return Some(Problem::of(what).act(act));
+        return Some(Problem::of(what).act(begin_again(pin)));
     }
     if report.is_near_budget() {
         let then = match pin.policy() {
@@ -138,7 +128,11 @@ fn begin_again(pin: &v1::NamedPin) -> String {
         "let its program begin again from the present tree",
     );
     let is_dropped_schedule = pin.state() == PinState::Dropped && !pin.target.is_empty();
-    match pin.kind() {
+    let first = match pin.kind() {
+        v1::NamedPinKind::Stream => {
+            let advice = Stream::advice_at_end(name);
+            return format!("the stream can never continue. {advice}");
+        }
         v1::NamedPinKind::Archive if is_dropped_schedule => {
             format!(
                 "schedule backups to a new archive: dfsctl backup schedule NEW_TARGET --name {name}"
@@ -148,7 +142,9 @@ fn begin_again(pin: &v1::NamedPin) -> String {
             format!("{again}: dfsctl feed consumer seek {name} --from-snapshot")
         }
         _ => again.to_owned(),
-    }
+    };
+    let id = pin.id();
+    format!("{first}; if it is no longer needed: dfsctl pin delete {id}")
 }
 
 #[cfg(test)]
@@ -180,7 +176,7 @@ mod tests {
             target: "/old".into(),
             ..v1::NamedPin::default()
         };
-        assert!(begin_again(&pin).ends_with("dfsctl backup schedule NEW_TARGET --name main"));
+        assert!(begin_again(&pin).contains("dfsctl backup schedule NEW_TARGET --name main;"));
     }
 
     #[test]

@@ -51,6 +51,7 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     }
     let question = "demote this cluster? Files cannot be changed until its mirror is promoted";
     ask::confirm(question, call.options.yes)?;
+    // Readers may have been added while the question was open.
     let pins = own.fs.pins(NamedPinKind::Unspecified).await?.value;
     let last_lsn = Box::pin(own.fs.set_safe_mode(true)).await?.lsn;
     let ending = async {

@@ -123,7 +123,7 @@ pub(super) async fn start(
     };
     let what = format!("stream/{name} exists, but the primary of its source cannot run it");
     let why = quote::one_line(&failing.trouble);
-    let advice = format!("Follow that advice{}", streams::afterwards(&failing));
+    let advice = format!("Follow that advice. {}", streams::outlook(&failing));
     Err(Failure::new(Exit::of(failing.code()), what, why, advice))
 }
 

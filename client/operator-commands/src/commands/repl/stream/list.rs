@@ -1,0 +1,106 @@
+//! Makes the rows of streams for `dfsctl repl list` and `dfsctl repl get`.
+use super::super::Replication;
+use super::lag::{self, Lag};
+use crate::status::{mirror, streams};
+use dfs_cli::call::Call;
+use dfs_cli::failure::Outcome;
+use dfs_cli::output::Item;
+use dfs_cli::{figures, pins, quote};
+use dfs_fs::{Code, Status, Stream};
+use dfs_wire::v1::{self, NamedPinKind};
+use prost::Message;
+use std::time::Duration;
+
+pub(crate) async fn all(call: &Call) -> Outcome<Vec<Replication>> {
+    let fs = pins::client(call).await?;
+    let seen = match Box::pin(fs.pins(NamedPinKind::Stream)).await {
+        // An older build has no pins.
+        Err(refusal) if refusal.code() == Code::Mismatch => return Ok(Vec::new()),
+        seen => seen?,
+    };
+    if seen.value.is_empty() {
+        return Ok(Vec::new());
+    }
+    let status = Box::pin(fs.status()).await?;
+    let mut all = Vec::new();
+    for report in &seen.value {
+        let pin = report.pin.clone().unwrap_or_default();
+        let lag = Box::pin(lag::at(&fs, &pin, seen.lsn, call.env.wall_us())).await;
+        let lag = lag.unwrap_or(Lag {
+            records: report.lag_records,
+            us: report.lag_us,
+            is_copying: false,
+        });
+        all.push(shown(report, lag, &status, seen.lsn));
+    }
+    Ok(all)
+}
+
+/// A cluster knows only the lag of its own changes. Users who may only observe see no settings.
+fn shown(report: &v1::PinReport, lag: Lag, status: &Status, lsn: u64) -> Replication {
+    let pin = report.pin.clone().unwrap_or_default();
+    let settings = Stream::settings_of(&pin).ok();
+    let direction = settings
+        .as_ref()
+        .map(|it| match (it.is_two_way, it.is_target) {
+            (true, _) => "both",
+            (false, false) => "out",
+            (false, true) => "in",
+        });
+    let running = streams::reports(status).find(|it| it.name == pin.name);
+    let position = v1::StreamPosition::decode(&pin.position[..]).unwrap_or_default();
+    let trouble = running
+        .map(|it| it.trouble.clone())
+        .filter(|it| !it.is_empty());
+    let is_paused = settings
+        .as_ref()
+        .is_some_and(|it| !it.is_target && it.runner == 0);
+    // A mirror has the pins of its source, but runs no stream.
+    let should_run = settings.as_ref().is_some_and(|it| it.runner != 0);
+    let is_starting = running.map_or(should_run && mirror::report(status).is_none(), |it| {
+        !it.is_open
+    });
+    let only_receives = settings
+        .as_ref()
+        .is_some_and(|it| it.is_target && !it.is_two_way);
+    let state = match pin.state() == v1::PinState::Active && !pin.blocks_writers {
+        true if trouble.is_some() => "failing",
+        true if is_paused => "paused",
+        true if lag.is_copying => "copying",
+        true if is_starting => "starting",
+        _ => pin.state_word(),
+    };
+    let peer = settings.map(|it| format!("{}:{}", it.peer_profile, it.peer_path));
+    let mut json = pins::figures_json(report);
+    json["state"] = state.into();
+    json["lag_records"] = lag.records.into();
+    json["lag_us"] = lag.us.into();
+    json["trouble"] = trouble.clone().into();
+    json["direction"] = direction.into();
+    json["peer"] = peer.clone().into();
+    json["conflicts"] = position.conflicts.into();
+    dfs_cli::json::put_bytes(&mut json, "path", &[b"/", &pin.path[..]].concat());
+    let sends = !only_receives && pin.cursor().is_some();
+    let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
+    let cells = vec![
+        pin.name.clone(),
+        "stream".to_owned(),
+        or_dash(peer.map(|it| quote::one_line(&it))),
+        state.to_owned(),
+        or_dash(sends.then(|| figures::thousands(lag.records))),
+        or_dash(sends.then(|| figures::span(Duration::from_micros(lag.us)))),
+    ];
+    let mut details = vec![
+        ("PATH", pins::path(&pin)),
+        ("DIRECTION", or_dash(direction.map(str::to_owned))),
+        ("CONFLICTS", figures::thousands(position.conflicts)),
+    ];
+    details.extend(pins::loss(&pin).map(|loss| ("LOST", loss)));
+    details.extend(trouble.map(|it| ("TROUBLE", quote::one_line(&it))));
+    let name = pin.name.into_bytes();
+    Replication {
+        item: Item { json, name, cells },
+        details,
+        lsn,
+    }
+}
