@@ -12,6 +12,7 @@ pub mod citations;
 pub mod dependencies;
 pub mod documents;
 pub mod first_lines;
+pub mod image;
 pub mod leftovers;
 pub mod lengths;
 mod manifests;
@@ -61,6 +62,7 @@ pub fn check(tree: &Tree) -> Vec<Fault> {
     faults.extend(dependencies::check(tree, &parsed, &compiled));
     faults.extend(documents::check(tree));
     faults.extend(first_lines::check(tree));
+    faults.extend(image::check(tree));
     faults.extend(leftovers::check(tree, &parsed));
     faults.extend(lengths::check(&parsed));
     faults.extend(modules::check(&parsed, &compiled));
