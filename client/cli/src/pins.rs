@@ -148,7 +148,9 @@ pub async fn delete(call: &Call, fs: &Fs, id: &PinId) -> Outcome {
             Some("Its changes that are not merged are lost, and cannot be undone".to_owned())
         }
         _ if id.kind() == NamedPinKind::Stream => Some(
-            "The stream then ends, and changes that wait are not sent. All files stay".to_owned(),
+            "The stream can then never continue. All files stay, and so does its end in the other cluster; \
+             dfsctl repl delete deletes both ends"
+                .to_owned(),
         ),
         (Some(lsn), _) => Some(format!("The state of lsn {lsn} is {WITHIN_RETENTION}")),
         (_, Some(lsn)) => Some(format!(

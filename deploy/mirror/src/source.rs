@@ -114,7 +114,7 @@ pub(crate) async fn ask(
         Ok(Ok(answers)) => Ok(answers),
         Ok(Err(refusal)) if !refusal.is_retryable() => Err(refusal),
         _ => {
-            let advice = "Check the link to it. Only if it is lost: dfsctl repl promote";
+            let advice = "Check the link to it. Only if it is lost: dfsctl repl promote NAME";
             Err(unavailable(settings, "it does not answer").advice(advice))
         }
     }

@@ -112,7 +112,7 @@ impl Watch<'_> {
     /// Returns the finding and the trouble for a source that has become a mirror. Without a successor, it mirrors this cluster.
     fn judge_mirror(&self, successor: Option<&Successor>) -> (Finding, Refusal) {
         let Some(successor) = successor else {
-            let advice = "Promote one of the two clusters: dfsctl repl promote";
+            let advice = "Promote one of the two clusters: dfsctl repl promote NAME";
             return (Finding::Demoted, mirror_too(&self.settings).advice(advice));
         };
         let trouble = replaced(self.hub, &self.settings, successor);

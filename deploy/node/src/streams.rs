@@ -181,7 +181,11 @@ impl Runner {
             config.clone(),
         ))
         .await?;
-        let peer = Box::pin(Fs::connect(env.clone(), to_peer, config)).await?;
+        let peer = Box::pin(Fs::connect(env.clone(), to_peer, config)).await;
+        let peer = peer.map_err(|refusal| {
+            let addresses = self.peer.sequencers.join(",");
+            refusal.naming(format!("cannot use the target at {addresses}"))
+        })?;
         Box::pin(Stream::open(&own, &self.name, &peer, &self.options)).await
     }
 

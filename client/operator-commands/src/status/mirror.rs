@@ -21,11 +21,13 @@ pub(crate) fn lag(report: &v1::MirrorReport) -> String {
     figures::span(Duration::from_millis(report.lag_us.div_ceil(1000)))
 }
 
-/// Returns the words before the number of missing records. A mirror that fails may not have heard of the last ones.
-pub(crate) fn bound_of_records(report: &v1::MirrorReport) -> &'static str {
-    match report.trouble.is_empty() {
-        true => "",
-        false => "at least ",
+/// Returns the number of records that it lacks. A mirror that fails may not have heard of the last ones.
+pub(crate) fn lag_records(report: &v1::MirrorReport) -> Option<String> {
+    let known = figures::thousands(report.lag_records());
+    match (report.trouble.is_empty(), report.lag_records()) {
+        (true, _) => Some(known),
+        (false, 0) => None,
+        (false, _) => Some(format!("at least {known}")),
     }
 }
 
@@ -56,9 +58,13 @@ pub(super) fn to_text(text: &mut String, status: &Status) {
     let has = match report.lsn {
         0 => String::new(),
         lsn => {
-            let records = figures::count(report.lag_records(), "record", "records");
-            let (bound, lag) = (bound_of_records(report), lag(report));
-            format!(", at lsn {lsn}, {bound}{records} and {lag} behind")
+            let noun = match report.lag_records() {
+                1 => "record",
+                _ => "records",
+            };
+            let records = lag_records(report).map(|number| format!("{number} {noun} and "));
+            let records = records.unwrap_or_default();
+            format!(", at lsn {lsn}, {records}{} behind", lag(report))
         }
     };
     let _ = writeln!(text, "mirror        {name} of {source}: {state}{has}");
@@ -76,4 +82,24 @@ pub(crate) fn to_json(report: &v1::MirrorReport) -> Value {
         "bytes_per_s": report.bytes_per_s, "lost_extents": report.lost_extents, "units_wanted": report.units_wanted,
         "trouble": (!report.trouble.is_empty()).then_some(&report.trouble),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{lag_records, v1};
+
+    #[test]
+    fn a_failing_mirror_does_not_claim_to_lack_nothing() {
+        let shown = |source_lsn, trouble: &str| {
+            lag_records(&v1::MirrorReport {
+                lsn: 7,
+                source_lsn,
+                trouble: trouble.to_owned(),
+                ..v1::MirrorReport::default()
+            })
+        };
+        assert_eq!(shown(7, "").as_deref(), Some("0"));
+        assert_eq!(shown(7, "no answer"), None);
+        assert_eq!(shown(9, "no answer").as_deref(), Some("at least 2"));
+    }
 }

@@ -3,8 +3,9 @@ use crate::backups::damage;
 use crate::consumers::rows;
 use crate::mirrors::{require_security, signed_in_as};
 use crate::system::{System, lsn, until};
+use serde_json::json;
 use std::os::unix::fs::FileExt;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
 /// Two systems. The first one has the profiles `dev` for itself, and `other` for the second one.
 fn two_systems() -> (System, System) {
@@ -347,9 +348,24 @@ fn a_stream_with_a_dropped_pin_is_one_problem_and_can_be_created_again() {
         "{problems}"
     );
 
+    ok(&system, "repl pause demo");
     let said = system.run("repl delete demo -y".split(' ')).stderr;
-    let again = "repl create stream demo '/me@@my place' other:/demo --two-way --budget 102400";
-    assert!(said.ends_with(&format!(" dfsctl {again}\n")), "{said}");
+    let (_, again) = said.trim().rsplit_once(": dfsctl ").expect(&said);
+    // It works from any profile.
+    ok(&system, "profile use other");
+    let mut shell = Command::new("sh");
+    system.settle(&mut shell);
+    shell.args([
+        "-c",
+        &format!("\"$0\" {again}"),
+        env!("CARGO_BIN_EXE_dfsctl"),
+    ]);
+    assert!(shell.output().expect("it runs").status.success(), "{again}");
+    let shown = system.json("--profile dev repl get demo");
+    let expected = json!({ "path": "/me@my place", "direction": "both", "state": "paused", "budget_bytes": 102_400 });
+    for (field, value) in expected.as_object().expect("it is") {
+        assert_eq!(&shown[field], value, "{shown}");
+    }
 }
 
 #[test]

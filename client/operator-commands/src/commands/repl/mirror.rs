@@ -554,7 +554,7 @@ fn of_mirror(report: &v1::MirrorReport) -> Replication {
         "mirror".to_owned(),
         format!("from {}", report.source.join(",")),
         report.state_word().to_owned(),
-        shown::bound_of_records(report).to_owned() + &figures::thousands(report.lag_records()),
+        shown::lag_records(report).unwrap_or_else(|| "unknown".to_owned()),
         or_none(has_state, shown::lag(report)),
     ];
     let (json, name) = (shown::to_json(report), report.name.clone().into_bytes());

@@ -6,6 +6,7 @@ pub(super) mod running;
 
 use super::peer_files::PeerFiles;
 use crate::commands::pin::Policy;
+use dfs_cli::address::escape;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::remote::Cluster;
@@ -101,6 +102,12 @@ async fn number_of(cluster: &Cluster) -> Outcome<u64> {
 async fn settings(fs: &Fs, name: &str) -> Result<v1::StreamSettings, Refusal> {
     let report = Box::pin(fs.pin(&PinId::of_stream(name))).await?;
     Stream::settings_of(&report.value.pin.unwrap_or_default())
+}
+
+/// Returns the directory of the other end as a user types it.
+fn peer_address(settings: &v1::StreamSettings) -> Vec<u8> {
+    let path = escape(settings.peer_path.trim_start_matches('/').as_bytes());
+    [settings.peer_profile.as_bytes(), b":", &path].concat()
 }
 
 async fn peer(call: &Call, profile: &str) -> Outcome<Fs> {
@@ -210,7 +217,7 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
     let lsn = Box::pin(fs.remove_pin(&id)).await?.lsn;
     pins::changed(call, "StreamDeleted", "deleted", &id, json!({}), lsn)?;
     let advice = format!("Run this in the other cluster: dfsctl pin delete {id}");
-    let Some(own) = own else {
+    let Some(mut own) = own else {
         call.messages
             .note(&format!("the other end may be left. {advice}"));
         return Ok(());
@@ -222,18 +229,13 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
         ));
         return Ok(());
     }
-    let deleted = Box::pin(delete_peer(
-        call,
-        &own,
-        profile.unwrap_or(&own.peer_profile),
-    ))
-    .await;
-    if !own.is_target && !call.options.dry_run {
-        let command = again::command(&pin, &own, profile.unwrap_or(&own.peer_profile));
-        call.messages.note(&format!(
-            "note: this creates it again, with the same paths and settings: {command}"
-        ));
+    if let Some(profile) = profile {
+        own.peer_profile = profile.to_owned();
     }
+    if !own.is_target {
+        again::note(call, &pin, &own)?;
+    }
+    let deleted = Box::pin(delete_peer(call, &own)).await;
     deleted.map_err(|failure| Failure {
         what: format!("cannot delete the other end of {id}"),
         why: format!("{}: {}", failure.what, failure.why),
@@ -242,7 +244,8 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
     })
 }
 
-async fn delete_peer(call: &Call, own: &v1::StreamSettings, profile: &str) -> Outcome {
+async fn delete_peer(call: &Call, own: &v1::StreamSettings) -> Outcome {
+    let profile = &own.peer_profile;
     let peer = peer(call, profile).await?;
     let is_missing = format!("the cluster of the profile `{profile}` does not have the other end");
     match settings(&peer, &own.peer_name).await {

@@ -1,30 +1,41 @@
-//! Writes the command that creates a deleted stream again, because its settings are lost with its pin.
+//! Prints the command that creates a deleted stream again, because its settings are lost with its pin.
+use super::peer_address;
 use dfs_cli::address::escape;
+use dfs_cli::call::Call;
+use dfs_cli::failure::Outcome;
 use dfs_cli::quote::for_shell;
 use dfs_wire::v1::{self, PinPolicy};
 
-/// `pin` and `settings` are those of the source, and `profile` is that of the target.
-pub(super) fn command(pin: &v1::NamedPin, settings: &v1::StreamSettings, profile: &str) -> String {
+/// `pin` and `settings` are those of the source, which is the cluster in use.
+pub(super) fn note(call: &Call, pin: &v1::NamedPin, settings: &v1::StreamSettings) -> Outcome {
+    // Another cluster may be in use later. Its files would then overwrite those of the target.
+    let (profile, _) = call.connections.own_profile()?;
+    let profile = profile.as_deref().unwrap_or("SOURCE");
     let source = for_shell(&escape(&pin.path));
-    let there = escape(settings.peer_path.trim_start_matches('/').as_bytes());
-    let target = for_shell(&[profile.as_bytes(), b":", &there].concat());
-    let mut words = vec![
-        format!("dfsctl repl create stream {}", pin.name),
-        source,
-        target,
-    ];
+    let target = for_shell(&peer_address(settings));
+    let (name, flags) = (&pin.name, flags(pin, settings));
+    call.messages.note(&format!(
+        "note: this creates it again, with the paths and limits of this end: \
+         dfsctl --profile {profile} repl create stream {name} {source} {target}{flags}"
+    ));
+    Ok(())
+}
+
+/// Each flag follows a space.
+fn flags(pin: &v1::NamedPin, settings: &v1::StreamSettings) -> String {
+    let mut flags = String::new();
     if settings.is_two_way {
-        words.push("--two-way".to_owned());
+        flags += " --two-way";
     }
     if pin.budget_bytes > 0 {
-        words.push(format!("--budget {}", pin.budget_bytes));
+        flags += &format!(" --budget {}", pin.budget_bytes);
     }
     if pin.policy() != PinPolicy::Drop {
-        words.push(format!("--policy {}", pin.policy().word()));
+        flags += &format!(" --policy {}", pin.policy().word());
     }
-    // The primary has never run a stream without a way to its target.
-    let Some(peer) = &settings.peer else {
-        return words.join(" ") + " --paused";
+    // A paused stream gets its credentials when it is resumed.
+    let Some(peer) = settings.peer.as_ref().filter(|_| settings.runner != 0) else {
+        return flags + " --paused";
     };
     let credentials = [
         ("--peer-ca", &peer.ca_file),
@@ -33,7 +44,7 @@ pub(super) fn command(pin: &v1::NamedPin, settings: &v1::StreamSettings, profile
         ("--peer-certificate", &peer.certificate_file),
     ];
     for (flag, value) in credentials.into_iter().filter(|it| !it.1.is_empty()) {
-        words.push(format!("{flag} {}", for_shell(value.as_bytes())));
+        flags += &format!(" {flag} {}", for_shell(value.as_bytes()));
     }
-    words.join(" ")
+    flags
 }

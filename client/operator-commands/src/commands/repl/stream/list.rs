@@ -1,6 +1,7 @@
 //! Makes the rows of streams for `dfsctl repl list` and `dfsctl repl get`.
 use super::super::Replication;
 use super::lag::{self, Lag};
+use super::peer_address;
 use crate::status::{mirror, streams};
 use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;
@@ -70,6 +71,7 @@ fn shown(report: &v1::PinReport, lag: Lag, status: &Status, lsn: u64) -> Replica
         true if is_starting => "starting",
         _ => pin.state_word(),
     };
+    let typed_peer = settings.as_ref().map(|it| quote::shown(&peer_address(it)));
     let peer = settings.map(|it| format!("{}:{}", it.peer_profile, it.peer_path));
     let mut json = pins::figures_json(report);
     json["state"] = state.into();
@@ -77,7 +79,7 @@ fn shown(report: &v1::PinReport, lag: Lag, status: &Status, lsn: u64) -> Replica
     json["lag_us"] = lag.us.into();
     json["trouble"] = trouble.clone().into();
     json["direction"] = direction.into();
-    json["peer"] = peer.clone().into();
+    json["peer"] = peer.into();
     json["conflicts"] = position.conflicts.into();
     dfs_cli::json::put_bytes(&mut json, "path", &[b"/", &pin.path[..]].concat());
     let sends = !only_receives && pin.cursor().is_some();
@@ -85,7 +87,7 @@ fn shown(report: &v1::PinReport, lag: Lag, status: &Status, lsn: u64) -> Replica
     let cells = vec![
         pin.name.clone(),
         "stream".to_owned(),
-        or_dash(peer.map(|it| quote::one_line(&it))),
+        or_dash(typed_peer),
         state.to_owned(),
         or_dash(sends.then(|| figures::thousands(lag.records))),
         or_dash(sends.then(|| figures::span(Duration::from_micros(lag.us)))),
