@@ -11,7 +11,7 @@ use crate::source::{End, ask, connect, mirror_too, unavailable};
 use crate::successor::{self, Successor};
 
 /// The pause after the file of the successor could not be written.
-const STORE_AGAIN_US: u64 = 5_000_000;
+const STORE_AGAIN_US: u64 = 1_000_000;
 
 /// Measures the lag until the role ends.
 pub(crate) async fn run(hub: Arc<Hub>) {
@@ -22,6 +22,11 @@ pub(crate) async fn run(hub: Arc<Hub>) {
                 if let Err(refusal) = Box::pin(watch.run()).await {
                     hub.note(Job::Source, Some(&watch.explained(refusal)));
                     hub.env.sleep(RETRY_EVERY).await;
+                    // A source that has stopped cannot repeat what the file should say.
+                    match watch.file {
+                        FileState::Unreadable => break,
+                        _ => watch.remember(watch.successor.clone()).await,
+                    }
                 }
             }
         }
@@ -33,8 +38,19 @@ struct Watch<'a> {
     hub: &'a Hub,
     settings: v1::PeerCluster,
     successor: Option<Successor>,
-    /// If its file may say something else: the elapsed time from which it is written again.
-    store_from_us: Option<u64>,
+    file: FileState,
+}
+
+/// The state of the file that keeps the successor.
+#[derive(Clone, Copy)]
+enum FileState {
+    Current,
+    /// Only an answer of the source may replace it.
+    Unreadable,
+    /// It could not be written. The next attempt is at this elapsed time.
+    Outdated {
+        retry_us: u64,
+    },
 }
 
 impl Watch<'_> {
@@ -56,7 +72,10 @@ impl Watch<'_> {
         Watch {
             hub,
             settings,
-            store_from_us: loaded.is_err().then_some(0),
+            file: match loaded {
+                Ok(_) => FileState::Current,
+                Err(_) => FileState::Unreadable,
+            },
             successor: loaded.unwrap_or_default(),
         }
     }
@@ -122,7 +141,12 @@ impl Watch<'_> {
     /// A failure does not end the watch, because an answer of the source is better than the file.
     async fn remember(&mut self, found: Option<Successor>) {
         let now_us = self.hub.env.elapsed_us();
-        if self.successor == found && self.store_from_us.is_none_or(|it| now_us < it) {
+        let is_due = match self.file {
+            FileState::Current => false,
+            FileState::Unreadable => true,
+            FileState::Outdated { retry_us } => now_us >= retry_us,
+        };
+        if self.successor == found && !is_due {
             return;
         }
         self.successor = found.clone();
@@ -132,10 +156,11 @@ impl Watch<'_> {
         );
         let storing = move || successor::store(&path, &id, found.as_ref());
         let stored = self.hub.env.blocking(storing).await;
-        if let (Err(error), None) = (&stored, self.store_from_us) {
+        if let (Err(error), FileState::Current | FileState::Unreadable) = (&stored, self.file) {
             tracing::warn!(%error, "the mirror cannot store the cluster that its source follows");
         }
-        self.store_from_us = stored.is_err().then_some(now_us + STORE_AGAIN_US);
+        let retry_us = now_us + STORE_AGAIN_US;
+        self.file = stored.map_or(FileState::Outdated { retry_us }, |()| FileState::Current);
     }
 
     /// A silent source with a successor is no reason for a promotion.

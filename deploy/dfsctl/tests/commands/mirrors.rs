@@ -278,6 +278,13 @@ fn no_exchange_of_roles_leaves_two_clusters_that_accept_changes() {
 
     let follow = format!("repl create mirror north --peer {at_west} --bandwidth");
     let (advice, exact) = (format!("{follow} keep"), format!("{follow} 20MiB"));
+    // It cannot write the file of the successor until its source has stopped.
+    let obstacle = north.path("dev/mirror-successor.dfs-draft");
+    let file = north.path("dev/mirror-successor");
+    until("has the last successor gone", || {
+        (!file.exists()).then_some(())
+    });
+    std::fs::create_dir(&obstacle).expect("made");
     let said = east.run(demote.split(' ')).stderr;
     assert!(said.contains(&advice), "{said}");
     ok(&west, "repl promote west -y");
@@ -286,6 +293,9 @@ fn no_exchange_of_roles_leaves_two_clusters_that_accept_changes() {
     mirror(&north, |it| {
         it["trouble"].to_string().contains("does not answer")
     });
+    assert!(!file.exists());
+    std::fs::remove_dir(obstacle).expect("removed");
+    until("is the successor stored", || file.exists().then_some(()));
     for restart in [&[][..], &["dev down", "dev up"]] {
         for line in restart {
             ok(&north, line);
