@@ -167,7 +167,7 @@ pub struct Stream {
     run_length: usize,
     /// FS-F16: a refusal has stopped it, and no change was sent since.
     is_stopped: bool,
-    /// A limit has refused a step of a run, and no change was sent since.
+    /// A limit has refused a step of a run, so the next change goes alone and asks for the limits first.
     has_met_limit: bool,
     options: StreamOptions,
 }
@@ -412,7 +412,7 @@ impl Stream {
         Box::pin(self.forget_rows()).await?;
         progress.is_idle = self.ends.iter().all(|end| end.backlog.first().is_none());
         if progress.is_idle {
-            self.end_stop();
+            self.forget_refusals();
         }
         for side in Side::BOTH {
             let end = self.end(side);
@@ -471,7 +471,7 @@ impl Stream {
                     if completes {
                         // Changes without a record may be repeated before the refused one.
                         if lsn > 0 {
-                            self.end_stop();
+                            self.forget_refusals();
                         }
                         return Ok(());
                     }

@@ -9,10 +9,10 @@ impl Stream {
     /// Returns the advice for a stream that can never continue.
     pub fn advice_at_end(name: &str) -> String {
         format!(
-            "First compare both directories with dfsctl diff; dfsctl repl get {name} shows where they were. Copy newer files of \
-             the target to the source, because a new stream overwrites those that differ. It also forgets removals that were \
-             waiting. Then delete this one, which leaves all files, and create it again, with the new path of a directory that \
-             was moved: dfsctl repl delete {name}"
+            "First compare both directories with dfsctl diff; dfsctl repl get {name} shows where they were. Save files of the \
+             target that you need under another name, because a new stream overwrites those that differ, even newer ones. It \
+             also forgets removals that were waiting. Then delete this one, which leaves all files, and create it again, with \
+             the new path of a directory that was moved: dfsctl repl delete {name}"
         )
     }
 }

@@ -20,7 +20,7 @@ impl Stream {
     }
 
     /// Notes that no change is refused any more.
-    pub(super) fn end_stop(&mut self) {
+    pub(super) fn forget_refusals(&mut self) {
         (self.is_stopped, self.has_met_limit) = (false, false);
     }
 

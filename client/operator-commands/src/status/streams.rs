@@ -14,7 +14,7 @@ pub(crate) fn outlook(stream: &v1::StreamReport) -> String {
     if stream.has_ended {
         "The stream can never continue".to_owned()
     } else if is_of_target {
-        "This cluster is only its target".to_owned()
+        "Only its source knows the cause".to_owned()
     } else {
         format!(
             "Unless you must delete the stream, it then continues by itself. To continue at once, or with other \

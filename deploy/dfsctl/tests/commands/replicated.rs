@@ -227,8 +227,11 @@ fn the_primary_runs_a_stream_unless_it_is_paused() {
     put(&system, "/demo/g", "by hand");
     assert_eq!(system.json("repl run demo --until-idle")["changes"], 1);
     ok(&system, "repl resume demo");
+    ok(&other, "dev down");
     ok(&system, "dev down");
     ok(&system, "dev up");
+    assert_eq!(system.json("repl get demo")["state"], "starting");
+    ok(&other, "dev up");
     put(&system, "/demo/h", "again");
     arrives(&system, "other:/demo/h", "again");
 

@@ -233,7 +233,7 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
         own.peer_profile = profile.to_owned();
     }
     if !own.is_target {
-        again::note(call, &pin, &own)?;
+        again::note(call, &pin, &own);
     }
     let deleted = Box::pin(delete_peer(call, &own)).await;
     deleted.map_err(|failure| Failure {

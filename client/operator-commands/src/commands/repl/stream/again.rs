@@ -2,23 +2,21 @@
 use super::peer_address;
 use dfs_cli::address::escape;
 use dfs_cli::call::Call;
-use dfs_cli::failure::Outcome;
 use dfs_cli::quote::for_shell;
 use dfs_wire::v1::{self, PinPolicy};
 
 /// `pin` and `settings` are those of the source, which is the cluster in use.
-pub(super) fn note(call: &Call, pin: &v1::NamedPin, settings: &v1::StreamSettings) -> Outcome {
+pub(super) fn note(call: &Call, pin: &v1::NamedPin, settings: &v1::StreamSettings) {
     // Another cluster may be in use later. Its files would then overwrite those of the target.
-    let (profile, _) = call.connections.own_profile()?;
-    let profile = profile.as_deref().unwrap_or("SOURCE");
+    let profile = call.connections.own_profile().ok().and_then(|it| it.0);
+    let profile = profile.as_deref().unwrap_or("PROFILE_OF_THE_SOURCE");
     let source = for_shell(&escape(&pin.path));
     let target = for_shell(&peer_address(settings));
     let (name, flags) = (&pin.name, flags(pin, settings));
     call.messages.note(&format!(
-        "note: this creates it again, with the paths and limits of this end: \
-         dfsctl --profile {profile} repl create stream {name} {source} {target}{flags}"
+        "note: a new stream overwrites files of the target that differ, and needs the new path of a directory that was \
+         moved\n  do: if you want it again: dfsctl --profile {profile} repl create stream {name} {source} {target}{flags}"
     ));
-    Ok(())
 }
 
 /// Each flag follows a space.
