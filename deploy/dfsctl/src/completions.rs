@@ -56,8 +56,8 @@ fn past_values(script: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io::Write;
-    use std::process::Command;
+    use std::io::{ErrorKind, Write};
+    use std::process::{Command, Stdio};
 
     /// Returns the words that bash offers for the last word.
     fn offered(line: &str) -> Option<String> {
@@ -68,7 +68,16 @@ mod tests {
             script(Shell::Bash),
             count - 1
         );
-        let ended = Command::new("bash").args(["-c", &call]).output().ok()?;
+        // The script is too long for an argument.
+        let mut bash = Command::new("bash");
+        let mut bash = match bash.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn() {
+            Err(error) if error.kind() == ErrorKind::NotFound => return None,
+            started => started.expect("it starts"),
+        };
+        let mut input = bash.stdin.take().expect("it is a pipe");
+        input.write_all(call.as_bytes()).expect("written");
+        drop(input);
+        let ended = bash.wait_with_output().expect("it ends");
         Some(String::from_utf8_lossy(&ended.stdout).trim().to_string())
     }
 
