@@ -176,7 +176,9 @@ mod tests {
             target: "/old".into(),
             ..v1::NamedPin::default()
         };
-        assert!(begin_again(&pin).contains("dfsctl backup schedule NEW_TARGET --name main;"));
+        let end = "dfsctl backup schedule NEW_TARGET --name main; \
+                   if it is no longer needed: dfsctl pin delete archive/main";
+        assert!(begin_again(&pin).ends_with(end));
     }
 
     #[test]
