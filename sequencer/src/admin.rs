@@ -39,6 +39,8 @@ pub(crate) struct Known {
     /// The log id of the entry that made this state. A decision is valid only for this state.
     at: Option<LogId>,
     joint: bool,
+    /// Until then, the next leader may discard this state.
+    is_committed: bool,
     voters: BTreeSet<u64>,
     addresses: BTreeMap<u64, String>,
     /// The members that have answered recently, including this one.
@@ -61,6 +63,7 @@ impl Known {
         Known {
             at: *stored.log_id(),
             joint: is_joint(stored.membership()),
+            is_committed: metrics.committed_membership_config.log_id() == stored.log_id(),
             voters: stored.voter_ids().collect(),
             addresses: addresses.collect(),
             live: live.chain([metrics.id]).collect(),
@@ -168,12 +171,12 @@ impl SequencerRole {
         Known::of(self.group())
     }
 
-    /// Returns the state of the group. Refuses if this voter does not lead, or if a change of the voters is not
+    /// Returns the state of the group. Refuses if this voter does not lead, or if a change of the members is not
     /// finished.
     fn settled(&self, what: &str) -> Result<Known, Refusal> {
         self.leading(what, |_| Ok(()))?;
         let known = self.known();
-        match known.joint {
+        match known.joint || !known.is_committed {
             true => Err(busy(what)),
             false => Ok(known),
         }

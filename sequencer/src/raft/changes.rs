@@ -2,6 +2,7 @@
 //!
 //! openraft refuses a change that overlaps another one, but logs that as an ERROR. So overlaps are found here first.
 use crate::raft::{Group, LogId, Types};
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use openraft::{BasicNode, ChangeMembers};
@@ -59,7 +60,10 @@ impl Changes {
         };
         // A former voter stays as a learner, so that it learns about this change.
         match group.change_membership_if(change, true, [only]).await {
-            Ok(written) => Ok(Some(written.log_id.index)),
+            Ok(written) => {
+                wait_until_shown(group, written.log_id).await;
+                Ok(Some(written.log_id.index))
+            }
             Err(e) => {
                 self.failed.notify_one();
                 let after = memberships(group).await;
@@ -70,6 +74,22 @@ impl Changes {
                     false => Err(ChangeError::Interrupted),
                 }
             }
+        }
+    }
+}
+
+/// Waits until the metrics have a committed membership, or the group has stopped. openraft may answer before it publishes
+/// them, and the next request is decided by them.
+async fn wait_until_shown(group: &Group, entry: LogId) {
+    let mut metrics = group.metrics();
+    while *metrics
+        .borrow_watched()
+        .committed_membership_config
+        .log_id()
+        < Some(entry)
+    {
+        if metrics.changed().await.is_err() {
+            return;
         }
     }
 }

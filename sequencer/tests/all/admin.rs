@@ -254,6 +254,42 @@ fn what_makes_no_sense_is_refused_with_the_reason() {
     });
 }
 
+/// The next leader discards such a learner, so a repeated request must not report that it exists.
+#[test]
+fn a_learner_that_is_not_committed_does_not_exist_yet() {
+    SimWorld::run(4, |world| async move {
+        let (env, mesh) = (world.node("judge"), Mesh::start(&world).await);
+        let leader = mesh.leader(&env).await;
+        let (id, _) = mesh.start_joiner(leader, "four").await;
+        mesh.cut_off(leader);
+        let first = env.timeout(Duration::from_millis(50), ask(&mesh, leader, add(id)));
+        assert!(first.await.is_err(), "it has no majority");
+        assert!(
+            group(&mesh, leader)
+                .await
+                .group
+                .iter()
+                .any(|it| it.id == id)
+        );
+        refused_as(ask(&mesh, leader, add(id)).await, Code::Busy);
+    });
+}
+
+#[test]
+fn a_transfer_fails_if_another_voter_than_its_target_wins() {
+    for seed in 0..5 {
+        SimWorld::run(seed, |world| async move {
+            let (env, mesh) = (world.node("judge"), Mesh::start(&world).await);
+            let leader = mesh.leader(&env).await;
+            env.sleep(Duration::from_millis(200)).await;
+            let to = leader % 3 + 1;
+            mesh.power_loss(to);
+            let moved = Op::MoveLeadership(v1::MoveLeadership { to });
+            refused_as(ask(&mesh, leader, moved).await, Code::Unavailable);
+        });
+    }
+}
+
 /// A majority of the remaining voters must be live.
 #[test]
 fn a_removal_that_would_stop_the_group_is_refused() {

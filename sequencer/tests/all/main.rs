@@ -16,6 +16,7 @@ mod restore;
 mod retire;
 mod role;
 mod slow_disks;
+mod threads;
 mod went_back;
 mod witnesses;
 mod world;
