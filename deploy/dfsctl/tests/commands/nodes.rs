@@ -1,5 +1,5 @@
 //! Tests that one sequencer becomes three with the commands that people type, and that invalid requests are refused.
-use crate::system::System;
+use crate::system::{System, until};
 use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -143,6 +143,36 @@ fn a_group_grows_moves_its_leadership_and_shrinks() {
         (&"leader".into(), &true.into())
     );
     system.ok(["mkdir", "/e"]);
+}
+
+#[test]
+fn a_wait_for_a_process_covers_all_its_members() {
+    let system = System::up();
+    let address = first(&system);
+    for name in ["node/1", &address] {
+        for state in ["live", "caught-up"] {
+            system.ok(["node", "wait", name, "--for", state]);
+        }
+        for state in ["gone", "removed"] {
+            until("has the leader answered in time", || {
+                let wait = ["node", "wait", name, "--for", state, "--deadline", "200ms"];
+                system.refused(7, wait).contains("/1 is live").then_some(())
+            });
+        }
+    }
+    system.ok(["node", "wait", &address, "--for", "leader"]);
+}
+
+#[test]
+fn a_repeated_addition_completes_the_profile() {
+    let system = System::up();
+    let before = std::fs::read(system.path("config.toml")).expect("read");
+    let (_second, two) = serve(&system, "two", &first(&system));
+    system.ok(["node", "add", &two]);
+    // This is the state after an interruption that follows the promotion.
+    system.write("config.toml", before);
+    assert_eq!(system.run(["node", "add", &two]).code, 4);
+    assert!(system.ok(["profile", "list"]).contains(&two));
 }
 
 /// Three of the sequencers run in one process.

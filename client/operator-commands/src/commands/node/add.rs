@@ -36,7 +36,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let group = Group::find(call).await?;
     let own = group.status_of(&address).await?;
     let id = own.voter;
-    let status = group.status().await?;
+    let status = group.status_for_change().await?;
     if !own.cluster_id.is_empty() && own.cluster_id != status.cluster_id {
         let what = format!("cannot add {address}");
         let why = "it is a sequencer of another cluster";
@@ -51,17 +51,9 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         return report(call, &status, id, &address, "would be added");
     }
     let known = status.group.iter().find(|member| member.id == id);
-    if known.is_none() {
-        let add = Op::AddLearner(v1::AddLearner {
-            id,
-            address: address.clone(),
-        });
-        group.ask(add).await?;
-        call.messages.note(&format!(
-            "sequencer/{id} is a learner, and receives the missing entries"
-        ));
-    }
     if known.is_some_and(|member| member.is_voter) {
+        // An earlier command may have been interrupted after the promotion.
+        group.remember().await?;
         let what = format!("cannot add {address}");
         let why = format!("it is sequencer/{id} already, a voter");
         return Err(Failure::new(
@@ -71,25 +63,53 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             "You need not do anything",
         ));
     }
+    // A learner in the status may not be committed yet, so this is always sent.
+    let add = v1::AddLearner {
+        id,
+        address: address.clone(),
+    };
+    ensure(&group, Op::AddLearner(add)).await?;
+    if known.is_none() {
+        call.messages.note(&format!(
+            "sequencer/{id} is a learner, and receives the missing entries"
+        ));
+    }
     if args.learner {
-        return report(call, &group.status().await?, id, &address, "is a learner");
+        return report(
+            call,
+            &group.status_for_change().await?,
+            id,
+            &address,
+            "is a learner",
+        );
     }
     catch_up(&group, id, args.deadline).await?;
-    match group.try_ask(Op::Promote(v1::Promote { id })).await {
-        // An earlier attempt has added it, and its answer was lost.
-        Err(refusal) if refusal.code() == Code::Exists => {}
-        done => drop(done?),
-    }
+    ensure(&group, Op::Promote(v1::Promote { id })).await?;
     group.remember().await?;
-    report(call, &group.status().await?, id, &address, "is a voter")
+    report(
+        call,
+        &group.status_for_change().await?,
+        id,
+        &address,
+        "is a voter",
+    )
+}
+
+/// Makes a change, unless an earlier attempt has made it. The answer to that one may have been lost.
+async fn ensure(group: &Group<'_>, change: Op) -> Outcome {
+    match group.try_ask(change).await {
+        Err(refusal) if refusal.code() != Code::Exists => Err(refusal.into()),
+        _ => Ok(()),
+    }
 }
 
 async fn catch_up(group: &Group<'_>, id: u64, within: Duration) -> Outcome {
     let env = &group.call.env;
     let deadline = env.now() + within;
+    let asked_for = ASKED_FOR.min(group.call.options.timeout() / 2);
     loop {
         let left = deadline.saturating_duration_since(env.now());
-        let there = group.caught_up(id, left.min(ASKED_FOR)).await?;
+        let there = group.caught_up(id, left.min(asked_for)).await?;
         if there.caught_up {
             return Ok(());
         }

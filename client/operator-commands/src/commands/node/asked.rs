@@ -17,6 +17,8 @@ use std::time::Duration;
 const ATTEMPT_WITHIN: Duration = Duration::from_secs(2);
 /// The pause between two attempts. An election takes only a few of them.
 const ASK_EVERY: Duration = Duration::from_millis(50);
+/// A group that has no leader for longer probably lacks a majority.
+const ELECTION_WITHIN: Duration = Duration::from_secs(3);
 
 /// A connection to the group that a command is about.
 pub(in crate::commands) struct Group<'a> {
@@ -24,7 +26,7 @@ pub(in crate::commands) struct Group<'a> {
     pub(in crate::commands) connector: Arc<NodeConnector>,
 }
 
-fn request(op: Op) -> v1::AdminRequest {
+pub(super) fn request(op: Op) -> v1::AdminRequest {
     v1::AdminRequest { op: Some(op) }
 }
 
@@ -114,7 +116,8 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// Returns the state of the group as its leader sees it, when it knows which members are away.
+    /// Returns the state of the group as its leader sees it, when it knows which members are away. During an election, another
+    /// sequencer answers.
     pub(in crate::commands) async fn status(&self) -> Outcome<v1::GroupStatus> {
         let env = &self.call.env;
         let deadline = env.now() + self.call.options.timeout();
@@ -126,6 +129,19 @@ impl<'a> Group<'a> {
                 Answer::GroupStatus(status) => return Ok(status),
                 _ => return Err(unexpected_answer()),
             }
+        }
+    }
+
+    /// Like `status`, but waits for the end of an election. A follower may lack changes, and does not know who answers.
+    pub(super) async fn status_for_change(&self) -> Outcome<v1::GroupStatus> {
+        let env = &self.call.env;
+        let deadline = env.now() + ELECTION_WITHIN.min(self.call.options.timeout());
+        loop {
+            let status = self.status().await?;
+            if status.leader == status.voter || env.now() >= deadline {
+                return Ok(status);
+            }
+            env.sleep(ASK_EVERY).await;
         }
     }
 
@@ -180,7 +196,7 @@ impl<'a> Group<'a> {
 
     /// Stores the current addresses of the voters in the profile.
     pub(super) async fn remember(&self) -> Outcome {
-        let status = self.status().await?;
+        let status = self.status_for_change().await?;
         let voters = status.group.into_iter().filter(|member| member.is_voter);
         let mut addresses: Vec<String> = Vec::new();
         for member in voters {

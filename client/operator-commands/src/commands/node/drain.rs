@@ -34,7 +34,7 @@ pub struct Args {
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let group = Group::find(call).await?;
-    let status = group.status().await?;
+    let status = group.status_for_change().await?;
     let lsn = status.next_lsn.saturating_sub(1);
     let name = format!("unit/{}", args.unit);
     let done = |is: &str, progress: &v1::DrainProgress| {

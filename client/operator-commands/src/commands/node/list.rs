@@ -40,14 +40,19 @@ pub(super) async fn get(call: &Call, name: &Named) -> Outcome {
         .shown("Node", lsn, row.item(true), &columns(true))
 }
 
-/// Returns the only member with this name. An address or a process may have several members, which is an error.
-pub(super) fn one(status: &v1::GroupStatus, name: &Named) -> Outcome<Row> {
+/// Returns the members with this name. An address or a process may have several.
+pub(super) fn all_named(status: &v1::GroupStatus, name: &Named) -> Vec<Row> {
     let meant = |row: &Row| match name {
         Named::Address(address) => row.address == *address,
         Named::Node(id) => row.node_id == *id,
         name => row.name == *name,
     };
-    let mut found: Vec<Row> = rows(status).into_iter().filter(meant).collect();
+    rows(status).into_iter().filter(meant).collect()
+}
+
+/// Returns the only member with this name. Several members are an error.
+pub(super) fn one(status: &v1::GroupStatus, name: &Named) -> Outcome<Row> {
+    let mut found = all_named(status, name);
     match (found.pop(), found.is_empty()) {
         (Some(row), true) => Ok(row),
         (Some(row), false) => {

@@ -48,7 +48,7 @@ enum Removal {
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let group = Group::find(call).await?;
-    let status = group.status().await?;
+    let status = group.status_for_change().await?;
     let row = one(&status, &args.name)?;
     let name = row.name.to_string();
     let removal = removal(&row.name, &args)?;

@@ -19,14 +19,14 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let group = Group::find(call).await?;
     let (unit_id, name) = (args.unit, format!("unit/{}", args.unit));
     let dry_run = call.options.dry_run;
-    let before = group.status().await?;
+    let before = group.status_for_change().await?;
     let before = refusals::unit_of(before.members.as_ref(), unit_id)?.state();
     if !dry_run {
         group
             .ask(Op::RestoreUnit(v1::RestoreUnit { unit_id }))
             .await?;
     }
-    let status = group.status().await?;
+    let status = group.status_for_change().await?;
     let members = status.members.clone().unwrap_or_default();
     let mut units = members.units.iter();
     let own = units.find(|unit| unit.unit_id == unit_id);

@@ -1,6 +1,6 @@
 //! `dfsctl node wait`: waits until the leader reports a state of a member.
 use super::asked::Group;
-use super::list::one;
+use super::list::all_named;
 use super::named::Named;
 use super::row::{Row, State};
 use clap::ValueEnum;
@@ -19,7 +19,7 @@ const WATCH_AGAIN: Duration = Duration::from_millis(50);
 
 #[derive(clap::Args, Debug)]
 pub struct Args {
-    /// The member: sequencer/N, unit/N, materializer/N, node/N, or the address of a process with one role
+    /// The member: sequencer/N, unit/N, materializer/N, node/N, or an address; for a process, all its members must have the state
     #[arg(value_name = "NAME")]
     name: Named,
     /// The state to wait for
@@ -48,11 +48,29 @@ enum What {
     CaughtUp,
 }
 
+impl What {
+    fn applies_to(self, name: &Named) -> bool {
+        let of_a_sequencer = matches!(self, What::Learner | What::Voter | What::Leader);
+        match name {
+            Named::Sequencer(_) | Named::Address(_) | Named::Node(_) => true,
+            Named::Materializer(_) => !of_a_sequencer,
+            Named::Unit(_) => !of_a_sequencer && self != What::CaughtUp,
+        }
+    }
+}
+
+/// The entry that a sequencer must apply to be caught up, and the record for a materializer.
+#[derive(Clone, Copy)]
+struct Goal {
+    index: u64,
+    lsn: u64,
+}
+
 /// The condition to wait for, the entry that has to be applied, and the last state of the group.
 struct Waiting {
     name: Named,
     what: What,
-    goal: Option<u64>,
+    goal: Option<Goal>,
     last: Option<v1::GroupStatus>,
 }
 
@@ -110,13 +128,7 @@ async fn watch(group: &Group<'_>, waiting: &mut Waiting) -> Result<bool, Refusal
 impl Waiting {
     /// Refuses a condition that can never hold.
     fn check(&self) -> Outcome {
-        let of_a_sequencer = matches!(self.what, What::Learner | What::Voter | What::Leader);
-        let sense = match self.name {
-            Named::Sequencer(_) | Named::Address(_) | Named::Node(_) => true,
-            Named::Materializer(_) => !of_a_sequencer,
-            Named::Unit(_) => !of_a_sequencer && self.what != What::CaughtUp,
-        };
-        if sense {
+        if self.what.applies_to(&self.name) {
             return Ok(());
         }
         let (name, word) = (&self.name, self.word());
@@ -137,16 +149,34 @@ impl Waiting {
     }
 
     fn hears(&mut self, status: v1::GroupStatus) -> bool {
-        let row = one(&status, &self.name).ok();
-        let holds = self.holds(&status, row.as_ref());
+        let members = self.members(&status);
+        if !members.is_empty() {
+            self.goal.get_or_insert(Goal {
+                index: status.committed_index,
+                lsn: status.next_lsn.saturating_sub(1),
+            });
+        }
+        let holds = match self.what {
+            What::Removed | What::Gone if members.is_empty() => true,
+            // Several sequencers may run in one process.
+            What::Leader => members.iter().any(|row| self.holds(&status, row)),
+            _ => !members.is_empty() && members.iter().all(|row| self.holds(&status, row)),
+        };
         self.last = Some(status);
         holds
     }
 
-    fn holds(&mut self, status: &v1::GroupStatus, row: Option<&Row>) -> bool {
-        let Some(row) = row else {
-            return matches!(self.what, What::Removed | What::Gone);
-        };
+    /// Returns the members that must meet the condition. A process may also have others, which cannot meet it or have left.
+    fn members(&self, status: &v1::GroupStatus) -> Vec<Row> {
+        let mut members = all_named(status, &self.name);
+        let counts = |row: &Row| self.what.applies_to(&row.name) && !row.state.is_outside();
+        if members.iter().any(counts) {
+            members.retain(counts);
+        }
+        members
+    }
+
+    fn holds(&self, status: &v1::GroupStatus, row: &Row) -> bool {
         match self.what {
             What::Removed => row.state.is_outside(),
             What::Live => row.live == Some(true),
@@ -155,19 +185,24 @@ impl Waiting {
             What::Voter => matches!(row.state, State::Voter | State::Leader),
             What::Leader => row.state == State::Leader,
             What::CaughtUp => {
-                let now = match row.name {
-                    Named::Sequencer(_) => status.committed_index,
-                    _ => status.next_lsn.saturating_sub(1),
-                };
-                let goal = *self.goal.get_or_insert(now);
-                row.applied.is_some_and(|applied| applied >= goal)
+                let goal = self.goal.map(|goal| match row.name {
+                    Named::Sequencer(_) => goal.index,
+                    _ => goal.lsn,
+                });
+                row.applied
+                    .zip(goal)
+                    .is_some_and(|(applied, goal)| applied >= goal)
             }
         }
     }
 
     fn too_late(&self, deadline: Duration) -> Failure {
         let (name, word) = (&self.name, self.word());
-        let row = self.last.as_ref().and_then(|status| one(status, name).ok());
+        let row = self.last.as_ref().and_then(|status| {
+            self.members(status)
+                .into_iter()
+                .find(|row| !self.holds(status, row))
+        });
         let why = match (&self.last, row) {
             (None, _) => "no sequencer leads".to_string(),
             (Some(_), None) => "the cluster has no member with this name".to_string(),
@@ -182,7 +217,8 @@ impl Waiting {
                     .map(|lag| format!(", {lag} behind"))
                     .unwrap_or_default();
                 format!(
-                    "after {deadline:?} it is {live}, and its state is {}{lag}",
+                    "after {deadline:?} {} is {live}, and its state is {}{lag}",
+                    row.name,
                     row.state.word()
                 )
             }
