@@ -1,8 +1,16 @@
-//! Writes the command that changes the settings of a mirror. It removes each setting whose flag is omitted, so advice must
-//! name them all.
+//! Writes the commands that a failing mirror advises.
 use dfs_wire::v1;
 
+/// Stands for the name of the mirror in advice, because most code that fails does not know it.
+pub(crate) const NAME: &str = "MIRROR_NAME";
+
+/// Returns advice whose commands can be run as they are printed.
+pub(crate) fn with_name(advice: &str, mirror: &v1::Mirror) -> String {
+    advice.replace(NAME, &mirror.name)
+}
+
 /// Returns the command that lets `mirror` follow `source`. Credentials are placeholders, because the mirror needs new ones.
+/// The command removes each setting whose flag is omitted, so it names them all.
 pub(crate) fn command_to_follow(mirror: &v1::Mirror, source: &[String], signs_in: bool) -> String {
     let (name, peer) = (&mirror.name, source.join(","));
     let bandwidth = match mirror.bytes_per_s {

@@ -16,7 +16,7 @@ use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::advice::command_to_follow;
+use crate::advice::{command_to_follow, with_name};
 use crate::contact::Contact;
 use crate::journal::Writer;
 use crate::lag::Lag;
@@ -239,7 +239,7 @@ impl Hub {
                 let command = command_to_follow(&mirror, &source.sequencers, true);
                 format!("{it}. {NEW_CREDENTIALS}: {command}")
             }
-            _ => format!("{it}. {}", it.get().advice),
+            _ => format!("{it}. {}", with_name(&it.get().advice, &self.mirror())),
         });
         let trouble = trouble.unwrap_or_default();
         let mut troubles = self.troubles.lock();

@@ -14,6 +14,7 @@ use dfs_wire::frame::Frame;
 use dfs_wire::{Code, Refusal, Tag, v1};
 use prost::Message;
 
+use crate::advice::NAME;
 use crate::hub::changed;
 
 /// Half of the largest record.
@@ -289,7 +290,7 @@ impl Reader {
 }
 
 fn damaged(why: impl std::fmt::Display) -> Refusal {
-    let advice = "Fetch the state again: dfsctl repl verify NAME --repair";
+    let advice = format!("Fetch the state again: dfsctl repl verify {NAME} --repair");
     Refusal::new(Code::Corrupt, "the journal of the mirror", why.to_string()).advice(advice)
 }
 

@@ -6,6 +6,7 @@ use dfs_env::Tasks;
 use dfs_materializer::replay::{Replay, Sweeper};
 use dfs_wire::{Code, Refusal, v1};
 
+use crate::advice::NAME;
 use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY};
 use crate::journal::{Batch, Facts, Reader};
 use crate::placement::{Placement, units_wanted};
@@ -163,7 +164,9 @@ fn differs(lsn: u64) -> Refusal {
         format!("the mirror at LSN {lsn}"),
         "the source has another digest",
     );
-    let advice = "Check the source with dfsctl status, and then fetch its state again: dfsctl repl verify NAME --repair";
+    let advice = format!(
+        "Check the source with dfsctl status, and then fetch its state again: dfsctl repl verify {NAME} --repair"
+    );
     Refusal::new(Code::Corrupt, what, why).advice(advice)
 }
 

@@ -15,6 +15,7 @@ use dfs_rpc::roles::Connector;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 
+use crate::advice::NAME;
 use crate::hub::{Hub, Mirrored};
 
 /// The time in which a sequencer of the source must answer.
@@ -72,9 +73,11 @@ impl End {
 }
 
 pub(crate) fn diverged(why: String) -> Refusal {
-    let advice = "Name the right source with dfsctl repl create mirror, its flags for credentials, and --bandwidth keep. \
+    let advice = format!(
+        "Name the right source with dfsctl repl create mirror {NAME}, its flags for credentials, and --bandwidth keep. \
                   To follow this one, keep the other records with \
-                  dfsctl repl promote --force, run dfsctl pin delete mirror/NAME on the source, and export them with dfsctl repl rewind";
+                  dfsctl repl promote {NAME} --force, run dfsctl pin delete mirror/{NAME} on the source, and export them with dfsctl repl rewind {NAME}"
+    );
     Refusal::new(
         Code::Mismatch,
         "the source does not continue the mirror",
@@ -114,7 +117,8 @@ pub(crate) async fn ask(
         Ok(Ok(answers)) => Ok(answers),
         Ok(Err(refusal)) if !refusal.is_retryable() => Err(refusal),
         _ => {
-            let advice = "Check the link to it. Only if it is lost: dfsctl repl promote NAME";
+            let advice =
+                format!("Check the link to it. Only if it is lost: dfsctl repl promote {NAME}");
             Err(unavailable(settings, "it does not answer").advice(advice))
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use dfs_env::Tasks;
 use dfs_wire::{Code, Refusal, v1};
 
-use crate::advice::command_to_follow;
+use crate::advice::{NAME, command_to_follow};
 use crate::contact::Finding;
 use crate::hub::{Hub, Job, LOOK_EVERY, RETRY_EVERY};
 use crate::source::{End, ask, connect, mirror_too, unavailable};
@@ -131,7 +131,9 @@ impl Watch<'_> {
     /// Returns the finding and the trouble for a source that has become a mirror. Without a successor, it mirrors this cluster.
     fn judge_mirror(&self, successor: Option<&Successor>) -> (Finding, Refusal) {
         let Some(successor) = successor else {
-            let advice = "Promote one of the two clusters: dfsctl repl promote NAME";
+            let advice = format!(
+                "Promote one of the two clusters. For this one: dfsctl repl promote {NAME}"
+            );
             return (Finding::Demoted, mirror_too(&self.settings).advice(advice));
         };
         let trouble = replaced(self.hub, &self.settings, successor);

@@ -116,7 +116,10 @@ fn a_mirror_outlives_its_source() {
     assert_eq!(verified["contents"]["files"], 3);
 
     ok(&east, "dev down");
-    mirror(&west, |it| it["state"] == "failing");
+    mirror(&west, |it| {
+        let advice = "Only if it is lost: dfsctl repl promote west";
+        it["state"] == "failing" && it["trouble"].to_string().contains(advice)
+    });
     // A mirror without its source is older, so the read waits until its time-out.
     let stale = west.run("ls / --consistency bounded:1ms --timeout 1s".split(' '));
     assert!(matches!(stale.code, 6 | 7), "{}", stale.stderr);
@@ -271,7 +274,9 @@ fn no_exchange_of_roles_leaves_two_clusters_that_accept_changes() {
     ok(&east, "feed consumer delete idle -y");
     ok(&east, &demote);
     mirror(&west, |it| {
-        it["trouble"].to_string().contains("Promote one")
+        it["trouble"]
+            .to_string()
+            .contains("Promote one of the two clusters. For this one: dfsctl repl promote west")
     });
     ok(&east, "repl promote east -y");
     west.refused(11, "repl promote west -y".split(' '));

@@ -35,13 +35,13 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     let of_peer = |refusal| unusable(&peer.address, refusal);
     // This also shows that the mirror has a whole state, before any client is refused.
     let has_lsn = peer.fs.digest(None).await.map_err(of_peer)?.lsn;
+    let name = peer.mirror.as_ref().map_or("", |it| &it.name);
     if knows_damage(&Box::pin(peer.fs.status()).await.map_err(of_peer)?) {
-        call.messages.note(
-            "the mirror has damaged or missing copies of files, and cannot fetch them from here afterwards\n  do: first run on the peer: dfsctl repl verify NAME --repair",
-        );
+        call.messages.note(&format!(
+            "the mirror has damaged or missing copies of files, and cannot fetch them from here afterwards\n  do: first run on the peer: dfsctl repl verify {name} --repair"
+        ));
     }
     let pins = own.fs.pins(NamedPinKind::Unspecified).await?;
-    let name = peer.mirror.as_ref().map_or("", |it| &it.name);
     note_other_mirrors(call, &pins.value, name, &args);
     if call.options.dry_run || !call.options.yes {
         Box::pin(note_slow_readers(call, &own.fs, pins.value, pins.lsn)).await;
