@@ -176,19 +176,39 @@ impl Large<'_> {
             }
         }
         self.refuse_mixture(at, found).await?;
+        self.finish(at, place, found).await.map(Some)
+    }
+
+    /// Gives the target the bytes of the unfinished file, and removes that.
+    async fn finish(
+        &self,
+        at: &mut At,
+        place: &Address,
+        found: &Found,
+    ) -> Result<Committed, Refusal> {
         // A single record changes the contents, as a write does: an existing file keeps its inode, and all its names see
         // the new contents.
         let (fs, when) = (&self.put.fs, When::Lsn(at.lsn));
-        let copied = fs.copy_bytes(&self.unfinished, when, place, found.attr);
-        let done = match copied.await {
-            Err(refusal) if refusal.state_cause() == StateCause::QuotaExceeded => {
-                let renamed = Box::pin(self.rename(at, place, found)).await?;
-                return renamed.ok_or(refusal).map(Some);
+        let copy = || Box::pin(fs.copy_bytes(&self.unfinished, when, place, found.attr));
+        let no_room = match copy().await {
+            Ok(done) => {
+                unfinished::remove(self.put, &self.unfinished, at.version).await?;
+                return Ok(done);
             }
-            copied => copied?,
+            Err(refusal) if refusal.state_cause() == StateCause::QuotaExceeded => refusal,
+            Err(refusal) => return Err(refusal),
         };
+        if let Some(renamed) = Box::pin(self.rename(at, place, found)).await? {
+            return Ok(renamed);
+        }
+        // The history still has the pieces, and no quota counts it. This way is the last one, because a put that is
+        // interrupted here begins again, and a stream sends the bytes twice.
         unfinished::remove(self.put, &self.unfinished, at.version).await?;
-        Ok(Some(done))
+        match copy().await {
+            // The directory keeps no history.
+            Err(refusal) if refusal.code() == Code::Trimmed => Err(no_room),
+            copied => copied,
+        }
     }
 
     /// Makes the unfinished file the target, so that a quota needs no room for both. `None`: the result would differ from
