@@ -184,6 +184,7 @@ impl Stream {
     ) -> Result<Committed, Refusal> {
         let id = source.fs.env().random_u64();
         let options_of = |own: &StreamEnd, peer: &StreamEnd, side: Side| {
+            let path = peer.top.path();
             let settings = v1::StreamSettings {
                 id,
                 is_target: side == Side::Target,
@@ -192,6 +193,9 @@ impl Stream {
                 peer_name: peer.name.clone(),
                 peer_profile: peer.profile.clone(),
                 peer_path: peer.top.to_string(),
+                exact_peer_path: str::from_utf8(path)
+                    .is_err()
+                    .then(|| Bytes::copy_from_slice(path)),
                 peer: None,
                 runner: 0,
             };
@@ -489,10 +493,9 @@ impl Stream {
                 {
                     self.attempt.sends_present = true;
                 }
-                Err(it) if is_of_limit_or_lock(&it) || it.state_cause() == StateCause::SafeMode => {
-                    return Err(Box::pin(self.with_paths(it, changed, directories)).await);
-                }
-                Err(refusal) => return Err(refusal),
+                // The search for paths would wait for the same cluster.
+                Err(it) if retry::is_outage(&it) => return Err(it),
+                Err(it) => return Err(Box::pin(self.with_paths(it, changed, directories)).await),
             }
         }
         let what = format!("cannot send the change of LSN {}", change.lsn());

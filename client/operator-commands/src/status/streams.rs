@@ -8,6 +8,10 @@ pub(crate) fn reports(status: &Status) -> impl Iterator<Item = &v1::StreamReport
     answers.flat_map(|answer| &answer.streams)
 }
 
+pub(crate) fn report<'a>(status: &'a Status, name: &str) -> Option<&'a v1::StreamReport> {
+    reports(status).find(|it| it.name == name)
+}
+
 /// Says what happens after the advice in `trouble` was followed.
 pub(crate) fn outlook(stream: &v1::StreamReport) -> String {
     let is_of_target = stream.runner == 0;

@@ -4,6 +4,8 @@ use crate::consumers::rows;
 use crate::mirrors::{require_security, signed_in_as};
 use crate::system::{System, lsn, until};
 use serde_json::json;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::process::{Child, Command, Stdio};
 
@@ -154,6 +156,52 @@ fn a_put_in_pieces_needs_its_quota_only_once() {
 }
 
 #[test]
+fn a_put_in_pieces_replaces_a_file_and_inherits_an_acl_within_its_quota() {
+    let (system, other) = two_systems();
+    ok(
+        &system,
+        "repl create stream demo /demo other:/demo --paused",
+    );
+    ok(&system, "mkdir /demo/plain /demo/shared /brief");
+    for directory in ["/demo/plain", "/demo/shared", "/brief"] {
+        ok(&system, &format!("quota set {directory} --bytes 50MiB"));
+    }
+    ok(&system, "setfacl -m default:user:1234:r /demo/shared");
+    put(&system, "/demo/plain/image", "old");
+    let inode = || {
+        system.json("stat /demo/plain/image")["inode"]
+            .as_u64()
+            .expect("a number")
+    };
+    let before = inode();
+    write_image(&system, 40 << 20, 3);
+    let image = std::fs::read(system.path("image")).expect("read");
+    let said = system.run(["put", "image", "/demo/plain/image"]).stderr;
+    let (_, undo) = said.trim().split_once("to undo: dfsctl ").expect(&said);
+    ok(&system, &format!("{undo} -y"));
+    assert_eq!(ok(&system, "cat /demo/plain/image"), "old");
+    for directory in ["/demo/plain", "/demo/shared"] {
+        let path = format!("{directory}/image");
+        system.ok(["put", "image", &path]);
+        ok(&system, "repl run demo --until-idle");
+        for cluster in [&system, &other] {
+            assert_eq!(cluster.ok(["ls", "-a", directory]), "image\n");
+            assert!(cluster.run(["cat", &path]).stdout == image);
+        }
+    }
+    assert_eq!(inode(), before);
+    assert!(ok(&system, "getfacl /demo/shared/image").contains("user:1234:r"));
+
+    // The pin of the stream would keep the pieces.
+    ok(&system, "repl delete demo -y");
+    ok(&system, "retention set /brief --history off -y");
+    put(&system, "/brief/image", "old");
+    assert_eq!(system.run(["put", "image", "/brief/image"]).code, 10);
+    assert_eq!(ok(&system, "ls -a /brief"), "image\n");
+    assert_eq!(ok(&system, "cat /brief/image"), "old");
+}
+
+#[test]
 fn opposite_streams_do_not_send_a_change_back() {
     let (system, _other) = two_systems();
     ok(
@@ -234,6 +282,10 @@ fn the_primary_runs_a_stream_unless_it_is_paused() {
     ok(&other, "dev up");
     put(&system, "/demo/h", "again");
     arrives(&system, "other:/demo/h", "again");
+    ok(&system, "dev down");
+    put(&other, "/demo/h", "changed");
+    ok(&system, "dev up");
+    arrives(&system, "/demo/h", "changed");
 
     ok(&other, "safemode enter");
     put(&system, "/demo/i", "later");
@@ -368,6 +420,21 @@ fn a_stream_with_a_dropped_pin_is_one_problem_and_can_be_created_again() {
     let expected = json!({ "path": "/me@my place", "direction": "both", "state": "paused", "budget_bytes": 102_400 });
     for (field, value) in expected.as_object().expect("it is") {
         assert_eq!(&shown[field], value, "{shown}");
+    }
+}
+
+#[test]
+fn the_command_for_a_deleted_stream_has_the_exact_path_of_the_target() {
+    let (system, _other) = two_systems();
+    let target = OsStr::from_bytes(b"other:/caf\xe9");
+    system.ok([OsStr::new("mkdir"), target]);
+    let create = "repl create stream demo --paused /demo".split(' ');
+    system.ok(create.map(OsStr::new).chain([target]));
+    for line in ["repl delete demo --dry-run", "repl delete demo -y"] {
+        assert_eq!(
+            system.json(line)["create_again"],
+            r"dfsctl --profile dev repl create stream demo /demo $'other:/caf\xe9' --paused"
+        );
     }
 }
 

@@ -1,6 +1,7 @@
 //! The flags with which the materializers of a cluster sign in to another one.
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::options::local_path;
+use dfs_cli::quote::for_shell;
 use dfs_wire::v1;
 use std::path::PathBuf;
 
@@ -47,4 +48,19 @@ impl PeerFiles {
             certificate_file: file(&self.peer_certificate)?,
         })
     }
+}
+
+/// Returns the flags that give these credentials. Each follows a space.
+pub(super) fn flags_of(peer: &v1::PeerCluster) -> String {
+    let mut flags = String::new();
+    let credentials = [
+        ("--peer-ca", &peer.ca_file),
+        ("--peer-access-key", &peer.access_key),
+        ("--peer-secret-key-file", &peer.secret_key_file),
+        ("--peer-certificate", &peer.certificate_file),
+    ];
+    for (flag, value) in credentials.into_iter().filter(|it| !it.1.is_empty()) {
+        flags += &format!(" {flag} {}", for_shell(value.as_bytes()));
+    }
+    flags
 }

@@ -6,7 +6,7 @@ pub(super) mod running;
 
 use super::peer_files::PeerFiles;
 use crate::commands::pin::Policy;
-use dfs_cli::address::escape;
+use dfs_cli::address::Address;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::remote::Cluster;
@@ -106,8 +106,18 @@ async fn settings(fs: &Fs, name: &str) -> Result<v1::StreamSettings, Refusal> {
 
 /// Returns the directory of the other end as a user types it.
 fn peer_address(settings: &v1::StreamSettings) -> Vec<u8> {
-    let path = escape(settings.peer_path.trim_start_matches('/').as_bytes());
-    [settings.peer_profile.as_bytes(), b":", &path].concat()
+    let as_text = settings.peer_path.trim_start_matches('/').as_bytes();
+    let address = Address {
+        prefixes: vec![settings.peer_profile.clone()],
+        path: settings
+            .exact_peer_path
+            .as_deref()
+            .unwrap_or(as_text)
+            .to_vec(),
+        directory: false,
+        moment: None,
+    };
+    address.to_bytes()
 }
 
 async fn peer(call: &Call, profile: &str) -> Outcome<Fs> {
@@ -200,11 +210,19 @@ fn note_conflicts(call: &Call, progress: &StreamProgress) {
 pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Outcome {
     let (fs, id) = (pins::client(call).await?, PinId::of_stream(name));
     let pin = Box::pin(fs.pin(&id)).await?.value.pin.unwrap_or_default();
-    let own = match Stream::settings_of(&pin) {
+    let mut own = match Stream::settings_of(&pin) {
         // An earlier deletion was interrupted, so the other end is no longer known.
         Err(refusal) if refusal.code() == Code::State => None,
         own => Some(own?),
     };
+    if let (Some(own), Some(profile)) = (&mut own, profile) {
+        own.peer_profile = profile.to_owned();
+    }
+    let cluster = number_of(&Box::pin(call.connections.cluster()).await?).await?;
+    let of_source = own
+        .as_ref()
+        .filter(|it| it.cluster == cluster && !it.is_target);
+    let again = of_source.map(|it| again::command(call, &pin, it));
     if !call.options.dry_run {
         let ends = own.as_ref().map_or(String::new(), |own| {
             let (path, peer) = (pins::path(&pin), quote::one_line(&own.peer_profile));
@@ -215,25 +233,23 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
         ask::confirm(&question, call.options.yes)?;
     }
     let lsn = Box::pin(fs.remove_pin(&id)).await?.lsn;
-    pins::changed(call, "StreamDeleted", "deleted", &id, json!({}), lsn)?;
+    let fields = json!({ "create_again": again });
+    pins::changed(call, "StreamDeleted", "deleted", &id, fields, lsn)?;
     let advice = format!("Run this in the other cluster: dfsctl pin delete {id}");
-    let Some(mut own) = own else {
+    let Some(own) = own else {
         call.messages
             .note(&format!("the other end may be left. {advice}"));
         return Ok(());
     };
-    if own.cluster != number_of(&Box::pin(call.connections.cluster()).await?).await? {
+    if own.cluster != cluster {
         call.messages.note(&format!(
             "the other end stays, because this cluster is a copy, and the original may still use it\n  \
              do: if the original is gone, run this in the other cluster: dfsctl pin delete {id}"
         ));
         return Ok(());
     }
-    if let Some(profile) = profile {
-        own.peer_profile = profile.to_owned();
-    }
-    if !own.is_target {
-        again::note(call, &pin, &own);
+    if let Some(command) = again {
+        again::note(call, &command);
     }
     let deleted = Box::pin(delete_peer(call, &own)).await;
     deleted.map_err(|failure| Failure {

@@ -37,6 +37,23 @@ pub(crate) async fn all(call: &Call) -> Outcome<Vec<Replication>> {
     Ok(all)
 }
 
+/// Returns one of the states in `deploy/docs/streams.md`.
+fn state(pin: &v1::NamedPin, lag: &Lag, status: &Status) -> &'static str {
+    if pin.state() != v1::PinState::Active || pin.blocks_writers {
+        return pin.state_word();
+    }
+    let of_source = Stream::settings_of(pin).ok().filter(|it| !it.is_target);
+    match (streams::report(status, &pin.name), of_source) {
+        (Some(report), _) if !report.trouble.is_empty() => "failing",
+        (_, Some(settings)) if settings.runner == 0 => "paused",
+        _ if lag.is_copying => "copying",
+        (Some(report), _) if !report.is_open => "starting",
+        // A mirror has the pins of its source, but runs no stream.
+        (None, Some(_)) if mirror::report(status).is_none() => "starting",
+        _ => pin.state_word(),
+    }
+}
+
 /// A cluster knows only the lag of its own changes. Users who may only observe see no settings.
 fn shown(report: &v1::PinReport, lag: Lag, status: &Status, lsn: u64) -> Replication {
     let pin = report.pin.clone().unwrap_or_default();
@@ -48,29 +65,14 @@ fn shown(report: &v1::PinReport, lag: Lag, status: &Status, lsn: u64) -> Replica
             (false, false) => "out",
             (false, true) => "in",
         });
-    let running = streams::reports(status).find(|it| it.name == pin.name);
     let position = v1::StreamPosition::decode(&pin.position[..]).unwrap_or_default();
-    let trouble = running
+    let trouble = streams::report(status, &pin.name)
         .map(|it| it.trouble.clone())
         .filter(|it| !it.is_empty());
-    let is_paused = settings
-        .as_ref()
-        .is_some_and(|it| !it.is_target && it.runner == 0);
-    // A mirror has the pins of its source, but runs no stream.
-    let should_run = settings.as_ref().is_some_and(|it| it.runner != 0);
-    let is_starting = running.map_or(should_run && mirror::report(status).is_none(), |it| {
-        !it.is_open
-    });
     let only_receives = settings
         .as_ref()
         .is_some_and(|it| it.is_target && !it.is_two_way);
-    let state = match pin.state() == v1::PinState::Active && !pin.blocks_writers {
-        true if trouble.is_some() => "failing",
-        true if is_paused => "paused",
-        true if lag.is_copying => "copying",
-        true if is_starting => "starting",
-        _ => pin.state_word(),
-    };
+    let state = state(&pin, &lag, status);
     let typed_peer = settings.as_ref().map(|it| quote::shown(&peer_address(it)));
     let peer = settings.map(|it| format!("{}:{}", it.peer_profile, it.peer_path));
     let mut json = pins::figures_json(report);

@@ -91,7 +91,7 @@ async fn report_when(
     let deadline = call.env.now() + call.options.timeout();
     loop {
         let status = Box::pin(fs.status()).await?;
-        let report = streams::reports(&status).find(|it| it.name == name);
+        let report = streams::report(&status, name);
         if is_final(report) || call.env.now() >= deadline {
             return Ok(report.cloned());
         }
