@@ -64,22 +64,33 @@ impl Front {
         needs: Needs,
         action: &'static str,
     ) -> Result<(Call, T), Status> {
-        let (caller, admission) = match self.gate() {
-            Some(gate) => self.admit_at(gate, &request, needs, action)?,
-            None => (caller_of(&request), None),
-        };
-        let call = Call {
-            caller,
-            trace: trace_of(request.metadata()),
-            admission,
-        };
-        Ok((call, request.into_inner()))
+        // The checks do not see the message, so they are compiled once and not for each kind of call.
+        let (metadata, extensions, message) = request.into_parts();
+        let head = Request::from_parts(metadata, extensions, ());
+        Ok((self.admit_head(&head, needs, action)?, message))
     }
 
-    fn admit_at<T>(
+    fn admit_head(
+        &self,
+        head: &Request<()>,
+        needs: Needs,
+        action: &'static str,
+    ) -> Result<Call, Status> {
+        let (caller, admission) = match self.gate() {
+            Some(gate) => self.admit_at(gate, head, needs, action)?,
+            None => (caller_of(head), None),
+        };
+        Ok(Call {
+            caller,
+            trace: trace_of(head.metadata()),
+            admission,
+        })
+    }
+
+    fn admit_at(
         &self,
         gate: Gate,
-        request: &Request<T>,
+        request: &Request<()>,
         needs: Needs,
         action: &'static str,
     ) -> Result<(Caller, Option<Admission>), Status> {
@@ -111,10 +122,10 @@ impl Front {
     ///
     /// # Errors
     /// If the call has credentials, and they are not accepted.
-    pub(super) fn identify<T>(
+    pub(super) fn identify(
         &self,
         gate: &Gate,
-        request: &Request<T>,
+        request: &Request<()>,
     ) -> Result<Identity, Rejected> {
         let presented = presented(request);
         if presented == Presented::Member {
