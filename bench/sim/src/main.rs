@@ -61,6 +61,7 @@ fn main() -> ExitCode {
         traces: arguments.trace,
         broken: arguments.broken,
         operations: arguments.operations,
+        ..Options::default()
     };
     let clock = Env::real();
     let start = clock.now();

@@ -33,7 +33,7 @@ const NEWCOMER_ONE_IN: u64 = 8;
 const WORKERS: u32 = 2;
 /// The default number of operations of each worker.
 const OPERATIONS: u32 = 25;
-/// The longest run, in simulated time. Every fault is over after seconds, so a run that takes longer hangs.
+/// The default for the longest run, in simulated time. Every fault is over after seconds, so a run that takes longer hangs.
 const WITHIN: Duration = Duration::from_secs(300);
 /// The number of records between snapshots in runs that must trim the log.
 const TRIM_EVERY: u64 = 8;
@@ -87,6 +87,8 @@ pub struct Options {
     pub operations: u32,
     /// Prints every event on standard error, with the warnings of the roles.
     pub traces: bool,
+    /// The simulated time after which the run counts as hanging.
+    pub within: Duration,
 }
 
 impl Broken {
@@ -157,6 +159,7 @@ impl Default for Options {
             is_control: false,
             operations: OPERATIONS,
             traces: false,
+            within: WITHIN,
         }
     }
 }
@@ -304,17 +307,17 @@ async fn live(world: SimWorld, options: Options) -> (Played, Vec<String>, Report
         history: Arc::default(),
     };
     let mut task = env.spawn("scenario", scenario.play());
-    let mut ended = env.timeout(WITHIN / 2, &mut task).await;
+    let mut ended = env.timeout(options.within / 2, &mut task).await;
     if ended.is_err() {
         // Very late messages are a fault too. Each failover that they cause renews all sessions, and a drain waits for these.
         network.keep_steady();
-        ended = env.timeout(WITHIN / 2, task).await;
+        ended = env.timeout(options.within / 2, task).await;
     }
     let mut played = match ended {
         Ok(Ok(played)) => played,
         Ok(Err(end)) => Played::failed(vec![end.to_string()]),
         Err(_) => {
-            let mut faults = vec![format!("it hangs: not over after {WITHIN:?}")];
+            let mut faults = vec![format!("it hangs: not over after {:?}", options.within)];
             faults.extend(stuck::describe(&cluster, &env).await);
             Played::failed(faults)
         }

@@ -54,7 +54,8 @@ impl std::fmt::Display for Fault {
 }
 
 /// Checks every rule for the whole tree. The faults are sorted by file and line.
-pub fn check(tree: &Tree) -> Vec<Fault> {
+/// Also returns a line with the size of the tree.
+pub fn check(tree: &Tree) -> (Vec<Fault>, String) {
     let (parsed, mut faults) = rust::parse(tree);
     let compiled = modules::Compiled::find(tree, &parsed);
     faults.extend(arrows::check(tree));
@@ -73,5 +74,14 @@ pub fn check(tree: &Tree) -> Vec<Fault> {
     faults.extend(root::check(tree));
     faults.sort();
     faults.dedup();
-    faults
+    let functions = lengths::functions(&parsed);
+    let summary = format!(
+        "{} files, {} functions, p95 {} lines (aim: {}, at most: {})",
+        tree.files.len(),
+        functions.len(),
+        lengths::p95(&functions),
+        lengths::P95_AIM,
+        lengths::P95_MAX,
+    );
+    (faults, summary)
 }

@@ -2,22 +2,14 @@
 
 use std::path::Path;
 
-use dfs_tidy::{Tree, check, lengths, rust};
+use dfs_tidy::{Tree, check};
 
 #[test]
 fn the_tree_is_tidy() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let tree = Tree::read(&root).expect("the tree can be read");
-    let functions = lengths::functions(&rust::parse(&tree).0);
-    println!(
-        "{} files, {} functions, p95 {} lines (aim: {}, at most: {})",
-        tree.files.len(),
-        functions.len(),
-        lengths::p95(&functions),
-        lengths::P95_AIM,
-        lengths::P95_MAX,
-    );
-    let faults = check(&tree);
+    let (faults, summary) = check(&tree);
+    println!("{summary}");
     let list: Vec<String> = faults.iter().map(ToString::to_string).collect();
     assert!(
         faults.is_empty(),

@@ -17,7 +17,10 @@ const PAST_BYTES: [u32; u64::BITS as usize] = {
 
 /// Returns the checksum of `bytes`.
 pub fn crc32c(bytes: &[u8]) -> u32 {
-    crc_fast::checksum(ALGORITHM, bytes) as u32
+    // `crc_fast::checksum` would be compiled into this crate, which tests do not optimize.
+    let mut digest = crc_fast::Digest::new(ALGORITHM);
+    digest.update(bytes);
+    digest.finalize() as u32
 }
 
 /// Returns the checksum of two runs of bytes, one after the other.

@@ -25,3 +25,6 @@ mod space_sums;
 mod stored;
 mod streams;
 mod watches;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

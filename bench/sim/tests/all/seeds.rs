@@ -4,13 +4,22 @@
 use dfs_sim::{Broken, Options, run};
 use std::ops::Range;
 use std::process::Command;
+use std::time::Duration;
+
+/// Many broken builds hang, and so use their whole time. `seeds_are_good` shows that this is enough for the correct build.
+fn with_short_limit() -> Options {
+    Options {
+        within: Duration::from_secs(80),
+        ..Options::default()
+    }
+}
 
 /// These seeds cause each kind of fault once, and some cause several.
 #[test]
 fn seeds_are_good() {
     // The second round has six units: their disks become full, one unit leaves, and one is emptied.
     for seed in 0..18 {
-        if let Err(failure) = run(seed, &Options::default()) {
+        if let Err(failure) = run(seed, &with_short_limit()) {
             panic!("{failure}");
         }
     }
@@ -61,25 +70,39 @@ fn a_seed_is_one_run() {
 }
 
 /// Returns the faults that were found with each of these seeds. The list is empty if the broken build passed.
-fn faults_of(broken: Broken, seeds: Range<u64>) -> Vec<Vec<String>> {
+fn faults_of(broken: Broken, seeds: Range<u64>) -> impl Iterator<Item = Vec<String>> {
+    let limited = match broken {
+        // Only the hang shows this fault, and a correct drain may be slow too.
+        Broken::HollowMends => Options::default(),
+        _ => with_short_limit(),
+    };
     let options = Options {
         broken: Some(broken),
-        ..Options::default()
+        ..limited
     };
-    let faults = |seed| match run(seed, &options) {
+    let faults = move |seed| match run(seed, &options) {
         Ok(_) => Vec::new(),
         Err(failure) => failure.faults,
     };
-    seeds.map(faults).collect()
+    seeds.map(faults)
+}
+
+/// Asserts that three of these seeds find such a fault. The remaining ones are not run.
+fn assert_often_caught(broken: Broken, seeds: Range<u64>, is_it: impl Fn(&String) -> bool) {
+    let mut all = Vec::new();
+    let runs = faults_of(broken, seeds).inspect(|faults| all.push(faults.clone()));
+    let caught = runs
+        .filter(|faults| faults.iter().any(&is_it))
+        .take(3)
+        .count();
+    assert_eq!(caught, 3, "{all:?}");
 }
 
 /// SIM-M3. Seed 6 of `seeds_are_good` has the same power loss with honest disks. Data that was not synced may survive by
 /// chance, but not with most seeds.
 #[test]
 fn disks_that_lie_about_syncs_are_caught() {
-    let faults = faults_of(Broken::LyingDisks, 4..9);
-    let caught = faults.iter().filter(|faults| !faults.is_empty()).count();
-    assert!(caught > 2, "{faults:?}");
+    assert_often_caught(Broken::LyingDisks, 4..9, |_| true);
 }
 
 /// SIM-M3
@@ -113,30 +136,24 @@ fn a_mutation_that_happens_twice_is_caught() {
 /// SIM-M3, FOLD-S1: the same for changes that open a session. Some seeds send no such change twice.
 #[test]
 fn a_first_change_that_happens_twice_is_caught() {
-    let all = faults_of(Broken::ForgottenNonces, 0..4);
     let told = |fault: &String| fault.contains("the model");
-    let caught = all.iter().filter(|faults| faults.iter().any(told));
-    assert!(caught.count() > 2, "{all:?}");
+    assert_often_caught(Broken::ForgottenNonces, 0..4, told);
 }
 
 /// SIM-M3, LOG-I7: records that are sent again before the seal is applied are in the log twice, unless a cut shows the
 /// fault first. With some seeds, no record is in flight when a lane is sealed, so none is sent again.
 #[test]
 fn sending_again_before_the_seal_applies_is_caught() {
-    let all = faults_of(Broken::EarlyResend, 0..5);
     let twice = |fault: &String| fault.contains("follows frame");
     let told = |fault: &String| fault.contains("a sealed lane was cut") || twice(fault);
-    let caught = all.iter().filter(|faults| faults.iter().any(told));
-    assert!(caught.count() > 2, "{all:?}");
+    assert_often_caught(Broken::EarlyResend, 0..5, told);
 }
 
 /// SIM-M3: the roles continue with snapshots, so only the final read of the log shows that records are missing.
 #[test]
 fn records_that_are_let_go_of_too_early_are_missed() {
-    let all = faults_of(Broken::EarlyTrim, 0..5);
     let told = |fault: &String| fault.contains("the log cannot be read");
-    let caught = all.iter().filter(|faults| faults.iter().any(told));
-    assert!(caught.count() > 2, "{all:?}");
+    assert_often_caught(Broken::EarlyTrim, 0..5, told);
 }
 
 /// SIM-M3, LOG.md §6: the check reads each stripe from every unit that the sequencer lists as its holder.
@@ -162,7 +179,7 @@ fn units_that_fetch_nothing_join_no_group() {
 /// records of files shows the difference. In many seeds no file of the end has a copy on the damaged unit.
 #[test]
 fn a_repair_from_a_damaged_copy_is_caught() {
-    let all = (21..61).flat_map(|seed| faults_of(Broken::RottenMends, seed..seed + 1));
+    let all = faults_of(Broken::RottenMends, 21..61);
     let told = |fault: &String| fault.contains("has other bytes than the file");
     let caught = all.filter(|faults| faults.iter().any(told));
     assert_eq!(caught.take(2).count(), 2);
@@ -181,8 +198,6 @@ fn three_replicas_find_the_odd_one() {
 /// SIM-M3: without the comparison the damage stays, and no role detects it.
 #[test]
 fn replicas_that_do_not_hear_that_they_differ_are_caught() {
-    let all = faults_of(Broken::DeafReplicas, 45..50);
     let told = |fault: &String| fault.contains("goes on with a state that was damaged");
-    let caught = all.iter().filter(|faults| faults.iter().any(told));
-    assert!(caught.count() > 2, "{all:?}");
+    assert_often_caught(Broken::DeafReplicas, 45..50, told);
 }

@@ -32,8 +32,9 @@ pub(crate) fn set_times(path: &Path, sec: i64, nsec: i64) {
 }
 
 pub(crate) fn write(path: &Path, length: usize, mode: u32) {
-    let bytes: Vec<u8> = (0..length).map(|i| (i * 17 % 253) as u8).collect();
-    fs::write(path, bytes).unwrap();
+    let period: Vec<u8> = (0..253).map(|i| (i * 17 % 253) as u8).collect();
+    let bytes = period.repeat(length.div_ceil(period.len()));
+    fs::write(path, &bytes[..length]).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
 }
 

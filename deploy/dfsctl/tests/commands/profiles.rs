@@ -1,6 +1,5 @@
 //! Tests several systems on one machine: a command reaches only the system in its profile.
 use crate::system::{Ended, System};
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::process::Command;
 use std::time::Duration;
@@ -114,21 +113,19 @@ fn a_profile_that_is_named_is_the_one_that_is_stopped_and_reset() {
 fn a_paused_system_keeps_its_profile() {
     let system = System::up();
     let _second = Second(&system, "other");
-    let pid = system.json("dev up")["pid"].as_i64();
-    let pid = pid.and_then(|it| Pid::from_raw(it as i32)).expect("a pid");
-    kill_process(pid, Signal::STOP).expect("it runs");
+    let paused = system.paused();
     let ended = system.run(["dev", "up", "--dir", "other", "--port", "0"]);
-    kill_process(pid, Signal::CONT).expect("it is there");
+    drop(paused);
     let said = ended.stderr;
     assert_eq!(ended.code, 4, "{said}");
     assert!(said.contains("listens but does not answer"), "{said}");
 
     // An answer that comes late still counts.
-    kill_process(pid, Signal::STOP).expect("it runs");
+    let paused = system.paused();
     let said = std::thread::scope(|scope| {
         scope.spawn(|| {
             dfs_env::hold_thread(Duration::from_secs(2));
-            kill_process(pid, Signal::CONT).expect("it is there");
+            drop(paused);
         });
         system.refused(4, ["dev", "up", "--dir", "other", "--port", "0"])
     });

@@ -74,7 +74,7 @@ fn every_command_of_the_manual_is_understood() {
     let system = System::new();
     let pages = ["", "deploy", "deploy/docs", ".github", "bench"];
     let pages = pages.iter().flat_map(|dir| texts(dir, "md"));
-    let (mut count, mut faults) = (0, String::new());
+    let (mut tried, mut faults) = (std::collections::BTreeSet::new(), String::new());
     for (page, text) in pages {
         for command in commands(&text) {
             let command = command
@@ -85,15 +85,17 @@ fn every_command_of_the_manual_is_understood() {
                 .filter(|word| !word.is_empty())
                 .map(|word| filled_in(word.trim_matches('"')));
             let words: Vec<String> = words.collect();
+            if !tried.insert(words.clone()) {
+                continue;
+            }
             let ended = system.run(words.iter().map(String::as_str).chain(["--help"]));
             if ended.code != 0 {
                 faults += &format!("{page}: dfsctl {}: {}", words.join(" "), ended.stderr);
             }
-            count += 1;
         }
     }
     assert!(faults.is_empty(), "{faults}");
-    assert!(count > 50, "{count}");
+    assert!(tried.len() > 50, "{tried:?}");
 }
 
 #[test]

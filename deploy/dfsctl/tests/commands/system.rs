@@ -1,4 +1,5 @@
 //! A system for one test, with its own directory, port and profile. It is removed at the end of the test.
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::ffi::OsStr;
 use std::fs::File;
@@ -67,6 +68,8 @@ impl System {
         command.env("USER", "tester");
         command.env("DFSCTL_CONFIG", self.path("config.toml"));
         command.env("DFSCTL_DEV_DIR", self.path("dev"));
+        // Thousands of short processes would each make the kernel clear huge pages.
+        command.env("MIMALLOC_ALLOW_THP", "0");
         keep_coverage(command);
     }
 
@@ -136,6 +139,23 @@ impl System {
     /// Connects to a process that has just been started. By default, a command looks for it for only five seconds.
     pub(crate) fn connect(&self, address: &str) {
         self.ok(["connect", address, "--timeout", "30s"]);
+    }
+
+    /// Suspends the process of `dev up` until the result is dropped.
+    pub(crate) fn paused(&self) -> Paused {
+        let pid = self.json("dev up")["pid"].as_i64();
+        let pid = pid.and_then(|it| Pid::from_raw(it as i32)).expect("a pid");
+        kill_process(pid, Signal::STOP).expect("it runs");
+        Paused(pid)
+    }
+}
+
+/// Lets the process continue even if the test fails, so that it can be stopped.
+pub(crate) struct Paused(Pid);
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        let _ = kill_process(self.0, Signal::CONT);
     }
 }
 

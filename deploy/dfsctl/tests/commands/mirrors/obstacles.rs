@@ -1,7 +1,6 @@
 //! Tries to demote a source whose mirror is slow or paused.
 use super::{address, ok};
 use crate::system::{System, until};
-use rustix::process::{Pid, Signal, kill_process};
 
 /// Leaves the source in safe mode, and the mirror without a limit.
 pub(super) fn assert_demotion_blames_the_mirror(east: &System, west: &System) {
@@ -24,8 +23,7 @@ pub(super) fn assert_demotion_blames_the_mirror(east: &System, west: &System) {
     assert!(slow.contains("why: its mirror"), "{slow}");
     assert!(slow.contains("dfsctl safemode leave"), "{slow}");
 
-    let pid = west.json("dev up")["pid"].as_i64();
-    let paused = Paused::new(pid.and_then(|it| Pid::from_raw(it as i32)).expect("a pid"));
+    let paused = west.paused();
     let silent = refusal_with(&format!("cannot use the cluster at {at_west}"));
     drop(paused);
     assert!(!silent.contains("safe"), "{silent}");
@@ -34,20 +32,4 @@ pub(super) fn assert_demotion_blames_the_mirror(east: &System, west: &System) {
     let said = changed.stderr;
     assert_eq!(changed.code, 0, "{said}");
     assert!(said.contains("has removed the limit of 1 B/s"), "{said}");
-}
-
-/// Lets the process continue even if the test fails, so that it can be stopped.
-struct Paused(Pid);
-
-impl Paused {
-    fn new(pid: Pid) -> Paused {
-        kill_process(pid, Signal::STOP).expect("it runs");
-        Paused(pid)
-    }
-}
-
-impl Drop for Paused {
-    fn drop(&mut self) {
-        let _ = kill_process(self.0, Signal::CONT);
-    }
 }
