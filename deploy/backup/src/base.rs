@@ -12,7 +12,9 @@ use futures::StreamExt;
 use parking_lot::Mutex;
 
 use crate::archive::Archive;
-use crate::catalog::{Backup, base_name, directories, index_name, last_check, mark_name};
+use crate::catalog::{
+    Backup, Catalog, base_name, directories, index_name, last_check, mark_name, missing_packs,
+};
 use crate::chain::check_same_log;
 use crate::envelope::Header;
 use crate::messages::{Base, Index, Place};
@@ -146,31 +148,37 @@ async fn copy_lacking(
     Ok(extents.into_iter().filter_map(with_place).collect())
 }
 
-/// Copies lost extents from the backup before this one, which may have the last copy. Returns the places of all.
+/// Copies lost extents from earlier backups, which may have the last copy until they are pruned. Returns the places of all.
 async fn rescue(
     packer: &Packer,
     lineage: &v1::LogLineage,
     absent: Vec<(v1::ExtentRef, Place)>,
 ) -> Result<Vec<Place>, Refusal> {
-    let mut earlier = Vec::new();
-    if absent.iter().any(|(_, place)| place.is_lost) {
-        earlier = Box::pin(earlier_places(packer, lineage)).await?;
+    let (mut lost, deleted): (Vec<_>, Vec<_>) =
+        absent.into_iter().partition(|(_, place)| place.is_lost);
+    let mut places: Vec<Place> = deleted.into_iter().map(|(_, place)| place).collect();
+    if lost.is_empty() {
+        return Ok(places);
     }
-    let packs = Packs::new(&packer.archive, packer.backup - 1, &earlier);
-    let mut places = Vec::new();
-    for (extent, place) in absent {
-        let mut found = None;
-        if place.is_lost && !packs.lacks(&extent) {
-            found = unless_damaged(packs.load(&extent).await)?;
-        }
-        match found {
-            Some(bytes) => {
-                let loaded = vec![Loaded::Bytes(bytes)];
-                places.extend(packer.write(&[extent], loaded).await?);
+    let mut backups = Catalog::read(&packer.archive).await?.live;
+    while let Some(number) = backups.pop().filter(|_| !lost.is_empty()) {
+        let earlier = Box::pin(earlier_places(packer, number, lineage)).await?;
+        let packs = Packs::new(&packer.archive, number, &earlier);
+        for (extent, place) in std::mem::take(&mut lost) {
+            let mut found = None;
+            if !packs.lacks(&extent) {
+                found = unless_damaged(packs.load(&extent).await)?;
             }
-            None => places.push(place),
+            match found {
+                Some(bytes) => {
+                    let loaded = vec![Loaded::Bytes(bytes)];
+                    places.extend(packer.write(&[extent], loaded).await?);
+                }
+                None => lost.push((extent, place)),
+            }
         }
     }
+    places.extend(lost.into_iter().map(|(_, place)| place));
     Ok(places)
 }
 
@@ -180,7 +188,7 @@ async fn known_places(
     lineage: &v1::LogLineage,
     sharing: Sharing,
 ) -> Result<Places, Refusal> {
-    let (archive, mut known) = (&packer.archive, Places::default());
+    let (archive, mut named) = (&packer.archive, Vec::new());
     let [_, own_indexes, _] = directories(packer.backup);
     for file in archive.store.list(&own_indexes).await? {
         // After a promotion, an id may belong to another extent.
@@ -190,15 +198,27 @@ async fn known_places(
             let index = unless_damaged(archive.clone().read::<Index>(file.name).await)?;
             let mut places = index.map(|it| it.message.places).unwrap_or_default();
             places.retain(|place| place.backup == packer.backup);
-            known.add(&places);
+            named.extend(places);
         }
     }
     let is_sound = last_check(archive)
         .await?
         .is_none_or(|check| check.damage.is_empty());
-    if sharing == Sharing::Allowed && is_sound {
-        known.add(&Box::pin(earlier_places(packer, lineage)).await?);
+    if sharing == Sharing::Allowed && is_sound && packer.backup > 1 {
+        named.extend(Box::pin(earlier_places(packer, packer.backup - 1, lineage)).await?);
     }
+    // A person or a rule of the store may have deleted old packs. Their extents are copied again.
+    let missing = Box::pin(missing_packs(archive, &named)).await?;
+    if let Some(first) = missing.first() {
+        tracing::warn!(
+            first,
+            packs = missing.len(),
+            "the archive has lost packs: run dfsctl backup verify"
+        );
+        named.retain(|place| !missing.contains(&place.pack_name()));
+    }
+    let mut known = Places::default();
+    known.add(&named);
     Ok(known)
 }
 
@@ -209,17 +229,22 @@ fn unless_damaged<T>(read: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
     }
 }
 
-/// Returns the places of the backup before this one, unless it is damaged or has another log.
-async fn earlier_places(packer: &Packer, lineage: &v1::LogLineage) -> Result<Vec<Place>, Refusal> {
-    if packer.backup == 1 {
-        return Ok(Vec::new());
-    }
-    let places = Box::pin(places_before(packer, lineage)).await;
+/// Returns the places of an earlier backup, unless it is damaged or has another log.
+async fn earlier_places(
+    packer: &Packer,
+    number: u64,
+    lineage: &v1::LogLineage,
+) -> Result<Vec<Place>, Refusal> {
+    let places = Box::pin(places_of(packer, number, lineage)).await;
     Ok(unless_damaged(places)?.unwrap_or_default())
 }
 
-async fn places_before(packer: &Packer, lineage: &v1::LogLineage) -> Result<Vec<Place>, Refusal> {
-    let backup = Backup::read(&packer.archive, packer.backup - 1).await?;
+async fn places_of(
+    packer: &Packer,
+    number: u64,
+    lineage: &v1::LogLineage,
+) -> Result<Vec<Place>, Refusal> {
+    let backup = Backup::read(&packer.archive, number).await?;
     if backup.base.lineage != *lineage {
         return Ok(Vec::new());
     }

@@ -1,4 +1,6 @@
 //! The names of the files of an archive, and the backups that they form.
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 use dfs_wire::{Code, Refusal};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
@@ -107,6 +109,36 @@ pub(crate) async fn last_check(archive: &Archive) -> Result<Option<Check>, Refus
         })),
         read => Ok(Some(read?.message)),
     }
+}
+
+/// Returns the packs of these places that the archive lacks, or has only in part. It lists them, and reads none.
+pub(crate) async fn missing_packs(
+    archive: &Archive,
+    places: &[Place],
+) -> Result<BTreeSet<String>, Refusal> {
+    let stored = places.iter().filter(|place| !place.is_absent());
+    let mut by_backup = BTreeMap::<u64, BTreeMap<u64, u64>>::new();
+    for place in stored {
+        let end = by_backup
+            .entry(place.backup)
+            .or_default()
+            .entry(place.pack)
+            .or_default();
+        *end = (*end).max(u64::from(place.offset) + u64::from(place.bytes));
+    }
+    let mut missing = BTreeSet::new();
+    for (backup, ends) in by_backup {
+        let [.., directory] = directories(backup);
+        let files = archive.store.list(&directory).await?;
+        let sizes = BTreeMap::from_iter(files.into_iter().map(|file| (file.name, file.bytes)));
+        for (pack, end) in ends {
+            let name = pack_name(backup, pack);
+            if sizes.get(&name).is_none_or(|size| *size < end) {
+                missing.insert(name);
+            }
+        }
+    }
+    Ok(missing)
 }
 
 /// The last moment of a backup so far.

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use dfs_wire::{Code, Refusal};
 
 use crate::archive::Archive;
-use crate::catalog::{Backup, Catalog, base_name, check_name, directories, mark_name};
+use crate::catalog::{
+    Backup, Catalog, base_name, check_name, directories, mark_name, missing_packs,
+};
 use crate::lease::Leases;
 use crate::messages::Place;
 
@@ -56,6 +58,7 @@ impl Prune {
 
     /// Returns the bytes that [`Prune::run`] would free.
     pub(crate) async fn bytes(&self) -> Result<u64, Refusal> {
+        Box::pin(self.check_kept()).await?;
         let held = Leases::read(&self.archive).await?.held;
         Ok(self.garbage(&held).await?.bytes)
     }
@@ -63,10 +66,7 @@ impl Prune {
     /// Also finishes the work of interrupted prunes. Returns the bytes that it has freed.
     pub(crate) async fn run(&self) -> Result<u64, Refusal> {
         let (archive, store) = (&self.archive, &self.archive.store);
-        // A mark is for ever, so the bases and indexes of the other backups must be readable first.
-        if !self.deleted.is_empty() {
-            named_packs(archive, self.kept()).await?;
-        }
+        Box::pin(self.check_kept()).await?;
         for number in &self.deleted {
             archive.create(&mark_name(*number), &()).await?;
         }
@@ -85,6 +85,27 @@ impl Prune {
             store.delete_unfinished(&directory).await;
         }
         Ok(bytes)
+    }
+
+    /// A mark is for ever. So the bases and indexes of the other backups must be readable first, and the newest base must
+    /// have its packs.
+    async fn check_kept(&self) -> Result<(), Refusal> {
+        if self.deleted.is_empty() {
+            return Ok(());
+        }
+        let (archive, mut of_newest) = (&self.archive, Vec::new());
+        for number in self.kept() {
+            of_newest = Backup::read(archive, number).await?.places().await?;
+        }
+        let Some(pack) = missing_packs(archive, &of_newest).await?.pop_first() else {
+            return Ok(());
+        };
+        let what = format!("cannot prune {}", archive.store.target);
+        let why = format!(
+            "the newest backup needs {pack}, which is missing or too short, so an older one may be the only sound one"
+        );
+        let advice = "Make a new backup first: dfsctl backup create TARGET";
+        Err(Refusal::new(Code::Corrupt, what, why).advice(advice))
     }
 
     pub(crate) fn kept(&self) -> Vec<u64> {

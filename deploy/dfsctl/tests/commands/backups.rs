@@ -194,6 +194,49 @@ pub(crate) fn damage(dir: &std::path::Path, text: &str) {
 }
 
 #[test]
+fn a_pack_that_the_archive_has_lost_stops_a_prune_and_is_not_shared() {
+    let system = System::up();
+    system.write("file", "bytes".repeat(20_000));
+    ok(&system, "put file /file");
+    ok(&system, "backup create ./archive");
+    for (number, is_deleted) in [(2, true), (4, false)] {
+        ok(&system, "backup create ./archive --full");
+        let packs = system.path(&format!("archive/packs/{number:08}"));
+        for pack in std::fs::read_dir(packs).expect("listed") {
+            let pack = pack.expect("read").path();
+            std::fs::remove_file(&pack).expect("removed");
+            if !is_deleted {
+                std::fs::write(&pack, "short").expect("written");
+            }
+        }
+        for flag in ["--dry-run", "-y"] {
+            let said = system.refused(8, ["backup", "prune", "./archive", "--keep", "1", flag]);
+            assert!(said.contains("first: dfsctl backup create"), "{said}");
+        }
+        ok(&system, "backup create ./archive");
+        ok(&system, "backup prune ./archive --keep 1 -y");
+        ok(&system, "backup verify ./archive");
+    }
+}
+
+#[test]
+fn the_last_copy_in_an_older_backup_is_saved_before_a_prune() {
+    let system = System::up();
+    system.write("file", "saved".repeat(20_000));
+    ok(&system, "put file /file");
+    ok(&system, "backup create ./archive");
+    ok(&system, "backup create ./archive --full");
+    std::fs::remove_dir_all(system.path("archive/packs/00000002")).expect("removed");
+    ok(&system, "dev down");
+    damage(&system.path("dev"), "savedsaved");
+    ok(&system, "dev up --port 0");
+    ok(&system, "backup create ./archive");
+    ok(&system, "backup prune ./archive --keep 1 -y");
+    ok(&system, "backup restore ./archive --path / --to /back");
+    assert!(ok(&system, "cat /back/file") == "saved".repeat(20_000));
+}
+
+#[test]
 fn a_lost_extent_stops_no_backup_and_its_file_is_given_up_only_on_request() {
     let system = System::up();
     system.write("saved", "saved".repeat(20_000));
