@@ -70,6 +70,14 @@ impl Seen {
         let mut answers = answers.filter_map(|(member, it)| Some((member, it.as_ref().ok()?)));
         answers.find(|(_, answer)| answer.is_primary())
     }
+
+    /// Returns the units that may hold data, and have not answered. Sums over the answers lack them.
+    pub(crate) fn silent_units(&self) -> impl Iterator<Item = u64> {
+        let silent = self.status.units.iter().filter(|(unit, answer)| {
+            answer.is_err() && unit.state() != v1::UnitState::Dead && !unit.drained
+        });
+        silent.map(|(unit, _)| unit.unit_id)
+    }
 }
 
 /// Asks the sequencer, then all members that it lists.

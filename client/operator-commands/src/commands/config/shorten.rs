@@ -1,7 +1,7 @@
 //! Finds the history that a shorter retention would delete. It cannot be read again, even if the retention is made
 //! longer later.
 use crate::commands::pin::note_in_the_way;
-use crate::status::gather::gather;
+use crate::status::gather::{Seen, gather};
 use dfs_cli::calendar;
 use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;
@@ -73,16 +73,26 @@ async fn before(fs: &Fs, seconds: u64) -> Outcome<Option<(String, u64)>> {
     }
 }
 
-/// Estimates the size of the log from the bytes on all units. Each record is stored as often as its stripe has units.
 async fn beyond(env: &Env, cluster: &Cluster, mib: u64) -> Outcome<Option<String>> {
-    let status = gather(env, &cluster.connector).await?.status;
+    let seen = gather(env, &cluster.connector).await?;
+    let exact = seen.primary().and_then(|(_, it)| it.history_log_bytes);
+    let kept = mib.saturating_mul(MIB);
+    let may_be_more = exact
+        .or_else(|| estimate(&seen))
+        .is_none_or(|held| held > kept);
+    Ok(may_be_more.then(|| format!("all but the last {} of log", figures::bytes(kept))))
+}
+
+/// Estimates the size of the log for an older primary, if all units answer. Each record is stored as often as its stripe has
+/// units.
+fn estimate(seen: &Seen) -> Option<u64> {
+    let status = &seen.status;
     let units = status.units.iter();
     let held = units.filter_map(|(_, answer)| Some(answer.as_ref().ok()?.log_bytes));
     let copies = status.sequencer.stripes.iter();
     let copies = copies.map(|stripe| stripe.units.len() as u64).min();
     let held = held.sum::<u64>() / copies.unwrap_or(1).max(1);
-    let kept = mib.saturating_mul(MIB);
-    Ok((held > kept).then(|| format!("all but the last {} of log", figures::bytes(kept))))
+    seen.silent_units().next().is_none().then_some(held)
 }
 
 #[cfg(test)]
