@@ -34,7 +34,8 @@ Examples:
     /// Follow a job until it has no work left
     #[command(
         after_help = "Ctrl-C only stops following: the job goes on. The exit code is 7 if the job has not ended \
-            before the deadline.
+            before the deadline, 6 if a silent unit may still scrub, and 4 if a drain, a conversion or a merge with a number was cancelled. A name without its \
+            number, such as job/convert, waits for all jobs of that kind.
 
 Examples:
   dfsctl job watch job/repair
@@ -138,7 +139,7 @@ async fn watch(call: &Call, name: Name, within: Duration) -> Outcome {
         if std::mem::take(&mut is_first) {
             jobs.get(name)?; // refuses a job that never existed
         }
-        let job = jobs.list.iter().find(|job| job.name == name);
+        let job = jobs.find(name);
         let Some(mut job) = job.cloned() else {
             return Ok(Look::Ended(jobs));
         };
@@ -153,6 +154,12 @@ async fn watch(call: &Call, name: Name, within: Duration) -> Outcome {
         Ok(Look::GoesOn(vec![cluster_jobs::describe(&job)]))
     });
     let jobs = ended.await?;
+    if jobs.is_cancelled(name) {
+        call.exit.add(Exit::Conflict);
+    }
+    if name.kind == Kind::Scrub {
+        jobs.check_scrubs_known()?;
+    }
     let line = jobs.end_of(name);
     let id = format!("job/{name}");
     let fields = json!({ "name": id, "cancelled": jobs.is_cancelled(name) });

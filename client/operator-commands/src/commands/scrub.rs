@@ -31,7 +31,7 @@ const REPAIRED_WITHIN: Duration = Duration::from_secs(60);
         `scrub.mib_per_s`, and pauses while clients wait for the disk. The scrub continues if this command is \
         interrupted; run the command again to follow it.
 
-Exit code 0: no damage is left. 7: the scrub has not ended in time. 8: some damage could not be repaired.
+Exit code 0: no damage is left. 4: the scrub was cancelled. 7: the scrub has not ended in time. 8: some damage could not be repaired.
 
 Examples:
   dfsctl scrub
@@ -82,6 +82,20 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         list.push(lsn, reading.item(call.options.dry_run))?;
     }
     list.end(lsn, false)?;
+    for cancelled in readings
+        .iter()
+        .filter(|it| args.wait && it.reported.cancelled)
+    {
+        let unit = format!("unit/{}", cancelled.unit.unit_id);
+        let what = format!("{unit} has not read everything");
+        let advice = format!("To begin again: dfsctl scrub {unit} --wait");
+        call.failed(&Failure::new(
+            Exit::Conflict,
+            what,
+            "its scrub was cancelled",
+            advice,
+        ));
+    }
     for left in readings
         .iter()
         .filter(|it| args.wait && it.reported.left_damaged > 0)

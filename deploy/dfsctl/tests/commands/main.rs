@@ -38,6 +38,7 @@ mod on_the_way;
 mod ordinary;
 mod outages;
 mod outdated;
+mod partial_answers;
 mod past;
 mod people;
 mod pins;

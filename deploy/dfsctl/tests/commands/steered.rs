@@ -1,7 +1,8 @@
-//! Pauses, follows and cancels the drain of a log unit with files.
+//! Pauses, follows and cancels drains and scrubs.
 use crate::encoded::noise;
 use crate::system::{Ended, System, pause};
 use serde_json::Value;
+use std::io::Read;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -77,11 +78,51 @@ fn a_command_that_waits_does_not_begin_a_cancelled_drain_again() {
     waiting.stdout(Stdio::piped()).stderr(Stdio::piped());
     let waiting = waiting.spawn().expect("it runs");
     until(&system, &["node", "get", unit], "draining");
+    let all_drains = ["job", "watch", "job/drain-unit", "--deadline", "100ms"];
+    assert_eq!(system.run(all_drains).code, 7);
+    let mut watching = system.command(["job", "watch", &job]);
+    let watching = watching
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn();
+    let mut watching = watching.expect("it runs");
+    // Its first report shows that it has found the job.
+    watching
+        .stderr
+        .as_mut()
+        .expect("piped")
+        .read_exact(&mut [0])
+        .expect("it reports");
     system.ok(["job", "cancel", &job]);
+    assert_eq!(watching.wait().expect("it ends").code(), Some(4));
     let ended = Ended::of(waiting.wait_with_output().expect("it ends"));
     assert_eq!(ended.code, 4, "{ended:?}");
     let what = format!("the drain of {unit} was cancelled");
     assert!(ended.stderr.contains(&what), "{ended:?}");
     let shown = system.ok(["node", "get", unit]);
     assert!(shown.contains("active"), "{shown}");
+}
+
+#[test]
+fn a_cancelled_scrub_is_no_success() {
+    let system = System::new();
+    let mut up = system.command(["dev", "up", "--port", "0"]);
+    assert!(
+        up.env("DFS_SCRUB__MIB_PER_S", "1")
+            .output()
+            .expect("it runs")
+            .status
+            .success()
+    );
+    system.write("file", noise(1 << 20).repeat(30));
+    system.ok(["put", "file", "/file"]);
+    let mut waiting = system.command(["scrub", "--wait"]);
+    let waiting = waiting
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn();
+    let waiting = waiting.expect("it runs");
+    until(&system, &["job", "cancel", "job/scrub"], "has ended");
+    let ended = Ended::of(waiting.wait_with_output().expect("it ends"));
+    assert_eq!(ended.code, 4, "{ended:?}");
 }

@@ -162,6 +162,7 @@ async fn cancel_drain(call: &Call, unit_id: u64) -> Outcome<String> {
 async fn cancel_scrub(call: &Call, jobs: &ClusterJobs) -> Outcome<String> {
     let is_running = |job: &Job| job.name.kind == Kind::Scrub && !job.progress.name.is_empty();
     if !jobs.list.iter().any(is_running) {
+        jobs.check_scrubs_known()?;
         return Ok("no scrub is running".into());
     }
     let formats = jobs
@@ -184,12 +185,13 @@ async fn cancel_scrub(call: &Call, jobs: &ClusterJobs) -> Outcome<String> {
     }
     let connector = call.connections.connector().await?;
     let units = jobs.cluster.status.units.iter();
-    for (unit, _) in units.filter(|(unit, _)| unit.live) {
+    for (unit, _) in units.filter(|(unit, answer)| unit.live && answer.is_ok()) {
         let unit_id = unit.unit_id;
         let role = connector.unit(unit_id, &unit.address).await?;
         let order = v1::ScrubOrder::Cancel.into();
         let request = v1::ScrubRequest { unit_id, order };
         role.scrub_extents(Caller::own(), request).await?;
     }
+    jobs.check_scrubs_known()?;
     Ok("the current scrub has ended; the next one begins at its usual time".into())
 }

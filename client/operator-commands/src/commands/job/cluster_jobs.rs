@@ -60,9 +60,30 @@ impl ClusterJobs {
         self.cluster.last_lsn()
     }
 
+    /// A name without a number stands for all jobs of its kind, so this returns the first one.
+    pub(super) fn find(&self, name: Name) -> Option<&Job> {
+        let mut of_kind = self.list.iter().filter(|job| job.name.kind == name.kind);
+        of_kind.find(|job| name.number.is_none() || job.name == name)
+    }
+
+    /// Fails if a unit has not answered, because only the unit knows whether it scrubs.
+    pub(super) fn check_scrubs_known(&self) -> Outcome {
+        let Some(unit) = self.cluster.silent_units().next() else {
+            return Ok(());
+        };
+        let what = format!("the scrub of unit/{unit} may not have ended");
+        let advice = "Run this again when it is back; dfsctl status shows its state";
+        Err(Failure::new(
+            Exit::Unavailable,
+            what,
+            "the unit does not answer",
+            advice,
+        ))
+    }
+
     /// Returns a job, also if it has no work now.
     pub(super) fn get(&self, name: Name) -> Outcome<Job> {
-        let found = self.list.iter().find(|job| job.name == name);
+        let found = self.find(name);
         let has_been = || match (name.kind, name.number) {
             (Kind::DrainUnit, Some(unit)) => self.unit(unit).is_some_and(|unit| unit.drained),
             (_, number) => number.is_none() || self.kept(name).is_some(),
@@ -85,9 +106,17 @@ impl ClusterJobs {
         units.find(|unit| unit.unit_id == id)
     }
 
+    /// Returns true if a job that was listed a moment ago has not finished its work.
     pub(super) fn is_cancelled(&self, name: Name) -> bool {
-        let primary = self.cluster.primary();
-        primary.is_some_and(|(_, primary)| is_cancelled(primary, name))
+        match (name.kind, name.number) {
+            (Kind::DrainUnit, Some(unit)) => self
+                .unit(unit)
+                .is_some_and(|it| it.state() == UnitState::Active),
+            _ => self
+                .cluster
+                .primary()
+                .is_some_and(|(_, primary)| is_cancelled(primary, name)),
+        }
     }
 
     /// Describes the shared extents that a conversion has left unchanged, if it has ended lately.

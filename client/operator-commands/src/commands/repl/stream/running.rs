@@ -155,7 +155,17 @@ pub(crate) async fn pause(call: &Call, name: &str) -> Outcome {
     settings.runner = 0;
     let lsn = store(&fs, name, &settings).await?;
     if !call.options.dry_run {
-        Box::pin(report_when(call, &fs, name, |report| report.is_none())).await?;
+        let running = Box::pin(report_when(call, &fs, name, |report| report.is_none())).await?;
+        if running.is_some() {
+            let what = format!("stream/{name} may still send changes");
+            let why = "the pause is stored, but the primary has not stopped the stream in time";
+            return Err(Failure::new(
+                Exit::TimedOut,
+                what,
+                why,
+                "Run this again with a longer --timeout",
+            ));
+        }
     }
     pins::changed(
         call,
