@@ -39,7 +39,7 @@ pub(crate) struct Known {
     /// The log id of the entry that made this state. A decision is valid only for this state.
     at: Option<LogId>,
     joint: bool,
-    /// Until then, the next leader may discard this state.
+    /// The next leader may discard a membership that is not committed.
     is_committed: bool,
     voters: BTreeSet<u64>,
     addresses: BTreeMap<u64, String>,

@@ -27,7 +27,7 @@ impl SequencerRole {
             }
             Some(seat) if seat.is_empty() => {
                 let why = "it was removed permanently";
-                let advice = "Start it with another, empty data directory (`dir`): it gets a new id; keep the old one";
+                let advice = "Start a sequencer with another, empty data directory (`dir`): it gets a new id. Keep the old directory, and keep its process running if that has other roles";
                 return Err(Refusal::new(Code::State, what.clone(), why).advice(advice));
             }
             Some(_) => {}

@@ -19,14 +19,10 @@ impl SequencerRole {
         }
         self.hand_over_to(to).await;
         let leader = self.next_leader().await;
-        let Some(leader) = leader.filter(|leader| *leader != from) else {
+        let Some(to) = leader.filter(|leader| *leader != from) else {
             let why = "no other sequencer became leader in time";
             return Err(Refusal::new(Code::Unavailable, what, why));
         };
-        if to != 0 && leader != to {
-            let why = format!("{} became leader instead", voter(leader));
-            return Err(Refusal::new(Code::Unavailable, what, why));
-        }
-        Ok(v1::LeadershipMoved { from, to: leader })
+        Ok(v1::LeadershipMoved { from, to })
     }
 }

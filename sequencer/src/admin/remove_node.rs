@@ -44,8 +44,23 @@ impl SequencerRole {
         })
         .await?;
         let remove = Kind::RemoveNode(RemoveNode { node_id });
-        self.carry_out(&what, removal, remove).await?;
+        let removed = self.carry_out(&what, removal, remove).await;
+        removed.map_err(|refusal| self.with_advice_for_units(refusal, node_id))?;
         Ok(v1::NodeRemoved { node_id })
+    }
+
+    /// A process is removed as a whole, and its units must leave first.
+    fn with_advice_for_units(&self, refusal: Refusal, node_id: u64) -> Refusal {
+        let units = self.shared_board().with(|seen| seen.members().units);
+        let own = units
+            .iter()
+            .find(|it| it.node_id == node_id && it.state() != v1::UnitState::Dead);
+        match own.map(|it| it.unit_id) {
+            Some(id) if refusal.code() == Code::State => refusal.advice(format!(
+                "Remove its units first: dfsctl node drain unit/{id} && dfsctl node remove unit/{id}"
+            )),
+            _ => refusal,
+        }
     }
 }
 

@@ -78,7 +78,7 @@ impl Changes {
     }
 }
 
-/// Waits until the metrics have a committed membership, or the group has stopped. openraft may answer before it publishes
+/// Waits until the metrics show `entry` as committed, or the group has stopped. openraft may answer before it publishes
 /// them, and the next request is decided by them.
 async fn wait_until_shown(group: &Group, entry: LogId) {
     let mut metrics = group.metrics();

@@ -275,21 +275,6 @@ fn a_learner_that_is_not_committed_does_not_exist_yet() {
     });
 }
 
-#[test]
-fn a_transfer_fails_if_another_voter_than_its_target_wins() {
-    for seed in 0..5 {
-        SimWorld::run(seed, |world| async move {
-            let (env, mesh) = (world.node("judge"), Mesh::start(&world).await);
-            let leader = mesh.leader(&env).await;
-            env.sleep(Duration::from_millis(200)).await;
-            let to = leader % 3 + 1;
-            mesh.power_loss(to);
-            let moved = Op::MoveLeadership(v1::MoveLeadership { to });
-            refused_as(ask(&mesh, leader, moved).await, Code::Unavailable);
-        });
-    }
-}
-
 /// A majority of the remaining voters must be live.
 #[test]
 fn a_removal_that_would_stop_the_group_is_refused() {

@@ -1,4 +1,5 @@
 //! Tests that one sequencer becomes three with the commands that people type, and that invalid requests are refused.
+use crate::host::{Host, live_units};
 use crate::system::{System, until};
 use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -149,7 +150,8 @@ fn a_group_grows_moves_its_leadership_and_shrinks() {
 fn a_wait_for_a_process_covers_all_its_members() {
     let system = System::up();
     let address = first(&system);
-    for name in ["node/1", &address] {
+    let by_name = address.replace("127.0.0.1", "localhost");
+    for name in ["node/1", &address, &by_name] {
         for state in ["live", "caught-up"] {
             system.ok(["node", "wait", name, "--for", state]);
         }
@@ -161,6 +163,30 @@ fn a_wait_for_a_process_covers_all_its_members() {
         }
     }
     system.ok(["node", "wait", &address, "--for", "leader"]);
+}
+
+#[test]
+fn a_process_with_a_unit_is_removed_by_the_advice() {
+    let mut host = Host::new();
+    host.units(&["a", "b", "c"]);
+    host.until("three units", |status| live_units(status) == 3);
+    host.system.ok(["mkdir", "/d"]);
+    host.serve("both", "\"unit\", \"materializer\"");
+    host.until("four units", |status| live_units(status) == 4);
+    let last = until("were there two materializers", || {
+        names(&host.system)
+            .into_iter()
+            .filter(|it| it.starts_with("materializer/"))
+            .nth(1)
+    });
+    let said = host.system.refused(11, ["node", "remove", &last]);
+    let advice = said
+        .lines()
+        .find_map(|line| line.split_once("first: dfsctl "));
+    for command in advice.expect(&said).1.split(" && dfsctl ") {
+        host.system.ok(command.split(' '));
+    }
+    host.system.ok(["node", "remove", &last]);
 }
 
 #[test]

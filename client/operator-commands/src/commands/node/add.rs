@@ -52,8 +52,13 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     }
     let known = status.group.iter().find(|member| member.id == id);
     if known.is_some_and(|member| member.is_voter) {
-        // An earlier command may have been interrupted after the promotion.
-        group.remember().await?;
+        // An earlier command may have been interrupted after the promotion. The exit code stays that of the conflict.
+        if status.leader == status.voter
+            && let Err(failure) = group.remember().await
+        {
+            call.messages
+                .note(&format!("warning: {}: {}", failure.what, failure.why));
+        }
         let what = format!("cannot add {address}");
         let why = format!("it is sequencer/{id} already, a voter");
         return Err(Failure::new(

@@ -2,7 +2,7 @@
 use super::asked::Group;
 use super::list::all_named;
 use super::named::Named;
-use super::row::{Row, State};
+use super::row::{Row, State, rows};
 use clap::ValueEnum;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
@@ -12,6 +12,8 @@ use dfs_rpc::roles::Connector;
 use dfs_wire::{Refusal, v1};
 use futures::StreamExt;
 use serde_json::json;
+use std::collections::BTreeSet;
+use std::net::ToSocketAddrs;
 use std::time::Duration;
 
 /// The pause between two watches. A watch ends when the leader changes.
@@ -19,7 +21,7 @@ const WATCH_AGAIN: Duration = Duration::from_millis(50);
 
 #[derive(clap::Args, Debug)]
 pub struct Args {
-    /// The member: sequencer/N, unit/N, materializer/N, node/N, or an address; for a process, all its members must have the state
+    /// The member: sequencer/N, unit/N, materializer/N, node/N, or an address. A process has a state if all its members that can have it do; for `leader`, one is enough
     #[arg(value_name = "NAME")]
     name: Named,
     /// The state to wait for
@@ -70,12 +72,14 @@ struct Goal {
 struct Waiting {
     name: Named,
     what: What,
+    /// `None` until the cluster has listed the name.
     goal: Option<Goal>,
     last: Option<v1::GroupStatus>,
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let group = Group::find(call).await?;
+    let name = args.name.to_string();
     let mut waiting = Waiting {
         name: args.name,
         what: args.what,
@@ -101,7 +105,11 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         .last
         .as_ref()
         .map_or(0, |status| status.next_lsn.saturating_sub(1));
-    let name = waiting.name.to_string();
+    if waiting.goal.is_none() {
+        call.messages.note(&format!(
+            "note: the cluster does not list {name}: it was removed, or the name is wrong"
+        ));
+    }
     let word = waiting.word();
     let fields = json!({ "name": name, "for": word });
     call.output.result(
@@ -118,11 +126,40 @@ async fn watch(group: &Group<'_>, waiting: &mut Waiting) -> Result<bool, Refusal
     let sequencer = group.connector.sequencer().await?;
     let mut updates = sequencer.watch_group(Caller::own()).await?;
     while let Some(status) = updates.next().await {
-        if waiting.hears(status?) {
+        let status = status?;
+        if waiting.last.is_none() {
+            waiting.name = as_listed(group.call, &status, &waiting.name).await;
+        }
+        if waiting.hears(status) {
             return Ok(true);
         }
     }
     Ok(false)
+}
+
+/// Returns the cluster's own spelling of an address. An unknown name counts as gone, so another spelling must not be unknown.
+async fn as_listed(call: &Call, status: &v1::GroupStatus, name: &Named) -> Named {
+    if !all_named(status, name).is_empty() {
+        return name.clone();
+    }
+    if let Named::Address(typed) = name.clone() {
+        let listed = rows(status).into_iter().map(|row| row.address);
+        let has_port = |it: &String| it.rsplit(':').next() == typed.rsplit(':').next();
+        let listed = BTreeSet::from_iter(listed.filter(has_port));
+        let resolving = move || {
+            let resolve = |address: &str| {
+                BTreeSet::from_iter(address.to_socket_addrs().into_iter().flatten())
+            };
+            let typed = resolve(&typed);
+            listed
+                .into_iter()
+                .find(|it| !resolve(it).is_disjoint(&typed))
+        };
+        if let Some(address) = call.env.blocking(resolving).await {
+            return Named::Address(address);
+        }
+    }
+    name.clone()
 }
 
 impl Waiting {
@@ -170,8 +207,10 @@ impl Waiting {
     fn members(&self, status: &v1::GroupStatus) -> Vec<Row> {
         let mut members = all_named(status, &self.name);
         let counts = |row: &Row| self.what.applies_to(&row.name) && !row.state.is_outside();
-        if members.iter().any(counts) {
-            members.retain(counts);
+        match self.what {
+            What::Gone | What::Removed => {}
+            _ if members.iter().any(counts) => members.retain(counts),
+            _ => members.retain(|row| self.what.applies_to(&row.name)),
         }
         members
     }
@@ -205,7 +244,9 @@ impl Waiting {
         });
         let why = match (&self.last, row) {
             (None, _) => "no sequencer leads".to_string(),
-            (Some(_), None) => "the cluster has no member with this name".to_string(),
+            (Some(_), None) => {
+                format!("the cluster has no member with this name that can be {word}")
+            }
             (Some(_), Some(row)) => {
                 let live = match row.live {
                     Some(true) => "live",
@@ -266,6 +307,32 @@ mod tests {
         assert!(!waiting.hears(status(3, 9)));
         assert!(!waiting.hears(status(8, 20)));
         assert!(waiting.hears(status(9, 30)));
+    }
+
+    #[test]
+    fn a_process_whose_members_differ_is_neither_live_nor_gone() {
+        let sequencer = |id, live| v1::GroupMember {
+            id,
+            live,
+            leads: live,
+            is_voter: true,
+            address: "host:1".into(),
+            ..v1::GroupMember::default()
+        };
+        let status = v1::GroupStatus {
+            role: "leader".into(),
+            group: vec![sequencer(1, true), sequencer(2, false)],
+            ..v1::GroupStatus::default()
+        };
+        let states = [
+            What::Live,
+            What::Gone,
+            What::Removed,
+            What::Voter,
+            What::Leader,
+        ];
+        let holds = states.map(|what| waiting("host:1", what).hears(status.clone()));
+        assert_eq!(holds, [false, false, false, true, true]);
     }
 
     #[test]
