@@ -307,11 +307,12 @@ async fn live(world: SimWorld, options: Options) -> (Played, Vec<String>, Report
         history: Arc::default(),
     };
     let mut task = env.spawn("scenario", scenario.play());
-    let mut ended = env.timeout(options.within / 2, &mut task).await;
+    let unsteady = options.within.min(WITHIN / 2);
+    let mut ended = env.timeout(unsteady, &mut task).await;
     if ended.is_err() {
         // Very late messages are a fault too. Each failover that they cause renews all sessions, and a drain waits for these.
         network.keep_steady();
-        ended = env.timeout(options.within / 2, task).await;
+        ended = env.timeout(options.within - unsteady, task).await;
     }
     let mut played = match ended {
         Ok(Ok(played)) => played,

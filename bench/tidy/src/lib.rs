@@ -53,9 +53,15 @@ impl std::fmt::Display for Fault {
     }
 }
 
+/// The result of [`check`].
+pub struct Checked {
+    pub faults: Vec<Fault>,
+    /// Describes the size of the tree in a line.
+    pub summary: String,
+}
+
 /// Checks every rule for the whole tree. The faults are sorted by file and line.
-/// Also returns a line with the size of the tree.
-pub fn check(tree: &Tree) -> (Vec<Fault>, String) {
+pub fn check(tree: &Tree) -> Checked {
     let (parsed, mut faults) = rust::parse(tree);
     let compiled = modules::Compiled::find(tree, &parsed);
     faults.extend(arrows::check(tree));
@@ -83,5 +89,5 @@ pub fn check(tree: &Tree) -> (Vec<Fault>, String) {
         lengths::P95_AIM,
         lengths::P95_MAX,
     );
-    (faults, summary)
+    Checked { faults, summary }
 }

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use dfs_tidy::{Tree, check};
+use dfs_tidy::{Checked, Tree, check};
 
 #[test]
 fn the_tree_is_tidy() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let tree = Tree::read(&root).expect("the tree can be read");
-    let (faults, summary) = check(&tree);
+    let Checked { faults, summary } = check(&tree);
     println!("{summary}");
     let list: Vec<String> = faults.iter().map(ToString::to_string).collect();
     assert!(

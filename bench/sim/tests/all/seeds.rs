@@ -72,8 +72,8 @@ fn a_seed_is_one_run() {
 /// Returns the faults that were found with each of these seeds. The list is empty if the broken build passed.
 fn faults_of(broken: Broken, seeds: Range<u64>) -> impl Iterator<Item = Vec<String>> {
     let limited = match broken {
-        // Only the hang shows this fault, and a correct drain may be slow too.
-        Broken::HollowMends => Options::default(),
+        // A run that is only slow must not count as a hang here.
+        Broken::HollowMends | Broken::LyingDisks => Options::default(),
         _ => with_short_limit(),
     };
     let options = Options {
