@@ -201,7 +201,7 @@ impl Large<'_> {
         if let Some(renamed) = Box::pin(self.rename(at, place, found)).await? {
             return Ok(renamed);
         }
-        // The history still has the pieces, and no quota counts it. This way is the last one, because a put that is
+        // The history still has the pieces, and no quota counts it. This is the last resort, because a put that is
         // interrupted here begins again, and a stream sends the bytes twice.
         unfinished::remove(self.put, &self.unfinished, at.version).await?;
         match copy().await {
@@ -309,6 +309,13 @@ impl Large<'_> {
                 let why = "another transfer writes the same file";
                 let refusal = Refusal::new(Code::Conflict, self.unfinished.to_string(), why);
                 refusal.advice("Wait until that transfer has ended, and run the command again")
+            }
+            _ if refusal.state_cause() == StateCause::QuotaExceeded => {
+                let advice = format!(
+                    "A file that this put replaces counts until the put ends. {}",
+                    refusal.get().advice
+                );
+                refusal.advice(advice)
             }
             _ => refusal,
         }

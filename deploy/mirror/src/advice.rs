@@ -4,7 +4,7 @@ use dfs_wire::v1;
 /// Stands for the name of the mirror in advice, because most code that fails does not know it.
 pub(crate) const NAME: &str = "MIRROR_NAME";
 
-/// Returns advice whose commands can be run as they are printed.
+/// Replaces [`NAME`] in advice.
 pub(crate) fn with_name(advice: &str, mirror: &v1::Mirror) -> String {
     advice.replace(NAME, &mirror.name)
 }

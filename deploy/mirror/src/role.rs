@@ -200,7 +200,8 @@ fn digest_at(hub: &Hub, mirrored: &Mirrored, lsn: u64) -> Result<v1::DigestAnswe
     }
     let Some(digest) = hub.digest_at(lsn) else {
         let why = "it keeps digests only where its newest frames end";
-        return Err(Refusal::new(Code::Trimmed, what, why).advice("Use dfsctl repl verify"));
+        let advice = format!("Use dfsctl repl verify {}", hub.mirror().name);
+        return Err(Refusal::new(Code::Trimmed, what, why).advice(advice));
     };
     Ok(v1::DigestAnswer {
         lsn,

@@ -74,9 +74,9 @@ impl End {
 
 pub(crate) fn diverged(why: String) -> Refusal {
     let advice = format!(
-        "Name the right source with dfsctl repl create mirror {NAME}, its flags for credentials, and --bandwidth keep. \
+        "Name the right source with dfsctl repl create mirror {NAME} --peer ADDRESSES, its flags for credentials, and --bandwidth keep. \
                   To follow this one, keep the other records with \
-                  dfsctl repl promote {NAME} --force, run dfsctl pin delete mirror/{NAME} on the source, and export them with dfsctl repl rewind {NAME}"
+                  dfsctl repl promote {NAME} --force, run dfsctl pin delete mirror/{NAME} on the source, and export them with dfsctl repl rewind {NAME} --peer ADDRESSES --export DIRECTORY"
     );
     Refusal::new(
         Code::Mismatch,
