@@ -73,7 +73,7 @@ fn a_seed_is_one_run() {
 fn faults_of(broken: Broken, seeds: Range<u64>) -> impl Iterator<Item = Vec<String>> {
     let limited = match broken {
         // A run that is only slow must not count as a hang here.
-        Broken::HollowMends | Broken::LyingDisks => Options::default(),
+        Broken::HollowMends | Broken::LyingDisks | Broken::ForgetfulVoter => Options::default(),
         _ => with_short_limit(),
     };
     let options = Options {
