@@ -128,7 +128,7 @@ impl SequencerRole {
             samples.add("dfs_sequencer_votes_total", &[("answer", answer)], votes);
         }
         group(&status, &mut samples);
-        let leads = status.role == "leader";
+        let leads = status.is_of_leader();
         let board = self.shared_board();
         let now_us = board.now_us();
         board.with(|seen| order(seen, leads, now_us, &mut samples));
@@ -152,7 +152,7 @@ fn group(status: &v1::GroupStatus, samples: &mut Samples) {
     samples.level("dfs_sequencer_committed_index", status.committed_index);
     samples.level("dfs_sequencer_applied_index", status.applied_index);
     samples.level("dfs_sequencer_purged_index", status.purged_index);
-    if status.role != "leader" {
+    if !status.is_of_leader() {
         return;
     }
     let voters = || status.group.iter().filter(|member| member.is_voter);

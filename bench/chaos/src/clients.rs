@@ -64,7 +64,7 @@ impl Clients {
         // Asks the voter itself. A connector would pass the call on to the leader.
         let asked = async { self.connector().dial(address).await?.status().await };
         let answered = self.env.timeout(LOOK_TIMEOUT, asked).await;
-        matches!(answered, Ok(Ok(status)) if status.role == "leader")
+        matches!(answered, Ok(Ok(status)) if status.is_of_leader())
     }
 
     pub(crate) fn connector(&self) -> Arc<NodeConnector> {

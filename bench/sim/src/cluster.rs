@@ -361,7 +361,7 @@ impl Cluster {
             let role = host.and_then(|host| host.role(|roles| roles.sequencer.clone()));
             if let Some(role) = role
                 && let Ok(status) = role.status().await
-                && status.role == "leader"
+                && status.is_of_leader()
             {
                 return Some((name, status));
             }

@@ -117,8 +117,7 @@ pub(crate) async fn group_is_settled(cluster: &Cluster, env: &Env, connector: Ar
                 member.live && member.is_voter && member.applied_index >= status.committed_index
             };
             let enough = status.group.len() >= cluster.sequencers.len();
-            if status.role == "leader" && !status.joint && enough && status.group.iter().all(there)
-            {
+            if status.is_of_leader() && !status.joint && enough && status.group.iter().all(there) {
                 return;
             }
         }

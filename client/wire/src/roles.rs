@@ -99,7 +99,27 @@ impl v1::Member {
     }
 }
 
+/// The role in the status of the sequencer that leads.
+const LEADER: &str = "leader";
+
+impl v1::SequencerStatusAnswer {
+    pub fn is_of_leader(&self) -> bool {
+        self.role == LEADER
+    }
+}
+
+impl v1::GroupStatus {
+    pub fn is_of_leader(&self) -> bool {
+        self.role == LEADER
+    }
+}
+
 impl v1::UnitRef {
+    /// Returns whether the cluster may need data on this unit.
+    pub fn may_hold_data(&self) -> bool {
+        self.state() != v1::UnitState::Dead && !self.drained
+    }
+
     /// Returns whether `other` is a unit of another process at the address of this one. If `other` is there and this
     /// one is away, its disk was exchanged. Units of one process share an address, and do not replace each other.
     pub fn has_address_taken_by(&self, other: &v1::UnitRef) -> bool {

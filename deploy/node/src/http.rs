@@ -124,7 +124,7 @@ async fn raft(State(asked): State<Arc<Asked>>) -> Response {
 
 fn described(status: &dfs_wire::v1::GroupStatus) -> serde_json::Value {
     // A voter that does not lead knows only about the leader whether it is live.
-    let all = status.role == "leader";
+    let all = status.is_of_leader();
     let member = |member: &dfs_wire::v1::GroupMember| {
         let own = member.id == status.voter;
         serde_json::json!({

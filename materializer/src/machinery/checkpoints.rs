@@ -47,14 +47,13 @@ impl Facts {
     fn of(folded: &Snapshot) -> Result<Facts, ViewError> {
         let in_force = state::settings(folded)?;
         let signed_lsn = state::checkpoints::newest(folded)?.map_or(0, |it| it.last_lsn);
-        let signed_bytes = state::log_bytes_before(folded, signed_lsn.max(state::floor(folded)?))?;
         let seconds = settings::of(v1::Setting::CheckpointSeconds).get(&in_force);
         Ok(Facts {
             format: state::format(folded)?,
             every: Duration::from_secs(seconds),
             retention: Duration::from_micros(in_force.retention_us),
             unsigned: signed_lsn + 1..folded.stamp.lsn + 1,
-            unsigned_bytes: state::log_bytes(folded)?.saturating_sub(signed_bytes),
+            unsigned_bytes: state::log_bytes_since(folded, signed_lsn.max(state::floor(folded)?))?,
         })
     }
 

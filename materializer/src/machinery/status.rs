@@ -73,10 +73,8 @@ impl RoleHub {
             answer.snapshot_lsns = snapshots.iter().map(|taken| taken.lsn).collect();
             answer.floor_lsn = state::floor(&*newest).map_err(view_failed)?;
             answer.floor_log_time_us = read::moment_of(&newest, answer.floor_lsn)?.log_time_us;
-            let all_bytes = state::log_bytes(&*newest).map_err(view_failed)?;
-            let forgotten =
-                state::log_bytes_before(&*newest, answer.floor_lsn).map_err(view_failed)?;
-            answer.history_log_bytes = Some(all_bytes.saturating_sub(forgotten));
+            answer.history_log_bytes =
+                Some(state::log_bytes_since(&*newest, answer.floor_lsn).map_err(view_failed)?);
             answer.snapshot_bytes = snapshots.last().map_or(0, |newest| newest.bytes);
             answer.agreed_lsn = state::agreed(&*newest, self.shard)
                 .map_err(view_failed)?

@@ -125,11 +125,10 @@ fn wanted_in(
     if snapshot_lsn == 0 {
         return Ok(None);
     }
-    let (mut lsn, all_bytes) = (state::floor(read)?.max(1), state::log_bytes(read)?);
+    let mut lsn = state::floor(read)?.max(1);
     // The oldest records are given up first: half of those that are left, until the rest fits.
     while lsn < snapshot_lsn {
-        let bytes = all_bytes.saturating_sub(state::log_bytes_before(read, lsn)?);
-        if keeps_log && leaves_room(members, bytes) {
+        if keeps_log && leaves_room(members, state::log_bytes_since(read, lsn)?) {
             break;
         }
         lsn += (snapshot_lsn - lsn).div_ceil(2);

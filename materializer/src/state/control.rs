@@ -106,6 +106,11 @@ pub(crate) fn log_bytes_before(read: &dyn Read, lsn: u64) -> Result<u64, ViewErr
     Ok(found.map_or(0, |(_, row)| bytes_before(&row)))
 }
 
+/// Returns the bytes that [`log_bytes_before`] leaves out.
+pub(crate) fn log_bytes_since(read: &dyn Read, lsn: u64) -> Result<u64, ViewError> {
+    Ok(log_bytes(read)?.saturating_sub(log_bytes_before(read, lsn)?))
+}
+
 /// Returns the bytes of the log before a log time, from its row in the index. Rows of an older build contain 0.
 pub(crate) fn bytes_before(row: &[u8]) -> u64 {
     let bytes = row.get(8..).and_then(|bytes| bytes.first_chunk().copied());

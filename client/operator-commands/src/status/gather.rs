@@ -57,7 +57,7 @@ impl Seen {
     }
 
     pub(crate) fn is_led(&self) -> bool {
-        self.status.sequencer.role == "leader"
+        self.status.sequencer.is_of_leader()
     }
 
     pub(crate) fn members(&self) -> v1::Members {
@@ -73,9 +73,11 @@ impl Seen {
 
     /// Returns the units that may hold data, and have not answered. Sums over the answers lack them.
     pub(crate) fn silent_units(&self) -> impl Iterator<Item = u64> {
-        let silent = self.status.units.iter().filter(|(unit, answer)| {
-            answer.is_err() && unit.state() != v1::UnitState::Dead && !unit.drained
-        });
+        let silent = self
+            .status
+            .units
+            .iter()
+            .filter(|(unit, answer)| answer.is_err() && unit.may_hold_data());
         silent.map(|(unit, _)| unit.unit_id)
     }
 }
@@ -238,10 +240,11 @@ async fn leader(
             Ok((sequencer, status))
         };
         let answered = patiently(env, "the sequencer", asked).await;
-        let leads = |answered: &(_, v1::SequencerStatusAnswer)| answered.1.role == "leader";
         let waited = env.now().saturating_duration_since(begun);
         let is_over = match &answered {
-            Ok(led) if leads(led) => !led.1.awaits_members || waited >= ELECTED_SLOWLY_WITHIN,
+            Ok((_, status)) if status.is_of_leader() => {
+                !status.awaits_members || waited >= ELECTED_SLOWLY_WITHIN
+            }
             _ if waited < ELECTED_WITHIN => false,
             Ok((sequencer, _)) if waited < ELECTED_SLOWLY_WITHIN => {
                 !can_elect(env, connector, sequencer).await

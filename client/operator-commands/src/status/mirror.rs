@@ -38,10 +38,7 @@ pub(crate) fn lack_of_units(report: &v1::MirrorReport) -> Option<String> {
 }
 
 pub(crate) fn has_damaged_copies(status: &Status) -> bool {
-    let units = status
-        .units
-        .iter()
-        .filter(|(unit, _)| unit.state() != v1::UnitState::Dead && !unit.drained);
+    let units = status.units.iter().filter(|(unit, _)| unit.may_hold_data());
     units
         .filter_map(|(_, it)| it.as_ref().ok())
         .any(|it| it.damaged_extents > 0)

@@ -1,5 +1,5 @@
 //! Calls a sequencer that was found. Another one is searched for once it has failed.
-use super::memory::{Found, Memory, leads};
+use super::memory::{Found, Memory};
 use crate::caller::Caller;
 use crate::roles::{Answers, Requests, Sequencer};
 use async_trait::async_trait;
@@ -154,7 +154,7 @@ impl Sequencer for Followed {
             return Ok(first.status);
         }
         let status = self.noted(self.found.sequencer.status()).await?;
-        if !leads(&status) {
+        if !status.is_of_leader() {
             self.memory.forget(&self.found);
         }
         Ok(status)

@@ -160,12 +160,8 @@ pub(super) struct Answered {
 
 impl Answered {
     pub(super) fn leads(&self) -> bool {
-        leads(&self.status)
+        self.status.is_of_leader()
     }
-}
-
-pub(super) fn leads(status: &v1::SequencerStatusAnswer) -> bool {
-    status.role == "leader"
 }
 
 /// A sequencer that was found. It is kept as long as somebody uses it.

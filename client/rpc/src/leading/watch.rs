@@ -1,5 +1,5 @@
 //! Checks a sequencer until it has been silent for too long, or nobody uses it any more.
-use super::memory::{Found, Memory, leads};
+use super::memory::{Found, Memory};
 use super::search::STATUS_TIMEOUT;
 use crate::caller::Caller;
 use dfs_env::Env;
@@ -81,7 +81,7 @@ impl Watch {
 async fn learn_voters(env: &Env, memory: &Memory, found: &Found) {
     let asked = env.timeout(STATUS_TIMEOUT, found.sequencer.status());
     match asked.await {
-        Ok(Ok(status)) if leads(&status) => memory.learn(status),
+        Ok(Ok(status)) if status.is_of_leader() => memory.learn(status),
         Ok(Ok(_)) => memory.forget(found),
         Ok(Err(_)) | Err(_) => {} // the next check asks again
     }

@@ -53,7 +53,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let known = status.group.iter().find(|member| member.id == id);
     if known.is_some_and(|member| member.is_voter) {
         // An earlier command may have been interrupted after the promotion. The exit code stays that of the conflict.
-        if status.leader == status.voter
+        if status.is_of_leader()
             && let Err(failure) = group.remember().await
         {
             call.messages

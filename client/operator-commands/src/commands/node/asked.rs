@@ -138,7 +138,7 @@ impl<'a> Group<'a> {
         let deadline = env.now() + ELECTION_WITHIN.min(self.call.options.timeout());
         loop {
             let status = self.status().await?;
-            if status.leader == status.voter || env.now() >= deadline {
+            if status.is_of_leader() || env.now() >= deadline {
                 return Ok(status);
             }
             env.sleep(ASK_EVERY).await;

@@ -181,7 +181,7 @@ pub(super) fn rows(status: &v1::GroupStatus) -> Vec<Row> {
         state: State::Outside,
         ..process(Named::Node(member.node_id), member)
     }));
-    if status.role != "leader" {
+    if !status.is_of_leader() {
         rows.iter_mut().for_each(|row| row.live = None);
     }
     for row in &mut rows {
@@ -218,7 +218,7 @@ fn process(name: Named, member: &v1::Member) -> Row {
 }
 
 fn sequencer(status: &v1::GroupStatus, all: &v1::Members, member: &v1::GroupMember) -> Row {
-    let state = match (member.leads && status.role == "leader", member.is_voter) {
+    let state = match (member.leads && status.is_of_leader(), member.is_voter) {
         (true, _) => State::Leader,
         (false, true) => State::Voter,
         (false, false) => State::Learner,

@@ -59,7 +59,7 @@ async fn hand_over(
     let ask = |op| leader.administer(Caller::own(), request(op));
     let asked = ask(Op::GroupStatus(v1::GroupStatusRequest {})).await?;
     if let Some(Answer::GroupStatus(status)) = asked.answer {
-        if status.leader == status.voter {
+        if status.is_of_leader() {
             from.get_or_init(|| status.voter);
         }
         // The answer to an earlier attempt may have been lost. Its new leader must not hand over again.
