@@ -10,6 +10,7 @@ use dfs_cli::exit::Exit;
 use dfs_cli::failure::Outcome;
 use dfs_wire::jobs::{Kind, Name};
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
@@ -34,7 +35,7 @@ Examples:
     /// Follow a job until it has no work left
     #[command(
         after_help = "Ctrl-C only stops following: the job goes on. The exit code is 7 if the job has not ended \
-            before the deadline, 6 if a silent unit may still scrub, and 4 if a drain, a conversion or a merge with a number was cancelled. A name without its \
+            before the deadline, 6 if a silent unit may still scrub, and 4 if a scrub or a job with a number was cancelled. A name without its \
             number, such as job/convert, waits for all jobs of that kind.
 
 Examples:
@@ -131,6 +132,7 @@ async fn watch(call: &Call, name: Name, within: Duration) -> Outcome {
         advice: "The job does not depend on this command; run it again to follow the job",
     };
     let (mut is_first, mut before, mut shown) = (true, 0, 0);
+    let mut cancelled_before = BTreeSet::new();
     let ended = follow(call, pace, late, async || {
         let jobs = match ClusterJobs::gather(call).await {
             Err(failure) if failure.exit == Exit::Unavailable => return Ok(Look::Unknown(failure)),
@@ -138,9 +140,9 @@ async fn watch(call: &Call, name: Name, within: Duration) -> Outcome {
         };
         if std::mem::take(&mut is_first) {
             jobs.get(name)?; // refuses a job that never existed
+            cancelled_before = jobs.cancelled_scrubs();
         }
-        let job = jobs.find(name);
-        let Some(mut job) = job.cloned() else {
+        let Some(mut job) = jobs.work(name).cloned() else {
             return Ok(Look::Ended(jobs));
         };
         // Another primary counts from zero again.
@@ -154,15 +156,17 @@ async fn watch(call: &Call, name: Name, within: Duration) -> Outcome {
         Ok(Look::GoesOn(vec![cluster_jobs::describe(&job)]))
     });
     let jobs = ended.await?;
-    if jobs.is_cancelled(name) {
-        call.exit.add(Exit::Conflict);
-    }
+    let mut is_cancelled = jobs.is_cancelled(name);
     if name.kind == Kind::Scrub {
         jobs.check_scrubs_known()?;
+        is_cancelled = !jobs.cancelled_scrubs().is_subset(&cancelled_before);
     }
-    let line = jobs.end_of(name);
+    if is_cancelled {
+        call.exit.add(Exit::Conflict);
+    }
+    let line = jobs.end_of(name, is_cancelled);
     let id = format!("job/{name}");
-    let fields = json!({ "name": id, "cancelled": jobs.is_cancelled(name) });
+    let fields = json!({ "name": id, "cancelled": is_cancelled });
     call.output
         .result("JobEnded", jobs.lsn(), fields, id.as_bytes(), &line)
 }

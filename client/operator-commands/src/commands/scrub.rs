@@ -182,6 +182,11 @@ async fn wait(
         let asked = readings.iter_mut().map(|reading| reading.ask(call, group));
         // A unit that is away for a moment goes on where it was.
         let _: Vec<Result<(), Refusal>> = join_all(asked).await;
+        for reading in readings.iter_mut().filter(|it| it.is_forgotten()) {
+            if let Ok(again) = begin(call, group, &reading.unit).await {
+                *reading = again;
+            }
+        }
         let now = call.env.now();
         Ok(match readings.iter().all(|reading| reading.is_over(now)) {
             true => Look::Ended(()),
@@ -199,13 +204,7 @@ impl Reading {
             role.status(v1::UnitStatusRequest { unit_id }).await
         };
         let status = patiently(&call.env, "the unit", asked).await?;
-        let scrub = status.extent_scrub.unwrap_or_default();
-        let reported = scrub.pass.unwrap_or_default();
-        let is_less = reported.left_damaged < self.reported.left_damaged;
-        if is_less || reported.ended_us == 0 {
-            self.repaired_at = call.env.now();
-        }
-        (self.reported, self.is_paused) = (reported, scrub.paused);
+        self.hear(status.extent_scrub.unwrap_or_default(), call.env.now());
         if call.options.dry_run {
             self.reported = v1::ScrubPass {
                 total_bytes: status.extent_bytes,
@@ -215,8 +214,27 @@ impl Reading {
         Ok(())
     }
 
+    fn hear(&mut self, scrub: v1::ExtentScrub, now: Instant) {
+        let reported = scrub.pass.unwrap_or_default();
+        let is_less = reported.left_damaged < self.reported.left_damaged;
+        if is_less || reported.ended_us == 0 {
+            self.repaired_at = now;
+        }
+        // The pass was cancelled, and another one has begun since the last request. That one also reads everything.
+        let is_replaced = self.reported.pass == self.pass && reported.pass > self.pass;
+        if is_replaced && scrub.last_ended_us < self.reported.started_us {
+            self.pass = reported.pass;
+        }
+        (self.reported, self.is_paused) = (reported, scrub.paused);
+    }
+
+    /// Returns whether the unit has crashed before it stored the request. It then reports the pass before.
+    fn is_forgotten(&self) -> bool {
+        self.reported.pass < self.pass
+    }
+
     fn is_read(&self) -> bool {
-        self.reported.pass > self.pass || self.reported.ended_us > 0
+        self.reported.pass > self.pass || !self.is_forgotten() && self.reported.ended_us > 0
     }
 
     fn is_over(&self, now: Instant) -> bool {
@@ -285,4 +303,50 @@ fn columns() -> Vec<Column> {
         Column::figure("DAMAGED"),
         Column::figure("REPAIRED"),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Pass N begins at 10 N µs, and a full one ends 5 µs later.
+    fn report(pass: u64, last_full_pass: u64) -> v1::ExtentScrub {
+        let last_ended_us = 10 * last_full_pass + 5;
+        let pass = v1::ScrubPass {
+            pass,
+            started_us: 10 * pass,
+            ended_us: if pass == last_full_pass {
+                last_ended_us
+            } else {
+                0
+            },
+            ..v1::ScrubPass::default()
+        };
+        v1::ExtentScrub {
+            pass: Some(pass),
+            last_ended_us,
+            ..v1::ExtentScrub::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_full_pass_since_the_request_counts() {
+        let now = dfs_env::Env::real().now();
+        let is_read_after = |later: &[v1::ExtentScrub]| {
+            let mut reading = Reading {
+                unit: v1::UnitRef::default(),
+                pass: 2,
+                reported: report(2, 1).pass.unwrap_or_default(),
+                is_paused: false,
+                repaired_at: now,
+            };
+            later.iter().for_each(|it| reading.hear(it.clone(), now));
+            reading.is_read()
+        };
+        assert!(is_read_after(&[report(2, 2)]));
+        assert!(is_read_after(&[report(3, 2), report(4, 2)]));
+        assert!(!is_read_after(&[report(1, 1)]), "the unit has forgotten it");
+        assert!(!is_read_after(&[report(3, 1)]), "it was cancelled");
+        assert!(is_read_after(&[report(3, 1), report(3, 3)]));
+    }
 }

@@ -12,6 +12,12 @@ pub(crate) fn report<'a>(status: &'a Status, name: &str) -> Option<&'a v1::Strea
     reports(status).find(|it| it.name == name)
 }
 
+/// Returns whether the primary has answered, and nobody runs the stream.
+pub(crate) fn is_stopped(status: &Status, name: &str) -> bool {
+    let mut answers = status.materializers.iter().flat_map(|(_, answer)| answer);
+    answers.any(|it| it.is_primary()) && report(status, name).is_none()
+}
+
 /// Says what happens after the advice in `trouble` was followed.
 pub(crate) fn outlook(stream: &v1::StreamReport) -> String {
     let is_of_target = stream.runner == 0;
@@ -25,5 +31,31 @@ pub(crate) fn outlook(stream: &v1::StreamReport) -> String {
              credentials: dfsctl repl resume {}",
             stream.name
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dfs_wire::{Code, Refusal};
+
+    #[test]
+    fn a_silent_primary_may_still_run_a_stream() {
+        let running = v1::MaterializerStatusAnswer {
+            role: "primary".into(),
+            streams: vec![v1::StreamReport {
+                name: "demo".into(),
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let mut status = Status {
+            sequencer: Default::default(),
+            units: Vec::new(),
+            materializers: vec![(v1::Member::default(), Ok(running))],
+        };
+        assert!(!is_stopped(&status, "demo") && is_stopped(&status, "other"));
+        status.materializers[0].1 = Err(Refusal::new(Code::Unavailable, "it", "it is silent"));
+        assert!(!is_stopped(&status, "demo"));
     }
 }

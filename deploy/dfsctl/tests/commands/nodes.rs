@@ -133,7 +133,7 @@ fn a_group_grows_moves_its_leadership_and_shrinks() {
     drop(second);
     system.ok(["node", "wait", "sequencer/2", "--for", "gone"]);
     system.refused(11, ["node", "remove", "sequencer/1"]);
-    let removed = system.ok(["node", "remove", "sequencer/2"]);
+    let removed = system.ok(["node", "remove", &two.replace("127.0.0.1", "localhost")]);
     assert!(removed.contains("its process can be stopped"), "{removed}");
     system.ok(["node", "wait", "sequencer/2", "--for", "removed"]);
     system.refused(3, ["node", "remove", "sequencer/2"]);

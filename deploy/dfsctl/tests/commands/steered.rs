@@ -3,7 +3,7 @@ use crate::encoded::noise;
 use crate::system::{Ended, System, pause};
 use serde_json::Value;
 use std::io::Read;
-use std::process::Stdio;
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 const WITHIN: Duration = Duration::from_secs(60);
@@ -20,6 +20,16 @@ fn until(system: &System, command: &[&str], text: &str) {
         assert!(begun.elapsed() < WITHIN, "{command:?}: {ended:?}");
         pause(begun);
     }
+}
+
+/// Starts `job watch`. Its first report shows that it has found the job.
+fn watch(system: &System, job: &str) -> Child {
+    let mut command = system.command(["job", "watch", job]);
+    command.stdout(Stdio::null()).stderr(Stdio::piped());
+    let mut watching = command.spawn().expect("it runs");
+    let reports = watching.stderr.as_mut().expect("piped");
+    reports.read_exact(&mut [0]).expect("it reports");
+    watching
 }
 
 #[test]
@@ -80,19 +90,7 @@ fn a_command_that_waits_does_not_begin_a_cancelled_drain_again() {
     until(&system, &["node", "get", unit], "draining");
     let all_drains = ["job", "watch", "job/drain-unit", "--deadline", "100ms"];
     assert_eq!(system.run(all_drains).code, 7);
-    let mut watching = system.command(["job", "watch", &job]);
-    let watching = watching
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn();
-    let mut watching = watching.expect("it runs");
-    // Its first report shows that it has found the job.
-    watching
-        .stderr
-        .as_mut()
-        .expect("piped")
-        .read_exact(&mut [0])
-        .expect("it reports");
+    let mut watching = watch(&system, &job);
     system.ok(["job", "cancel", &job]);
     assert_eq!(watching.wait().expect("it ends").code(), Some(4));
     let ended = Ended::of(waiting.wait_with_output().expect("it ends"));
@@ -101,28 +99,29 @@ fn a_command_that_waits_does_not_begin_a_cancelled_drain_again() {
     assert!(ended.stderr.contains(&what), "{ended:?}");
     let shown = system.ok(["node", "get", unit]);
     assert!(shown.contains("active"), "{shown}");
+    until(&system, &all_drains, "has no work left");
 }
 
 #[test]
 fn a_cancelled_scrub_is_no_success() {
-    let system = System::new();
-    let mut up = system.command(["dev", "up", "--port", "0"]);
-    assert!(
-        up.env("DFS_SCRUB__MIB_PER_S", "1")
-            .output()
-            .expect("it runs")
-            .status
-            .success()
-    );
-    system.write("file", noise(1 << 20).repeat(30));
+    let system = System::up();
+    system.write("file", noise(300_000));
     system.ok(["put", "file", "/file"]);
+    system.ok(["job", "pause", "job/scrub"]);
+    // The first pass may have begun before the unit has heard of the pause.
+    until(&system, &["scrub"], "paused");
+    system.run(["job", "cancel", "job/scrub"]);
     let mut waiting = system.command(["scrub", "--wait"]);
     let waiting = waiting
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn();
     let waiting = waiting.expect("it runs");
+    let mut watching = watch(&system, "job/scrub");
     until(&system, &["job", "cancel", "job/scrub"], "has ended");
     let ended = Ended::of(waiting.wait_with_output().expect("it ends"));
     assert_eq!(ended.code, 4, "{ended:?}");
+    system.ok(["job", "resume", "job/scrub"]);
+    assert_eq!(watching.wait().expect("it ends").code(), Some(4));
+    system.ok(["job", "watch", "job/scrub"]);
 }

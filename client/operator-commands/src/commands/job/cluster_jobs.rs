@@ -10,6 +10,7 @@ use dfs_wire::format::PAUSED_JOBS;
 use dfs_wire::jobs::{Job, Kind, Name, reported};
 use dfs_wire::v1::{self, UnitState};
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The interval between two requests while the primary does not know the jobs yet.
@@ -64,6 +65,18 @@ impl ClusterJobs {
     pub(super) fn find(&self, name: Name) -> Option<&Job> {
         let mut of_kind = self.list.iter().filter(|job| job.name.kind == name.kind);
         of_kind.find(|job| name.number.is_none() || job.name == name)
+    }
+
+    /// Like `find`, but leaves out the line that only shows the pause of a kind with numbers.
+    pub(super) fn work(&self, name: Name) -> Option<&Job> {
+        self.find(name)
+            .filter(|job| job.name.number.is_some() || !name.kind.is_numbered())
+    }
+
+    /// Returns the units whose last scrub was cancelled, each with the number of that pass.
+    pub(super) fn cancelled_scrubs(&self) -> BTreeSet<(u64, u64)> {
+        let cancelled = last_scrubs(&self.cluster).filter(|(_, pass)| pass.cancelled);
+        cancelled.map(|(unit, pass)| (unit, pass.pass)).collect()
     }
 
     /// Fails if a unit has not answered, because only the unit knows whether it scrubs.
@@ -148,7 +161,7 @@ impl ClusterJobs {
     }
 
     /// Describes the end of a job that is no longer there.
-    pub(super) fn end_of(&self, name: Name) -> String {
+    pub(super) fn end_of(&self, name: Name, is_cancelled: bool) -> String {
         match (name.kind, name.number) {
             (Kind::DrainUnit, Some(unit)) => match self.unit(unit) {
                 Some(it) if it.drained => {
@@ -158,7 +171,7 @@ impl ClusterJobs {
                 }
                 _ => format!("job/{name} was ended before unit/{unit} was drained"),
             },
-            _ if self.is_cancelled(name) => format!("job/{name} was cancelled"),
+            _ if is_cancelled => format!("job/{name} was cancelled"),
             _ => match self.kept(name) {
                 Some(kept) => format!("job/{name} has no work left; {kept}"),
                 None => format!("job/{name} has no work left"),
@@ -205,9 +218,7 @@ fn jobs(cluster: &Seen) -> Option<Vec<Job>> {
             add(name, progress);
         }
     }
-    let answers = cluster.status.units.iter();
-    let answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
-    let passes = answers.filter_map(|answer| answer.extent_scrub.as_ref()?.pass);
+    let passes = last_scrubs(cluster).map(|(_, pass)| pass);
     let running = passes.filter(|pass| pass.ended_us == 0);
     let left = running.map(|pass| pass.total_bytes.saturating_sub(pass.bytes));
     if let Some(total_bytes) = left.reduce(|sum, left| sum + left) {
@@ -231,6 +242,14 @@ fn jobs(cluster: &Seen) -> Option<Vec<Job>> {
     add_pauses(&mut jobs, &settings);
     jobs.sort_by_key(|job| job.name);
     Some(jobs)
+}
+
+/// Returns the id and the newest pass of each unit that has answered.
+fn last_scrubs(cluster: &Seen) -> impl Iterator<Item = (u64, v1::ScrubPass)> {
+    cluster.status.units.iter().filter_map(|(unit, answer)| {
+        let scrub = answer.as_ref().ok()?.extent_scrub.as_ref()?;
+        Some((unit.unit_id, scrub.pass?))
+    })
 }
 
 /// Adds the kinds that are paused without a job, because a pause outlasts the job for which it was set.

@@ -90,14 +90,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     }
     catch_up(&group, id, args.deadline).await?;
     ensure(&group, Op::Promote(v1::Promote { id })).await?;
-    group.remember().await?;
-    report(
-        call,
-        &group.status_for_change().await?,
-        id,
-        &address,
-        "is a voter",
-    )
+    report(call, &group.remember().await?, id, &address, "is a voter")
 }
 
 /// Makes a change, unless an earlier attempt has made it. The answer to that one may have been lost.

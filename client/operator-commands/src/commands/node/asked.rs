@@ -194,15 +194,15 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// Stores the current addresses of the voters in the profile.
-    pub(super) async fn remember(&self) -> Outcome {
+    /// Stores the current addresses of the voters in the profile, and returns the state that has them.
+    pub(super) async fn remember(&self) -> Outcome<v1::GroupStatus> {
         let status = self.status_for_change().await?;
-        let voters = status.group.into_iter().filter(|member| member.is_voter);
+        let voters = status.group.iter().filter(|member| member.is_voter);
         let mut addresses: Vec<String> = Vec::new();
         for member in voters {
             // Several sequencers may run in one process.
             if !addresses.contains(&member.address) {
-                addresses.push(member.address);
+                addresses.push(member.address.clone());
             }
         }
         if self.call.connections.remember_sequencers(&addresses)? {
@@ -211,7 +211,7 @@ impl<'a> Group<'a> {
                 "the profile was updated: its sequencers are now {now}"
             ));
         }
-        Ok(())
+        Ok(status)
     }
 }
 

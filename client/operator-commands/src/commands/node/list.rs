@@ -8,7 +8,8 @@ use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_rpc::roles::Connector;
 use dfs_wire::v1;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::ToSocketAddrs;
 
 pub(super) async fn list(call: &Call) -> Outcome {
     let group = Group::find(call).await?;
@@ -33,7 +34,7 @@ async fn losses_of(group: &Group<'_>, status: &v1::GroupStatus) -> BTreeMap<u64,
 pub(super) async fn get(call: &Call, name: &Named) -> Outcome {
     let group = Group::find(call).await?;
     let status = group.status().await?;
-    let row = vec![one(&status, name)?];
+    let row = vec![one(call, &status, name).await?];
     let row = with_losses(row, &losses_of(&group, &status).await).remove(0);
     let lsn = status.next_lsn.saturating_sub(1);
     call.output
@@ -50,9 +51,34 @@ pub(super) fn all_named(status: &v1::GroupStatus, name: &Named) -> Vec<Row> {
     rows(status).into_iter().filter(meant).collect()
 }
 
+/// Returns the cluster's own spelling of an address. Other names stay as they are.
+pub(super) async fn as_listed(call: &Call, status: &v1::GroupStatus, name: &Named) -> Named {
+    if !all_named(status, name).is_empty() {
+        return name.clone();
+    }
+    if let Named::Address(typed) = name.clone() {
+        let listed = rows(status).into_iter().map(|row| row.address);
+        let has_port = |it: &String| it.rsplit(':').next() == typed.rsplit(':').next();
+        let listed = BTreeSet::from_iter(listed.filter(has_port));
+        let resolving = move || {
+            let resolve = |address: &str| {
+                BTreeSet::from_iter(address.to_socket_addrs().into_iter().flatten())
+            };
+            let typed = resolve(&typed);
+            listed
+                .into_iter()
+                .find(|it| !resolve(it).is_disjoint(&typed))
+        };
+        if let Some(address) = call.env.blocking(resolving).await {
+            return Named::Address(address);
+        }
+    }
+    name.clone()
+}
+
 /// Returns the only member with this name. Several members are an error.
-pub(super) fn one(status: &v1::GroupStatus, name: &Named) -> Outcome<Row> {
-    let mut found = all_named(status, name);
+pub(super) async fn one(call: &Call, status: &v1::GroupStatus, name: &Named) -> Outcome<Row> {
+    let mut found = all_named(status, &as_listed(call, status, name).await);
     match (found.pop(), found.is_empty()) {
         (Some(row), true) => Ok(row),
         (Some(row), false) => {

@@ -49,7 +49,7 @@ enum Removal {
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let group = Group::find(call).await?;
     let status = group.status_for_change().await?;
-    let row = one(&status, &args.name)?;
+    let row = one(call, &status, &args.name).await?;
     let name = row.name.to_string();
     let removal = removal(&row.name, &args)?;
     let loss = match call.options.dry_run || stdin().is_terminal() {

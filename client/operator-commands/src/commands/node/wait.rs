@@ -1,8 +1,8 @@
 //! `dfsctl node wait`: waits until the leader reports a state of a member.
 use super::asked::Group;
-use super::list::all_named;
+use super::list::{all_named, as_listed};
 use super::named::Named;
-use super::row::{Row, State, rows};
+use super::row::{Row, State};
 use clap::ValueEnum;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
@@ -12,8 +12,6 @@ use dfs_rpc::roles::Connector;
 use dfs_wire::{Refusal, v1};
 use futures::StreamExt;
 use serde_json::json;
-use std::collections::BTreeSet;
-use std::net::ToSocketAddrs;
 use std::time::Duration;
 
 /// The pause between two watches. A watch ends when the leader changes.
@@ -135,31 +133,6 @@ async fn watch(group: &Group<'_>, waiting: &mut Waiting) -> Result<bool, Refusal
         }
     }
     Ok(false)
-}
-
-/// Returns the cluster's own spelling of an address. An unknown name counts as gone, so another spelling must not be unknown.
-async fn as_listed(call: &Call, status: &v1::GroupStatus, name: &Named) -> Named {
-    if !all_named(status, name).is_empty() {
-        return name.clone();
-    }
-    if let Named::Address(typed) = name.clone() {
-        let listed = rows(status).into_iter().map(|row| row.address);
-        let has_port = |it: &String| it.rsplit(':').next() == typed.rsplit(':').next();
-        let listed = BTreeSet::from_iter(listed.filter(has_port));
-        let resolving = move || {
-            let resolve = |address: &str| {
-                BTreeSet::from_iter(address.to_socket_addrs().into_iter().flatten())
-            };
-            let typed = resolve(&typed);
-            listed
-                .into_iter()
-                .find(|it| !resolve(it).is_disjoint(&typed))
-        };
-        if let Some(address) = call.env.blocking(resolving).await {
-            return Named::Address(address);
-        }
-    }
-    name.clone()
 }
 
 impl Waiting {

@@ -7,7 +7,7 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::profile::Profile;
 use dfs_cli::remote::Cluster;
 use dfs_cli::{Exit, pins, quote};
-use dfs_fs::Fs;
+use dfs_fs::{Fs, Status};
 use dfs_wire::v1::{self, NamedPinKind, PinId};
 use prost::Message;
 use serde_json::json;
@@ -81,19 +81,13 @@ async fn store(fs: &Fs, name: &str, settings: &v1::StreamSettings) -> Outcome<u6
         .lsn)
 }
 
-/// Returns the report of the primary once `is_final` accepts it, or at the time-out.
-async fn report_when(
-    call: &Call,
-    fs: &Fs,
-    name: &str,
-    is_final: impl Fn(Option<&v1::StreamReport>) -> bool,
-) -> Outcome<Option<v1::StreamReport>> {
+/// Returns the status once `is_final` accepts it, or at the time-out.
+async fn status_when(call: &Call, fs: &Fs, is_final: impl Fn(&Status) -> bool) -> Outcome<Status> {
     let deadline = call.env.now() + call.options.timeout();
     loop {
         let status = Box::pin(fs.status()).await?;
-        let report = streams::report(&status, name);
-        if is_final(report) || call.env.now() >= deadline {
-            return Ok(report.cloned());
+        if is_final(&status) || call.env.now() >= deadline {
+            return Ok(status);
         }
         call.env.sleep(ASK_EVERY).await;
     }
@@ -116,14 +110,18 @@ pub(super) async fn start(
     }
     let has_tried =
         |it: &v1::StreamReport| it.runner == runner && (it.is_open || !it.trouble.is_empty());
-    let report = report_when(call, fs, name, |report| report.is_some_and(has_tried)).await?;
+    let status = status_when(call, fs, |it| {
+        streams::report(it, name).is_some_and(has_tried)
+    })
+    .await?;
+    let report = streams::report(&status, name);
     // Without trouble, it runs, or is still reading many waiting changes.
     let Some(failing) = report.filter(|it| it.runner == runner && !it.trouble.is_empty()) else {
         return Ok(lsn);
     };
     let what = format!("stream/{name} exists, but the primary of its source cannot run it");
     let why = quote::one_line(&failing.trouble);
-    let advice = format!("Follow that advice. {}", streams::outlook(&failing));
+    let advice = format!("Follow that advice. {}", streams::outlook(failing));
     Err(Failure::new(Exit::of(failing.code()), what, why, advice))
 }
 
@@ -155,10 +153,10 @@ pub(crate) async fn pause(call: &Call, name: &str) -> Outcome {
     settings.runner = 0;
     let lsn = store(&fs, name, &settings).await?;
     if !call.options.dry_run {
-        let running = Box::pin(report_when(call, &fs, name, |report| report.is_none())).await?;
-        if running.is_some() {
+        let is_stopped = |status: &Status| streams::is_stopped(status, name);
+        if !is_stopped(&Box::pin(status_when(call, &fs, is_stopped)).await?) {
             let what = format!("stream/{name} may still send changes");
-            let why = "the pause is stored, but the primary has not stopped the stream in time";
+            let why = "the pause is stored, but the primary has not confirmed it in time";
             return Err(Failure::new(
                 Exit::TimedOut,
                 what,
