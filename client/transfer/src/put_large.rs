@@ -54,6 +54,7 @@ pub(super) async fn put(
         put,
         began_us: put.fs.env().wall_us(),
         local,
+        remote,
         contents: Arc::new(put.fs.env().blocking(open).await?),
         unfinished,
         moved: moved.clone(),
@@ -110,6 +111,7 @@ struct Large<'a> {
     put: &'a Put,
     began_us: u64,
     local: &'a Path,
+    remote: &'a Address,
     contents: Arc<Contents>,
     unfinished: Address,
     moved: Arc<Moved>,
@@ -315,7 +317,9 @@ impl Large<'_> {
                     "A file that this put replaces counts until the put ends. {}",
                     refusal.get().advice
                 );
-                refusal.advice(advice)
+                refusal
+                    .naming(format!("put {}", self.remote))
+                    .advice(advice)
             }
             _ => refusal,
         }

@@ -89,7 +89,7 @@ impl Prune {
 
     /// A mark is for ever. So the bases and indexes of the other backups must be readable first, and the newest base must
     /// have its packs.
-    async fn check_kept(&self) -> Result<(), Refusal> {
+    pub(crate) async fn check_kept(&self) -> Result<(), Refusal> {
         if self.deleted.is_empty() {
             return Ok(());
         }

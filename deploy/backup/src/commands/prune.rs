@@ -47,6 +47,9 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let prune = Prune::plan(&archive, surplus).await?;
     let (deleted, dry_run) = (named(&prune.deleted), call.options.dry_run);
     if !dry_run && !prune.deleted.is_empty() {
+        if !call.options.yes {
+            Box::pin(prune.check_kept()).await?;
+        }
         if let Some(check) = last_check(&archive)
             .await?
             .filter(|it| !it.damage.is_empty())

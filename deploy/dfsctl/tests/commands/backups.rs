@@ -21,7 +21,7 @@ fn archive(system: &System, is_reached: impl Fn(&Value) -> bool) -> Value {
     }
 }
 
-fn archived(system: &System, lsn: u64) {
+pub(crate) fn archived(system: &System, lsn: u64) {
     archive(system, |it| {
         it["archived_lsn"].as_u64() >= Some(lsn) && it["trouble"].is_null()
     });
@@ -209,7 +209,7 @@ fn a_pack_that_the_archive_has_lost_stops_a_prune_and_is_not_shared() {
                 std::fs::write(&pack, "short").expect("written");
             }
         }
-        for flag in ["--dry-run", "-y"] {
+        for flag in ["--dry-run", "-y", "--quiet"] {
             let said = system.refused(8, ["backup", "prune", "./archive", "--keep", "1", flag]);
             assert!(said.contains("first: dfsctl backup create"), "{said}");
         }
