@@ -91,12 +91,7 @@ impl Control {
     /// FOLD-S1: a new term restarts all leases.
     pub(crate) fn begin(folded: &Snapshot, now: Now) -> Result<Control, ViewError> {
         let open = state::sessions(folded)?;
-        let mut leases = Leases::restart(open.iter().map(|session| session.session), now);
-        for session in &open {
-            if state::locks::count(folded, session.session)? > 0 {
-                leases.note_locks(session.session);
-            }
-        }
+        let leases = Leases::restart(open.iter().map(|session| session.session), now);
         Ok(Control {
             settings: state::settings(folded)?,
             leases,
@@ -118,7 +113,12 @@ impl Control {
             false => Ends::Alone,
         };
         let lease_us = self.settings.lease_us;
-        for due in self.leases.look(facts.now, lease_us, ends, is_busy) {
+        // Any primary may have planned them. In doubt, the session only ends sooner.
+        let has_locks = |session| !matches!(state::locks::count(facts.folded, session), Ok(0));
+        for due in self
+            .leases
+            .look(facts.now, lease_us, ends, is_busy, has_locks)
+        {
             match due {
                 Due::Tick => duties.push(Duty::Tick),
                 Due::End(sessions) if ends == Ends::Together => {

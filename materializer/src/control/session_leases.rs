@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// FOLD-C1: the minimum time between two ticks of an idle log that has sessions to expire.
 const TICK_EVERY_US: u64 = 1_000_000;
-/// An expired session waits this long for others, so that one record ends them all, unless it may have locks.
+/// An expired session waits this long for others, so that one record ends them all, unless it has locks.
 const TOGETHER_AFTER_US: u64 = 10_000_000;
 /// The maximum number of sessions that one record ends. This limits the fold step that forgets their results.
 const TOGETHER_MAX: usize = 256;
@@ -30,8 +30,8 @@ struct Lease {
     left_us: Option<u64>,
     /// The end of the session is planned. No new requests of the session are accepted.
     is_ending: bool,
-    /// Others may wait for its locks, which end with the session (FOLD-N8).
-    may_have_locks: bool,
+    /// Others may wait for its locks, which end with the session (FOLD-N8). `None` until the lease is over.
+    has_locks: Option<bool>,
 }
 
 /// How sessions end.
@@ -79,13 +79,6 @@ impl Leases {
         open.map(|lease| lease.kept = now).is_some()
     }
 
-    /// Notes that the session has taken a lock, or has tried to.
-    pub(crate) fn note_locks(&mut self, id: u64) {
-        if let Some(lease) = self.open.get_mut(&id) {
-            lease.may_have_locks = true;
-        }
-    }
-
     /// Notes that the client ended the session.
     pub(crate) fn left(&mut self, id: u64, now: Now) {
         if let Some(lease) = self.open.get_mut(&id) {
@@ -113,20 +106,21 @@ impl Leases {
         lease_us: u64,
         ends: Ends,
         is_busy: impl Fn(u64) -> bool,
+        has_locks: impl Fn(u64) -> bool,
     ) -> Vec<Due> {
         let mut due = Vec::new();
         let (mut over, mut oldest_us, mut wants_tick) = (Vec::new(), now.own_us, false);
         let mut is_awaited = false;
-        let mut idle = self.open.iter();
+        let mut idle = self.open.iter_mut();
         while let Some((id, lease)) = idle.find(|(id, lease)| !lease.is_ending && !is_busy(**id)) {
             match lease.over(now, lease_us) {
                 Over::Since(us) => {
                     over.push(*id);
                     oldest_us = oldest_us.min(us);
-                    is_awaited |= lease.may_have_locks;
+                    is_awaited |= *lease.has_locks.get_or_insert_with(|| has_locks(*id));
                 }
                 Over::ByOwnClock => wants_tick = true,
-                Over::No => {}
+                Over::No => lease.has_locks = None,
             }
         }
         let has_waited = now.own_us - oldest_us >= TOGETHER_AFTER_US;
@@ -158,7 +152,7 @@ impl Lease {
             kept,
             left_us: None,
             is_ending: false,
-            may_have_locks: false,
+            has_locks: None,
         }
     }
 
@@ -194,7 +188,7 @@ mod tests {
     fn a_lease_ends_by_both_clocks_and_never_while_something_is_in_flight() {
         let mut leases = Leases::restart([5], now(0, 0));
         let look = |leases: &mut Leases, now, is_busy: bool| {
-            leases.look(now, LEASE_US, Ends::Alone, |_| is_busy)
+            leases.look(now, LEASE_US, Ends::Alone, |_| is_busy, |_| false)
         };
         assert_eq!(look(&mut leases, now(30, 100), false), []);
         assert_eq!(look(&mut leases, now(31, 30), false), [Due::Tick]);
@@ -217,7 +211,7 @@ mod tests {
                 own_us: at_ms * 1000,
                 log_time_us: 0,
             };
-            leases.look(now, LEASE_US, Ends::Together, |_| false)
+            leases.look(now, LEASE_US, Ends::Together, |_| false, |_| false)
         };
         assert_eq!(look(30_001), [Due::Tick], "one for both");
         assert_eq!(look(31_000), []);
@@ -227,9 +221,8 @@ mod tests {
     #[test]
     fn a_session_with_locks_does_not_wait_for_others() {
         let mut leases = Leases::restart([5], now(0, 0));
-        leases.note_locks(5);
         leases.left(5, now(1, 1));
-        let due = leases.look(now(1, 1), LEASE_US, Ends::Together, |_| false);
+        let due = leases.look(now(1, 1), LEASE_US, Ends::Together, |_| false, |_| true);
         assert_eq!(due, [Due::End(vec![5])]);
     }
 
@@ -239,7 +232,7 @@ mod tests {
         let mut leases = Leases::restart(all.clone(), now(0, 0));
         let look = |leases: &mut Leases, seconds, busy: u64| {
             let now = now(seconds, 1);
-            leases.look(now, LEASE_US, Ends::Together, |id| id == busy)
+            leases.look(now, LEASE_US, Ends::Together, |id| id == busy, |_| false)
         };
         leases.left(2, now(1, 1));
         assert!(!leases.keep(2, now(1, 1)), "it has said goodbye");

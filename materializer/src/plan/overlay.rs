@@ -24,8 +24,8 @@ pub struct Overlay {
     in_flight: BTreeMap<PlanId, Vec<Key>>,
     /// Rows with sums are here, and not in `rows`.
     pub(super) totals: TotalsInFlight,
-    /// A plan has read a file of the main tree that has several names. They may be in any shard (FOLD-L2).
-    has_read_linked: AtomicBool,
+    /// A plan relies on a row that any shard may change: that of a file with several names, or of a full directory (FOLD-L2).
+    has_read_shared: AtomicBool,
 }
 
 impl Overlay {
@@ -96,13 +96,13 @@ impl Overlay {
         *self = Overlay::default();
     }
 
-    pub(super) fn note_linked_read(&self) {
-        self.has_read_linked.store(true, Ordering::Relaxed);
+    pub(super) fn note_shared_read(&self) {
+        self.has_read_shared.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether a plan has read a file with several names since the last call.
-    pub(crate) fn take_linked_read(&self) -> bool {
-        self.has_read_linked.swap(false, Ordering::Relaxed)
+    /// Returns whether a plan has relied on such a row since the last call.
+    pub(crate) fn take_shared_read(&self) -> bool {
+        self.has_read_shared.swap(false, Ordering::Relaxed)
     }
 
     /// Returns the newest plan in flight, which a refusal has to wait for (FOLD-P3).

@@ -5,7 +5,7 @@
 use super::totals::Bound;
 use super::{Planning, Unplanned};
 use crate::state::walk::Names;
-use crate::state::{ROOT_INODE, held, totals};
+use crate::state::{ROOT_INODE, held, locks, totals};
 use crate::view::Keyspace;
 use bytes::Bytes;
 use dfs_wire::limits::PATH_BYTES_MAX;
@@ -96,9 +96,12 @@ fn is_unnamed(planning: Planning<'_>, inode: u64) -> Result<bool, Unplanned> {
     if !own.is_some_and(|own| own.value.is_unnamed) {
         return Ok(false);
     }
-    // A release in flight may delete the file. The overlay does not show that if the file had a name at that plan.
-    let holders = held::holders_key(0, inode);
-    let releasing = planning.overlay.writer(Keyspace::Control, &holders);
+    // A release in flight may have been planned while the file had a name in another shard. The overlay then lacks the
+    // last holds and locks from there, and does not show that the release deletes the file.
+    let rows = [held::holders_key(0, inode), locks::key(0, inode)];
+    let releasing = rows
+        .iter()
+        .find_map(|key| planning.overlay.writer(Keyspace::Control, key));
     releasing.map_or(Ok(true), |ticket| Err(Unplanned::Blocked(ticket)))
 }
 

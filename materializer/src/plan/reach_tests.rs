@@ -112,3 +112,29 @@ fn a_file_without_a_name_waits_for_a_release_whose_hold_was_not_folded() {
     alone.land_all();
     assert_eq!(shards(&alone, link), [0]);
 }
+
+/// Otherwise two sessions could get an exclusive lock.
+#[test]
+fn a_file_without_a_name_waits_for_changes_of_its_locks() {
+    let mut alone = Alone::in_format(FORMAT);
+    let unnamed = v1::MakeUnnamed {
+        path: path(""),
+        attr: None,
+    };
+    let made = alone.act_in_session(Op::MakeUnnamed(unnamed));
+    let inode = made.unwrap().inode;
+    let lock = Op::SetLock(v1::SetLock {
+        path: below(inode, ""),
+        inode,
+        lock: Some(v1::FileLock {
+            mode: v1::LockMode::Exclusive as i32,
+            is_flock: true,
+            ..v1::FileLock::default()
+        }),
+    });
+    let planned = alone.plan(&op(lock.clone()), None, Some(alone.slot()));
+    let ticket = PlanId(alone.fly(planned.unwrap()));
+    assert_eq!(reach(&alone, lock.clone()), Err(Unplanned::Blocked(ticket)));
+    alone.land_all();
+    assert_eq!(shards(&alone, lock), [0]);
+}

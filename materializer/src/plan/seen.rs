@@ -31,7 +31,7 @@ impl Names for Planning<'_> {
         let entry = self.row(Versioned::Namespace, &keys::entry(tree, parent, name))?;
         let own = |inode| {
             if tree == 0 {
-                self.overlay.note_linked_read();
+                self.overlay.note_shared_read();
             }
             self.row(Versioned::Namespace, &keys::own(tree, inode))
         };

@@ -52,6 +52,10 @@ impl Rounds {
         self.wanted = self.wanted.with(shards);
     }
 
+    pub(crate) fn waiting(&self) -> &[OpId] {
+        &self.waiting
+    }
+
     /// `is_due`: a locked shard has a primary of its own.
     pub(crate) fn next(&mut self, is_due: bool, now_us: u64) -> Option<Next> {
         if self.phase == Phase::Unlocked && self.rest_us == 0 {

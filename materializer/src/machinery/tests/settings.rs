@@ -6,7 +6,7 @@ use dfs_wire::jobs::Kind;
 use dfs_wire::v1::Setting;
 use std::time::Duration;
 
-fn set(setting: Setting, value: Option<u64>) -> v1::mutate::Op {
+pub(super) fn set(setting: Setting, value: Option<u64>) -> v1::mutate::Op {
     let changes = vec![v1::SettingChanged {
         setting: setting as u32,
         value,

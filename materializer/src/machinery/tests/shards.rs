@@ -346,3 +346,52 @@ fn a_node_that_is_no_replica_any_more_leaves_its_shard() {
         panic!("it still plans");
     });
 }
+
+#[test]
+fn a_directory_counts_as_full_only_with_all_shards() {
+    SimWorld::run(2612, |world| async move {
+        let mut two = Two::start(&world).await;
+        let limit = settings::set(v1::Setting::DirectoryEntriesMax, Some(16));
+        two.first.mutate(0, 1, limit).await.unwrap();
+        for slot in 1..=14 {
+            two.first
+                .mutate(slot, 1, mkdir(&format!("a{slot}")))
+                .await
+                .unwrap();
+        }
+        unlocked(&mut two.second).await;
+        let (own, again) = (two.routed(1, 15, mkdir("c")), two.repeated(15, mkdir("c")));
+        assert_eq!(redirect(two.second.ask(own).await.unwrap()), (0, true));
+        assert_eq!(code(&two.first.ask(again).await), Some(Code::State));
+    });
+}
+
+#[test]
+fn a_step_of_a_stream_does_not_overtake_one_that_waits_for_a_lock() {
+    SimWorld::run(2613, |world| async move {
+        let mut two = Two::start(&world).await;
+        let pin = v1::mutate::Op::ChangePin(Box::new(v1::ChangePin {
+            id: Some(v1::PinId::of_stream("s")),
+            change: Some(v1::change_pin::Change::Create(Default::default())),
+        }));
+        let version = two.first.mutate(0, 1, pin).await.unwrap().lsn;
+        unlocked(&mut two.first).await;
+        let (mut steps, mut follows) = (Vec::new(), "");
+        for (slot, path) in (1..).zip(["b/1", "a/2", "b/3", "a/4"]) {
+            let mut request = two.first.mutation(slot, 1, mkdir(path));
+            let Some(Op::Mutate(change)) = &mut request.op else {
+                panic!("a change")
+            };
+            let step = change.stream.insert(Box::default());
+            let noted = step.noted.get_or_insert_default();
+            noted.origin.get_or_insert_default().stream = "s".to_owned();
+            step.to.get_or_insert_default().position = path.into();
+            (step.version, step.follows) = (version, std::mem::replace(&mut follows, path).into());
+            steps.push(request);
+        }
+        for id in two.first.send(steps).await {
+            let answer = two.first.answer(id).await;
+            assert!(matches!(answer.body, Some(Body::Done(_))), "{answer:?}");
+        }
+    });
+}

@@ -47,6 +47,10 @@ pub(crate) fn check_entries(
     if entries < most {
         return Ok(());
     }
+    // Another shard may have acknowledged a removal that is not folded here.
+    if at.tree == 0 {
+        plan.planning.overlay.note_shared_read();
+    }
     let setting = settings::of(Setting::DirectoryEntriesMax);
     let why = setting.exceeded(format!("its directory has {entries} entries"), settings);
     Err(operation

@@ -49,15 +49,10 @@ impl<A> Shard<A> {
             Work::OpenSession(_) => self.open_session(id),
             Work::Place(_) => self.place(id),
             Work::KeepSession(session) => {
-                let session = *session;
-                self.keep_session(id, session);
-                self.look_for_locks(session)
+                self.keep_session(id, *session);
+                Ok(())
             }
-            Work::CloseSession(session) => {
-                let session = *session;
-                self.look_for_locks(session)?;
-                self.end_session(id, session)
-            }
+            Work::CloseSession(session) => self.end_session(id, *session),
             Work::ConfirmTime => self.confirm_time(id),
             Work::Control(_) => self.do_duty(id),
             Work::ReleaseContent => self.release_content(id),
@@ -93,9 +88,6 @@ impl<A> Shard<A> {
         else {
             return Ok(());
         };
-        if let (Some(v1::mutate::Op::SetLock(_)), Some(slot)) = (&request.op, slot) {
-            self.control.leases.note_locks(slot.session);
-        }
         if let Err(refusal) = sharding::check_move(request, &self.external.members) {
             return self.refuse(id, refusal);
         }

@@ -82,6 +82,9 @@ impl<A> Shard<A> {
                 None => self.rounds.wait(id, reach.shards),
             }
             return Ok(None);
+        } else if self.follows_waiting_step(id) {
+            self.rounds.wait(id, reach.shards);
+            return Ok(None);
         }
         if only.is_some() && only == self.node_role.primary().map(|it| it.shard) {
             self.load.note(&reach.paths);
@@ -90,6 +93,18 @@ impl<A> Shard<A> {
             Some(slot) if !self.is_undecided(id, slot)? => Ok(None),
             _ => Ok(Some(reach)),
         }
+    }
+
+    /// FOLD-V2: a step of a stream that overtook the one before it would be refused.
+    fn follows_waiting_step(&self, id: OpId) -> bool {
+        let step_of = |id: &OpId| match &self.requests.get(*id)?.work {
+            Work::Mutate { request, .. } => request.stream.as_ref(),
+            _ => None,
+        };
+        step_of(&id).is_some_and(|step| {
+            let mut waiting = self.rounds.waiting().iter().rev().filter_map(step_of);
+            waiting.any(|it| it.to.as_ref().is_some_and(|to| to.position == step.follows))
+        })
     }
 
     /// FOLD-L3: a release changes the holders or locks of a file without having its shard. If it followed a lock that is
@@ -122,7 +137,7 @@ impl<A> Shard<A> {
         ) else {
             return Ok(Reach::default());
         };
-        primary.overlay.take_linked_read();
+        primary.overlay.take_shared_read();
         match &op.work {
             _ if op.needs_all_shards => Ok(Reach::everything()),
             Work::Mutate { request, .. } => {
@@ -168,12 +183,12 @@ impl<A> Shard<A> {
         Ok(false)
     }
 
-    /// Returns true if the last plan has met a file with several names, and must be made again with all shards.
+    /// Returns true if the last plan has relied on a row that any shard may change, and must be made again with all shards.
     pub(super) fn plans_again_with_all(&mut self, id: OpId) -> bool {
         let Some(primary) = self.node_role.primary().filter(|_| self.division.is_some()) else {
             return false;
         };
-        if !primary.overlay.take_linked_read() {
+        if !primary.overlay.take_shared_read() {
             return false;
         }
         match self.requests.get_mut(id) {

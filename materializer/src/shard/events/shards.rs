@@ -195,12 +195,4 @@ impl<A> Shard<A> {
             None => {}
         }
     }
-
-    /// FOLD-N8: other primaries plan locks too, so this one reads them when a session is renewed or closed.
-    pub(super) fn look_for_locks(&mut self, session: u64) -> Result<(), Failure> {
-        if self.division.is_some() && state::locks::count(&self.folded, session)? > 0 {
-            self.control.leases.note_locks(session);
-        }
-        Ok(())
-    }
 }
