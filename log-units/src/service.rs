@@ -232,7 +232,11 @@ impl LogUnit for UnitRole {
                 let assembling = &self.assembling;
                 return Box::pin(assembling.load_decompressed(&self.extents, id, request)).await;
             }
-            match self.extents.index.only_shard(id).filter(|_| id.shard == 0) {
+            let shard = match request.only_of_group {
+                true => self.extents.index.shard_in_group(id),
+                false => self.extents.index.only_shard(id),
+            };
+            match shard.filter(|_| id.shard == 0) {
                 Some(shard) => Box::pin(self.assembling.load(&self.extents, shard, request)).await,
                 None => self.extents.load(request).await,
             }

@@ -113,6 +113,7 @@ async fn load_at(
         shard: piece.shard,
         group: piece.extent.group,
         late_unit_id: late.unwrap_or_default(),
+        only_of_group: false,
         capability: piece.capability.clone(),
     };
     let begun = async {

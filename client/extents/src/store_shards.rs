@@ -104,6 +104,8 @@ where
     } {
         match answer {
             Ok(took) => stored.push(took),
+            // The unit has another extent with this id, which would later count as this shard.
+            Err(refusal) if refusal.code() == Code::Conflict => return Err(refusal),
             Err(refusal) => failed = Some(refusal),
         }
     }

@@ -2,6 +2,7 @@
 use bytes::{Bytes, BytesMut};
 use dfs_wire::{Code, Refusal, v1};
 use futures::future::join_all;
+use prost::Message;
 
 use crate::coding::Scheme;
 use crate::extents::Extents;
@@ -72,14 +73,19 @@ impl Extents {
             first.extent.stored_length = Scheme::copy_length(scheme, extent.stored_length);
             first.shard = scheme.map_or(0, |_| index + 1);
             loads.push(async move {
-                load_from(shared, unit, &first, None, Arrived::default())
-                    .await
-                    .is_ok()
+                let loaded = load_from(shared, unit, &first, None, Arrived::default()).await;
+                loaded.is_ok_and(|it| first.shard == 0 || is_label_of(it.label, extent))
             });
         }
         let loaded = join_all(loads).await;
         Ok(!loaded.contains(&false))
     }
+}
+
+/// Only its label tells a shard from one of another extent with the same id.
+fn is_label_of(label: Bytes, extent: &v1::ExtentRef) -> bool {
+    let expected = (extent.stored_length, extent.crc32c);
+    v1::ShardLabel::decode(label).is_ok_and(|it| (it.extent_length, it.crc32c) == expected)
 }
 
 /// Returns the first `length` stored bytes of an extent.

@@ -79,6 +79,9 @@ pub(crate) async fn make(
         *place = known.stored(extent).unwrap_or(*place);
     }
     let places = Box::pin(rescue(packer, &lineage, absent)).await?;
+    let (shared, lacking) = divide(state.dormant, &known);
+    indexes.pending.extend(shared);
+    Box::pin(copy_dormant(packer, lacking, snapshot.lsn, &mut indexes)).await?;
     let lost_extents = places.iter().filter(|place| place.is_lost).count() as u64;
     let lacks_some = places.iter().any(Place::is_absent);
     indexes.pending.extend(places);
@@ -146,6 +149,31 @@ async fn copy_lacking(
     }
     let with_place = |extent: v1::ExtentRef| Some((extent, absent.get(&extent)?));
     Ok(extents.into_iter().filter_map(with_place).collect())
+}
+
+/// FOLD-K8: no file needs these extents now, and the cluster does not repair them. So one that cannot be copied is no loss.
+async fn copy_dormant(
+    packer: &Packer,
+    extents: Vec<v1::ExtentRef>,
+    named_lsn: u64,
+    indexes: &mut Indexes<'_>,
+) -> Result<(), Refusal> {
+    let (mut packs, mut copied) = (packer.copy(extents.clone(), named_lsn), Places::default());
+    while let Some(outcome) = packs.next().await {
+        match outcome {
+            Ok(mut places) => {
+                places.retain(|place| !place.is_absent());
+                copied.add(&places);
+                indexes.add_new(places).await?;
+            }
+            Err(refusal) => {
+                tracing::warn!(%refusal, "the backup leaves out earlier contents of directories without history")
+            }
+        }
+    }
+    let absent = extents.iter().filter(|it| copied.get(it).is_none());
+    indexes.pending.extend(absent.map(Place::absent));
+    Ok(())
 }
 
 /// Copies lost extents from earlier backups, which may have the last copy until they are pruned. Returns the places of all.
@@ -287,6 +315,8 @@ struct Copied {
     places: Vec<Place>,
     /// The extents that its state needs.
     extents: Vec<v1::ExtentRef>,
+    /// Later states may need these again (FOLD-K8).
+    dormant: Vec<v1::ExtentRef>,
     log_time_us: u64,
 }
 
@@ -306,14 +336,16 @@ async fn copy_snapshot(
         Replay::load(env, work_dir, stored_snapshot(source.clone(), row.clone())).await?;
     let stamp = replay.stamp();
     check_digest(stamp, row.digest)?;
-    let listing = env.blocking(move || -> Result<Vec<v1::ExtentRef>, Refusal> {
-        replay.state()?.extents()?.collect()
+    let listing = env.blocking(move || -> Result<_, Refusal> {
+        let state = replay.state()?;
+        Ok([state.extents()?, state.dormant_extents()?].map(Result::<Vec<_>, _>::from_iter))
     });
-    let extents = listing.await?;
+    let [extents, dormant] = listing.await?;
     let places = std::mem::take(&mut *source.places.lock());
     Ok(Copied {
         places,
-        extents,
+        extents: extents?,
+        dormant: dormant?,
         log_time_us: stamp.log_time_us,
     })
 }

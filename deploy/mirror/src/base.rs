@@ -18,6 +18,8 @@ pub(crate) struct Writing {
     parts: Option<SnapshotParts>,
     /// The bytes of the parts that are written.
     pub(crate) bytes: u64,
+    /// The LSN of the last of them in the journal.
+    pub(crate) last_lsn: u64,
 }
 
 impl Writing {
@@ -39,6 +41,7 @@ impl Writing {
             facts: Some(facts),
             parts: Some(mirrored.state.snapshot_parts()),
             bytes: 0,
+            last_lsn: 0,
         }
     }
 
@@ -56,7 +59,7 @@ impl Writing {
             facts,
             bytes,
         });
-        hub.journal.append(Entry { batch: None, part }).await?;
+        self.last_lsn = hub.journal.append(Entry { batch: None, part }).await?;
         if !is_last {
             return Ok(false);
         }

@@ -135,7 +135,9 @@ impl Draft {
                 let session = run.session;
                 let id = v1::ExtentId { session, counter };
                 let state = &self.mirrored.state;
-                if state.use_of(id)? == ExtentUse::Needed(moved.from_group)
+                // An extent that is not needed may be dormant (FOLD-K8).
+                if let ExtentUse::Needed(group) | ExtentUse::Unneeded(group) = state.use_of(id)?
+                    && group == moved.from_group
                     && !state.is_of_snapshot(id)?
                 {
                     self.lacking.push(Lacking::Moved {

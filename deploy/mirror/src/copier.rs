@@ -51,9 +51,18 @@ const AFTER_SEED: Backoff = Backoff {
     longest: Duration::from_secs(300),
 };
 
+/// The seeds of this process.
+#[derive(Default)]
+struct Seeds {
+    /// Their number since the last one that succeeded.
+    failed: u32,
+    /// The end of the journal, while the purge after the last one is due and no other copier has written since.
+    unpurged_lsn: Option<u64>,
+}
+
 /// Runs until the role ends.
 pub(crate) async fn run(hub: Arc<Hub>) {
-    let mut failed_seeds = 0;
+    let mut seeds = Seeds::default();
     loop {
         let mirror = hub.mirror();
         if !is_wanted(&hub, &mirror) {
@@ -65,7 +74,7 @@ pub(crate) async fn run(hub: Arc<Hub>) {
         let outcome = tokio::select! {
             biased;
             () = unwanted(&hub, &mirror) => Ok(()),
-            outcome = Box::pin(copy(&hub, tasks.env().clone(), mirror.clone(), &mut failed_seeds)) => outcome,
+            outcome = Box::pin(copy(&hub, tasks.env().clone(), mirror.clone(), &mut seeds)) => outcome,
         };
         drop(tasks);
         let Err(refusal) = outcome else { continue };
@@ -107,17 +116,22 @@ async fn copy(
     hub: &Arc<Hub>,
     env: Env,
     mirror: v1::Mirror,
-    failed_seeds: &mut u32,
+    seeds: &mut Seeds,
 ) -> Result<(), Refusal> {
     let source = Box::pin(Source::open(hub.clone(), env, mirror.clone())).await?;
     source.check_security().await?;
     let Some(base) = mirror.base else {
-        return reseed(hub, &source, None, failed_seeds).await;
+        return reseed(hub, &source, None, seeds).await;
     };
     // After this entry, nothing of an earlier attempt is on its way.
     let claim_lsn = hub.journal.append(Entry::default()).await?;
+    seeds.unpurged_lsn = (seeds.unpurged_lsn == Some(claim_lsn - 1)).then_some(claim_lsn);
     let mut damage = Damage::new();
     if let Some(mirrored) = loaded(hub, base.epoch, claim_lsn).await? {
+        if seeds.unpurged_lsn.is_some() {
+            Box::pin(Purge::after_seed(hub, &mirrored, claim_lsn)).await?;
+            seeds.unpurged_lsn = None;
+        }
         match Box::pin(follow(hub, &source, mirrored, claim_lsn)).await {
             Err(refusal) if matches!(refusal.code(), Code::Trimmed | Code::Lost) => {
                 tracing::warn!(%refusal, "the mirror catches up from a snapshot of the source");
@@ -127,7 +141,7 @@ async fn copy(
     }
     let former = hub.mirror().base.filter(|it| it.epoch == base.epoch);
     let former = former.ok_or_else(|| changed("it has got another epoch"))?;
-    reseed(hub, &source, Some(former), failed_seeds).await?;
+    reseed(hub, &source, Some(former), seeds).await?;
     hub.tried_damage.lock().extend(damage);
     Ok(())
 }
@@ -136,15 +150,18 @@ async fn reseed(
     hub: &Arc<Hub>,
     source: &Arc<Source>,
     former: Option<v1::MirrorBase>,
-    failures: &mut u32,
+    seeds: &mut Seeds,
 ) -> Result<(), Refusal> {
-    let Err(refusal) = Box::pin(seed::run(hub, source, former)).await else {
-        *failures = 0;
-        return Ok(());
+    let refusal = match Box::pin(seed::run(hub, source, former)).await {
+        Ok(lsn) => {
+            (seeds.failed, seeds.unpurged_lsn) = (0, Some(lsn));
+            return Ok(());
+        }
+        Err(refusal) => refusal,
     };
     hub.note(Job::Copier, Some(&refusal));
-    hub.env.sleep(AFTER_SEED.pause(*failures)).await;
-    *failures = failures.saturating_add(1);
+    hub.env.sleep(AFTER_SEED.pause(seeds.failed)).await;
+    seeds.failed = seeds.failed.saturating_add(1);
     hub.fresh_dir("seed").await; // its store may fill the disk, and this process may never seed again
     hub.step_down(&refusal); // after the pause, because the next copier begins at once
     Err(refusal)

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use dfs_materializer::replay::ExtentUse;
 use dfs_wire::{Refusal, v1};
 
-use crate::hub::{Hub, Mirrored};
+use crate::hub::{Hub, Mirrored, changed};
 use crate::placement::usable;
 use crate::units;
 
@@ -17,10 +17,26 @@ pub(crate) struct Purge {
     position: Option<v1::ReportPosition>,
     /// The LSN of the journal at which this copier began.
     claim_lsn: u64,
+    /// An earlier copier may have stored extents for a batch that is still on its way.
+    spares_awaited: bool,
     pub(crate) damage: Damage,
 }
 
 impl Purge {
+    /// MIRROR-M9: makes a whole pass before the first batch of an epoch, in which no other copier has begun.
+    pub(crate) async fn after_seed(
+        hub: &Hub,
+        mirrored: &Mirrored,
+        claim_lsn: u64,
+    ) -> Result<(), Refusal> {
+        let mut purge = Purge {
+            spares_awaited: false,
+            ..Purge::new(hub, claim_lsn)
+        };
+        while !Box::pin(purge.step(hub, mirrored.clone())).await? {}
+        Ok(())
+    }
+
     pub(crate) fn new(hub: &Hub, claim_lsn: u64) -> Purge {
         let mut units = usable(&hub.members());
         units.retain(|unit| unit.live);
@@ -28,6 +44,7 @@ impl Purge {
             units,
             position: None,
             claim_lsn,
+            spares_awaited: true,
             damage: Damage::new(),
         }
     }
@@ -39,7 +56,12 @@ impl Purge {
         };
         let part = units::list(hub, &unit, self.position, self.claim_lsn).await?;
         let (position, unit_id) = (part.position.unwrap_or_default(), unit.unit_id);
-        let judging = move || judge(&mirrored, unit_id, &part.list);
+        let spares_awaited = self.spares_awaited;
+        // A unit that has restarted has forgotten that a later copier has listed it.
+        if !spares_awaited && hub.log.end(true).await?.next_lsn != self.claim_lsn + 1 {
+            return Err(changed("another copier has begun"));
+        }
+        let judging = move || judge(&mirrored, unit_id, &part.list, spares_awaited);
         let verdict = hub.env.blocking(judging).await?;
         self.damage.extend(verdict.damage);
         if !verdict.unneeded.is_empty() {
@@ -65,7 +87,12 @@ struct Verdict {
     damage: Damage,
 }
 
-fn judge(mirrored: &Mirrored, unit: u64, list: &[v1::ReportedExtent]) -> Result<Verdict, Refusal> {
+fn judge(
+    mirrored: &Mirrored,
+    unit: u64,
+    list: &[v1::ReportedExtent],
+    spares_awaited: bool,
+) -> Result<Verdict, Refusal> {
     let mut verdict = Verdict::default();
     for copy in list.iter().filter(|copy| copy.group != 0) {
         let is_in = |group: u64| {
@@ -81,7 +108,7 @@ fn judge(mirrored: &Mirrored, unit: u64, list: &[v1::ReportedExtent]) -> Result<
                 is_in(group) || mirrored.lost_extents > 0
             }
             ExtentUse::Unneeded(group) => is_in(group),
-            ExtentUse::Awaited => true,
+            ExtentUse::Awaited => spares_awaited,
             ExtentUse::Gone => false,
         };
         if !stays {

@@ -29,12 +29,12 @@ impl Drop for Seeding<'_> {
     }
 }
 
-/// `former` is the base that the new one replaces.
+/// `former` is the base that the new one replaces. Returns the LSN of the journal at which the new one ends.
 pub(crate) async fn run(
     hub: &Arc<Hub>,
     source: &Arc<Source>,
     former: Option<v1::MirrorBase>,
-) -> Result<(), Refusal> {
+) -> Result<u64, Refusal> {
     let _seeding = Seeding(hub);
     hub.is_seeding.store(true, Ordering::Relaxed);
     let end = source.end().await?;
@@ -65,10 +65,11 @@ pub(crate) async fn run(
     let mut writing = Writing::of(hub, &mirrored, former);
     drop(mirrored);
     while !Box::pin(writing.step(hub)).await? {}
+    let last_lsn = writing.last_lsn;
     drop(writing);
     tracing::info!(lsn, "the mirror has a whole state of its source");
     hub.fresh_dir("seed").await;
-    Ok(())
+    Ok(last_lsn)
 }
 
 async fn fetch_state(hub: &Arc<Hub>, source: &Arc<Source>) -> Result<State, Refusal> {
@@ -102,10 +103,11 @@ async fn fetch_state(hub: &Arc<Hub>, source: &Arc<Source>) -> Result<State, Refu
 /// Compares the extents of a state with the copies on the units.
 struct Comparison {
     state: State,
-    needed: NeededExtents,
     units: Vec<v1::UnitRef>,
     listed: Listed,
     placement: Placement,
+    /// The lists have no checksums that tell shards of the source from those that the cluster has written itself.
+    doubts_shards: bool,
 }
 
 /// Returns where the extents are, and how many the source has lost.
@@ -114,20 +116,35 @@ async fn fill(
     source: &Arc<Source>,
     state: State,
 ) -> Result<(Placement, u64), Refusal> {
-    let (lsn, units) = (state.stamp().lsn, usable(&hub.members()));
-    let listed = list_all(hub, &units).await?;
-    let comparing = move || Comparison::new(state, units, listed);
-    let (mut comparison, mut lost) = (hub.env.blocking(comparing).await?, 0);
-    loop {
-        let comparing = move || (comparison.next_page(), comparison);
-        let (page, same) = hub.env.blocking(comparing).await;
-        comparison = same;
-        let Some(lacking) = page? else {
-            return Ok((comparison.placement, lost));
-        };
-        let storer = Storer::new(hub, source, Arc::new(comparison.placement.clone()));
-        lost += Box::pin(storer.copy(lacking, lsn)).await?.lost;
+    let (units, mirror) = (usable(&hub.members()), hub.mirror());
+    let mut comparison = Box::new(Comparison {
+        listed: list_all(hub, &units).await?,
+        state: state.clone(),
+        units,
+        placement: Placement::default(),
+        doubts_shards: mirror.base.is_none() || mirror.wants_repair,
+    });
+    let listing = move || (state.extents(), state.dormant_extents());
+    let (needed, dormant) = hub.env.blocking(listing).await;
+    let mut lost = 0;
+    for (mut extents, is_needed) in [(needed?, true), (dormant?, false)] {
+        loop {
+            let comparing = move || (comparison.next_page(&mut extents), comparison, extents);
+            let page;
+            (page, comparison, extents) = hub.env.blocking(comparing).await;
+            let Some(lacking) = page? else { break };
+            let storer = Storer::new(hub, source, Arc::new(comparison.placement.clone()));
+            let copied = Box::pin(storer.copy(lacking, comparison.state.stamp().lsn)).await;
+            if is_needed {
+                lost += copied?.lost;
+            } else if let Err(refusal) = copied {
+                // FOLD-K8: no file needs them now, and the source does not repair them.
+                tracing::warn!(%refusal, "the mirror leaves out earlier contents of directories without history");
+                break;
+            }
+        }
     }
+    Ok((comparison.placement, lost))
 }
 
 /// A unit that is away gets its copies later. The first seed waits for it, because it may have other extents with the same
@@ -153,23 +170,9 @@ async fn list_all(hub: &Hub, units: &[v1::UnitRef]) -> Result<Listed, Refusal> {
 }
 
 impl Comparison {
-    fn new(
-        state: State,
-        units: Vec<v1::UnitRef>,
-        listed: Listed,
-    ) -> Result<Box<Comparison>, Refusal> {
-        Ok(Box::new(Comparison {
-            needed: state.extents()?,
-            state,
-            units,
-            listed,
-            placement: Placement::default(),
-        }))
-    }
-
     /// Places the groups of the next extents, and returns those of them that a unit lacks; `None` at the end.
-    fn next_page(&mut self) -> Result<Option<Vec<Lacking>>, Refusal> {
-        let page: Result<Vec<_>, Refusal> = self.needed.by_ref().take(PAGE).collect();
+    fn next_page(&mut self, extents: &mut NeededExtents) -> Result<Option<Vec<Lacking>>, Refusal> {
+        let page: Result<Vec<_>, Refusal> = extents.take(PAGE).collect();
         let (page, mut lacking) = (page?, Vec::new());
         for extent in &page {
             let id = extent.group;
@@ -180,15 +183,13 @@ impl Comparison {
                 let counts = self.listed.counts.remove(&id).unwrap_or_default();
                 self.placement.place(&theirs, &self.units, &counts)?;
             }
-            if self.is_lacking(extent)? {
-                lacking.push(Lacking::New(*extent));
-            }
+            lacking.extend(self.lack_of(extent)?);
         }
         Ok((!page.is_empty()).then_some(lacking))
     }
 
     /// A unit that is away has listed no copies, so an extent is also fetched if its group has too few other units.
-    fn is_lacking(&self, extent: &v1::ExtentRef) -> Result<bool, Refusal> {
+    fn lack_of(&self, extent: &v1::ExtentRef) -> Result<Option<Lacking>, Refusal> {
         let (group, mut held) = (&self.placement.groups[&extent.group], 0);
         for (place, unit) in group.unit_ids.iter().enumerate() {
             let copy = v1::ReportedExtent {
@@ -200,11 +201,15 @@ impl Comparison {
             };
             match self.listed.has(*unit, &copy)? {
                 Some(true) => held += 1,
-                Some(false) => return Ok(true),
+                Some(false) => return Ok(Some(Lacking::New(*extent))),
                 None => {}
             }
         }
         let least = group.redundancy.unwrap_or_default().needs()?.least as usize;
-        Ok(held < least.min(group.unit_ids.len()))
+        if held < least.min(group.unit_ids.len()) {
+            return Ok(Some(Lacking::New(*extent)));
+        }
+        let has_all_shards = shard_at(group, 0) > 0 && held == group.unit_ids.len();
+        Ok((self.doubts_shards && has_all_shards).then_some(Lacking::Doubtful(*extent)))
     }
 }

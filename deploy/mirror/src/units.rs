@@ -35,6 +35,8 @@ const MAKE_ROOM: &str = "Enlarge its disk; or start a unit with a larger one, an
 pub(crate) enum Lacking {
     /// The source has it.
     New(v1::ExtentRef),
+    /// The source has it. The units list shards with its id, but these may be of another extent.
+    Doubtful(v1::ExtentRef),
     /// The mirror has it in another group (FOLD-B8), or on other units of the same group.
     Moved {
         id: v1::ExtentId,
@@ -115,8 +117,13 @@ impl Storer {
     }
 
     async fn copy_one(self, lacking: Lacking, named_lsn: u64) -> Result<Missing, Refusal> {
+        if let Lacking::Doubtful(extent) = lacking
+            && Box::pin(self.extents.is_stored(&extent)).await?
+        {
+            return Ok(Missing::default());
+        }
         let most_bytes = match lacking {
-            Lacking::New(extent) => extent.stored_length,
+            Lacking::New(extent) | Lacking::Doubtful(extent) => extent.stored_length,
             Lacking::Moved { .. } => u32::MAX,
         };
         let most_bytes = most_bytes.min(EXTENT_BYTES_MAX as u32);
@@ -138,8 +145,10 @@ impl Storer {
             }
             Err(refusal) => return Err(refusal),
         };
+        // If the units of one group differ, only a record can say which of them are right.
+        let is_within_group = matches!(lacking, Lacking::Moved { from_group, to_group, .. } if from_group == to_group);
         match Box::pin(self.extents.store_verbatim(&extent, bytes.clone())).await {
-            Err(refusal) if refusal.code() == Code::Conflict => {
+            Err(refusal) if refusal.code() == Code::Conflict && !is_within_group => {
                 Box::pin(self.delete_namesake(&extent)).await?;
                 Box::pin(self.extents.store_verbatim(&extent, bytes)).await?;
             }
@@ -157,12 +166,14 @@ impl Storer {
         named_lsn: u64,
     ) -> Result<(v1::ExtentRef, Bytes), Refusal> {
         match lacking {
-            Lacking::New(extent) => match self.source.fetch(&extent, named_lsn).await {
-                Err(refusal) if refusal.is_data_loss() => {
-                    Ok((extent, Box::pin(self.rescue(&extent)).await?))
+            Lacking::New(extent) | Lacking::Doubtful(extent) => {
+                match self.source.fetch(&extent, named_lsn).await {
+                    Err(refusal) if refusal.is_data_loss() => {
+                        Ok((extent, Box::pin(self.rescue(&extent)).await?))
+                    }
+                    fetched => Ok((extent, fetched?)),
                 }
-                fetched => Ok((extent, fetched?)),
-            },
+            }
             Lacking::Moved {
                 id,
                 from_group,
@@ -173,7 +184,7 @@ impl Storer {
                     .placement
                     .answer(&[from_group], &self.hub.members())
                     .units;
-                let bytes = self.load_own(id, units, None).await?;
+                let bytes = self.load_own(id, from_group, units, None).await?;
                 let extent = v1::ExtentRef {
                     extent: Some(id),
                     group: to_group,
@@ -194,24 +205,25 @@ impl Storer {
         let is_one_away = units.iter().any(|unit| !unit.live);
         units.retain(|unit| unit.live);
         let id = extent.extent.unwrap_or_default();
-        match self.load_own(id, units, Some(extent)).await {
+        match self.load_own(id, 0, units, Some(extent)).await {
             // The absent unit may be lost, so the mirror continues. The shards are kept for a later repair (MIRROR-M5).
             Err(refusal) if is_one_away && refusal.code() != Code::Busy => Err(not_held(id)),
             loaded => loaded,
         }
     }
 
-    /// A unit with a shard assembles the extent. `expected` tells it from another one with the same id.
+    /// A unit with a shard assembles the extent. Either `group` or `expected` tells it from another one with the same id.
     async fn load_own(
         &self,
         id: v1::ExtentId,
+        group: u64,
         units: Vec<v1::UnitRef>,
         expected: Option<&v1::ExtentRef>,
     ) -> Result<Bytes, Refusal> {
         let mut failure = not_held(id);
         for unit in units {
             let loaded = match unit.live {
-                true => within(&self.hub, Box::pin(load_from(&self.hub, &unit, id))).await,
+                true => within(&self.hub, Box::pin(load_from(&self.hub, &unit, id, group))).await,
                 false => Err(silent()),
             };
             match loaded {
@@ -270,11 +282,18 @@ fn silent() -> Refusal {
     .advice(advice)
 }
 
-/// Verifies the bytes with the checksums that the unit has stored for their blocks.
-async fn load_from(hub: &Hub, unit: &v1::UnitRef, id: v1::ExtentId) -> Result<Bytes, Refusal> {
+/// Verifies the bytes with the checksums that the unit has stored for their blocks. `group` is 0 if any will do.
+async fn load_from(
+    hub: &Hub,
+    unit: &v1::UnitRef,
+    id: v1::ExtentId,
+    group: u64,
+) -> Result<Bytes, Refusal> {
     let request = v1::LoadRequest {
         unit_id: unit.unit_id,
         extent: Some(id),
+        group,
+        only_of_group: group != 0,
         ..v1::LoadRequest::default()
     };
     let role = hub.connector.unit(unit.unit_id, &unit.address).await?;

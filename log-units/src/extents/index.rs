@@ -558,6 +558,18 @@ impl Index {
             .or(first)
     }
 
+    /// Does the same, but looks only at the group that `extent` names.
+    pub(crate) fn shard_in_group(&self, extent: Id) -> Option<Id> {
+        let known = self.known.lock();
+        let last = Id {
+            shard: u16::MAX,
+            ..extent
+        };
+        let mut held = known.extents.range(extent..=last).map(|(id, _)| *id);
+        let found = held.find(|id| id.group == extent.group && !known.unreadable.contains(id));
+        found.filter(|id| id.shard > 0)
+    }
+
     /// Returns (extents, bytes).
     pub(crate) fn totals(&self) -> (u64, u64) {
         let known = self.known.lock();

@@ -58,9 +58,10 @@ impl Extents {
         &self,
         request: v1::LoadRequest,
     ) -> Result<Answers<v1::LoadPart>, Refusal> {
-        let id = self
-            .index
-            .resolve(Id::of(request.extent, request.shard, request.group)?);
+        let mut id = Id::of(request.extent, request.shard, request.group)?;
+        if !request.only_of_group {
+            id = self.index.resolve(id);
+        }
         let reading = self.noted(id, self.open_extent(id, Some(&request)).await)?;
         let (header, reading) = reading.narrow(&request)?;
         let first = stream::once(async move { Ok(part(Part::Header(header))) });

@@ -168,6 +168,34 @@ fn a_unit_keeps_a_shard_beside_a_whole_copy() {
     });
 }
 
+#[test]
+fn a_load_can_refuse_the_copies_and_shards_of_other_groups() {
+    run(63, |world: SimWorld| async move {
+        let (trio, data) = (Trio::new(&world, small).await, noise(1, 300_000));
+        store_shards(&trio, &data, &[3]).await;
+        store(&trio, 3, 0, &data, &Bytes::new()).await;
+        for unit_id in [1, 3] {
+            let of_group = async |group| {
+                let request = v1::LoadRequest {
+                    unit_id,
+                    extent: Some(EXTENT),
+                    group,
+                    only_of_group: true,
+                    ..v1::LoadRequest::default()
+                };
+                all_of(trio.role(unit_id).load(Caller::own(), request).await?).await
+            };
+            assert_eq!(of_group(4).await.expect("loaded").1, data);
+            for other in [3, 5] {
+                assert_eq!(
+                    of_group(other).await.expect_err("absent").code(),
+                    Code::Absent
+                );
+            }
+        }
+    });
+}
+
 /// Clients of 6be0b8f ask without the number of a shard.
 #[test]
 fn whoever_asks_for_the_extent_gets_it_whole() {

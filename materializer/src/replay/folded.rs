@@ -69,6 +69,12 @@ impl State {
         Ok(census.into_extents(self.snapshot.clone()))
     }
 
+    /// Returns the extents that only a later pin of the past would need (FOLD-K8). No record names them then.
+    pub fn dormant_extents(&self) -> Result<NeededExtents, Refusal> {
+        let census = Census::of_dormant(&self.snapshot).map_err(store_failed)?;
+        Ok(census.into_extents(self.snapshot.clone()))
+    }
+
     /// Returns the stream of a snapshot of the state (SNAPSHOT.md), in parts of about 1 MiB or less.
     pub fn snapshot_parts(&self) -> SnapshotParts {
         SnapshotParts(Encoder::new(self.snapshot.clone(), CONTROL_SHARD))

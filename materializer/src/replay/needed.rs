@@ -9,7 +9,7 @@ use crate::state::keys::{self, HOLDS_END};
 use crate::state::rows::{self, value_of};
 use crate::state::values::{ChunkValue, EntryValue};
 use crate::state::walk::store_failed;
-use crate::state::{self, ExtentKey, extent_groups};
+use crate::state::{self, Extent, ExtentKey, Kept, extent_groups};
 use crate::view::{Keyspace, Read, STAMP_KEY, Snapshot, ViewError};
 
 /// The number of rows that are read at a time. Each row of a file has at most 64 extents.
@@ -64,16 +64,41 @@ impl Census {
                 if census.of_snapshots.contains(&extent.id) {
                     continue;
                 }
-                let bytes = census.bytes_in.entry(extent.group).or_default();
+                census.bytes_in.entry(extent.group).or_default();
                 if extent.is_needed {
-                    *bytes += u64::from(extent.length);
-                    census.extents += 1;
-                    census.needed.insert(extent.id);
+                    census.add(&extent);
                 }
             }
             from = next;
         }
         Ok(census)
+    }
+
+    /// Counts the dormant extents (FOLD-K8) in place of the needed ones.
+    pub(crate) fn of_dormant(read: &dyn Read) -> Result<Census, ViewError> {
+        let (mut census, kept) = (Census::default(), Kept::of(read)?);
+        if kept.forgotten_lsn <= kept.floor {
+            return Ok(census);
+        }
+        let mut last = None;
+        for row in read.scan(Keyspace::Blocks, &[], HOLDS_END) {
+            let (key, row) = row?;
+            if kept.may_need(&value_of(row)?)
+                && let Some(id) = keys::held_extent(&key)
+                && last.replace(id) != Some(id)
+                && let Some(extent) = state::extent(read, (id.session, id.counter))?
+                && !extent.is_needed
+            {
+                census.add(&extent);
+            }
+        }
+        Ok(census)
+    }
+
+    fn add(&mut self, extent: &Extent) {
+        *self.bytes_in.entry(extent.group).or_default() += u64::from(extent.length);
+        self.extents += 1;
+        self.needed.insert(extent.id);
     }
 
     /// `snapshot` is the state of the census.

@@ -68,6 +68,11 @@ impl Kept {
         hold.released == 0 || self.last_need(hold).is_some()
     }
 
+    /// Returns whether a pin that is made in the past could need a hold without history (FOLD-K8).
+    pub(crate) fn may_need(&self, hold: &HoldValue) -> bool {
+        hold.is_forgotten && hold.released > self.floor
+    }
+
     /// Returns whether any hold on an extent is needed.
     pub(crate) fn has_extent(&self, read: &dyn Read, id: v1::ExtentId) -> Result<bool, ViewError> {
         for row in read.scan(Keyspace::Blocks, &keys::hold(&id, 0, 0), HOLDS_END) {

@@ -1,0 +1,90 @@
+//! Tests that a mirror has the right bytes for extents that its units or its first state do not show as missing.
+use super::{address, assert_has, follows, ok, put};
+use crate::nodes::Serving;
+use crate::system::{System, lsn, until};
+use std::io::Write;
+use std::process::Stdio;
+
+fn with_three_units() -> System {
+    let system = System::new();
+    ok(&system, "dev up --port 0 --units 3");
+    system
+}
+
+fn create(east: &System, west: &System) {
+    ok(
+        west,
+        &format!("repl create mirror west --peer {} -y", address(east)),
+    );
+    catch_up(east, west);
+}
+
+fn catch_up(east: &System, west: &System) {
+    follows(west, lsn(&ok(east, "chmod 755 /")));
+}
+
+/// MIRROR-M9: new clusters give the same ids.
+#[test]
+fn shards_that_the_cluster_has_written_itself_are_replaced() {
+    let (east, west) = (with_three_units(), with_three_units());
+    for (system, name) in [(&east, "of-the-source"), (&west, "of-the-mirror")] {
+        ok(system, "ec set / rs-2-1");
+        put(system, name);
+    }
+    ok(&west, "rm /of-the-mirror");
+    create(&east, &west);
+    assert_has(&west, "of-the-source");
+}
+
+#[test]
+fn a_conversion_does_not_take_the_bytes_of_a_former_file() {
+    let (east, west) = (with_three_units(), with_three_units());
+    // The files get another group than those of the source, and both even and odd sessions.
+    ok(
+        &west,
+        "mkdir /old-a /old-b /old-c /old-d /old-e /old-f /old-g /old-h",
+    );
+    for number in 0..20 {
+        put(&west, &format!("old{number}"));
+        if number % 3 == 0 {
+            ok(&west, &format!("mkdir /old-{number} /old--{number}"));
+        }
+    }
+    ok(&west, "rm -r -y /old*");
+    create(&east, &west);
+    until("were the former extents deleted", || {
+        (west.json_with_any_code("status")["units"][0]["status"]["extents"] == 0).then_some(())
+    });
+    for number in 0..16 {
+        put(&east, &format!("new{number}"));
+    }
+    ok(&east, "setrep 2 / -w");
+    catch_up(&east, &west);
+    ok(&west, "repl verify west");
+}
+
+/// FOLD-K8
+#[test]
+fn a_mirror_and_a_backup_have_what_a_snapshot_of_the_past_brings_back() {
+    let (east, west) = (System::up(), System::up());
+    ok(&east, "retention set / --history off -y");
+    east.write("saved", "saved".repeat(50_000));
+    // The open session of the writer keeps the extent in the block map.
+    let mut writer = east.command(["run", "-"]);
+    writer.stdout(Stdio::null());
+    let mut writer = Serving(writer.stdin(Stdio::piped()).spawn().expect("it runs"));
+    writeln!(writer.0.stdin.as_mut().expect("piped"), "put saved /file").expect("written");
+    until("was the file stored", || {
+        (east.run(["stat", "/file"]).code == 0).then_some(())
+    });
+    let before = lsn(&ok(&east, "rm /file")) - 1;
+    create(&east, &west);
+    ok(&east, "backup schedule ./archive");
+    crate::backups::archived(&east, before);
+
+    let pinned = lsn(&ok(&east, &format!("snapshot create /@{before} past")));
+    crate::backups::archived(&east, pinned);
+    ok(&east, "backup verify ./archive");
+    follows(&west, lsn(&ok(&east, "cp /file@snap/past /saved")));
+    assert_has(&west, "saved");
+}
