@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dfs_fs::{Address, Entry, Fs, When};
+use dfs_wire::limits::USER_XATTRS;
 use dfs_wire::{Code, Refusal, limits, v1};
 use rustix::fs::{XattrFlags, lgetxattr, llistxattr, lremovexattr, lsetxattr};
 use rustix::io::Errno;
@@ -20,8 +21,6 @@ use super::progress::Summary;
 use super::put::Put;
 use super::{TransferOptions, posix_acl};
 
-/// Only names with this prefix are stored. All others belong to the system.
-const USERS: &[u8] = b"user.";
 const ACCESS: &str = "system.posix_acl_access";
 const DEFAULT: &str = "system.posix_acl_default";
 
@@ -142,7 +141,7 @@ impl Extended {
         });
         for name in names {
             let attribute = match name.as_slice() {
-                name if name.starts_with(USERS) => Attribute::Xattrs,
+                name if name.starts_with(USER_XATTRS) => Attribute::Xattrs,
                 name if name == ACCESS.as_bytes() || name == DEFAULT.as_bytes() => Attribute::Acl,
                 _ => continue,
             };

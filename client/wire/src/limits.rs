@@ -61,6 +61,9 @@ pub const PATCHES_MAX: usize = 32;
 pub const FILE_LOCKS_MAX: usize = 1024;
 /// Locks of one session. The primary removes those of an ended session in a few seconds.
 pub const SESSION_LOCKS_MAX: u64 = 1 << 16;
+/// The prefix of the extended attributes that users set and streams send. The other namespaces of Linux belong to
+/// the system, and `dfs.` to the cluster.
+pub const USER_XATTRS: &[u8] = b"user.";
 /// The name of an extended attribute, in bytes, with its `user.` (as in Linux).
 pub const XATTR_NAME_BYTES_MAX: usize = 255;
 /// Names and values of all extended attributes of an inode, which are stored in its row. The longest name does not count,

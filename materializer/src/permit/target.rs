@@ -4,6 +4,7 @@ use super::way::{Reached, shown};
 use super::who::Who;
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Operation};
+use dfs_wire::limits::USER_XATTRS;
 use dfs_wire::{Code, Refusal, v1};
 
 /// A user who may only write can set a time to "now". Clocks of clients differ by up to this much.
@@ -253,7 +254,7 @@ impl Target<'_> {
         let mut names = op.set.iter().map(|xattr| &xattr.name).chain(&op.remove);
         let is_sticky = entry.attr.unwrap_or_default().mode & STICKY != 0;
         let is_shared = is_regular(entry) || entry.kind() == v1::Kind::Directory && !is_sticky;
-        match is_shared && names.all(|name| name.starts_with(b"user.")) {
+        match is_shared && names.all(|name| name.starts_with(USER_XATTRS)) {
             true => self.need(WRITE),
             false => self.need_owner("change these attributes of"),
         }

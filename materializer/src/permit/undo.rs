@@ -11,6 +11,7 @@ use crate::read::{At, Name, Version};
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Names, Operation};
 use crate::view::Snapshot;
+use dfs_wire::limits::USER_XATTRS;
 use dfs_wire::pins::HISTORY_ATTRIBUTE;
 use dfs_wire::v1::SpecialKind;
 use dfs_wire::{Code, Refusal, v1};
@@ -125,7 +126,7 @@ impl Who<'_> {
         let of_owner = |entry: &EntryValue| {
             let is_sticky = Node::from(entry).attr.mode & STICKY != 0;
             let mut xattrs = entry.xattrs.clone();
-            xattrs.retain(|xattr| is_sticky || !xattr.name.starts_with(b"user."));
+            xattrs.retain(|xattr| is_sticky || !xattr.name.starts_with(USER_XATTRS));
             // It belongs to the bytes of a file (FOLD-O3).
             xattrs.retain(|xattr| xattr.name != dfs_wire::objects::INFO);
             (entry.acl.clone(), entry.default_acl.clone(), xattrs)

@@ -61,6 +61,10 @@ impl RecordDraft {
         self.push(Kind::ParentTouched(touched));
     }
 
+    pub(crate) fn begins_by_removing(&self, parent: u64, name: &[u8]) -> bool {
+        matches!(self.mutations.first(), Some(Kind::Removed(it)) if it.parent == parent && it.name == name)
+    }
+
     /// Notes the extents that this record adds or removes.
     pub(crate) fn blocks(&mut self, content: &v1::Content) {
         self.buckets.extend(buckets(&content.extents));

@@ -209,3 +209,35 @@ fn a_restore_removes_the_pin_of_a_mirror_and_no_consumer_of_a_user() {
     let removed = crate::restore::pins_of_copies(alone.snapshot()).unwrap();
     assert_eq!(removed, [v1::PinId::of_mirror("west")]);
 }
+
+#[test]
+fn a_creation_replaces_only_the_file_that_it_expects_also_in_a_full_directory() {
+    let (mut alone, version) = with_stream();
+    let seen_lsn = alone.act(put("f", inline(b"old"))).unwrap();
+    alone.settings.directory_entries_max = 1;
+    let inode = alone.stat("f").unwrap().inode;
+    let create = Op::Commit(v1::Commit {
+        path: crate::alone::path("f"),
+        mode: v1::CommitMode::Create as i32,
+        ..v1::Commit::default()
+    });
+    assert_eq!(
+        apply(&mut alone, create.clone(), step(version)),
+        Err(Code::Exists)
+    );
+    let expecting = |seen_lsn| v1::StreamStep {
+        expected: vec![v1::StreamEntry {
+            place: place("f"),
+            inode,
+        }],
+        seen_lsn,
+        ..step(version)
+    };
+    assert_eq!(
+        apply(&mut alone, create.clone(), expecting(seen_lsn - 1)),
+        Err(Code::Conflict)
+    );
+    apply(&mut alone, create, expecting(seen_lsn)).unwrap();
+    assert_ne!(alone.stat("f").unwrap().inode, inode);
+    assert_eq!(alone.stat("").unwrap().children, 1);
+}

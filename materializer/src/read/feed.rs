@@ -252,6 +252,10 @@ impl FeedQuery {
         else {
             return Ok(Some(event));
         };
+        // The same record has moved the changed entry away, and has given its name to another one.
+        if change.action == FeedAction::Attributes && entry.inode != change.inode {
+            return Ok(Some(event));
+        }
         let is_write = change.action == FeedAction::Write && !change.is_undo;
         if entry.is_unnamed || (is_write && only_moved_to_extents(at, spot, &entry)?) {
             return Ok(None);

@@ -3,6 +3,7 @@
 //! A stream treats its ends as two clusters, so one simulated cluster can have both.
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
+mod conflicts;
 mod distance;
 mod large;
 
@@ -60,6 +61,7 @@ impl Site {
             "ln" => Box::pin(fs.link(at, &to())).await,
             "swap" => Box::pin(fs.exchange(at, &to())).await,
             "symlink" => Box::pin(fs.symlink(at, "nowhere", false)).await,
+            "policy" => Box::pin(fs.set_history(at, Some(true))).await,
             "xattr" => {
                 let (name, value) = ("user.a".into(), word.to_owned().into());
                 Box::pin(fs.set_xattrs(at, vec![v1::Xattr { name, value }], Vec::new())).await
@@ -96,7 +98,7 @@ impl Site {
         let mut versions = Vec::new();
         for _ in 0..COMMANDS_PER_ROUND {
             let (path, other, number) = (self.any_path(), self.any_path(), self.below(1 << 30));
-            let command = match self.below(19) {
+            let command = match self.below(23) {
                 0..=2 => format!("put {path} {number}"),
                 3 | 4 => format!("mkdir {path}"),
                 5..=7 => format!("mv {path} {other}"),
@@ -109,8 +111,12 @@ impl Site {
                 14 => format!("ln {path} ^x"),
                 15 => format!("append ^x {number}"),
                 16 => format!("chmod ^x {number}"),
+                17..=19 => {
+                    self.run_all(&format!("put ^new {number}")).await;
+                    format!("mv ^new {path}")
+                }
                 _ => {
-                    ["chmod", "xattr", "symlink"][self.below(3) as usize].to_owned()
+                    ["chmod", "xattr", "symlink", "policy"][self.below(4) as usize].to_owned()
                         + &format!(" {path} {number}")
                 }
             };
@@ -312,80 +318,6 @@ fn random_changes_of_both_ends_converge() {
     }
 }
 
-/// The tree of both ends, an earlier change of one end, a later change of the other, and the result.
-const CONFLICTS: [[&str; 4]; 18] = [
-    ["", "put f 1", "put f 2", "f=2"],
-    [
-        "",
-        "mkdir d, put d/a 1",
-        "mkdir d, put d/b 2",
-        "d/= d/a=1 d/b=2",
-    ],
-    ["", "put n 1", "mkdir n", "n.conflict-=1 n/="],
-    ["put f 0", "put f 1", "append f 2", "f=02"],
-    ["put f 0", "put f 1", "rm f", "f=1"],
-    ["put f 0", "rm f", "put f 2", "f=2"],
-    ["put f 0", "mv f g", "put f 2", "g=2"],
-    ["put f 1, put g 2", "mv f h", "mv g h", "h=2 h.conflict-=1"],
-    ["mkdir d, put d/a 0", "put d/b 1", "rm d", "d/= d/b=1"],
-    ["mkdir d, put d/a 0", "rm d", "put d/b 2", "d/= d/b=2"],
-    ["mkdir a, mkdir b", "mv a b/a", "mv b a/b", "a/= a/b/="],
-    ["mkdir c", "mv c b, rm b, mkdir c", "mkdir b", "b/= c/="],
-    // An entry that only enters the directory undoes no write.
-    ["put f 0", "put f 1", "ln f ^f, ln ^f g", "f=1 g=1"],
-    ["put f 0", "put f 1", "mv f ^f, put ^f 0, mv ^f f", "f=1"],
-    ["put f 0", "put f 1, append f 2", "mv f ^f, mv ^f f", "f=12"],
-    [
-        "mkdir d, put d/f 0",
-        "put d/f 1",
-        "mv d ^d, mv ^d e",
-        "e/= e/f=1",
-    ],
-    [
-        "put f 0",
-        "put f 1",
-        "mv f ^f, append ^f 2, mv ^f f",
-        "f=02",
-    ],
-    ["put f 0", "put f 1", "mv f ^f, mv ^f f, put f 0", "f=0"],
-];
-
-#[test]
-fn a_conflict_has_one_result_whichever_end_comes_first() {
-    quiet_with(1, |processes, clients| async move {
-        processes.until_newest_format().await;
-        let sites = sites(&clients, "rule").await;
-        let mut stream = create(&sites, true).await;
-        for (number, [base, earlier, later, expected]) in CONFLICTS.into_iter().enumerate() {
-            for first in [0, 1] {
-                let name = format!("{number}-{first}");
-                sites[0].run_all(&format!("mkdir {name}")).await;
-                let case = sites.clone().map(|site| Site {
-                    top: format!("{}/{name}", site.top),
-                    ..site
-                });
-                case[0].run_all(base).await;
-                case[1 - first].run_all("mkdir ^").await;
-                drain(&mut stream, &case).await;
-                case[first].run_all(earlier).await;
-                processes.sleep(Duration::from_millis(5)).await;
-                case[1 - first].run_all(later).await;
-                drain(&mut stream, &case).await;
-                let found: Vec<String> = (case[0].tree().await.into_iter())
-                    .map(|(path, (bytes, _))| {
-                        format!("{}={bytes}", path.trim_end_matches(char::is_numeric))
-                    })
-                    .collect();
-                assert_eq!(
-                    found.join(" "),
-                    expected,
-                    "{earlier} at end {first}, then {later}"
-                );
-            }
-        }
-    });
-}
-
 #[test]
 fn a_target_gets_the_same_events_and_only_the_written_bytes() {
     quiet_with(2, |processes, clients| async move {
@@ -485,22 +417,6 @@ fn changes_through_a_name_outside_the_directory_are_sent() {
             assert_eq!(drain(&mut stream, &sites).await, 0);
         }
         assert_eq!(target.tree().await.len(), 1);
-    });
-}
-
-#[test]
-fn a_file_that_comes_back_does_not_undo_a_change_of_its_mode() {
-    quiet_with(5, |processes, clients| async move {
-        processes.until_newest_format().await;
-        let sites = sites(&clients, "back").await;
-        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
-        source.run_all("put f 1").await;
-        drain(&mut stream, &sites).await;
-        target.run_all("chmod f 0").await;
-        let closed = target.tree().await;
-        source.run_all("mv f ^f, mv ^f f").await;
-        drain(&mut stream, &sites).await;
-        assert_eq!(source.tree().await, closed);
     });
 }
 
@@ -665,5 +581,26 @@ fn an_end_that_was_deleted_sends_nothing_more() {
         let refusal = Box::pin(stream.advance(10)).await.unwrap_err();
         assert_eq!(refusal.code(), Code::NotFound);
         assert!(source.tree().await.is_empty());
+    });
+}
+
+/// FS-F17
+#[test]
+fn a_file_from_outside_replaces_another_one_with_one_record() {
+    quiet_with(3, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "replaced").await;
+        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+        source
+            .run_all("put f 0, xattr f 1, put ^f 1, xattr ^f 1, mv ^f f")
+            .await;
+        drain(&mut stream, &sites).await;
+        let events = target.events().await;
+        let [removed, made] = events.last_chunk().unwrap();
+        assert_eq!(
+            (removed.action(), made.action()),
+            (FeedAction::Remove, FeedAction::Create)
+        );
+        assert!(removed.lsn == made.lsn && removed.inode != made.inode);
     });
 }

@@ -145,6 +145,14 @@ impl Fs {
         size: u64,
     ) -> Result<(), Refusal> {
         commit.content = Some(v1::Content::of_holes(size));
+        // FS-F17: without its step, such a creation would only find that the name is taken.
+        if self
+            .stream_step
+            .as_ref()
+            .is_some_and(|it| !it.step.expected.is_empty())
+        {
+            commit.set_mode(v1::CommitMode::Replace);
+        }
         let trial = Fs {
             stream_step: None,
             ..self.with_dry_run(true)

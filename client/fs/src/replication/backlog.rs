@@ -77,6 +77,8 @@ pub(super) struct Change {
     pub(super) is_link: bool,
     /// The file that a rename has replaced, or 0. Its removal is the next change.
     pub(super) replaced: u64,
+    /// The entry that enters the directory under the removed name, or 0. Its creation is the next change.
+    pub(super) successor: u64,
     /// Unless it is empty, only these bytes were written.
     pub(super) written: Vec<Range<u64>>,
 }
@@ -94,6 +96,11 @@ pub(super) fn ranges_of(bounds: &[u64]) -> Vec<Range<u64>> {
 impl Change {
     pub(super) fn lsn(&self) -> u64 {
         self.after.lsn
+    }
+
+    /// Returns true if it has set only attributes that stay in their cluster. Cursors count it all the same.
+    pub(super) fn is_local(&self) -> bool {
+        self.parts == Parts::default()
     }
 
     pub(super) fn has_name(&self) -> bool {
@@ -132,6 +139,8 @@ struct Record {
     replaced: u64,
     #[prost(uint64, repeated, tag = "11")]
     written_bounds: Vec<u64>,
+    #[prost(uint64, tag = "12")]
+    successor: u64,
     #[prost(message, optional, tag = "13")]
     last: Option<Last>,
 }
@@ -150,6 +159,7 @@ impl Record {
             to: change.to,
             is_link: change.is_link,
             replaced: change.replaced,
+            successor: change.successor,
             written_bounds: written.flat_map(|it| [it.start, it.end]).collect(),
             last: Some(last),
         }
@@ -178,6 +188,7 @@ impl Record {
             to: self.to,
             is_link: self.is_link,
             replaced: self.replaced,
+            successor: self.successor,
             written: ranges_of(&self.written_bounds),
         }
     }
@@ -216,10 +227,15 @@ pub(super) struct Last {
     /// As `parts`, without the changes that give a name.
     #[prost(uint64, repeated, tag = "8")]
     in_place: Vec<u64>,
+    #[prost(uint64, tag = "9")]
+    sent_bytes_us: u64,
 }
 
 impl Last {
     fn note(&mut self, change: &Change) {
+        if change.is_local() {
+            return;
+        }
         let at = change.at;
         for (place, is_there) in change.places() {
             let place = Some(place.clone());
@@ -246,7 +262,9 @@ impl Last {
             self.unsent = at;
         }
         match change.route {
-            Route::Sent if change.parts.bytes => self.sent_bytes_lsn = change.lsn(),
+            Route::Sent if change.parts.bytes => {
+                (self.sent_bytes_lsn, self.sent_bytes_us) = (change.lsn(), change.order_us);
+            }
             Route::Kept if change.parts.bytes => self.kept_bytes_lsn = change.lsn(),
             _ => {}
         }
@@ -262,6 +280,7 @@ impl Last {
             parts,
             in_place,
             latest_us: (parts != Parts::default()).then_some(self.sent_us),
+            bytes_us: parts.bytes.then_some(self.sent_bytes_us),
             has_unsent: self.unsent >= at,
             sent_bytes_lsn: if parts.bytes { self.sent_bytes_lsn } else { 0 },
             kept_bytes_lsn: self.kept_bytes_lsn,
@@ -278,6 +297,8 @@ pub(super) struct Waiting {
     pub(super) in_place: Parts,
     /// The time of the last change that will be sent.
     pub(super) latest_us: Option<u64>,
+    /// The same for the changes of bytes.
+    pub(super) bytes_us: Option<u64>,
     /// Some of the changes will not be sent.
     pub(super) has_unsent: bool,
     /// The last writes of bytes that will be sent, and that will be kept; 0: there is none.

@@ -312,6 +312,14 @@ impl End {
 
 fn add_move(lsn: u64, moved: Move, items: &mut Vec<Item>) {
     let (top, leaves) = (moved.inode, moved.to.is_none());
+    if let Some(Item::One(last)) = items.last_mut()
+        && moved.from.is_none()
+        && !leaves
+        && last.to.is_none()
+        && last.from == moved.to
+    {
+        last.successor = moved.inode;
+    }
     match (moved.from.is_some(), moved.to.is_some()) {
         (false, false) => {}
         (false, true) if moved.has_entries => {
@@ -325,7 +333,7 @@ fn add_move(lsn: u64, moved: Move, items: &mut Vec<Item>) {
     }
 }
 
-/// Returns `None` if the event changes nothing that streams send.
+/// Returns `None` if cursors do not count the event.
 fn in_place(
     event: &FeedEvent,
     details: &v1::ChangeDetails,
@@ -335,13 +343,13 @@ fn in_place(
         names: false,
         bytes: event.action() == FeedAction::Write,
         time: details.sets_time && event.kind() != v1::Kind::Directory,
-        access: details.sets_access,
+        access: details.sets_access && !details.is_access_local,
     };
     let written = match &details.written_bounds[..] {
         [] => ranges_of(&[details.written_from, details.written_until]),
         bounds => ranges_of(bounds),
     };
-    (parts != Parts::default()).then(|| Change {
+    (parts != Parts::default() || details.sets_access).then(|| Change {
         inode: event.inode,
         parts,
         to,

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use dfs_wire::limits::{SENT_RANGE_BYTES_MAX, WRITTEN_RANGES_MAX};
+use dfs_wire::limits::{SENT_RANGE_BYTES_MAX, USER_XATTRS, WRITTEN_RANGES_MAX};
 use dfs_wire::replication::MADE;
 use dfs_wire::v1::{StreamPlace, StreamRow};
 use dfs_wire::{Refusal, v1};
@@ -17,8 +17,6 @@ use super::write::{Action, Write};
 use crate::address::Address;
 use crate::entry::Entry;
 
-/// Only these extended attributes are sent. The others say how a cluster stores its files.
-const OF_USERS: &[u8] = b"user.";
 /// A smaller file is always sent whole, so that it gets no patches (FOLD-W6).
 const WHOLE_BYTES_MAX: u64 = 256 << 10;
 /// Separate ranges are sent from memory. If they are longer, they are sent as one, with the bytes between them.
@@ -59,6 +57,12 @@ impl Version {
         of(self) == of(other)
     }
 
+    fn opens_no_more_than(&self, other: &Version) -> bool {
+        let (own, other) = (&self.entry, &other.entry);
+        (own.uid, own.gid, &own.acl) == (other.uid, other.gid, &other.acl)
+            && own.mode & !other.mode == 0
+    }
+
     fn attr(&self) -> v1::Attr {
         v1::Attr {
             mode: self.entry.mode,
@@ -82,7 +86,7 @@ impl Decision<'_> {
         };
         entry
             .xattrs
-            .retain(|xattr| xattr.name.starts_with(OF_USERS));
+            .retain(|xattr| xattr.name.starts_with(USER_XATTRS));
         Ok((entry.inode == node.inode()).then_some(Version {
             side,
             at,
@@ -101,18 +105,19 @@ impl Decision<'_> {
         }
     }
 
-    /// Returns the entry as a change has left it. If the other cluster has overwritten it since, that state would make the
+    /// Returns the entry as the change at `lsn` has left it. If the other cluster has overwritten it since, that state would make the
     /// clusters differ, so the present one is sent (FS-F11). It is also sent if that state was refused or unreadable.
     pub(super) async fn version(
         &self,
         own: &Node,
-        change: &Change,
+        place: Option<&StreamPlace>,
+        lsn: u64,
     ) -> Result<Option<Version>, Refusal> {
         let later = own.later;
-        if let Some(place) = &change.to
+        if let Some(place) = place
             && !self.attempt.sends_present
             && (!later.has_unsent || own.entry.is_none())
-            && let Some(version) = self.version_at(own, place, change.lsn()).await?
+            && let Some(version) = self.version_at(own, place, lsn).await?
         {
             return Ok(Some(version));
         }
@@ -169,7 +174,7 @@ impl Decision<'_> {
         if parts == Parts::default() {
             return Ok(None);
         }
-        let Some(version) = self.version(own, change).await? else {
+        let Some(version) = self.version(own, change.to.as_ref(), change.lsn()).await? else {
             return Ok(None);
         };
         // A range is enough only if the partner has exactly the bytes that the file had before the change.
@@ -219,14 +224,21 @@ impl Decision<'_> {
         Ok(sent)
     }
 
-    /// Makes one entry of two that were made under the same name. The one that was changed last keeps its content.
+    /// Makes one entry of two that were made under the same name. The one that was written last keeps its content.
     pub(super) async fn join(
         &mut self,
         placing: Placing,
         taken: Node,
     ) -> Result<Option<Write>, Refusal> {
         let Placing { own, completes, .. } = placing;
-        let (winner, loser) = match taken.waiting.latest_us > own.waiting.latest_us {
+        let is_file = own.entry.as_ref().is_some_and(Entry::is_file);
+        let rank = |it: &Node| {
+            (
+                it.waiting.bytes_us.filter(|_| is_file),
+                it.waiting.latest_us,
+            )
+        };
+        let (winner, loser) = match rank(&taken) > rank(&own) {
             true => (taken, own),
             false => (own, taken),
         };
@@ -238,8 +250,19 @@ impl Decision<'_> {
             .entry
             .as_ref()
             .is_some_and(|it| is_copy_of(it, &version.entry));
+        // Waiting changes of the loser send these parts.
+        let kept = match loser.waiting.latest_us > winner.waiting.latest_us {
+            true => loser.later.in_place,
+            false => Parts::default(),
+        };
+        // Its permissions were meant for other bytes.
+        let keeps_access = kept.access
+            && (self.present_version(&loser).await?)
+                .is_some_and(|it| it.opens_no_more_than(&version));
         let parts = Parts {
             bytes: !is_copy && version.entry.is_file(),
+            time: !kept.time,
+            access: !keeps_access,
             ..Parts::ALL
         };
         self.attempt.is_conflict |= parts.bytes;

@@ -79,6 +79,9 @@ impl<'a> Decision<'a> {
 
     async fn next_write(&mut self, change: &Change, before: &[Change]) -> Result<Write, Refusal> {
         let (side, is_sent) = (self.sender, change.route == Route::Sent);
+        if change.is_local() {
+            return Ok(Write::note(side.other(), Vec::new()));
+        }
         if !is_sent && self.row(side, change.inode).await?.step == 0 {
             return Ok(Write::note(side, Vec::new()));
         }
@@ -93,6 +96,11 @@ impl<'a> Decision<'a> {
         {
             entry.children = 0;
         }
+        if let Some(partner) = partner.as_ref().filter(|_| change.successor != 0)
+            && let Some(write) = Box::pin(self.replacement(&own, partner, change)).await?
+        {
+            return Ok(write);
+        }
         let write = match partner {
             None => Box::pin(self.bring(&own, change)).await?,
             Some(partner) => match Box::pin(self.names(&own, &partner, change)).await? {
@@ -101,6 +109,38 @@ impl<'a> Decision<'a> {
             },
         };
         Ok(write.unwrap_or_else(|| passed(own, change, side.other())))
+    }
+
+    /// FS-F17: returns the write that removes the partner and makes the successor. `None`: each needs a record of its own.
+    async fn replacement(
+        &self,
+        own: &Node,
+        partner: &Node,
+        change: &Change,
+    ) -> Result<Option<Write>, Refusal> {
+        // A cluster with an older build refuses it.
+        let is_simple = self.attempt.refusals == 0
+            && own.entry.is_none()
+            && partner.waiting.latest_us.is_none();
+        if let (Some(place), [to]) = (&change.from, &partner.row.places[..])
+            && is_simple
+            && !partner.is_directory()
+            && self.same_place(own.side, place).await?.as_ref() == Some(to)
+            && self.partner(own.side, change.successor).await?.is_none()
+            && let successor = self.node(own.side, change.successor).await?
+            && (!self.attempt.sends_present || successor.row.places.contains(place))
+            && let Some(version) = self.version(&successor, Some(place), change.lsn()).await?
+            && version.entry.is_file()
+            && version.entry.special.is_none()
+        {
+            let mut write = self.creation(successor, to.clone(), version);
+            write
+                .rows
+                .extend([partner.row_after(Some(to), None), own.row.clone()]);
+            write.replace(to.clone(), partner.inode());
+            return Ok(Some(write));
+        }
+        Ok(None)
     }
 
     /// Makes the entry in the other cluster, which has never had it or has removed it.
@@ -118,7 +158,7 @@ impl<'a> Decision<'a> {
         let Some(place) = place.cloned() else {
             return Ok(None);
         };
-        let Some(version) = self.version(own, change).await? else {
+        let Some(version) = self.version(own, change.to.as_ref(), change.lsn()).await? else {
             return Ok(None);
         };
         self.attempt.is_conflict |= own.row.partner != 0 && !is_creation;

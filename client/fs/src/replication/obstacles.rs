@@ -159,7 +159,8 @@ impl Decision<'_> {
             &placing.arrival,
             Arrival::Moved { from: Some(_), replaced, .. } if rival == Some(*replaced)
         );
-        if is_replaced && waiting.latest_us.is_none() {
+        // An undo can give the name of a directory to a file in one record, but a rename cannot.
+        if is_replaced && waiting.latest_us.is_none() && !taken.is_directory() {
             return Ok(Some(self.arrive(placing, to, Some(&taken))));
         }
         if matches!(placing.arrival, Arrival::New(_))

@@ -121,7 +121,7 @@ impl Write {
         Write::at(node, from, Action::Rename { to }, row)
     }
 
-    /// Lets a rename replace this file.
+    /// Lets a rename or a creation replace this file.
     pub(super) fn replace(&mut self, place: StreamPlace, inode: u64) {
         let place = Some(place);
         self.expected.push(v1::StreamEntry { place, inode });

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use dfs_fs::{AttrChange, Entry};
+use dfs_wire::limits::USER_XATTRS;
 use dfs_wire::{Code, v1};
 use fuser::Errno;
 
@@ -11,7 +12,6 @@ use crate::rules::acl;
 use crate::rules::processes::Process;
 use crate::rules::table::ROOT;
 
-const USER: &[u8] = b"user.";
 const ACCESS: &[u8] = b"system.posix_acl_access";
 const DEFAULT: &[u8] = b"system.posix_acl_default";
 /// Reading one of these attributes of the root stores all unsaved bytes. Its value is the process id of the keeper. Earlier
@@ -20,7 +20,7 @@ pub(crate) const STORE_ALL: [&[u8]; 2] = [b"system.dfs_store_all", b"dfs.store_a
 
 /// Returns false for attributes that no file has. The kernel asks for one of them before each write.
 pub(crate) fn is_supported(name: &[u8]) -> bool {
-    name.starts_with(USER) || [ACCESS, DEFAULT].contains(&name) || STORE_ALL.contains(&name)
+    name.starts_with(USER_XATTRS) || [ACCESS, DEFAULT].contains(&name) || STORE_ALL.contains(&name)
 }
 
 impl Mount {
@@ -47,7 +47,7 @@ impl Mount {
             self.store_all().await?;
             return Ok(std::os::unix::process::parent_id().to_string().into_bytes());
         }
-        if name.starts_with(USER) {
+        if name.starts_with(USER_XATTRS) {
             let all = self.entry_with_xattrs(ino).await?.xattrs;
             let found = all.into_iter().find(|xattr| xattr.name == name);
             return found.map(|it| it.value.to_vec()).ok_or(Errno::ENODATA);
@@ -68,7 +68,7 @@ impl Mount {
     pub(crate) async fn xattr_names(&self, ino: u64) -> Answered<Vec<u8>> {
         let entry = self.entry_with_xattrs(ino).await?;
         let names = entry.xattrs.iter().map(|xattr| &xattr.name[..]);
-        let mut names: Vec<&[u8]> = names.filter(|name| name.starts_with(USER)).collect();
+        let mut names: Vec<&[u8]> = names.filter(|name| name.starts_with(USER_XATTRS)).collect();
         names.extend(entry.acl.as_ref().map(|_| ACCESS));
         names.extend(entry.default_acl.as_ref().map(|_| DEFAULT));
         let ended = names.into_iter().flat_map(|name| name.iter().chain(&[0]));
@@ -87,7 +87,7 @@ impl Mount {
         if name == ACCESS || name == DEFAULT {
             return Box::pin(self.set_acl(ino, &name, value)).await;
         }
-        if !name.starts_with(USER) {
+        if !name.starts_with(USER_XATTRS) {
             return Err(Errno::EOPNOTSUPP);
         }
         if flags != 0 && !self.noting.has_earlier() {

@@ -146,7 +146,8 @@ fn a_put_in_pieces_needs_its_quota_only_once() {
             "{field}: {renamed}"
         );
     }
-    system.refused(10, "put image /demo/second".split(' '));
+    let said = system.refused(10, "put image /demo/second".split(' '));
+    assert!(said.contains("put /demo/second"), "{said}");
     ok(&system, "repl run demo --until-idle");
     assert_eq!(ok(&other, "ls -a /demo"), ok(&system, "ls -a /demo"));
     assert!(
@@ -535,4 +536,20 @@ fn a_stream_passes_an_unreadable_version_once_it_is_replaced_or_removed() {
     ok(&system, "repl run demo --until-idle");
     assert_eq!(ok(&system, "ls other:/demo"), "later\nreplaced\n");
     assert_eq!(ok(&system, "cat other:/demo/replaced"), "later");
+}
+
+#[test]
+fn an_undo_that_replaces_a_directory_by_a_file_is_sent() {
+    let (system, other) = two_systems();
+    ok(
+        &system,
+        "repl create stream demo /demo other:/demo --paused",
+    );
+    put(&system, "/demo/name", "file");
+    let first = lsn(&ok(&system, "mv /demo/name /demo/aside"));
+    let last = lsn(&ok(&system, "mkdir /demo/name"));
+    ok(&system, &format!("undo {first}..{last} --path /demo -y"));
+    ok(&system, "repl run demo --until-idle");
+    assert_eq!(ok(&other, "ls /demo"), "name\n");
+    assert_eq!(ok(&other, "cat /demo/name"), "file");
 }

@@ -1,6 +1,8 @@
 //! Gives a file its content. The file is made or replaced.
 use super::content::Given;
-use super::{FILE_MODE, Plan, condition, content, is_regular, kind_in_words, path_of, place};
+use super::{
+    FILE_MODE, Plan, condition, content, is_regular, kind_in_words, path_of, place, stream_step,
+};
 use crate::permit::SET_IDS;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
@@ -14,13 +16,13 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Commit) -> Result<Planned, Unpl
         verb: "put",
         path: &path,
     };
-    let located = plan.locate(operation)?;
+    let (mut located, mut draft) = (plan.locate(operation)?, RecordDraft::default());
+    stream_step::vacate(plan, op.mode(), &mut located, &mut draft)?;
     check_target(operation, op.mode(), &located)?;
     if let Some(if_lsn) = op.if_lsn {
         condition::check_at(plan, operation, &located, if_lsn)?;
     }
     let given = op.content.clone().unwrap_or_default();
-    let mut draft = RecordDraft::default();
     content::take(plan, operation, &given, &mut draft)?;
     put(plan, operation, &located, &mut draft, op.attr, given.into())?;
     plan.finish(operation, draft)

@@ -1,6 +1,6 @@
 //! Copies a file by reference. The bytes remain where they are (FOLD-B3).
 use super::content::Given;
-use super::{Plan, commit, file, path_of};
+use super::{Plan, commit, file, path_of, stream_step};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{CopySource, Planned, Unplanned};
 use crate::state::copying;
@@ -55,7 +55,8 @@ pub(crate) fn plan(
             return Err(from_operation.refuse(Code::WrongKind, why).into());
         }
     };
-    let located = plan.locate(operation)?;
+    let mut located = plan.locate(operation)?;
+    stream_step::vacate(plan, op.mode(), &mut located, &mut draft)?;
     commit::check_target(operation, op.mode(), &located)?;
     let mtime_ns = plan.context.now_ns;
     let same = match op.keep_time {

@@ -224,7 +224,7 @@ impl Plan<'_> {
         at: &Located,
         mut entry: EntryValue,
     ) -> Result<(), Unplanned> {
-        if at.entry.is_none() {
+        if at.entry.is_none() && !draft.begins_by_removing(at.parent, &at.name) {
             place::check(self, operation, at)?;
         }
         if self.has_default_owner {

@@ -8,16 +8,12 @@ use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::walk::Operation;
 use dfs_wire::format::{COMPRESSED, OBJECTS, PINS};
-use dfs_wire::limits::{XATTR_BYTES_MAX, XATTR_NAME_BYTES_MAX};
+use dfs_wire::limits::{USER_XATTRS, XATTR_BYTES_MAX, XATTR_NAME_BYTES_MAX};
 use dfs_wire::pins::{HISTORY_ATTRIBUTE, HISTORY_OFF, HISTORY_ON};
 use dfs_wire::redundancy::ENCODED;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::v1::{Codec, Redundancy};
 use dfs_wire::{Code, Refusal, compression, objects, redundancy, v1};
-
-/// The only namespace that users can change. Attributes in other namespaces have a meaning that nothing here would
-/// respect.
-pub(super) const NAMES_BEGIN: &[u8] = b"user.";
 
 /// An attribute that specifies how files below a directory are stored.
 #[derive(Clone, Copy)]
@@ -159,8 +155,9 @@ fn shown(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
 }
 
+/// Attributes outside the namespace of users have a meaning that nothing here would respect.
 pub(super) fn check_name(operation: Operation<'_>, name: &[u8]) -> Result<(), Refusal> {
-    let why = match name.strip_prefix(NAMES_BEGIN) {
+    let why = match name.strip_prefix(USER_XATTRS) {
         None => "names of attributes begin with `user.`".to_owned(),
         Some([]) => "the name has nothing after `user.`".to_owned(),
         Some(rest) if rest.contains(&0) => "its name contains a zero byte".to_owned(),

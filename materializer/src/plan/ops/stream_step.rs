@@ -4,10 +4,10 @@ use crate::control::placing;
 use crate::fold::kinds::xattrs_after;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Context, Planned, Unplanned};
-use crate::state::stream_rows;
-use crate::state::walk::{self, Names, Operation};
+use crate::state::walk::{self, Located, Names, Operation};
+use crate::state::{ROOT_INODE, pins, stream_rows};
 use dfs_wire::format::STREAMS;
-use dfs_wire::limits::ACL_ENTRIES_MAX;
+use dfs_wire::limits::{ACL_ENTRIES_MAX, PATH_BYTES_MAX, USER_XATTRS};
 use dfs_wire::pins::{POSITION_BYTES_MAX, check_name};
 use dfs_wire::replication::{EXPECTED_MAX, ROWS_MAX, VIA_MAX};
 use dfs_wire::v1::mutation::Kind;
@@ -24,6 +24,46 @@ pub(super) fn check_allowed(plan: &Plan<'_>, what: &str) -> Result<(), Unplanned
     placing::require_format(what, STREAMS, plan.planning.format()?)?;
     let caller = plan.context.caller;
     Ok(caller.require(v1::UserRole::Administer, "replicate to another cluster")?)
+}
+
+/// Returns whether a stream replicates exactly this directory.
+pub(super) fn is_top(plan: &Plan<'_>, tree: u64, directory: u64) -> Result<bool, Unplanned> {
+    let folded = plan.planning.folded;
+    if tree != 0 || pins::oldest_cursor(folded)? == u64::MAX {
+        return Ok(false);
+    }
+    let (mut at, mut names) = (directory, Vec::new());
+    while at != ROOT_INODE && names.len() <= PATH_BYTES_MAX {
+        let Some(place) = plan.planning.place(0, at)? else {
+            return Ok(false);
+        };
+        names.push(place.name);
+        at = place.parent;
+    }
+    names.reverse();
+    let path = names.join(&b'/');
+    let streams = pins::of_kinds(folded, |kind| kind == v1::NamedPinKind::Stream)?;
+    Ok(streams.iter().any(|pin| pin.path == path))
+}
+
+/// Removes the file at a place if the request is a step that expects it there, and creates another one.
+pub(super) fn vacate(
+    plan: &mut Plan<'_>,
+    mode: v1::CommitMode,
+    at: &mut Located,
+    draft: &mut RecordDraft,
+) -> Result<(), Unplanned> {
+    if let Some(step) = plan.stream.filter(|_| mode == v1::CommitMode::Create)
+        && let Some(old) = at.entry.as_ref().map(|row| &row.value)
+        && step.expected.iter().any(|it| it.inode == old.inode)
+        && old.kind() != v1::Kind::Directory
+        && at.stays().is_none()
+    {
+        plan.unmake(draft, at, old)?;
+        draft.touch(at.tree, at.parent, plan.context.now_ns, -1);
+        at.entry = None;
+    }
+    Ok(())
 }
 
 pub(super) fn add(
@@ -113,7 +153,10 @@ fn set_access(
     let v1::StreamPlace { parent, name } = access.place.clone().unwrap_or_default();
     let inode = draft.done.inode;
     let before = plan.planning.entry(0, parent, &name)?;
-    let before = before.map(|row| row.value).unwrap_or_default();
+    let before = before
+        .map(|row| row.value)
+        .filter(|it| it.inode == inode)
+        .unwrap_or_default();
     let made = draft.mutations.iter().find_map(|kind| match kind {
         Kind::Made(m) if (m.tree, m.parent, &m.name) == (0, parent, &name) => Some(m.kind()),
         _ => None,
@@ -175,7 +218,7 @@ fn replace_xattrs(
     }
     set_xattr::check_room(operation, &set.set)?;
     let names = before.iter().map(|xattr| xattr.name.clone());
-    let of_users = names.filter(|name| name.starts_with(set_xattr::NAMES_BEGIN));
+    let of_users = names.filter(|name| name.starts_with(USER_XATTRS));
     set.removed = of_users
         .filter(|name| set.set.binary_search_by(|it| it.name.cmp(name)).is_err())
         .collect();

@@ -1,0 +1,142 @@
+//! Tests which change wins if both ends have changed an entry.
+use super::{Site, create, drain, sites};
+use dfs_fs::When;
+use dfs_sim::quiet_with;
+use std::time::Duration;
+
+/// The tree of both ends, an earlier change of one end, a later change of the other, and the result.
+const CONFLICTS: [[&str; 4]; 25] = [
+    ["", "put f 1", "put f 2", "f=2"],
+    [
+        "",
+        "mkdir d, put d/a 1",
+        "mkdir d, put d/b 2",
+        "d/= d/a=1 d/b=2",
+    ],
+    ["", "put n 1", "mkdir n", "n.conflict-=1 n/="],
+    ["put f 0", "put f 1", "append f 2", "f=02"],
+    ["put f 0", "put f 1", "rm f", "f=1"],
+    ["put f 0", "rm f", "put f 2", "f=2"],
+    ["put f 0", "mv f g", "put f 2", "g=2"],
+    ["put f 1, put g 2", "mv f h", "mv g h", "h=2 h.conflict-=1"],
+    ["mkdir d, put d/a 0", "put d/b 1", "rm d", "d/= d/b=1"],
+    ["mkdir d, put d/a 0", "rm d", "put d/b 2", "d/= d/b=2"],
+    ["mkdir a, mkdir b", "mv a b/a", "mv b a/b", "a/= a/b/="],
+    ["mkdir c", "mv c b, rm b, mkdir c", "mkdir b", "b/= c/="],
+    // An entry that only enters the directory undoes no write.
+    ["put f 0", "put f 1", "ln f ^f, ln ^f g", "f=1 g=1"],
+    ["put f 0", "put f 1", "mv f ^f, put ^f 0, mv ^f f", "f=1"],
+    ["put f 0", "put f 1, append f 2", "mv f ^f, mv ^f f", "f=12"],
+    [
+        "mkdir d, put d/f 0",
+        "put d/f 1",
+        "mv d ^d, mv ^d e",
+        "e/= e/f=1",
+    ],
+    [
+        "put f 0",
+        "put f 1",
+        "mv f ^f, append ^f 2, mv ^f f",
+        "f=02",
+    ],
+    ["put f 0", "put f 1", "mv f ^f, mv ^f f, put f 0", "f=0"],
+    // A change of the mode decides nothing about the bytes.
+    ["put f 0", "put ^f 1, mv ^f f", "chmod f 0", "f=1"],
+    ["put f 0", "rm f, put f 1", "chmod f 0", "f=1"],
+    ["put f 0", "put ^f 1, mv ^f f", "append f 2", "f=02"],
+    ["put f 0", "put ^f 1, mv ^f f", "mv f g", "f=1 g=0"],
+    ["put f 0, ln f g", "put ^f 1, mv ^f f", "", "f=1 g=0"],
+    ["put f 0", "put ^f 1, mv ^f f, mv f g", "put f 2", "f=2 g=1"],
+    ["mkdir d", "rm d", "policy d", ""],
+];
+
+#[test]
+fn a_conflict_has_one_result_whichever_end_comes_first() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "rule").await;
+        let mut stream = create(&sites, true).await;
+        for (number, [base, earlier, later, expected]) in CONFLICTS.into_iter().enumerate() {
+            for first in [0, 1] {
+                let name = format!("{number}-{first}");
+                sites[0].run_all(&format!("mkdir {name}")).await;
+                let case = sites.clone().map(|site| Site {
+                    top: format!("{}/{name}", site.top),
+                    ..site
+                });
+                case[0].run_all(base).await;
+                for site in &case {
+                    site.run_all("mkdir ^").await;
+                }
+                drain(&mut stream, &case).await;
+                case[first].run_all(earlier).await;
+                processes.sleep(Duration::from_millis(5)).await;
+                case[1 - first].run_all(later).await;
+                drain(&mut stream, &case).await;
+                let found: Vec<String> = (case[0].tree().await.into_iter())
+                    .map(|(path, (bytes, _))| {
+                        format!("{}={bytes}", path.trim_end_matches(char::is_numeric))
+                    })
+                    .collect();
+                assert_eq!(
+                    found.join(" "),
+                    expected,
+                    "{earlier} at end {first}, then {later}"
+                );
+            }
+        }
+    });
+}
+
+#[test]
+fn a_file_that_comes_back_does_not_undo_a_change_of_its_mode() {
+    quiet_with(5, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "back").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        source.run_all("put f 1").await;
+        drain(&mut stream, &sites).await;
+        target.run_all("chmod f 0").await;
+        let closed = target.tree().await;
+        source.run_all("mv f ^f, mv ^f f").await;
+        drain(&mut stream, &sites).await;
+        assert_eq!(source.tree().await, closed);
+    });
+}
+
+#[test]
+fn of_two_new_files_the_later_bytes_and_the_later_mode_win() {
+    quiet_with(5, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "parts").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        for (site, command) in [
+            (source, "put f 1"),
+            (target, "put f 2, chmod f 5"),
+            (source, "chmod f 0"),
+        ] {
+            site.run_all(command).await;
+            processes.sleep(Duration::from_millis(5)).await;
+        }
+        drain(&mut stream, &sites).await;
+        let at = target.at("f");
+        assert_eq!(target.read(&at, When::Head).await, "2");
+        assert_eq!(
+            Box::pin(target.fs.stat(&at, When::Head))
+                .await
+                .unwrap()
+                .mode,
+            0o700
+        );
+
+        // But permissions of the loser do not open the winner.
+        target.run_all("put g public, chmod g 4").await;
+        processes.sleep(Duration::from_millis(5)).await;
+        source.run_all("put g secret, chmod g 0").await;
+        let closed = source.tree().await;
+        processes.sleep(Duration::from_millis(5)).await;
+        target.run_all("xattr g 1").await;
+        drain(&mut stream, &sites).await;
+        assert_eq!(target.tree().await, closed);
+    });
+}

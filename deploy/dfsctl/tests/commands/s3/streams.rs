@@ -1,0 +1,89 @@
+//! Replicates a prefix of a bucket. A put of an object makes a new file, and its tags stay in their cluster.
+use super::wire::Client;
+use crate::system::System;
+
+const TAGS: &str = "<Tagging><TagSet><Tag><Key>a</Key><Value>1</Value></Tag></TagSet></Tagging>";
+
+/// Two systems that both have the object `in/k` with the bytes `old`.
+struct Pair {
+    source: System,
+    target: System,
+    at_source: Client,
+    at_target: Client,
+}
+
+impl Pair {
+    fn with_stream(top: &str) -> Pair {
+        let ((source, at_source), (target, at_target)) = (Client::up(), Client::up());
+        let address = target.ok(["dev", "up", "-o", "name"]);
+        source.ok(["profile", "add", "other", address.trim()]);
+        at_source.ok("PUT /my-bucket/in/k", "old");
+        target.ok(["mkdir", "-p", top]);
+        source.ok(format!("repl create stream s {top} other:{top} --two-way --paused").split(' '));
+        let pair = Pair {
+            source,
+            target,
+            at_source,
+            at_target,
+        };
+        pair.send();
+        pair
+    }
+
+    fn send(&self) {
+        self.source.ok(["repl", "run", "s", "--until-idle"]);
+    }
+
+    /// Sends the waiting changes, and checks that both systems have this closed file.
+    fn assert_closed(&self, path: &str, bytes: &str) {
+        self.send();
+        for system in [&self.source, &self.target] {
+            assert_eq!(system.ok(["cat", path]), bytes);
+            let listed = system.ok(["ls", "-l", path]);
+            assert!(listed.contains("rw-------"), "{listed}");
+        }
+    }
+}
+
+#[test]
+fn tags_and_modes_undo_no_other_change() {
+    let (pair, path) = (Pair::with_stream("/my-bucket"), "/my-bucket/in/k");
+    pair.source.ok(["chmod", "600", path]);
+    pair.at_target.ok("PUT /my-bucket/in/k?tagging=", TAGS);
+    pair.assert_closed(path, "old");
+
+    pair.at_source.ok("PUT /my-bucket/in/k", "new");
+    pair.target.ok(["chmod", "600", path]);
+    pair.assert_closed(path, "new");
+
+    pair.at_source.ok("DELETE /my-bucket/in/k", "");
+    pair.at_target.ok("PUT /my-bucket/in/k?tagging=", TAGS);
+    pair.send();
+    for system in [&pair.source, &pair.target] {
+        system.refused(3, ["stat", path]);
+    }
+}
+
+#[test]
+fn an_object_that_leaves_a_closed_directory_is_closed_in_both_clusters() {
+    let pair = Pair::with_stream("/my-bucket");
+    pair.source.ok(["chmod", "700", "/my-bucket/in"]);
+    pair.send();
+    pair.at_source.ok("PUT /my-bucket/in/k/longer", "");
+    pair.assert_closed("/my-bucket/.s3/keys/in%2Fk", "old");
+}
+
+#[test]
+fn a_refused_put_leaves_the_old_object_and_an_empty_prefix_stays() {
+    let pair = Pair::with_stream("/my-bucket/in");
+    pair.target.ok("quota set /my-bucket --bytes 5".split(' '));
+    pair.at_source.ok("PUT /my-bucket/in/k", "too large");
+    pair.source
+        .refused(10, ["repl", "run", "s", "-q", "--until-idle"]);
+    assert_eq!(pair.at_target.ok("GET /my-bucket/in/k", "").text(), "old");
+
+    pair.at_source.ok("DELETE /my-bucket/in/k", "");
+    pair.at_source.ok("PUT /my-bucket/in/next", "next");
+    pair.send();
+    assert_eq!(pair.target.ok(["ls", "/my-bucket/in"]), "next\n");
+}
