@@ -11,6 +11,17 @@ use crate::load_any::load_stored;
 use crate::store::store_in;
 use crate::store_on::Cut;
 
+/// The answer of one unit about an extent.
+#[derive(PartialEq)]
+enum Held {
+    Same,
+    Other {
+        unit_id: u64,
+    },
+    /// It has no copy, or does not answer.
+    Unknown,
+}
+
 impl Extents {
     /// Returns all stored bytes of an extent from the group that it names. They are verified, and still compressed.
     pub async fn load_verbatim(&self, extent: &v1::ExtentRef) -> Result<Bytes, Refusal> {
@@ -61,29 +72,52 @@ impl Extents {
 
     /// Returns whether every unit of the group that the extent names has its copy or shard. Reads one block of each.
     pub async fn is_stored(&self, extent: &v1::ExtentRef) -> Result<bool, Refusal> {
+        Ok(self
+            .look_up(extent)
+            .await?
+            .iter()
+            .all(|it| *it == Held::Same))
+    }
+
+    /// Returns the units of the group that have other bytes under the id of the extent. Reads one block of each.
+    pub async fn units_that_differ(&self, extent: &v1::ExtentRef) -> Result<Vec<u64>, Refusal> {
+        let all = self.look_up(extent).await?.into_iter();
+        let units = all.filter_map(|held| match held {
+            Held::Other { unit_id } => Some(unit_id),
+            Held::Same | Held::Unknown => None,
+        });
+        Ok(units.collect())
+    }
+
+    async fn look_up(&self, extent: &v1::ExtentRef) -> Result<Vec<Held>, Refusal> {
         let shared = &self.shared;
         let holders = shared.placement.holders(extent.group, false).await?;
         let scheme = Scheme::of(&holders.group)?;
         let mut loads = Vec::new();
         for index in 0..holders.group.unit_ids.len() as u32 {
-            let Some(unit) = holders.holder(index) else {
-                return Ok(false);
-            };
+            let unit = holders.holder(index);
             let mut first = piece(extent, 1);
             first.extent.stored_length = Scheme::copy_length(scheme, extent.stored_length);
             first.shard = scheme.map_or(0, |_| index + 1);
             loads.push(async move {
-                let loaded = load_from(shared, unit, &first, None, Arrived::default()).await;
-                loaded.is_ok_and(|it| first.shard == 0 || is_label_of(it.label, extent))
+                let Some(unit) = unit else {
+                    return Held::Unknown;
+                };
+                match load_from(shared, unit, &first, None, Arrived::default()).await {
+                    Ok(it) if first.shard == 0 || is_label_of(&it.label, extent) => Held::Same,
+                    Err(refusal) if refusal.code() != Code::Corrupt => Held::Unknown,
+                    _ => Held::Other {
+                        unit_id: unit.unit_id,
+                    },
+                }
             });
         }
-        let loaded = join_all(loads).await;
-        Ok(!loaded.contains(&false))
+        Ok(join_all(loads).await)
     }
 }
 
 /// Only its label tells a shard from one of another extent with the same id.
-fn is_label_of(label: Bytes, extent: &v1::ExtentRef) -> bool {
+fn is_label_of(label: &[u8], extent: &v1::ExtentRef) -> bool {
     let expected = (extent.stored_length, extent.crc32c);
     v1::ShardLabel::decode(label).is_ok_and(|it| (it.extent_length, it.crc32c) == expected)
 }

@@ -79,9 +79,14 @@ pub(crate) async fn make(
         *place = known.stored(extent).unwrap_or(*place);
     }
     let places = Box::pin(rescue(packer, &lineage, absent)).await?;
-    let (shared, lacking) = divide(state.dormant, &known);
-    indexes.pending.extend(shared);
-    Box::pin(copy_dormant(packer, lacking, snapshot.lsn, &mut indexes)).await?;
+    Box::pin(copy_dormant(
+        packer,
+        state.dormant,
+        &known,
+        snapshot.lsn,
+        &mut indexes,
+    ))
+    .await?;
     let lost_extents = places.iter().filter(|place| place.is_lost).count() as u64;
     let lacks_some = places.iter().any(Place::is_absent);
     indexes.pending.extend(places);
@@ -155,9 +160,12 @@ async fn copy_lacking(
 async fn copy_dormant(
     packer: &Packer,
     extents: Vec<v1::ExtentRef>,
+    known: &Places,
     named_lsn: u64,
     indexes: &mut Indexes<'_>,
 ) -> Result<(), Refusal> {
+    let (shared, extents) = divide(extents, known);
+    indexes.pending.extend(shared);
     let (mut packs, mut copied) = (packer.copy(extents.clone(), named_lsn), Places::default());
     while let Some(outcome) = packs.next().await {
         match outcome {
@@ -172,7 +180,9 @@ async fn copy_dormant(
         }
     }
     let absent = extents.iter().filter(|it| copied.get(it).is_none());
-    indexes.pending.extend(absent.map(Place::absent));
+    indexes
+        .pending
+        .extend(absent.map(|it| known.stored(it).unwrap_or_else(|| Place::absent(it))));
     Ok(())
 }
 

@@ -54,7 +54,7 @@ const AFTER_SEED: Backoff = Backoff {
 /// The seeds of this process.
 #[derive(Default)]
 struct Seeds {
-    /// Their number since the last one that succeeded.
+    /// The number of failures since the last success.
     failed: u32,
     /// The end of the journal, while the purge after the last one is due and no other copier has written since.
     unpurged_lsn: Option<u64>,
@@ -152,9 +152,10 @@ async fn reseed(
     former: Option<v1::MirrorBase>,
     seeds: &mut Seeds,
 ) -> Result<(), Refusal> {
+    let purges = seed::doubts_copies(&hub.mirror());
     let refusal = match Box::pin(seed::run(hub, source, former)).await {
         Ok(lsn) => {
-            (seeds.failed, seeds.unpurged_lsn) = (0, Some(lsn));
+            (seeds.failed, seeds.unpurged_lsn) = (0, purges.then_some(lsn));
             return Ok(());
         }
         Err(refusal) => refusal,

@@ -28,7 +28,7 @@
 //! - M8 The live materializer with the lowest id copies. One whose fold or seed has failed steps down, and a ready one
 //!   takes over. Until it restarts, it becomes ready again only when no other one is, so a long seed is not interrupted.
 //! - M9 The cluster may have written other extents with the ids of the source, before it became a mirror. So a first seed and a
-//!   repair check the copies that they find, and a copy without a record's checksum is read only from its own group. After a
+//!   repair check the copies that they find, and a copy without a record's checksum is read only from its own group. After such a
 //!   seed, its process also deletes the copies that the state does not know, unless it ends or another copier begins first.
 mod advice;
 mod base;

@@ -23,7 +23,7 @@ pub(crate) struct Purge {
 }
 
 impl Purge {
-    /// MIRROR-M9: makes a whole pass before the first batch of an epoch, in which no other copier has begun.
+    /// MIRROR-M9: makes a whole pass before the first batch of an epoch, in which no other copier has started.
     pub(crate) async fn after_seed(
         hub: &Hub,
         mirrored: &Mirrored,
@@ -59,7 +59,7 @@ impl Purge {
         let spares_awaited = self.spares_awaited;
         // A unit that has restarted has forgotten that a later copier has listed it.
         if !spares_awaited && hub.log.end(true).await?.next_lsn != self.claim_lsn + 1 {
-            return Err(changed("another copier has begun"));
+            return Err(changed("another copier has started"));
         }
         let judging = move || judge(&mirrored, unit_id, &part.list, spares_awaited);
         let verdict = hub.env.blocking(judging).await?;

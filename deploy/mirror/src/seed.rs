@@ -1,7 +1,7 @@
 //! Begins an epoch from a snapshot of the source, and fetches the extents that the units lack (MIRROR-M1).
 //!
 //! This makes the first copy. It also catches up if the source has not kept its log, and repairs lost units and damage.
-//! Until the new base is complete, the former one can be read and promoted, because nothing is deleted.
+//! Until the new base is complete, the former one can be read and promoted, because no intact copy is deleted.
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -27,6 +27,11 @@ impl Drop for Seeding<'_> {
     fn drop(&mut self) {
         self.0.is_seeding.store(false, Ordering::Relaxed);
     }
+}
+
+/// MIRROR-M9: returns whether the next seed must expect extents that the cluster has written itself.
+pub(crate) fn doubts_copies(mirror: &v1::Mirror) -> bool {
+    mirror.base.is_none() || mirror.wants_repair
 }
 
 /// `former` is the base that the new one replaces. Returns the LSN of the journal at which the new one ends.
@@ -116,23 +121,26 @@ async fn fill(
     source: &Arc<Source>,
     state: State,
 ) -> Result<(Placement, u64), Refusal> {
-    let (units, mirror) = (usable(&hub.members()), hub.mirror());
+    let units = usable(&hub.members());
     let mut comparison = Box::new(Comparison {
         listed: list_all(hub, &units).await?,
         state: state.clone(),
         units,
         placement: Placement::default(),
-        doubts_shards: mirror.base.is_none() || mirror.wants_repair,
+        doubts_shards: doubts_copies(&hub.mirror()),
     });
     let listing = move || (state.extents(), state.dormant_extents());
     let (needed, dormant) = hub.env.blocking(listing).await;
-    let mut lost = 0;
+    let (mut lost, mut has_given_up) = (0, false);
     for (mut extents, is_needed) in [(needed?, true), (dormant?, false)] {
         loop {
             let comparing = move || (comparison.next_page(&mut extents), comparison, extents);
             let page;
             (page, comparison, extents) = hub.env.blocking(comparing).await;
             let Some(lacking) = page? else { break };
+            if has_given_up {
+                continue; // their groups are placed, so the units keep those that they have
+            }
             let storer = Storer::new(hub, source, Arc::new(comparison.placement.clone()));
             let copied = Box::pin(storer.copy(lacking, comparison.state.stamp().lsn)).await;
             if is_needed {
@@ -140,7 +148,7 @@ async fn fill(
             } else if let Err(refusal) = copied {
                 // FOLD-K8: no file needs them now, and the source does not repair them.
                 tracing::warn!(%refusal, "the mirror leaves out earlier contents of directories without history");
-                break;
+                has_given_up = true;
             }
         }
     }

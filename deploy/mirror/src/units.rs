@@ -145,10 +145,17 @@ impl Storer {
             }
             Err(refusal) => return Err(refusal),
         };
+        // A store of shards does not wait for the answers of slow units.
+        if let Lacking::Doubtful(_) = lacking {
+            Box::pin(self.delete_namesake(&extent)).await?;
+        }
         // If the units of one group differ, only a record can say which of them are right.
         let is_within_group = matches!(lacking, Lacking::Moved { from_group, to_group, .. } if from_group == to_group);
         match Box::pin(self.extents.store_verbatim(&extent, bytes.clone())).await {
-            Err(refusal) if refusal.code() == Code::Conflict && !is_within_group => {
+            Err(refusal) if refusal.code() == Code::Conflict && is_within_group => {
+                tracing::error!(%refusal, "the units of the mirror differ: run dfsctl repl verify --repair");
+            }
+            Err(refusal) if refusal.code() == Code::Conflict => {
                 Box::pin(self.delete_namesake(&extent)).await?;
                 Box::pin(self.extents.store_verbatim(&extent, bytes)).await?;
             }
@@ -244,7 +251,12 @@ impl Storer {
         self.hub.bind(&self.source.settings).await?;
         let placed = self.placement.answer(&[extent.group], &self.hub.members());
         let group = placed.groups.first().cloned().unwrap_or_default();
-        for unit in placed.units.iter().filter(|it| it.live) {
+        let differing = Box::pin(self.extents.units_that_differ(extent)).await?;
+        for unit in placed
+            .units
+            .iter()
+            .filter(|it| differing.contains(&it.unit_id))
+        {
             let place = group.unit_ids.iter().position(|id| *id == unit.unit_id);
             let copy = v1::ExtentCopy {
                 extent: extent.extent,

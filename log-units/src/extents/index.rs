@@ -558,7 +558,7 @@ impl Index {
             .or(first)
     }
 
-    /// Does the same, but looks only at the group that `extent` names.
+    /// Returns a readable shard of the group that `extent` names; `None` if that group has a readable whole copy here.
     pub(crate) fn shard_in_group(&self, extent: Id) -> Option<Id> {
         let known = self.known.lock();
         let last = Id {

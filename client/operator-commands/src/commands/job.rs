@@ -132,7 +132,7 @@ async fn watch(call: &Call, name: Name, within: Duration) -> Outcome {
         advice: "The job does not depend on this command; run it again to follow the job",
     };
     let (mut is_first, mut before, mut shown) = (true, 0, 0);
-    let mut cancelled_before = BTreeSet::new();
+    let mut watched_scrubs = BTreeSet::new();
     let ended = follow(call, pace, late, async || {
         let jobs = match ClusterJobs::gather(call).await {
             Err(failure) if failure.exit == Exit::Unavailable => return Ok(Look::Unknown(failure)),
@@ -140,8 +140,8 @@ async fn watch(call: &Call, name: Name, within: Duration) -> Outcome {
         };
         if std::mem::take(&mut is_first) {
             jobs.get(name)?; // refuses a job that never existed
-            cancelled_before = jobs.cancelled_scrubs();
         }
+        watched_scrubs.extend(jobs.scrubs(|it| it.ended_us == 0));
         let Some(mut job) = jobs.work(name).cloned() else {
             return Ok(Look::Ended(jobs));
         };
@@ -159,7 +159,7 @@ async fn watch(call: &Call, name: Name, within: Duration) -> Outcome {
     let mut is_cancelled = jobs.is_cancelled(name);
     if name.kind == Kind::Scrub {
         jobs.check_scrubs_known()?;
-        is_cancelled = !jobs.cancelled_scrubs().is_subset(&cancelled_before);
+        is_cancelled = !jobs.scrubs(|it| it.cancelled).is_disjoint(&watched_scrubs);
     }
     if is_cancelled {
         call.exit.add(Exit::Conflict);

@@ -220,7 +220,7 @@ impl Reading {
         if is_less || reported.ended_us == 0 {
             self.repaired_at = now;
         }
-        // The pass was cancelled, and another one has begun since the last request. That one also reads everything.
+        // The pass was cancelled, and another one has started since the last request. That one also reads everything.
         let is_replaced = self.reported.pass == self.pass && reported.pass > self.pass;
         if is_replaced && scrub.last_ended_us < self.reported.started_us {
             self.pass = reported.pass;

@@ -108,7 +108,7 @@ fn a_cancelled_scrub_is_no_success() {
     system.write("file", noise(300_000));
     system.ok(["put", "file", "/file"]);
     system.ok(["job", "pause", "job/scrub"]);
-    // The first pass may have begun before the unit has heard of the pause.
+    // The first pass may have started before the unit has heard of the pause.
     until(&system, &["scrub"], "paused");
     system.run(["job", "cancel", "job/scrub"]);
     let mut waiting = system.command(["scrub", "--wait"]);
@@ -117,11 +117,13 @@ fn a_cancelled_scrub_is_no_success() {
         .stderr(Stdio::piped())
         .spawn();
     let waiting = waiting.expect("it runs");
-    let mut watching = watch(&system, "job/scrub");
     until(&system, &["job", "cancel", "job/scrub"], "has ended");
     let ended = Ended::of(waiting.wait_with_output().expect("it ends"));
     assert_eq!(ended.code, 4, "{ended:?}");
-    system.ok(["job", "resume", "job/scrub"]);
+
+    system.ok(["scrub"]);
+    let mut watching = watch(&system, "job/scrub");
+    system.ok(["job", "cancel", "job/scrub"]);
     assert_eq!(watching.wait().expect("it ends").code(), Some(4));
     system.ok(["job", "watch", "job/scrub"]);
 }

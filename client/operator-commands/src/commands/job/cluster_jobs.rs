@@ -67,16 +67,18 @@ impl ClusterJobs {
         of_kind.find(|job| name.number.is_none() || job.name == name)
     }
 
-    /// Like `find`, but leaves out the line that only shows the pause of a kind with numbers.
+    /// Like `find`, but leaves out a line that only shows a pause. For the other kinds, a pause may hide their work.
     pub(super) fn work(&self, name: Name) -> Option<&Job> {
-        self.find(name)
-            .filter(|job| job.name.number.is_some() || !name.kind.is_numbered())
+        self.find(name).filter(|job| match name.kind {
+            Kind::Scrub => !job.is_paused || !self.scrubs(|it| it.ended_us == 0).is_empty(),
+            kind => job.name.number.is_some() || !kind.is_numbered(),
+        })
     }
 
-    /// Returns the units whose last scrub was cancelled, each with the number of that pass.
-    pub(super) fn cancelled_scrubs(&self) -> BTreeSet<(u64, u64)> {
-        let cancelled = last_scrubs(&self.cluster).filter(|(_, pass)| pass.cancelled);
-        cancelled.map(|(unit, pass)| (unit, pass.pass)).collect()
+    /// Returns the units whose newest pass is such, each with the number of that pass.
+    pub(super) fn scrubs(&self, is_such: impl Fn(&v1::ScrubPass) -> bool) -> BTreeSet<(u64, u64)> {
+        let such = last_scrubs(&self.cluster).filter(|(_, pass)| is_such(pass));
+        such.map(|(unit, pass)| (unit, pass.pass)).collect()
     }
 
     /// Fails if a unit has not answered, because only the unit knows whether it scrubs.

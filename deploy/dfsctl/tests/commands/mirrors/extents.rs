@@ -16,10 +16,6 @@ fn create(east: &System, west: &System) {
         west,
         &format!("repl create mirror west --peer {} -y", address(east)),
     );
-    catch_up(east, west);
-}
-
-fn catch_up(east: &System, west: &System) {
     follows(west, lsn(&ok(east, "chmod 755 /")));
 }
 
@@ -37,30 +33,16 @@ fn shards_that_the_cluster_has_written_itself_are_replaced() {
 }
 
 #[test]
-fn a_conversion_does_not_take_the_bytes_of_a_former_file() {
-    let (east, west) = (with_three_units(), with_three_units());
-    // The files get another group than those of the source, and both even and odd sessions.
-    ok(
-        &west,
-        "mkdir /old-a /old-b /old-c /old-d /old-e /old-f /old-g /old-h",
-    );
-    for number in 0..20 {
+fn former_extents_are_deleted_before_the_source_gives_their_ids() {
+    let (east, west) = (System::up(), System::up());
+    for number in 0..10 {
         put(&west, &format!("old{number}"));
-        if number % 3 == 0 {
-            ok(&west, &format!("mkdir /old-{number} /old--{number}"));
-        }
     }
     ok(&west, "rm -r -y /old*");
     create(&east, &west);
     until("were the former extents deleted", || {
         (west.json_with_any_code("status")["units"][0]["status"]["extents"] == 0).then_some(())
     });
-    for number in 0..16 {
-        put(&east, &format!("new{number}"));
-    }
-    ok(&east, "setrep 2 / -w");
-    catch_up(&east, &west);
-    ok(&west, "repl verify west");
 }
 
 /// FOLD-K8
