@@ -229,6 +229,8 @@ pub(super) struct Last {
     in_place: Vec<u64>,
     #[prost(uint64, tag = "9")]
     sent_bytes_us: u64,
+    #[prost(uint64, tag = "10")]
+    sent_access_us: u64,
 }
 
 impl Last {
@@ -248,6 +250,9 @@ impl Last {
         }
         if change.route == Route::Sent {
             self.sent_us = change.order_us;
+            if change.parts.access {
+                self.sent_access_us = change.order_us;
+            }
             let note = |offsets: &mut Vec<u64>| {
                 offsets.resize(4, 0);
                 for (part, is_changed) in offsets.iter_mut().zip(change.parts.each()) {
@@ -281,6 +286,7 @@ impl Last {
             in_place,
             latest_us: (parts != Parts::default()).then_some(self.sent_us),
             bytes_us: parts.bytes.then_some(self.sent_bytes_us),
+            access_us: parts.access.then_some(self.sent_access_us),
             has_unsent: self.unsent >= at,
             sent_bytes_lsn: if parts.bytes { self.sent_bytes_lsn } else { 0 },
             kept_bytes_lsn: self.kept_bytes_lsn,
@@ -297,8 +303,9 @@ pub(super) struct Waiting {
     pub(super) in_place: Parts,
     /// The time of the last change that will be sent.
     pub(super) latest_us: Option<u64>,
-    /// The same for the changes of bytes.
+    /// The same for the changes of bytes, and of permissions.
     pub(super) bytes_us: Option<u64>,
+    pub(super) access_us: Option<u64>,
     /// Some of the changes will not be sent.
     pub(super) has_unsent: bool,
     /// The last writes of bytes that will be sent, and that will be kept; 0: there is none.

@@ -57,12 +57,6 @@ impl Version {
         of(self) == of(other)
     }
 
-    fn opens_no_more_than(&self, other: &Version) -> bool {
-        let (own, other) = (&self.entry, &other.entry);
-        (own.uid, own.gid, &own.acl) == (other.uid, other.gid, &other.acl)
-            && own.mode & !other.mode == 0
-    }
-
     fn attr(&self) -> v1::Attr {
         v1::Attr {
             mode: self.entry.mode,
@@ -147,6 +141,25 @@ impl Decision<'_> {
             place: to,
             ..Write::note(side, vec![row, made])
         }
+    }
+
+    /// After a refusal, the other cluster may have an older build, which cannot replace a file with one record.
+    pub(super) fn can_replace_by(&self, version: &Version) -> bool {
+        self.attempt.refusals == 0 && version.entry.is_file() && version.entry.special.is_none()
+    }
+
+    /// Returns the write that makes the partner of a file in the place of `old` (FS-F17).
+    pub(super) fn creation_over(
+        &self,
+        old: &Node,
+        place: &StreamPlace,
+        own: Node,
+        version: Version,
+    ) -> Write {
+        let mut write = self.creation(own, place.clone(), version);
+        write.rows.push(old.row_after(Some(place), None));
+        write.replace(place.clone(), old.inode());
+        write
     }
 
     /// Sends the parts of a change for which the other cluster has no later one.
@@ -242,6 +255,9 @@ impl Decision<'_> {
             true => (taken, own),
             false => (own, taken),
         };
+        if let Some(write) = closing(&winner, &loser) {
+            return Ok(Some(write));
+        }
         let Some(version) = self.present_version(&winner).await? else {
             return Ok(None);
         };
@@ -250,22 +266,20 @@ impl Decision<'_> {
             .entry
             .as_ref()
             .is_some_and(|it| is_copy_of(it, &version.entry));
-        // Waiting changes of the loser send these parts.
-        let kept = match loser.waiting.latest_us > winner.waiting.latest_us {
-            true => loser.later.in_place,
-            false => Parts::default(),
-        };
-        // Its permissions were meant for other bytes.
-        let keeps_access = kept.access
-            && (self.present_version(&loser).await?)
-                .is_some_and(|it| it.opens_no_more_than(&version));
         let parts = Parts {
             bytes: !is_copy && version.entry.is_file(),
-            time: !kept.time,
-            access: !keeps_access,
             ..Parts::ALL
         };
         self.attempt.is_conflict |= parts.bytes;
+        // FS-F17: the other cluster has replaced the loser, whose readers and other names must keep its bytes.
+        if let [place] = &loser.row.places[..]
+            && parts.bytes
+            && loser.row.partner != 0
+            && self.can_replace_by(&version)
+        {
+            let write = self.creation_over(&loser, place, winner, version);
+            return Ok(Some(Write { completes, ..write }));
+        }
         let joined = |node: &Node, partner: &Node| StreamRow {
             partner: partner.inode(),
             bytes_lsn: self.end(node.side).seen_lsn(),
@@ -324,6 +338,26 @@ impl Decision<'_> {
             ..Write::at(node, place.clone(), action, node.row.clone())
         }))
     }
+}
+
+/// Returns the write that closes the winner of a join as far as a later `chmod` has closed the loser. It opens nothing, because
+/// that mode was meant for other bytes.
+fn closing(winner: &Node, loser: &Node) -> Option<Write> {
+    const READ_AND_WRITE: u32 = 0o666;
+    const OWNER_RUNS: u32 = 0o100;
+    let (entry, place) = (winner.entry.as_ref()?, winner.row.places.first()?);
+    let mode = entry.mode & (loser.entry.as_ref()?.mode | OWNER_RUNS);
+    let is_later =
+        loser.waiting.in_place.access && loser.waiting.access_us > winner.waiting.access_us;
+    (entry.is_file() && is_later && (entry.mode ^ mode) & READ_AND_WRITE != 0).then(|| Write {
+        is_sent: true,
+        ..Write::at(
+            winner,
+            place.clone(),
+            Action::Touch { mode },
+            winner.row.clone(),
+        )
+    })
 }
 
 /// Compares files of different clusters by size, time and checksum. Without a known checksum, they differ.

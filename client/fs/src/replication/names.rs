@@ -118,26 +118,19 @@ impl<'a> Decision<'a> {
         partner: &Node,
         change: &Change,
     ) -> Result<Option<Write>, Refusal> {
-        // A cluster with an older build refuses it.
-        let is_simple = self.attempt.refusals == 0
-            && own.entry.is_none()
-            && partner.waiting.latest_us.is_none();
         if let (Some(place), [to]) = (&change.from, &partner.row.places[..])
-            && is_simple
+            && own.entry.is_none()
+            && partner.waiting.latest_us.is_none()
             && !partner.is_directory()
             && self.same_place(own.side, place).await?.as_ref() == Some(to)
             && self.partner(own.side, change.successor).await?.is_none()
             && let successor = self.node(own.side, change.successor).await?
             && (!self.attempt.sends_present || successor.row.places.contains(place))
             && let Some(version) = self.version(&successor, Some(place), change.lsn()).await?
-            && version.entry.is_file()
-            && version.entry.special.is_none()
+            && self.can_replace_by(&version)
         {
-            let mut write = self.creation(successor, to.clone(), version);
-            write
-                .rows
-                .extend([partner.row_after(Some(to), None), own.row.clone()]);
-            write.replace(to.clone(), partner.inode());
+            let mut write = self.creation_over(partner, to, successor, version);
+            write.rows.push(own.row.clone());
             return Ok(Some(write));
         }
         Ok(None)

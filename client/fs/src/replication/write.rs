@@ -44,7 +44,7 @@ pub(super) enum Action {
         access: Option<v1::Attr>,
         mtime_ns: Option<i64>,
     },
-    /// Sets the mode that the entry has, so that it has a waiting change.
+    /// Sets the mode, even if the entry has it already. So the entry has a waiting change.
     Touch {
         mode: u32,
     },

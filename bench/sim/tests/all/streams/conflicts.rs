@@ -140,3 +140,33 @@ fn of_two_new_files_the_later_bytes_and_the_later_mode_win() {
         assert_eq!(target.tree().await, closed);
     });
 }
+
+#[test]
+fn a_replaced_file_passes_on_only_that_it_was_closed() {
+    quiet_with(5, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "closed").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        source.run_all("put f old, xattr f old").await;
+        drain(&mut stream, &sites).await;
+        for (site, commands) in [
+            (source, "put ^f new, xattr ^f new, mv ^f f"),
+            (target, "ln f ^kept, chmod f 0"),
+            (source, "append f er"),
+        ] {
+            site.run_all(commands).await;
+            processes.sleep(Duration::from_millis(5)).await;
+        }
+        drain(&mut stream, &sites).await;
+        let at = target.at("f");
+        assert_eq!(target.read(&at, When::Head).await, "newer");
+        assert_eq!(target.read(&target.at("^kept"), When::Head).await, "old");
+        let entry = Box::pin(target.fs.stat_with_xattrs(&at, When::Head))
+            .await
+            .unwrap();
+        assert_eq!(
+            (entry.mode, &entry.xattrs[0].value[..]),
+            (0o600, &b"new"[..])
+        );
+    });
+}
