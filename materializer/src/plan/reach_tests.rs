@@ -82,16 +82,20 @@ fn a_change_of_users_needs_all_shards() {
     assert_eq!(reach(&Alone::in_format(FORMAT), change), Ok(ShardSet::ALL));
 }
 
-/// Otherwise a link could be acknowledged for a file that the release has deleted.
-#[test]
-fn a_file_without_a_name_waits_for_a_release_whose_hold_was_not_folded() {
+fn with_unnamed_file() -> (Alone, u64) {
     let mut alone = Alone::in_format(FORMAT);
     let unnamed = v1::MakeUnnamed {
         path: path(""),
         attr: None,
     };
     let made = alone.act_in_session(Op::MakeUnnamed(unnamed));
-    let inode = made.unwrap().inode;
+    (alone, made.unwrap().inode)
+}
+
+/// Otherwise a link could be acknowledged for a file that the release has deleted.
+#[test]
+fn a_file_without_a_name_waits_for_a_release_whose_hold_was_not_folded() {
+    let (mut alone, inode) = with_unnamed_file();
     let link = Op::Link(v1::Link {
         from: below(inode, ""),
         to: path("a"),
@@ -116,13 +120,7 @@ fn a_file_without_a_name_waits_for_a_release_whose_hold_was_not_folded() {
 /// Otherwise two sessions could get an exclusive lock.
 #[test]
 fn a_file_without_a_name_waits_for_changes_of_its_locks() {
-    let mut alone = Alone::in_format(FORMAT);
-    let unnamed = v1::MakeUnnamed {
-        path: path(""),
-        attr: None,
-    };
-    let made = alone.act_in_session(Op::MakeUnnamed(unnamed));
-    let inode = made.unwrap().inode;
+    let (mut alone, inode) = with_unnamed_file();
     let lock = Op::SetLock(v1::SetLock {
         path: below(inode, ""),
         inode,
