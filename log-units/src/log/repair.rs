@@ -350,13 +350,14 @@ impl Repair {
     async fn learn(&self, memory: &mut Memory, unknown: &Unknown) {
         let mut given = Vec::new();
         for stripe in &unknown.stripes {
-            let (set_aside, peers) = {
+            let (known, peers) = {
                 let state = self.ledger.state.lock();
                 let set_aside = state.given_set_aside(*stripe, &unknown.lsns);
-                (set_aside, state.peers(*stripe).to_vec())
+                let known = set_aside.or_else(|| state.give_runs(*stripe, &unknown.lsns));
+                (known, state.peers(*stripe).to_vec())
             };
-            if let Some(set_aside) = set_aside {
-                given.push(set_aside);
+            if let Some(known) = known {
+                given.push(known);
                 continue;
             }
             for at in 0..peers.len() {

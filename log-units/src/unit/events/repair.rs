@@ -129,14 +129,15 @@ impl Unit {
         })
     }
 
-    /// Returns what this unit knows of a stripe, for another unit. `None`: it does not know the first of these LSNs.
+    /// Returns what this unit knows of a stripe. `None`: it does not know the first of these LSNs.
     /// This includes trimmed LSNs: a unit that has not heard of the trim yet would take them for empty.
     pub(crate) fn give_runs(&self, stripe: u64, lsns: &Range<u64>) -> Option<Given> {
         self.stripe(stripe)?;
         if lsns.start < self.trim_lsn {
             return None;
         }
-        let covered = self.covered_until(stripe, lsns.start)?;
+        let covered = self.covered_until(stripe, lsns.start);
+        let covered = covered.or_else(|| self.knows_every_run(stripe).then_some(u64::MAX))?;
         let mut given = Given {
             runs: Vec::new(),
             known_until_lsn: covered.min(lsns.end).min(self.cuts.heard.next_lsn),
@@ -167,6 +168,12 @@ impl Unit {
             });
         }
         (given.known_until_lsn > lsns.start).then_some(given)
+    }
+
+    /// Returns whether the missing stamps can only concern other stripes. Units that each lack the stamps of another
+    /// stripe would otherwise wait for each other.
+    fn knows_every_run(&self, stripe: u64) -> bool {
+        self.is_based() && self.stripes.has(stripe) && self.are_stamped(&[stripe], &[])
     }
 
     /// Accepts the answers of other units about all stripes, as far as this unit's own frames confirm them. Returns

@@ -14,6 +14,8 @@ use crate::unit::runs::{Run, Runs};
 struct Front {
     /// The first run of each lane that ends at or above the trim.
     first_runs: BTreeMap<u64, Run>,
+    /// For each lane, the end of its last run below the trim.
+    trimmed_ends: BTreeMap<u64, u64>,
     /// Below this LSN, everything is known.
     known_until: u64,
     /// There are no records at or above this LSN.
@@ -27,8 +29,13 @@ impl Front {
             first_runs.entry(run.lane).or_insert(*run);
         }
         let known_until = runs.covered_until(trim_lsn).unwrap_or(trim_lsn);
+        let trimmed = runs
+            .from(0)
+            .iter()
+            .take_while(|run| run.end_lsn() <= trim_lsn);
         Front {
             first_runs,
+            trimmed_ends: trimmed.map(|run| (run.lane, run.end_idx())).collect(),
             known_until,
             end_lsn,
         }
@@ -40,7 +47,8 @@ impl Front {
         match self.first_runs.get(&id) {
             Some(run) if run.first_lsn < self.known_until => Some(run.from_idx),
             None if self.known_until >= self.end_lsn => Some(lane.cut_idx()),
-            _ => None,
+            // At least these are trimmed. Their runs are forgotten now, and the proof of LOG-U6 would miss them.
+            _ => self.trimmed_ends.get(&id).copied(),
         }
     }
 }

@@ -83,6 +83,24 @@ fn a_gap_without_own_records_is_closed_before_the_first_scan() {
     }
 }
 
+#[test]
+fn a_gap_in_one_stripe_hides_nothing_of_another() {
+    for trim_lsn in [1, 11] {
+        let mut base = with_gap(&[7, 8], 10, trim_lsn);
+        let mut grown = with_gap(&[7, 9], 4, 1);
+        (grown.stripes[0].stripe, grown.lanes[0].stripe) = (3, 3);
+        grown.lanes[0].lane = 2;
+        base.stripes.extend(grown.stripes);
+        base.lanes.extend(grown.lanes);
+        let mut unit = unit();
+        unit.base(&base).unwrap();
+        assert_eq!(unit.stamps.first_unknown(trim_lsn..20), Some(11..20));
+        let idle = unit.give_runs(2, &(11..20)).unwrap();
+        assert_eq!((idle.runs, idle.known_until_lsn), (Vec::new(), 20));
+        assert!(unit.give_runs(3, &(11..20)).is_none());
+    }
+}
+
 /// Returns a Base whose order is renewed from LSN 15 on. It has no cuts.
 fn renewed(lane_length: u64) -> v1::Base {
     let renewal = v1::Renewal {
