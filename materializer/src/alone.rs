@@ -283,6 +283,9 @@ impl Alone {
             self.frames.push(frame);
         }
         self.folder.commit().unwrap();
+        if self.frames.len() < 100 || self.frames.len().is_power_of_two() {
+            crate::state::row_sum::assert_right(self.snapshot());
+        }
         self.settings = crate::state::settings(self.folder.snapshot()).unwrap();
         for done in folded
             .iter()

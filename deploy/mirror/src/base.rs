@@ -86,7 +86,8 @@ impl Writing {
         });
         let (parts, made) = making.await;
         self.parts = Some(parts);
-        Ok(made.transpose()?.unwrap_or_default())
+        let made = made.transpose().inspect_err(|it| hub.drop_state_after(it));
+        Ok(made?.unwrap_or_default())
     }
 }
 

@@ -65,6 +65,8 @@ pub(crate) enum Job {
 }
 
 pub(crate) struct Hub {
+    /// Lets the replica fold the journal again.
+    pub(crate) damaged: tokio::sync::Notify,
     pub(crate) env: Env,
     pub(crate) owner: v1::Owner,
     pub(crate) connector: Arc<dyn Connector>,
@@ -103,6 +105,7 @@ impl Hub {
         let log: Arc<dyn SharedLog> =
             ClusterLog::open(env.clone(), config.connector.clone(), config.owner);
         Hub {
+            damaged: tokio::sync::Notify::new(),
             journal: Writer::new(env.clone(), log.clone(), config.owner),
             contact: Mutex::new(Contact::new(env.elapsed_us())),
             incomplete: Arc::default(),
@@ -210,6 +213,13 @@ impl Hub {
                 return newest;
             }
             let _ = changes.changed().await; // the sender lives as long as the hub
+        }
+    }
+
+    /// Gives up the folded state if its snapshot has found a damaged row (FOLD-X4c).
+    pub(crate) fn drop_state_after(&self, refusal: &Refusal) {
+        if refusal.code() == Code::Corrupt {
+            self.damaged.notify_waiters();
         }
     }
 

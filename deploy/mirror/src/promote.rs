@@ -28,6 +28,7 @@ pub(crate) async fn run(
         };
         let connector = hub.connector.clone();
         let promoted = restore.clone().promote(&hub.env, connector, in_place).await;
+        let promoted = promoted.inspect_err(|it| hub.drop_state_after(it));
         hub.note(Job::Replica, promoted.err().as_ref());
         hub.env.sleep(RETRY_EVERY).await;
         // A person may have opened the mirror and closed it again.

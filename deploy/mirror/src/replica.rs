@@ -27,6 +27,7 @@ pub(crate) async fn run(hub: Arc<Hub>) {
         let outcome = tokio::select! {
             biased;
             () = replaced(&hub, base.epoch) => Ok(()),
+            () = hub.damaged.notified() => Ok(()),
             outcome = Box::pin(follow(&hub, base)) => outcome,
         };
         hub.mirrored.send_replace(None);

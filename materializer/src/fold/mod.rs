@@ -24,7 +24,7 @@ pub use halt::Halt;
 pub(crate) use stage::{PROVISIONAL_LSN, Stage};
 
 use crate::fold::order::FrameOrder;
-use crate::state;
+use crate::state::{self, row_sum::RowSum};
 use crate::view::{Keyspace, Layer, Layered, Snapshot, Stamp, View, ViewError};
 use dfs_wire::format::FORMAT;
 use dfs_wire::frame::Frame;
@@ -79,6 +79,7 @@ pub struct Folder {
     digest_every: u64,
     /// As in [`Stage`].
     has_totals: bool,
+    row_sum: RowSum,
     records: usize,
     /// The changes of the open batch, if somebody has asked for them.
     changed: Option<Vec<Changed>>,
@@ -93,6 +94,7 @@ impl Folder {
         let voids_from = void::noted_from(&base, stamp)?;
         let has_totals = state::totals::are_used(&base)?;
         Ok(Folder {
+            row_sum: RowSum::of(&base)?,
             view,
             base,
             layer: Layer::default(),
@@ -218,6 +220,7 @@ impl Folder {
             report(&stage, record, folded)?;
             kinds::apply(&mut stage, record)?;
             self.has_totals = stage.has_totals;
+            self.row_sum.add(stage.summed);
             if kinds::is_genesis(record) {
                 self.digest_every = state::digest_every(&stage.read())?;
             }
@@ -238,6 +241,11 @@ impl Folder {
         self.changed.take()
     }
 
+    /// Adds the rows that an older build has folded to the sum (FOLD-X4c).
+    pub(crate) fn complete_row_sum(&mut self, lacking: u64) {
+        self.row_sum.complete(lacking);
+    }
+
     /// Returns whether the batch should be committed before another frame is folded.
     pub fn is_full(&self) -> bool {
         self.records >= BATCH_RECORDS_MAX || self.layer.bytes() >= BATCH_BYTES_MAX
@@ -251,6 +259,7 @@ impl Folder {
     /// Writes the batch and publishes the new state (MATERIALIZER-I1).
     pub fn commit(&mut self) -> Result<Snapshot, ViewError> {
         if self.is_dirty() {
+            self.row_sum.write(&mut self.layer, self.stamp.lsn);
             self.view
                 .commit(std::mem::take(&mut self.layer), self.stamp)?;
             self.base = self.view.snapshot();
@@ -260,7 +269,8 @@ impl Folder {
     }
 
     /// Returns the state after the last folded frame, and does not change the store.
-    pub(crate) fn into_uncommitted(self) -> Snapshot {
+    pub(crate) fn into_uncommitted(mut self) -> Snapshot {
+        self.row_sum.write(&mut self.layer, self.stamp.lsn);
         self.base.with(self.layer, self.stamp)
     }
 }

@@ -3,10 +3,10 @@
 use super::changed::{self, Changed};
 use super::effect;
 use super::kinds::{Difference, Releasing, before_row};
-use crate::state::inherited::Inheriting;
+use crate::state::inherited::{Inheriting, branch_of};
 use crate::state::rows::{self, Row, Versioned};
 use crate::state::values::CountsValue;
-use crate::state::{self, counts, keys};
+use crate::state::{self, counts, keys, row_sum};
 use crate::view::{Keyspace, Layer, Layered, Read, ViewError};
 use bytes::Bytes;
 use dfs_wire::CONTROL_SHARD;
@@ -34,6 +34,8 @@ pub(crate) struct Stage<'a> {
     pub(crate) has_totals: bool,
     /// Only in an overlay: the changes of rows with sums, by their keys.
     pub(crate) differences: Vec<(Vec<u8>, Difference)>,
+    /// The change of the sum of the rows by this record (FOLD-X4c).
+    pub(super) summed: u64,
     /// The row that was read last. It is usually the row that is written next.
     fetched: Option<Fetched>,
 }
@@ -63,6 +65,7 @@ impl<'a> Stage<'a> {
             is_in_branch: false,
             has_totals: false,
             differences: Vec::new(),
+            summed: 0,
             fetched: None,
         }
     }
@@ -102,6 +105,26 @@ impl<'a> Stage<'a> {
         self.layer.set(space, key, value);
     }
 
+    /// Writes a row that was just fetched, and keeps the sum of the rows.
+    fn replace(
+        &mut self,
+        space: Keyspace,
+        key: &[u8],
+        new: Option<Bytes>,
+    ) -> Result<(), ViewError> {
+        if !self.is_overlay() && row_sum::covers(space) {
+            let old = match branch_of(space, key) {
+                Some(_) => self.read().stored.get(space, key)?, // an inherited row is not replaced
+                None => self.fetch(space, key)?,
+            };
+            let share = |row: Option<&[u8]>| row.map_or(0, |it| row_sum::share(space, key, it));
+            let change = share(new.as_deref()).wrapping_sub(share(old.as_deref()));
+            self.summed = self.summed.wrapping_add(change);
+        }
+        self.write(space, key, new);
+        Ok(())
+    }
+
     /// Returns the current version of a versioned row.
     pub(crate) fn row<V: Message + Default>(
         &mut self,
@@ -137,8 +160,7 @@ impl<'a> Stage<'a> {
             self.supersede(kind, key, new.as_deref())?;
         }
         let new = new.map(|value| rows::encode(self.lsn, self.log_time_us, &value));
-        self.write(kind.space(), key, new);
-        Ok(())
+        self.replace(kind.space(), key, new)
     }
 
     /// Adds a row that has been valid since an earlier record. Readers of the past find it from that record on.
@@ -151,8 +173,7 @@ impl<'a> Stage<'a> {
         let new = row.value.encode_to_vec();
         self.supersede(kind, key, Some(&new))?;
         let new = rows::encode(row.lsn, row.log_time_us, &new);
-        self.write(kind.space(), key, Some(new));
-        Ok(())
+        self.replace(kind.space(), key, Some(new))
     }
 
     /// Changes the current version of a row. The new value adds details to the same state, and readers of that
@@ -169,8 +190,7 @@ impl<'a> Stage<'a> {
         let old = old.map(|old| old.value);
         self.effect(kind.space(), key, old.as_deref(), Some(&new));
         let new = rows::encode(row.lsn, row.log_time_us, &new);
-        self.write(kind.space(), key, Some(new));
-        Ok(())
+        self.replace(kind.space(), key, Some(new))
     }
 
     /// Supersedes the previous version of a row, and updates the digest.
@@ -206,8 +226,7 @@ impl<'a> Stage<'a> {
         let old = self.fetch(space, key)?;
         let new = value.map(Message::encode_to_vec);
         self.effect(space, key, old.as_deref(), new.as_deref());
-        self.write(space, key, new.map(Bytes::from));
-        Ok(())
+        self.replace(space, key, new.map(Bytes::from))
     }
 
     /// Writes a row that follows from other rows, and so is not an effect.

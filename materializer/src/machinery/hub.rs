@@ -78,6 +78,8 @@ pub(crate) struct RoleHub {
     pub(crate) room: Arc<Semaphore>,
     /// Allows one refold at a time, because each needs a complete namespace in memory.
     pub(crate) refolds: Semaphore,
+    /// The disk has failed a refold, or has become full during one.
+    pub(crate) refolds_in_memory: AtomicBool,
     /// Allows one checkpoint at a time, because each follows the one before.
     pub(crate) signing: tokio::sync::Mutex<()>,
     /// The key for checkpoints, once it was needed.
@@ -168,6 +170,7 @@ impl RoleHub {
             commands: opening.commands,
             room: Arc::new(Semaphore::new(super::config::REQUESTS_MAX)),
             refolds: Semaphore::new(1),
+            refolds_in_memory: AtomicBool::new(false),
             signing: tokio::sync::Mutex::new(()),
             signer: tokio::sync::OnceCell::new(),
             durable_lsn: AtomicU64::new(0),

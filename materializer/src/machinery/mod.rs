@@ -103,6 +103,7 @@ mod records;
 mod refold;
 mod requester;
 mod role;
+mod scratch_store;
 mod search;
 mod shard_loop;
 mod snapshots;

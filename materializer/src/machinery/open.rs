@@ -80,6 +80,7 @@ fn open_directory(env: &Env, dir: &Path, suspect: Option<Suspect>) -> Result<Ope
     let failed = |e: std::io::Error| unusable(dir, &e);
     let disk = env.disk(dir).map_err(failed)?;
     let path = dir.join(VIEW_DIR);
+    super::scratch_store::remove_leftovers(dir);
     kept_stores::settle_ended(dir, &path).map_err(failed)?;
     let suspect = suspect::settle(dir, &path, suspect).map_err(failed)?;
     let begun_lsn = suspect::begun(dir).map_err(failed)?;
@@ -153,6 +154,10 @@ fn failed_at(path: &Path, error: ViewError) -> Refusal {
 fn refused(what: String, error: ViewError) -> Refusal {
     let (code, advice) = match &error {
         ViewError::Disagree(_) | ViewError::Format(_) => (Code::Corrupt, ""),
+        ViewError::Damaged => (
+            Code::Corrupt,
+            "The state is computed again automatically; check the disk and memory of this machine",
+        ),
         ViewError::Full(_) => (
             Code::NoSpace,
             "Free some space on the materializer's disk; it then continues",

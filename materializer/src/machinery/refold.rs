@@ -8,13 +8,13 @@ use dfs_wire::{Code, Refusal, v1};
 use super::config::TURN;
 use super::hub::RoleHub;
 use super::open::view_failed;
+use super::scratch_store;
 use super::snapshots::load;
 use super::streams::{Body, Reply};
 use crate::fold::{Folder, Halt};
 use crate::replay::up_to;
 use crate::state;
 use crate::state::values::AgreedValue;
-use crate::view::{MemoryView, View};
 
 pub(crate) async fn answer(hub: Arc<RoleHub>, lsn: u64, reply: Reply) {
     match digest_at(&hub, lsn).await {
@@ -96,7 +96,7 @@ async fn refold(hub: &Arc<RoleHub>, lsn: u64) -> Result<(u64, u64), Refusal> {
         Err(refusal)
             if refusal.code() == Code::Trimmed || begun_lsn == 0 && is_unreadable(&refusal) =>
         {
-            let view: Arc<dyn View> = Arc::new(MemoryView::new());
+            let view = scratch_store::open(hub).await;
             let history = load::history(hub).await?;
             let Ok(Some(_)) = load::newest(hub, &view, &history, lsn).await else {
                 return Err(refusal);
@@ -117,7 +117,7 @@ fn is_unreadable(refusal: &Refusal) -> bool {
 /// Begins from LSN 1. If the log does not go back so far, begins from a snapshot at or below `snapshot_max`, and
 /// returns its LSN.
 async fn begin(hub: &Arc<RoleHub>, snapshot_max: u64) -> Result<(Folder, u64), Refusal> {
-    let view: Arc<dyn View> = Arc::new(MemoryView::new());
+    let view = scratch_store::open(hub).await;
     let history = load::history(hub).await?;
     let mut begun_lsn = None;
     if history.trim_lsn > 1 {
@@ -133,21 +133,33 @@ async fn fold_to(hub: &Arc<RoleHub>, mut folder: Folder, lsn: u64) -> Result<Fol
         return Ok(folder);
     }
     let mut follower = hub.log.follow(begun.lsn + 1, Follow::default()).await?;
-    loop {
-        for event in next_batch(hub, &mut follower).await?.events {
-            let Event::Frame(at) = event else { continue };
-            folder
-                .fold(&up_to(at, lsn)?)
-                .map_err(|halt| halted(&halt))?;
-            if folder.is_full() {
-                folder.commit().map_err(view_failed)?;
-                tokio::task::yield_now().await;
-            }
-            if folder.stamp().lsn >= lsn {
-                return Ok(folder);
-            }
+    while folder.stamp().lsn < lsn {
+        let batch = next_batch(hub, &mut follower).await?;
+        let folded = hub
+            .env
+            .blocking(move || fold_batch(folder, batch, lsn))
+            .await;
+        scratch_store::check_disk(hub, matches!(&folded, Err(it) if it.code() != Code::State))?;
+        folder = folded?;
+    }
+    Ok(folder)
+}
+
+/// Blocks on the disk.
+fn fold_batch(mut folder: Folder, batch: Batch, lsn: u64) -> Result<Folder, Refusal> {
+    for event in batch.events {
+        let Event::Frame(at) = event else { continue };
+        folder
+            .fold(&up_to(at, lsn)?)
+            .map_err(|halt| halted(&halt))?;
+        if folder.stamp().lsn >= lsn {
+            break;
+        }
+        if folder.is_full() {
+            folder.commit().map_err(view_failed)?;
         }
     }
+    Ok(folder)
 }
 
 /// Returns the next batch. Does not wait for units that are away, because the client can ask again.

@@ -330,6 +330,10 @@ impl ShardLoop {
             Command::DigestLane(appender) => Input::DigestLane(lane_of(appender)),
             Command::Refolded { lsn, outcome } => Input::Refolded { lsn, outcome },
             Command::SnapshotEnded(outcome) => Input::SnapshotEnded(outcome),
+            Command::RowsSummed(lacking) => {
+                self.folder.complete_row_sum(lacking);
+                return Ok(());
+            }
             Command::StartOver(why) => {
                 self.starts_over = Some(why.clone());
                 return Err(why);

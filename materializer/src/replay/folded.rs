@@ -6,7 +6,7 @@ use super::{Census, NeededExtents, Walk};
 use crate::snapshot::Encoder;
 use crate::state::walk::store_failed;
 use crate::state::{self};
-use crate::view::{Snapshot, Stamp};
+use crate::view::{Snapshot, Stamp, ViewError};
 
 /// The complete state after one LSN, with its history above the floor. It is cheap to clone, and never changes.
 #[derive(Clone)]
@@ -81,13 +81,19 @@ impl State {
     }
 }
 
-/// The parts of a snapshot, in order.
+/// The parts of a snapshot, in order. After CORRUPT, the state must be folded again (FOLD-X4c).
 pub struct SnapshotParts(Encoder);
 
 impl Iterator for SnapshotParts {
     type Item = Result<Bytes, Refusal>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.0.next().map_err(store_failed).transpose()
+        let refused = |error| match error {
+            ViewError::Damaged => {
+                Refusal::new(Code::Corrupt, "the folded state", error.to_string())
+            }
+            error => store_failed(error),
+        };
+        self.0.next().map_err(refused).transpose()
     }
 }

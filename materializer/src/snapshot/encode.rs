@@ -3,6 +3,7 @@ use super::{
     CHUNK_RAW_BYTES, ChunkHead, FORMAT, HEAD_BYTES, Hash, Head, KIND_CHUNK, KIND_END, MAGIC,
     ROW_FIELDS, hash_after,
 };
+use crate::state::row_sum::{self, RowSum};
 use crate::view::{Keyspace, Read, STAMP_KEY, Snapshot, ViewError};
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -16,6 +17,10 @@ pub(crate) struct Encoder {
     next: Next,
     hash: Hash,
     chunks: u32,
+    /// The sum of the rows so far.
+    scanned: u64,
+    /// At the end: what the fold's sum lacks, if an older build has folded some of the rows (FOLD-X4c).
+    pub(crate) unsummed: Option<u64>,
 }
 
 enum Next {
@@ -33,6 +38,8 @@ impl Encoder {
             next: Next::Head,
             hash: Hash::default(),
             chunks: 0,
+            scanned: 0,
+            unsummed: None,
         }
     }
 
@@ -75,6 +82,7 @@ impl Encoder {
         let (rows, next) = self.fill(&mut raw, space, from)?;
         self.next = next;
         if rows == 0 {
+            self.unsummed = RowSum::of(&self.snapshot)?.check(self.scanned)?;
             self.next = Next::Done;
             return Ok(self.seal(KIND_END, self.chunks, 0, &[], &[]));
         }
@@ -86,7 +94,7 @@ impl Encoder {
 
     /// Writes rows to `raw` until it is full. Returns the number of rows, and where the next chunk begins.
     fn fill(
-        &self,
+        &mut self,
         raw: &mut Vec<u8>,
         space: usize,
         from: Vec<u8>,
@@ -95,6 +103,8 @@ impl Encoder {
         for (n, space) in Keyspace::ALL.into_iter().enumerate().skip(space) {
             for row in self.snapshot.scan(space, &from, STAMP_KEY) {
                 let (key, value) = row?;
+                let share = row_sum::share(space, &key, &value);
+                self.scanned = self.scanned.wrapping_add(share);
                 raw.push(space as u8);
                 raw.extend_from_slice(&(key.len() as u32).to_le_bytes());
                 raw.extend_from_slice(&(value.len() as u32).to_le_bytes());

@@ -42,6 +42,7 @@ pub(crate) mod letter {
     pub(crate) const COUNTS: u8 = b'i';
     pub(crate) const SHARDS: u8 = b'I';
     pub(crate) const UNDONE: u8 = b'j';
+    pub(crate) const ROW_SUM: u8 = b'J';
     pub(crate) const PLACE: u8 = b'k';
     pub(crate) const PLACE_HISTORY: u8 = b'K';
     pub(crate) const LINEAGE: u8 = b'l';

@@ -24,6 +24,7 @@ pub(crate) mod keys;
 pub(crate) mod linked;
 pub(crate) mod locks;
 pub(crate) mod pins;
+pub(crate) mod row_sum;
 pub(crate) mod rows;
 pub(crate) mod scan_at;
 pub(crate) mod shards;

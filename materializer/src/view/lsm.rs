@@ -152,9 +152,18 @@ impl LsmView {
     /// # Errors
     /// [`ViewError::wants_refold`]: only another store helps.
     pub fn open(path: &Path) -> Result<LsmView, ViewError> {
+        LsmView::open_as(path, false)
+    }
+
+    /// Makes a store that is deleted when it is closed.
+    pub(crate) fn temporary(path: &Path) -> Result<LsmView, ViewError> {
+        LsmView::open_as(path, true)
+    }
+
+    fn open_as(path: &Path, is_temporary: bool) -> Result<LsmView, ViewError> {
         let poisoned = path.with_extension("poisoned");
         // fjall asserts properties of its files, so a damaged store can also make it panic.
-        let opened = catch_unwind(AssertUnwindSafe(|| open_whole(path)));
+        let opened = catch_unwind(AssertUnwindSafe(|| open_whole(path, is_temporary)));
         let (open, stamp) = opened.unwrap_or_else(|_| {
             Err(ViewError::Format(
                 "fjall panicked while it opened the store".into(),
@@ -318,9 +327,9 @@ fn is_busy(space: &fjall::Keyspace) -> bool {
     space.tree.sealed_memtable_count() > SEALED_MAX || space.tree.l0_run_count() > RUNS_MAX
 }
 
-fn open_whole(path: &Path) -> Result<(Open, Stamp), ViewError> {
+fn open_whole(path: &Path, is_temporary: bool) -> Result<(Open, Stamp), ViewError> {
     check_made(path).map_err(|error| of(&error.into()))??;
-    let database = open_database(path)?;
+    let database = open_database(path, is_temporary)?;
     let mut spaces = Vec::with_capacity(Keyspace::ALL.len());
     for space in Keyspace::ALL {
         let opened = database.keyspace(space.name(), keyspace_options);
@@ -375,11 +384,13 @@ fn check_made(path: &Path) -> std::io::Result<Result<(), ViewError>> {
 }
 
 /// Opens the database. The previous one may still be closing on a separate thread.
-fn open_database(path: &Path) -> Result<Database, ViewError> {
+fn open_database(path: &Path, is_temporary: bool) -> Result<Database, ViewError> {
     let (steps, step) = CLOSING;
     for _ in 0..steps {
         let builder = Database::builder(path).worker_threads(WORKER_THREADS);
-        let builder = builder.max_journaling_size(JOURNALS_BYTES);
+        let builder = builder
+            .max_journaling_size(JOURNALS_BYTES)
+            .temporary(is_temporary);
         match builder.cache_size(CACHE_BYTES).open() {
             Err(fjall::Error::Locked) => hold_thread(step),
             opened => return opened.map_err(|error| of(&error)),

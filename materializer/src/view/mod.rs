@@ -139,6 +139,9 @@ pub enum ViewError {
     /// log folded again.
     #[error("the store has data that this build cannot read: {0}")]
     Format(String),
+    /// The rows can be read, but the fold has not written them (FOLD-X4c). The log must be folded again.
+    #[error("a row of the store is damaged: its checksum is not the one that was written")]
+    Damaged,
     /// A write or sync failed. No more writes are accepted until the store is opened again.
     #[error("the store failed: {0}")]
     Failed(String),
@@ -160,7 +163,10 @@ pub enum ViewError {
 impl ViewError {
     /// Returns whether a new store is needed. Otherwise, the same store can be opened again when the disk works.
     pub fn wants_refold(&self) -> bool {
-        matches!(self, ViewError::Disagree(_) | ViewError::Format(_))
+        matches!(
+            self,
+            ViewError::Disagree(_) | ViewError::Format(_) | ViewError::Damaged
+        )
     }
 }
 

@@ -41,8 +41,10 @@ fn seeds_that_once_failed_are_good() {
         508396, // damage that the fold had met and replaced between two looks was not counted as damage
         509259, // damage beyond a lane's final length held up its closed stripe
         700061,
-        800051, // history of one second ended before a path had been followed at its moment
-        862,    // all of a closed stripe forgot which LSNs lie elsewhere
+        800051,    // history of one second ended before a path had been followed at its moment
+        862,       // all of a closed stripe forgot which LSNs lie elsewhere
+        169009255, // the same, while each of them also lacked stamps of another stripe
+        169000050, // a snapshot passed a damaged row on, and the healthy replica was outvoted
     ] {
         if let Err(failure) = run(seed, &Options::default()) {
             panic!("{failure}");

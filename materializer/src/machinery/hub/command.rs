@@ -27,6 +27,8 @@ pub(crate) enum Command {
         outcome: Result<u64, Refusal>,
     },
     SnapshotEnded(Result<Ended, Refusal>),
+    /// A snapshot has found what the sum of the rows lacks (FOLD-X4c).
+    RowsSummed(u64),
     /// A snapshot contains the state after the unreadable part of the log. The role is opened again and begins from
     /// the snapshot.
     StartOver(Refusal),

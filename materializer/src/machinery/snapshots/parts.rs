@@ -2,11 +2,11 @@
 use bytes::Bytes;
 use dfs_wire::Refusal;
 
-use crate::machinery::hub::RoleHub;
+use crate::machinery::hub::{Command, RoleHub};
 use crate::machinery::open::view_failed;
 use crate::snapshot::Encoder;
 
-/// Returns the next part of the snapshot. Reads the store.
+/// Returns the next part of the snapshot. Reads the store, and ends the role if it is damaged.
 pub(super) async fn next_part(
     hub: &RoleHub,
     mut encoder: Encoder,
@@ -15,6 +15,14 @@ pub(super) async fn next_part(
         let part = encoder.next();
         (encoder, part)
     });
-    let (encoder, part) = made.await?;
+    let (mut encoder, part) = made.await?;
+    if let Err(error) = &part
+        && error.wants_refold()
+    {
+        hub.fail_at_store(view_failed(error.clone()));
+    }
+    if let Some(lacking) = encoder.unsummed.take() {
+        let _ = hub.commands.send(Command::RowsSummed(lacking)).await; // the loop ended
+    }
     Ok((encoder, part.map_err(view_failed)?))
 }

@@ -184,13 +184,15 @@ async fn a_wrong_store_is_set_aside() {
     assert_eq!(answer.digest, before.1);
     assert_eq!(node.role.suspect(), None);
     for _ in 0..PATIENCE_MS {
-        if !dir.path().join("odd").exists() {
+        // The refold has used the disk, and leaves nothing there.
+        let refolds = std::fs::read_dir(dir.path().join("refold")).unwrap();
+        if !dir.path().join("odd").exists() && refolds.count() == 0 {
             node.role.stop().await;
             return;
         }
         tick(&node.env).await;
     }
-    panic!("the mark stays");
+    panic!("the mark or the store of the refold stays");
 }
 
 /// A store that cannot be read may contain the only remaining state, until another store has caught up.

@@ -1,0 +1,67 @@
+//! A store for one refold. It is on the role's disk, because a second state may not fit into memory.
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use dfs_wire::{Code, Refusal};
+
+use super::hub::RoleHub;
+use super::open::VIEW_DIR;
+use crate::view::{LsmView, MemoryView, View};
+
+const DIR: &str = "refold";
+/// The disk must have space for this many stores like the role's own: a refold sweeps nothing, and compactions copy tables.
+const STORES: u64 = 3;
+/// And for the journals of a new store.
+const JOURNALS_BYTES: u64 = 256 << 20;
+
+/// Returns an empty store that is deleted with its last user. Without space on the disk it is in memory, because replicas that
+/// differ answer nothing until a refold has ended.
+pub(super) async fn open(hub: &RoleHub) -> Arc<dyn View> {
+    let Some(dir) = hub
+        .dir()
+        .filter(|_| !hub.refolds_in_memory.load(Ordering::Relaxed))
+    else {
+        return Arc::new(MemoryView::new());
+    };
+    // The previous one may still be closing.
+    let path = dir.join(DIR).join(hub.env.wall_us().to_string());
+    let opening = move || has_space(&dir).then(|| LsmView::temporary(&path));
+    match hub.env.blocking(opening).await {
+        Some(Ok(view)) => Arc::new(view),
+        _ => Arc::new(MemoryView::new()),
+    }
+}
+
+/// Ends a refold whose disk fails, or is needed for the role's own store. The next one uses memory.
+pub(super) fn check_disk(hub: &RoleHub, has_failed: bool) -> Result<(), Refusal> {
+    let is_unfit = hub.dir().is_some() && (has_failed || hub.store_full.load(Ordering::Relaxed));
+    if is_unfit && !hub.refolds_in_memory.swap(true, Ordering::Relaxed) {
+        return Err(Refusal::new(
+            Code::Busy,
+            "refold",
+            "the disk is full or has failed; the next attempt uses memory",
+        ));
+    }
+    Ok(())
+}
+
+fn has_space(dir: &Path) -> bool {
+    let needed = bytes_below(&dir.join(VIEW_DIR)) * STORES + JOURNALS_BYTES;
+    dfs_env::space_of(dir).is_ok_and(|space| space.beyond_headroom() > needed)
+}
+
+/// Ignores files that a compaction deletes at the same time.
+fn bytes_below(dir: &Path) -> u64 {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let sizes = entries.map(|entry| match entry.metadata() {
+        Ok(found) if found.is_dir() => bytes_below(&entry.path()),
+        found => found.map_or(0, |it| it.len()),
+    });
+    sizes.sum()
+}
+
+/// Deletes what a killed process has left. Blocks on the disk.
+pub(super) fn remove_leftovers(dir: &Path) {
+    let _ = std::fs::remove_dir_all(dir.join(DIR)); // usually there is none
+}
