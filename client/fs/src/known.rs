@@ -20,7 +20,7 @@ impl Fs {
     /// reaches another entry that has taken the name since.
     pub(crate) async fn mutate_known(&self, at: &Address, op: Op) -> Result<Committed, Refusal> {
         let newest = self.with_consistency(Consistency::Linearizable);
-        let mut refused: Option<(u64, Refusal)> = None;
+        let mut refused: Option<((u64, u64), Refusal)> = None;
         // An outdated version only causes a conflict, so the first one need not wait for the end of the log.
         let mut first = match self.consistency {
             Consistency::AtLeast(_) => Box::pin(self.find(at, When::Head)).await?,
@@ -35,8 +35,8 @@ impl Fs {
                 None => newest.stat(at, When::Head).await?.value,
             };
             match refused {
-                // The version has not changed, so the condition of the request itself has failed.
-                Some((version, refusal)) if version == entry.lsn => return Err(refusal),
+                // Version and place have not changed, so the condition of the request itself has failed.
+                Some((seen, refusal)) if seen == (entry.lsn, entry.parent) => return Err(refusal),
                 _ => {}
             }
             if !is_found_by_place(&entry) || entry.name.is_empty() && is_about_name(&op) {
@@ -50,7 +50,7 @@ impl Fs {
             let fs = self.with_if_lsn(Some(version));
             match with_opened(entry.inode, fs.mutate_there(at, op)).await {
                 Err(refusal) if refusal.code() == Code::Conflict && self.if_lsn.is_none() => {
-                    refused = Some((entry.lsn, refusal));
+                    refused = Some(((entry.lsn, entry.parent), refusal));
                 }
                 answered => return answered,
             }
@@ -94,7 +94,7 @@ impl Fs {
         let (inode, mut version) = file.known().map_or((0, 0), |it| (it.inode, it.lsn));
         let mut place = file.to_wire();
         for _ in 1..MOVES_MAX {
-            let refusal = match with_opened(inode, Box::pin(send(place, inode))).await {
+            let refusal = match with_opened(inode, Box::pin(send(place.clone(), inode))).await {
                 Err(refusal) if is_of_place(refusal.code()) => refusal,
                 answered => return answered,
             };
@@ -103,10 +103,11 @@ impl Fs {
             if !is_found_by_place(&entry) {
                 return Err(nameless(file, &entry));
             }
-            if entry.lsn == version {
+            let found = file.now_at(&entry).to_wire();
+            if entry.lsn == version && found == place {
                 return Err(refusal); // the file was there all the time
             }
-            (place, version) = (file.now_at(&entry).to_wire(), entry.lsn);
+            (place, version) = (found, entry.lsn);
         }
         with_opened(inode, Box::pin(send(place, inode))).await
     }

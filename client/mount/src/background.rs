@@ -156,17 +156,13 @@ fn end_left_locks(mount: &Arc<Mount>, state: &mut State, ino: u64) {
     mount.spawn("unlock", async move { own.release(opened).await });
 }
 
-/// Keeps a held file writable. A hold ends with its session, and a rename can be followed only within the retention.
+/// Keeps an open file usable. A hold ends with its session, and a rename can be followed only within the retention.
 fn keep_held(mount: &Arc<Mount>, state: &mut State, ino: u64) {
     let (Some(file), Some(node)) = (state.files.get_mut(&ino), state.table.node(ino)) else {
         return;
     };
-    let Some(session) = file.held_in else {
-        return;
-    };
     let own = mount.clone();
-    if mount.fs.has_session_ended(session) {
-        file.held_in = None;
+    if let Some(session) = file.held_in.take_if(|it| mount.fs.has_session_ended(*it)) {
         mount.spawn("hold", async move {
             let has_failed = own.hold(ino).await.is_err_and(|it| it != Errno::ENOENT);
             own.with(|state| match state.file(ino) {
@@ -177,7 +173,9 @@ fn keep_held(mount: &Arc<Mount>, state: &mut State, ino: u64) {
                 _ => {}
             });
         });
-    } else if state.table.has_stream() && !(node.is_watched() || node.is_gone) {
+    } else if state.table.has_stream()
+        && !(node.is_watched() || node.is_gone || node.past.is_some())
+    {
         mount.spawn("follow", async move { own.fetch(ino).await });
     }
 }

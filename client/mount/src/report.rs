@@ -134,7 +134,8 @@ fn fields(mount: &Mount, directory: &Path, cause: Option<&Stop>) -> Value {
     let cause = cause.filter(|_| stuck > 0);
     let refused = || mount.fs.held_up().map(|refusal| refusal.to_string());
     let why = cause.map(|it| it.what.clone()).or_else(refused);
-    let (act, unsaved) = (cause.map(|it| &it.act), mount.with(|it| it.unsaved_bytes));
+    let act = cause.map(|it| &it.act).filter(|it| !it.is_empty());
+    let unsaved = mount.with(|it| it.unsaved_bytes);
     let (denied, unusable) = mount.with(|state| (state.denied.clone(), state.unusable.clone()));
     let is_deleted = unusable
         .as_ref()

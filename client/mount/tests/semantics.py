@@ -382,6 +382,79 @@ def removed(a, b):
 
 
 @promise
+def removed_link(a, b):
+    """A file stays writable if a directory with another of its names is removed as a whole."""
+    writer = opened(a / "kept")
+    (a / "copy").mkdir()
+    os.link(a / "kept", a / "copy/link")
+    os.close(os.open(a / "copy/link", os.O_RDONLY))
+    dfsctl("rm", "-r", "-y", f"/{a.name}/copy")
+    os.fchmod(writer, 0o600)
+    os.write(writer, b"new")
+    os.close(writer)
+    assert (b / "kept").read_bytes() == b"new"
+
+
+@promise
+def mirrored(a, _):
+    """On a mirror, an open file that the source renames or removes keeps the bytes that the mount has seen last."""
+    with own_system("source") as source:
+        of_source = {name: os.environ[name] for name in ["DFSCTL_CONFIG", "DFSCTL_DEV_DIR"]}
+        content = os.urandom(1 << 20)
+        (a / "f").write_bytes(content)
+        dfsctl("put", a / "f", "/f")
+        try:
+            with own_system("mirror"):
+                dfsctl("repl", "create", "mirror", "west", "--peer", source["address"])
+                own, _ = mount("mirror", "--read-only")
+                with open(own / "f", "rb") as reader:
+                    dfsctl("mv", "/f", "/g", **of_source)
+                    until(lambda: os.fstat(reader.fileno()).st_nlink == 0)
+                    assert reader.read() == content
+                    dfsctl("append", a / "f", "/g", **of_source)
+                    until(lambda: os.stat(own / "g").st_size == 2 * len(content))
+                    with open(own / "g", "rb") as later:
+                        dfsctl("mv", "/g", "/h", **of_source)
+                        until(lambda: os.fstat(later.fileno()).st_nlink == 0)
+                        assert later.read() == 2 * content
+                umount(own)
+        finally:
+            os.environ.update(of_source)
+
+
+@promise
+def idle_reader(a, _):
+    """An open file that another machine renames stays readable beyond the retention."""
+    with own_system("idle"):
+        (a / "f").write_text("one")
+        dfsctl("put", a / "f", "/f")
+        own, _ = mount("idle-reader")
+        with open(own / "f") as reader:
+            dfsctl("mv", "/f", "/g")
+            time.sleep(4)  # the mount looks every second, and any call would make it look too
+            dfsctl("gc", "run", "--keep", "0s", "-y")
+            assert reader.read() == "one"
+        umount(own)
+
+
+@promise
+def undone_patches(a, _):
+    """Small writes into a file with many extents can be undone."""
+    def written(offsets, content, after_each):
+        file = opened(a / "f")
+        for offset in offsets:
+            os.pwrite(file, content, offset)
+            after_each(file)
+        os.close(file)
+        return json.loads(dfsctl("stat", "/", "-o", "json"))["lsn"]
+
+    first = written(range(0, 700 << 14, 1 << 14), b"x" * 5000, lambda _: None)
+    last = written([100, 50000], b"hello", os.fsync)
+    dfsctl("undo", f"{first + 1}..{last}", "--path", f"/{a.name}")
+    assert b"hello" not in (a / "f").read_bytes()
+
+
+@promise
 def copy_of_removed(a, b):
     """`copy_file_range`, which `cp` and `cat` use, also copies from a file that another machine has removed or replaced since it was opened."""
     (a / "next").write_text("newer")

@@ -87,6 +87,13 @@ impl Trail {
         walk::check_tree(&at, Operation { verb, path })?;
         if let Some(row) = self.named(at)? {
             let attached = walk::above(&at, self.path.tree, self.parent)?.is_some();
+            // FOLD-P0b refuses changes through this name, but the file may have others.
+            if !attached
+                && row.value.linked
+                && let Some(shared) = self.shared(at)?
+            {
+                return Ok(shared);
+            }
             return self.found(at, row, attached);
         }
         let floor = floor(snapshot).map_err(store_failed)?;
@@ -198,19 +205,25 @@ impl Trail {
         self.name.is_empty() && self.parent == inode
     }
 
+    /// Returns the row that the names of the file share, if there is one.
+    fn shared(&self, at: At<'_>) -> Result<Option<Step>, Refusal> {
+        let own = keys::own(self.path.tree, self.request.inode);
+        let own = at.row::<EntryValue>(Versioned::Namespace, &own);
+        let unnamed = Trail {
+            parent: self.request.inode,
+            name: Bytes::new(),
+            ..self.clone()
+        };
+        own.map_err(store_failed)?
+            .map(|row| unnamed.found(at, row, true))
+            .transpose()
+    }
+
     /// The record at `lsn` removed the name. If the file has other names, this returns what they share. Otherwise it
     /// returns the file as it was before the record.
     fn removed(&self, snapshot: &Snapshot, lsn: u64) -> Result<Step, Refusal> {
-        let at = At::lsn(snapshot, self.wanted_lsn)?;
-        let own = keys::own(self.path.tree, self.request.inode);
-        let own = at.row::<EntryValue>(Versioned::Namespace, &own);
-        if let Some(row) = own.map_err(store_failed)? {
-            let unnamed = Trail {
-                parent: self.request.inode,
-                name: Bytes::new(),
-                ..self.clone()
-            };
-            return unnamed.found(at, row, true);
+        if let Some(shared) = self.shared(At::lsn(snapshot, self.wanted_lsn)?)? {
+            return Ok(shared);
         }
         let before = At::lsn(snapshot, lsn - 1)?;
         let row = self.named(before)?;

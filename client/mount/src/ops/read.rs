@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use dfs_fs::FileVersion;
+use dfs_fs::{Code, FileVersion, When};
 use fuser::Errno;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -54,6 +54,8 @@ pub(crate) struct Reader {
     next: u64,
     run: u64,
     is_idle: bool,
+    /// The cluster no longer finds the file, and this is the last version that the mount has seen.
+    is_last: bool,
 }
 
 impl Reader {
@@ -188,21 +190,40 @@ impl Mount {
     async fn newest<'a>(&self, ino: u64, slot: &'a mut Option<Reader>) -> Answered<&'a mut Reader> {
         let is_valid = |reader: &Reader| {
             let lsn = reader.version.entry().lsn;
-            self.with(|state| state.node(ino).is_ok_and(|node| node.has_bytes_of(lsn)))
+            self.with(|state| {
+                state.node(ino).is_ok_and(|node| {
+                    node.has_bytes_of(lsn) || reader.is_last && node.is_gone && lsn >= node.seen
+                })
+            })
         };
         if let Some(reader) = slot.take().filter(is_valid) {
             return Ok(slot.insert(reader));
         }
         let place = self.place(ino)?;
-        let version = Box::pin(place.fs.open_version(&place.at, place.when())).await;
+        let mut version = Box::pin(place.fs.open_version(&place.at, place.when())).await;
+        // A mirror cannot follow a file that has left its name.
+        let is_last =
+            self.options.is_read_only && matches!(&version, Err(it) if it.code() == Code::NotFound);
+        if is_last {
+            let seen = When::Lsn(self.with(|state| state.node(ino).map(|node| node.seen))?);
+            version = Box::pin(place.fs.open_version(&place.at, seen))
+                .await
+                .or(version);
+        }
         let version = version.map_err(errno_of_bytes)?;
-        self.with(|state| state.table.accept_bytes(ino, version.entry().clone()));
+        self.with(|state| {
+            state.table.accept_bytes(ino, version.entry().clone());
+            if is_last {
+                state.table.set_gone(ino);
+            }
+        });
         Ok(slot.insert(Reader {
             version: Arc::new(version),
             blocks: VecDeque::new(),
             next: 0,
             run: 0,
             is_idle: false,
+            is_last,
         }))
     }
 }

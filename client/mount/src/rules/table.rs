@@ -102,7 +102,7 @@ pub(crate) struct Node {
     pub(crate) invalidated: u64,
     lookups: u64,
     /// Answers below this LSN do not replace the entry.
-    seen: u64,
+    pub(crate) seen: u64,
     /// Attributes and bytes that were read below this LSN are outdated.
     floor: u64,
     /// False after a change of this mount, until the entry is read again.

@@ -172,7 +172,7 @@ impl Subject<'_> {
         Ok(())
     }
 
-    /// Chooses the whole content instead of a range if a splice is not possible, or if it would leave more patches than
+    /// Chooses the whole content instead of a range if a splice is not possible, or if it would leave other patches than
     /// the version had (FOLD-W6).
     fn bytes_for(&self, present: &EntryValue) -> OldBytes {
         let bytes = &self.old.bytes;
@@ -189,9 +189,7 @@ impl Subject<'_> {
             *offset..offset + length,
             content.patches(),
         );
-        let had = patches(&self.old.entry);
-        let sum = |all: &[v1::Patch]| all.iter().map(|it| it.data.len()).sum::<usize>();
-        match is_in_extents(present) && left.len() <= had.len() && sum(&left) <= sum(had) {
+        match is_in_extents(present) && left == patches(&self.old.entry) {
             true => bytes.clone(),
             false => self.old.large_bytes(),
         }
