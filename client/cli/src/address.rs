@@ -63,14 +63,20 @@ impl Address {
         deeper
     }
 
-    /// Returns the address as it can be given to a command again, byte for byte.
-    pub fn to_bytes(&self) -> Vec<u8> {
+    /// Returns the address of another path in the same cluster and tree, without a moment.
+    pub fn name_of(&self, path: &[u8]) -> Vec<u8> {
         let mut bytes = Vec::new();
         for prefix in &self.prefixes {
             bytes.extend_from_slice(prefix.as_bytes());
             bytes.push(b':');
         }
-        bytes.extend_from_slice(&escape(&self.path));
+        bytes.extend_from_slice(&escape(path));
+        bytes
+    }
+
+    /// Returns the address as it can be given to a command again, byte for byte.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut bytes = self.name_of(&self.path);
         if self.directory && !self.path.is_empty() {
             bytes.push(b'/');
         }

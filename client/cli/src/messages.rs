@@ -63,6 +63,11 @@ impl Messages {
         }
     }
 
+    /// Does the same in spite of `-q`, because the user has to act on it.
+    pub fn warning(&self, text: &str) {
+        say(text);
+    }
+
     /// Prints a failure. [`crate::Call::failed`] also counts it for the exit code.
     pub fn failure(&self, failure: &Failure) {
         if failure.silent {

@@ -1,5 +1,4 @@
 //! Prints the result of a write, or of a dry run: the path, its figures, and the LSN.
-use crate::address;
 use crate::call::Call;
 use crate::failure::Outcome;
 use crate::json;
@@ -41,7 +40,7 @@ impl Call {
             false if wrote.lsn == 0 => format!("{did} {place}{more}"),
             false => format!("{did} {place}{more}  lsn {}", wrote.lsn),
         };
-        let name = address::escape(wrote.place.at.path());
+        let name = wrote.place.typed.name_of(wrote.place.at.path());
         self.output
             .result(wrote.kind, wrote.lsn, fields, &name, &line)
     }

@@ -60,6 +60,12 @@ impl Copying<'_> {
         })
     }
 
+    /// Copies a file or a symlink as a part of its directory: other names of the file that it replaces keep their bytes.
+    pub async fn copy_beside_others(&self, entry: Entry, to: ResolvedAddress) -> Outcome {
+        let at = self.from.at.clone();
+        self.one(&Goes { at, entry, to }, true).await.map(drop)
+    }
+
     async fn tree(&self, root: Goes) -> Outcome<Copied> {
         // If the target directory exists, files in it may have to be replaced.
         let is_there = root.to.fs.find(&root.to.at, When::Head).await?.is_some();

@@ -1,5 +1,4 @@
 //! Formats entries: as cells of a table, as JSON, and with names that the next command accepts.
-use dfs_cli::address;
 use dfs_cli::calendar;
 use dfs_cli::figures;
 use dfs_cli::json::{self, put_bytes};
@@ -71,11 +70,17 @@ pub(crate) fn put_names(json: &mut Value, entry: &Entry, names: &Names) {
     }
 }
 
-/// `path`: the path of the entry. `shown`: its name in a table.
-pub(crate) fn item(entry: &Entry, path: &[u8], shown: &[u8], detail: Detail) -> Item {
+/// `path`: the path of the entry in the tree of `place`. `shown`: its name in a table.
+pub(crate) fn item(
+    place: &dfs_cli::ResolvedAddress,
+    entry: &Entry,
+    path: &[u8],
+    shown: &[u8],
+    detail: Detail,
+) -> Item {
     Item {
         json: to_json(entry, path),
-        name: address::escape(path),
+        name: place.typed.name_of(path),
         cells: cells(entry, shown, detail),
     }
 }

@@ -1,5 +1,4 @@
 //! Shows settings that directories inherit, and how files were stored under them: for `ec get` and `compress get`.
-use dfs_cli::address;
 use dfs_cli::failure::Outcome;
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
@@ -28,7 +27,7 @@ pub(crate) async fn show(
             seen if seen.value.is_file() => of_file(&place.pinned(seen.lsn)).await?,
             _ => of_directory(&place).await?,
         };
-        let (name, line) = (address::escape(place.at.path()), description.line);
+        let (name, line) = (place.typed.name_of(place.at.path()), description.line);
         let line = match several {
             true => format!("{}  {line}", place.typed),
             false => line,

@@ -31,6 +31,7 @@ pub mod mode;
 pub mod predicate;
 mod preview;
 mod progress;
+mod safeguard;
 mod share;
 mod sides;
 mod stored_as;

@@ -91,6 +91,12 @@ pub(crate) struct Ended {
     stops: Option<Stop>,
 }
 
+impl Ended {
+    pub(crate) fn is_whole(&self) -> bool {
+        self.summary.counts.failed == 0 && self.summary.stopped.is_none()
+    }
+}
+
 /// Runs a transfer and shows its progress. If progress is shown, `total` runs in parallel, because it knows the
 /// totals earlier than the transfer.
 pub(crate) async fn watched(

@@ -111,6 +111,7 @@ pub use ops::read::Reading;
 pub use ops::remove::Removal;
 pub use ops::resolve::Moment;
 pub use ops::restore_path::{Restore, RestoreChange, RestoreStep};
+pub use ops::safeguard::Safeguard;
 pub use ops::search::Search;
 pub use ops::set_attr::AttrChange;
 pub use ops::space::{Space, Unused};

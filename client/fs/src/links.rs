@@ -168,6 +168,14 @@ impl Fs {
         if any { Ok(op) } else { Err(refusal) }
     }
 
+    /// Returns the path of the same entry that has no symlink before its last name. The entry need not exist.
+    pub async fn without_links(&self, at: &Address, when: When) -> Result<Address, Refusal> {
+        Ok(self
+            .led(at, when, Last::Made)
+            .await?
+            .unwrap_or_else(|| at.clone()))
+    }
+
     /// Returns where a path leads at this LSN; `None`: there is no link before its end.
     pub(crate) async fn led(
         &self,

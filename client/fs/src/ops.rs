@@ -43,6 +43,7 @@ pub(crate) mod resolve;
 pub(crate) mod restore_path;
 mod resumed;
 mod rules;
+pub(crate) mod safeguard;
 pub(crate) mod search;
 mod set_acl;
 pub(crate) mod set_attr;

@@ -27,6 +27,8 @@ pub(super) struct CopyFlags {
     pub(super) force: bool,
     /// `put` and `get` also copy times, mode and owner. A copy by reference always has all of them except the time.
     pub(super) keep_attr: bool,
+    /// The entry is a part of a directory that is merged into another one.
+    is_part: bool,
 }
 
 impl CopyFlags {
@@ -49,6 +51,7 @@ impl CopyFlags {
         let flags = CopyFlags {
             force: has("f"),
             keep_attr: has("p"),
+            is_part: false,
         };
         options.retain(|option| tuning.contains(&option.as_str()));
         without_meaning.extend(dashed(&options));
@@ -93,6 +96,10 @@ pub(super) async fn copy_into(
         .into_iter()
         .filter(|(name, _)| !is_unfinished(name))
         .partition(|named| named.1);
+    let flags = CopyFlags {
+        is_part: true,
+        ..flags
+    };
     let one = |(below, is_directory): Named| {
         let below = transfer.join(&below);
         async move { Box::pin(copy_into(call, name, below?, is_directory, flags)).await }
@@ -189,7 +196,10 @@ impl Transfer {
         match self {
             Transfer::Put(from, to) => {
                 let (fs, at) = (&to.place.fs, &to.place.at);
-                let put = Box::pin(fs.put_tree(from, at, options, progress)).await;
+                let put = match flags.is_part {
+                    true => Box::pin(fs.put_alone(from, at, options, progress)).await,
+                    false => Box::pin(fs.put_tree(from, at, options, progress)).await,
+                };
                 let put = put.map_err(|refusal| refused(from, &to.shown, &refusal))?;
                 whole(call, name, put)
             }
@@ -198,7 +208,9 @@ impl Transfer {
                 let got = fs.get_tree(at, when, to, options, progress);
                 whole(call, name, Box::pin(got).await.map_err(from.refused())?)
             }
-            Transfer::Copy(from, to) if is_directory => copy_tree(call, from, to, flags).await,
+            Transfer::Copy(from, to) if is_directory || flags.is_part => {
+                copy_tree(call, from, to, flags).await
+            }
             Transfer::Copy(from, to) => {
                 let (fs, at, when) = (&from.place.fs, &from.place.at, from.place.when);
                 let options = CopyOptions {
@@ -222,5 +234,8 @@ async fn copy_tree(call: &Call, from: &Path, to: &Path, flags: CopyFlags) -> She
         jobs: FILES_AT_ONCE,
         tell: |call, failure| complain(call, "cp", &failure.clone().into()),
     };
+    if !seen.is_directory() {
+        return Ok(Box::pin(copying.copy_beside_others(seen.value, to.place.clone())).await?);
+    }
     Ok(Box::pin(copying.copy(&seen, &to.place)).await.map(drop)?)
 }

@@ -57,13 +57,14 @@ pub(crate) async fn put(
     local: &Path,
     remote: &Address,
     there: There,
+    is_part: bool,
     options: TransferOptions,
     progress: Arc<Progress>,
 ) -> Result<Summary, Refusal> {
     let path = local.to_owned();
     let found = fs.env().blocking(move || local::look(&path)).await?;
     let mut put = Put::new(fs, options, progress);
-    put.alone = found.kind == Kind::Directory;
+    put.alone = is_part || found.kind == Kind::Directory;
     let put = Arc::new(put);
     put.met(&found);
     let remote = &put.make_parent(remote).await?;

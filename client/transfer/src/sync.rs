@@ -195,6 +195,15 @@ impl Sync {
                 self.make_way(pair.path, left, &right).await;
             }
             (Some(left), None) => self.only_left(pair.path, left).await,
+            (Some(_), Some(right)) if !is_equal && self.spared.is_version(&right) => {
+                let why =
+                    "it is an earlier version of an object, and the source has other bytes there";
+                let refusal = Refusal::new(Code::Conflict, self.act.shown(&pair.path), why);
+                self.refuse(
+                    &pair.path,
+                    Some(refusal.advice("Add --exclude .s3").about(Subject::Entry)),
+                );
+            }
             (Some(left), Some(_)) => self.both(pair.path, left, is_equal, &pair.changes),
         }
     }
@@ -284,7 +293,10 @@ impl Sync {
                 left.kind.name()
             );
             let refusal = Refusal::new(Code::WrongKind, what, why);
-            let advice = "Remove it first, or add --delete";
+            let advice = match path.is_empty() {
+                true => "Name the copy itself as the target, not the directory that gets it",
+                false => "Remove it first, or add --delete",
+            };
             let refusal = refusal.advice(advice).about(Subject::Entry);
             return self.refuse(&path, Some(refusal));
         }

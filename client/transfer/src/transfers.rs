@@ -24,6 +24,15 @@ pub trait Transfers {
         progress: Arc<Progress>,
     ) -> impl Future<Output = Result<Summary, Refusal>> + Send;
 
+    /// Does the same for a part of a directory: other names of a file that it replaces keep the old version.
+    fn put_alone(
+        &self,
+        local: &Path,
+        remote: &Address,
+        options: TransferOptions,
+        progress: Arc<Progress>,
+    ) -> impl Future<Output = Result<Summary, Refusal>> + Send;
+
     /// Puts a single file in the same way. `there`: the entry that the caller has just read at `remote`, so that it is
     /// not read again. If it has changed since, the file is compared with the new one.
     fn put_file(
@@ -82,7 +91,25 @@ impl Transfers for Fs {
         options: TransferOptions,
         progress: Arc<Progress>,
     ) -> impl Future<Output = Result<Summary, Refusal>> + Send {
-        put_tree::put(self, local, remote, There::Unknown, options, progress)
+        put_tree::put(
+            self,
+            local,
+            remote,
+            There::Unknown,
+            false,
+            options,
+            progress,
+        )
+    }
+
+    fn put_alone(
+        &self,
+        local: &Path,
+        remote: &Address,
+        options: TransferOptions,
+        progress: Arc<Progress>,
+    ) -> impl Future<Output = Result<Summary, Refusal>> + Send {
+        put_tree::put(self, local, remote, There::Unknown, true, options, progress)
     }
 
     fn put_file(
@@ -94,7 +121,7 @@ impl Transfers for Fs {
         progress: Arc<Progress>,
     ) -> impl Future<Output = Result<Summary, Refusal>> + Send {
         let there = There::from(there);
-        put_tree::put(self, local, remote, there, options, progress)
+        put_tree::put(self, local, remote, there, false, options, progress)
     }
 
     fn get_tree(

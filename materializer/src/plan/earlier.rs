@@ -65,7 +65,13 @@ impl Earlier {
             _ => Name::of_inode(path.tree, old.entry.inode),
         };
         // A restore can always write the bytes again, so it does not rely on the checksum of moved patches.
-        let old = old.compared_exactly_with(head, &present)?;
+        let mut old = old.compared_exactly_with(head, &present)?;
+        if op.from != op.to {
+            // They would delete the rescued objects again.
+            old.entry
+                .xattrs
+                .retain(|it| it.name != dfs_wire::objects::LIFECYCLE);
+        }
         let mut removed = old.before_removal(at.snapshot)?;
         if let (Some(who), Some(last)) = (Who::of(caller), &removed)
             && !(who.may_bring_back(&last.entry) && who.may_use_past(at.snapshot, last, false)?)

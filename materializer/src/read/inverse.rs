@@ -114,7 +114,10 @@ pub(crate) fn undo_steps(
             }
             let change = changes.get(id.index as usize);
             let change = change.ok_or_else(|| refuse(Code::Invalid, "it has no such change"))?;
-            let step = step_of(snapshot, logged, change)?;
+            let mut step = step_of(snapshot, logged, change)?;
+            if replaces_forgotten(snapshot, logged, &changes, &step.inverse)? {
+                step.inverse = Inverse::Forgotten;
+            }
             // The version after the change counts too, because the record releases it.
             weight += match &step.inverse {
                 Inverse::Remove { made, .. } => made.weight(),
@@ -125,6 +128,27 @@ pub(crate) fn undo_steps(
         }
     }
     Ok(steps)
+}
+
+/// Returns whether the inverse would remove a file whose predecessor cannot come back, as after a put of S3 where history is off.
+fn replaces_forgotten(
+    snapshot: &Snapshot,
+    logged: &Logged,
+    changes: &[Change<'_>],
+    inverse: &Inverse,
+) -> Result<bool, Refusal> {
+    let Inverse::Remove { made, .. } = inverse else {
+        return Ok(false);
+    };
+    let is_there = |it: Spot<'_>| (it.parent, it.name) == (made.at.parent, &made.at.name);
+    let mut removals = changes.iter().filter(|it| it.action == FeedAction::Remove);
+    match removals.find(|it| it.before.is_some_and(is_there)) {
+        Some(removal) => Ok(matches!(
+            step_of(snapshot, logged, removal)?.inverse,
+            Inverse::Forgotten
+        )),
+        None => Ok(false),
+    }
 }
 
 fn step_of(snapshot: &Snapshot, logged: &Logged, change: &Change<'_>) -> Result<UndoStep, Refusal> {

@@ -3,7 +3,6 @@ mod merge;
 
 use crate::links;
 use clap::Subcommand;
-use dfs_cli::address;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::json;
@@ -169,7 +168,7 @@ fn item(place: &ResolvedAddress, status: &Status, unit: u64, extents: u64) -> It
     };
     Item {
         json: fields,
-        name: address::escape(path),
+        name: place.typed.name_of(path),
         cells: vec![
             format!("unit/{unit}"),
             shown(address),

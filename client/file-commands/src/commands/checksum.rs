@@ -1,6 +1,5 @@
 //! `dfsctl checksum`: shows stored checksums, or recomputes them.
 use crate::links;
-use dfs_cli::address;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::json;
@@ -75,7 +74,7 @@ fn item(place: &ResolvedAddress, sum: Seen<Checksum>, read: bool) -> Item {
     let shown = quote::shown(&[b"/", path].concat());
     Item {
         json: fields,
-        name: address::escape(path),
+        name: place.typed.name_of(path),
         cells: vec![hex, sum.size.to_string(), sum.files.to_string(), shown],
     }
 }

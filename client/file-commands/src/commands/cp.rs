@@ -1,7 +1,7 @@
 //! `dfsctl cp`: copies by reference, also from the past. No bytes are moved.
 use crate::copying::Copying;
-use crate::target;
 use crate::transfer::verdict;
+use crate::{safeguard, target};
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
@@ -82,7 +82,7 @@ async fn copy(
     }
     refuse_same_file(&from, &seen, &to).await?;
     let keep = args.preserve || from.when != When::Head;
-    let from = from.pinned(seen.lsn);
+    let (named, from) = (from.clone(), from.pinned(seen.lsn));
     let copying = Copying {
         call,
         from: &from,
@@ -92,7 +92,11 @@ async fn copy(
         tell: |call, failure| call.messages.failure(failure),
     };
     call.undoing.may_replace(&to).await;
-    let copied = copying.copy(&seen, &to).await?;
+    let copy = Box::pin(copying.copy(&seen, &to));
+    let copied = match seen.is_directory() {
+        true => safeguard::around_copy(call, &named, &to, copy, |it| it.failed == 0).await?,
+        false => copy.await?,
+    };
     let is_whole = copied.failed == 0;
     if !is_whole {
         call.exit

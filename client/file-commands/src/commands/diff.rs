@@ -22,7 +22,8 @@ use std::path::Path;
 A line `+ path` means that only B has the entry, `- path` that only A has it, and `~ path (how)` that they \
         differ. Lines are sorted by name.
 
-Two stored files differ if their sizes or their stored checksums differ. A local file differs from a stored \
+Two stored files differ if their sizes or their stored checksums differ. If a write or a truncation has \
+        left a checksum unknown, their times decide, unless you add --checksum. A local file differs from a stored \
         one if its size or time differs, or with --checksum its size or checksum. This command does not read \
         the bytes of stored files: dfsctl checksum --read does.
 

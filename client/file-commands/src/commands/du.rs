@@ -1,7 +1,6 @@
 //! `dfsctl du`: shows how much lies below a path.
 use crate::human::Human;
 use crate::links;
-use dfs_cli::address;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
 use dfs_cli::json;
@@ -71,10 +70,10 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let mut last_lsn = 0;
     for path in &call.meant(&args.paths).await? {
         match sums(call, path, &args).await {
-            Ok((lsn, sums)) => {
+            Ok((place, lsn, sums)) => {
                 last_lsn = lsn;
                 for (path, sum) in &sums {
-                    list.push(lsn, item(path, sum, &args))?;
+                    list.push(lsn, item(&place, path, sum, &args))?;
                 }
             }
             Err(failure) => call.failed(&failure),
@@ -103,7 +102,11 @@ impl Sum {
 }
 
 /// Returns sums by path: for the given directory, and for those below it down to `depth`.
-async fn sums(call: &Call, path: &OsString, args: &Args) -> Outcome<(u64, BTreeMap<Vec<u8>, Sum>)> {
+async fn sums(
+    call: &Call,
+    path: &OsString,
+    args: &Args,
+) -> Outcome<(ResolvedAddress, u64, BTreeMap<Vec<u8>, Sum>)> {
     let (place, root) = links::listed(call.place(path).await?).await?;
     if args.contents && place.when != When::Head {
         let what = format!("cannot show the space of {} at an earlier time", place.at);
@@ -160,7 +163,7 @@ async fn sums(call: &Call, path: &OsString, args: &Args) -> Outcome<(u64, BTreeM
             sum.space = spaces.get(path).copied().unwrap_or_default();
         }
     }
-    Ok((root.lsn, sums))
+    Ok((place.clone(), root.lsn, sums))
 }
 
 async fn stored_bytes(place: &ResolvedAddress, at: &Address, entry: &Entry) -> Outcome<u64> {
@@ -178,7 +181,7 @@ fn directories_of<'a>(base: &'a [u8], path: &'a [u8], depth: usize, holds: bool)
     std::iter::once(base).chain(inner).collect()
 }
 
-fn item(path: &[u8], sum: &Sum, args: &Args) -> Item {
+fn item(place: &ResolvedAddress, path: &[u8], sum: &Sum, args: &Args) -> Item {
     let usage = &sum.usage;
     let mut fields = json::at_path(path);
     fields["bytes"] = usage.bytes.into();
@@ -210,7 +213,7 @@ fn item(path: &[u8], sum: &Sum, args: &Args) -> Item {
     }
     Item {
         json: fields,
-        name: address::escape(path),
+        name: place.typed.name_of(path),
         cells,
     }
 }

@@ -354,7 +354,7 @@ impl Finder<'_> {
                 let entry = Entry::from_wire(file.entry.unwrap_or_default())?;
                 let is_deep = at.names().count() - depth(place) >= self.args.min_depth;
                 if is_deep && self.holds(&entry, &at) {
-                    self.show(&entry, &at)?;
+                    self.show(&entry, place, &at)?;
                 }
             }
             page = search.next_page().await?;
@@ -388,7 +388,7 @@ impl Finder<'_> {
 
     async fn entry(&mut self, entry: &Entry, place: &ResolvedAddress, at: &Address) -> Outcome {
         match self.holds(entry, at) && self.is_stored_there(entry, place, at).await? {
-            true => self.show(entry, at),
+            true => self.show(entry, place, at),
             false => Ok(()),
         }
     }
@@ -397,10 +397,10 @@ impl Finder<'_> {
         self.predicate.holds(entry, &[b"/", at.path()].concat())
     }
 
-    fn show(&mut self, entry: &Entry, at: &Address) -> Outcome {
+    fn show(&mut self, entry: &Entry, place: &ResolvedAddress, at: &Address) -> Outcome {
         let path = at.path();
         let shown = [b"/", path].concat();
-        let mut item = entry::item(entry, path, &shown, self.detail);
+        let mut item = entry::item(place, entry, path, &shown, self.detail);
         entry::show_names(&mut item, entry, &self.names);
         if self.detail == Detail::Names {
             item.cells = vec![quote::shown(&shown)];

@@ -2,7 +2,6 @@
 use crate::acl;
 use crate::entry;
 use crate::links;
-use dfs_cli::address;
 use dfs_cli::failure::Outcome;
 use dfs_cli::output::Gathering;
 use dfs_cli::owner::Names;
@@ -42,7 +41,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 async fn show(call: &Call, path: &OsString, recursive: bool) -> Outcome {
     let (place, seen) = links::follow(call.place(path).await?).await?;
     let names = call.names(&place).await?;
-    block(call, &seen.value, place.at.path(), seen.lsn, &names)?;
+    block(call, &place, &seen.value, place.at.path(), seen.lsn, &names)?;
     if !recursive || !seen.is_directory() {
         return Ok(());
     }
@@ -51,18 +50,32 @@ async fn show(call: &Call, path: &OsString, recursive: bool) -> Outcome {
     let mut walked = std::pin::pin!(walked);
     while let Some(found) = walked.try_next().await? {
         if found.entry.kind != Kind::Symlink {
-            block(call, &found.entry, found.address.path(), seen.lsn, &names)?;
+            block(
+                call,
+                &place,
+                &found.entry,
+                found.address.path(),
+                seen.lsn,
+                &names,
+            )?;
         }
     }
     Ok(())
 }
 
-fn block(call: &Call, of: &Entry, path: &[u8], lsn: u64, names: &Names) -> Outcome {
+fn block(
+    call: &Call,
+    place: &ResolvedAddress,
+    of: &Entry,
+    path: &[u8],
+    lsn: u64,
+    names: &Names,
+) -> Outcome {
     let mut fields = entry::to_json(of, path);
     entry::put_names(&mut fields, of, names);
     fields["acl"] = acl::to_json(of, names);
     let shown = quote::shown(&[b"/", path].concat());
     let text = acl::shown(of, &shown, names).join("\n") + "\n";
-    let name = address::escape(path);
+    let name = place.typed.name_of(path);
     call.output.data("Acl", lsn, fields, &name, &text)
 }

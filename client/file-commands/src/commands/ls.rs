@@ -233,7 +233,7 @@ impl Lister<'_> {
         if self.args.directory || !seen.value.is_directory() {
             self.lsn = seen.lsn;
             let shown = [b"/", place.at.path()].concat();
-            let item = self.item(&seen.value, place.at.path(), &shown);
+            let item = self.item(&place, &seen.value, place.at.path(), &shown);
             return self.list.push(seen.lsn, item);
         }
         // Lists the directory at the LSN of the stat, so that both show the same moment.
@@ -278,8 +278,8 @@ impl Lister<'_> {
         Ok(below)
     }
 
-    fn item(&self, entry: &Entry, path: &[u8], shown: &[u8]) -> Item {
-        let mut item = entry::item(entry, path, shown, self.detail);
+    fn item(&self, place: &ResolvedAddress, entry: &Entry, path: &[u8], shown: &[u8]) -> Item {
+        let mut item = entry::item(place, entry, path, shown, self.detail);
         entry::show_names(&mut item, entry, &self.names);
         // The size of a directory is a number of entries, not of bytes.
         if self.args.human.readable && entry.is_file() && self.detail != Detail::Names {
@@ -296,7 +296,7 @@ impl Lister<'_> {
     ) -> Outcome {
         for entry in entries {
             let path = address::join(directory.at.path(), &entry.name);
-            let item = self.item(entry, &path, &entry.name);
+            let item = self.item(directory, entry, &path, &entry.name);
             self.list.push(self.lsn, item)?;
             if self.args.recursive && entry.is_directory() {
                 below.push(directory.join(&entry.name)?);

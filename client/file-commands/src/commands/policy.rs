@@ -5,7 +5,6 @@ mod users;
 use bytes::Bytes;
 use clap::Subcommand;
 use dfs_cli::Call;
-use dfs_cli::address;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::options::local_path;
@@ -174,7 +173,7 @@ async fn can(call: &Call, args: Can) -> Outcome {
         "path": place.at.to_string(), "allowed": verdict.is_allowed,
         "why": verdict.why, "advice": verdict.advice,
     });
-    let name = address::escape(path);
+    let name = place.typed.name_of(path);
     call.output
         .data("Permission", seen.lsn, fields, &name, &text)
 }

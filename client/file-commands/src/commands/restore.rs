@@ -1,5 +1,6 @@
 //! `dfsctl restore`: makes a file or directory as it was at an earlier moment, by reference.
 use crate::itemized::Itemized;
+use crate::safeguard::LeftSnapshot;
 use crate::target;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::wrote::Wrote;
@@ -47,7 +48,11 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     })?;
     let (mut restored, mut removed, mut lsn) = (0, 0, 0);
     let mut items = Itemized::new(call, "RestoreStep");
-    while let Some(steps) = restore.next_steps().await? {
+    let mut left = LeftSnapshot::new(call);
+    loop {
+        let next = restore.next_steps().await;
+        left.set(restore.snapshot());
+        let Some(steps) = next? else { break };
         for RestoreStep {
             at,
             change,

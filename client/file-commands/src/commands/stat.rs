@@ -2,7 +2,6 @@
 use crate::compressed::Compressed;
 use crate::entry;
 use crate::links;
-use dfs_cli::address;
 use dfs_cli::calendar;
 use dfs_cli::failure::Outcome;
 use dfs_cli::figures;
@@ -52,7 +51,7 @@ async fn show(call: &Call, path: &OsString, dereference: bool) -> Outcome {
     }
     let item = Item {
         json,
-        name: address::escape(place.at.path()),
+        name: place.typed.name_of(place.at.path()),
         cells,
     };
     call.output.shown("Entry", seen.lsn, item, &columns)

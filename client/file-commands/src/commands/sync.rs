@@ -3,8 +3,8 @@ use crate::commands::{diff, rm};
 use crate::filter::Filter;
 use crate::sides::{self, Named};
 use crate::stored_as::StoredAs;
-use crate::target;
-use crate::transfer::{self, Found};
+use crate::transfer::{self, Ended, Found};
+use crate::{safeguard, target};
 use dfs_cli::ask;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -24,7 +24,7 @@ use std::sync::Arc;
         In a cluster, --delete removes the versions and uploads in a directory .s3 only together with their bucket.
 
 SRC and DST are addresses, which begin with / or with a name and :/, or local paths. Write file:/PATH for a \
-        local path that begins with /. At least one of them must be an address.
+        local path that begins with /. At least one of them must be an address. If SRC is a symlink, only the link is copied.
 
 Only files with another size or time are copied, so the command can be repeated, also after an interruption. \
         Within a cluster files are copied by reference and need no further space, also with --ec and --compress. Pipes, sockets and devices \
@@ -139,11 +139,13 @@ async fn ask_about_removals(call: &Call, from: &Named, to: &Named, args: &Args) 
 /// Refuses a target that lies in the source, or the other way round: the tree would grow while it is read, and never
 /// be equal.
 async fn refuse_overlap(call: &Call, from: &ResolvedAddress, to: &ResolvedAddress) -> Outcome {
-    let contains = from.at.contains(&to.at) || to.at.contains(&from.at);
+    let source = Box::pin(from.fs.without_links(&from.at, from.when)).await?;
+    let target = Box::pin(to.fs.without_links(&to.at, to.when)).await?;
+    let contains = source.contains(&target) || target.contains(&source);
     if !contains || !target::are_in_one_cluster(call, from, to).await? {
         return Ok(());
     }
-    if from.at == to.at && from.typed.moment.is_some() {
+    if source == target && from.typed.moment.is_some() {
         return Ok(()); // this restores a past version
     }
     let what = format!("cannot sync {} to {}", from.typed, to.typed);
@@ -197,7 +199,18 @@ async fn transfer(
     let syncing = sync(&call.env, from.side(), to.side(), options, progress.clone());
     // The sync itself finds the totals while it compares.
     let unknown = async { Ok(Found::default()) };
-    let summary = transfer::watched(call, &progress, unknown, Box::pin(syncing)).await?;
+    let watched = Box::pin(transfer::watched(
+        call,
+        &progress,
+        unknown,
+        Box::pin(syncing),
+    ));
+    let summary = match from.place().zip(to.place()) {
+        Some((from, to)) => {
+            safeguard::around_copy(call, from, to, watched, Ended::is_whole).await?
+        }
+        None => watched.await?,
+    };
     let took = call.env.now() - began;
     transfer::tell(call, "Synced", "synced", place, &summary, took)
 }

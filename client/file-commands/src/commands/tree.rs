@@ -1,7 +1,6 @@
 //! `dfsctl tree`: shows directories as a tree.
 use crate::entry::{self, Detail};
 use crate::links;
-use dfs_cli::address;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
@@ -80,7 +79,7 @@ impl Drawing<'_> {
         let path = place.at.path();
         let item = Item {
             json: entry::to_json(entry, path),
-            name: address::escape(path),
+            name: place.typed.name_of(path),
             cells: vec![line],
         };
         self.list.push(self.lsn, item)
@@ -114,7 +113,7 @@ impl Drawing<'_> {
                     ("├── ", "│   ")
                 };
                 let path = place.join(&entry.name)?;
-                let item = entry::item(entry, path.at.path(), &entry.name, Detail::Names);
+                let item = entry::item(&path, entry, path.at.path(), &entry.name, Detail::Names);
                 self.line(
                     &path,
                     entry,

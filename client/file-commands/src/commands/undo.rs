@@ -1,5 +1,6 @@
 //! `dfsctl undo`: undoes the changes of an operation, or of a range of the log.
 use crate::itemized::Itemized;
+use crate::safeguard::LeftSnapshot;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::{Call, figures, json, quote};
@@ -92,7 +93,11 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     };
     let mut undo = place.fs.undo(&args.target, &filter);
     let (mut counts, mut items) = (Counts::default(), Itemized::new(call, "UndoStep"));
-    while let Some(done) = undo.next_steps().await? {
+    let mut left = LeftSnapshot::new(call);
+    loop {
+        let next = undo.next_steps().await;
+        left.set(undo.snapshot());
+        let Some(done) = next? else { break };
         if done.lsn > 0 {
             counts.lsn = done.lsn;
             call.undoing.replaces();

@@ -1,6 +1,5 @@
 //! `dfsctl xattr list|get|set|remove`: shows and changes extended attributes of an entry.
 use clap::Subcommand;
-use dfs_cli::address;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::json;
@@ -133,7 +132,7 @@ async fn list_one(call: &Call, path: &OsStr, several: bool) -> Outcome {
         format!("{before}{name}={}", quote::shown(&xattr.value))
     };
     let lines: Vec<String> = seen.xattrs.iter().map(line).collect();
-    let name = address::escape(place.at.path());
+    let name = place.typed.name_of(place.at.path());
     if lines.is_empty() && !call.output.is_json() {
         return Ok(());
     }

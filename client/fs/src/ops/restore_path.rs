@@ -10,6 +10,7 @@ use dfs_wire::v1::mutate;
 use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
+use super::safeguard::{Safeguard, Threatened};
 use crate::address::Address;
 use crate::entry::{Committed, Entry, Page};
 use crate::fs::Fs;
@@ -44,6 +45,9 @@ pub struct Restore {
     work: Restoring,
     /// The next task is the last one.
     tasks: Vec<Task>,
+    safeguard: Safeguard,
+    /// It has met an entry in whose place another one was.
+    pub(super) has_met_others: bool,
 }
 
 struct Restoring {
@@ -68,6 +72,26 @@ struct Pair {
 }
 
 impl Pair {
+    fn is_other(&self) -> bool {
+        matches!((&self.present, &self.past), (Some(present), Some(past)) if !may_be_copy(present, past))
+    }
+
+    /// Returns the present entry if the restore may release its extents.
+    fn threatened(&self, lsn: u64) -> Option<Threatened> {
+        let present = self.present.as_ref()?;
+        let is_same = |past: &Entry| past.inode == present.inode && present.lsn <= lsn;
+        let is_directory = present.is_directory();
+        let releases = match is_directory {
+            true => self.needs_removal(),
+            false => present.extents > 0 && !self.past.as_ref().is_some_and(is_same),
+        };
+        releases.then(|| Threatened {
+            at: self.paths.to.clone(),
+            is_directory,
+            when: When::Head,
+        })
+    }
+
     fn needs_removal(&self) -> bool {
         let fits = |present| {
             self.past
@@ -130,7 +154,12 @@ impl Fs {
             present: present.map(|seen| seen.value),
         };
         let tasks = vec![Task::Entries(vec![pair])];
-        Ok(Restore { work, tasks })
+        Ok(Restore {
+            work,
+            tasks,
+            safeguard: Safeguard::default(),
+            has_met_others: false,
+        })
     }
 }
 
@@ -141,18 +170,40 @@ impl Restore {
         self
     }
 
+    /// Returns the snapshot that keeps the present files where history is off. The end of the restore deletes it, unless an
+    /// entry was skipped.
+    pub fn snapshot(&self) -> Option<&str> {
+        self.safeguard.name()
+    }
+
     /// Makes the next changes, and returns them; there may be none. Returns `None` at the end. After a refusal, begin
     /// another restore.
     pub async fn next_steps(&mut self) -> Result<Option<Vec<RestoreStep>>, Refusal> {
         let work = &self.work;
         let progress = match self.tasks.pop() {
-            None => return Ok(None),
-            Some(Task::Entries(pairs)) => work.entries(pairs).await?,
+            None => return Box::pin(self.safeguard.end(&work.fs)).await.map(|()| None),
+            Some(Task::Entries(pairs)) => {
+                self.has_met_others |= pairs.iter().any(Pair::is_other);
+                if !work.only_missing {
+                    let threatened = pairs
+                        .iter()
+                        .filter_map(|it| it.threatened(work.lsn))
+                        .collect();
+                    Box::pin(self.safeguard.cover(&work.fs, "restore", threatened)).await?;
+                }
+                work.entries(pairs).await?
+            }
             Some(Task::List(paths, after)) => or_skipped(work.list(&paths, &after).await, &paths)?,
             Some(Task::Finish { paths, is_reported }) => {
                 or_skipped(work.finish(&paths, is_reported).await, &paths)?
             }
         };
+        for step in &progress.steps {
+            match step.change {
+                RestoreChange::Skipped(_) => self.safeguard.has_skipped = true,
+                _ => self.safeguard.has_released = true,
+            }
+        }
         self.tasks.extend(progress.tasks);
         Ok(Some(progress.steps))
     }
@@ -213,8 +264,8 @@ impl Restoring {
 
     async fn entries(&self, pairs: Vec<Pair>) -> Result<Progress, Refusal> {
         let mut each = Vec::with_capacity(pairs.len());
-        for pair in pairs {
-            each.push(async move { or_skipped(self.entry(&pair).await, &pair.paths) });
+        for mut pair in pairs {
+            each.push(async move { or_skipped(self.listed_entry(&mut pair).await, &pair.paths) });
         }
         let (mut each, mut all) = (stream::iter(each).buffered(AT_ONCE), Progress::default());
         while let Some(one) = each.try_next().await? {
@@ -223,6 +274,18 @@ impl Restoring {
         }
         all.tasks.reverse();
         Ok(all)
+    }
+
+    /// Another step may have given the listed file a further name. It can then no longer be changed in its place.
+    async fn listed_entry(&self, pair: &mut Pair) -> Result<Progress, Refusal> {
+        match self.entry(pair).await {
+            Err(it) if it.code() == Code::Exists && pair.present.is_some() => {
+                let found = Box::pin(self.fs.find(&pair.paths.to, When::Head)).await?;
+                pair.present = found.map(|seen| seen.value);
+                Box::pin(self.entry(pair)).await
+            }
+            done => done,
+        }
     }
 
     /// Returns the tasks for a directory in the order in which they are done.
@@ -329,6 +392,13 @@ impl Restoring {
             tasks: rest.into_iter().chain([Task::Entries(pairs)]).collect(),
         })
     }
+}
+
+/// Returns whether an earlier restore may have made the present entry. A directory with other permissions may be unrelated.
+pub(super) fn may_be_copy(present: &Entry, past: &Entry) -> bool {
+    let sum = |it: &Entry| (it.kind, it.size, it.crc32c);
+    let is_as_open = (present.mode ^ past.mode) & 0o777 == 0 && present.acl == past.acl;
+    sum(present) == sum(past) && (is_as_open || !past.is_directory())
 }
 
 /// Returns whether an entry can be changed in its place. Another file with several names is not, because the change would

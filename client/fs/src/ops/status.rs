@@ -97,7 +97,8 @@ impl Fs {
         }
     }
 
-    async fn sequencer_status(&self) -> Result<v1::SequencerStatusAnswer, Refusal> {
+    /// Asks only the sequencer.
+    pub async fn sequencer_status(&self) -> Result<v1::SequencerStatusAnswer, Refusal> {
         let connector = &self.shared.dialog.connector;
         let asked = async { connector.sequencer().await?.status().await };
         self.patiently("the sequencer", asked).await

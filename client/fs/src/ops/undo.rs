@@ -13,7 +13,8 @@ use dfs_wire::v1::request::Op;
 use dfs_wire::v1::{UndoOutcome, mutate};
 use dfs_wire::{Code, Refusal, v1};
 
-use super::restore_path::RestoreChange;
+use super::restore_path::{RestoreChange, may_be_copy};
+use super::safeguard::{Safeguard, Threatened};
 use super::unexpected_answer;
 use crate::address::Address;
 use crate::entry::Entry;
@@ -63,6 +64,7 @@ pub struct Undo {
     forecast: Option<Forecast>,
     hidden: u64,
     too_old: u64,
+    safeguard: Safeguard,
 }
 
 impl Fs {
@@ -99,6 +101,7 @@ impl Fs {
             forecast: self.dry_run.then(Forecast::new),
             hidden: 0,
             too_old: 0,
+            safeguard: Safeguard::default(),
         }
     }
 
@@ -157,12 +160,13 @@ impl Fs {
                 };
             }
         };
-        if let Some(present) = self.find(&at, When::Head).await? {
-            let (present, past) = (present.value, self.stat(&at, when).await?.value);
-            let sum = |it: &Entry| (it.kind, it.size, it.crc32c);
-            if sum(&present) != sum(&past) {
-                return Ok(Run::skipped(1, UndoOutcome::NameTaken));
-            }
+        let past = self.stat(&at, when).await?.value;
+        if self.is_directory_elsewhere(&at, &past).await? {
+            return Ok(Run::skipped(1, UndoOutcome::NoDirectory));
+        }
+        let present = self.find(&at, When::Head).await?;
+        if present.is_some_and(|present| !may_be_copy(&present, &past)) {
+            return Ok(Run::skipped(1, UndoOutcome::NameTaken));
         }
         let mut run = Run::skipped(1, UndoOutcome::Already);
         while let Some(steps) = restore.next_steps().await? {
@@ -181,7 +185,29 @@ impl Fs {
                 };
             }
         }
+        if restore.has_met_others
+            && matches!(run.outcome, UndoOutcome::Undone | UndoOutcome::Already)
+        {
+            run.outcome = UndoOutcome::NameTaken;
+        }
         Ok(run)
+    }
+
+    /// Returns whether the former directory of an entry still exists, while another one has its path.
+    async fn is_directory_elsewhere(&self, at: &Address, past: &Entry) -> Result<bool, Refusal> {
+        let Some(parent) = at.parent() else {
+            return Ok(false);
+        };
+        if self.stat(&parent, When::Head).await?.inode == past.parent {
+            return Ok(false);
+        }
+        match self
+            .find(&Address::below(at.tree(), past.parent, "")?, When::Head)
+            .await
+        {
+            Err(refusal) if refusal.code() == Code::Denied => Ok(true),
+            found => Ok(found?.is_some()),
+        }
     }
 }
 
@@ -196,6 +222,12 @@ impl Undo {
         self.too_old
     }
 
+    /// Returns the snapshot that keeps the present files where history is off. The end of the undo deletes it, unless a change
+    /// was skipped.
+    pub fn snapshot(&self) -> Option<&str> {
+        self.safeguard.name()
+    }
+
     /// Undoes or skips the next steps. Returns `None` after the last one.
     ///
     /// # Errors
@@ -204,9 +236,12 @@ impl Undo {
     pub async fn next_steps(&mut self) -> Result<Option<UndoneSteps>, Refusal> {
         while self.steps.is_empty() {
             let Some(request) = self.request.clone() else {
-                return Ok(None);
+                self.safeguard.has_skipped |= self.hidden + self.too_old > 0;
+                return Box::pin(self.safeguard.end(&self.fs)).await.map(|()| None);
             };
             let (page, next) = self.fs.undo_page(request).await?;
+            let threatened = page.steps.iter().filter_map(threatened).collect();
+            Box::pin(self.safeguard.cover(&self.fs, "undo", threatened)).await?;
             self.hidden += page.hidden;
             self.too_old += page.too_old;
             (self.steps, self.request, self.is_fresh) = (page.steps.into(), next, true);
@@ -219,6 +254,9 @@ impl Undo {
                 Some(forecast) => forecast.judge(&step, run.outcome),
                 None => run.outcome,
             };
+            self.safeguard.has_skipped |=
+                !matches!(outcome, UndoOutcome::Undone | UndoOutcome::Already);
+            self.safeguard.has_released |= outcome == UndoOutcome::Undone && releases(&step);
             steps.push((step, outcome));
         }
         let lsn = run.lsn;
@@ -259,6 +297,20 @@ impl Undo {
             _ => Run::skipped(steps, outcome),
         })
     }
+}
+
+/// Returns whether the inverse of a step may release contents.
+fn releases(step: &v1::UndoStep) -> bool {
+    matches!(step.kind(), v1::UndoKind::Create | v1::UndoKind::Write)
+}
+
+fn threatened(step: &v1::UndoStep) -> Option<Threatened> {
+    let path = Some(&step.path_after).filter(|_| releases(step))?;
+    Some(Threatened {
+        at: Address::in_tree(step.tree, path).ok()?,
+        is_directory: step.with_entries,
+        when: When::Lsn(step.id?.lsn),
+    })
 }
 
 /// The first steps of the page, which have the same outcome.

@@ -59,7 +59,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             .iter()
             .filter(|it| !args.unreadable || spare(it) < 0)
         {
-            let item = item(at.path(), file);
+            let mut item = item(at.path(), file);
+            item.name.splice(..1, place.typed.name_of(b"")); // its profile and branch
             match is_one_object {
                 true => items.push(item.json),
                 false => list.push(top.lsn, item)?,

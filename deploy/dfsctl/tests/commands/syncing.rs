@@ -44,3 +44,35 @@ fn what_a_killed_sync_has_moved_is_not_moved_again() {
     system.ok(["get", "/t", "back"]);
     assert_equal_trees(&system.path("t"), &system.path("back"));
 }
+
+#[test]
+fn a_sync_spares_its_own_source_and_earlier_versions() {
+    let system = System::up();
+    system.write("a", "a");
+    system.write("b", "b");
+    system.steps("put a /data/x/new/f; ln -s data /link");
+    for line in [
+        "sync --delete /data/x/new /link/x",
+        "sync --delete /link/x/new /data/x",
+    ] {
+        system.refused(4, line.split(' '));
+    }
+    system.steps("put a /one/.s3/versions/k!-null; put b /two/.s3/versions/k!-null");
+    assert_ne!(system.run(["sync", "/one", "/two"]).code, 0);
+    let kept =
+        system.steps("sync --exclude .s3 /one /two; cat /data/x/new/f /two/.s3/versions/k!-null");
+    assert_eq!(kept, "ab");
+}
+
+#[test]
+fn a_merge_of_hdfs_separates_the_names_of_a_linked_file() {
+    let system = System::up();
+    system.write("d/a", "a");
+    system.write("d/b", "b");
+    system.steps("put d /s/d; ln -s a /s/d/link");
+    for (top, copy) in [("/t", "-cp -f /s/d"), ("/u", "-put -f d")] {
+        system.steps(&format!("put d/a {top}/d/a; ln {top}/d/a {top}/d/b"));
+        system.ok(format!("hdfs dfs {copy} {top}").split(' '));
+        assert_eq!(system.steps(&format!("cat {top}/d/a {top}/d/b")), "ab");
+    }
+}

@@ -90,6 +90,12 @@ impl System {
         String::from_utf8(ended.stdout).expect("text")
     }
 
+    /// Runs commands that are separated by `; `, without questions, and returns the output of the last one.
+    pub(crate) fn steps(&self, lines: &str) -> String {
+        let run = |_, line: &str| self.ok(line.split(' ').chain(["-y"]));
+        lines.split("; ").fold(String::new(), run)
+    }
+
     /// Runs a command line that must succeed, with `-o json`.
     pub(crate) fn json(&self, line: &str) -> Value {
         serde_json::from_str(&self.ok(line.split(' ').chain(["-o", "json"]))).expect("JSON")

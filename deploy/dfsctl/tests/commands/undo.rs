@@ -1,6 +1,6 @@
 //! Tests undo: a command that has replaced or removed something prints the command that restores it, and the test
 //! types that.
-use crate::system::{Ended, System, lsn, pause};
+use crate::system::{Ended, System, assert_equal_trees, lsn, pause};
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -141,4 +141,113 @@ fn the_advised_restore_works_after_the_log_was_trimmed() {
     let options = advice.lines().next().expect("a line");
     type_in(&system, &format!("dfsctl restore /d{options}"));
     assert_eq!(system.ok(["cat", "/d/a"]), "a");
+}
+
+/// Returns a system with the small local files `a` and `b`, and the large ones `many/N/f`.
+fn with_files() -> System {
+    let system = System::up();
+    system.write("a", "a");
+    system.write("b", "b");
+    for n in 10..70 {
+        system.write(&format!("many/{n}/f"), n.to_string().repeat(35_000));
+    }
+    system
+}
+
+#[test]
+fn renamed_files_survive_a_restore_and_its_undo_where_history_is_off() {
+    let system = with_files();
+    for n in 0..1000 {
+        std::fs::create_dir(system.path(&format!("many/0{n}"))).expect("made");
+    }
+    let before =
+        lsn(&system.steps("mkdir /db; retention set /db --history off; put many /db/tables"));
+    // The empty directories come first, and give the cluster time to free what was removed.
+    system.steps("mv /db/tables /db/oops; gc run");
+    let restored = system.run(format!("restore /db --at {before}").split(' '));
+    assert_eq!(restored.code, 0, "{}", restored.stderr);
+    system.steps("gc run; get /db/tables restored");
+    type_in(&system, undo_of(&restored).expect("printed"));
+    assert_eq!(
+        system.steps("gc run; get /db/oops undone; snapshot list -o name"),
+        ""
+    );
+    system.steps(&format!(
+        "sync --delete /db@{before} /db; gc run; get /db/tables synced"
+    ));
+    for copy in ["restored", "undone", "synced"] {
+        assert_equal_trees(&system.path("many"), &system.path(copy));
+    }
+}
+
+#[test]
+fn a_partial_undo_keeps_what_it_removes_where_history_is_off() {
+    let system = with_files();
+    let first =
+        lsn(&system
+            .steps("mkdir /db; retention set /db --history off; put many/10/f /db/f; rm /db/f"));
+    let last = lsn(&system.steps("put many/11/f /db/f"));
+    system.steps("gc run; mv /db /moved");
+    let undone = system.run(["undo", &format!("{first}..{last}")]);
+    let (_, rest) = undone
+        .stderr
+        .split_once("read it as PATH")
+        .expect(&undone.stderr);
+    let (moment, _) = rest.split_once(',').expect("a comma");
+    assert_eq!(undone.code, 12);
+    assert!(system.steps(&format!("gc run; cat /moved/f{moment}")) == "11".repeat(35_000));
+}
+
+#[test]
+fn a_restore_does_not_write_through_a_link_that_it_has_made() {
+    let system = with_files();
+    // The file `z` is listed before the directories are restored, and changed after the first of them.
+    system.steps("put many /t; put a /t/0; ln /t/0 /t/00");
+    let before = lsn(&system.steps("put b /t/z"));
+    system.steps(&format!(
+        "rm /t/00; mv -f /t/0 /t/z; restore /t --at {before}"
+    ));
+    assert_eq!(system.steps("cat /t/0 /t/00 /t/z"), "aab");
+}
+
+#[test]
+fn an_undo_from_a_snapshot_fills_no_other_directory() {
+    let system = with_files();
+    system.steps(
+        "put a /private/f; chmod 700 /private; put a /moved/f; put a /open/f; snapshot create / s",
+    );
+    let removals = ["rm -r /private", "mv /moved /old; rm /old/f", "rm -r /open"]
+        .map(|it| lsn(&system.steps(it)));
+    system.steps("mkdir /private /moved; put b /open/f; gc run --keep 0s");
+    for removal in removals {
+        assert_eq!(
+            system.run(["undo", &removal.to_string()]).code,
+            4,
+            "{removal}"
+        );
+    }
+    assert_eq!(system.steps("find / --type f -o name"), "/open/f\n");
+}
+
+#[test]
+fn a_merge_reports_a_write_to_a_linked_file_that_is_gone() {
+    let system = with_files();
+    system.steps("put a /a; ln /a /b; branch create x; append b x:/b; rm x:/b; rm /a; put b /a");
+    assert_eq!(system.run(["branch", "merge", "x", "-y"]).code, 4);
+    // It is no conflict if the branch has no name for the file either.
+    system.steps("put a /d/c; ln /d/c /c; branch create y; append b y:/c; rm y:/c; rm -r y:/d");
+    system.steps("branch merge y; branch merge y");
+}
+
+/// Otherwise a pipe into `rm` would remove the files of the main tree.
+#[test]
+fn names_for_other_commands_keep_their_profile_and_branch() {
+    let system = with_files();
+    system.steps("put a /f; branch create x");
+    for command in ["find", "ls", "stat", "du", "checksum", "getfacl", "touch"] {
+        for address in ["/f", "x:/f", "dev:x:/f"] {
+            let printed = system.ok([command, address, "-o", "name"]);
+            assert_eq!(printed.trim(), address, "{command}");
+        }
+    }
 }

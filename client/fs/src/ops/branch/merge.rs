@@ -11,6 +11,7 @@ use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
 use dfs_wire::v1::{UndoOutcome, mutate};
 use dfs_wire::{Code, Refusal, v1};
+use futures::TryStreamExt;
 use futures::future::join_all;
 
 use super::Branch;
@@ -80,8 +81,12 @@ pub struct BranchMerge {
     made: BTreeMap<u64, Made>,
     /// The moves whose directories have an interim name.
     parked: BTreeSet<usize>,
-    /// The entries of which a step removes a name.
+    /// The files that lose a name and get another one.
+    renamed: BTreeSet<u64>,
+    /// The files that only lose names.
     unlinked: BTreeSet<u64>,
+    /// The paths that these still have in the branch. They are searched when a conflict first needs them.
+    last_paths: Option<BTreeMap<u64, Bytes>>,
     /// The files that did not get a new name.
     not_renamed: BTreeSet<u64>,
     /// Only in a dry run: the names that would be free by now, by their directories.
@@ -125,12 +130,16 @@ impl Fs {
         let steps = Steps::of(self, branch.fork_lsn, changes.value).await?;
         let unlinks = |it: &&Step| matches!(it.action, MergeAction::Remove | MergeAction::Replace);
         let unlinked = steps.all.iter().filter(unlinks).map(|it| it.old_inode);
+        let named: BTreeSet<u64> = steps.all.iter().filter_map(|it| it.names).collect();
+        let (renamed, unlinked) = unlinked.partition(|it| named.contains(it));
         Ok(BranchMerge {
             fs: self.with_if_lsn(None),
             tree: branch.tree,
             branch_lsn: changes.lsn,
             last_lsn: 0,
-            unlinked: unlinked.collect(),
+            renamed,
+            unlinked,
+            last_paths: None,
             not_renamed: BTreeSet::new(),
             order: Order::of(&steps.all),
             steps,
@@ -180,10 +189,44 @@ impl BranchMerge {
         let mut entries = Vec::with_capacity(ready.len());
         for (index, tried) in ready.into_iter().zip(results) {
             let path = &self.steps.all[index].path;
-            let tried = tried.map_err(|refusal| with_path(refusal, path))?;
+            let mut tried = tried.map_err(|refusal| with_path(refusal, path))?;
+            let step = &self.steps.all[index];
+            if tried.outcome == MergeOutcome::Gone
+                && step.is_by_inode
+                && self.unlinked.contains(&step.old_inode)
+            {
+                let inode = step.old_inode;
+                match Box::pin(self.last_path(inode)).await? {
+                    Some(path) => self.steps.all[index].path = path,
+                    None => tried.outcome = MergeOutcome::Already,
+                }
+            }
             entries.push(self.note(index, tried));
         }
         Ok(Some(entries))
+    }
+
+    /// Returns a path of a file in the branch. Its count of names does not show this: those below removed directories count too.
+    async fn last_path(&mut self, inode: u64) -> Result<Option<Bytes>, Refusal> {
+        if self.last_paths.is_none() {
+            let mut paths = BTreeMap::new();
+            let mut walk = self
+                .fs
+                .walk(&Address::root(self.tree), When::Lsn(self.branch_lsn));
+            while let Some(found) = walk.try_next().await? {
+                if self.unlinked.contains(&found.entry.inode) {
+                    paths.insert(
+                        found.entry.inode,
+                        [b"/", found.address.path()].concat().into(),
+                    );
+                }
+            }
+            self.last_paths = Some(paths);
+        }
+        Ok(self
+            .last_paths
+            .as_ref()
+            .and_then(|paths| paths.get(&inode).cloned()))
     }
 
     /// Gives a directory an interim name, so that the steps that wait for its place can go on.
@@ -406,7 +449,7 @@ impl BranchMerge {
             // An earlier merge has removed the entry, and moved a directory to its place.
             _ if finds_moved && step.action == MergeAction::Remove => MergeOutcome::Already,
             // The merge has removed its old names, and the new ones have the changed file.
-            UndoOutcome::Moved if step.is_by_inode && self.unlinked.contains(&step.old_inode) => {
+            UndoOutcome::Moved if step.is_by_inode && self.renamed.contains(&step.old_inode) => {
                 MergeOutcome::Already
             }
             UndoOutcome::Moved => MergeOutcome::Gone,

@@ -4,7 +4,6 @@ use super::{bytes, request};
 use crate::status;
 use crate::status::gather::gather;
 use crate::status::problems::{Problem, problems};
-use dfs_cli::address;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::Outcome;
 use dfs_cli::quote;
@@ -128,7 +127,7 @@ async fn there(call: &Call, place: ResolvedAddress, seen: Seen<Entry>, status: &
         "verdict": verdict, "shard": owned, "version": seen.value.lsn,
         "groups": held.iter().map(to_json).collect::<Vec<_>>(),
     });
-    let name = address::escape(place.at.path());
+    let name = place.typed.name_of(place.at.path());
     call.output
         .data("Why", seen.lsn, fields, &name, &lines.join("\n"))
 }

@@ -42,6 +42,10 @@ pub(crate) fn plan(
                 let why = format!("{} is in its place", kind_in_words(&present));
                 return Err(operation.refuse(Code::Exists, why).into());
             }
+            if present.links > 1 && present.inode != old.inode {
+                let why = "another file with several names is in its place";
+                return Err(operation.refuse(Code::Exists, why).into());
+            }
             let subject = Subject {
                 at: &Name::of(&located),
                 old: &restored.old,
