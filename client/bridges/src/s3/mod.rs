@@ -16,6 +16,7 @@ use dfs_fs::{Address, Fs, ObjectAddress, Refusal, When, v1};
 use dfs_wire::objects::{
     EVENT_TARGET, KEY_BYTES_MAX, NOTIFICATIONS, NOTIFICATIONS_MAX, PAGE_OBJECTS_MAX,
 };
+use futures::TryStreamExt;
 use futures::future::try_join_all;
 use prost::Message as _;
 use std::collections::{BTreeMap, VecDeque};
@@ -167,6 +168,9 @@ impl Notifier {
         }
         let mut steps = Vec::new();
         for (path, side) in sides {
+            if is_directory && moves_keys(event) {
+                steps.extend(Box::pin(self.hidden_steps(event, path, side)).await?);
+            }
             let Some(place) = places::of(self.root.path(), path) else {
                 // It may be a bucket, or a directory above one.
                 if (is_directory || is_exchange) && !path.is_empty() && !self.is_deep(path) {
@@ -202,6 +206,45 @@ impl Notifier {
             }
         }
         steps.retain(|step| (1..=KEY_BYTES_MAX).contains(&step.at.key.len()));
+        Ok(steps)
+    }
+
+    /// Returns the keys below a directory of `.s3`. They have no common prefix that could be listed.
+    async fn hidden_steps(
+        &mut self,
+        event: &Arc<v1::FeedEvent>,
+        path: &[u8],
+        side: Side,
+    ) -> Result<Vec<Step>, Refusal> {
+        let mut steps = Vec::new();
+        let Some((bucket, directory)) = places::hidden_keys(self.root.path(), path) else {
+            return Ok(steps);
+        };
+        let notifications = self.notifications(&bucket, event.lsn).await?;
+        if notifications.is_empty() {
+            return Ok(steps);
+        }
+        let at = ObjectAddress {
+            bucket: self.root.join(bucket)?,
+            key: String::new(),
+        };
+        let mut step = Step {
+            event: event.clone(),
+            notifications,
+            at,
+            version: None,
+            side,
+            listing: None,
+        };
+        let directory = Address::new(directory)?;
+        let mut walked = Box::pin(self.fs.walk(&directory, When::Lsn(step.lsn())));
+        while let Some(found) = if_usable(walked.try_next().await)?.flatten() {
+            let place = places::of(self.root.path(), &[b"/", found.address.path()].concat());
+            if let Some(place) = place.filter(|_| found.entry.is_file()) {
+                step.at.key = place.key;
+                steps.push(step.clone());
+            }
+        }
         Ok(steps)
     }
 

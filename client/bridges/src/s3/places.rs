@@ -50,6 +50,15 @@ pub(super) fn of(root: &[u8], path: &[u8]) -> Option<Place> {
     Some(place)
 }
 
+/// Returns the bucket, and the directory with its hidden keys, if a directory at this path has some of them below it.
+pub(super) fn hidden_keys(root: &[u8], path: &[u8]) -> Option<(String, Vec<u8>)> {
+    let directories = [path.to_vec(), [path, b"/keys"].concat()];
+    directories.into_iter().find_map(|directory| {
+        let place = of(root, &[&directory[..], b"/key"].concat())?;
+        (place.is_hidden && place.version.is_none()).then_some((place.bucket, directory))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -90,8 +90,12 @@ impl<'r> Judge<'r> {
             (v1::ObjectSet::Uploads, ..) => (Expiry::Upload, age.created_us),
             (_, true, true) => (Expiry::Marker, age.created_us),
             (_, true, false) => (Expiry::Current, age.created_us),
-            // If the file of the key was removed, the last change of this version is the best that is known.
-            _ => (Expiry::Earlier, last.map_or(age.changed_us, |it| it.1)),
+            // The next version may be gone, or have an old time after a restore or a move. This one was changed when it
+            // stopped being current.
+            _ => (
+                Expiry::Earlier,
+                last.map_or(0, |it| it.1).max(age.changed_us),
+            ),
         };
         let judged = v1::JudgedVersion {
             number: match expiry {

@@ -30,7 +30,8 @@ fn earlier(days: i32, kept: i32) -> String {
     )
 }
 
-/// Judges entries on day 10, one page each. An entry is its key, its number, its day, and `v` or `m` for a marker.
+/// Judges entries on day 10, one page each. An entry is its key, its number, its day, and `v`, or `m` for a marker,
+/// or `c` for a version that was current until day 9.
 fn verdicts(rules: &[&str], set: ObjectSet, entries: &[(&str, u64, u64, char)]) -> Vec<String> {
     let rules = parsed(rules).unwrap();
     let mut judge = Judge::new(&rules, Calendar::Real, 10 * DAY_US);
@@ -50,6 +51,7 @@ fn verdicts(rules: &[&str], set: ObjectSet, entries: &[(&str, u64, u64, char)]) 
             objects: vec![object],
             ages: vec![v1::ObjectAge {
                 created_us: day * DAY_US,
+                changed_us: if kind == 'c' { 9 * DAY_US } else { 0 },
                 ..v1::ObjectAge::default()
             }],
             next: (index + 1 < entries.len()).then(v1::ObjectPosition::default),
@@ -157,4 +159,14 @@ fn only_rules_for_uploads_end_uploads() {
     let entries = [("a", 1, 8, 'v'), ("a", 2, 9, 'v')];
     let found = verdicts(&[UPLOADS, &after(1)], ObjectSet::Uploads, &entries);
     assert_eq!(found, ["Upload a1 []"]);
+}
+
+#[test]
+fn a_restored_object_does_not_age_the_version_before_it() {
+    let rule = "<NoncurrentVersionExpiration><NoncurrentDays>3</NoncurrentDays></NoncurrentVersionExpiration>";
+    let entries = [("k", 3, 1, 'v'), ("k", 2, 2, 'c'), ("k", 1, 1, 'v')];
+    assert_eq!(
+        verdicts(&[rule], ObjectSet::Versions, &entries),
+        ["Earlier k1 [2]"]
+    );
 }

@@ -56,6 +56,12 @@ fn two_gateways_end_what_the_rules_select() {
         (versions == ["stays", "tagged", "tagged"] && uploads == ["stays"]).then_some(())
     });
     assert_eq!(s3.ok("GET /my-bucket", "").all("Key"), ["stays"]);
+    let now = crate::system::lsn(&system.ok(["touch", "/marker"]));
+    system.ok(format!("restore /my-bucket --at {now} --to /rescued").split(' '));
+    assert_eq!(
+        s3.ask("GET /rescued?lifecycle=").error(),
+        "404 NoSuchLifecycleConfiguration"
+    );
     assert_eq!(s3.ask("DELETE /my-bucket?lifecycle=").status, 204);
     assert_eq!(s3.ask("GET /my-bucket?lifecycle=").status, 404);
 }
@@ -162,6 +168,8 @@ fn changes(system: &System, s3: &Client) -> Vec<&'static str> {
     s3.ok(&format!("DELETE /my-bucket/d//odd?versionId={id}"), "");
     system.ok(["mv", "/my-bucket/other", "/my-bucket/d/moved"]);
     system.ok(["rm", "-r", "-y", "/my-bucket/d"]);
+    let removed = crate::system::lsn(&system.ok(["rm", "-r", "-y", "/my-bucket/.s3"]));
+    system.ok(["undo", &removed.to_string()]);
     vec![
         "ObjectCreated:Put d/a+b",
         "ObjectCreated:Put d//odd",
@@ -173,6 +181,8 @@ fn changes(system: &System, s3: &Client) -> Vec<&'static str> {
         "ObjectCreated:Put d/moved",
         "ObjectRemoved:Delete d/a+b",
         "ObjectRemoved:Delete d/moved",
+        "ObjectRemoved:Delete d//odd",
+        "ObjectCreated:Put d//odd",
     ]
 }
 
@@ -241,4 +251,23 @@ fn only_an_operator_defines_a_target_and_a_gateway_acts_for_the_owner() {
     until("expired", || {
         (alice.ask("GET /hers/d/k").status == 404).then_some(())
     });
+}
+
+#[test]
+fn an_undo_keeps_an_object_whose_predecessor_is_gone() {
+    let (system, s3) = Client::up();
+    system.steps("retention set / --history off");
+    s3.ok("PUT /my-bucket/k", &"old".repeat(100_000));
+    let before = crate::system::lsn(&system.ok(["touch", "/marker"]));
+    s3.ok("PUT /my-bucket/k", &"new".repeat(100_000));
+    let after = crate::system::lsn(&system.ok(["touch", "/marker"]));
+    system.ok(["gc", "run"]);
+    assert_eq!(
+        system
+            .run(["undo", &format!("{}..{}", before + 1, after - 1)])
+            .code,
+        12
+    );
+    assert!(s3.ok("GET /my-bucket/k", "").text().starts_with("new"));
+    assert_eq!(system.ok("snapshot list -o name".split(' ')), "");
 }
