@@ -186,17 +186,29 @@ impl Reading {
             return Box::pin(self.replay(call, backup, wanted, leases)).await;
         }
         let mut numbers = Catalog::read(archive).await?.select(archive, self.backup)?;
-        let lsn = loop {
+        let (lsn, lineage) = loop {
             let number = *numbers.last().ok_or_else(|| wanted.no_snapshot())?;
             let backup = Backup::read(archive, number).await?;
             match Box::pin(self.replay(call, backup, wanted, leases)).await {
                 Ok(reached) if need == Need::Tree => return Ok(reached),
-                Ok(reached) => break reached.replayed.moment.lsn,
+                Ok(reached) => break (reached.replayed.moment.lsn, reached.backup.base.lineage),
                 Err(refusal) if refusal.code() == Code::NotFound => _ = numbers.pop(),
                 Err(refusal) => return Err(refusal),
             }
         };
         let chosen = Box::pin(replaying::choose_from(archive, Wanted::Lsn(lsn), numbers)).await;
+        // After a rewind, an older backup may have this LSN in the history that was given up.
+        let chosen =
+            chosen.and_then(
+                |backup| match backup.base.lineage.common_until(&lineage) >= lsn {
+                    true => Ok(backup),
+                    false => Err(Refusal::new(
+                        Code::Trimmed,
+                        "the backup",
+                        "it has another history",
+                    )),
+                },
+            );
         let backup = chosen.map_err(|refusal| match refusal.code() {
             Code::Trimmed => {
                 let why = format!("it has the tree of this snapshot, but no backup has the whole state at lsn {lsn}");

@@ -2,23 +2,27 @@
 //!
 //! It is built in a private directory beside its destination, and renamed when it is complete. The name of that
 //! directory follows from the archive and both paths, so the same restore finds it again.
+mod attributes;
 mod branch;
+mod policies;
 
 pub(crate) use branch::BranchRestore;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
 use bytes::Bytes;
 use dfs_env::Env;
 use dfs_fs::{Address, AttrChange, Entry, Fs, Kind, When, WriteOptions};
 use dfs_materializer::replay::{Walk, Walked};
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Code, Refusal, objects, v1};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::losses::{GIVE_UP, IfLost, LostFiles, Top};
 use crate::replaying::Replayed;
+use attributes::{SET_IDS, acls_and_times, remove_acls, set_attr};
 
 /// A page ends after this many entries or extents.
 const PAGE_ENTRIES: usize = 1024;
@@ -28,8 +32,6 @@ const PAGE_EXTENTS: u64 = 1 << 16;
 const AT_ONCE: usize = 48;
 const LARGE_AT_ONCE: usize = 4;
 const LARGE_BYTES: u64 = 2 << 20;
-/// The set-uid and set-gid bits of a mode.
-const SET_IDS: u32 = 0o6000;
 /// This directory says that the entry beside it is complete.
 const COMPLETE: &str = "complete";
 
@@ -90,6 +92,8 @@ pub(crate) struct Written {
     pub(crate) lsn: u64,
     /// The files that are left out. They count in `entries` and `bytes`.
     pub(crate) lost: LostFiles,
+    /// The differences from the archive, for the user.
+    pub(crate) notes: BTreeSet<String>,
 }
 
 impl TreeRestore<'_> {
@@ -140,6 +144,10 @@ impl TreeRestore<'_> {
         Ok(self.fs.find(at, When::Head).await?.is_some())
     }
 
+    fn is_at_former_path(&self) -> bool {
+        self.to.path() == self.from.path.path
+    }
+
     fn occupied(&self) -> Refusal {
         let (what, why) = (
             format!("cannot restore to {}", self.to),
@@ -171,6 +179,10 @@ impl TreeRestore<'_> {
         let (fs, pages) = (self.fs, self.pages()?);
         self.stage(self.to)?;
         self.unarchived().await?;
+        let notes = Mutex::default();
+        if self.is_at_former_path() {
+            Box::pin(self.make_former_parents(&notes)).await?;
+        }
         let (to, _) = Box::pin(fs.make_parent(self.to)).await?;
         let stage = self.stage(&to)?;
         // After a promotion, an archive may have an LSN twice.
@@ -198,6 +210,7 @@ impl TreeRestore<'_> {
             is_resumed,
             owner_differs,
             given_up: Mutex::default(),
+            notes,
         };
         let written = Box::pin(writer.entries(pages)).await?;
         Box::pin(writer.finish_directories()).await?;
@@ -208,6 +221,42 @@ impl TreeRestore<'_> {
         };
         fs.remove(&stage, true).await?;
         Ok(Written { lsn, ..written })
+    }
+
+    /// Makes the missing directories above the former path with their archived permissions, which may be all that protects
+    /// the files.
+    async fn make_former_parents(&self, notes: &Mutex<BTreeSet<String>>) -> Result<(), Refusal> {
+        let (fs, above) = (
+            self.fs,
+            std::iter::successors(self.to.parent(), Address::parent),
+        );
+        for at in Vec::from_iter(above).iter().rev() {
+            match fs.find(at, When::Head).await? {
+                Some(found) if found.is_directory() => continue,
+                Some(_) => break, // a symlink leads to another place
+                None => {}
+            }
+            let path = v1::Path {
+                path: Bytes::copy_from_slice(at.path()),
+                ..self.from.path.clone()
+            };
+            let mut walk = self.replayed.state.walk(&path, self.replayed.moment.lsn)?;
+            let Some(walked) = walk.next().transpose()? else {
+                break;
+            };
+            let mut entry = Entry::from_wire(walked.entry)?;
+            entry.mode |= 0o700; // the restore writes there
+            fs.mkdir(at, Some(0o700), true).await?;
+            entry.xattrs.retain(|it| it.name == objects::POLICY);
+            let policy = policies::fitted(fs, take(&mut entry.xattrs), notes).await?;
+            if !policy.is_empty() {
+                fs.set_xattrs(at, policy, Vec::new()).await?;
+            }
+            remove_acls(fs, at, &fs.stat(at, When::Head).await?.value).await?;
+            set_attr(fs, at, &entry).await?;
+            acls_and_times(fs, at, &entry).await?;
+        }
+        Ok(())
     }
 
     /// Gives the complete entry its name, and returns the LSN of that. Users can move only directories that they may write.
@@ -266,6 +315,7 @@ struct Writer<'a> {
     owner_differs: bool,
     /// The archived inodes of the files that are left out.
     given_up: Mutex<BTreeSet<u64>>,
+    notes: Mutex<BTreeSet<String>>,
 }
 
 /// Runs these steps, `at_once` at a time.
@@ -325,6 +375,7 @@ impl Writer<'_> {
                 }
             }
         }
+        written.notes = take(&mut self.notes.lock());
         Ok(written)
     }
 
@@ -349,11 +400,15 @@ impl Writer<'_> {
     }
 
     /// Its policies are set at once, because they say how its files are stored.
-    async fn directory(&self, at: Address, entry: Entry) -> Result<(), Refusal> {
+    async fn directory(&self, at: Address, mut entry: Entry) -> Result<(), Refusal> {
         if !at.is_root() {
             self.restore.fs.mkdir(&at, Some(0o700), true).await?;
         }
-        self.xattrs(&at, entry.xattrs).await
+        if !self.restore.is_at_former_path() {
+            entry.xattrs.retain(|it| it.name != objects::LIFECYCLE); // they would delete the rescued objects again
+        }
+        let xattrs = policies::fitted(self.restore.fs, entry.xattrs, &self.notes).await?;
+        self.xattrs(&at, xattrs).await
     }
 
     async fn link(&self, inode: u64, first: Address, at: Address) -> Result<(), Refusal> {
@@ -374,10 +429,10 @@ impl Writer<'_> {
         let config = self.restore.fs.config();
         let is_like_client = entry.uid == config.uid || entry.gid == config.gid;
         if (self.owner_differs && is_like_client) || entry.mode & SET_IDS != 0 {
-            Box::pin(self.set_attr(&at, &entry)).await?;
+            Box::pin(set_attr(self.restore.fs, &at, &entry)).await?;
         }
-        Box::pin(self.xattrs(&at, std::mem::take(&mut entry.xattrs))).await?;
-        Box::pin(self.acls_and_times(&at, &entry)).await
+        Box::pin(self.xattrs(&at, take(&mut entry.xattrs))).await?;
+        Box::pin(acls_and_times(self.restore.fs, &at, &entry)).await
     }
 
     async fn create(
@@ -416,22 +471,6 @@ impl Writer<'_> {
         Ok(())
     }
 
-    async fn acls_and_times(&self, at: &Address, entry: &Entry) -> Result<(), Refusal> {
-        let fs = self.restore.fs;
-        if entry.acl.is_some() || entry.default_acl.is_some() {
-            let change = v1::SetAcl {
-                modify: entry.access_acl(),
-                modify_in_default: entry.default_acl.clone().unwrap_or_default().entries,
-                ..v1::SetAcl::default()
-            };
-            fs.set_acl(at, change).await?;
-        }
-        if entry.atime_ns != entry.mtime_ns {
-            fs.set_times(at, Some(entry.atime_ns), None).await?;
-        }
-        Ok(())
-    }
-
     /// Directories get their attributes last: new entries would change their times, and inherit from them.
     async fn finish_directories(&self) -> Result<(), Refusal> {
         let mut pages = self.restore.pages()?;
@@ -452,26 +491,7 @@ impl Writer<'_> {
             self.top.join(&walked.path)?,
             Entry::from_wire(walked.entry)?,
         );
-        Box::pin(self.set_attr(&at, &entry)).await?;
-        self.acls_and_times(&at, &entry).await
-    }
-
-    /// Leaves out the owner, and then also the group, if the user may not set them. No file then gets a bit that would
-    /// lend the rights of this user.
-    async fn set_attr(&self, at: &Address, entry: &Entry) -> Result<(), Refusal> {
-        let mut change = AttrChange::of(entry);
-        change.mode.take_if(|_| entry.kind == Kind::Symlink);
-        loop {
-            let denied = match self.restore.fs.set_attr(at, change).await {
-                Err(refusal) if refusal.code() == Code::Denied => refusal,
-                done => return done.map(drop),
-            };
-            if change.uid.take().or_else(|| change.gid.take()).is_none() {
-                return Err(denied);
-            }
-            if !entry.is_directory() {
-                change.mode = change.mode.map(|mode| mode & !SET_IDS);
-            }
-        }
+        Box::pin(set_attr(self.restore.fs, &at, &entry)).await?;
+        acls_and_times(self.restore.fs, &at, &entry).await
     }
 }

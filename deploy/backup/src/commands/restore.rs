@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use dfs_cli::address;
 use dfs_cli::moment::Moment;
 use dfs_cli::options::local_path;
 use dfs_cli::{Call, Exit, Failure, Outcome, figures, json, pins};
+use dfs_cli::{ResolvedAddress, address};
 use dfs_env::hex;
-use dfs_fs::{Address, Fs};
+use dfs_fs::Fs;
 use dfs_materializer::replay::ExtentSource;
 use dfs_node::config::{EncryptionConfig, NodeConfig};
 use dfs_node::restore::{Restore, Restored, into_directory};
@@ -104,7 +104,9 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         );
         return Err(Failure::usage(what, why, "Name the new path with --to"));
     }
-    let (fs, to) = destination(call, &from.path, args.to.as_deref()).await?;
+    let ResolvedAddress {
+        fs, at: to, typed, ..
+    } = destination(call, &from.path, args.to.as_deref()).await?;
     let using = async |reached: &Reached| -> Outcome {
         let restore = TreeRestore {
             replayed: &reached.replayed,
@@ -115,7 +117,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             if_lost: args.if_lost(),
         };
         compare_owners(call, &fs, reached).await?;
-        tree(call, &restore, reached).await
+        tree(call, &restore, reached, &typed.name_of(to.path())).await
     };
     args.reading.with_state(call, Need::Tree, using).await
 }
@@ -151,7 +153,7 @@ async fn branch(call: &Call, args: &Args, name: &str) -> Outcome {
 }
 
 /// Resolves `--to` as any address, so it may name a profile and a tree.
-async fn destination(call: &Call, from: &[u8], to: Option<&OsStr>) -> Outcome<(Fs, Address)> {
+async fn destination(call: &Call, from: &[u8], to: Option<&OsStr>) -> Outcome<ResolvedAddress> {
     call.options.one_record("a restore writes many entries")?;
     let former = OsString::from_vec(address::escape(from));
     let typed = to.unwrap_or(former.as_os_str());
@@ -165,10 +167,8 @@ async fn destination(call: &Call, from: &[u8], to: Option<&OsStr>) -> Outcome<(F
     }
     // --at is a moment of the archive, which this cluster need not know.
     to.moment = Some(Moment::Head);
-    let place = call
-        .place_unresolved(OsString::from_vec(to.to_bytes()))
-        .await?;
-    Ok((place.fs, place.at))
+    call.place_unresolved(OsString::from_vec(to.to_bytes()))
+        .await
 }
 
 async fn compare_owners(call: &Call, fs: &Fs, reached: &Reached) -> Outcome {
@@ -212,7 +212,7 @@ fn with_lost(call: &Call, lost: &LostFiles, fields: &mut Value, line: String) ->
     lines.join("\n")
 }
 
-async fn tree(call: &Call, restore: &TreeRestore<'_>, reached: &Reached) -> Outcome {
+async fn tree(call: &Call, restore: &TreeRestore<'_>, reached: &Reached, name: &[u8]) -> Outcome {
     announce(call, reached);
     let (dry_run, to) = (call.options.dry_run, restore.to);
     let written = match dry_run {
@@ -221,9 +221,8 @@ async fn tree(call: &Call, restore: &TreeRestore<'_>, reached: &Reached) -> Outc
     };
     let (mut fields, line) = described(call, reached, &to.to_string(), &written);
     json::put_bytes(&mut fields, "path", &[&b"/"[..], to.path()].concat());
-    let name = address::escape(to.path());
     call.output
-        .result("PathRestored", written.lsn, fields, &name, &line)
+        .result("PathRestored", written.lsn, fields, name, &line)
 }
 
 /// Returns the fields and the text for a restored tree.
@@ -241,6 +240,7 @@ fn described(call: &Call, reached: &Reached, to: &str, written: &Written) -> (Va
         true => format!("would have restored {what}"),
         false => format!("restored {what}  lsn {}", written.lsn),
     };
+    written.notes.iter().for_each(|it| call.messages.note(it));
     let line = with_lost(call, &written.lost, &mut fields, line);
     (fields, line)
 }

@@ -4,9 +4,11 @@
 //! clients from using it (FOLD-J1). The mark names the archive and the moment, so the same restore finds it again.
 use dfs_fs::{Address, AttrChange, Branch, Entry, Fs, MAIN_TREE, When};
 use dfs_wire::branches::RESTORING;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::pins::HISTORY_ATTRIBUTE;
+use dfs_wire::{Code, Refusal, compression, redundancy, v1};
 use parking_lot::Mutex;
 
+use super::attributes::remove_acls;
 use super::{AT_ONCE, TreeRestore, Writer, Written, all};
 use crate::losses::{IfLost, Top};
 use crate::replaying::Replayed;
@@ -56,6 +58,7 @@ impl BranchRestore<'_> {
             is_resumed: self.fs.stat(&root, When::Head).await?.value.children > 0,
             owner_differs,
             given_up: Mutex::default(),
+            notes: Mutex::default(),
         };
         let written = Box::pin(writer.entries(restore.pages()?)).await?;
         Box::pin(writer.finish_directories()).await?;
@@ -142,13 +145,17 @@ impl BranchRestore<'_> {
     async fn clear(&self, root: &Address) -> Result<(), Refusal> {
         let fs = self.fs;
         let entry = fs.stat_with_xattrs(root, When::Head).await?.value;
-        if entry.acl.is_some() || entry.default_acl.is_some() {
-            let change = v1::SetAcl {
-                remove_access: true,
-                remove_default: true,
-                ..v1::SetAcl::default()
-            };
-            fs.set_acl(root, change).await?;
+        remove_acls(fs, root, &entry).await?;
+        // The answer has no policies among its attributes. Only operators may change some of them.
+        for name in [
+            HISTORY_ATTRIBUTE,
+            compression::ATTRIBUTE,
+            redundancy::ATTRIBUTE,
+        ] {
+            match fs.set_xattrs(root, Vec::new(), vec![name.into()]).await {
+                Err(it) if !matches!(it.code(), Code::NotFound | Code::Denied) => return Err(it),
+                _ => {}
+            }
         }
         if !entry.xattrs.is_empty() {
             let names = entry.xattrs.into_iter().map(|it| it.name).collect();

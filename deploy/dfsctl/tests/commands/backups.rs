@@ -398,3 +398,28 @@ fn a_key_that_has_left_its_file_is_reported_and_the_advice_starts_an_encrypted_c
         .find_map(|it| it.strip_prefix("start it: dfsctl "));
     ok(&system, &format!("{} --port 0", start.expect(&said)));
 }
+
+#[test]
+fn a_restored_path_fits_its_cluster_and_is_as_private_as_before() {
+    let (large, small) = (System::new(), System::up());
+    large.write("f", "f".repeat(100_000));
+    large.steps("dev up --port 0 --units 5; mkdir -p /home/alice/d; chmod 750 /home/alice; chown 4242:4243 /home/alice");
+    large.steps("ec set /home/alice/d rs-3-2; put f /home/alice/d/f; backup create ./archive");
+    let restore = format!("backup restore {}", large.path("archive").display());
+    let restored = small.run(format!("{restore} --path /home/alice/d").split(' '));
+    assert!(
+        restored.code == 0 && restored.stderr.contains("too few log units for rs-3-2"),
+        "{}",
+        restored.stderr
+    );
+    assert_eq!(
+        small.steps("getfacl /home/alice"),
+        large.steps("getfacl /home/alice")
+    );
+
+    small.steps(&format!(
+        "retention set / --history off; {restore} --branch x"
+    ));
+    let is_off = |at: &str| small.ok(["retention", "get", at]).contains("off");
+    assert!(is_off("/") && !is_off("x:/"));
+}

@@ -1,4 +1,5 @@
 //! Mirrors one system in another one, with the commands of the help texts.
+mod archives;
 mod extents;
 mod obstacles;
 mod secured;
