@@ -51,34 +51,38 @@ pub(super) fn all_named(status: &v1::GroupStatus, name: &Named) -> Vec<Row> {
     rows(status).into_iter().filter(meant).collect()
 }
 
-/// Returns the cluster's own spelling of an address. Other names stay as they are.
+/// Returns the cluster's own spelling of an address. Other names stay as they are, and so does one with several spellings.
 pub(super) async fn as_listed(call: &Call, status: &v1::GroupStatus, name: &Named) -> Named {
-    if !all_named(status, name).is_empty() {
-        return name.clone();
+    match &spellings(call, status, name).await[..] {
+        [only] => only.clone(),
+        _ => name.clone(),
     }
-    if let Named::Address(typed) = name.clone() {
-        let listed = rows(status).into_iter().map(|row| row.address);
-        let has_port = |it: &String| it.rsplit(':').next() == typed.rsplit(':').next();
-        let listed = BTreeSet::from_iter(listed.filter(has_port));
-        let resolving = move || {
-            let resolve = |address: &str| {
-                BTreeSet::from_iter(address.to_socket_addrs().into_iter().flatten())
-            };
-            let typed = resolve(&typed);
-            listed
-                .into_iter()
-                .find(|it| !resolve(it).is_disjoint(&typed))
-        };
-        if let Some(address) = call.env.blocking(resolving).await {
-            return Named::Address(address);
-        }
-    }
-    name.clone()
+}
+
+/// Returns the listed names that this one may mean. A host name can have the addresses of several members.
+async fn spellings(call: &Call, status: &v1::GroupStatus, name: &Named) -> Vec<Named> {
+    let (Named::Address(typed), true) = (name.clone(), all_named(status, name).is_empty()) else {
+        return vec![name.clone()];
+    };
+    let listed = rows(status).into_iter().map(|row| row.address);
+    let has_port = |it: &String| it.rsplit(':').next() == typed.rsplit(':').next();
+    let listed = BTreeSet::from_iter(listed.filter(has_port));
+    let resolving = move || {
+        let resolve =
+            |address: &str| BTreeSet::from_iter(address.to_socket_addrs().into_iter().flatten());
+        let typed = resolve(&typed);
+        let meant = listed
+            .into_iter()
+            .filter(|it| !resolve(it).is_disjoint(&typed));
+        meant.map(Named::Address).collect()
+    };
+    call.env.blocking(resolving).await
 }
 
 /// Returns the only member with this name. Several members are an error.
 pub(super) async fn one(call: &Call, status: &v1::GroupStatus, name: &Named) -> Outcome<Row> {
-    let mut found = all_named(status, &as_listed(call, status, name).await);
+    let names = spellings(call, status, name).await;
+    let mut found: Vec<Row> = names.iter().flat_map(|it| all_named(status, it)).collect();
     match (found.pop(), found.is_empty()) {
         (Some(row), true) => Ok(row),
         (Some(row), false) => {
