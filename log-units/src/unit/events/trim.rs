@@ -41,8 +41,8 @@ impl Front {
         }
     }
 
-    /// Returns where a lane begins, if everything between the trim and this place is known. This is always the end of
-    /// a cut, so that all units of a stripe begin at the same place and can help each other.
+    /// Returns where a lane begins, as far as that is known. This is always the end of a cut, so that all units of a
+    /// stripe finally begin at the same place and can help each other.
     fn begins_at(&self, id: u64, lane: &Lane) -> Option<u64> {
         match self.first_runs.get(&id) {
             Some(run) if run.first_lsn < self.known_until => Some(run.from_idx),
