@@ -1,7 +1,8 @@
 //! Protects files where history is off, and tells the user about a snapshot that stays for this (FOLD-U10).
 use crate::target;
+use dfs_cli::moment::Moment;
 use dfs_cli::{Call, Outcome, ResolvedAddress};
-use dfs_fs::{Safeguard, When};
+use dfs_fs::{Fs, Safeguard};
 
 /// Prints its note when it is dropped, so also after an error or an interruption.
 pub(crate) struct LeftSnapshot<'a> {
@@ -30,24 +31,59 @@ impl Drop for LeftSnapshot<'_> {
     }
 }
 
-/// Runs a copy of a tree. If it comes from the past, it may need the bytes of a renamed file that it replaces first.
-pub(crate) async fn around_copy<T>(
-    call: &Call,
-    from: &ResolvedAddress,
-    to: &ResolvedAddress,
-    copy: impl Future<Output = Outcome<T>>,
-    is_whole: impl Fn(&T) -> bool,
-) -> Outcome<T> {
-    if from.when == When::Head || !target::are_in_one_cluster(call, from, to).await? {
-        return copy.await;
+/// Protects the copies of one command. A copy from the past may need the bytes of a renamed file that was replaced before it.
+pub(crate) struct Copies<'a> {
+    safeguard: Safeguard,
+    left: LeftSnapshot<'a>,
+    /// The copies that have begun, and have no result.
+    open: u64,
+    has_failed: bool,
+    has_changed: bool,
+}
+
+impl<'a> Copies<'a> {
+    pub(crate) fn new(call: &'a Call) -> Copies<'a> {
+        Copies {
+            safeguard: Safeguard::default(),
+            left: LeftSnapshot::new(call),
+            open: 0,
+            has_failed: false,
+            has_changed: false,
+        }
     }
-    let mut safeguard = Box::pin(Safeguard::of_copy(&to.fs, "copy", &to.at)).await?;
-    let mut left = LeftSnapshot::new(call);
-    left.set(safeguard.name());
-    let copied = copy.await?;
-    if is_whole(&copied) {
-        Box::pin(safeguard.end(&to.fs)).await?;
-        left.set(None);
+
+    pub(crate) async fn begin(
+        &mut self,
+        from: &ResolvedAddress,
+        to: &ResolvedAddress,
+        is_directory: bool,
+    ) -> Outcome {
+        let call = self.left.call;
+        let is_kept = matches!(
+            from.typed.moment.or(call.options.at),
+            None | Some(Moment::Head | Moment::Snapshot(_))
+        );
+        if !is_kept && target::are_in_one_cluster(call, from, to).await? {
+            Box::pin(self.safeguard.cover_copy(&to.fs, &to.at, is_directory)).await?;
+            self.left.set(self.safeguard.name());
+        }
+        self.open += 1;
+        Ok(())
     }
-    Ok(copied)
+
+    /// Notes the numbers of entries that a copy has changed, and of those that have failed.
+    pub(crate) fn count(&mut self, changed: u64, failed: u64) {
+        self.open = self.open.saturating_sub(1);
+        self.has_changed |= changed > 0;
+        self.has_failed |= failed > 0;
+    }
+
+    /// Deletes the snapshot, unless only a part was copied.
+    pub(crate) async fn end(mut self, fs: &Fs) -> Outcome {
+        if self.open == 0 && !(self.has_failed && self.has_changed) {
+            Box::pin(self.safeguard.end(fs)).await?;
+            self.left.set(None);
+        }
+        Ok(())
+    }
 }

@@ -92,8 +92,14 @@ pub(crate) struct Ended {
 }
 
 impl Ended {
-    pub(crate) fn is_whole(&self) -> bool {
-        self.summary.counts.failed == 0 && self.summary.stopped.is_none()
+    pub(crate) fn count_in(&self, copies: &mut crate::safeguard::Copies<'_>) {
+        let Summary {
+            counts, stopped, ..
+        } = &self.summary;
+        copies.count(
+            counts.files + counts.removed,
+            counts.failed + u64::from(stopped.is_some()),
+        );
     }
 }
 

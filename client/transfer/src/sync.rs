@@ -3,6 +3,7 @@
 mod act;
 mod going;
 mod read_only;
+mod versions;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -58,7 +59,7 @@ pub async fn sync(
         keep: options.keep.clone(),
     };
     let spared = Spared::at(&to);
-    let mut pairs = compare_for_sync(env, from, to, comparing, act.opened());
+    let mut pairs = compare_for_sync(env, from, to.clone(), comparing, act.opened());
     let mut sync = Sync {
         act: act.clone(),
         options,
@@ -68,6 +69,7 @@ pub async fn sync(
         gone_below: None,
         going: None,
         spared,
+        to,
         open: Vec::new(),
         to_finish: Vec::new(),
         to_empty: Vec::new(),
@@ -132,6 +134,7 @@ struct Sync {
     /// Counts the entries that are removed with `gone_below` while the walk is still below it.
     going: Option<Arc<Going>>,
     spared: Spared,
+    to: Side,
     /// The open directories, from the root down.
     open: Vec<Open>,
     /// The directories that are still to be finished. Their number is bounded by the directories that change.
@@ -195,16 +198,15 @@ impl Sync {
                 self.make_way(pair.path, left, &right).await;
             }
             (Some(left), None) => self.only_left(pair.path, left).await,
-            (Some(_), Some(right)) if !is_equal && self.spared.is_version(&right) => {
-                let why =
-                    "it is an earlier version of an object, and the source has other bytes there";
-                let refusal = Refusal::new(Code::Conflict, self.act.shown(&pair.path), why);
-                self.refuse(
-                    &pair.path,
-                    Some(refusal.advice("Add --exclude .s3").about(Subject::Entry)),
-                );
+            (Some(left), Some(_)) => {
+                if !is_equal
+                    && !left.is_directory()
+                    && let Err(refusal) = versions::check(&self.to, &pair.path).await
+                {
+                    return self.refuse(&pair.path, Some(refusal));
+                }
+                self.both(pair.path, left, is_equal, &pair.changes);
             }
-            (Some(left), Some(_)) => self.both(pair.path, left, is_equal, &pair.changes),
         }
     }
 
@@ -294,7 +296,13 @@ impl Sync {
             );
             let refusal = Refusal::new(Code::WrongKind, what, why);
             let advice = match path.is_empty() {
-                true => "Name the copy itself as the target, not the directory that gets it",
+                true if right.is_directory() => {
+                    "Name the copy itself as the target, not the directory that gets it"
+                }
+                true if right.kind == Kind::Symlink => {
+                    "Name the entry that the link points to, or another target"
+                }
+                true => "Name another target",
                 false => "Remove it first, or add --delete",
             };
             let refusal = refusal.advice(advice).about(Subject::Entry);

@@ -1,13 +1,15 @@
 //! `dfsctl cp`: copies by reference, also from the past. No bytes are moved.
 use crate::copying::Copying;
+use crate::safeguard::Copies;
+use crate::target;
 use crate::transfer::verdict;
-use crate::{safeguard, target};
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::{Entry, When};
+use futures::lock::Mutex;
 use serde_json::json;
 use std::ffi::OsString;
 
@@ -60,8 +62,12 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     if several {
         target::refuse_missing(&target).await?;
     }
-    call.each(&sources, |source| copy(call, source, &target, into, &args))
-        .await
+    let copies = Mutex::new(Copies::new(call));
+    call.each(&sources, |source| {
+        copy(call, source, &target, into, &args, &copies)
+    })
+    .await?;
+    copies.into_inner().end(&target.fs).await
 }
 
 async fn copy(
@@ -70,6 +76,7 @@ async fn copy(
     target: &ResolvedAddress,
     into: bool,
     args: &Args,
+    copies: &Mutex<Copies<'_>>,
 ) -> Outcome {
     let from = call.place(source).await?;
     let to = target::at(&from, target, into)?;
@@ -82,7 +89,11 @@ async fn copy(
     }
     refuse_same_file(&from, &seen, &to).await?;
     let keep = args.preserve || from.when != When::Head;
-    let (named, from) = (from.clone(), from.pinned(seen.lsn));
+    let mut copies = copies.lock().await;
+    if !args.no_replace && (into || seen.is_directory()) {
+        copies.begin(&from, &to, seen.is_directory()).await?;
+    }
+    let from = from.pinned(seen.lsn);
     let copying = Copying {
         call,
         from: &from,
@@ -92,11 +103,13 @@ async fn copy(
         tell: |call, failure| call.messages.failure(failure),
     };
     call.undoing.may_replace(&to).await;
-    let copy = Box::pin(copying.copy(&seen, &to));
-    let copied = match seen.is_directory() {
-        true => safeguard::around_copy(call, &named, &to, copy, |it| it.failed == 0).await?,
-        false => copy.await?,
-    };
+    let copied = copying.copy(&seen, &to).await;
+    match &copied {
+        Ok(copied) => copies.count(copied.files, copied.failed),
+        Err(_) if !seen.is_directory() => copies.count(0, 1),
+        Err(_) => {} // it may have copied a part
+    }
+    let copied = copied?;
     let is_whole = copied.failed == 0;
     if !is_whole {
         call.exit

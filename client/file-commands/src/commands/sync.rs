@@ -1,16 +1,18 @@
 //! `dfsctl sync`: makes one tree like another, in one direction.
 use crate::commands::{diff, rm};
 use crate::filter::Filter;
+use crate::safeguard::Copies;
 use crate::sides::{self, Named};
 use crate::stored_as::StoredAs;
-use crate::transfer::{self, Ended, Found};
-use crate::{safeguard, target};
+use crate::target;
+use crate::transfer::{self, Found};
 use dfs_cli::ask;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
+use dfs_fs::Address;
 use dfs_transfer::compare::{CompareOptions, Spared, compare, is_below};
 use dfs_transfer::{Progress, SyncOptions, TransferOptions, sync};
 use futures::TryStreamExt;
@@ -141,11 +143,12 @@ async fn ask_about_removals(call: &Call, from: &Named, to: &Named, args: &Args) 
 async fn refuse_overlap(call: &Call, from: &ResolvedAddress, to: &ResolvedAddress) -> Outcome {
     let source = Box::pin(from.fs.without_links(&from.at, from.when)).await?;
     let target = Box::pin(to.fs.without_links(&to.at, to.when)).await?;
-    let contains = source.contains(&target) || target.contains(&source);
+    let overlap = |one: &Address, other: &Address| one.contains(other) || other.contains(one);
+    let contains = overlap(&from.at, &to.at) || overlap(&source, &target);
     if !contains || !target::are_in_one_cluster(call, from, to).await? {
         return Ok(());
     }
-    if source == target && from.typed.moment.is_some() {
+    if (from.at == to.at || source == target) && from.typed.moment.is_some() {
         return Ok(()); // this restores a past version
     }
     let what = format!("cannot sync {} to {}", from.typed, to.typed);
@@ -199,18 +202,13 @@ async fn transfer(
     let syncing = sync(&call.env, from.side(), to.side(), options, progress.clone());
     // The sync itself finds the totals while it compares.
     let unknown = async { Ok(Found::default()) };
-    let watched = Box::pin(transfer::watched(
-        call,
-        &progress,
-        unknown,
-        Box::pin(syncing),
-    ));
-    let summary = match from.place().zip(to.place()) {
-        Some((from, to)) => {
-            safeguard::around_copy(call, from, to, watched, Ended::is_whole).await?
-        }
-        None => watched.await?,
-    };
+    let mut copies = Copies::new(call);
+    if let Some((from, to)) = from.place().zip(to.place()) {
+        copies.begin(from, to, true).await?;
+    }
+    let summary = transfer::watched(call, &progress, unknown, Box::pin(syncing)).await?;
+    summary.count_in(&mut copies);
+    copies.end(&place.fs).await?;
     let took = call.env.now() - began;
     transfer::tell(call, "Synced", "synced", place, &summary, took)
 }

@@ -41,16 +41,19 @@ impl Threatened {
 }
 
 impl Safeguard {
-    /// Begins a copy from the past into this directory. Only its own policy counts. `verb` is a part of the snapshot's name.
-    pub async fn of_copy(fs: &Fs, verb: &str, directory: &Address) -> Result<Safeguard, Refusal> {
+    /// Must come before a copy from the past to this target. Policies further down do not count.
+    pub async fn cover_copy(
+        &mut self,
+        fs: &Fs,
+        at: &Address,
+        is_directory: bool,
+    ) -> Result<(), Refusal> {
         let target = Threatened {
-            at: directory.clone(),
-            is_directory: true,
+            at: at.clone(),
+            is_directory,
             when: When::Head,
         };
-        let mut safeguard = Safeguard::default();
-        safeguard.cover(fs, verb, vec![target]).await?;
-        Ok(safeguard)
+        self.cover(fs, "copy", vec![target]).await
     }
 
     pub fn name(&self) -> Option<&str> {

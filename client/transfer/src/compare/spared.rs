@@ -21,15 +21,6 @@ impl Spared {
         }
     }
 
-    /// Returns true for an earlier version of an object, which a sync does not overwrite either.
-    pub(crate) fn is_version(&self, target: &Node) -> bool {
-        let names = target.path.split(|byte| *byte == b'/');
-        let mut pairs = names.clone().zip(names.skip(1));
-        self.is_remote
-            && !target.is_directory()
-            && pairs.any(|it| it == (HIDDEN.as_bytes(), b"versions"))
-    }
-
     /// Returns true if the entry of the target must stay, although the source has none of its kind.
     pub fn has(&mut self, source: Option<&Node>, target: Option<&Node>) -> bool {
         let Some(target) = target.filter(|_| self.is_remote) else {

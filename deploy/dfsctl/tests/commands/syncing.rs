@@ -46,22 +46,17 @@ fn what_a_killed_sync_has_moved_is_not_moved_again() {
 }
 
 #[test]
-fn a_sync_spares_its_own_source_and_earlier_versions() {
+fn a_sync_spares_its_own_source() {
     let system = System::up();
     system.write("a", "a");
-    system.write("b", "b");
-    system.steps("put a /data/x/new/f; ln -s data /link");
+    system.steps("put a /data/x/new/f; ln -s data /link; mkdir /app; ln -s /data /app/link");
     for line in [
         "sync --delete /data/x/new /link/x",
         "sync --delete /link/x/new /data/x",
+        "sync --delete /app/link/x /app",
     ] {
         system.refused(4, line.split(' '));
     }
-    system.steps("put a /one/.s3/versions/k!-null; put b /two/.s3/versions/k!-null");
-    assert_ne!(system.run(["sync", "/one", "/two"]).code, 0);
-    let kept =
-        system.steps("sync --exclude .s3 /one /two; cat /data/x/new/f /two/.s3/versions/k!-null");
-    assert_eq!(kept, "ab");
 }
 
 #[test]

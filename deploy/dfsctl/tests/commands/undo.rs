@@ -175,6 +175,16 @@ fn renamed_files_survive_a_restore_and_its_undo_where_history_is_off() {
     system.steps(&format!(
         "sync --delete /db@{before} /db; gc run; get /db/tables synced"
     ));
+    // The first source replaces the file that the last one needs.
+    let last = lsn(&system.steps("put many/10/f /db/a; put many/11/f /db/z; put many /other"));
+    system.steps("mv /db/a /db/old; mv /db/z /db/a; gc run");
+    system.steps(&format!("cp /db/a@{last} /other@{last} /db/z@{last} /db/"));
+    assert!(system.steps("cat /db/z") == "11".repeat(35_000));
+    assert_ne!(
+        system.run(format!("cp -n /db@{last} /db").split(' ')).code,
+        0
+    );
+    assert_eq!(system.steps("snapshot list -o name"), "");
     for copy in ["restored", "undone", "synced"] {
         assert_equal_trees(&system.path("many"), &system.path(copy));
     }

@@ -271,3 +271,23 @@ fn an_undo_keeps_an_object_whose_predecessor_is_gone() {
     assert!(s3.ok("GET /my-bucket/k", "").text().starts_with("new"));
     assert_eq!(system.ok("snapshot list -o name".split(' ')), "");
 }
+
+#[test]
+fn a_sync_overwrites_versions_in_a_copy_but_not_in_a_bucket() {
+    let (system, s3) = Client::up();
+    for bucket in ["one", "two"] {
+        s3.ok(&format!("PUT /{bucket}"), "");
+        s3.ok(&format!("PUT /{bucket}/k"), bucket);
+        s3.ok(&format!("PUT /{bucket}?versioning="), VERSIONS_ON);
+        s3.ok(&format!("PUT /{bucket}/k"), "new");
+        system.steps(&format!("sync /{bucket} /copy"));
+    }
+    let refused = system.run(["sync", "/one", "/two"]);
+    assert!(
+        refused.code != 0 && refused.stderr.contains("--exclude .s3/versions"),
+        "{}",
+        refused.stderr
+    );
+    system.steps("sync --exclude .s3/versions /one /two");
+    assert_eq!(s3.ok("GET /two/k?versionId=null", "").text(), "two");
+}
