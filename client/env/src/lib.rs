@@ -9,6 +9,7 @@
 //! - [`Disk`], [`DiskFile`] (`disk.rs`): the contract of a disk: a flat set of named files.
 //! - [`given`]: environment variables, and paths that begin with `~`.
 //! - [`hex`]: hexadecimal digits.
+//! - [`memory`]: the memory of the machine.
 //! - [`text`]: reads text files that people edit, in UTF-8 or UTF-16.
 //! - [`DiskFailure`] (`failure.rs`): classifies I/O errors.
 //! - `thread.rs`: tasks that may block, each on a thread of its own.
@@ -35,6 +36,7 @@ mod env;
 mod failure;
 pub mod given;
 pub mod hex;
+pub mod memory;
 mod pace;
 mod task;
 pub mod text;

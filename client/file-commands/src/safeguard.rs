@@ -35,7 +35,7 @@ impl Drop for LeftSnapshot<'_> {
 pub(crate) struct Copies<'a> {
     safeguard: Safeguard,
     left: LeftSnapshot<'a>,
-    /// The copies that have begun, and have no result.
+    /// The number of copies without a result.
     open: u64,
     has_failed: bool,
     has_changed: bool,

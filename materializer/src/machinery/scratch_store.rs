@@ -1,4 +1,4 @@
-//! A store for one refold. It is on the role's disk, because a second state may not fit into memory.
+//! A store for one refold. It is on the role's disk if a second state may not fit into memory, which is twice as fast.
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,6 +10,8 @@ use super::open::VIEW_DIR;
 use crate::view::{LsmView, MemoryView, View};
 
 const DIR: &str = "refold";
+/// Memory is used if it is this many times larger than the role's own store, whose rows are compressed.
+const STORES_IN_MEMORY: u64 = 32;
 /// The disk must have space for this many stores like the role's own: a refold sweeps nothing, and compactions copy tables.
 const STORES: u64 = 3;
 /// And for the journals of a new store.
@@ -26,7 +28,7 @@ pub(super) async fn open(hub: &RoleHub) -> Arc<dyn View> {
     };
     // The previous one may still be closing.
     let path = dir.join(DIR).join(hub.env.wall_us().to_string());
-    let opening = move || has_space(&dir).then(|| LsmView::temporary(&path));
+    let opening = move || uses_disk(&dir).then(|| LsmView::temporary(&path));
     match hub.env.blocking(opening).await {
         Some(Ok(view)) => Arc::new(view),
         _ => Arc::new(MemoryView::new()),
@@ -46,9 +48,13 @@ pub(super) fn check_disk(hub: &RoleHub, has_failed: bool) -> Result<(), Refusal>
     Ok(())
 }
 
-fn has_space(dir: &Path) -> bool {
-    let needed = bytes_below(&dir.join(VIEW_DIR)) * STORES + JOURNALS_BYTES;
-    dfs_env::space_of(dir).is_ok_and(|space| space.beyond_headroom() > needed)
+fn uses_disk(dir: &Path) -> bool {
+    let own = bytes_below(&dir.join(VIEW_DIR));
+    // The tests of this crate use the disk, and those of the commands use memory.
+    let memory = dfs_env::memory::usable_bytes().filter(|_| !cfg!(test));
+    let free = dfs_env::space_of(dir).map_or(0, |space| space.beyond_headroom());
+    memory.is_none_or(|bytes| bytes < own * STORES_IN_MEMORY)
+        && free > own * STORES + JOURNALS_BYTES
 }
 
 /// Ignores files that a compaction deletes at the same time.

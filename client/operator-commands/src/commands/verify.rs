@@ -12,7 +12,7 @@ pub enum Args {
     /// Show the digest of the tree, or compute it again from the log
     #[command(
         after_help = "The digest is a checksum of the whole tree. Equal trees have equal digests. The exit \
-        code is 13 if the state differs from what the log says.
+        code is 13 if the state differs from what the log says. Computing a large state again needs a longer --timeout.
 
 Examples:
   dfsctl verify digest                 digest and LSN of the current state

@@ -83,13 +83,8 @@ fn limits() -> Finding {
 }
 
 fn memory() -> Option<Finding> {
-    let meminfo = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let line = |name: &str| {
-        let line = meminfo.lines().find_map(|line| line.strip_prefix(name))?;
-        let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
-        Some(kib.saturating_mul(1024))
-    };
-    let (total, available) = (line("MemTotal:")?, line("MemAvailable:")?);
+    let total = dfs_env::memory::total_bytes()?;
+    let available = dfs_env::memory::available_bytes()?;
     let verdict = Verdict::below(available as f64 / total.max(1) as f64, 0.10, 0.03);
     let seen = format!(
         "{} usable of {}",

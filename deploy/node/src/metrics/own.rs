@@ -1,5 +1,5 @@
 //! The figures of the process itself: memory, time, and disks.
-use dfs_env::space_of;
+use dfs_env::{memory, space_of};
 use dfs_rpc::metrics::Kind::{Counter, Gauge};
 use dfs_rpc::metrics::{Figure, Metric, Sample, Samples};
 use dfs_rpc::serve::refused_calls;
@@ -59,11 +59,8 @@ pub(crate) fn own_samples(own: &Own<'_>) -> Vec<Sample> {
         samples.level("dfs_node_resident_bytes", bytes);
     }
     for (name, figure) in [
-        ("dfs_node_memory_total_bytes", memory_bytes("MemTotal:")),
-        (
-            "dfs_node_memory_available_bytes",
-            memory_bytes("MemAvailable:"),
-        ),
+        ("dfs_node_memory_total_bytes", memory::total_bytes()),
+        ("dfs_node_memory_available_bytes", memory::available_bytes()),
         ("dfs_node_open_files", open_files()),
         ("dfs_node_open_files_max", open_files_max()),
     ] {
@@ -83,14 +80,6 @@ fn resident_bytes() -> Option<u64> {
     let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
     let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;
     Some(pages.saturating_mul(rustix::param::page_size() as u64))
-}
-
-/// Parses a line of meminfo, which counts KiB.
-fn memory_bytes(line: &str) -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let line = text.lines().find_map(|text| text.strip_prefix(line))?;
-    let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
-    Some(kib.saturating_mul(1024))
 }
 
 fn open_files() -> Option<u64> {
