@@ -45,6 +45,7 @@ fn seeds_that_once_failed_are_good() {
         862,       // all of a closed stripe forgot which LSNs lie elsewhere
         169009255, // the same, while each of them also lacked stamps of another stripe
         169000050, // a snapshot passed a damaged row on, and the healthy replica was outvoted
+        171000968, // a former primary that the trim had overtaken reported lost records
     ] {
         if let Err(failure) = run(seed, &Options::default()) {
             panic!("{failure}");

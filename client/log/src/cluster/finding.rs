@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use dfs_wire::{Refusal, v1};
+use dfs_wire::{Code, Refusal, v1};
 
 use super::hub::CutHub;
 use super::lane::Lane;
@@ -85,7 +85,11 @@ impl Behind {
 pub(super) async fn run(hub: Arc<CutHub>, round: u64) {
     let searched = search(&hub, round).await;
     if let Err(refusal) = searched {
-        tracing::error!(%refusal, "records of this process have LSNs, but no log unit returns them");
+        if refusal.code() == Code::Trimmed {
+            tracing::warn!(%refusal, "the log was trimmed before this process learned the LSNs of its records");
+        } else {
+            tracing::error!(%refusal, "records of this process have LSNs, but no log unit returns them");
+        }
         for held in hub.with_finding(|finding| finding.take_all(round)) {
             held.lane.lose(&refusal);
             hub.forget_lane(held.lane.id());
