@@ -33,6 +33,7 @@ use super::metrics::Metrics;
 use super::open::view_failed;
 use super::published::Published;
 use super::requester::{Arrival, Requester, Waiter};
+use super::scratch_store::ScratchPlace;
 use super::suspect;
 use super::watched::Watched;
 use crate::failure::stopped;
@@ -78,8 +79,7 @@ pub(crate) struct RoleHub {
     pub(crate) room: Arc<Semaphore>,
     /// Allows one refold at a time, because each needs a complete namespace in memory.
     pub(crate) refolds: Semaphore,
-    /// The disk has failed a refold, or has become full during one.
-    pub(crate) refolds_in_memory: AtomicBool,
+    pub(crate) scratch: ScratchPlace,
     /// Allows one checkpoint at a time, because each follows the one before.
     pub(crate) signing: tokio::sync::Mutex<()>,
     /// The key for checkpoints, once it was needed.
@@ -170,7 +170,7 @@ impl RoleHub {
             commands: opening.commands,
             room: Arc::new(Semaphore::new(super::config::REQUESTS_MAX)),
             refolds: Semaphore::new(1),
-            refolds_in_memory: AtomicBool::new(false),
+            scratch: ScratchPlace::default(),
             signing: tokio::sync::Mutex::new(()),
             signer: tokio::sync::OnceCell::new(),
             durable_lsn: AtomicU64::new(0),

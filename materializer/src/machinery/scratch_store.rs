@@ -1,7 +1,7 @@
 //! A store for one refold. It is on the role's disk if a second state may not fit into memory, which is twice as fast.
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use dfs_wire::{Code, Refusal};
 
@@ -17,33 +17,43 @@ const STORES: u64 = 3;
 /// And for the journals of a new store.
 const JOURNALS_BYTES: u64 = 256 << 20;
 
+/// Where refolds have their stores. Only one runs at a time.
+#[derive(Default)]
+pub(crate) struct ScratchPlace {
+    is_on_disk: AtomicBool,
+    /// The disk has failed a refold, or has become full during one.
+    avoids_disk: AtomicBool,
+}
+
 /// Returns an empty store that is deleted with its last user. Without space on the disk it is in memory, because replicas that
 /// differ answer nothing until a refold has ended.
 pub(super) async fn open(hub: &RoleHub) -> Arc<dyn View> {
-    let Some(dir) = hub
-        .dir()
-        .filter(|_| !hub.refolds_in_memory.load(Ordering::Relaxed))
-    else {
-        return Arc::new(MemoryView::new());
-    };
+    let on_disk = open_on_disk(hub).await;
+    hub.scratch
+        .is_on_disk
+        .store(on_disk.is_some(), Ordering::Relaxed);
+    match on_disk {
+        Some(view) => Arc::new(view),
+        None => Arc::new(MemoryView::new()),
+    }
+}
+
+async fn open_on_disk(hub: &RoleHub) -> Option<LsmView> {
+    let avoids_disk = hub.scratch.avoids_disk.load(Ordering::Relaxed);
+    let dir = hub.dir().filter(|_| !avoids_disk)?;
     // The previous one may still be closing.
     let path = dir.join(DIR).join(hub.env.wall_us().to_string());
     let opening = move || uses_disk(&dir).then(|| LsmView::temporary(&path));
-    match hub.env.blocking(opening).await {
-        Some(Ok(view)) => Arc::new(view),
-        _ => Arc::new(MemoryView::new()),
-    }
+    hub.env.blocking(opening).await?.ok()
 }
 
 /// Ends a refold whose disk fails, or is needed for the role's own store. The next one uses memory.
 pub(super) fn check_disk(hub: &RoleHub, has_failed: bool) -> Result<(), Refusal> {
-    let is_unfit = hub.dir().is_some() && (has_failed || hub.store_full.load(Ordering::Relaxed));
-    if is_unfit && !hub.refolds_in_memory.swap(true, Ordering::Relaxed) {
-        return Err(Refusal::new(
-            Code::Busy,
-            "refold",
-            "the disk is full or has failed; the next attempt uses memory",
-        ));
+    let is_unfit = has_failed || hub.store_full.load(Ordering::Relaxed);
+    if is_unfit && hub.scratch.is_on_disk.load(Ordering::Relaxed) {
+        hub.scratch.avoids_disk.store(true, Ordering::Relaxed);
+        let why = "the disk is full or has failed; the next attempt uses memory";
+        return Err(Refusal::new(Code::Busy, "refold", why));
     }
     Ok(())
 }

@@ -121,6 +121,24 @@ async fn a_kept_store_goes_on_and_a_deleted_one_is_folded_again() {
 }
 
 #[tokio::test]
+async fn a_failed_disk_ends_only_a_refold_that_uses_it() {
+    use crate::machinery::scratch_store::{check_disk, open};
+    let log = MemoryLog::new(Env::real());
+    let dir = tempfile::tempdir().unwrap();
+    let node = start(&log, dir.path(), 1).await;
+    let (hub, obstacle) = (node.role.hub(), dir.path().join("refold"));
+    std::fs::write(&obstacle, "").unwrap();
+    let _in_memory = open(hub).await;
+    check_disk(hub, true).unwrap();
+    std::fs::remove_file(&obstacle).unwrap();
+    let _on_disk = open(hub).await;
+    assert_eq!(check_disk(hub, true).unwrap_err().code(), Code::Busy);
+    let _in_memory = open(hub).await;
+    check_disk(hub, true).unwrap();
+    node.role.stop().await;
+}
+
+#[tokio::test]
 async fn the_store_of_another_cluster_is_refused() {
     let log = MemoryLog::new(Env::real());
     let dir = tempfile::tempdir().unwrap();
