@@ -280,16 +280,7 @@ impl TreeRestore<'_> {
         let fs = self.fs;
         fs.mkdir(stage, Some(0o700), true).await?;
         let own = fs.stat(stage, When::Head).await?.value;
-        if own.default_acl.is_some() {
-            fs.set_acl(
-                stage,
-                v1::SetAcl {
-                    remove_default: true,
-                    ..v1::SetAcl::default()
-                },
-            )
-            .await?;
-        }
+        remove_acls(fs, stage, &own).await?;
         if own.mode != 0o700 {
             // With the bit setgid, new entries would get its group.
             fs.set_attr(stage, AttrChange::mode(0o700)).await?;

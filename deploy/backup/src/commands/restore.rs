@@ -240,7 +240,10 @@ fn described(call: &Call, reached: &Reached, to: &str, written: &Written) -> (Va
         true => format!("would have restored {what}"),
         false => format!("restored {what}  lsn {}", written.lsn),
     };
-    written.notes.iter().for_each(|it| call.messages.note(it));
+    written
+        .notes
+        .iter()
+        .for_each(|it| call.messages.warning(it));
     let line = with_lost(call, &written.lost, &mut fields, line);
     (fields, line)
 }
