@@ -3,6 +3,7 @@ use crate::target;
 use dfs_cli::moment::Moment;
 use dfs_cli::{Call, Outcome, ResolvedAddress};
 use dfs_fs::{Fs, Safeguard};
+use serde_json::Value;
 
 /// Prints its note when it is dropped, so also after an error or an interruption.
 pub(crate) struct LeftSnapshot<'a> {
@@ -17,6 +18,14 @@ impl<'a> LeftSnapshot<'a> {
 
     pub(crate) fn set(&mut self, name: Option<&str>) {
         self.name = name.map(str::to_owned);
+    }
+
+    /// Names the snapshot in a result for scripts.
+    pub(crate) fn add_to(&self, mut fields: Value) -> Value {
+        if let Some(name) = &self.name {
+            fields["snapshot"] = name.as_str().into();
+        }
+        fields
     }
 }
 
@@ -37,8 +46,6 @@ pub(crate) struct Copies<'a> {
     left: LeftSnapshot<'a>,
     /// The number of copies without a result.
     open: u64,
-    has_failed: bool,
-    has_changed: bool,
 }
 
 impl<'a> Copies<'a> {
@@ -47,8 +54,6 @@ impl<'a> Copies<'a> {
             safeguard: Safeguard::default(),
             left: LeftSnapshot::new(call),
             open: 0,
-            has_failed: false,
-            has_changed: false,
         }
     }
 
@@ -74,15 +79,14 @@ impl<'a> Copies<'a> {
     /// Notes the numbers of entries that a copy has changed, and of those that have failed.
     pub(crate) fn count(&mut self, changed: u64, failed: u64) {
         self.open = self.open.saturating_sub(1);
-        self.has_changed |= changed > 0;
-        self.has_failed |= failed > 0;
+        self.safeguard.count(changed, failed);
     }
 
     /// Deletes the snapshot, unless only a part was copied.
     pub(crate) async fn end(mut self, fs: &Fs) -> Outcome {
-        if self.open == 0 && !(self.has_failed && self.has_changed) {
+        if self.open == 0 {
             Box::pin(self.safeguard.end(fs)).await?;
-            self.left.set(None);
+            self.left.set(self.safeguard.name());
         }
         Ok(())
     }

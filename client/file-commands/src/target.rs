@@ -143,7 +143,7 @@ pub(crate) async fn refuse_onto_its_end(
         return Ok(()); // the copy or the move itself reports the error
     };
     let leads = from.fs.leads_to(&from.at, from.when, entry, there.inode);
-    if !leads.await? {
+    if there.is_directory() || !leads.await? {
         return Ok(());
     }
     let what = format!("cannot {verb} {} to {}", from.typed, to.typed);

@@ -176,6 +176,12 @@ impl Fs {
             .unwrap_or_else(|| at.clone()))
     }
 
+    /// Returns whether `at` is at or below a directory now, also if symlinks lead there.
+    pub async fn is_inside(&self, at: &Address, directory: &Address) -> Result<bool, Refusal> {
+        let directory = Box::pin(self.without_links(directory, When::Head)).await?;
+        Ok(directory.contains(&Box::pin(self.without_links(at, When::Head)).await?))
+    }
+
     /// Returns where a path leads at this LSN; `None`: there is no link before its end.
     pub(crate) async fn led(
         &self,
@@ -186,7 +192,7 @@ impl Fs {
         self.led_over(at, then, last, &mut Vec::new()).await
     }
 
-    /// Does the same, and adds the inodes of symlinks, and of the entries at their ends, to `met`.
+    /// Does the same, and adds the inodes of all entries on the way to `met`.
     async fn led_over(
         &self,
         at: &Address,
@@ -225,9 +231,7 @@ impl Fs {
                 }
                 Err(refusal) => return Err(leads_to(at, &next, refusal)),
             };
-            if entry.kind == Kind::Symlink || todo.is_empty() {
-                met.push(entry.inode);
-            }
+            met.push(entry.inode);
             if entry.kind != Kind::Symlink {
                 here = next;
                 continue;

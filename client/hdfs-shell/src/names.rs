@@ -253,7 +253,14 @@ async fn copy(call: &Call, from: Path, target: &Target, how: CopyFlags) -> Shell
     let to = target.path_of(from.place.at.name().unwrap_or_default())?;
     refuse_two_clusters(call, &from, &to).await?;
     let seen = from.stat().await?;
-    if seen.is_directory() && from.place.at.contains(&to.place.at) {
+    if seen.is_directory()
+        && to
+            .place
+            .fs
+            .is_inside(&to.place.at, &from.place.at)
+            .await
+            .map_err(dfs_cli::Failure::from)?
+    {
         let why = format!(
             "Cannot copy a directory to its subdirectory: `{}'",
             to.shown

@@ -132,6 +132,11 @@ impl Refusal {
         self.0.sent.retryable
     }
 
+    /// Returns whether the cluster has said no. Otherwise it has not answered, or not decided yet.
+    pub fn is_final(&self) -> bool {
+        !self.is_retryable() && self.code() != Code::TimedOut
+    }
+
     /// Returns whether the bytes that were asked for are lost or damaged.
     pub fn is_data_loss(&self) -> bool {
         matches!(self.code(), Code::Lost | Code::Corrupt)

@@ -83,7 +83,7 @@ async fn copy(
     target::same_cluster(call, &from, &to).await?;
     let seen = from.fs.stat(&from.at, from.when).await?;
     if seen.is_directory() {
-        refuse_into_itself(&from, &to)?;
+        refuse_into_itself(&from, &to).await?;
         call.options
             .one_record("a directory is copied entry by entry")?;
     }
@@ -152,8 +152,8 @@ async fn refuse_same_file(from: &ResolvedAddress, seen: &Entry, to: &ResolvedAdd
 }
 
 /// Refuses to copy a directory into itself. A past version may be copied into the current directory.
-fn refuse_into_itself(from: &ResolvedAddress, to: &ResolvedAddress) -> Outcome {
-    if from.when != When::Head || !from.at.contains(&to.at) {
+async fn refuse_into_itself(from: &ResolvedAddress, to: &ResolvedAddress) -> Outcome {
+    if from.when != When::Head || !to.fs.is_inside(&to.at, &from.at).await? {
         return Ok(());
     }
     let what = format!("cannot copy {} to {}", from.typed, to.typed);

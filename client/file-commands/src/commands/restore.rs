@@ -89,7 +89,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             ": {entries} changed, {} removed",
             figures::thousands(removed)
         ),
-        fields: items.end(json!({ "restored": restored, "removed": removed })),
+        fields: items.end(left.add_to(json!({ "restored": restored, "removed": removed }))),
         lsn,
     })
 }

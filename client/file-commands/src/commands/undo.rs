@@ -129,10 +129,10 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         let what = format!("cannot undo {named}");
         return Err(Failure::new(Exit::NotFound, what, why, advice));
     }
-    let fields = items.end(json!({
+    let fields = items.end(left.add_to(json!({
         "undone": counts.undone, "already_undone": counts.already, "conflicts": counts.conflicts,
         "denied": counts.denied, "too_old": counts.too_old,
-    }));
+    })));
     let (line, name) = (counts.line(call.options.dry_run), counts.lsn.to_string());
     call.output
         .result("Undone", counts.lsn, fields, name.as_bytes(), &line)?;

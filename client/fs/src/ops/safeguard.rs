@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use dfs_wire::Refusal;
 use dfs_wire::v1::{NamedPinKind, PinId, PinOptions};
-use dfs_wire::{Code, Refusal};
 use futures::future::try_join_all;
 
 use crate::address::Address;
@@ -54,6 +54,12 @@ impl Safeguard {
             when: When::Head,
         };
         self.cover(fs, "copy", vec![target]).await
+    }
+
+    /// Notes the numbers of entries that a copy has changed, and of those that have failed.
+    pub fn count(&mut self, changed: u64, failed: u64) {
+        self.has_released |= changed > 0;
+        self.has_skipped |= failed > 0;
     }
 
     pub fn name(&self) -> Option<&str> {
@@ -124,10 +130,9 @@ async fn make(fs: &Fs, verb: &str, entry: &Threatened) -> Result<Option<PinId>, 
     let name = format!("before-{verb}-{:08x}", fs.env().random_u64() as u32);
     let id = PinId::new(NamedPinKind::Snapshot, name);
     let above = std::iter::successors(Some(entry.at.clone()), Address::parent);
-    for at in Vec::from_iter(above.chain([Address::default()]))
-        .iter()
-        .rev()
-    {
+    let mut places = Vec::from_iter(above.chain([Address::default()]));
+    places.dedup();
+    for at in places.iter().rev() {
         let made = fs
             .create_pin(&id, at, When::Head, PinOptions::default())
             .await;
@@ -141,7 +146,7 @@ async fn make(fs: &Fs, verb: &str, entry: &Threatened) -> Result<Option<PinId>, 
 /// Returns `None` if the cluster has said no, and an error if it has not answered.
 fn unless_refused<T>(answer: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
     match answer {
-        Err(it) if it.is_retryable() || it.code() == Code::TimedOut => Err(it),
+        Err(it) if !it.is_final() => Err(it),
         answer => Ok(answer.ok()),
     }
 }

@@ -617,8 +617,8 @@ impl Act {
         self.report(path, removed)
     }
 
-    /// Refuses a symlink that leads to the very file that it would replace. This can happen within one cluster, and
-    /// the file would be lost.
+    /// Refuses a symlink that leads to or into the entry that it would replace. This can happen within one cluster, and
+    /// the entry would be lost.
     async fn refuse_own_end(&self, path: &[u8], wanted: &Node) -> Result<(), Refusal> {
         let Way::Copy(Copying {
             fs,

@@ -26,7 +26,7 @@ pub(super) async fn check(target: &Side, path: &[u8]) -> Result<(), Refusal> {
     };
     let settings = Box::pin(fs.objects(&at, When::Head, Wanted::Settings(true))).await;
     match settings {
-        Err(refusal) if refusal.is_retryable() || refusal.code() == Code::TimedOut => Err(refusal),
+        Err(refusal) if !refusal.is_final() => Err(refusal),
         Ok(page) if page.versioning() != Versioning::Off => {
             let why =
                 "it is an earlier version of an object, and the source has another file there";

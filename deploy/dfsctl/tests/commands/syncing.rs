@@ -54,9 +54,23 @@ fn a_sync_spares_its_own_source() {
         "sync --delete /data/x/new /link/x",
         "sync --delete /link/x/new /data/x",
         "sync --delete /app/link/x /app",
+        "cp /data/x /link/x/new",
+        "cp /link/x /data/x/new",
     ] {
         system.refused(4, line.split(' '));
     }
+    assert_eq!(
+        system
+            .run("hdfs dfs -cp /data/x /link/x/new".split(' '))
+            .code,
+        1
+    );
+    system.steps("mkdir /links; ln -s /data/x/new /links/x");
+    assert_ne!(system.run("sync --delete /links /data".split(' ')).code, 0);
+    assert_eq!(
+        system.steps("find /data --type f -o name"),
+        "/data/x/new/f\n"
+    );
 }
 
 #[test]

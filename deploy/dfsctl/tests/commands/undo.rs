@@ -198,12 +198,14 @@ fn a_partial_undo_keeps_what_it_removes_where_history_is_off() {
             .steps("mkdir /db; retention set /db --history off; put many/10/f /db/f; rm /db/f"));
     let last = lsn(&system.steps("put many/11/f /db/f"));
     system.steps("gc run; mv /db /moved");
-    let undone = system.run(["undo", &format!("{first}..{last}")]);
+    let undone = system.run(["undo", &format!("{first}..{last}"), "-o", "json"]);
     let (_, rest) = undone
         .stderr
         .split_once("read it as PATH")
         .expect(&undone.stderr);
     let (moment, _) = rest.split_once(',').expect("a comma");
+    let result: serde_json::Value = serde_json::from_slice(&undone.stdout).expect("JSON");
+    assert_eq!(result["snapshot"].as_str(), moment.strip_prefix("@snap/"));
     assert_eq!(undone.code, 12);
     assert!(system.steps(&format!("gc run; cat /moved/f{moment}")) == "11".repeat(35_000));
 }
