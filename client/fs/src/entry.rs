@@ -121,6 +121,14 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Returns whether this directory may keep out a user whom the other one lets in.
+    pub(crate) fn may_hide_more_than(&self, other: &Entry) -> bool {
+        const OPEN: u32 = 0o055;
+        let is_open = self.mode & OPEN == OPEN && self.acl.is_none();
+        let has_same_users = (self.uid, self.gid, &self.acl) == (other.uid, other.gid, &other.acl);
+        !is_open && (!has_same_users || other.mode & !self.mode & OPEN != 0)
+    }
+
     pub fn is_directory(&self) -> bool {
         self.kind == Kind::Directory
     }

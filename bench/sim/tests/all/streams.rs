@@ -62,15 +62,16 @@ impl Site {
             "swap" => Box::pin(fs.exchange(at, &to())).await,
             "symlink" => Box::pin(fs.symlink(at, "nowhere", false)).await,
             "policy" => Box::pin(fs.set_history(at, Some(true))).await,
+            "mode" => {
+                let mode = u32::from_str_radix(word, 8).unwrap();
+                Box::pin(fs.set_attr(at, AttrChange::mode(mode))).await
+            }
             "xattr" => {
                 let (name, value) = ("user.a".into(), word.to_owned().into());
                 Box::pin(fs.set_xattrs(at, vec![v1::Xattr { name, value }], Vec::new())).await
             }
             _ => {
-                let change = AttrChange {
-                    mode: Some(0o700 | (word.parse::<u32>().unwrap() % 0o100)),
-                    ..AttrChange::default()
-                };
+                let change = AttrChange::mode(0o700 | (word.parse::<u32>().unwrap() & 0o4077));
                 Box::pin(fs.set_attr(at, change)).await
             }
         };

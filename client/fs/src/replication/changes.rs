@@ -12,6 +12,8 @@ use super::explain::lost;
 use crate::address::{Address, MAIN_TREE};
 use crate::when::When;
 
+/// The time of the entries that the source has at the start. Those of the target are earlier.
+pub(super) const FIRST_COPY_US: u64 = 1;
 /// The entries that are listed at a time.
 const PAGE_ENTRIES: u32 = 1024;
 
@@ -88,7 +90,7 @@ impl End {
                 log_time_us: self.created_us,
                 ..FeedCursor::default()
             },
-            order_us: u64::from(!self.settings.is_target),
+            order_us: FIRST_COPY_US - u64::from(self.settings.is_target),
             ..Change::default()
         };
         Box::pin(self.add_below(&mut shared, top, lsn, false)).await

@@ -12,6 +12,7 @@ use super::backlog::{Change, Parts};
 use super::end::{Lookup, address};
 use super::names::{Decision, Placing};
 use super::nodes::{Node, empty_row};
+use super::rights::{clearing, closing, lends_more};
 use super::transfer::bytes_in;
 use super::write::{Action, Write};
 use crate::address::Address;
@@ -177,7 +178,7 @@ impl Decision<'_> {
         };
         let later = Box::pin(self.changed_later(own, &partner, change)).await?;
         let has_new_bytes = theirs.sent_bytes_lsn > partner.row.bytes_lsn;
-        let parts = Parts {
+        let mut parts = Parts {
             names: false,
             bytes: asked.bytes && !(later.bytes && has_new_bytes),
             time: asked.time && !later.time,
@@ -194,6 +195,27 @@ impl Decision<'_> {
         let was_equal = own.row.bytes_lsn > 0
             && partner.row.bytes_lsn > theirs.kept_bytes_lsn
             && !has_new_bytes;
+        // Set-uid and set-gid bits were meant for the bytes of their own cluster.
+        let lent = partner
+            .entry
+            .as_ref()
+            .filter(|it| parts.access && lends_more(&version.entry, it));
+        let cleared = match lent {
+            Some(written) if later.bytes && has_new_bytes => {
+                parts.access = false;
+                clearing(own, written)
+            }
+            Some(_) if !was_equal && !self.end(partner.side).sends() => {
+                parts.bytes |= own.row.bytes_lsn < change.lsn();
+                None
+            }
+            None if parts.bytes && later.access => clearing(&partner, &version.entry),
+            _ => None,
+        };
+        if cleared.is_some() {
+            self.attempt.is_conflict = true;
+            return Ok(cleared);
+        }
         let is_first = self.attempt.refusals == 0 && !self.attempt.sends_present;
         let is_exact = was_equal && version.lsn == change.lsn() && is_first;
         let written = if is_exact { &change.written[..] } else { &[] };
@@ -338,26 +360,6 @@ impl Decision<'_> {
             ..Write::at(node, place.clone(), action, node.row.clone())
         }))
     }
-}
-
-/// Returns the write that closes the winner of a join as far as a later `chmod` has closed the loser. It opens nothing, because
-/// that mode was meant for other bytes.
-fn closing(winner: &Node, loser: &Node) -> Option<Write> {
-    const READ_AND_WRITE: u32 = 0o666;
-    const OWNER_RUNS: u32 = 0o100;
-    let (entry, place) = (winner.entry.as_ref()?, winner.row.places.first()?);
-    let mode = entry.mode & (loser.entry.as_ref()?.mode | OWNER_RUNS);
-    let is_later =
-        loser.waiting.in_place.access && loser.waiting.access_us > winner.waiting.access_us;
-    (entry.is_file() && is_later && (entry.mode ^ mode) & READ_AND_WRITE != 0).then(|| Write {
-        is_sent: true,
-        ..Write::at(
-            winner,
-            place.clone(),
-            Action::Touch { mode },
-            winner.row.clone(),
-        )
-    })
 }
 
 /// Compares files of different clusters by size, time and checksum. Without a known checksum, they differ.

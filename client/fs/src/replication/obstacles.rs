@@ -8,6 +8,7 @@ use super::Side;
 use super::end::place_of;
 use super::names::{Arrival, Decision, Placing};
 use super::nodes::Node;
+use super::rights::stay_apart;
 use super::write::{Action, Write};
 use crate::address::{Address, MAIN_TREE};
 use crate::entry::Entry;
@@ -330,4 +331,5 @@ fn are_alike(one: &Node, other: &Node) -> bool {
     };
     (first.kind, first.special) == (second.kind, second.special)
         && first.link_target == second.link_target
+        && !stay_apart(one, other)
 }

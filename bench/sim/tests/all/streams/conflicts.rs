@@ -5,7 +5,7 @@ use dfs_sim::quiet_with;
 use std::time::Duration;
 
 /// The tree of both ends, an earlier change of one end, a later change of the other, and the result.
-const CONFLICTS: [[&str; 4]; 25] = [
+const CONFLICTS: [[&str; 4]; 28] = [
     ["", "put f 1", "put f 2", "f=2"],
     [
         "",
@@ -48,6 +48,10 @@ const CONFLICTS: [[&str; 4]; 25] = [
     ["put f 0, ln f g", "put ^f 1, mv ^f f", "", "f=1 g=0"],
     ["put f 0", "put ^f 1, mv ^f f, mv f g", "put f 2", "f=2 g=1"],
     ["mkdir d", "rm d", "policy d", ""],
+    // A join opens no directory.
+    ["", "mkdir d, mode d 700", "mkdir d", "d.conflict-/= d/="],
+    ["", "mkdir d", "mkdir d, mode d 700", "d.conflict-/= d/="],
+    ["", "mkdir d, mode d 775", "mkdir d", "d/="],
 ];
 
 #[test]
@@ -75,7 +79,7 @@ fn a_conflict_has_one_result_whichever_end_comes_first() {
                 drain(&mut stream, &case).await;
                 let found: Vec<String> = (case[0].tree().await.into_iter())
                     .map(|(path, (bytes, _))| {
-                        format!("{}={bytes}", path.trim_end_matches(char::is_numeric))
+                        format!("{}={bytes}", path.replace(char::is_numeric, ""))
                     })
                     .collect();
                 assert_eq!(
@@ -169,4 +173,32 @@ fn a_replaced_file_passes_on_only_that_it_was_closed() {
             (0o600, &b"new"[..])
         );
     });
+}
+
+#[test]
+fn set_uid_never_applies_to_the_bytes_of_the_other_end() {
+    let cases = [
+        (true, ["mode f 4755", "append f 2"], ("12", 0o755)),
+        (true, ["append f 2", "mode f 4755"], ("12", 0o755)),
+        (false, ["append f 2", "mode f 4755"], ("1", 0o4755)),
+    ];
+    for (is_two_way, [earlier, later], expected) in cases {
+        quiet_with(5, move |processes, clients| async move {
+            processes.until_newest_format().await;
+            let sites = sites(&clients, "lent").await;
+            let (mut stream, [source, target]) = (create(&sites, is_two_way).await, &sites);
+            source.run_all("put f 1").await;
+            drain(&mut stream, &sites).await;
+            target.run_all(earlier).await;
+            processes.sleep(Duration::from_millis(5)).await;
+            source.run_all(later).await;
+            drain(&mut stream, &sites).await;
+            let at = target.at("f");
+            let entry = Box::pin(target.fs.stat(&at, When::Head)).await.unwrap();
+            assert_eq!(
+                (&target.read(&at, When::Head).await[..], entry.mode),
+                expected
+            );
+        });
+    }
 }
