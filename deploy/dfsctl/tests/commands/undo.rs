@@ -263,3 +263,17 @@ fn names_for_other_commands_keep_their_profile_and_branch() {
         }
     }
 }
+
+#[test]
+fn a_merge_puts_nothing_into_a_directory_that_it_could_not_close() {
+    let system = with_files();
+    system.steps("put a /d/sub/f; branch create x; chmod 700 x:/d; chmod 775 /d");
+    system.steps("put b x:/d/sub/f; put b x:/d/new");
+    assert_eq!(system.run(["branch", "merge", "x", "-y"]).code, 4);
+    assert_eq!(system.steps("cat /d/sub/f"), "a");
+    system.refused(3, ["stat", "/d/new"]);
+    assert_eq!(
+        system.steps("chmod 700 /d; branch merge x; cat /d/sub/f /d/new"),
+        "bb"
+    );
+}

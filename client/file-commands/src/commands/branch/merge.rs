@@ -112,7 +112,10 @@ fn words_of(outcome: MergeOutcome) -> (&'static str, &'static str) {
         MergeOutcome::Changed => ("changed", "it was changed in the main tree too"),
         MergeOutcome::Gone => ("gone", "it was moved or removed in the main tree"),
         MergeOutcome::NameTaken => ("name-taken", "another entry has its name in the main tree"),
-        MergeOutcome::NoDirectory => ("no-directory", "the main tree lacks its directory"),
+        MergeOutcome::NoDirectory => (
+            "no-directory",
+            "the main tree lacks its directory, or that has other permissions",
+        ),
         MergeOutcome::NotEmpty => ("not-empty", "entries below it stay in the main tree"),
         MergeOutcome::IntoItself => ("into-itself", "its new place is below it in the main tree"),
         MergeOutcome::Locked => ("locked", "an object lock protects it in the main tree"),

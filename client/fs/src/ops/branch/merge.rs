@@ -37,7 +37,7 @@ pub enum MergeOutcome {
     /// The main tree has moved or removed the entry.
     Gone,
     NameTaken,
-    /// The main tree lacks the directory for the entry.
+    /// The main tree lacks the directory for the entry, or could not close it as the branch has.
     NoDirectory,
     /// The directory to remove has entries that stay.
     NotEmpty,
@@ -89,6 +89,8 @@ pub struct BranchMerge {
     last_paths: Option<BTreeMap<u64, Bytes>>,
     /// The files that did not get a new name.
     not_renamed: BTreeSet<u64>,
+    /// The directories that the branch has closed, and that stay open in the main tree. They get nothing from the branch.
+    left_open: BTreeSet<Bytes>,
     /// Only in a dry run: the names that would be free by now, by their directories.
     freed: BTreeMap<u64, BTreeSet<Bytes>>,
 }
@@ -141,6 +143,7 @@ impl Fs {
             unlinked,
             last_paths: None,
             not_renamed: BTreeSet::new(),
+            left_open: BTreeSet::new(),
             order: Order::of(&steps.all),
             steps,
             made: BTreeMap::new(),
@@ -191,6 +194,12 @@ impl BranchMerge {
             let path = &self.steps.all[index].path;
             let mut tried = tried.map_err(|refusal| with_path(refusal, path))?;
             let step = &self.steps.all[index];
+            if step.changes_directory
+                && tried.outcome == MergeOutcome::Changed
+                && Box::pin(self.is_left_open(step)).await?
+            {
+                self.left_open.insert(step.path.clone());
+            }
             if tried.outcome == MergeOutcome::Gone
                 && step.is_by_inode
                 && self.unlinked.contains(&step.old_inode)
@@ -204,6 +213,17 @@ impl BranchMerge {
             entries.push(self.note(index, tried));
         }
         Ok(Some(entries))
+    }
+
+    async fn is_left_open(&self, step: &Step) -> Result<bool, Refusal> {
+        let Some(place) = step.after.as_ref().filter(|_| step.path.len() > 1) else {
+            return Ok(false);
+        };
+        let in_branch = Address::below(self.tree, place.parent, &place.name)?;
+        let wanted = self.fs.stat(&in_branch, When::Lsn(self.branch_lsn)).await?;
+        let in_main = Address::below(MAIN_TREE, step.old_inode, "")?;
+        let present = self.fs.find(&in_main, When::Head).await?;
+        Ok(present.is_some_and(|it| wanted.may_hide_more_than(&it)))
     }
 
     /// Returns a path of a file in the branch. Its count of names does not show this: those below removed directories count too.
@@ -347,6 +367,9 @@ impl BranchMerge {
         let unlinks = matches!(step.action, MergeAction::Remove | MergeAction::Replace);
         if unlinks && self.not_renamed.contains(&step.old_inode) {
             return Ok(Tried::without_record(MergeOutcome::NotRenamed));
+        }
+        if step.after.is_some() && step.above().any(|it| self.left_open.contains(it)) {
+            return Ok(Tried::without_record(MergeOutcome::NoDirectory));
         }
         let parent = match self.made.get(&step.to.parent).copied() {
             _ if step.is_elsewhere => return Ok(Tried::without_record(MergeOutcome::Gone)),

@@ -37,6 +37,8 @@ struct Index<'a> {
     /// Steps that make or move a directory, by its path.
     arrivals: BTreeMap<&'a [u8], usize>,
     makers: BTreeMap<u64, usize>,
+    /// Steps that may close a directory, by its path.
+    closers: BTreeMap<&'a [u8], usize>,
     /// Steps that free a name.
     leavers: BTreeMap<Slot, Wait>,
     /// Steps that take a name from an entry, by its inode.
@@ -50,6 +52,9 @@ impl<'a> Index<'a> {
         let is_move = step.action == MergeAction::Move;
         if is_move || step.makes.is_some() {
             self.arrivals.insert(&step.path[..], index);
+        }
+        if step.changes_directory {
+            self.closers.insert(&step.path[..], index);
         }
         self.makers.extend(step.makes.map(|inode| (inode, index)));
         if let Some(inode) = step.names {
@@ -74,6 +79,7 @@ impl<'a> Index<'a> {
     fn waits_of(&self, step: &Step) -> Vec<Wait> {
         let (mut first, mut waits) = (Vec::<usize>::new(), Vec::new());
         first.extend(self.makers.get(&step.to.parent));
+        first.extend(step.above().filter_map(|path| self.closers.get(path)));
         if step.action == MergeAction::Change {
             // Otherwise its other names would seem to lead to a file that the main tree has changed.
             first.extend(self.removers.get(&step.old_inode).into_iter().flatten());
@@ -88,8 +94,7 @@ impl<'a> Index<'a> {
         }
         if step.action == MergeAction::Move {
             // Once all directories above have their places, it cannot get below itself.
-            let slashes = (0..step.path.len()).filter(|at| step.path[*at] == b'/');
-            first.extend(slashes.filter_map(|end| self.arrivals.get(&step.path[..end])));
+            first.extend(step.above().filter_map(|path| self.arrivals.get(path)));
         }
         if matches!(step.action, MergeAction::Add | MergeAction::Move) {
             waits.extend(self.leavers.get(&step.to).copied());

@@ -67,6 +67,16 @@ pub(super) struct Step {
     pub(super) is_by_inode: bool,
     /// The directory to remove has another place in the main tree, so it stays.
     pub(super) is_elsewhere: bool,
+    /// It changes the attributes of a directory that keeps its place.
+    pub(super) changes_directory: bool,
+}
+
+impl Step {
+    /// Returns the paths of the directories above it in the branch, without the root.
+    pub(super) fn above(&self) -> impl Iterator<Item = &[u8]> {
+        let slashes = (1..self.path.len()).filter(|at| self.path[*at] == b'/');
+        slashes.map(|end| &self.path[..end])
+    }
 }
 
 /// All steps of a merge.
@@ -168,6 +178,7 @@ fn in_place(change: &v1::BranchChange, inode: u64) -> Step {
         to,
         old_inode: inode,
         is_by_inode: is_by_inode(change),
+        changes_directory: change.after.is_some_and(is_directory),
         ..Step::default()
     }
 }
@@ -213,6 +224,7 @@ impl Builder<'_> {
                     step.names = step.names.filter(|_| !old.is_directory);
                     if old.is_directory && is_directory(new) {
                         (step.action, step.makes) = (MergeAction::Change, None);
+                        step.changes_directory = true;
                         self.remade.insert(new.inode, old.inode);
                         self.steps.parents.remove(&old.inode);
                     }
