@@ -143,8 +143,11 @@ fn answer(
 /// Blocks on the store.
 fn read(hub: &Hub, caller: &Caller, asked: Option<Asked>) -> Result<v1::Answer, Refusal> {
     // The permissions of the files are meant for the users of the source.
-    let caller = caller.renewed()?;
-    caller.require(v1::UserRole::Administer, "read a mirror")?;
+    let action = "read a mirror";
+    let allowed = caller
+        .renewed()
+        .and_then(|it| it.require(v1::UserRole::Administer, action));
+    allowed.inspect_err(|denial| dfs_rpc::audit::note_denial(caller, action, denial))?;
     let asked = asked.filter(|it| !is_change(it)).ok_or_else(read_only)?;
     // The state is taken after its age, so it is at least as new.
     let lag_us = hub.lag_us(hub.mirrored().as_ref());

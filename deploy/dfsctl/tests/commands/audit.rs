@@ -62,6 +62,17 @@ fn changes_have_the_paths_of_their_moment() {
 }
 
 #[test]
+fn quotas_shards_and_reads_of_branches_have_their_rows() {
+    let system = System::up();
+    system.steps("mkdir /q; quota set /q --entries 5; shard split /q");
+    assert_eq!(audit(&system, &["/q"]), ["create /q", "set rules /q"]);
+    assert_eq!(audit(&system, &[])[2..], ["shards"]);
+    system.steps("branch create x; security on; audit reads on; ls x:/q");
+    assert!(system.steps("audit --reads x:/q").contains("in the branch"));
+    assert_eq!(system.steps("audit --reads /q -o name"), "");
+}
+
+#[test]
 fn changes_of_members_and_issued_tokens_are_in_the_stream() {
     let system = System::new();
     system.ok(["dev", "up", "--port", "0", "--units", "4"]);

@@ -27,6 +27,7 @@ pub(super) fn of(mutation: &v1::Mutation, record: &v1::Record) -> Option<Change>
         Kind::LineageStarted(_) => "restore cluster",
         Kind::PinSet(_) => "pin",
         Kind::RulesSet(_) => "set rules",
+        Kind::ShardsSet(_) => "shards",
         Kind::PinRemoved(_) => "unpin",
         Kind::ConversionEnded(ended) if ended.is_cancelled => "cancel",
         // Every write of a whole file sets its time.
@@ -37,7 +38,10 @@ pub(super) fn of(mutation: &v1::Mutation, record: &v1::Record) -> Option<Change>
     };
     Some(Change {
         action,
-        at: None,
+        at: match kind {
+            Kind::RulesSet(set) => Some(Spot::new(set.directory, &bytes::Bytes::new())),
+            _ => None,
+        },
         to: None,
         moves_tree: false,
         detail: record::line(mutation),

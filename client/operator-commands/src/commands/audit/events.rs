@@ -1,7 +1,7 @@
 //! Collects the audit streams of all processes, and merges them by time. It keeps one page of each in memory.
 use super::Query;
 use super::paths::{Directories, Spot, is_within};
-use super::rows::{Doer, Rows, cell};
+use super::rows::{Doer, Rows, add_tree, cell};
 use crate::status::gather::patiently;
 use crate::tellers;
 use bytes::Bytes;
@@ -105,6 +105,7 @@ pub(super) async fn show(call: &Call, query: &Query, kind: AuditKind) -> Outcome
         let top = query.path.as_deref();
         let is_selected = match kind {
             AuditKind::Refused => top.is_none_or(|top| names_path(&event.object, top)),
+            AuditKind::Read if query.tree.is_some_and(|it| it != event.tree) => false,
             AuditKind::Read => Box::pin(paths.complete(&cluster, &mut event, top)).await?,
             AuditKind::Cluster => true,
         };
@@ -251,7 +252,9 @@ fn item(process: &str, event: &AuditEvent, kind: AuditKind) -> Item {
     json["process"] = process.into();
     json["action"] = event.action.as_str().into();
     json["object"] = event.object.as_str().into();
-    cells.extend([cell(process), cell(&event.action), cell(&event.object)]);
+    let mut object = event.object.clone();
+    add_tree(event.tree, &mut json, &mut object);
+    cells.extend([cell(process), cell(&event.action), cell(&object)]);
     if kind == AuditKind::Refused {
         json["why"] = event.why.as_str().into();
         cells.push(cell(&event.why));

@@ -2,7 +2,7 @@
 use super::Query;
 use super::change::{self, Change};
 use super::paths::{Directories, Path, Spot, is_within};
-use super::rows::{Doer, Rows};
+use super::rows::{Doer, Rows, add_tree};
 use crate::commands::log::{self, Placed};
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
@@ -218,11 +218,7 @@ fn item(placed: &Placed, found: &Found) -> Item {
         Some(_) => change.detail.clone(),
         None => format!("{} (it may have had no effect)", change.detail),
     };
-    let tree = placed.record.tree();
-    if tree != 0 {
-        json["tree"] = tree.into();
-        detail.push_str(&format!(" (in the branch made at lsn {tree})"));
-    }
+    add_tree(placed.record.tree(), &mut json, &mut detail);
     let mut cells = doer.cells();
     cells.extend([placed.lsn.to_string(), change.action.to_owned()]);
     cells.extend([paths.join(" -> "), detail]);

@@ -63,6 +63,14 @@ impl<'a> Doer<'a> {
     }
 }
 
+/// Marks a row that is about a branch.
+pub(super) fn add_tree(tree: u64, json: &mut Value, text: &mut String) {
+    if tree != 0 {
+        json["tree"] = tree.into();
+        text.push_str(&format!(" (in the branch made at lsn {tree})"));
+    }
+}
+
 /// Makes text from users or from other processes harmless for a terminal.
 pub(super) fn cell(text: &str) -> String {
     match text {
