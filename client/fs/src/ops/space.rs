@@ -30,8 +30,8 @@ pub struct Space {
     pub awaits_sessions: Unused,
     /// Unused extents of files below removed directories. They stay until the floor moves once more (FOLD-B5).
     pub awaits_floor: Unused,
-    /// A materializer runs an older build. Files below removed directories count as live then, the extents of open sessions
-    /// as garbage, and the sizes of single extents are 0.
+    /// Files below removed directories count as live, because the user is no administrator or a materializer is older.
+    /// An older one also counts the extents of open sessions as garbage, and the sizes of single extents are 0.
     pub is_rough: bool,
 }
 
@@ -107,7 +107,9 @@ impl Fs {
             }
         };
         match self.correct_for_removed(&mut all, floor_lsn).await {
-            Err(refusal) if refusal.code() == Code::State => all.is_rough = true,
+            Err(refusal) if matches!(refusal.code(), Code::State | Code::Denied) => {
+                all.is_rough = true
+            }
             corrected => corrected?,
         }
         Ok(last.map(|_| all))

@@ -54,8 +54,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     } = fs.space_of_all(floor_lsn).await?;
     if sums.is_rough {
         call.messages.note(
-            "a materializer runs an older build: files below removed directories count as live, and what running clients \
-             have stored and deleted counts as garbage",
+            "these sums are rough, and count files below removed directories as live: exact ones need the role administer, \
+             and no materializer with an older build",
         );
     }
     if let Some(until) = until {

@@ -288,3 +288,19 @@ fn a_user_restores_own_files_also_in_a_restored_cluster() {
         .system
         .refused(3, "cert issue nobody --dry-run".split(' '));
 }
+
+#[test]
+fn an_owner_restores_a_directory_without_history() {
+    let alice = Alice::new();
+    alice.system.write("f", "kept");
+    let before = lsn(&alice.ok("put f /home/db/f"));
+    alice.system.steps("retention set /home/db --history off");
+    let policy = || alice.system.steps("retention get /home/db");
+    let off = policy();
+    alice.ok(&format!("restore /home/db --at {before}"));
+    assert_eq!(policy(), off);
+    alice.ok("snapshot create /home/db s");
+    alice.ok("rm -r -y /home/db");
+    alice.ok("restore /home/db --at snap/s");
+    assert_eq!(alice.ok("cat /home/db/f"), "kept");
+}

@@ -18,7 +18,7 @@ pub(super) async fn run(call: &Call, block_size: Option<u64>) -> Outcome {
     let log_bytes = answers.map(|answer| answer.log_bytes).sum();
     let space = fs.space_of_all(0).await?;
     if space.value.is_rough {
-        call.messages.note("files below removed directories count as existing files, because a materializer runs an older build");
+        call.messages.note("files below removed directories count as existing files, because you are no administrator or a materializer runs an older build");
     }
     let answers = status.materializers.iter();
     let copies = answers.filter_map(|(_, answer)| answer.as_ref().ok());

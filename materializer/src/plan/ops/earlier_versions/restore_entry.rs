@@ -8,6 +8,7 @@ use crate::plan::{Planned, Unplanned};
 use crate::read::{Name, Version};
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Located, Names, Operation};
+use dfs_wire::pins::HISTORY_ATTRIBUTE;
 use dfs_wire::v1::UndoOutcome;
 use dfs_wire::{Code, v1};
 
@@ -88,6 +89,7 @@ fn change(
     if Who::of(plan.context.caller).is_some() && present.inode != old.inode {
         wanted.attr = Some(Who::attr_kept(present, old));
     }
+    keep_history(plan, &present.xattrs, &mut wanted);
     let writes = is_regular(old) && !has_bytes_of(plan, subject.at, subject.old)?;
     if writes || wanted != *present {
         need(plan, |who| Ok(who.may_change(present, &wanted)))?;
@@ -98,6 +100,21 @@ fn change(
     }
     subject.set_attributes(draft, present, &wanted);
     Ok(())
+}
+
+/// Leaves the policy for the history as it is, if the user may not change it. A refusal would leave out the whole directory.
+fn keep_history(plan: &Plan<'_>, present: &[v1::Xattr], wanted: &mut EntryValue) {
+    let (who, xattrs) = (Who::of(plan.context.caller), &mut wanted.xattrs);
+    if who.is_some_and(|who| !who.may_set_history(present, xattrs)) {
+        xattrs.retain(|it| it.name != HISTORY_ATTRIBUTE);
+        xattrs.extend(
+            present
+                .iter()
+                .find(|it| it.name == HISTORY_ATTRIBUTE)
+                .cloned(),
+        );
+        xattrs.sort_by(|one, other| one.name.cmp(&other.name));
+    }
 }
 
 /// Makes the entry under a name that is free.
@@ -143,16 +160,16 @@ fn add_new(
     draft: &mut RecordDraft,
     subject: &Subject<'_>,
 ) -> Result<u64, Stop> {
-    let (at, mut entry) = (subject.at, subject.old.entry.clone());
+    let (at, mut old) = (subject.at, subject.old.clone());
+    keep_history(plan, &[], &mut old.entry);
+    let (subject, mut entry) = (Subject { at, old: &old }, old.entry.clone());
     if let Some(who) = Who::of(plan.context.caller)
         && let Some(directory) = walk::entry_of(&plan.planning, at.tree, at.parent)?
     {
         entry.attr = Some(who.attr_of_copy(&directory.value, &entry));
     }
     need(plan, |who| {
-        Ok(who.may_revive(&entry)
-            && who.may_set_history(&[], &entry.xattrs)
-            && who.may_name(&plan.planning, at, &entry)?)
+        Ok(who.may_revive(&entry) && who.may_name(&plan.planning, at, &entry)?)
     })?;
     let inode = plan.ids.allocate();
     subject.make(plan, draft, subject.made(inode, entry.attr))?;
