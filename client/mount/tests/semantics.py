@@ -731,6 +731,29 @@ def quota(a, b):
 
 
 @promise
+def reserved_room(a, b):
+    """The room that a mount has reserved for writes keeps out none of its other changes, and `fallocate` does not take it."""
+    (a / "large").write_bytes(b"x" * 90_000)
+    changes = {
+        "copy": lambda to: os.copy_file_range(opened(a / "large"), opened(to), 90_000),
+        "truncate": lambda to: os.ftruncate(opened(to), 90_000),
+        "rename": lambda to: os.rename(a / "large", to),
+        "allocate": None,
+    }
+    for name, change in changes.items():
+        os.mkdir(a / name)
+        dfsctl("quota", "set", f"/{a.name}/{name}", "--bytes", 100_000)
+        small = opened(a / name / "small")
+        os.write(small, b"x" * 5000)
+        if change:
+            change(a / name / "f")
+        else:
+            assert error_of(os.posix_fallocate, opened(a / name / "f"), 0, 99_000) == errno.EDQUOT
+        os.close(small)
+        assert (b / name / "small").stat().st_size == 5000
+
+
+@promise
 def locked_object(*_):
     """An object that is locked through S3 cannot be opened for writing or truncated."""
     def s3(method, path, body, *headers):

@@ -136,10 +136,10 @@ impl Mount {
         match (change.size, change.opened) {
             (Some(size), Some(opened)) => {
                 self.with(|state| self.usable(state, opened).map(drop))?;
-                let cut = Box::pin(self.truncate(ino, size));
+                let cut = Box::pin(self.beside_credit(|| self.truncate(ino, size)));
                 self.for_opener(opened, cut).await?;
             }
-            (Some(size), None) => self.truncate(ino, size).await?,
+            (Some(size), None) => self.beside_credit(|| self.truncate(ino, size)).await?,
             (None, _) => {}
         }
         let shown = act_for(changer, Box::pin(self.set_all_but_size(ino, change))).await;

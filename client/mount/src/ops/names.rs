@@ -3,6 +3,7 @@
 use dfs_fs::{Address, Committed, Consistency, Entry, When};
 use dfs_wire::Code;
 use fuser::{Errno, RenameFlags};
+use futures::TryFutureExt;
 
 use super::look_up::address;
 use super::past::is_moments;
@@ -96,13 +97,14 @@ impl Mount {
         self.store_named(&from).await?;
         let done = if swaps {
             self.store_named(&to).await?;
-            Box::pin(self.fs.exchange(&source, &target)).await
+            self.beside_credit(|| self.fs.exchange(&source, &target).map_err(errno))
+                .await?
         } else {
             self.hold_if_open(&to).await;
             let no_replace = flags.contains(RenameFlags::RENAME_NOREPLACE);
-            Box::pin(self.fs.rename(&source, &target, no_replace)).await
+            self.beside_credit(|| self.fs.rename(&source, &target, no_replace).map_err(errno))
+                .await?
         };
-        let done = done.map_err(errno)?;
         self.with(|state| state.table.renamed(&from, &to, &done, swaps));
         Ok(())
     }
@@ -113,8 +115,9 @@ impl Mount {
             return Err(Errno::EXDEV);
         }
         self.store_before_naming(ino).await?;
-        let done = Box::pin(self.fs.link(&file.at, &target)).await;
-        let done = done.map_err(errno)?;
+        let done = self
+            .beside_credit(|| self.fs.link(&file.at, &target).map_err(errno))
+            .await?;
         self.with(|state| state.table.name_changed(&to, done.lsn));
         self.changed(ino, done.lsn);
         let directory = self.place(to.parent)?.inode;

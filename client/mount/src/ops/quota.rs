@@ -4,11 +4,13 @@
 
 use std::sync::Arc;
 
+use dfs_fs::act_for;
 use fuser::Errno;
 
 use crate::errno::{Answered, errno_of_bytes};
 use crate::keeper::records::Reserved;
 use crate::mount::{Mount, State};
+use crate::noting::for_request;
 
 /// The credit that the mount asks for. It is one request for each batch of a fast writer.
 const CREDIT_BYTES: u64 = 16 << 20;
@@ -62,12 +64,11 @@ impl State {
         }
     }
 
-    fn idle_reservation(&self, now_us: u64) -> Option<u64> {
-        let mut all = self.reservations.iter();
-        let idle = all.find(|(directory, reservation)| {
+    fn idle_reservations(&self, now_us: u64) -> Vec<u64> {
+        let idle = self.reservations.iter().filter(|(directory, reservation)| {
             now_us >= reservation.used_us + IDLE_US && self.unsaved_growth(**directory) == 0
         });
-        idle.map(|(directory, _)| *directory)
+        idle.map(|(directory, _)| *directory).collect()
     }
 }
 
@@ -80,10 +81,8 @@ impl Mount {
             asked => return asked,
         }
         // Bytes that were stored just before the request have counted twice.
-        let grown = self.with(|state| state.grown_below(state.quota_of(ino)));
-        for (other, _) in grown {
-            let _ = self.store(other).await; // its own handles get the error
-        }
+        self.store_grown(self.with(|state| state.quota_of(ino)))
+            .await;
         self.ask_for_credit(ino, bytes).await
     }
 
@@ -122,26 +121,75 @@ impl Mount {
         })
     }
 
-    /// Begins to give back a reservation that is not needed any more, if there is one.
+    /// Takes the credit for a change that spends the reservation at once. Otherwise it would use the room of unsaved bytes.
+    pub(super) async fn pay(&self, ino: u64, bytes: u64) -> Answered {
+        let paying = |state: &mut State| {
+            let has_credit = state.has_credit(ino, bytes);
+            has_credit.then(|| state.use_credit(ino, bytes, self.env.elapsed_us()))
+        };
+        while self.with(paying).is_none() {
+            Box::pin(self.reserve(ino, bytes)).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes a change that cannot use the credit. If a quota refuses it, tries once more without any reservation.
+    pub(super) async fn beside_credit<T, F>(&self, change: impl Fn() -> F) -> Answered<T>
+    where
+        F: Future<Output = Answered<T>>,
+    {
+        match Box::pin(change()).await {
+            Err(it) if it == Errno::EDQUOT => {}
+            answered => return answered,
+        }
+        for_request(0, act_for(None, Box::pin(self.release_all()))).await;
+        Box::pin(change()).await
+    }
+
+    async fn release_all(&self) {
+        let _reserving = self.reserving.lock().await;
+        for directory in self.with(|state| Vec::from_iter(state.reservations.keys().copied())) {
+            self.store_grown(directory).await;
+            self.release_reservation(directory).await;
+        }
+    }
+
+    async fn store_grown(&self, directory: u64) {
+        for (ino, _) in self.with(|state| state.grown_below(directory)) {
+            let _ = self.store(ino).await; // its own handles get the error
+        }
+    }
+
+    /// Begins to give back the reservations that are not needed any more.
     pub(crate) fn release_idle(self: &Arc<Self>, state: &State) {
-        if state.idle_reservation(self.env.elapsed_us()).is_none() {
+        let idle = state.idle_reservations(self.env.elapsed_us());
+        if idle.is_empty() {
             return;
         }
         let mount = self.clone();
         self.spawn("release", async move {
-            let _reserving = mount.reserving.try_lock().ok()?;
-            let directory = mount.with(|state| {
-                let directory = state.idle_reservation(mount.env.elapsed_us())?;
-                state.reservations.remove(&directory).map(|_| directory)
-            })?;
-            match Box::pin(mount.fs.release_reservation(directory)).await {
-                Ok(_) => mount.noting.delete::<Reserved>(directory),
-                Err(refusal) => {
-                    tracing::debug!(%refusal, "the reservation is given back later");
-                    mount.with(|state| state.set_credit(directory, 0, mount.env.elapsed_us()));
-                }
+            for directory in idle {
+                let _reserving = mount.reserving.try_lock().ok()?;
+                mount.release_reservation(directory).await;
             }
             Some(())
         });
+    }
+
+    /// Gives a reservation back, unless unsaved bytes need it. The caller has the lock `reserving`.
+    async fn release_reservation(&self, directory: u64) {
+        let is_free = self.with(|state| {
+            state.unsaved_growth(directory) == 0 && state.reservations.remove(&directory).is_some()
+        });
+        if !is_free {
+            return;
+        }
+        match Box::pin(self.fs.release_reservation(directory)).await {
+            Ok(_) => self.noting.delete::<Reserved>(directory),
+            Err(refusal) => {
+                tracing::debug!(%refusal, "the reservation is given back later");
+                self.with(|state| state.set_credit(directory, 0, self.env.elapsed_us()));
+            }
+        }
     }
 }

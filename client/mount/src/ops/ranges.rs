@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use dfs_fs::{CopiedRange, Fs, Part, Writes};
 use fuser::Errno;
+use futures::TryFutureExt;
 
 use super::open::Opened;
 use crate::errno::{Answered, errno_of_bytes};
@@ -96,6 +97,8 @@ impl Mount {
         }
         self.sync(opened).await?;
         let ino = opened.ino;
+        let size = self.with(|state| self.shown(state, ino))?.attr.size;
+        self.pay(ino, writes.min_size.saturating_sub(size)).await?;
         let waits = self.waits(ino).unwrap_or_default();
         let _turn = waits.turn.lock().await;
         let (fs, at) = (self.bound_to_locks(ino), self.changeable(ino)?.at);
@@ -136,8 +139,14 @@ impl Mount {
         range.length = range.length.min(COPIED_BYTES_MAX);
         let (source, target) = (self.place(from.ino)?.at, self.changeable(to.ino)?.at);
         let fs = self.bound_to_locks(to.ino);
-        let copied = Box::pin(fs.copy_range(&source, &target, range));
-        let copied = match self.for_opener(to, copied).await.map_err(errno_of_bytes) {
+        let copy = || {
+            fs.copy_range(&source, &target, range)
+                .map_err(errno_of_bytes)
+        };
+        let copied = match self
+            .for_opener(to, Box::pin(self.beside_credit(copy)))
+            .await
+        {
             // Another machine has removed the source. It can still be read, so the kernel can copy it.
             Err(it) if it == Errno::ESTALE => return Err(Errno::EOPNOTSUPP),
             copied => copied?,
