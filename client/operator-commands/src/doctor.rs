@@ -1,7 +1,7 @@
 //! Judges the figures of members for `dfsctl doctor`. Each finding says what was seen and what to do. Pure.
 //!
 //! - `members.rs`: each process and its roles; `cluster.rs`: the whole cluster; `clocks.rs`: wrong clocks;
-//!   `certificates.rs`: certificates that end soon; `encryption.rs`: missing master keys; `local.rs`: this machine
+//!   `certificates.rs`: certificates that end soon; `encryption.rs`: missing keys; `local.rs`: this machine
 pub(crate) mod certificates;
 mod clocks;
 mod cluster;

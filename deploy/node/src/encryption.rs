@@ -79,7 +79,7 @@ impl ProcessKeys {
         let wrapping = unlocked.wrapping().await?;
         row.master_keys = wrapping.masters;
         row.clear_bytes = clear_bytes(&*unlocked.disk).await?;
-        let why = "KEYS and KEYS.copy differ; dfsctl encrypt rotate writes them again";
+        let why = "KEYS or KEYS.copy is missing, damaged or outdated; dfsctl encrypt rotate writes them again";
         match wrapping.is_whole {
             true => Ok(()),
             false => Err(io::Error::other(why)),

@@ -229,7 +229,7 @@ pub(crate) async fn look_at_files(
             continue;
         };
         let keys = match version {
-            ENCRYPTED_VERSION => Some(keys.ok_or(KeyError::NoMasterKey)?.clone()),
+            ENCRYPTED_VERSION => Some(keys.ok_or(KeyError::RingIsLost)?.clone()),
             _ => None,
         };
         let walk = walk_file(file.clone(), file_no, nonce, keys.clone(), &index).await?;

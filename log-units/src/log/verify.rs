@@ -142,9 +142,14 @@ async fn small_files(config: &UnitConfig) -> io::Result<Vec<v1::LogDamage>> {
         found(identity::FILE, "it does not name this unit", advice);
     }
     let [keys, copy] = KEY_FILES;
-    if read_small(&*config.log, keys).await? != read_small(&*config.log, copy).await? {
-        let why = format!("it differs from {copy}, so one of the two is damaged");
-        let advice = "Restart this process: it then replaces the damaged one".to_owned();
+    let stored = read_small(&*config.log, keys).await?;
+    let is_missing = stored.is_none() && config.log_keys.is_some();
+    if is_missing || stored != read_small(&*config.log, copy).await? {
+        let why = format!("it or {copy} is missing or damaged");
+        // The process may have the last copy of the keys.
+        let advice =
+            "Do not stop this process. Run dfsctl encrypt rotate: it writes both files again"
+                .to_owned();
         found(keys, &why, advice);
     }
     Ok(damage)

@@ -28,6 +28,7 @@ struct Held {
 pub struct Unlocked {
     pub disk: Arc<dyn Disk>,
     ring: KeyRing,
+    masters: Option<MasterKeys>,
 }
 
 /// The state of the files with the ring of a directory.
@@ -35,7 +36,7 @@ pub struct Unlocked {
 pub struct Wrapping {
     /// The ids of the master keys that they need. There are two if a rotation was interrupted.
     pub masters: Vec<String>,
-    /// Both files are intact and equal.
+    /// Both files are intact and equal, and are not known to lack a key that is in use.
     pub is_whole: bool,
 }
 
@@ -102,18 +103,25 @@ impl Vault {
     pub fn unlocked(&self, dir: &Path) -> Option<Unlocked> {
         let (disk, ring) = self.0.lock().directories.get(dir)?.clone();
         let disk = disk.upgrade()?;
-        Some(Unlocked { disk, ring })
+        Some(Unlocked {
+            disk,
+            ring,
+            masters: self.masters(),
+        })
     }
 }
 
 impl Unlocked {
     /// Reads which master keys the directory needs.
     pub async fn wrapping(&self) -> io::Result<Wrapping> {
+        let used = self.ring.expose();
         let copies = Copies::read(&*self.disk).await?;
         let masters = copies.intact.iter().map(|copy| copy.master.clone());
         let mut masters: Vec<String> = masters.collect();
         masters.dedup();
-        let is_whole = copies.are_equal();
+        let stored = (copies.intact.first().zip(self.masters.as_ref()))
+            .and_then(|(copy, masters)| copy.open(masters).ok());
+        let is_whole = copies.are_equal() && stored.is_none_or(|it| it.expose().starts_with(&used));
         Ok(Wrapping { masters, is_whole })
     }
 

@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
     after_help = "The checks are: health (the problems that dfsctl status reports), version, clock (of \
         each process, compared with this machine), reach (whether each port answers), disk (fsync times), \
         lag, limits (open files), memory, space, certificate (when it expires) and encryption (a process \
-        without a master key while others have one). \
+        without a master key while others have one, and damaged key files). \
         Checks without a problem are only counted, unless you \
         give -o wide or -o json.
 
@@ -92,7 +92,12 @@ async fn of_encryption(call: &Call) -> Vec<Finding> {
         return Vec::new();
     };
     let addresses = encrypt::lacking_keys(&processes).into_iter();
-    addresses.map(encryption::missing_key).collect()
+    let damaged = encrypt::endangered(&processes)
+        .map(|(address, it)| encryption::damaged_keys(address, &it.path));
+    addresses
+        .map(encryption::missing_key)
+        .chain(damaged)
+        .collect()
 }
 
 fn tell(call: &Call, lsn: u64, findings: &[Finding]) -> Outcome {

@@ -62,6 +62,18 @@ pub(super) fn lacking_keys(processes: &[Process]) -> Vec<&str> {
     }
 }
 
+/// Returns the directories whose keys are not safe on their disks, each with the address of its process.
+pub(super) fn endangered(
+    processes: &[Process],
+) -> impl Iterator<Item = (&str, &v1::EncryptedDirectory)> {
+    processes.iter().flat_map(|process| {
+        let directories = process.state.iter().flat_map(|it| &it.directories);
+        // Other problems are those of a role or a disk, which the status reports.
+        let endangered = directories.filter(|it| it.problem.starts_with(dfs_keys::KEY_FILES[0]));
+        endangered.map(|it| (process.address.as_str(), it))
+    })
+}
+
 async fn ask_all(call: &Call, ask: Ask) -> Outcome<Vec<Process>> {
     ask_all_within(call, ask, ANSWER_WITHIN).await
 }

@@ -144,3 +144,23 @@ fn disks_reveal_nothing_and_open_only_with_the_rotated_key() {
     }
     assert_a_unit_without_a_key_is_named(&system);
 }
+
+#[test]
+fn lost_key_files_are_reported_while_the_process_can_write_them_again() {
+    let system = System::new();
+    new_key(&system);
+    system.ok(UP);
+    system.write("f", PLANTED.repeat(2000));
+    system.steps("put f /f");
+    // The log loses its keys, and the extents get those of another directory.
+    for name in ["KEYS", "KEYS.copy"] {
+        let path = |dir: &str| system.path(&format!("dev/unit-1/{dir}/{name}"));
+        std::fs::rename(path("log"), path("extents")).expect("moved");
+    }
+    assert_eq!(warning(&system).expect("a finding")["verdict"], "bad");
+    let said = system.run(["log", "verify"]).stderr;
+    assert!(said.contains("dfsctl encrypt rotate"), "{said}");
+    system.steps("encrypt rotate; log verify; dev down");
+    system.ok(UP);
+    assert!(system.steps("cat /f") == PLANTED.repeat(2000));
+}

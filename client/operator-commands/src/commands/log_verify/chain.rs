@@ -59,6 +59,8 @@ impl<'a> Chain<'a> {
             }
             // A cluster with an older build has no checkpoints.
             Err(refusal) if refusal.code() == Code::Mismatch => {}
+            // Nobody signs the journal of a mirror.
+            Err(refusal) if refusal.state_cause() == v1::StateCause::Mirror => {}
             Err(refusal) => {
                 let why = format!("the checkpoints cannot be read: {}", refusal.get().why);
                 findings.add(Finding::new(Problem::Unread, why));

@@ -46,6 +46,7 @@ fn a_mirror_of_a_secured_source_is_only_for_administrators() {
     for line in ["ls /", "cat /first", "repl promote west -y --force"] {
         assert_eq!(as_bob(line), Some(5), "{line}");
     }
+    ok(&west, "log verify");
     assert!(ok(&west, "audit --refused --by bob").contains("read a mirror"));
 
     assert_eq!(
