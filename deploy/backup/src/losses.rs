@@ -32,17 +32,15 @@ impl Top {
     /// Returns the roots of the main tree and of all complete branches.
     pub(crate) fn roots(state: &State) -> Result<Vec<Top>, Refusal> {
         let mut roots = vec![Top::default()];
-        for pin in state.point_pins()? {
-            if pin.kind() == v1::NamedPinKind::Branch && !pin.is_restoring() {
-                roots.push(Top {
-                    path: v1::Path {
-                        tree: pin.created_lsn,
-                        ..v1::Path::default()
-                    },
-                    branch: pin.name,
-                    fork_lsn: pin.lsn,
-                });
-            }
+        for pin in state.branches()? {
+            roots.push(Top {
+                path: v1::Path {
+                    tree: pin.created_lsn,
+                    ..v1::Path::default()
+                },
+                branch: pin.name,
+                fork_lsn: pin.lsn,
+            });
         }
         Ok(roots)
     }

@@ -28,6 +28,8 @@ use crate::{access_file, followed};
 pub struct Inspection {
     env: Env,
     pub units: Vec<SurveyedUnit>,
+    /// The directories of units that have only their extents left.
+    without_log: Vec<PathBuf>,
     order: Order,
     pub findings: Findings,
     masters: Option<MasterKeys>,
@@ -61,12 +63,21 @@ impl Inspection {
         encryption: &EncryptionConfig,
     ) -> Result<Inspection, Refusal> {
         let masters = encryption.read(env).await?;
+        let all = dirs
+            .iter()
+            .map(|dir| units_in(dir))
+            .collect::<Result<Vec<_>, _>>()?;
+        let (with_log, without_log) = all
+            .into_iter()
+            .flatten()
+            .partition(|it| it.join("log").is_dir());
         let env = env.group("offline");
-        let found = find(&env, dirs, old, masters.as_ref()).await;
+        let found = find(&env, with_log, old, masters.as_ref()).await;
         match found {
             Ok((units, order, findings)) => Ok(Inspection {
                 env,
                 units,
+                without_log,
                 order,
                 findings,
                 masters,
@@ -201,25 +212,23 @@ type Found = (Vec<SurveyedUnit>, Order, Findings);
 
 async fn find(
     env: &Env,
-    dirs: &[PathBuf],
+    dirs: Vec<PathBuf>,
     old: Option<&Path>,
     masters: Option<&MasterKeys>,
 ) -> Result<Found, Refusal> {
     let mut units = Vec::new();
-    for dir in dirs {
-        for unit in units_in(dir)? {
-            let log = unit.join("log");
-            let disk = open(env, &log)?;
-            let keys = read_ring(&*disk, masters).await;
-            let keys = keys.map_err(|e| unreadable(&log.display().to_string(), &e))?;
-            let survey = survey(&*disk, keys).await;
-            let survey = survey.map_err(|e| unreadable_unit(&unit, &e))?;
-            units.push(SurveyedUnit {
-                dir: unit,
-                id: 0,
-                survey,
-            });
-        }
+    for unit in dirs {
+        let log = unit.join("log");
+        let disk = open(env, &log)?;
+        let keys = read_ring(&*disk, masters).await;
+        let keys = keys.map_err(|e| unreadable(&log.display().to_string(), &e))?;
+        let survey = survey(&*disk, keys).await;
+        let survey = survey.map_err(|e| unreadable_unit(&unit, &e))?;
+        units.push(SurveyedUnit {
+            dir: unit,
+            id: 0,
+            survey,
+        });
     }
     let order = newest_order(env, &units, old, masters).await?;
     for unit in &mut units {
@@ -252,7 +261,8 @@ async fn find(
 
 /// Returns the directory itself, or those of all units of a process.
 fn units_in(dir: &Path) -> Result<Vec<PathBuf>, Refusal> {
-    if dir.join("log").is_dir() {
+    let is_unit = |dir: &Path| dir.join("log").is_dir() || dir.join("extents").is_dir();
+    if is_unit(dir) {
         return Ok(vec![dir.to_path_buf()]);
     }
     let list = std::fs::read_dir(dir).map_err(|e| unreadable(&dir.display().to_string(), &e))?;
@@ -262,7 +272,7 @@ fn units_in(dir: &Path) -> Result<Vec<PathBuf>, Refusal> {
             .map_err(|e| unreadable(&dir.display().to_string(), &e))?
             .path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        if name.starts_with("unit-") && path.join("log").is_dir() {
+        if name.starts_with("unit-") && is_unit(&path) {
             units.insert(path.clone());
         }
     }
@@ -397,5 +407,6 @@ fn unreadable_unit(dir: &Path, error: &RecoverError) -> Refusal {
             .advice("Use the build that the cluster ran last");
     }
     Refusal::new(Code::Corrupt, what, error.to_string())
-        .advice("Omit this directory: the command then names the data that only it has")
+        .advice("Omit this directory: the command then names the data that only it has. For a salvage, rename only its \
+            directory log, so that its extents are still read")
 }

@@ -56,6 +56,13 @@ impl State {
         state::pins::of_kinds(&self.snapshot, v1::NamedPinKind::is_point).map_err(store_failed)
     }
 
+    /// Returns the pins of all complete branches. The tree of each is its `created_lsn`.
+    pub fn branches(&self) -> Result<Vec<v1::NamedPin>, Refusal> {
+        let mut pins = self.point_pins()?;
+        pins.retain(|pin| pin.kind() == v1::NamedPinKind::Branch && !pin.is_restoring());
+        Ok(pins)
+    }
+
     /// Returns the entry at `top` and everything below it, as it was at `lsn`. This is any LSN from the floor to that
     /// of the state, or that of a point pin. No permissions are checked. An earlier version of a file in a directory
     /// without history may name extents that are gone (FOLD-K8).

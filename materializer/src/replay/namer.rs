@@ -2,6 +2,7 @@
 use std::collections::BTreeMap;
 
 use dfs_log::FrameAt;
+use dfs_wire::v1::access_changed::Fact;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Refusal, v1};
 
@@ -20,8 +21,10 @@ pub struct NamedChange {
     pub log_time_us: u64,
     pub user: String,
     /// As in the change feed: `create`, `write`, `attributes`, `rename`, `exchange`, `link` or `remove`.
+    /// Other actions are not about a name, and have text in place of a path.
     pub action: &'static str,
-    /// It begins with `inode N` instead of the root if a lost record has made this directory.
+    /// It begins with `inode N` instead of the root if a lost record has made this directory, and with `branch N:`
+    /// in the branch that was made at LSN N.
     pub path: Vec<u8>,
 }
 
@@ -29,8 +32,8 @@ pub struct NamedChange {
 /// void, or which directories the lost records have moved.
 pub struct Namer {
     state: State,
-    /// The parent and the name of each directory that these frames have made or moved.
-    places: BTreeMap<u64, (u64, Vec<u8>)>,
+    /// The parent and the name of each directory that these frames have made or moved, by its tree and inode.
+    places: BTreeMap<(u64, u64), (u64, Vec<u8>)>,
 }
 
 impl Namer {
@@ -41,15 +44,20 @@ impl Namer {
         }
     }
 
-    /// Returns the changes of the next frame. A record has one for each name that it changes in the main tree.
+    /// Returns the changes of the next frame. A record has one for each name that it changes.
     pub fn changes(&mut self, at: &FrameAt) -> Result<Vec<NamedChange>, Refusal> {
         let mut changes: Vec<NamedChange> = Vec::new();
         for (lsn, record) in (at.first_lsn..).zip(frames::records(at)?) {
             for kind in record.mutations.iter().filter_map(|it| it.kind.as_ref()) {
-                let Some((action, 0, parent, name)) = changed(kind) else {
-                    continue;
+                let (action, path) = match (changed(kind), other_change(kind)) {
+                    (Some((action, tree, parent, name)), _) => {
+                        (action, self.path(tree, parent, name)?)
+                    }
+                    (None, Some((action, what))) if !record.actor.is_empty() => {
+                        (action, what.into_bytes())
+                    }
+                    _ => continue,
                 };
-                let path = self.path(parent, name)?;
                 self.note(kind);
                 if changes
                     .last()
@@ -74,17 +82,18 @@ impl Namer {
             Kind::Moved(m) if m.kind() == v1::Kind::Directory => (m.inode, m.to_parent, &m.to_name),
             _ => return,
         };
-        self.places.insert(inode, (parent, name.to_vec()));
+        self.places
+            .insert((kind.branch(), inode), (parent, name.to_vec()));
     }
 
-    fn path(&self, mut directory: u64, name: &[u8]) -> Result<Vec<u8>, Refusal> {
+    fn path(&self, tree: u64, mut directory: u64, name: &[u8]) -> Result<Vec<u8>, Refusal> {
         let mut names = vec![name.to_vec()];
         // The root's own entry has the parent 0.
         while directory > ROOT_INODE && names.len() < NAMES_MAX {
-            let place = match self.places.get(&directory) {
+            let place = match self.places.get(&(tree, directory)) {
                 Some(place) => Some(place.clone()),
                 None => {
-                    let place = At::head(self.state.snapshot()).place(0, directory)?;
+                    let place = At::head(self.state.snapshot()).place(tree, directory)?;
                     place.map(|place| (place.parent, place.name.to_vec()))
                 }
             };
@@ -97,6 +106,9 @@ impl Namer {
             false => Vec::new(),
         });
         names.reverse();
+        if tree != 0 {
+            names[0].splice(..0, format!("branch {tree}:").into_bytes());
+        }
         Ok(names.join(&b'/'))
     }
 }
@@ -114,6 +126,31 @@ fn changed(kind: &Kind) -> Option<(&'static str, u64, u64, &[u8])> {
         Kind::AttrSet(m) => ("attributes", m.tree, m.parent, &m.name[..]),
         Kind::XattrSet(m) => ("attributes", m.tree, m.parent, &m.name[..]),
         Kind::AclSet(m) => ("attributes", m.tree, m.parent, &m.name[..]),
+        _ => return None,
+    })
+}
+
+/// Returns the action and the subject of a change of the cluster that somebody may have to repeat.
+fn other_change(kind: &Kind) -> Option<(&'static str, String)> {
+    Some(match kind {
+        Kind::AccessChanged(changed) => (
+            "access",
+            match changed.fact.as_ref()? {
+                Fact::User(user) => format!("user {} changed", user.name),
+                Fact::UserRemoved(uid) => format!("uid {uid} removed"),
+                Fact::KeyRemoved(id) => format!("key {id} removed"),
+                Fact::Security(_) => "mode of security changed".to_owned(),
+                _ => "groups, keys, tokens or issuers changed".to_owned(),
+            },
+        ),
+        Kind::PinSet(pin) => (
+            "pin",
+            v1::PinId::new(pin.kind(), pin.name.clone()).to_string(),
+        ),
+        Kind::PinRemoved(id) => ("unpin", id.to_string()),
+        Kind::RulesSet(set) => ("set rules", set.path.clone()),
+        Kind::SettingChanged(_) => ("config", "a setting".to_owned()),
+        Kind::ShardsSet(_) => ("shards", "the map".to_owned()),
         _ => return None,
     })
 }

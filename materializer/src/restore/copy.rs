@@ -153,11 +153,10 @@ impl Copier {
             Err(refusal) => return Err(refusal),
         };
         if self.earlier == Earlier::Finished {
-            // The cluster may have moved or deleted the extent since.
-            let fate = extent
-                .check_stored(&bytes)
-                .map_or(Fate::Lost, |()| Fate::WasStored);
-            return Ok((extent, fate));
+            return match extent.check_stored(&bytes) {
+                Ok(()) => Err(restored_without()),
+                Err(_) => Ok((extent, Fate::Lost)),
+            };
         }
         match Box::pin(self.extents.store_verbatim(&extent, bytes.clone())).await {
             Ok(()) => Ok((extent, Fate::Stored)),
@@ -208,6 +207,15 @@ impl Copier {
             groups,
         })
     }
+}
+
+/// A success would make the operator think that the source is no longer needed.
+fn restored_without() -> Refusal {
+    let why = "it was already restored from this state, and lacks extents that the source has; they were given up then, \
+               or moved or deleted since";
+    let advice =
+        "Keep the source, and run dfsctl fsck. If files are lost, restore into an empty cluster";
+    Refusal::new(Code::Exists, "nothing was copied into this cluster", why).advice(advice)
 }
 
 /// Returns whether the source will never have the extent.

@@ -156,7 +156,7 @@ fn with_live_units(
         None => return Ok((status.cluster_id, format, units)),
     };
     let refusal = Refusal::new(Code::Unavailable, "cannot restore into this cluster", why);
-    Err(refusal.advice("Start all its log units, and run this again"))
+    Err(refusal.advice("Start all its log units, and run this again; a directory needs the same --to-units as before"))
 }
 
 fn has_materializer(status: &v1::SequencerStatusAnswer) -> bool {

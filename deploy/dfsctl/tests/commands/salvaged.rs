@@ -54,15 +54,23 @@ fn the_records_before_a_hole_become_a_new_cluster_and_the_rest_is_named() {
     system.ok(["put", "kept", "/kept"]);
     system.ok(["log", "snapshot"]);
     system.ok(["put", "harmed", "/harmed"]);
+    system.steps("branch create x");
     let safe = lsn(&system.ok(["mkdir", "/dir"]));
     // The damage may also take the stamp of the record before it.
     system.ok(["mkdir", "/beside"]);
     let hole = lsn(&system.ok(["mkdir", "/in-the-hole"]));
     system.ok(["mkdir", "/behind"]);
-    system.ok(["mkdir", "/dir/later"]);
+    system.steps("mkdir /dir/later x:/other; snapshot create / s; user add bob");
     lose(&system);
     damage(&system.path("data/unit-1/log"), "in-the-hole");
     damage(&system.path("data/unit-1/extents"), "harmed bytes");
+    // A unit without a log has the only copies.
+    std::fs::create_dir(system.path("data/unit-2")).expect("made");
+    std::fs::rename(
+        system.path("data/unit-1/extents"),
+        system.path("data/unit-2/extents"),
+    )
+    .expect("moved");
     let before = local_tree(&system.path("data"));
     let said = system.refused(
         11,
@@ -86,6 +94,10 @@ fn the_records_before_a_hole_become_a_new_cluster_and_the_rest_is_named() {
     for part in [
         "on 2 log units",
         " of /harmed",
+        " of x:/harmed",
+        ":/other",
+        "pin  snapshot/s",
+        "user bob changed",
         "cannot be read",
         "create  /dir/later",
     ] {

@@ -130,7 +130,10 @@ impl Inspection {
             let log = StoppedLog::open(disk, keys).await;
             logs.push(log.map_err(|error| unreadable_unit(&unit.dir, &error))?);
             after.cut_seq = after.cut_seq.max(unit.survey.newest.cut_seq + 1);
-            let dir = unit.dir.join("extents");
+        }
+        // Each copy is compared with the checksum in the state, so that of an unknown unit does no harm.
+        for unit in self.units.iter().map(|it| &it.dir).chain(&self.without_log) {
+            let dir = unit.join("extents");
             if dir.is_dir() {
                 let what = dir.display().to_string();
                 let (disk, keys) = self.unlock(dir).await?;
@@ -248,7 +251,7 @@ impl Inspection {
 }
 
 impl Salvage {
-    /// Returns the first current files that use any of these extents, and the number of further ones. Reads the tree.
+    /// Returns the first current files that use any of these extents, and the number of further ones. Reads all trees.
     pub fn files_with(&self, lost: &[v1::ExtentId]) -> Result<(Vec<LostFile>, u64), Refusal> {
         let (mut files, mut further) = (Vec::new(), 0);
         if lost.is_empty() {
@@ -257,16 +260,26 @@ impl Salvage {
         let lost: BTreeSet<(u64, u64)> = lost.iter().map(|id| (id.session, id.counter)).collect();
         let is_lost = |id: v1::ExtentId| lost.contains(&(id.session, id.counter));
         let state = &self.restore.state;
-        for walked in state.walk(&v1::Path::default(), state.stamp().lsn)? {
-            let walked = walked?;
-            let extents = walked.entry.content.iter().flat_map(|it| &it.extents);
-            let extents = extents.filter(|extent| extent.extent.is_some_and(is_lost));
-            let lost_bytes: u64 = extents.map(|extent| u64::from(extent.length)).sum();
-            if lost_bytes > 0 && files.len() < NAMED_MAX {
-                let path = [&b"/"[..], &walked.path[..]].concat();
-                files.push(LostFile { path, lost_bytes });
-            } else if lost_bytes > 0 {
-                further += 1;
+        let branches = state
+            .branches()?
+            .into_iter()
+            .map(|pin| (pin.created_lsn, format!("{}:/", pin.name)));
+        for (tree, root) in [(0, "/".to_owned())].into_iter().chain(branches) {
+            let top = v1::Path {
+                tree,
+                ..v1::Path::default()
+            };
+            for walked in state.walk(&top, state.stamp().lsn)? {
+                let walked = walked?;
+                let extents = walked.entry.content.iter().flat_map(|it| &it.extents);
+                let extents = extents.filter(|extent| extent.extent.is_some_and(is_lost));
+                let lost_bytes: u64 = extents.map(|extent| u64::from(extent.length)).sum();
+                if lost_bytes > 0 && files.len() < NAMED_MAX {
+                    let path = [root.as_bytes(), &walked.path[..]].concat();
+                    files.push(LostFile { path, lost_bytes });
+                } else if lost_bytes > 0 {
+                    further += 1;
+                }
             }
         }
         Ok((files, further))

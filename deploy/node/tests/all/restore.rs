@@ -285,8 +285,16 @@ async fn a_restore_that_is_repeated_after_its_end_still_names_what_it_gave_up() 
     let node = Node::start(env, config).await.unwrap();
     let first = restore.clone().run(env, node.connector()).await.unwrap();
     assert_eq!((first.copied, first.lost.len()), (3, 1));
-    let again = restore.run(env, node.connector()).await.unwrap();
+    let again = restore.clone().run(env, node.connector()).await.unwrap();
     assert_eq!((again.copied, again.lost), (0, first.lost));
+    let better = Restore {
+        source: source.extents(1000),
+        ..restore
+    };
+    assert_eq!(
+        better.run(env, node.connector()).await.unwrap_err().code(),
+        Code::Exists
+    );
     node.stop().await;
     source.node.stop().await;
 }
