@@ -209,6 +209,10 @@ fn a_reservation_keeps_room_for_its_session_until_that_ends() {
             ..v1::WriteRanges::default()
         }))
     };
+    // The reservation is still spent after only an outer quota is left.
+    alone.act(quota("", 100, 10)).unwrap();
+    alone.act_in_session(grow(10)).unwrap();
+    alone.act(quota("q", NO_LIMIT, 10)).unwrap();
     alone.act_in_session(grow(50)).unwrap();
     assert_exceeds(alone.act_in_session(grow(71)));
     let before = sums(&alone, "q");

@@ -19,6 +19,7 @@ use crate::permit::Who;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::read::{Inverse, Name, UndoStep, Version};
+use crate::state::totals::lock_in;
 use crate::state::values::{DirectoryValue, EntryValue};
 use crate::state::walk::{self, Names};
 use crate::state::{keys, rows, undone};
@@ -385,6 +386,12 @@ impl Inverting<'_, '_> {
         let wanted = changed.reverted(&present)?;
         if !writes && wanted == present {
             return Ok(());
+        }
+        // FOLD-Q7: the version would stay without the lock that this step has ended.
+        let lock = lock_in(&wanted.xattrs)
+            .filter(|it| it.has_legal_hold || it.until_us > self.plan.context.expiry_us);
+        if !writes && lock.is_some() && lock != lock_in(&present.xattrs) {
+            return Err(UndoOutcome::Denied.into());
         }
         need(self.plan, |who| Ok(who.may_change(&present, &wanted)))?;
         let subject = Subject { at: &old.at, old };

@@ -50,6 +50,15 @@ pub(super) fn check(
     }
 }
 
+/// Returns whether a directory itself has rules.
+pub(super) fn has_any(plan: &Plan<'_>, tree: u64, directory: u64) -> Result<bool, ViewError> {
+    let (overlay, folded) = (plan.planning.overlay, plan.planning.folded);
+    Ok(tree == 0
+        && overlay.totals.are_used(folded)?
+        && totals::of(&overlay.bounded(folded, Bound::Most), directory)?
+            .is_some_and(|row| !row.rules.is_empty()))
+}
+
 /// Returns true if a lock refuses these mutations.
 pub(super) fn is_locked(plan: &Plan<'_>, draft: &RecordDraft) -> Result<bool, Unplanned> {
     match check(plan, String::new, draft) {

@@ -1,6 +1,6 @@
 //! Locks objects through a gateway, tries to change them with commands, and fills the quota of a bucket.
 use super::wire::Client;
-use crate::system::System;
+use crate::system::{System, lsn};
 
 const RULE: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
     <Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
@@ -181,4 +181,52 @@ fn the_retries_of_a_stream_send_no_bytes_to_a_locked_object() {
             .expect("counted")
     });
     assert_eq!(extents[0], extents[1]);
+}
+
+#[test]
+fn an_undo_does_not_claim_to_bring_a_hold_back() {
+    let (system, s3) = Client::up();
+    s3.with(
+        "PUT /vault",
+        &[("x-amz-bucket-object-lock-enabled", "true")],
+        "",
+    );
+    assert_eq!(s3.with("PUT /vault/k", &LOCKED[2..], "").status, 200);
+    let first = lsn(&system.steps("mkdir /first"));
+    s3.ok("PUT /vault/k?legal-hold=", &hold("OFF"));
+    let last = lsn(&system.steps("mkdir /last"));
+    assert_eq!(system.run(["undo", &format!("{first}..{last}")]).code, 5);
+}
+
+#[test]
+fn the_quota_of_a_prefix_outlives_its_keys() {
+    let (system, s3) = Client::up();
+    s3.ok("PUT /my-bucket/d/k", "1");
+    system.steps("quota set /my-bucket/d --bytes 5");
+    s3.ok("DELETE /my-bucket/d/", "");
+    s3.ok("DELETE /my-bucket/d/k", "");
+    assert_eq!(
+        s3.with("PUT /my-bucket/d/k", &[], "too long").error(),
+        "403 QuotaExceeded"
+    );
+}
+
+#[test]
+fn no_quota_refuses_the_deletion_of_an_implied_marker() {
+    let (system, s3) = Client::up();
+    s3.with(
+        "PUT /vault",
+        &[("x-amz-bucket-object-lock-enabled", "true")],
+        "",
+    );
+    for bytes in ["1", "2", "3"] {
+        s3.ok("PUT /vault/d/k", bytes);
+    }
+    system.steps("rm -r /vault/d; quota set /vault --entries 1");
+    let listed = s3.ok("GET /vault?versions=", "");
+    s3.ok(
+        &format!("DELETE /vault/d/k?versionId={}", listed.all("VersionId")[0]),
+        "",
+    );
+    assert_eq!(system.steps("cat /vault/d/k"), "2");
 }

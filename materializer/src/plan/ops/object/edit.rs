@@ -5,7 +5,7 @@ use crate::objects::{self, Bucket, Entries, Spot, Version};
 use crate::permit::SET_GID;
 use crate::plan::draft::RecordDraft;
 use crate::plan::ops::content::Given;
-use crate::plan::ops::{DIRECTORY_MODE, FILE_MODE, Plan, commit, place, stream_step};
+use crate::plan::ops::{DIRECTORY_MODE, FILE_MODE, Plan, commit, place, rules, stream_step};
 use crate::plan::{Planned, Planning, Unplanned};
 use crate::state::keys;
 use crate::state::rows::Row;
@@ -445,6 +445,7 @@ impl<'e, 'p> Edit<'e, 'p> {
             if !may_go
                 || self.changed.contains_key(&place)
                 || !self.is_empty(directory.inode(), &near)?
+                || rules::has_any(self.plan, self.bucket.tree(), directory.inode())?
                 || stream_step::is_top(self.plan, self.bucket.tree(), directory.inode())?
             {
                 break;

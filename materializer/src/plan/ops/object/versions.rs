@@ -305,6 +305,7 @@ fn delete_version(
     let (bucket, path) = (edit.bucket, edit.path);
     let found = bucket.version(path, &edit.above, Some(number))?;
     bucket.need_change(&edit.above, found.as_ref().map(|found| &found.spot))?;
+    edit.draft.exempt.frees_room = true;
     let Some(found) = found else {
         let Some(behind) = bucket.behind_marker(path, &edit.above, number)? else {
             return Ok(done(number, false));
@@ -319,7 +320,6 @@ fn delete_version(
     let is_found = |other: &Version| other.is_at(&found);
     let latest = bucket.version(path, &edit.above, None)?;
     let hidden = bucket.in_area(Area::Keys, path.key, Ending::Plain)?;
-    edit.draft.exempt.frees_room = true;
     store_numbers(edit, &found)?;
     remove(edit, &found)?;
     if latest.as_ref().is_some_and(is_found) && hidden.as_ref().is_none_or(is_found) {

@@ -190,19 +190,31 @@ fn reserve(
 pub(crate) fn spend(
     plan: &Plan<'_>,
     file: &Located,
-    bytes: u64,
+    mut bytes: u64,
     draft: &mut RecordDraft,
 ) -> Result<(), ViewError> {
-    if bytes > 0
-        && let Some(room) = room(plan, file)?
-        && room.reserved > 0
-    {
-        draft.push(Kind::Reserved(v1::Reserved {
-            session: session(plan),
-            directory: room.directory,
-            bytes,
-            is_spent: true,
-        }));
+    let (overlay, folded) = (plan.planning.overlay, plan.planning.folded);
+    if bytes == 0 || file.tree != 0 || !overlay.totals.are_used(folded)? {
+        return Ok(());
+    }
+    let seen = overlay.bounded(folded, Bound::Most);
+    // A directory below the nearest quota has reservations if its own quota was just cleared.
+    for (directory, row) in totals::chain(&seen, file.parent)? {
+        let has_quota = row.rules.bytes_max.is_some();
+        if (has_quota || row.reserved_here > 0)
+            && let reserved @ 1.. = totals::reservation(&seen, session(plan), directory)?
+        {
+            draft.push(Kind::Reserved(v1::Reserved {
+                session: session(plan),
+                directory,
+                bytes,
+                is_spent: true,
+            }));
+            bytes = bytes.saturating_sub(reserved);
+        }
+        if has_quota || bytes == 0 {
+            break;
+        }
     }
     Ok(())
 }
