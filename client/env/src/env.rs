@@ -34,6 +34,8 @@ struct Group {
     place: Place,
     crashed: AtomicBool,
     members: Mutex<Members>,
+    /// A crash reaches this group through its parent, so that must live as long, even if nothing else uses it.
+    _parent: Option<Arc<Group>>,
 }
 
 #[derive(Clone)]
@@ -105,7 +107,7 @@ impl Group {
 }
 
 impl Env {
-    fn root(name: String, place: Place) -> Env {
+    fn new(name: String, place: Place, parent: Option<Arc<Group>>) -> Env {
         let (crashed, members) = (AtomicBool::new(false), Mutex::default());
         Env {
             group: Arc::new(Group {
@@ -113,24 +115,26 @@ impl Env {
                 place,
                 crashed,
                 members,
+                _parent: parent,
             }),
         }
     }
 
     /// Returns the environment of the real machine, with a new group of tasks.
     pub fn real() -> Env {
-        Env::root("process".into(), Place::Machine)
+        Env::new("process".into(), Place::Machine, None)
     }
 
     #[cfg(feature = "sim")]
     pub(crate) fn on_node(node: Arc<Node>) -> Env {
-        Env::root(node.name().into(), Place::Node(node))
+        Env::new(node.name().into(), Place::Node(node), None)
     }
 
     /// Makes a child group. Its tasks end when it or one of its ancestors crashes. A child of a crashed group is
     /// crashed from the start.
     pub fn group(&self, name: impl Into<String>) -> Env {
-        let child = Env::root(name.into(), self.group.place.clone());
+        let parent = Some(self.group.clone());
+        let child = Env::new(name.into(), self.group.place.clone(), parent);
         let mut members = self.group.members.lock();
         child
             .group

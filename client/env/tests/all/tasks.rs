@@ -56,6 +56,15 @@ fn wall_clocks_step_per_node() {
     });
 }
 
+#[tokio::test]
+async fn a_crash_passes_through_a_group_that_nobody_uses() {
+    let process = Env::real();
+    let inner = process.group("unused").group("inner");
+    let task = inner.spawn("waiting", std::future::pending::<()>());
+    assert_eq!(process.stop().await, 1);
+    assert!(inner.is_crashed() && task.is_finished());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_crash_ends_the_group_and_its_children_only() {
     let env = Env::real();
