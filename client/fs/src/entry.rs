@@ -125,8 +125,18 @@ impl Entry {
     pub(crate) fn may_hide_more_than(&self, other: &Entry) -> bool {
         const OPEN: u32 = 0o055;
         let is_open = self.mode & OPEN == OPEN && self.acl.is_none();
-        let has_same_users = (self.uid, self.gid, &self.acl) == (other.uid, other.gid, &other.acl);
-        !is_open && (!has_same_users || other.mode & !self.mode & OPEN != 0)
+        !is_open && (!self.has_users_of(other) || other.mode & !self.mode & OPEN != 0)
+    }
+
+    /// Returns whether the modes of both entries apply to the same users.
+    pub(crate) fn has_users_of(&self, other: &Entry) -> bool {
+        (self.uid, self.gid, &self.acl) == (other.uid, other.gid, &other.acl)
+    }
+
+    /// Compares files by size, time and checksum. Without a known checksum, they differ.
+    pub(crate) fn is_copy_of(&self, other: &Entry) -> bool {
+        let summary = |it: &Entry| (it.size, it.mtime_ns, it.crc32c);
+        (self.crc32c != 0 || self.size == 0) && summary(self) == summary(other)
     }
 
     pub fn is_directory(&self) -> bool {

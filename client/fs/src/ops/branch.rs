@@ -1,5 +1,6 @@
 //! Makes, finds, compares and deletes branches. A branch is a writable copy of the whole tree (FOLD-J1).
 
+mod left_open;
 pub(crate) mod merge;
 mod order;
 pub(crate) mod steps;

@@ -207,6 +207,7 @@ impl Decision<'_> {
             }
             Some(_) if !was_equal && !self.end(partner.side).sends() => {
                 parts.bytes |= own.row.bytes_lsn < change.lsn();
+                parts.time |= parts.bytes;
                 None
             }
             None if parts.bytes && later.access => clearing(&partner, &version.entry),
@@ -287,7 +288,7 @@ impl Decision<'_> {
         let is_copy = loser
             .entry
             .as_ref()
-            .is_some_and(|it| is_copy_of(it, &version.entry));
+            .is_some_and(|it| it.is_copy_of(&version.entry));
         let parts = Parts {
             bytes: !is_copy && version.entry.is_file(),
             ..Parts::ALL
@@ -360,12 +361,6 @@ impl Decision<'_> {
             ..Write::at(node, place.clone(), action, node.row.clone())
         }))
     }
-}
-
-/// Compares files of different clusters by size, time and checksum. Without a known checksum, they differ.
-pub(super) fn is_copy_of(one: &Entry, other: &Entry) -> bool {
-    let summary = |it: &Entry| (it.size, it.mtime_ns, it.crc32c);
-    (one.crc32c != 0 || one.size == 0) && summary(one) == summary(other)
 }
 
 /// Returns the bytes that make the old version of a file equal to the new one, or `None` if all must be sent.

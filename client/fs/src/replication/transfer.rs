@@ -7,7 +7,7 @@ use dfs_wire::v1::StreamPlace;
 use dfs_wire::{Code, Refusal, v1};
 use futures::future::try_join_all;
 
-use super::contents::{Version, is_copy_of};
+use super::contents::Version;
 use super::end::address;
 use super::retry::is_outage;
 use super::{Stream, is_of_limit, is_of_limit_or_lock};
@@ -106,7 +106,7 @@ impl Stream {
         };
         let there = Address::below(MAIN_TREE, to.place.parent, &pieces.name)?;
         let arrived = Box::pin(to.fs.stat(&there, When::Head)).await?;
-        if !is_copy_of(&arrived, &pieces) {
+        if !arrived.is_copy_of(&pieces) {
             return Ok(None);
         }
         let copy = v1::Copy {

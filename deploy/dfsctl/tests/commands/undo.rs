@@ -267,13 +267,71 @@ fn names_for_other_commands_keep_their_profile_and_branch() {
 #[test]
 fn a_merge_puts_nothing_into_a_directory_that_it_could_not_close() {
     let system = with_files();
-    system.steps("put a /d/sub/f; branch create x; chmod 700 x:/d; chmod 775 /d");
-    system.steps("put b x:/d/sub/f; put b x:/d/new");
-    assert_eq!(system.run(["branch", "merge", "x", "-y"]).code, 4);
-    assert_eq!(system.steps("cat /d/sub/f"), "a");
-    system.refused(3, ["stat", "/d/new"]);
+    for (old, new) in [("/stays", "/stays"), ("/moves", "/moved")] {
+        system.steps(&format!(
+            "mkdir -p {old}/sub; put a {old}/sub/f; put a {old}/closed"
+        ));
+        system.steps(&format!(
+            "branch create x; chmod 700 x:{old}; chmod 775 {old}"
+        ));
+        if old != new {
+            system.steps(&format!("mv x:{old} x:{new}"));
+        }
+        system.steps(&format!(
+            "put b x:{new}/sub/f; put b x:{new}/new; chmod 600 x:{new}/closed"
+        ));
+        for (line, says) in [
+            ("x --dry-run", "would skip"),
+            ("x", "skipped"),
+            ("x", "skipped"),
+        ] {
+            let merged = system.run(format!("branch merge {line}").split(' '));
+            let printed = String::from_utf8_lossy(&merged.stdout);
+            assert!(
+                printed.contains(&format!("{says} change {new}: ")),
+                "{printed}"
+            );
+            assert_eq!(merged.code, 4);
+        }
+        assert_eq!(system.steps(&format!("cat {new}/sub/f")), "a");
+        system.refused(3, ["stat", &format!("{new}/new")]);
+        assert!(
+            system
+                .steps(&format!("ls -l {new}/closed"))
+                .contains("rw-------")
+        );
+        let settled = format!("chmod 700 {new}; branch merge x; cat {new}/sub/f {new}/new");
+        assert_eq!(system.steps(&settled), "bb");
+        system.steps("branch delete x");
+    }
+}
+
+#[test]
+fn a_merge_puts_nothing_into_a_directory_that_it_could_not_move_below_a_closed_one() {
+    let system = with_files();
+    system.steps("mkdir -p /work /home/work; chmod 700 /home; branch create x");
+    for (old, new, in_main) in [
+        ("/work", "/home/new", "/open"),
+        ("/home/work", "/home/x", "/home/y"),
+    ] {
+        system.steps(&format!(
+            "mv x:{old} x:{new}; put a x:{new}/f; mv {old} {in_main}"
+        ));
+    }
+    assert_eq!(system.run(["branch", "merge", "x"]).code, 4);
+    system.refused(3, ["stat", "/open/f"]);
+    assert_eq!(system.steps("cat /home/y/f"), "a");
     assert_eq!(
-        system.steps("chmod 700 /d; branch merge x; cat /d/sub/f /d/new"),
-        "bb"
+        system.steps("mv /open /home/new; mv /home/y /home/x; branch merge x; cat /home/new/f"),
+        "a"
     );
+}
+
+#[test]
+fn a_merge_moves_a_directory_that_waits_for_its_own_entry() {
+    let system = with_files();
+    system.steps("mkdir /old /new; put a /old/f; branch create x");
+    system.steps("mv x:/old/f x:/new/f; rm -r x:/old; mv x:/new x:/old; branch merge x");
+    assert_eq!(system.steps("cat /old/f"), "a");
+    system.refused(3, ["stat", "/new"]);
 }

@@ -199,6 +199,8 @@ fn set_uid_never_applies_to_the_bytes_of_the_other_end() {
                 (&target.read(&at, When::Head).await[..], entry.mode),
                 expected
             );
+            let sent = Box::pin(source.fs.stat(&source.at("f"), When::Head)).await;
+            assert_eq!(entry.mtime_ns, sent.unwrap().mtime_ns);
         });
     }
 }

@@ -50,8 +50,8 @@ pub(super) async fn run(call: &Call, name: &str) -> Outcome {
         let why = "changes of the main tree would be lost, or are in the way";
         let prefix = super::prefix_of(call, name)?;
         let advice = format!(
-            "Compare both with dfsctl diff /PATH {prefix}:/PATH, and make them equal with dfsctl cp or dfsctl rm. \
-             Then merge again"
+            "Compare both with dfsctl diff --attributes /PATH {prefix}:/PATH. Make directories equal first, with dfsctl chmod, \
+             chown, setfacl or mv, and merge again. Then make the remaining files equal with dfsctl cp or dfsctl rm"
         );
         call.failed(&Failure::new(Exit::Conflict, what, why, advice));
     }
@@ -114,7 +114,7 @@ fn words_of(outcome: MergeOutcome) -> (&'static str, &'static str) {
         MergeOutcome::NameTaken => ("name-taken", "another entry has its name in the main tree"),
         MergeOutcome::NoDirectory => (
             "no-directory",
-            "the main tree lacks its directory, or that has other permissions",
+            "the main tree lacks its directory, or leaves it open to more users",
         ),
         MergeOutcome::NotEmpty => ("not-empty", "entries below it stay in the main tree"),
         MergeOutcome::IntoItself => ("into-itself", "its new place is below it in the main tree"),

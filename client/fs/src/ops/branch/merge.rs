@@ -15,6 +15,7 @@ use futures::TryStreamExt;
 use futures::future::join_all;
 
 use super::Branch;
+use super::left_open::LeftOpen;
 use super::order::Order;
 use super::steps::{MergeAction, Slot, Step, Steps};
 use crate::address::{Address, MAIN_TREE};
@@ -89,8 +90,7 @@ pub struct BranchMerge {
     last_paths: Option<BTreeMap<u64, Bytes>>,
     /// The files that did not get a new name.
     not_renamed: BTreeSet<u64>,
-    /// The directories that the branch has closed, and that stay open in the main tree. They get nothing from the branch.
-    left_open: BTreeSet<Bytes>,
+    left_open: LeftOpen,
     /// Only in a dry run: the names that would be free by now, by their directories.
     freed: BTreeMap<u64, BTreeSet<Bytes>>,
 }
@@ -112,6 +112,8 @@ struct Tried {
     inode: u64,
     /// Its last record, or 0.
     lsn: u64,
+    /// A directory has its new place, but this conflict keeps it from getting its attributes.
+    of_attributes: Option<MergeOutcome>,
 }
 
 impl Tried {
@@ -120,6 +122,7 @@ impl Tried {
             outcome,
             inode: 0,
             lsn: 0,
+            of_attributes: None,
         }
     }
 }
@@ -143,7 +146,7 @@ impl Fs {
             unlinked,
             last_paths: None,
             not_renamed: BTreeSet::new(),
-            left_open: BTreeSet::new(),
+            left_open: LeftOpen::new(self, branch.tree, changes.lsn),
             order: Order::of(&steps.all),
             steps,
             made: BTreeMap::new(),
@@ -175,12 +178,16 @@ impl BranchMerge {
     /// Makes or skips the next changes. Returns `None` after the last one. After an error, begin a new merge.
     pub async fn next_steps(&mut self) -> Result<Option<Vec<MergedEntry>>, Refusal> {
         let mut ready = self.order.take_ready(AT_ONCE);
-        while ready.is_empty() {
-            let Some(index) = self.order.in_circle() else {
-                return Ok(None);
-            };
-            self.park(index).await?;
+        if ready.is_empty() {
+            while let Some(index) = self.order.break_circle() {
+                self.park(index).await?;
+            }
             ready = self.order.take_ready(AT_ONCE);
+        }
+        if ready.is_empty() {
+            let why = "its remaining changes wait for each other";
+            let stuck = || Refusal::new(Code::Conflict, "cannot complete the merge", why);
+            return self.order.is_complete().then_some(None).ok_or_else(stuck);
         }
         let mut under_way = Vec::with_capacity(ready.len());
         for index in &ready {
@@ -194,11 +201,8 @@ impl BranchMerge {
             let path = &self.steps.all[index].path;
             let mut tried = tried.map_err(|refusal| with_path(refusal, path))?;
             let step = &self.steps.all[index];
-            if step.changes_directory
-                && tried.outcome == MergeOutcome::Changed
-                && Box::pin(self.is_left_open(step)).await?
-            {
-                self.left_open.insert(step.path.clone());
+            if tried.outcome.is_conflict() || tried.of_attributes.is_some() {
+                Box::pin(self.left_open.note_skipped(step)).await?;
             }
             if tried.outcome == MergeOutcome::Gone
                 && step.is_by_inode
@@ -211,19 +215,14 @@ impl BranchMerge {
                 }
             }
             entries.push(self.note(index, tried));
+            entries.extend(tried.of_attributes.map(|outcome| MergedEntry {
+                path: self.steps.all[index].path.clone(),
+                inode: tried.inode,
+                action: MergeAction::Change,
+                outcome,
+            }));
         }
         Ok(Some(entries))
-    }
-
-    async fn is_left_open(&self, step: &Step) -> Result<bool, Refusal> {
-        let Some(place) = step.after.as_ref().filter(|_| step.path.len() > 1) else {
-            return Ok(false);
-        };
-        let in_branch = Address::below(self.tree, place.parent, &place.name)?;
-        let wanted = self.fs.stat(&in_branch, When::Lsn(self.branch_lsn)).await?;
-        let in_main = Address::below(MAIN_TREE, step.old_inode, "")?;
-        let present = self.fs.find(&in_main, When::Head).await?;
-        Ok(present.is_some_and(|it| wanted.may_hide_more_than(&it)))
     }
 
     /// Returns a path of a file in the branch. Its count of names does not show this: those below removed directories count too.
@@ -354,9 +353,8 @@ impl BranchMerge {
         let done = self.plan(self.op_of(step, &to)).await?;
         Ok(
             (self.judge(step, &done) == MergeOutcome::Already).then_some(Tried {
-                outcome: MergeOutcome::Already,
                 inode: done.inode,
-                lsn: 0,
+                ..Tried::without_record(MergeOutcome::Already)
             }),
         )
     }
@@ -368,36 +366,51 @@ impl BranchMerge {
         if unlinks && self.not_renamed.contains(&step.old_inode) {
             return Ok(Tried::without_record(MergeOutcome::NotRenamed));
         }
-        if step.after.is_some() && step.above().any(|it| self.left_open.contains(it)) {
+        if Box::pin(self.left_open.keeps_out(step)).await? {
             return Ok(Tried::without_record(MergeOutcome::NoDirectory));
         }
-        let parent = match self.made.get(&step.to.parent).copied() {
+        let in_directory = |parent| Slot {
+            parent,
+            name: step.to.name.clone(),
+        };
+        let to = match self.made.get(&step.to.parent).copied() {
             _ if step.is_elsewhere => return Ok(Tried::without_record(MergeOutcome::Gone)),
-            None => step.to.parent,
-            Some(Made::As(inode)) => inode,
+            None => step.to.clone(),
+            Some(Made::As(inode)) => in_directory(inode),
             Some(Made::Not) => return Ok(Tried::without_record(MergeOutcome::NoDirectory)),
             // Any free place shows whether the directory can leave.
-            Some(Made::Foreseen) if is_move => {
-                return self.send(step, &self.interim_place(step)).await;
-            }
+            Some(Made::Foreseen) if is_move => self.interim_place(step),
             Some(Made::Foreseen) => return Ok(Tried::without_record(MergeOutcome::Merged)),
         };
-        let name = step.to.name.clone();
-        let to = Slot { parent, name };
         let tried = self.send(step, &to).await?;
-        if !is_move || tried.lsn == 0 {
-            return Ok(tried);
+        match is_move {
+            true => Box::pin(self.complete_move(step, tried)).await,
+            false => Ok(tried),
         }
-        // The same request now finds the directory in its place, and gives it its attributes.
-        let again = self.send(step, &to).await?;
-        let outcome = match again.outcome {
-            MergeOutcome::Changed | MergeOutcome::Locked => again.outcome,
-            _ => MergeOutcome::Merged,
+    }
+
+    /// Gives a directory its attributes after it was moved.
+    async fn complete_move(&self, step: &Step, tried: Tried) -> Result<Tried, Refusal> {
+        let is_in_place = tried.inode == step.old_inode;
+        let (outcome, changed) = match tried.outcome {
+            MergeOutcome::Merged => {
+                let itself = Slot {
+                    parent: step.old_inode,
+                    name: Bytes::new(),
+                };
+                (MergeOutcome::Merged, self.send(step, &itself).await?)
+            }
+            // An earlier merge has moved it, so the request was about its attributes.
+            MergeOutcome::Changed if is_in_place => (MergeOutcome::Already, tried),
+            _ => return Ok(tried),
         };
+        let is_skipped =
+            |it: &MergeOutcome| matches!(it, MergeOutcome::Changed | MergeOutcome::Locked);
         Ok(Tried {
             outcome,
-            inode: tried.inode,
-            lsn: tried.lsn.max(again.lsn),
+            inode: step.old_inode,
+            lsn: tried.lsn.max(changed.lsn),
+            of_attributes: Some(changed.outcome).filter(is_skipped),
         })
     }
 
@@ -422,6 +435,7 @@ impl BranchMerge {
             outcome: self.foresee(step, to, &done),
             inode: done.inode,
             lsn: if is_made { done.lsn } else { 0 },
+            of_attributes: None,
         })
     }
 

@@ -1,7 +1,7 @@
 //! Orders the steps of a merge, so that each finds its directory and a free name (FOLD-J6).
 //!
 //! Steps can wait for each other in a circle, as when two directories have swapped their names. Each such circle has a
-//! step that waits only for a directory to leave its old place.
+//! step that waits only for a directory to leave its old place, or one that need not wait.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,8 +11,16 @@ use super::steps::{MergeAction, Slot, Step};
 #[derive(Clone, Copy)]
 struct Wait {
     step: usize,
+    until: Until,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Until {
+    Done,
     /// It is enough that its directory leaves its old place.
-    to_leave: bool,
+    Left,
+    /// It moves a directory above. The wait is dropped if nothing else ends a circle.
+    DoneIfPossible,
 }
 
 #[derive(Default)]
@@ -38,7 +46,7 @@ struct Index<'a> {
     arrivals: BTreeMap<&'a [u8], usize>,
     makers: BTreeMap<u64, usize>,
     /// Steps that may close a directory, by its path.
-    closers: BTreeMap<&'a [u8], usize>,
+    closers: BTreeMap<&'a [u8], Wait>,
     /// Steps that free a name.
     leavers: BTreeMap<Slot, Wait>,
     /// Steps that take a name from an entry, by its inode.
@@ -53,8 +61,13 @@ impl<'a> Index<'a> {
         if is_move || step.makes.is_some() {
             self.arrivals.insert(&step.path[..], index);
         }
-        if step.changes_directory {
-            self.closers.insert(&step.path[..], index);
+        if step.may_close() {
+            let until = match is_move {
+                true => Until::DoneIfPossible,
+                false => Until::Done,
+            };
+            self.closers
+                .insert(&step.path[..], Wait { step: index, until });
         }
         self.makers.extend(step.makes.map(|inode| (inode, index)));
         if let Some(inode) = step.names {
@@ -68,8 +81,8 @@ impl<'a> Index<'a> {
             action => action == MergeAction::Remove,
         };
         if let Some(from) = step.before.as_ref().filter(leaves) {
-            let (step, to_leave) = (index, is_move);
-            self.leavers.insert(from.clone(), Wait { step, to_leave });
+            let (step, until) = (index, if is_move { Until::Left } else { Until::Done });
+            self.leavers.insert(from.clone(), Wait { step, until });
         }
         if matches!(step.action, MergeAction::Remove | MergeAction::Replace) {
             self.removers.entry(step.old_inode).or_default().push(index);
@@ -78,8 +91,11 @@ impl<'a> Index<'a> {
 
     fn waits_of(&self, step: &Step) -> Vec<Wait> {
         let (mut first, mut waits) = (Vec::<usize>::new(), Vec::new());
+        if step.after.is_some() {
+            let closers = step.above().filter_map(|path| self.closers.get(path));
+            waits.extend(closers);
+        }
         first.extend(self.makers.get(&step.to.parent));
-        first.extend(step.above().filter_map(|path| self.closers.get(path)));
         if step.action == MergeAction::Change {
             // Otherwise its other names would seem to lead to a file that the main tree has changed.
             first.extend(self.removers.get(&step.old_inode).into_iter().flatten());
@@ -108,8 +124,8 @@ impl<'a> Index<'a> {
             let inside = inside.take_while(|(slot, _)| slot.parent == step.old_inode);
             waits.extend(inside.map(|(_, wait)| *wait));
         }
-        let to_leave = false;
-        waits.extend(first.into_iter().map(|step| Wait { step, to_leave }));
+        let until = Until::Done;
+        waits.extend(first.into_iter().map(|step| Wait { step, until }));
         waits
     }
 }
@@ -143,20 +159,39 @@ impl Order {
         self.ready.drain(..most.min(self.ready.len())).collect()
     }
 
-    /// Returns a move whose directory must leave its place before it can take the new one, or `None` if all steps are done.
-    /// No step may be ready or under way.
-    pub(super) fn in_circle(&mut self) -> Option<usize> {
+    /// Lets a step of a circle go on, or returns a move whose directory must first leave its place. Returns `None` if all
+    /// steps are done or one is ready. No step may be under way.
+    pub(super) fn break_circle(&mut self) -> Option<usize> {
+        while self.ready.is_empty() {
+            let circle = self.circle()?;
+            let with = |until| circle.iter().find(|(_, wait)| wait.until == until);
+            if let Some((_, wait)) = with(Until::Left) {
+                return Some(wait.step);
+            }
+            let (step, _) = with(Until::DoneIfPossible)?;
+            self.nodes[*step].waits.pop();
+            self.advance(*step);
+        }
+        None
+    }
+
+    /// Returns the steps of a circle, each with its wait, or `None` if all steps are done.
+    fn circle(&mut self) -> Option<Vec<(usize, Wait)>> {
         while self.nodes.get(self.first_open)?.is_done {
             self.first_open += 1;
         }
-        let (mut at, mut seen) = (self.first_open, BTreeSet::new());
+        let (mut at, mut seen, mut way) = (self.first_open, BTreeSet::new(), Vec::new());
         while seen.insert(at) {
-            at = self.nodes[at].waits.last()?.step;
+            let wait = *self.nodes[at].waits.last()?;
+            way.push((at, wait));
+            at = wait.step;
         }
-        let last_wait = |at: usize| self.nodes[at].waits.last().copied();
-        let circle = std::iter::successors(last_wait(at), |wait| last_wait(wait.step));
-        let found = circle.take(seen.len()).find(|wait| wait.to_leave)?;
-        Some(found.step)
+        let first = way.iter().position(|(step, _)| *step == at)?;
+        Some(way.split_off(first))
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.nodes.iter().all(|node| node.is_done)
     }
 
     pub(super) fn done(&mut self, step: usize) {
@@ -167,16 +202,21 @@ impl Order {
     pub(super) fn left(&mut self, step: usize) {
         self.nodes[step].has_left = true;
         for follower in self.nodes[step].followers.clone() {
-            while let Some(wait) = self.nodes[follower].waits.last().copied() {
-                let first = &self.nodes[wait.step];
-                if !(first.is_done || (wait.to_leave && first.has_left)) {
-                    break;
-                }
-                self.nodes[follower].waits.pop();
-                if self.nodes[follower].waits.is_empty() {
-                    self.ready.push_back(follower);
-                }
+            if !self.nodes[follower].waits.is_empty() {
+                self.advance(follower);
             }
         }
+    }
+
+    /// Drops the waits of a step that are over. The step is ready after the last one.
+    fn advance(&mut self, step: usize) {
+        while let Some(wait) = self.nodes[step].waits.last().copied() {
+            let first = &self.nodes[wait.step];
+            if !(first.is_done || (wait.until == Until::Left && first.has_left)) {
+                return;
+            }
+            self.nodes[step].waits.pop();
+        }
+        self.ready.push_back(step);
     }
 }

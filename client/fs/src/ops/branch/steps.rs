@@ -72,6 +72,11 @@ pub(super) struct Step {
 }
 
 impl Step {
+    /// Returns whether it may hide the entries of an existing directory, by other permissions or by another place.
+    pub(super) fn may_close(&self) -> bool {
+        self.changes_directory || self.action == MergeAction::Move
+    }
+
     /// Returns the paths of the directories above it in the branch, without the root.
     pub(super) fn above(&self) -> impl Iterator<Item = &[u8]> {
         let slashes = (1..self.path.len()).filter(|at| self.path[*at] == b'/');
