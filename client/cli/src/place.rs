@@ -20,6 +20,13 @@ pub struct ResolvedAddress {
 }
 
 impl ResolvedAddress {
+    /// Ignores `--consistency`. A change that is computed from an old state would undo newer ones.
+    #[must_use]
+    pub fn up_to_date(mut self) -> ResolvedAddress {
+        self.fs = self.fs.with_consistency(dfs_fs::Consistency::Linearizable);
+        self
+    }
+
     /// Returns the place of `name` in this directory.
     pub fn join(&self, name: &[u8]) -> Outcome<ResolvedAddress> {
         Ok(ResolvedAddress {

@@ -52,9 +52,13 @@ impl Call {
         })
     }
 
-    /// Resolves an address to write to. It refuses every moment, because the past cannot change, and `/a@5` may be
-    /// meant as a name.
+    /// Resolves an address to write to.
     pub async fn target(&self, argument: impl AsRef<OsStr>) -> Outcome<ResolvedAddress> {
+        Ok(self.present(argument).await?.up_to_date())
+    }
+
+    /// Resolves an address, but refuses every moment, because the past cannot change, and `/a@5` may be meant as a name.
+    pub async fn present(&self, argument: impl AsRef<OsStr>) -> Outcome<ResolvedAddress> {
         let argument = argument.as_ref();
         let typed = parse(argument)?;
         let what = || format!("cannot change {typed}");

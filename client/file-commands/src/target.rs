@@ -142,7 +142,7 @@ pub(crate) async fn refuse_onto_its_end(
     let Ok(Some(there)) = to.fs.find(&to.at, When::Head).await else {
         return Ok(()); // the copy or the move itself reports the error
     };
-    let leads = from.fs.leads_to(&from.at, from.when, entry, there.inode);
+    let leads = from.fs.leads_to(&from.at, from.when, entry, &there);
     if there.is_directory() || !leads.await? {
         return Ok(());
     }

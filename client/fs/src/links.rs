@@ -79,14 +79,14 @@ impl Fs {
         }
     }
 
-    /// Returns whether the symlink `link`, which stood at `at`, leads to the entry `inode`, at its end or on the way.
+    /// Returns whether the symlink `link`, which stood at `at`, leads to the entry `there`, at its end or on the way.
     /// If the symlink replaced that entry, it would lead to itself.
     pub async fn leads_to(
         &self,
         at: &Address,
         when: When,
         link: &Entry,
-        inode: u64,
+        there: &Entry,
     ) -> Result<bool, Refusal> {
         let then = self.resolve(when).await?.when();
         let mut met = Vec::new();
@@ -95,8 +95,12 @@ impl Fs {
             Err(refusal) if !is_of_path(refusal.code()) => return Err(refusal),
             _ => {}
         }
-        let mut behind = met.iter().skip_while(|met| **met != link.inode).skip(1);
-        Ok(link.inode != inode && behind.any(|met| *met == inode))
+        let mut behind = met.iter().skip_while(|met| met.inode != link.inode).skip(1);
+        // In a branch or in the past, a directory may have had another place, to which the link still leads.
+        let is_in_place = |met: &Entry| (met.parent, &met.name) == (there.parent, &there.name);
+        let is_there =
+            |met: &Entry| met.inode == there.inode && (!met.is_directory() || is_in_place(met));
+        Ok(link.inode != there.inode && behind.any(is_there))
     }
 
     /// Changes the contents of the file at `at`, or of the file at the end of the links that begin there.
@@ -192,13 +196,13 @@ impl Fs {
         self.led_over(at, then, last, &mut Vec::new()).await
     }
 
-    /// Does the same, and adds the inodes of all entries on the way to `met`.
+    /// Does the same, and adds all entries on the way to `met`.
     async fn led_over(
         &self,
         at: &Address,
         then: When,
         last: Last,
-        met: &mut Vec<u64>,
+        met: &mut Vec<Entry>,
     ) -> Result<Option<Address>, Refusal> {
         let mut todo = Vec::new();
         push(&mut todo, at.path());
@@ -231,7 +235,7 @@ impl Fs {
                 }
                 Err(refusal) => return Err(leads_to(at, &next, refusal)),
             };
-            met.push(entry.inode);
+            met.push(entry.value.clone());
             if entry.kind != Kind::Symlink {
                 here = next;
                 continue;

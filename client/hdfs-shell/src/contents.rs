@@ -359,7 +359,7 @@ pub(super) async fn append(call: &Call, mut words: Words) -> ShellResult {
     let options = words.options(&["n"])?;
     generic::warn_without_meaning(call, &dashed(&options));
     let (sources, last) = words.paths_and_target()?;
-    let target = one(call, &last).await?;
+    let target = one(call, &last).await?.up_to_date();
     let mut missing = target.find().await?.is_none();
     for source in &sources {
         let local = uri::local(source)?;

@@ -169,6 +169,11 @@ struct Path {
 }
 
 impl Path {
+    fn up_to_date(mut self) -> Path {
+        self.place = self.place.up_to_date();
+        self
+    }
+
     fn refused(&self) -> impl Fn(Refusal) -> Complaint + '_ {
         |refusal| complaint(&self.shown, &refusal)
     }
@@ -306,10 +311,14 @@ const REPLACING: [&str; 13] = [
 /// The other commands that change files.
 const ADDING: [&str; 6] = ["appendToFile", "mkdir", "mv", "setrep", "touch", "touchz"];
 
+fn changes_files(command: &str) -> bool {
+    REPLACING.contains(&command) || ADDING.contains(&command)
+}
+
 async fn dispatch(call: &Call, name: &str, words: Words) -> ShellResult {
     let known = usage::find(name).map_or("", |usage| usage.name);
     // They would choose their files in the past, and change them in the present. The source of a copy is only read.
-    if known != "cp" && (REPLACING.contains(&known) || ADDING.contains(&known)) {
+    if known != "cp" && changes_files(known) {
         call.options
             .check_present(|| "cannot change files".into())?;
     }

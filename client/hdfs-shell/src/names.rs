@@ -6,15 +6,15 @@ use super::location::Location;
 use super::words::Words;
 use super::{Complaint, Path, ShellResult, action, complain, print, resolve, uri};
 use dfs_cli::ask;
-use dfs_cli::failure::Failure;
+use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures::parse_bytes;
 use dfs_cli::owner::{Owner, OwnerIds, Unknown};
 use dfs_cli::quote;
-use dfs_cli::{Call, say};
+use dfs_cli::{Call, ResolvedAddress, say};
 use dfs_file_commands::attributes::{self, Below};
 use dfs_file_commands::local::Local;
 use dfs_file_commands::mode::Mode;
-use dfs_fs::{AttrChange, Entry};
+use dfs_fs::{AttrChange, Entry, When};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
@@ -72,7 +72,7 @@ pub(super) async fn rm(call: &Call, name: &str, mut words: Words) -> ShellResult
                 continue;
             }
         };
-        for path in paths {
+        for path in paths.into_iter().map(Path::up_to_date) {
             match path.find().await {
                 Ok(None) if has("f") => {}
                 _ => {
@@ -186,6 +186,7 @@ pub(super) async fn target(call: &Call, word: &OsString, several: bool) -> Shell
         true => only(word, resolve::present_paths(call, word).await?)?,
         false => one(call, word).await?,
     };
+    let path = path.up_to_date();
     let must_be_directory = several || path.place.typed.directory;
     let is_directory = match path.find().await? {
         Some(entry) if entry.is_directory() => true,
@@ -249,18 +250,19 @@ pub(super) async fn cp(call: &Call, mut words: Words) -> ShellResult {
     .await
 }
 
+/// The symlinks on the way to a directory of the past may lead elsewhere by now, so only its path counts.
+async fn is_inside(to: &ResolvedAddress, from: &ResolvedAddress) -> Outcome<bool> {
+    Ok(match from.when {
+        When::Head => to.fs.is_inside(&to.at, &from.at).await?,
+        _ => from.at.contains(&to.at),
+    })
+}
+
 async fn copy(call: &Call, from: Path, target: &Target, how: CopyFlags) -> ShellResult {
     let to = target.path_of(from.place.at.name().unwrap_or_default())?;
     refuse_two_clusters(call, &from, &to).await?;
     let seen = from.stat().await?;
-    if seen.is_directory()
-        && to
-            .place
-            .fs
-            .is_inside(&to.place.at, &from.place.at)
-            .await
-            .map_err(dfs_cli::Failure::from)?
-    {
+    if seen.is_directory() && is_inside(&to.place, &from.place).await? {
         let why = format!(
             "Cannot copy a directory to its subdirectory: `{}'",
             to.shown

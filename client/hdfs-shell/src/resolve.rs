@@ -82,7 +82,13 @@ pub(super) async fn each<F: Future<Output = ShellResult>>(
     one: impl Fn(Path) -> F,
 ) -> ShellResult {
     let one = &one;
-    let in_cluster = |location: Location| async move { one(location.in_cluster()?).await };
+    let in_cluster = |location: Location| async move {
+        let mut path = location.in_cluster()?;
+        if super::changes_files(name) {
+            path = path.up_to_date();
+        }
+        one(path).await
+    };
     each_location(call, name, words, in_cluster).await
 }
 

@@ -99,7 +99,8 @@ async fn target_of(call: &Call, args: &Args, from: &ResolvedAddress) -> Outcome<
     let mut to = match &args.to {
         Some(to) => call.place_unresolved(to).await?,
         None => from.clone(),
-    };
+    }
+    .up_to_date();
     if let (Some(_), Some(moment)) = (&args.to, &to.typed.moment) {
         let what = format!("cannot change {}", to.typed);
         let why = format!("@{moment} is a moment, and only the present can be changed");

@@ -51,7 +51,7 @@ pub(crate) async fn run(call: &Call, mut args: Args) -> Outcome {
 
 async fn show(call: &Call, path: &OsString, args: &Args) -> Outcome {
     let place = match args.follow {
-        true => call.target(path).await?,
+        true => call.present(path).await?,
         false => call.place(path).await?,
     };
     let (place, seen) = links::follow(place).await?;

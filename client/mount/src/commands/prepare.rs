@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use dfs_cli::remote::Cluster;
 use dfs_cli::{Call, Exit, Failure, Outcome, mounts};
-use dfs_fs::{Address, Entry, Fs, MAIN_TREE, When};
+use dfs_fs::{Address, Consistency, Entry, Fs, MAIN_TREE, When};
 use dfs_wire::limits::FILE_BYTES_MAX;
 use dfs_wire::{Code, format, v1};
 
@@ -66,6 +66,12 @@ async fn find(call: &Call, args: &Args) -> Outcome<Target> {
     let (lsn, view) = (root.lsn, 0);
     let past = (place.when != When::Head).then_some(Past { lsn, view });
     let shares_locks = past.is_none() && has_format(&cluster.fs, args).await?;
+    if past.is_none()
+        && matches!(cluster.fs.config().consistency, Consistency::BoundedUs(_))
+        && !shares_locks
+    {
+        call.messages.warning("a mount does not bound the age of files: on a mirror that falls behind, it shows old ones");
+    }
     Ok(Target {
         cluster,
         source,

@@ -636,10 +636,10 @@ impl Act {
         let (from, to) = (from.join(path)?, to.join(path)?);
         let link = fs.stat(&from, *when).await?;
         let there = put.fs.stat(&to, When::Head).await?;
-        if !fs.leads_to(&from, *when, &link, there.inode).await? {
+        if !fs.leads_to(&from, *when, &link, &there).await? {
             return Ok(());
         }
-        let why = format!("{from} is a symlink to it, and would then point to itself");
+        let why = format!("{from} is a symlink to or into it, and would then point to itself");
         let refusal = Refusal::new(Code::Conflict, to.to_string(), why).about(Subject::Entry);
         Err(refusal.advice("Exclude it (--exclude), or point the symlink elsewhere"))
     }

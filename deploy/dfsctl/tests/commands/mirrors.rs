@@ -71,6 +71,14 @@ fn assert_refusals(east: &System, west: &System) {
     west.refused(11, ["log", "tail"]);
 }
 
+/// A mirror without its source is older, so a read with a bound waits until its time-out.
+fn assert_too_old(mirror: &System) {
+    for read in ["ls /", "tail -f /second"] {
+        let stale = mirror.run(format!("{read} --consistency bounded:1ms --timeout 1s").split(' '));
+        assert!(matches!(stale.code, 6 | 7), "{}", stale.stderr);
+    }
+}
+
 #[test]
 fn a_mirror_outlives_its_source() {
     let (east, west) = pair();
@@ -122,9 +130,7 @@ fn a_mirror_outlives_its_source() {
         let advice = "Only if it is lost: dfsctl repl promote west";
         it["state"] == "failing" && it["trouble"].to_string().contains(advice)
     });
-    // A mirror without its source is older, so the read waits until its time-out.
-    let stale = west.run("ls / --consistency bounded:1ms --timeout 1s".split(' '));
-    assert!(matches!(stale.code, 6 | 7), "{}", stale.stderr);
+    assert_too_old(&west);
     ok(&west, "get /demo copy");
     assert_equal_trees(&east.path("copy"), &west.path("copy"));
 

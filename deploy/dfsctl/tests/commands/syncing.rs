@@ -1,5 +1,5 @@
 //! Tests a sync that is killed in the middle: a second run transfers what is missing, and nothing twice.
-use crate::system::{System, assert_equal_trees};
+use crate::system::{System, assert_equal_trees, lsn};
 use std::process::Stdio;
 
 const FILES: usize = 3000;
@@ -71,6 +71,12 @@ fn a_sync_spares_its_own_source() {
         system.steps("find /data --type f -o name"),
         "/data/x/new/f\n"
     );
+    // The directory that a link leads into may have had another place, and the source of a copy may be gone.
+    system.steps("branch create b; mv b:/data/x b:/data/real; ln -s real/new b:/data/x");
+    let moment = lsn(&system.steps("mkdir /later")).to_string();
+    system.steps("sync --delete b:/data /data; stat /data/real/new/f; rm -r /data");
+    system.ok(["--at", &moment, "hdfs", "dfs", "-cp", "/link/x", "/back"]);
+    system.steps("stat /back/new/f");
 }
 
 #[test]
