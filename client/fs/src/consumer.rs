@@ -64,6 +64,8 @@ pub struct Consumer {
     pending: Option<Vec<v1::FeedEvent>>,
     version: u64,
     acknowledged: v1::FeedCursor,
+    /// The position in the pin at the last check.
+    stored: ConsumerPosition,
     /// Since the last acknowledgement, events were returned or the snapshot has ended.
     has_news: bool,
     /// The value of [`Feed::passed`] at the last acknowledgement.
@@ -167,6 +169,7 @@ impl Fs {
             top,
             existing,
             limit: EVENTS_MAX,
+            stored: position.clone(),
             position,
             pending: None,
             version: pin.version,
@@ -328,9 +331,20 @@ impl Consumer {
     pub async fn check(&mut self) -> Result<(), Refusal> {
         let pin = active_pin(&self.fs, &self.id).await?;
         let holder = self.position.holder;
-        if holder != 0 && Consumer::position_of(&pin)?.holder != holder {
-            return Err(in_other_hands(&self.id));
+        let stored = Consumer::position_of(&pin)?;
+        // The program behind a mere reader would acknowledge the events that a seek has brought back.
+        let is_moved = match holder {
+            0 => has_begun_again(&self.stored, &stored),
+            _ => stored.holder != holder,
+        };
+        if is_moved {
+            let refusal = in_other_hands(&self.id);
+            return Err(match holder {
+                0 => refusal.advice("Start again to read from its new position"),
+                _ => refusal,
+            });
         }
+        self.stored = stored;
         self.version = pin.version;
         Ok(())
     }
@@ -353,6 +367,15 @@ impl Consumer {
         self.version = committed.lsn;
         Ok(committed)
     }
+}
+
+/// Returns whether a position has gone back, or into another snapshot.
+fn has_begun_again(old: &ConsumerPosition, new: &ConsumerPosition) -> bool {
+    let [from, to] = [old, new].map(|it| {
+        let (lsn, is_in_feed, index, _) = order(it);
+        (lsn, is_in_feed, index)
+    });
+    to < from || (new.is_in_snapshot && to != from)
 }
 
 /// Returns a key that sorts positions in the order of their events.

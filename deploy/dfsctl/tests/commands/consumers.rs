@@ -1,9 +1,11 @@
 //! Tests named consumers of the change feed, through commands and through the library.
-use crate::nodes::first;
+use crate::nodes::{Serving, first};
 use crate::system::{System, lsn, until};
 use dfs_env::Env;
 use dfs_fs::{Address, Beginning, Code, Consumer, Fs, FsConfig};
 use serde_json::Value;
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
 
 pub(crate) fn rows(lines: &str) -> Vec<Value> {
     let parse = |line: &str| serde_json::from_str::<Value>(line).expect("JSON");
@@ -130,4 +132,23 @@ async fn a_consumer_passes_other_changes_then_rests_and_notices_a_second_process
     assert_eq!(refused.code(), Code::Conflict);
     assert_eq!(read_past(&mut second, made).await, 1);
     fs.close().await.expect("closed");
+}
+
+#[test]
+fn a_reader_ends_when_its_consumer_begins_again() {
+    let system = System::up();
+    system.steps("feed consumer create / c; mkdir /d");
+    let mut tail = system.command("feed tail --consumer c -f -o jsonl".split(' '));
+    let tail = tail.stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
+    let mut tail = Serving(tail.expect("it runs"));
+    let mut lines = BufReader::new(tail.0.stdout.take().expect("a pipe")).lines();
+    acknowledge(
+        &system,
+        &rows(&lines.next().expect("a line").expect("text"))[0],
+    );
+    system.steps("mkdir /e");
+    assert!(lines.next().is_some());
+    system.steps("feed consumer seek c --from-snapshot; mkdir /f");
+    assert!(lines.next().is_none());
+    assert_eq!(tail.0.wait().expect("it ends").code(), Some(4));
 }
