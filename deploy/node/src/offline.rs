@@ -67,10 +67,15 @@ impl Inspection {
             .iter()
             .map(|dir| units_in(dir))
             .collect::<Result<Vec<_>, _>>()?;
-        let (with_log, without_log) = all
+        let (with_log, without_log): (Vec<_>, Vec<_>) = all
             .into_iter()
             .flatten()
             .partition(|it| it.join("log").is_dir());
+        if let ([], [unit, ..]) = (&with_log[..], &without_log[..]) {
+            let (what, why) = (unit.display().to_string(), "it has extents, but no log");
+            let advice = "Also name the directories of the other log units";
+            return Err(Refusal::new(Code::NotFound, what, why).advice(advice));
+        }
         let env = env.group("offline");
         let found = find(&env, with_log, old, masters.as_ref()).await;
         match found {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use dfs_log::FrameAt;
 use dfs_wire::v1::access_changed::Fact;
 use dfs_wire::v1::mutation::Kind;
-use dfs_wire::{Refusal, v1};
+use dfs_wire::{Refusal, settings, v1};
 
 use super::{State, frames};
 use crate::read::At;
@@ -26,6 +26,8 @@ pub struct NamedChange {
     /// It begins with `inode N` instead of the root if a lost record has made this directory, and with `branch N:`
     /// in the branch that was made at LSN N.
     pub path: Vec<u8>,
+    /// False for branches, and for actions that are not about a name.
+    pub is_of_main_tree: bool,
 }
 
 /// Finds directories in the last state, and in the frames that it was given since. It cannot know which frames were
@@ -69,6 +71,7 @@ impl Namer {
                         user: record.actor.clone(),
                         action,
                         path,
+                        is_of_main_tree: matches!(changed(kind), Some((_, 0, _, _))),
                     });
                 }
             }
@@ -86,16 +89,22 @@ impl Namer {
             .insert((kind.branch(), inode), (parent, name.to_vec()));
     }
 
+    fn place(&self, tree: u64, directory: u64) -> Result<Option<(u64, Vec<u8>)>, Refusal> {
+        if let Some(place) = self.places.get(&(tree, directory)) {
+            return Ok(Some(place.clone()));
+        }
+        let place = At::head(self.state.snapshot()).place(tree, directory)?;
+        Ok(place.map(|place| (place.parent, place.name.to_vec())))
+    }
+
     fn path(&self, tree: u64, mut directory: u64, name: &[u8]) -> Result<Vec<u8>, Refusal> {
         let mut names = vec![name.to_vec()];
         // The root's own entry has the parent 0.
         while directory > ROOT_INODE && names.len() < NAMES_MAX {
-            let place = match self.places.get(&(tree, directory)) {
-                Some(place) => Some(place.clone()),
-                None => {
-                    let place = At::head(self.state.snapshot()).place(tree, directory)?;
-                    place.map(|place| (place.parent, place.name.to_vec()))
-                }
+            // The state does not know a branch that was made after it.
+            let place = match self.place(tree, directory)? {
+                None if tree != 0 => self.place(0, directory)?,
+                place => place,
             };
             let Some((parent, name)) = place else { break };
             names.push(name);
@@ -149,7 +158,10 @@ fn other_change(kind: &Kind) -> Option<(&'static str, String)> {
         ),
         Kind::PinRemoved(id) => ("unpin", id.to_string()),
         Kind::RulesSet(set) => ("set rules", set.path.clone()),
-        Kind::SettingChanged(_) => ("config", "a setting".to_owned()),
+        Kind::SettingChanged(changed) => {
+            let known = settings::by_number(changed.setting);
+            ("config", known.map_or("a setting", |it| it.name).to_owned())
+        }
         Kind::ShardsSet(_) => ("shards", "the map".to_owned()),
         _ => return None,
     })

@@ -124,15 +124,23 @@ async fn salvage(
 fn fields(salvage: &Salvage, made: Option<&Made>) -> Value {
     let (stamp, loss) = (salvage.restore.state.stamp(), &salvage.loss);
     let lsns = |lsns: &Range<u64>| json!({ "first": lsns.start, "last": lsns.end - 1 });
-    let with_path = |mut row: Value, path: &[u8]| {
-        put_bytes(&mut row, "path", path);
+    let change = |it: &NamedChange| {
+        let mut row = json!({ "lsn": it.lsn, "log_time_us": it.log_time_us, "by": it.user, "action": it.action });
+        let key = if it.is_of_main_tree {
+            "path"
+        } else {
+            "subject"
+        };
+        put_bytes(&mut row, key, &it.path);
         row
     };
-    let change = |it: &NamedChange| {
-        let row = json!({ "lsn": it.lsn, "log_time_us": it.log_time_us, "by": it.user, "action": it.action });
-        with_path(row, &it.path[..])
+    let (changes, others): (Vec<_>, Vec<_>) =
+        loss.changes.iter().partition(|it| it.is_of_main_tree);
+    let file = |it: &LostFile| {
+        let mut row = json!({ "lost_bytes": it.lost_bytes });
+        put_bytes(&mut row, "path", &it.path);
+        row
     };
-    let file = |it: &LostFile| with_path(json!({ "lost_bytes": it.lost_bytes }), &it.path[..]);
     let weaker =
         |it: &Weaker| json!({ "had": it.had.name(), "gets": it.gets.name(), "bytes": it.bytes });
     let cluster = made.map(|made| {
@@ -160,7 +168,8 @@ fn fields(salvage: &Salvage, made: Option<&Made>) -> Value {
         "lost_lsns": (!loss.lsns.is_empty()).then(|| lsns(&loss.lsns)),
         "lost_until_us": (!loss.lsns.is_empty()).then_some(loss.until_us),
         "unreadable": loss.unreadable.iter().map(lsns).collect::<Vec<_>>(),
-        "lost_changes": loss.changes.iter().map(change).collect::<Vec<_>>(),
+        "lost_changes": changes.into_iter().map(change).collect::<Vec<_>>(),
+        "other_lost_changes": others.into_iter().map(change).collect::<Vec<_>>(),
         "further_lost_changes": loss.further_changes,
         "missing": loss.missing_units,
     })
@@ -225,7 +234,7 @@ fn stored_lines(made: &Made) -> Vec<String> {
     }
     if made.further_files > 0 {
         let files = figures::count(made.further_files, "further file", "further files");
-        lines.push(format!("  and {files}; dfsctl fsck lists all"));
+        lines.push(format!("  and {files}; dfsctl fsck lists all of a tree"));
     }
     lines
 }
@@ -263,7 +272,7 @@ fn loss_lines(loss: &Loss, since: &str) -> Vec<String> {
     }
     for unit in &loss.missing_units {
         lines.push(format!(
-            "{unit} may have newer records, and its directory was not given"
+            "{unit} may have newer records, and no given directory has its log"
         ));
     }
     lines

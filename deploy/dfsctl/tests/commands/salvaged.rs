@@ -45,6 +45,25 @@ fn salvage(system: &System, more: &[&str]) -> String {
     system.ok(SALVAGE.iter().chain(more))
 }
 
+/// Checks the dry run of the next test, and returns the last LSN that it would keep.
+fn planned_lsn(system: &System, expected: std::ops::Range<u64>) -> u64 {
+    let plan = salvage(system, &["--to", "dev", "--dry-run", "-o", "json"]);
+    let plan: Value = serde_json::from_str(&plan).expect("JSON");
+    let last = plan["last_lsn"].as_u64().expect("an LSN");
+    assert!(
+        expected.contains(&last) && plan["snapshot_lsn"] != 0,
+        "{plan}"
+    );
+    assert_eq!(plan["unreadable"][0]["first"], last + 1, "{plan}");
+    let listed = |key: &str| plan[key].to_string();
+    assert!(
+        listed("lost_changes").contains("/dir/later") && !listed("lost_changes").contains("bob")
+    );
+    assert!(listed("other_lost_changes").contains(r#""subject":"user bob changed""#));
+    assert!(!system.path("dev").exists());
+    last
+}
+
 #[test]
 fn the_records_before_a_hole_become_a_new_cluster_and_the_rest_is_named() {
     let system = System::up();
@@ -60,7 +79,7 @@ fn the_records_before_a_hole_become_a_new_cluster_and_the_rest_is_named() {
     system.ok(["mkdir", "/beside"]);
     let hole = lsn(&system.ok(["mkdir", "/in-the-hole"]));
     system.ok(["mkdir", "/behind"]);
-    system.steps("mkdir /dir/later x:/other; snapshot create / s; user add bob");
+    system.steps("mkdir /dir/later x:/other; snapshot create / s; user add bob; branch create y; mkdir y:/dir/new");
     lose(&system);
     damage(&system.path("data/unit-1/log"), "in-the-hole");
     damage(&system.path("data/unit-1/extents"), "harmed bytes");
@@ -71,6 +90,8 @@ fn the_records_before_a_hole_become_a_new_cluster_and_the_rest_is_named() {
         system.path("data/unit-2/extents"),
     )
     .expect("moved");
+    let said = system.refused(3, "offline log inspect data/unit-2".split(' '));
+    assert!(said.contains("it has extents, but no log"), "{said}");
     let before = local_tree(&system.path("data"));
     let said = system.refused(
         11,
@@ -78,15 +99,7 @@ fn the_records_before_a_hole_become_a_new_cluster_and_the_rest_is_named() {
     );
     assert!(said.contains("use dfsctl offline log salvage"), "{said}");
 
-    let plan = salvage(&system, &["--to", "dev", "--dry-run", "-o", "json"]);
-    let plan: Value = serde_json::from_str(&plan).expect("JSON");
-    let last = plan["last_lsn"].as_u64().expect("an LSN");
-    assert!(
-        (safe..hole).contains(&last) && plan["snapshot_lsn"] != 0,
-        "{plan}"
-    );
-    assert_eq!(plan["unreadable"][0]["first"], last + 1, "{plan}");
-    assert!(!system.path("dev").exists());
+    let last = planned_lsn(&system, safe..hole);
     let to = ["--to", "dev", "--to-units", "2", "--work-dir", "work"];
     let ended = system.run(SALVAGE.iter().chain(&to));
     assert_eq!(ended.code, 9, "{}", ended.stderr);
@@ -96,6 +109,7 @@ fn the_records_before_a_hole_become_a_new_cluster_and_the_rest_is_named() {
         " of /harmed",
         " of x:/harmed",
         ":/other",
+        ":/dir/new",
         "pin  snapshot/s",
         "user bob changed",
         "cannot be read",

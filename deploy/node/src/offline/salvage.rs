@@ -1,7 +1,7 @@
 //! Computes the last state that the directories of stopped units prove, and what is lost after it (LOG-Y4).
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -130,20 +130,28 @@ impl Inspection {
             let log = StoppedLog::open(disk, keys).await;
             logs.push(log.map_err(|error| unreadable_unit(&unit.dir, &error))?);
             after.cut_seq = after.cut_seq.max(unit.survey.newest.cut_seq + 1);
+            self.add_extents(&unit.dir, &mut extents).await?;
         }
         // Each copy is compared with the checksum in the state, so that of an unknown unit does no harm.
-        for unit in self.units.iter().map(|it| &it.dir).chain(&self.without_log) {
-            let dir = unit.join("extents");
-            if dir.is_dir() {
-                let what = dir.display().to_string();
-                let (disk, keys) = self.unlock(dir).await?;
-                let added = extents.add(disk, keys).await;
-                added.map_err(|error| unreadable(&what, &error))?;
+        for unit in &self.without_log {
+            if let Err(refusal) = self.add_extents(unit, &mut extents).await {
+                tracing::warn!(%refusal, "the extents of a unit without a log are left out");
             }
         }
         after.log_time_us = self.newest_time_us() + 1;
         let log = JoinedLog::new(logs, &self.order, &self.findings, after);
         Ok((log, extents))
+    }
+
+    async fn add_extents(&self, unit: &Path, extents: &mut StoppedExtents) -> Result<(), Refusal> {
+        let dir = unit.join("extents");
+        if !dir.is_dir() {
+            return Ok(());
+        }
+        let what = dir.display().to_string();
+        let (disk, keys) = self.unlock(dir).await?;
+        let added = extents.add(disk, keys).await;
+        added.map_err(|error| unreadable(&what, &error))
     }
 
     async fn unlock(&self, dir: PathBuf) -> Result<(Arc<dyn Disk>, Option<KeyRing>), Refusal> {
