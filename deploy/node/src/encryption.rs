@@ -78,6 +78,7 @@ impl ProcessKeys {
         let unlocked = self.unlocked(dir)?;
         let wrapping = unlocked.wrapping().await?;
         row.master_keys = wrapping.masters;
+        row.has_damaged_keys = !wrapping.is_whole;
         row.clear_bytes = clear_bytes(&*unlocked.disk).await?;
         let why = "KEYS or KEYS.copy is missing, damaged or outdated; dfsctl encrypt rotate writes them again";
         match wrapping.is_whole {

@@ -68,8 +68,7 @@ pub(super) fn endangered(
 ) -> impl Iterator<Item = (&str, &v1::EncryptedDirectory)> {
     processes.iter().flat_map(|process| {
         let directories = process.state.iter().flat_map(|it| &it.directories);
-        // Other problems are those of a role or a disk, which the status reports.
-        let endangered = directories.filter(|it| it.problem.starts_with(dfs_keys::KEY_FILES[0]));
+        let endangered = directories.filter(|it| it.has_damaged_keys);
         endangered.map(|it| (process.address.as_str(), it))
     })
 }
