@@ -105,6 +105,15 @@ fn a_removed_file_is_read_and_written_until_its_session_releases_it() {
     alone.act(put("f", inline(b"other"))).unwrap();
     let entry = stat(&alone, inode).unwrap();
     assert_eq!((entry.size, entry.links, needed(&alone)), (18, 0, 2));
+    // Its old name leads to it without any record.
+    let request = v1::StatRequest {
+        path: path("f"),
+        inode,
+        seen_lsn: 1,
+        ..v1::StatRequest::default()
+    };
+    let trail = read::Trail::begin(&request, alone.snapshot().stamp.lsn).unwrap();
+    assert!(matches!(trail.step(alone.snapshot()), Ok(read::Step::Found(it)) if it.size == 18));
     alone.act_in_session(release(inode)).unwrap();
     assert_eq!(stat(&alone, inode), Err(Code::NotFound));
     assert_eq!(needed(&alone), 0);

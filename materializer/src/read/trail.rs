@@ -12,7 +12,7 @@ use crate::state::keys;
 use crate::state::rows::{Row, Versioned};
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Operation, show, store_failed};
-use crate::state::{ROOT_INODE, floor};
+use crate::state::{ROOT_INODE, floor, held};
 use crate::view::Snapshot;
 use bytes::Bytes;
 use dfs_wire::v1::mutation::Kind;
@@ -95,6 +95,13 @@ impl Trail {
                 return Ok(shared);
             }
             return self.found(at, row, attached);
+        }
+        // FOLD-N5: a file that is held may outlive the history and the record of its removal.
+        if held::holders(snapshot, self.path.tree, self.request.inode).map_err(store_failed)? > 0
+            && let Some(Step::Found(file)) = self.shared(at)?
+            && file.links == 0
+        {
+            return Ok(Step::Found(file));
         }
         let floor = floor(snapshot).map_err(store_failed)?;
         let (mut with, mut without) = (

@@ -98,7 +98,8 @@ impl Mount {
         self.sync(opened).await?;
         let ino = opened.ino;
         let size = self.with(|state| self.shown(state, ino))?.attr.size;
-        self.pay(ino, writes.min_size.saturating_sub(size)).await?;
+        let growth = writes.min_size.saturating_sub(size);
+        self.beside_credit(|| self.pay(ino, growth)).await?;
         let waits = self.waits(ino).unwrap_or_default();
         let _turn = waits.turn.lock().await;
         let (fs, at) = (self.bound_to_locks(ino), self.changeable(ino)?.at);
