@@ -25,6 +25,8 @@ pub(crate) enum Duty {
     ChangeUnits(v1::UnitsChanged),
     /// All files of the conversion that began at this LSN have their redundancy.
     EndConversion(u64),
+    /// Cancels the job that began at this LSN, because its file cannot be found any more.
+    CancelConversion(u64),
 }
 
 impl Duty {
@@ -46,6 +48,7 @@ impl Duty {
             Duty::FreezeGroup(frozen) => control::group_frozen(context, *frozen),
             Duty::ChangeUnits(changed) => control::units_changed(context, changed.clone()),
             Duty::EndConversion(begun_lsn) => control::conversion_ended(context, *begun_lsn),
+            Duty::CancelConversion(begun_lsn) => control::conversion_cancelled(context, *begun_lsn),
         }
     }
 

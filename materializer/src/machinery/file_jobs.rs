@@ -11,6 +11,8 @@ use super::hub::RoleHub;
 use super::inventory::is_control_primary;
 use super::open::view_failed;
 use super::reads;
+use crate::control::Duty;
+use crate::shard::Work;
 use crate::state::{self, JobFiles};
 use crate::view::{Read, Snapshot, ViewError};
 
@@ -70,6 +72,7 @@ pub(super) async fn goes_on(hub: &RoleHub, lsn: u64) -> Result<bool, Refusal> {
 }
 
 /// Finds the files of the job that began at this LSN. Returns `None` if its file or directory does not exist any more.
+/// If that is not known, it also cancels the job, so that nobody takes it for complete.
 pub(super) async fn files(
     hub: &RoleHub,
     lsn: u64,
@@ -102,7 +105,16 @@ pub(super) async fn files(
             look(hub, move |read| JobFiles::begin(read, &begun)).await
         }
         Ok(_) => Ok(None),
-        Err(refusal) if refusal.code() == Code::NotFound => Ok(None),
+        Err(refusal) if matches!(refusal.code(), Code::NotFound | Code::Trimmed) => {
+            if look(hub, |read| state::format(read)).await? >= dfs_wire::format::MERGES {
+                hub.ask_loop(Work::Control(Duty::CancelConversion(lsn)), deadline)
+                    .await?;
+            } else if refusal.code() == Code::Trimmed {
+                return Err(refusal); // this format has no cancellation, so the job waits for the upgrade
+            }
+            tracing::warn!(lsn, %refusal, "a job ends, because its file cannot be found");
+            Ok(None)
+        }
         Err(refusal) => Err(refusal),
     }
 }

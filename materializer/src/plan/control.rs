@@ -251,6 +251,15 @@ pub fn conversion_ended(context: &Context<'_>, begun_lsn: u64) -> Planned {
     fact(context, Kind::ConversionEnded(ended))
 }
 
+/// Ends a conversion that is not complete.
+pub(crate) fn conversion_cancelled(context: &Context<'_>, begun_lsn: u64) -> Planned {
+    let ended = v1::ConversionEnded {
+        begun_lsn,
+        is_cancelled: true,
+    };
+    fact(context, Kind::ConversionEnded(ended))
+}
+
 /// The digest of a state, and its LSN.
 #[derive(Clone, Copy)]
 pub struct DigestAt {

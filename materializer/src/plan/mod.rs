@@ -23,7 +23,7 @@ mod locks_tests;
 #[cfg(test)]
 mod merge_tests;
 #[cfg(test)]
-mod pins_tests;
+pub(crate) mod pins_tests;
 #[cfg(test)]
 mod posix_tests;
 #[cfg(test)]

@@ -47,7 +47,7 @@ pub(super) fn create_with(pin: &str, at: &str, lsn: u64, options: v1::PinOptions
     pin_op(pin, Change::Create(create))
 }
 
-pub(super) fn create(pin: &str, lsn: u64) -> Op {
+pub(crate) fn create(pin: &str, lsn: u64) -> Op {
     create_with(pin, "", lsn, v1::PinOptions::default())
 }
 

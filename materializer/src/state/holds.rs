@@ -124,8 +124,8 @@ pub(crate) fn reference(read: &dyn Read, id: ExtentKey) -> Result<Reference, Vie
     Ok(found)
 }
 
-/// Returns whether more than one current file refers to an extent.
-pub(super) fn is_shared(read: &dyn Read, id: ExtentKey) -> Result<bool, ViewError> {
+/// Returns whether more than one current file refers to an extent. The branch with the newest fork may have inherited one.
+pub(super) fn is_shared(read: &dyn Read, id: ExtentKey, fork_lsn: u64) -> Result<bool, ViewError> {
     let from = [id.0.to_be_bytes(), id.1.to_be_bytes()].concat();
     let mut files = 0;
     for row in read.scan(Keyspace::Blocks, &from, HOLDS_END) {
@@ -133,7 +133,10 @@ pub(super) fn is_shared(read: &dyn Read, id: ExtentKey) -> Result<bool, ViewErro
         if id_of(&key)? != id || files > 1 {
             break;
         }
-        files += usize::from(value_of::<HoldValue>(row)?.released == 0);
+        let hold = value_of::<HoldValue>(row)?;
+        if hold.released == 0 {
+            files += 1 + usize::from(hold.made <= fork_lsn);
+        }
     }
     Ok(files > 1)
 }

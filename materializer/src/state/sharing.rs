@@ -1,4 +1,5 @@
 //! Decides whether a conversion may lower the redundancy of an extent that several files use (FOLD-B13).
+use super::Kept;
 use super::holds::{ExtentKey, id_of};
 use super::keys::{self, HOLDS_END, letter};
 use super::rows::value_of;
@@ -21,6 +22,7 @@ fn content_of(key: &[u8]) -> ContentKey {
 /// Finds the files that use an extent.
 pub(super) struct Users<'a> {
     read: &'a dyn Read,
+    kept: Kept,
     /// The large copies that do not have all their holds yet, by their sources (FOLD-W5).
     copies: BTreeMap<ContentKey, Vec<ContentKey>>,
 }
@@ -35,10 +37,14 @@ impl<'a> Users<'a> {
             let of_source = copies.entry((source.tree, source.content_id)).or_default();
             of_source.push(content_of(&key));
         }
-        Ok(Users { read, copies })
+        Ok(Users {
+            read,
+            kept: Kept::of(read)?,
+            copies,
+        })
     }
 
-    /// Returns all files that use the extent. It may also return removed ones whose holds have not ended yet.
+    /// Returns all files that use the extent, also in snapshots and branches. It may also return removed ones whose holds have not ended yet.
     pub(super) fn of(&self, id: ExtentKey) -> Result<BTreeSet<ContentKey>, ViewError> {
         let from = [id.0.to_be_bytes(), id.1.to_be_bytes()].concat();
         let mut users = BTreeSet::new();
@@ -48,7 +54,8 @@ impl<'a> Users<'a> {
                 break;
             }
             let holder = content_of(&key);
-            if value_of::<HoldValue>(row)?.released == 0 {
+            let hold = value_of::<HoldValue>(row)?;
+            if hold.released == 0 || !self.kept.points_in(hold.made..hold.released).is_empty() {
                 users.insert(holder);
             }
             // The source of a copy may be an earlier version, so released holds count here.

@@ -50,9 +50,11 @@ pub(crate) struct ShortRuns {
 
 /// Searches the next entries and extents.
 pub(crate) fn short_runs(read: &dyn Read, files: &mut JobFiles) -> Result<ShortRuns, ViewError> {
+    let branches = super::pins::of_kinds(read, |kind| kind == v1::NamedPinKind::Branch)?;
     let mut finder = Finder {
         read,
         tree: files.tree,
+        fork_lsn: branches.iter().map(|pin| pin.lsn).max().unwrap_or(0),
         redundancies: BTreeMap::new(),
         runs: Vec::new(),
     };
@@ -64,6 +66,7 @@ pub(crate) fn short_runs(read: &dyn Read, files: &mut JobFiles) -> Result<ShortR
 struct Finder<'a> {
     read: &'a dyn Read,
     tree: u64,
+    fork_lsn: u64,
     redundancies: BTreeMap<u64, Option<v1::Redundancy>>,
     runs: Vec<ShortRun>,
 }
@@ -123,7 +126,11 @@ impl Finder<'_> {
     /// An extent that another file needs would stay, so its bytes would then be stored twice.
     fn may_merge(&self, extent: &v1::ExtentRef) -> Result<bool, ViewError> {
         match extent.extent {
-            Some(id) if is_short(extent) => Ok(!is_shared(self.read, (id.session, id.counter))?),
+            Some(id) if is_short(extent) => Ok(!is_shared(
+                self.read,
+                (id.session, id.counter),
+                self.fork_lsn,
+            )?),
             _ => Ok(extent.is_patch()),
         }
     }

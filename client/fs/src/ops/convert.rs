@@ -104,6 +104,10 @@ impl Fs {
 
 fn cancelled(lsn: u64) -> Refusal {
     let what = format!("the job that began at LSN {lsn} is not complete");
-    Refusal::new(Code::State, what, "an operator has cancelled it")
-        .advice("Run the command again to do the rest")
+    Refusal::new(
+        Code::State,
+        what,
+        "an operator has cancelled it, or its file was moved and cannot be found",
+    )
+    .advice("To do the rest, run the command again with the present path")
 }

@@ -1,10 +1,11 @@
 //! Tests that the bytes of a file are where `dfsctl block locate` says.
-use crate::nodes::first;
-use crate::system::System;
+use crate::nodes::{Serving, first};
+use crate::system::{System, lsn, until};
 use dfs_env::Env;
 use dfs_fs::{Address, Fs, FsConfig, Part, When, Writes};
 use serde_json::Value;
 use std::path::Path;
+use std::process::Stdio;
 
 const BYTES: u64 = 300_000;
 
@@ -81,4 +82,35 @@ async fn a_merge_moves_patches_to_extents() {
     assert!(settled.is_none(), "a patch was left");
     text.replace_range(1000..1005, "patch");
     assert!(system.ok(["cat", "/file"]) == text);
+}
+
+#[test]
+fn a_merge_of_extents_is_no_conflict_for_a_branch() {
+    let system = System::up();
+    system.write("f", "x".repeat(100_000));
+    system.steps("put f /f; append f /f; branch create x; append f x:/f; block merge --wait /f");
+    assert_eq!(system.steps("branch merge x; cat /f").len(), 300_000);
+}
+
+#[test]
+fn a_job_whose_file_cannot_be_followed_is_cancelled() {
+    for forget in ["gc run --keep 0s", "log snapshot; mkdir /d; log snapshot"] {
+        let system = System::up();
+        system.write("f", "x".repeat(100_000));
+        system.steps("put f /f; job pause job/merge");
+        let mut waiting = system.command("block merge --wait /f".split(' '));
+        let waiting = waiting.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        let mut waiting = Serving(waiting.expect("it runs"));
+        until("begun", || {
+            system.steps("audit /f").contains("merge").then_some(())
+        });
+        let moved = lsn(&system.steps("mv /f /g")).to_string();
+        system.steps(&format!("mkdir /later; {forget}"));
+        until("forgotten", || {
+            (system.run(["undo", &moved, "--dry-run"]).code == 12).then_some(())
+        });
+        system.steps("job resume job/merge");
+        let ended = until("ended", || waiting.0.try_wait().expect("known"));
+        assert_eq!(ended.code(), Some(11), "{forget}");
+    }
 }

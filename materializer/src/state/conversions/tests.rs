@@ -3,7 +3,7 @@ use super::*;
 use crate::alone::{Alone, make, path, put};
 use crate::plan::control;
 use crate::plan::moves::{self, Move};
-use crate::plan::{Planning, Unplanned};
+use crate::plan::{Planning, Unplanned, pins_tests};
 use crate::state::copying;
 use dfs_wire::Code;
 use dfs_wire::format::{CONVERTS, FORMAT};
@@ -190,7 +190,7 @@ fn extents_that_other_files_use_never_lose_redundancy() {
     assert_eq!(result(Rule::Replicated(4)), (vec![0, 1, 2, 3], 0));
 
     let (path, recursive) = (path("important"), false);
-    alone
+    let removed = alone
         .act(Op::Remove(v1::Remove { path, recursive }))
         .unwrap();
     alone.act(convert("d", Rule::Replicated(1))).unwrap();
@@ -199,6 +199,10 @@ fn extents_that_other_files_use_never_lose_redundancy() {
         (counters(&found), found.kept_extents),
         (vec![0, 1, 2, 3], 0)
     );
+    alone
+        .act(pins_tests::create("snapshot/s", removed - 1))
+        .unwrap();
+    assert_eq!(counters(&search(&alone)), [2, 3]);
 }
 
 /// The copy is made after the search, and is so large that it has no holds on most extents yet (FOLD-W5).

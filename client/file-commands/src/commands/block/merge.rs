@@ -10,7 +10,7 @@ use std::ffi::OsString;
 const HELP: &str = "A file that was written in many small pieces has many short extents, and is read more slowly. The cluster \
      merges them in the background: dfsctl job list shows how far it has come, and dfsctl stat shows the number of extents.\n\n\
      Each merged file gets a new version with the same bytes, attributes and redundancy. The short extents keep their space \
-     until the retention has passed. Extents that a file shares with a copy made by `dfsctl cp` are not merged. Files that are \
+     until the retention has passed. Extents that a file shares with a branch, or with a copy made by `dfsctl cp`, are not merged. Files that are \
      damaged, or that clients change all the time, may keep short extents.\n\n\
      Examples:\n  dfsctl block merge /demo\n  dfsctl block merge --wait /demo/a.txt";
 

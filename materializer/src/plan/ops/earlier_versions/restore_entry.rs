@@ -102,7 +102,7 @@ fn change(
     Ok(())
 }
 
-/// Leaves the policy for the history as it is, if the user may not change it. A refusal would leave out the whole directory.
+/// Keeps the present policy for the history if the user may not change it. A refusal would leave out the whole directory.
 fn keep_history(plan: &Plan<'_>, present: &[v1::Xattr], wanted: &mut EntryValue) {
     let (who, xattrs) = (Who::of(plan.context.caller), &mut wanted.xattrs);
     if who.is_some_and(|who| !who.may_set_history(present, xattrs)) {
