@@ -223,7 +223,7 @@ pub(crate) fn way_out(seen: &Seen, unit: u64, losses: &Losses) -> String {
     let files = match losses.judged == Judged::Yes && losses.extents != Some(0) {
         true => {
             ". While the unit is away, `dfsctl fsck --unreadable` lists the affected files; the extents also include \
-             those of earlier versions, which it does not list"
+             those of earlier versions, snapshots and branches; for these, add an address such as /@snap/NAME or BRANCH:/"
         }
         false => "",
     };

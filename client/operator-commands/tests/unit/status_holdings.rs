@@ -104,7 +104,8 @@ fn lost_versions_of_files_that_were_written_again_stop_nothing() {
     }];
     let seen = with_holdings(holdings);
     let problem = only(&seen);
-    let act = "current files do not need these extents; the problem ends when these versions are older than the retention";
+    let act = "current files do not need these extents; the problem ends when these versions are older than the retention, \
+               and no snapshot, branch or other pin has them";
     assert_eq!(problem.act, act);
     let find = "up to LSN 40. This command lists files that may be affected: dfsctl find /@40 --stored-in 15";
     assert!(problem.what.ends_with(find), "{problem:?}");
@@ -192,7 +193,14 @@ fn a_repair_that_waits_for_a_removed_unit_needs_a_person() {
     let problem = of_group_3(&seen);
     assert!(problem.what.starts_with(what), "{problem:?}");
     assert!(problem.act.contains("gc run --keep"), "{problem:?}");
-    assert!(!problem.act.contains("fsck"), "{problem:?}");
+    // Only snapshots and branches may still have them.
+    let advice = problem
+        .act
+        .replace("fsck /@snap/NAME and dfsctl fsck BRANCH:/", "");
+    assert!(
+        advice != problem.act && !advice.contains("fsck"),
+        "{problem:?}"
+    );
 
     // The unit is back, so no history has to be deleted.
     seen.status.units[2].0.returned = true;

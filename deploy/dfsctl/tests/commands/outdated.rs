@@ -193,7 +193,10 @@ fn a_loss_that_a_person_accepts_is_not_asked_about_again() {
     });
     let past = problem(&printed, "of earlier versions of files").expect("the problem is shown");
     let advice = past["do"].as_str().expect("text");
-    assert!(advice.ends_with("older than the retention"), "{advice}");
+    assert!(
+        advice.ends_with("older than the retention, and no snapshot, branch or other pin has them"),
+        "{advice}"
+    );
     let what = past["what"].as_str().expect("text");
     let (_, find) = what
         .split_once("This command lists files that may be affected: dfsctl ")

@@ -59,7 +59,7 @@ impl<'a> Chain<'a> {
             }
             // A cluster with an older build has no checkpoints.
             Err(refusal) if refusal.code() == Code::Mismatch => {}
-            // Nobody signs the journal of a mirror.
+            // The journal of a mirror has no checkpoints.
             Err(refusal) if refusal.state_cause() == v1::StateCause::Mirror => {}
             Err(refusal) => {
                 let why = format!("the checkpoints cannot be read: {}", refusal.get().why);

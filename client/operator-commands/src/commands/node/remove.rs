@@ -172,7 +172,7 @@ fn point_to_files(call: &Call, loss: &v1::Loss) {
     if loss.extents > 0 && !loss.unjudged {
         call.messages.note(
             "while the unit is away, `dfsctl fsck --unreadable` lists the affected files; the extents also include \
-             those of earlier versions, which it does not list",
+             those of earlier versions, snapshots and branches; for these, add an address such as /@snap/NAME or BRANCH:/",
         );
     }
 }

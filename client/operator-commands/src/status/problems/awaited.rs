@@ -7,7 +7,9 @@ use dfs_wire::v1;
 use std::collections::BTreeSet;
 
 /// Lost extents of earlier versions count until these versions are deleted.
-const WAIT_OR_FORGET: &str = "wait until the earlier versions are older than the retention, or end the problem now: \
+const WAIT_OR_FORGET: &str = "see whether a pin keeps the lost bytes, because the wait lasts as long as that pin: dfsctl pin list, \
+                              dfsctl fsck /@snap/NAME and dfsctl fsck BRANCH:/. If none does, \
+                              wait until the earlier versions are older than the retention, or end the problem now: \
                               dfsctl gc run --keep 0s. After that, no earlier version or deleted file of the whole \
                               cluster can be restored. --keep 1h is enough if the files were replaced or removed more \
                               than an hour ago";

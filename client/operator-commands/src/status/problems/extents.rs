@@ -97,7 +97,8 @@ fn past_lost(seen: &Seen, holdings: &v1::UnitHoldings) -> Option<Problem> {
          --stored-in {}",
         listed(&groups)
     );
-    let act = "current files do not need these extents; the problem ends when these versions are older than the retention";
+    let act = "current files do not need these extents; the problem ends when these versions are older than the retention, \
+               and no snapshot, branch or other pin has them";
     Some(Problem::of(what).act(resume_first(seen, act.to_owned())))
 }
 

@@ -254,8 +254,9 @@ fn problem(seen: &Seen, lack: &Lack, ids: &BTreeSet<u64>) -> Problem {
         }
         Lack::PastLost(units, last_lsn) => {
             let what = format!(
-                "{named} {is} lost: units {units:?} had {it}. Current files are complete, but some files cannot be read in \
-                 the states up to LSN {last_lsn}. The problem ends when these states are older than the retention"
+                "{named} {is} lost: units {units:?} had {it}. Current files are complete in the main tree, but some files cannot be read in \
+                 the states up to LSN {last_lsn}. The problem ends when these states are older than the retention, \
+                 and no snapshot, branch or other pin has them"
             );
             // Otherwise nothing helps, and the past is forgotten with the retention.
             Problem::of(what).act(restore_returned(seen, units).unwrap_or_default())
