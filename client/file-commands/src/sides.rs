@@ -194,6 +194,8 @@ pub(crate) struct Differences {
     pub(crate) counts: [u64; 3],
     /// The number of entries that could not be compared. Each was skipped with everything below it.
     pub(crate) unread: u64,
+    /// The number of entries that a sync would refuse to change.
+    pub(crate) refused: u64,
 }
 
 /// Returns text such as `3 differences: 1 added, 2 changed`.
@@ -204,22 +206,25 @@ pub(crate) fn sum(found: Differences) -> String {
         .filter(|(count, _)| **count > 0)
         .map(|(count, word)| format!("{} {word}", figures::thousands(*count)))
         .collect();
-    let text = match (parts.is_empty(), found.unread) {
-        (true, 0) => return "no difference".to_string(),
-        (true, _) => "no difference in what could be read".to_string(),
-        (false, _) => format!(
+    let mut text = match (parts.is_empty(), found.unread, found.refused) {
+        (true, 0, 0) => "no difference".to_string(),
+        (true, 0, _) => "no other difference".to_string(),
+        (true, _, _) => "no difference in what could be read".to_string(),
+        (false, _, _) => format!(
             "{}: {}",
             figures::count(found.counts.iter().sum(), "difference", "differences"),
             parts.join(", ")
         ),
     };
-    match found.unread {
-        0 => text,
-        unread => {
-            let unread = figures::count(unread, "entry", "entries");
-            format!("{text}; {unread} could not be compared")
-        }
+    let left_out = [
+        (found.unread, "could not be compared"),
+        (found.refused, "would fail"),
+    ];
+    for (entries, why) in left_out.into_iter().filter(|(entries, _)| *entries > 0) {
+        let entries = figures::count(entries, "entry", "entries");
+        text = format!("{text}; {entries} {why}");
     }
+    text
 }
 
 #[cfg(test)]
@@ -240,7 +245,13 @@ mod tests {
 
     #[test]
     fn differences_are_summed_up() {
-        let sum = |counts, unread| super::sum(Differences { counts, unread });
+        let sum = |counts, unread| {
+            super::sum(Differences {
+                counts,
+                unread,
+                refused: 0,
+            })
+        };
         assert_eq!(sum([0, 0, 0], 0), "no difference");
         assert_eq!(sum([1, 0, 0], 0), "1 difference: 1 added");
         assert_eq!(

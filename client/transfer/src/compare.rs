@@ -38,6 +38,19 @@ pub enum Side {
     Remote(Fs, Address, When),
 }
 
+impl Side {
+    /// Returns the place of the entry at this path, for messages.
+    pub(crate) fn shown(&self, path: &[u8]) -> String {
+        match self {
+            Side::Local(root) => crate::local::below(root, path).display().to_string(),
+            Side::Remote(_, root, _) => match root.join(path) {
+                Ok(at) => at.to_string(),
+                Err(_) => String::from_utf8_lossy(path).into_owned(),
+            },
+        }
+    }
+}
+
 /// Decides which entries are compared, by their path below the root and whether they are directories. An entry that
 /// is left out on one side is left out on both, with everything below it.
 #[derive(Clone)]

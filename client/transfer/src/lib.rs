@@ -56,7 +56,7 @@ pub use durable::{Syncing, make_directories, make_durable};
 pub use one_version::one_version;
 pub use progress::{Counts, Failure, NotKept, Progress, Summary};
 pub use special::{Special, Specials};
-pub use sync::{SyncOptions, sync};
+pub use sync::{Obstacle, Obstacles, SyncOptions, sync};
 pub use transfers::Transfers;
 pub use unfinished::unfinished;
 

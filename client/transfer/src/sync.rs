@@ -2,8 +2,8 @@
 
 mod act;
 mod going;
+mod obstacles;
 mod read_only;
-mod versions;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,17 +11,18 @@ use std::sync::atomic::Ordering;
 use dfs_env::{Env, TaskEnd};
 use dfs_fs::Kind;
 use dfs_rpc::trace::carried;
-use dfs_wire::{Code, Refusal, Subject, v1};
+use dfs_wire::{Refusal, v1};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::TransferOptions;
 use super::progress::{Progress, Summary, add};
 use super::schedule::Aborting;
 use crate::compare::{
-    Changes, CompareOptions, Keep, Node, Pair, Side, Spared, Unfinished, compare_for_sync, is_below,
+    Changes, CompareOptions, Keep, Node, Pair, Side, Unfinished, compare_for_sync, is_below,
 };
 use act::Act;
 use going::Going;
+pub use obstacles::{Obstacle, Obstacles};
 
 /// The number of whole trees that are transferred at the same time because they exist only on one side. Each has its
 /// own files in flight.
@@ -58,8 +59,8 @@ pub async fn sync(
         checksum: options.checksum,
         keep: options.keep.clone(),
     };
-    let spared = Spared::at(&to);
-    let mut pairs = compare_for_sync(env, from, to.clone(), comparing, act.opened());
+    let obstacles = Obstacles::at(to.clone(), options.delete);
+    let mut pairs = compare_for_sync(env, from, to, comparing, act.opened());
     let mut sync = Sync {
         act: act.clone(),
         options,
@@ -68,8 +69,7 @@ pub async fn sync(
         done_below: None,
         gone_below: None,
         going: None,
-        spared,
-        to,
+        obstacles,
         open: Vec::new(),
         to_finish: Vec::new(),
         to_empty: Vec::new(),
@@ -133,8 +133,7 @@ struct Sync {
     gone_below: Option<Vec<u8>>,
     /// Counts the entries that are removed with `gone_below` while the walk is still below it.
     going: Option<Arc<Going>>,
-    spared: Spared,
-    to: Side,
+    obstacles: Obstacles,
     /// The open directories, from the root down.
     open: Vec<Open>,
     /// The directories that are still to be finished. Their number is bounded by the directories that change.
@@ -179,10 +178,13 @@ impl Sync {
             self.done_below = Some(pair.path);
             return;
         }
-        if self.spared.has(pair.left.as_ref(), pair.right.as_ref()) {
-            return self.spare(pair);
-        }
         let is_equal = pair.is_equal();
+        let (source, target) = (pair.left.as_ref(), pair.right.as_ref());
+        match self.obstacles.find(source, target, is_equal).await {
+            Some(Obstacle::Spared) => return self.refuse(&pair.path, None),
+            Some(Obstacle::Refused(refusal)) => return self.refuse(&pair.path, Some(refusal)),
+            None => {}
+        }
         let is_cut = pair.left.as_ref().is_some_and(|node| node.time_cut);
         add(&self.act.progress.times_cut, u64::from(is_cut));
         match (pair.left, pair.right) {
@@ -198,28 +200,8 @@ impl Sync {
                 self.make_way(pair.path, left, &right).await;
             }
             (Some(left), None) => self.only_left(pair.path, left).await,
-            (Some(left), Some(_)) => {
-                if !is_equal
-                    && !left.is_directory()
-                    && let Err(refusal) = versions::check(&self.to, &pair.path).await
-                {
-                    return self.refuse(&pair.path, Some(refusal));
-                }
-                self.both(pair.path, left, is_equal, &pair.changes);
-            }
+            (Some(left), Some(_)) => self.both(pair.path, left, is_equal, &pair.changes),
         }
-    }
-
-    /// Leaves versions or uploads of a bucket as they are. It is a failure if the source has another entry there.
-    fn spare(&mut self, pair: Pair) {
-        let refusal = pair.left.map(|left| {
-            left.unreadable.unwrap_or_else(|| {
-                let why = "it has versions or uploads of a bucket, and the source has another type of entry there";
-                let refusal = Refusal::new(Code::WrongKind, self.act.shown(&pair.path), why);
-                refusal.advice("Add --exclude .s3").about(Subject::Entry)
-            })
-        });
-        self.refuse(&pair.path, refusal);
     }
 
     /// Closes the directories that the walk has left.
@@ -287,27 +269,6 @@ impl Sync {
     }
 
     async fn make_way(&mut self, path: Vec<u8>, left: Node, right: &Node) {
-        if !self.options.delete || path.is_empty() {
-            let what = self.act.shown(&path);
-            let why = format!(
-                "it is a {}, and must be a {}",
-                right.kind.name(),
-                left.kind.name()
-            );
-            let refusal = Refusal::new(Code::WrongKind, what, why);
-            let advice = match path.is_empty() {
-                true if right.is_directory() => {
-                    "Name the copy itself as the target, not the directory that gets it"
-                }
-                true if right.kind == Kind::Symlink => {
-                    "Name the entry that the link points to, or another target"
-                }
-                true => "Name another target",
-                false => "Remove it first, or add --delete",
-            };
-            let refusal = refusal.advice(advice).about(Subject::Entry);
-            return self.refuse(&path, Some(refusal));
-        }
         // The entry may be a directory with entries that are left out.
         let all = self.options.keep.is_none().then(|| self.goes(&path));
         if self.act.make_way(&path, &left, right.kind, all).await {

@@ -7,8 +7,9 @@ use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::output::Column;
 use dfs_cli::quote;
-use dfs_transfer::compare::{CompareOptions, Pair, Side, Spared, compare, is_below};
-use dfs_transfer::{Special, Specials};
+use dfs_fs::Refusal;
+use dfs_transfer::compare::{CompareOptions, Pair, Side, compare, is_below};
+use dfs_transfer::{Obstacle, Obstacles, Special, Specials};
 use futures::TryStreamExt;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -84,7 +85,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let shown = Shown {
         attributes: args.attributes,
         removals: true,
-        is_for_sync: false,
+        obstacles: None,
     };
     let found = print(call, left, right, options, shown).await?;
     call.messages.note(&sides::sum(found));
@@ -129,13 +130,12 @@ fn perhaps_local(failure: Failure, typed: &OsString) -> Failure {
 }
 
 /// The differences that are printed besides new entries and other contents.
-#[derive(Clone, Copy)]
 pub(crate) struct Shown {
     pub(crate) attributes: bool,
     /// Entries that are only on the left side.
     pub(crate) removals: bool,
-    /// The left side is the target of a sync, so the entries that it spares are not shown.
-    pub(crate) is_for_sync: bool,
+    /// Present if the left side is the target of a sync. Entries that it would leave are no differences.
+    pub(crate) obstacles: Option<Obstacles>,
 }
 
 /// Prints every difference when it is found, and a summary at the end.
@@ -144,10 +144,9 @@ pub(crate) async fn print(
     left: Side,
     right: Side,
     options: CompareOptions,
-    shown: Shown,
+    mut shown: Shown,
 ) -> Outcome<Differences> {
     let mut list = call.output.list("DifferenceList", vec![Column::text("")]);
-    let mut spared = Spared::at(&left);
     let mut pairs = compare(&call.env, left, right, options);
     let (mut found, mut lsn, mut untold) = (Differences::default(), 0, None);
     let mut specials = Specials::default();
@@ -155,8 +154,9 @@ pub(crate) async fn print(
         if is_below(&pair.path, &untold) {
             continue;
         }
-        if let Some(special) = special(&pair) {
+        if let Some(special) = special(&pair, &shown) {
             specials.add(special);
+            untold = Some(pair.path);
             continue;
         }
         if let Some(failure) = unreadable(&pair) {
@@ -165,7 +165,15 @@ pub(crate) async fn print(
             untold = Some(pair.path);
             continue;
         }
-        if shown.is_for_sync && spared.has(pair.right.as_ref(), pair.left.as_ref()) {
+        let (source, target) = (pair.right.as_ref(), pair.left.as_ref());
+        if let Some(obstacles) = &mut shown.obstacles
+            && let Some(obstacle) = obstacles.find(source, target, pair.is_equal()).await
+        {
+            if let Obstacle::Refused(refusal) = obstacle {
+                call.failed(&not_synced(refusal, &pair));
+                found.refused += 1;
+            }
+            untold = Some(pair.path);
             continue;
         }
         let nodes = [&pair.left, &pair.right].into_iter().flatten();
@@ -187,11 +195,22 @@ pub(crate) async fn print(
 }
 
 /// Returns the kind of a pipe, socket or device that exists only on one side. It is never stored, so it is no
-/// difference.
-fn special(pair: &Pair) -> Option<Special> {
+/// difference. A sync also skips one in its source if the target has another entry.
+fn special(pair: &Pair, shown: &Shown) -> Option<Special> {
     match (&pair.left, &pair.right) {
         (Some(node), None) | (None, Some(node)) => node.special,
+        (Some(_), Some(source)) if shown.obstacles.is_some() => source.special,
         _ => None,
+    }
+}
+
+/// The sync itself would go on with the other entries, unless this one is the root.
+fn not_synced(refusal: Refusal, pair: &Pair) -> Failure {
+    let failure = Failure::from(refusal);
+    Failure {
+        exit: transfer::verdict(failure.exit, !pair.path.is_empty()),
+        what: format!("cannot sync {}", failure.what),
+        ..failure
     }
 }
 

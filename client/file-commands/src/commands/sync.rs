@@ -13,8 +13,8 @@ use dfs_cli::figures;
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::Address;
-use dfs_transfer::compare::{CompareOptions, Spared, compare, is_below};
-use dfs_transfer::{Progress, SyncOptions, TransferOptions, sync};
+use dfs_transfer::compare::{CompareOptions, compare, is_below};
+use dfs_transfer::{Obstacles, Progress, SyncOptions, TransferOptions, sync};
 use futures::TryStreamExt;
 use std::ffi::OsString;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ SRC and DST are addresses, which begin with / or with a name and :/, or local pa
 Only files with another size or time are copied, so the command can be repeated, also after an interruption. \
         Within a cluster files are copied by reference and need no further space, also with --ec and --compress. Pipes, sockets and devices \
         are skipped. Excluded entries are neither copied nor removed. --dry-run prints the differences in \
-        the form of dfsctl diff.
+        the form of dfsctl diff, and fails for entries that the sync would refuse to replace.
 
 Examples:
   dfsctl sync ./photos /demo/photos
@@ -107,18 +107,21 @@ async fn ask_about_removals(call: &Call, from: &Named, to: &Named, args: &Args) 
         keep: args.filter.keep(),
     };
     let mut pairs = compare(&call.env, to.side(), from.side(), options);
-    let (mut removals, mut first, mut unreadable) = (0, Vec::new(), None);
-    let mut spared = Spared::at(&to.side());
+    let (mut removals, mut first, mut staying) = (0, Vec::new(), None);
+    let mut obstacles = Obstacles::at(to.side(), args.delete);
     while let Some(pair) = pairs.try_next().await? {
-        if is_below(&pair.path, &unreadable) {
+        if is_below(&pair.path, &staying) {
             continue;
         }
-        let mut nodes = [&pair.left, &pair.right].into_iter().flatten();
-        if nodes.any(|node| node.unreadable.is_some()) {
-            unreadable = Some(pair.path); // a sync does not change this entry or anything below it
-            continue;
-        }
-        if spared.has(pair.right.as_ref(), pair.left.as_ref()) {
+        let (source, target) = (pair.right.as_ref(), pair.left.as_ref());
+        let mut nodes = source.into_iter().chain(target);
+        if nodes.any(|node| node.unreadable.is_some())
+            || obstacles
+                .find(source, target, pair.is_equal())
+                .await
+                .is_some()
+        {
+            staying = Some(pair.path); // a sync does not change this entry or anything below it
             continue;
         }
         if pair.right.is_none() || pair.changes.kind {
@@ -169,7 +172,7 @@ async fn show(call: &Call, from: &Named, to: &Named, args: &Args) -> Outcome {
     let shown = diff::Shown {
         attributes: true,
         removals: args.delete,
-        is_for_sync: true,
+        obstacles: Some(Obstacles::at(to.side(), args.delete)),
     };
     let found = diff::print(call, to.side(), from.side(), options, shown).await?;
     call.messages

@@ -183,14 +183,12 @@ impl Act {
         summary
     }
 
-    /// Returns the place of the entry at the target, for messages.
-    pub(super) fn shown(&self, path: &[u8]) -> String {
+    fn target(&self) -> Side {
         match &self.way {
-            Way::Get(Getting { to, .. }) => local::below(to, path).display().to_string(),
-            Way::Put(Putting { to, .. }) | Way::Copy(Copying { to, .. }) => match to.join(path) {
-                Ok(at) => at.to_string(),
-                Err(_) => String::from_utf8_lossy(path).into_owned(),
-            },
+            Way::Get(Getting { to, .. }) => Side::Local(to.clone()),
+            Way::Put(Putting { put, to, .. }) | Way::Copy(Copying { put, to, .. }) => {
+                Side::Remote(put.fs.clone(), to.clone(), When::Head)
+            }
         }
     }
 
@@ -209,7 +207,7 @@ impl Act {
         match &self.way {
             Way::Put(Putting { from, to, .. }) => (local::below(from, path), to),
             Way::Get(Getting { from, to, .. }) => (local::below(to, path), from),
-            Way::Copy(Copying { to, .. }) => (PathBuf::from(self.shown(path)), to),
+            Way::Copy(Copying { to, .. }) => (PathBuf::from(self.target().shown(path)), to),
         }
     }
 
@@ -608,7 +606,7 @@ impl Act {
         let removed = match self.try_remove(path, all).await {
             Err(refusal) if refusal.code() == Code::NotEmpty && only_empty => {
                 let why = format!("it is a {} that may contain excluded entries", there.name());
-                let refusal = Refusal::new(Code::NotEmpty, self.shown(path), why);
+                let refusal = Refusal::new(Code::NotEmpty, self.target().shown(path), why);
                 let refusal = refusal.about(Subject::Entry);
                 Err(refusal.advice("Remove it first, or omit --exclude and --include"))
             }

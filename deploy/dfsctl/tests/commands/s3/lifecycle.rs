@@ -282,12 +282,11 @@ fn a_sync_overwrites_versions_in_a_copy_but_not_in_a_bucket() {
         s3.ok(&format!("PUT /{bucket}/k"), "new");
         system.steps(&format!("sync /{bucket} /copy"));
     }
-    let refused = system.run(["sync", "/one", "/two"]);
-    assert!(
-        refused.code != 0 && refused.stderr.contains("--exclude .s3/versions"),
-        "{}",
-        refused.stderr
-    );
+    for sync in ["sync --dry-run /one /two", "sync /one /two"] {
+        let refused = system.run(sync.split(' '));
+        assert_eq!(refused.code, 9, "{refused:?}");
+        assert!(refused.stderr.contains("--exclude .s3/versions"));
+    }
     system.steps("sync --exclude .s3/versions /one /two");
     assert_eq!(s3.ok("GET /two/k?versionId=null", "").text(), "two");
 }
