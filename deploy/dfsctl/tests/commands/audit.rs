@@ -67,6 +67,14 @@ fn quotas_shards_and_reads_of_branches_have_their_rows() {
     system.steps("mkdir /q; quota set /q --entries 5; shard split /q");
     assert_eq!(audit(&system, &["/q"]), ["create /q", "set rules /q"]);
     assert_eq!(audit(&system, &[])[2..], ["shards"]);
+    system.steps("branch create y; mv /q /main; mkdir y:/q/a; mv y:/q y:/r; mv /main /q");
+    system.steps("mkdir y:/r/a/b; branch delete y");
+    let rows = audit(&system, &[]);
+    let of_deleted_branch = [&rows[5], &rows[6], &rows[8]];
+    assert_eq!(
+        of_deleted_branch,
+        ["create /q/a", "rename /q /r", "create /r/a/b"]
+    );
     system.steps("branch create x; security on; audit reads on; ls x:/q");
     assert!(system.steps("audit --reads x:/q").contains("in the branch"));
     assert_eq!(system.steps("audit --reads /q -o name"), "");

@@ -31,7 +31,6 @@ pub(super) async fn show(call: &Call, query: &Query) -> Outcome {
         fs: &cluster.fs,
         query,
         directories: Directories::default(),
-        tree: 0,
         without_path: 0,
     };
     let mut rows = Rows::new(call, query, "ChangeList", &COLUMNS);
@@ -116,8 +115,6 @@ struct Finder<'a> {
     fs: &'a Fs,
     query: &'a Query,
     directories: Directories,
-    /// The tree of `directories`.
-    tree: u64,
     /// The number of changes of which nobody can say whether they are below the path of the query.
     without_path: u64,
 }
@@ -143,21 +140,17 @@ impl Finder<'_> {
         if self.query.tree.is_some_and(|wanted| wanted != tree) {
             return Ok(items);
         }
-        if self.tree != tree {
-            self.directories.forget();
-            self.tree = tree;
-        }
         for mutation in &record.mutations {
             if is_wanted && let Some(change) = change::of(mutation, record) {
-                let at = self.path(change.at.as_ref(), placed.lsn).await?;
-                let to = self.path(change.to.as_ref(), placed.lsn).await?;
+                let at = self.path(change.at.as_ref(), placed).await?;
+                let to = self.path(change.to.as_ref(), placed).await?;
                 let found = Found { change, at, to };
                 if self.is_selected(&found) {
                     items.push(item(placed, &found));
                 }
             }
             if let Some(kind) = &mutation.kind {
-                self.directories.follow(kind);
+                self.directories.follow(kind, placed.lsn);
             }
         }
         match placed.void {
@@ -167,15 +160,11 @@ impl Finder<'_> {
         Ok(items)
     }
 
-    async fn path(&mut self, spot: Option<&Spot>, lsn: u64) -> Outcome<Option<Path>> {
-        match spot {
-            Some(spot) => Ok(Some(
-                self.directories
-                    .path(self.fs, self.tree, spot, lsn - 1)
-                    .await?,
-            )),
-            None => Ok(None),
-        }
+    async fn path(&mut self, spot: Option<&Spot>, placed: &Placed) -> Outcome<Option<Path>> {
+        let Some(spot) = spot else { return Ok(None) };
+        let (tree, before) = (placed.record.tree(), placed.lsn - 1);
+        let path = self.directories.path(self.fs, tree, spot, before);
+        Ok(Some(path.await?))
     }
 
     fn is_selected(&mut self, found: &Found) -> bool {

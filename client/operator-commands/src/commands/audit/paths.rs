@@ -1,7 +1,7 @@
 //! Makes whole paths from the inodes of directories, as they were at one LSN.
 use bytes::Bytes;
 use dfs_cli::failure::Outcome;
-use dfs_fs::{Address, Fs, When};
+use dfs_fs::{Address, Fs, MAIN_TREE, When};
 use dfs_wire::Code;
 use dfs_wire::limits::PATH_BYTES_MAX;
 use dfs_wire::v1::{self, mutation::Kind};
@@ -60,19 +60,26 @@ pub(super) fn is_within(path: &[u8], top: &[u8]) -> bool {
     top.is_empty() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(b"/"))
 }
 
-/// The places of some directories of one tree. Records keep them current, so each is looked up only once.
+/// The places of some directories. Records keep them current, so each is looked up only once.
 #[derive(Default)]
-pub(super) struct Directories(BTreeMap<u64, Spot>);
+pub(super) struct Directories {
+    /// By tree and inode.
+    spots: BTreeMap<(u64, u64), Spot>,
+    /// The fork of each branch whose records were all followed. A directory without a spot is where the main tree
+    /// had it then. This is needed for a deleted branch, which cannot be read.
+    forks: BTreeMap<u64, u64>,
+}
 
 impl Directories {
-    /// Notes where a mutation that took effect has put directories.
-    pub(super) fn follow(&mut self, kind: &Kind) {
+    /// Notes where a mutation that took effect at `lsn` has put directories.
+    pub(super) fn follow(&mut self, mutation: &Kind, lsn: u64) {
         let mut put = |kind: v1::Kind, inode: u64, parent: u64, name: &Bytes| {
             if kind == v1::Kind::Directory {
-                self.0.insert(inode, Spot::new(parent, name));
+                let spot = Spot::new(parent, name);
+                self.spots.insert((mutation.branch(), inode), spot);
             }
         };
-        match kind {
+        match mutation {
             Kind::Made(m) => put(m.kind(), m.inode, m.parent, &m.name),
             Kind::Moved(m) => put(m.kind(), m.inode, m.to_parent, &m.to_name),
             Kind::Exchanged(m) => {
@@ -89,26 +96,33 @@ impl Directories {
                     &m.first_name,
                 );
             }
+            // The tree of a branch is the LSN that made it (FOLD-J1), and 0 in a pin stands for this LSN.
+            Kind::PinSet(pin) if pin.kind() == v1::NamedPinKind::Branch && pin.created_lsn == 0 => {
+                let fork = if pin.lsn == 0 { lsn } else { pin.lsn };
+                self.forks.insert(lsn, fork);
+            }
             _ => {}
         }
     }
 
     pub(super) fn forget(&mut self) {
-        self.0.clear();
+        *self = Directories::default();
     }
 
     /// Call this only between records, because a lookup cannot see the middle of one.
     pub(super) fn keep_small(&mut self) {
-        if self.0.len() > DIRECTORIES_MAX {
+        if self.spots.len() + self.forks.len() > DIRECTORIES_MAX {
             self.forget();
         }
     }
 
     /// Returns the path as far as the known directories lead.
-    fn known_path(&self, spot: &Spot) -> Path {
+    fn known_path(&self, tree: u64, spot: &Spot) -> Path {
         let (mut names, mut at) = (vec![&spot.name[..]], spot.parent);
         while at > ROOT_INODE && names.len() <= DEPTH_MAX {
-            let Some(above) = self.0.get(&at) else { break };
+            let Some(above) = self.spots.get(&(tree, at)) else {
+                break;
+            };
             names.push(&above.name[..]);
             at = above.parent;
         }
@@ -129,24 +143,32 @@ impl Directories {
         lsn: u64,
     ) -> Outcome<Path> {
         loop {
-            let path = self.known_path(spot);
+            let path = self.known_path(tree, spot);
             let inode = match &path {
-                Path::Below(inode, _) if !self.0.contains_key(inode) => *inode,
+                Path::Below(inode, _) if !self.spots.contains_key(&(tree, *inode)) => *inode,
                 _ => return Ok(path),
             };
-            let at = Address::below(tree, inode, "")?;
-            match fs.stat(&at, When::Lsn(lsn)).await {
-                Ok(found) if found.is_directory() => {
-                    self.0.insert(inode, Spot::new(found.parent, &found.name));
-                }
-                // A file has no single name, and the state at `lsn` may have just left the retention.
-                Ok(_) => return Ok(path),
-                Err(why) if matches!(why.code(), Code::NotFound | Code::Trimmed) => {
-                    return Ok(path);
-                }
-                Err(why) => return Err(why.into()),
-            }
+            let found = match (look_up(fs, tree, inode, lsn).await?, self.forks.get(&tree)) {
+                (None, Some(fork)) => look_up(fs, MAIN_TREE, inode, *fork).await?,
+                (found, _) => found,
+            };
+            let Some(found) = found else { return Ok(path) };
+            self.spots.insert((tree, inode), found);
         }
+    }
+}
+
+/// Returns the place of a directory at an LSN.
+async fn look_up(fs: &Fs, tree: u64, inode: u64, lsn: u64) -> Outcome<Option<Spot>> {
+    match fs
+        .stat(&Address::below(tree, inode, "")?, When::Lsn(lsn))
+        .await
+    {
+        Ok(found) if found.is_directory() => Ok(Some(Spot::new(found.parent, &found.name))),
+        // A file has no single name, and the state at `lsn` may have just left the retention.
+        Ok(_) => Ok(None),
+        Err(why) if matches!(why.code(), Code::NotFound | Code::Trimmed) => Ok(None),
+        Err(why) => Err(why.into()),
     }
 }
 
@@ -167,7 +189,7 @@ mod tests {
     }
 
     fn shown(directories: &Directories, parent: u64, name: &'static str) -> String {
-        let path = directories.known_path(&Spot::new(parent, &Bytes::from(name)));
+        let path = directories.known_path(MAIN_TREE, &Spot::new(parent, &Bytes::from(name)));
         String::from_utf8(path.to_bytes()).unwrap()
     }
 
@@ -175,20 +197,23 @@ mod tests {
     fn paths_follow_their_directories() {
         let mut directories = Directories::default();
         for kind in [made(1, "a", 2), made(2, "b", 3), made(1, "c", 4)] {
-            directories.follow(&kind);
+            directories.follow(&kind, 1);
         }
         assert_eq!(shown(&directories, 3, "f"), "/a/b/f");
-        directories.follow(&Kind::Exchanged(v1::Exchanged {
-            first_parent: 1,
-            first_name: "a".into(),
-            first_inode: 2,
-            first_kind: DIRECTORY,
-            second_parent: 1,
-            second_name: "c".into(),
-            second_inode: 4,
-            second_kind: DIRECTORY,
-            tree: 0,
-        }));
+        directories.follow(
+            &Kind::Exchanged(v1::Exchanged {
+                first_parent: 1,
+                first_name: "a".into(),
+                first_inode: 2,
+                first_kind: DIRECTORY,
+                second_parent: 1,
+                second_name: "c".into(),
+                second_inode: 4,
+                second_kind: DIRECTORY,
+                tree: 0,
+            }),
+            2,
+        );
         assert_eq!(shown(&directories, 3, "f"), "/c/b/f");
         assert_eq!(shown(&directories, 4, ""), "/a");
         assert_eq!(shown(&directories, 0, ""), "/");
