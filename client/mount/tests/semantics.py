@@ -751,6 +751,12 @@ def reserved_room(a, b):
             assert error_of(os.posix_fallocate, opened(a / name / "f"), 0, 99_000) == errno.EDQUOT
         os.close(small)
         assert (b / name / "small").stat().st_size == 5000
+    os.makedirs(a / "outer/inner")
+    for name in ["outer", "outer/inner"]:
+        dfsctl("quota", "set", f"/{a.name}/{name}", "--bytes", 100_000)
+    os.write(opened(a / "outer/small"), b"x" * 5000)
+    os.posix_fallocate(opened(a / "outer/inner/f"), 0, 90_000)
+    assert (b / "outer/inner/f").stat().st_size == 90_000
 
 
 @promise

@@ -65,11 +65,12 @@ async fn find(call: &Call, args: &Args) -> Outcome<Target> {
     }
     let (lsn, view) = (root.lsn, 0);
     let past = (place.when != When::Head).then_some(Past { lsn, view });
-    let shares_locks = past.is_none() && has_format(&cluster.fs, args).await?;
-    if past.is_none()
-        && matches!(cluster.fs.config().consistency, Consistency::BoundedUs(_))
-        && !shares_locks
-    {
+    let writing = match past {
+        None => Some(writing(&cluster.fs, args).await?),
+        Some(_) => None,
+    };
+    let is_bounded = matches!(cluster.fs.config().consistency, Consistency::BoundedUs(_));
+    if is_bounded && writing == Some(Writing::Mirror) {
         call.messages.warning("a mount does not bound the age of files: on a mirror that falls behind, it shows old ones");
     }
     Ok(Target {
@@ -79,7 +80,7 @@ async fn find(call: &Call, args: &Args) -> Outcome<Target> {
         path,
         root: root.value,
         past,
-        shares_locks,
+        shares_locks: writing == Some(Writing::Possible),
     })
 }
 
@@ -213,18 +214,31 @@ fn leads_through(file: &Path, directory: &Path) -> bool {
     file.ancestors().any(is_inside)
 }
 
+/// Says whether a cluster accepts the writes and locks of a mount.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Writing {
+    Possible,
+    Mirror,
+    OlderFormat,
+}
+
 /// Plans an unlock, which needs the same format as writes. Unlike the status of the cluster, this is open to every user.
-async fn has_format(fs: &Fs, args: &Args) -> Outcome<bool> {
+async fn writing(fs: &Fs, args: &Args) -> Outcome<Writing> {
     let lock = v1::FileLock {
         end: u64::MAX,
         ..v1::FileLock::default()
     };
     let (fs, any_inode) = (fs.with_dry_run(true), 1);
     match Box::pin(fs.unlock(MAIN_TREE, any_inode, lock)).await {
-        Ok(()) => Ok(true),
-        Err(it) if it.state_cause() == v1::StateCause::SafeMode => Ok(true),
-        Err(it) if it.state_cause() == v1::StateCause::Mirror && !args.read_only => Err(it.into()),
-        Err(it) if matches!(it.code(), Code::State | Code::Mismatch | Code::Invalid) => Ok(false),
+        Ok(()) => Ok(Writing::Possible),
+        Err(it) if it.state_cause() == v1::StateCause::SafeMode => Ok(Writing::Possible),
+        Err(it) if it.state_cause() == v1::StateCause::Mirror => match args.read_only {
+            true => Ok(Writing::Mirror),
+            false => Err(it.into()),
+        },
+        Err(it) if matches!(it.code(), Code::State | Code::Mismatch | Code::Invalid) => {
+            Ok(Writing::OlderFormat)
+        }
         Err(refusal) => Err(refusal.into()),
     }
 }
