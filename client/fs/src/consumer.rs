@@ -330,19 +330,15 @@ impl Consumer {
     /// deleted.
     pub async fn check(&mut self) -> Result<(), Refusal> {
         let pin = active_pin(&self.fs, &self.id).await?;
-        let holder = self.position.holder;
         let stored = Consumer::position_of(&pin)?;
-        // The program behind a mere reader would acknowledge the events that a seek has brought back.
-        let is_moved = match holder {
-            0 => has_begun_again(&self.stored, &stored),
-            _ => stored.holder != holder,
-        };
-        if is_moved {
-            let refusal = in_other_hands(&self.id);
-            return Err(match holder {
-                0 => refusal.advice("Start again to read from its new position"),
-                _ => refusal,
-            });
+        match self.position.holder {
+            // The program behind a mere reader would acknowledge the events that a seek has brought back.
+            0 if has_begun_again(&self.stored, &stored) => {
+                let advice = "Start again to read from its new position";
+                return Err(in_other_hands(&self.id).advice(advice));
+            }
+            holder @ 1.. if holder != stored.holder => return Err(in_other_hands(&self.id)),
+            _ => {}
         }
         self.stored = stored;
         self.version = pin.version;

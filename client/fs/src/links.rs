@@ -90,7 +90,8 @@ impl Fs {
     ) -> Result<bool, Refusal> {
         let then = self.resolve(when).await?.when();
         let mut met = Vec::new();
-        match self.led_over(at, then, Last::Followed, &mut met).await {
+        let meet = |entry: &Entry| met.push(entry.clone());
+        match self.led_over(at, then, Last::Followed, meet).await {
             // Links to nothing and links in a circle also lead over entries.
             Err(refusal) if !is_of_path(refusal.code()) => return Err(refusal),
             _ => {}
@@ -193,16 +194,16 @@ impl Fs {
         then: When,
         last: Last,
     ) -> Result<Option<Address>, Refusal> {
-        self.led_over(at, then, last, &mut Vec::new()).await
+        self.led_over(at, then, last, |_| {}).await
     }
 
-    /// Does the same, and adds all entries on the way to `met`.
+    /// Does the same, and calls `meet` for each entry on the way.
     async fn led_over(
         &self,
         at: &Address,
         then: When,
         last: Last,
-        met: &mut Vec<Entry>,
+        mut meet: impl FnMut(&Entry),
     ) -> Result<Option<Address>, Refusal> {
         let mut todo = Vec::new();
         push(&mut todo, at.path());
@@ -235,7 +236,7 @@ impl Fs {
                 }
                 Err(refusal) => return Err(leads_to(at, &next, refusal)),
             };
-            met.push(entry.value.clone());
+            meet(&entry.value);
             if entry.kind != Kind::Symlink {
                 here = next;
                 continue;

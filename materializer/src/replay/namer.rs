@@ -51,12 +51,12 @@ impl Namer {
         let mut changes: Vec<NamedChange> = Vec::new();
         for (lsn, record) in (at.first_lsn..).zip(frames::records(at)?) {
             for kind in record.mutations.iter().filter_map(|it| it.kind.as_ref()) {
-                let (action, path) = match (changed(kind), other_change(kind)) {
+                let (action, path, is_of_main_tree) = match (changed(kind), other_change(kind)) {
                     (Some((action, tree, parent, name)), _) => {
-                        (action, self.path(tree, parent, name)?)
+                        (action, self.path(tree, parent, name)?, tree == 0)
                     }
                     (None, Some((action, what))) if !record.actor.is_empty() => {
-                        (action, what.into_bytes())
+                        (action, what.into_bytes(), false)
                     }
                     _ => continue,
                 };
@@ -71,7 +71,7 @@ impl Namer {
                         user: record.actor.clone(),
                         action,
                         path,
-                        is_of_main_tree: matches!(changed(kind), Some((_, 0, _, _))),
+                        is_of_main_tree,
                     });
                 }
             }
