@@ -66,7 +66,7 @@ pub enum Args {
     /// Check that this mirror is equal to its source
     ///
     /// It compares the digests of both clusters at the same LSN, which cover all names, attributes and checksums. Then it
-    /// reads every file of the mirror, and compares it with its checksum.
+    /// reads every file of the mirror, also in snapshots and branches, and compares it with its checksum.
     #[command(after_help = "Examples:\n  dfsctl repl verify west")]
     Verify(mirror::verify::Args),
     /// Make this mirror an ordinary cluster, which accepts changes

@@ -3,6 +3,7 @@ mod archives;
 mod extents;
 mod obstacles;
 mod secured;
+mod verify;
 
 use crate::backups::damage;
 use crate::host::{Host, live_units};
@@ -146,32 +147,6 @@ fn a_mirror_outlives_its_source() {
     assert_has(&west, "third");
     assert!(ok(&west, &format!("cat /first@{before}")) == "first".repeat(50_000));
     assert_eq!(ok(&west, "repl list -o name"), "");
-}
-
-#[test]
-fn a_damaged_file_of_a_mirror_is_named() {
-    let (east, west) = pair();
-    // Without the source, the mirror cannot repair the file first.
-    ok(&east, "dev down");
-    ok(&west, "dev down");
-    damage(&west.path("dev"), "firstfirst");
-    ok(&west, "dev up");
-    let verified = west.run("repl verify west --only contents".split(' '));
-    assert_eq!(verified.code, 13, "{}", verified.stderr);
-    assert!(
-        verified.stderr.contains("cannot read /first"),
-        "{}",
-        verified.stderr
-    );
-    let advice = "dfsctl repl verify west --repair";
-    assert!(String::from_utf8_lossy(&west.run(["status"]).stdout).contains(advice));
-    let tried = west.run("repl verify west --repair --dry-run".split(' '));
-    assert_eq!((tried.code, tried.stderr.as_str()), (0, ""));
-    assert_eq!(west.run(["gc", "run"]).stderr, "");
-    let said = west
-        .run("repl promote west --force --dry-run".split(' '))
-        .stderr;
-    assert!(said.contains("damaged or missing copies"), "{said}");
 }
 
 #[test]

@@ -1,18 +1,17 @@
 //! `dfsctl repl verify`: compares the digests of a mirror with those of its source, and reads all its files.
+mod contents;
+
 use super::{Peer, edit, history, named, unusable};
 use clap::ValueEnum;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::{Exit, figures};
-use dfs_fs::{Address, Fs, Kind, Walked, When};
-use dfs_wire::Refusal;
-use futures::{StreamExt, TryStreamExt};
+use dfs_fs::{Fs, When};
 use serde_json::json;
 use std::time::Duration;
 
 /// The longest pause between two digests of the source.
 const SAMPLE_WITHIN_US: u64 = 20_000;
-const FILES_AT_ONCE: usize = 16;
 
 #[derive(clap::Args, Debug)]
 pub struct Args {
@@ -33,14 +32,6 @@ pub struct Args {
 enum Check {
     Digests,
     Contents,
-}
-
-/// The result of reading all files.
-#[derive(Default)]
-struct Contents {
-    files: u64,
-    bytes: u64,
-    unreadable: u64,
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
@@ -72,21 +63,14 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             "the digests are equal at {places}, up to lsn {last}"
         ));
     }
-    let (lsn, mut contents) = (own.fs.resolve(When::Head).await?.lsn, None);
-    if args.only != Some(Check::Digests) {
-        let read = Box::pin(read_all(call, &own.fs, lsn, name)).await?;
-        let (files, bytes) = (
-            figures::count(read.files, "file", "files"),
-            figures::bytes(read.bytes),
-        );
-        found.push(match read.unreadable {
-            0 => format!("the checksums of {files} with {bytes} are right"),
-            count => format!("{count} of {files} cannot be read"),
-        });
-        contents = Some(
-            json!({ "files": read.files, "bytes": read.bytes, "unreadable": read.unreadable }),
-        );
-    }
+    let (lsn, contents) = match args.only {
+        Some(Check::Digests) => (own.fs.resolve(When::Head).await?.lsn, None),
+        _ => {
+            let read = Box::pin(contents::read_all(call, &own.fs, name)).await?;
+            found.extend(read.to_text());
+            (read.lsn, Some(read.to_json()))
+        }
+    };
     let fields = json!({ "name": name, "equal_lsns": lsns, "contents": contents });
     let line = format!("mirror {name}: {}", found.join("; "));
     call.output
@@ -127,47 +111,4 @@ async fn compare(call: &Call, source: &Peer, own: &Fs, args: &Args) -> Outcome<V
         }
     }
     Ok(samples.iter().map(|sample| sample.lsn).collect())
-}
-
-/// Reads every file of the main tree. The client compares the bytes with the checksums in the records of the source.
-async fn read_all(call: &Call, fs: &Fs, lsn: u64, name: &str) -> Outcome<Contents> {
-    let walk = fs.walk(&Address::default(), When::Lsn(lsn));
-    let reads = walk.map(|found| async move {
-        let found = found?;
-        let outcome = read(fs, &found).await;
-        Ok::<_, Refusal>((found.address, outcome))
-    });
-    let mut reads = reads.buffer_unordered(FILES_AT_ONCE).boxed_local();
-    let mut contents = Contents::default();
-    while let Some((address, outcome)) = reads.try_next().await? {
-        match outcome {
-            Ok(None) => continue,
-            Ok(Some(bytes)) => contents.bytes += bytes,
-            Err(refusal) if refusal.is_data_loss() => {
-                contents.unreadable += 1;
-                call.failed(&Failure {
-                    exit: Exit::Violation,
-                    what: format!("cannot read {address}"),
-                    advice: format!(
-                        "Fetch it from the source again: dfsctl repl verify {name} --repair"
-                    ),
-                    ..Failure::from(refusal)
-                });
-            }
-            Err(refusal) => return Err(refusal.into()),
-        }
-        contents.files += 1;
-    }
-    Ok(contents)
-}
-
-/// Returns the size of a file, and `None` for other entries.
-async fn read(fs: &Fs, found: &Walked) -> Result<Option<u64>, Refusal> {
-    if found.entry.kind != Kind::File || found.entry.special.is_some() {
-        return Ok(None);
-    }
-    let reading = Box::pin(fs.read(&found.address, When::Lsn(found.lsn), None)).await?;
-    let mut parts = reading.bytes;
-    while parts.try_next().await?.is_some() {}
-    Ok(Some(found.entry.size))
 }
