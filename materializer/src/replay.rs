@@ -43,8 +43,9 @@ use futures::future::BoxFuture;
 
 use crate::fold::{FoldFrame, Folder, Halt};
 use crate::snapshot::{Decoder, Piece};
+use crate::state::row_sum::{self, RowSum};
 use crate::state::walk::store_failed;
-use crate::view::{LsmView, MemoryView, Stamp, View};
+use crate::view::{Layer, LsmView, MemoryView, Stamp, View, ViewError};
 
 /// The name of the store in the directory that the caller gives. Nothing else there is changed.
 const STORE_DIR: &str = "dfs-replay";
@@ -98,6 +99,11 @@ impl Replay {
             view,
             digests: Digests::default(),
         })
+    }
+
+    /// Returns its store, so that tests can damage it.
+    pub fn store(&self) -> &Arc<dyn View> {
+        &self.view
     }
 
     /// Returns the last LSN that is folded, with its log time and its digest.
@@ -191,6 +197,8 @@ struct Loading {
     view: Arc<dyn View>,
     decoder: Decoder,
     stamp: Stamp,
+    /// The sum of the rows so far.
+    summed: u64,
 }
 
 impl Loading {
@@ -201,6 +209,7 @@ impl Loading {
             view,
             decoder: Decoder::default(),
             stamp: Stamp::default(),
+            summed: 0,
         })
     }
 
@@ -209,7 +218,13 @@ impl Loading {
         while let Some(piece) = self.decoder.next().map_err(damaged)? {
             match piece {
                 Piece::Head(head) => self.stamp = head.stamp,
-                Piece::Rows(rows) => self.view.load(rows).map_err(store_failed)?,
+                Piece::Rows(rows) => {
+                    let shares = rows
+                        .iter()
+                        .map(|(space, key, row)| row_sum::share(*space, key, row));
+                    self.summed = shares.fold(self.summed, u64::wrapping_add);
+                    self.view.load(rows).map_err(store_failed)?;
+                }
                 Piece::End => {}
             }
         }
@@ -219,7 +234,21 @@ impl Loading {
     fn finish(self) -> Result<Replay, Refusal> {
         self.decoder.finish().map_err(damaged)?;
         self.view.end_load(self.stamp).map_err(store_failed)?;
+        self.complete_row_sum().map_err(store_failed)?;
         Replay::over(self.view)
+    }
+
+    /// FOLD-X4c: a snapshot of an older build has no whole sum, and a mirror would pass that on from base to base.
+    fn complete_row_sum(&self) -> Result<(), ViewError> {
+        let mut sum = RowSum::of(&self.view.snapshot())?;
+        // A wrong sum stays, so that the state can be read but gives no snapshot.
+        let Ok(Some(lacking)) = sum.check(self.summed) else {
+            return Ok(());
+        };
+        let mut layer = Layer::default();
+        sum.complete(lacking);
+        sum.write(&mut layer, self.stamp.lsn);
+        self.view.commit(layer, self.stamp)
     }
 }
 

@@ -4,7 +4,7 @@ use crate::alone::{Alone, inline, make, op, owner, put};
 use crate::plan::control::{self, DigestAt};
 use crate::plan::lineage::first_record;
 use crate::state;
-use crate::view::dump;
+use crate::view::{Keyspace, dump};
 use bytes::Bytes;
 use dfs_env::Env;
 use dfs_wire::format::FORMAT;
@@ -132,6 +132,29 @@ async fn a_snapshot_and_the_frames_after_it_give_the_state_with_its_extents() {
         (&contents[0].inline[..], contents[2].extents.len()),
         (&b"small"[..], 196)
     );
+}
+
+/// FOLD-X4c
+#[tokio::test]
+async fn a_state_from_a_snapshot_of_an_older_build_is_checked() {
+    let mut alone = Alone::in_format(FORMAT);
+    alone.act(make("d")).unwrap();
+    let parts = |replay: &Replay| State::new(replay.store().snapshot()).snapshot_parts();
+    let mut older = replayed(&frames(&alone));
+    older.state().unwrap();
+    let sum = Bytes::from_static(&[state::keys::letter::ROW_SUM]);
+    older
+        .store()
+        .forget(vec![(Keyspace::Control, sum)])
+        .unwrap();
+
+    let snapshot = stream::iter(Vec::from_iter(parts(&older))).boxed();
+    let loaded = Replay::load(&Env::real(), None, snapshot).await.unwrap();
+    assert!(parts(&loaded).all(|part| part.is_ok()));
+    let (space, key, _) = dump(alone.snapshot()).remove(0);
+    loaded.store().forget(vec![(space, key)]).unwrap();
+    let refusal = parts(&loaded).find_map(Result::err).unwrap();
+    assert_eq!(refusal.code(), Code::Corrupt);
 }
 
 #[test]
