@@ -9,6 +9,21 @@ use futures::{StreamExt, stream};
 use crate::hub::{Hub, Mirrored, changed};
 use crate::journal::{Entry, Facts, Part, Reader};
 
+/// The seed that has written a base. The id of such a base is its epoch XOR this number, and other ids are random.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Seed {
+    First = 0,
+    Later = 1,
+}
+
+impl Seed {
+    /// Returns `None` for a base that continues its epoch, or that an older build has written.
+    pub(crate) fn of(base: v1::MirrorBase) -> Option<Seed> {
+        let has_written = |seed: &Seed| base.id == base.epoch ^ *seed as u64;
+        [Seed::First, Seed::Later].into_iter().find(has_written)
+    }
+}
+
 /// A base whose parts are being written. Batches may lie between them.
 pub(crate) struct Writing {
     base: v1::MirrorBase,
@@ -18,8 +33,6 @@ pub(crate) struct Writing {
     parts: Option<SnapshotParts>,
     /// The bytes of the parts that are written.
     pub(crate) bytes: u64,
-    /// The LSN of the last of them in the journal.
-    pub(crate) last_lsn: u64,
 }
 
 impl Writing {
@@ -31,17 +44,21 @@ impl Writing {
             lost_extents: mirrored.lost_extents,
             proven_lsn: mirrored.proven_lsn,
         };
+        let id = match former {
+            None => mirrored.epoch ^ Seed::First as u64,
+            Some(former) if former.epoch != mirrored.epoch => mirrored.epoch ^ Seed::Later as u64,
+            Some(_) => hub.env.random_u64(),
+        };
         Writing {
             base: v1::MirrorBase {
                 epoch: mirrored.epoch,
-                id: hub.env.random_u64(),
+                id,
                 from_lsn: mirrored.journal_lsn + 1,
             },
             former,
             facts: Some(facts),
             parts: Some(mirrored.state.snapshot_parts()),
             bytes: 0,
-            last_lsn: 0,
         }
     }
 
@@ -59,7 +76,7 @@ impl Writing {
             facts,
             bytes,
         });
-        self.last_lsn = hub.journal.append(Entry { batch: None, part }).await?;
+        hub.journal.append(Entry { batch: None, part }).await?;
         if !is_last {
             return Ok(false);
         }
@@ -86,7 +103,7 @@ impl Writing {
         });
         let (parts, made) = making.await;
         self.parts = Some(parts);
-        let made = made.transpose().inspect_err(|it| hub.drop_state_after(it));
+        let made = made.transpose().map_err(|it| hub.drop_state_after(it));
         Ok(made?.unwrap_or_default())
     }
 }
@@ -101,6 +118,8 @@ pub(crate) async fn load(hub: &Arc<Hub>, base: v1::MirrorBase) -> Result<(Replay
     });
     let dir = hub.fresh_dir("state").await;
     let replay = Replay::load(&hub.env, Some(dir), parts.boxed()).await?;
+    #[cfg(feature = "testing")]
+    hub.hooks.note_store(&replay);
     Ok((replay, facts.unwrap_or_default()))
 }
 

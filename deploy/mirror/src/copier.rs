@@ -11,7 +11,7 @@ use dfs_log::{Event, Follow, Follower, FrameAt};
 use dfs_wire::{Code, Refusal, v1};
 use tokio::time::Instant;
 
-use crate::base::Writing;
+use crate::base::{Seed, Writing};
 use crate::batch::{Draft, FRAME_BYTES_MAX};
 use crate::completion::Completion;
 use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY, changed};
@@ -51,18 +51,9 @@ const AFTER_SEED: Backoff = Backoff {
     longest: Duration::from_secs(300),
 };
 
-/// The seeds of this process.
-#[derive(Default)]
-struct Seeds {
-    /// The number of failures since the last success.
-    failed: u32,
-    /// The end of the journal, while the purge after the last one is due and no other copier has written since.
-    unpurged_lsn: Option<u64>,
-}
-
 /// Runs until the role ends.
 pub(crate) async fn run(hub: Arc<Hub>) {
-    let mut seeds = Seeds::default();
+    let mut failed_seeds = 0;
     loop {
         let mirror = hub.mirror();
         if !is_wanted(&hub, &mirror) {
@@ -74,7 +65,7 @@ pub(crate) async fn run(hub: Arc<Hub>) {
         let outcome = tokio::select! {
             biased;
             () = unwanted(&hub, &mirror) => Ok(()),
-            outcome = Box::pin(copy(&hub, tasks.env().clone(), mirror.clone(), &mut seeds)) => outcome,
+            outcome = Box::pin(copy(&hub, tasks.env().clone(), mirror.clone(), &mut failed_seeds)) => outcome,
         };
         drop(tasks);
         let Err(refusal) = outcome else { continue };
@@ -116,22 +107,20 @@ async fn copy(
     hub: &Arc<Hub>,
     env: Env,
     mirror: v1::Mirror,
-    seeds: &mut Seeds,
+    failed_seeds: &mut u32,
 ) -> Result<(), Refusal> {
     let source = Box::pin(Source::open(hub.clone(), env, mirror.clone())).await?;
     source.check_security().await?;
     let Some(base) = mirror.base else {
-        return reseed(hub, &source, None, seeds).await;
+        return reseed(hub, &source, None, failed_seeds).await;
     };
+    if Seed::of(base).is_some() {
+        Box::pin(purge_before_claim(hub, base.epoch)).await?;
+    }
     // After this entry, nothing of an earlier attempt is on its way.
-    let claim_lsn = hub.journal.append(Entry::default()).await?;
-    seeds.unpurged_lsn = (seeds.unpurged_lsn == Some(claim_lsn - 1)).then_some(claim_lsn);
+    let claim_lsn = hub.journal.append(Entry::claim(base.epoch)).await?;
     let mut damage = Damage::new();
     if let Some(mirrored) = loaded(hub, base.epoch, claim_lsn).await? {
-        if seeds.unpurged_lsn.is_some() {
-            Box::pin(Purge::after_seed(hub, &mirrored, claim_lsn)).await?;
-            seeds.unpurged_lsn = None;
-        }
         match Box::pin(follow(hub, &source, mirrored, claim_lsn)).await {
             Err(refusal) if matches!(refusal.code(), Code::Trimmed | Code::Lost) => {
                 tracing::warn!(%refusal, "the mirror catches up from a snapshot of the source");
@@ -141,28 +130,41 @@ async fn copy(
     }
     let former = hub.mirror().base.filter(|it| it.epoch == base.epoch);
     let former = former.ok_or_else(|| changed("it has got another epoch"))?;
-    reseed(hub, &source, Some(former), seeds).await?;
+    reseed(hub, &source, Some(former), failed_seeds).await?;
     hub.tried_damage.lock().extend(damage);
     Ok(())
+}
+
+/// MIRROR-M9: the claim follows this pass, so the next copier repeats a pass that was interrupted.
+async fn purge_before_claim(hub: &Hub, epoch: u64) -> Result<(), Refusal> {
+    let is_claimed = |it: Mirrored| it.epoch == epoch && it.unclaimed.is_none();
+    if hub.mirrored().is_some_and(is_claimed) {
+        return Ok(());
+    }
+    let lsn = hub.journal.append(Entry::filler()).await?;
+    let folded = loaded(hub, epoch, lsn).await?;
+    match folded.filter(|it| it.unclaimed.is_some()) {
+        Some(mirrored) => Purge::after_seed(hub, &mirrored, lsn).await,
+        None => Ok(()),
+    }
 }
 
 async fn reseed(
     hub: &Arc<Hub>,
     source: &Arc<Source>,
     former: Option<v1::MirrorBase>,
-    seeds: &mut Seeds,
+    failed_seeds: &mut u32,
 ) -> Result<(), Refusal> {
-    let purges = seed::doubts_copies(&hub.mirror());
     let refusal = match Box::pin(seed::run(hub, source, former)).await {
-        Ok(lsn) => {
-            (seeds.failed, seeds.unpurged_lsn) = (0, purges.then_some(lsn));
+        Ok(()) => {
+            *failed_seeds = 0;
             return Ok(());
         }
         Err(refusal) => refusal,
     };
     hub.note(Job::Copier, Some(&refusal));
-    hub.env.sleep(AFTER_SEED.pause(seeds.failed)).await;
-    seeds.failed = seeds.failed.saturating_add(1);
+    hub.env.sleep(AFTER_SEED.pause(*failed_seeds)).await;
+    *failed_seeds = failed_seeds.saturating_add(1);
     hub.fresh_dir("seed").await; // its store may fill the disk, and this process may never seed again
     hub.step_down(&refusal); // after the pause, because the next copier begins at once
     Err(refusal)
@@ -491,6 +493,8 @@ impl Copier {
         let is_due = self.bytes_since_base >= BASE_AFTER_BYTES.max(self.base_bytes)
             || self.mirrored.journal_lsn
                 >= former.from_lsn + BASE_AFTER_RECORDS + (self.base_bytes >> 10);
+        #[cfg(feature = "testing")]
+        let is_due = is_due || hub.hooks.take_request_for_base();
         if self.writing.is_none() && is_due {
             self.writing = Some(Writing::of(&hub, &self.mirrored, Some(former)));
             self.bytes_since_base = 0;

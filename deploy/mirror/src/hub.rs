@@ -16,7 +16,8 @@ use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::advice::{command_to_follow, with_name};
+use crate::advice::{NAME, command_to_follow, with_name};
+use crate::base::Seed;
 use crate::contact::Contact;
 use crate::journal::Writer;
 use crate::lag::Lag;
@@ -48,6 +49,8 @@ pub(crate) struct Mirrored {
     pub(crate) lost_extents: u64,
     /// The number of units with which all groups would be as safe as in the source; 0: they are.
     pub(crate) units_wanted: u32,
+    /// MIRROR-M9: the seed of this epoch. `None` after a copier has claimed the epoch.
+    pub(crate) unclaimed: Option<Seed>,
 }
 
 impl Mirrored {
@@ -92,6 +95,8 @@ pub(crate) struct Hub {
     /// The damaged copies for which this process has completed a seed.
     pub(crate) tried_damage: Mutex<Damage>,
     pub(crate) is_stopped: watch::Sender<bool>,
+    #[cfg(feature = "testing")]
+    pub(crate) hooks: crate::testing::Hooks,
     /// The newest settings that this process has heard of. Their version is 0 at first.
     mirror: Mutex<v1::Mirror>,
     /// The LSNs at which the newest frames end, with the digests there.
@@ -126,6 +131,8 @@ impl Hub {
             has_stepped_down: AtomicBool::new(false),
             tried_damage: Mutex::default(),
             is_stopped: watch::Sender::new(false),
+            #[cfg(feature = "testing")]
+            hooks: crate::testing::Hooks::default(),
             mirror: Mutex::default(),
             digests: Mutex::default(),
             troubles: Mutex::default(),
@@ -216,11 +223,13 @@ impl Hub {
         }
     }
 
-    /// Gives up the folded state if its snapshot has found a damaged row (FOLD-X4c).
-    pub(crate) fn drop_state_after(&self, refusal: &Refusal) {
-        if refusal.code() == Code::Corrupt {
-            self.damaged.notify_waiters();
-        }
+    /// Gives up the folded state, because its snapshot has failed (FOLD-X4c). Returns the refusal for the report.
+    pub(crate) fn drop_state_after(&self, refusal: Refusal) -> Refusal {
+        tracing::warn!(%refusal, "the mirror computes its state again");
+        self.damaged.notify_waiters();
+        refusal.advice(format!(
+            "The mirror computes its state again. If this repeats, check the memory and the disk of this machine, and run dfsctl repl verify {NAME} --repair"
+        ))
     }
 
     pub(crate) fn note_digest(&self, lsn: u64, digest: u64) {
@@ -302,7 +311,8 @@ impl Hub {
             trouble: trouble.unwrap_or_default(),
             bytes_per_s: mirror.bytes_per_s,
             is_closed: mirror.is_closed,
-            is_seeding: self.is_seeding.load(Ordering::Relaxed),
+            is_seeding: self.is_seeding.load(Ordering::Relaxed)
+                || mirrored.is_some_and(|it| it.unclaimed.is_some()),
             ..of_contact
         }
     }

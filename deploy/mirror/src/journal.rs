@@ -22,7 +22,7 @@ const PIECE_BYTES: usize = 512 << 10;
 /// After this time, the log units of the mirror count as away or full.
 const APPEND_WITHIN: Duration = Duration::from_secs(60);
 
-/// An entry without a kind marks the start of a copier.
+/// An entry without a kind is the claim of an older build, which names no epoch.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Entry {
     #[prost(message, optional, tag = "1")]
@@ -96,6 +96,33 @@ struct Piece {
     is_last: bool,
     #[prost(bytes = "bytes", tag = "4")]
     bytes: Bytes,
+}
+
+impl Entry {
+    /// Returns the batch without frames that a copier writes before it stores any extent for this epoch.
+    pub(crate) fn claim(epoch: u64) -> Entry {
+        let batch = Some(Batch {
+            epoch,
+            ..Batch::default()
+        });
+        Entry { batch, part: None }
+    }
+
+    /// Returns a part of no base. It only gives its writer an LSN.
+    pub(crate) fn filler() -> Entry {
+        Entry {
+            batch: None,
+            part: Some(Part::default()),
+        }
+    }
+
+    /// Returns whether its writer may store extents for this epoch.
+    pub(crate) fn claims(&self, epoch: u64) -> bool {
+        match &self.batch {
+            Some(batch) => batch.epoch == epoch,
+            None => self.part.is_none(),
+        }
+    }
 }
 
 impl SourceFrame {
@@ -337,6 +364,13 @@ mod tests {
             b"\x09\x06\0\0\0\0\0\0\0\x12\x12\x08\x01\x10\x02\x18\x03\x22\x01f\x29\0\0\0\0\0\0\0\0\
                        \x1a\x08\x0a\0\x12\0\x18\x04\x20\x05";
         assert_eq!(batch.encode_to_vec(), golden);
+    }
+
+    #[test]
+    fn only_a_copier_of_the_epoch_or_of_an_older_build_claims_it() {
+        let claims = |entry: Entry| Entry::decode(&entry.encode_to_vec()[..]).unwrap().claims(7);
+        assert!(claims(Entry::claim(7)) && claims(Entry::default()));
+        assert!(!claims(Entry::claim(6)) && !claims(Entry::filler()));
     }
 
     #[test]

@@ -14,6 +14,7 @@
 //! - `watch.rs`: asks the source for its end and its role; `successor.rs`: remembers that the source mirrors a third cluster
 //! - `placement.rs`: chooses units for the source's groups; `units.rs`: stores and lists extents; `purge.rs`: deletes them
 //! - `completion.rs`: gives a unit the copies that it has missed; `listed.rs`: the lists of the units during a seed
+//! - `testing.rs` (feature): lets tests damage the state, and ask for a base
 //!
 //! # Invariants
 //! - M1 A batch or a base is written only after the units hold the extents that it needs, unless the source has lost them.
@@ -28,8 +29,9 @@
 //! - M8 The live materializer with the lowest id copies. One whose fold or seed has failed steps down, and a ready one
 //!   takes over. Until it restarts, it becomes ready again only when no other one is, so a long seed is not interrupted.
 //! - M9 The cluster may have written other extents with the ids of the source, before it became a mirror. So a first seed and a
-//!   repair check the copies that they find, and a copy without a record's checksum is read only from its own group. After such a
-//!   seed, its process also deletes the copies that the state does not know, unless it ends or another copier begins first.
+//!   repair check the copies that they find, and a copy without a record's checksum is read only from its own group.
+//!   After a seed, a copier deletes the copies that the state does not know, and only then claims the epoch in the journal.
+//!   No copier stores an extent for a batch before its claim. So every copier that finds no claim may delete them, and does.
 mod advice;
 mod base;
 mod batch;
@@ -50,6 +52,8 @@ mod role;
 mod seed;
 mod source;
 mod successor;
+#[cfg(feature = "testing")]
+mod testing;
 mod units;
 mod watch;
 

@@ -3,11 +3,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use dfs_materializer::replay::{ExtentSource, Replay};
+use dfs_materializer::replay::{ExtentSource, Replay, State};
 use dfs_materializer::restore::{InPlace, Restore};
 use dfs_wire::{Code, Refusal, v1};
 
 use crate::hub::{Hub, Job, Mirrored, RETRY_EVERY, changed};
+
+/// This failure starts a check of the whole state. The first one does not, because the check takes long for a large tree.
+const CHECK_AT_FAILURE: u64 = 2;
 
 /// `replay` has folded the whole journal, which ends before `end_lsn`. So every materializer would promote the same
 /// state. The role ends when this has succeeded.
@@ -20,6 +23,7 @@ pub(crate) async fn run(
     let lineage = mirrored.lineage.until(mirrored.lsn());
     let preparing = move || restore_of(replay, lineage, end_lsn);
     let restore = hub.env.blocking(preparing).await?;
+    let mut failures = 0;
     while hub.mirror().is_closed && hub.is_copier() {
         let access = hub.gate.as_ref().map(|gate| gate.access().table().clone());
         let in_place = InPlace {
@@ -28,8 +32,15 @@ pub(crate) async fn run(
         };
         let connector = hub.connector.clone();
         let promoted = restore.clone().promote(&hub.env, connector, in_place).await;
-        let promoted = promoted.inspect_err(|it| hub.drop_state_after(it));
-        hub.note(Job::Replica, promoted.err().as_ref());
+        failures += u64::from(promoted.is_err());
+        let trouble = match promoted.err() {
+            Some(refusal) if refusal.code() == Code::Corrupt => Some(hub.drop_state_after(refusal)),
+            Some(refusal) if failures == CHECK_AT_FAILURE => {
+                Some(check(hub, restore.state.clone()).await.unwrap_or(refusal))
+            }
+            trouble => trouble,
+        };
+        hub.note(Job::Replica, trouble.as_ref());
         hub.env.sleep(RETRY_EVERY).await;
         // A person may have opened the mirror and closed it again.
         let history = hub.log.history().await?;
@@ -38,6 +49,12 @@ pub(crate) async fn run(
         }
     }
     Err(changed("its promotion was interrupted"))
+}
+
+/// FOLD-X4c: a damaged store can stop a promotion before its snapshot, with any code. Gives such a state up, and returns why.
+async fn check(hub: &Hub, state: State) -> Option<Refusal> {
+    let checking = move || state.snapshot_parts().find_map(Result::err);
+    Some(hub.drop_state_after(hub.env.blocking(checking).await?))
 }
 
 /// LOG-M3: the end of the log must rise. If the journal is longer than the log of the source, void records fill the gap.

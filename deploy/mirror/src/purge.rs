@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use dfs_materializer::replay::ExtentUse;
 use dfs_wire::{Refusal, v1};
 
+use crate::base::Seed;
 use crate::hub::{Hub, Mirrored, changed};
 use crate::placement::usable;
 use crate::units;
@@ -23,7 +24,8 @@ pub(crate) struct Purge {
 }
 
 impl Purge {
-    /// MIRROR-M9: makes a whole pass before the first batch of an epoch, in which no other copier has started.
+    /// MIRROR-M9: makes a whole pass in an epoch that no copier has claimed up to `claim_lsn`.
+    /// Like the first seed, the pass after it needs the units that are away too.
     pub(crate) async fn after_seed(
         hub: &Hub,
         mirrored: &Mirrored,
@@ -33,6 +35,9 @@ impl Purge {
             spares_awaited: false,
             ..Purge::new(hub, claim_lsn)
         };
+        if mirrored.unclaimed == Some(Seed::First) {
+            purge.units = usable(&hub.members());
+        }
         while !Box::pin(purge.step(hub, mirrored.clone())).await? {}
         Ok(())
     }

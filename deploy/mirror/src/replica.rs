@@ -7,6 +7,7 @@ use dfs_materializer::replay::{Replay, Sweeper};
 use dfs_wire::{Code, Refusal, v1};
 
 use crate::advice::NAME;
+use crate::base::Seed;
 use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY};
 use crate::journal::{Batch, Facts, Reader};
 use crate::placement::{Placement, units_wanted};
@@ -90,6 +91,9 @@ async fn follow(hub: &Arc<Hub>, base: v1::MirrorBase) -> Result<(), Refusal> {
             continue;
         };
         let Some((lsn, entry)) = read? else { continue };
+        if entry.claims(base.epoch) {
+            folding.mirrored.unclaimed = None;
+        }
         if let Some(batch) = entry.batch {
             let own = hub.clone();
             folding = hub.env.blocking(move || folding.fold(&own, batch)).await?;
@@ -119,6 +123,7 @@ impl Folding {
             proven_lsn: facts.proven_lsn,
             lost_extents: 0,
             units_wanted: 0,
+            unclaimed: Seed::of(base),
         };
         let mut folding = Box::new(Folding { replay, mirrored });
         folding.learn(facts)?;

@@ -36,7 +36,7 @@ pub struct MirrorConfig {
 
 /// A running materializer of a mirror. It never fails: its report says what keeps it from working.
 pub struct MirrorRole {
-    hub: Arc<Hub>,
+    pub(crate) hub: Arc<Hub>,
 }
 
 impl MirrorRole {

@@ -30,16 +30,16 @@ impl Drop for Seeding<'_> {
 }
 
 /// MIRROR-M9: returns whether the next seed must expect extents that the cluster has written itself.
-pub(crate) fn doubts_copies(mirror: &v1::Mirror) -> bool {
+fn doubts_copies(mirror: &v1::Mirror) -> bool {
     mirror.base.is_none() || mirror.wants_repair
 }
 
-/// `former` is the base that the new one replaces. Returns the LSN of the journal at which the new one ends.
+/// `former` is the base that the new one replaces.
 pub(crate) async fn run(
     hub: &Arc<Hub>,
     source: &Arc<Source>,
     former: Option<v1::MirrorBase>,
-) -> Result<u64, Refusal> {
+) -> Result<(), Refusal> {
     let _seeding = Seeding(hub);
     hub.is_seeding.store(true, Ordering::Relaxed);
     let end = source.end().await?;
@@ -66,15 +66,15 @@ pub(crate) async fn run(
         proven_lsn: lsn,
         lost_extents,
         units_wanted: 0,
+        unclaimed: None,
     };
     let mut writing = Writing::of(hub, &mirrored, former);
     drop(mirrored);
     while !Box::pin(writing.step(hub)).await? {}
-    let last_lsn = writing.last_lsn;
     drop(writing);
     tracing::info!(lsn, "the mirror has a whole state of its source");
     hub.fresh_dir("seed").await;
-    Ok(last_lsn)
+    Ok(())
 }
 
 async fn fetch_state(hub: &Arc<Hub>, source: &Arc<Source>) -> Result<State, Refusal> {

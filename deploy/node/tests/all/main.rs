@@ -5,6 +5,7 @@ mod extents;
 mod failover;
 mod growing;
 mod metrics;
+mod mirrors;
 mod ports;
 mod processes;
 mod records;

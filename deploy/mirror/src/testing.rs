@@ -1,0 +1,37 @@
+//! Lets tests damage the state of a running role, and ask for a base.
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use dfs_materializer::replay::Replay;
+use dfs_materializer::view::View;
+use parking_lot::Mutex;
+
+use crate::MirrorRole;
+
+#[derive(Default)]
+pub(crate) struct Hooks {
+    store: Mutex<Option<Weak<dyn View>>>,
+    wants_base: AtomicBool,
+}
+
+impl Hooks {
+    pub(crate) fn note_store(&self, replay: &Replay) {
+        *self.store.lock() = Some(Arc::downgrade(replay.store()));
+    }
+
+    pub(crate) fn take_request_for_base(&self) -> bool {
+        self.wants_base.swap(false, Ordering::Relaxed)
+    }
+}
+
+impl MirrorRole {
+    /// Returns the store into which the last base was loaded.
+    pub fn store(&self) -> Option<Arc<dyn View>> {
+        self.hub.hooks.store.lock().as_ref()?.upgrade()
+    }
+
+    /// Makes the next base due now.
+    pub fn request_base(&self) {
+        self.hub.hooks.wants_base.store(true, Ordering::Relaxed);
+    }
+}
