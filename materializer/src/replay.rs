@@ -102,6 +102,7 @@ impl Replay {
     }
 
     /// Returns its store, so that tests can damage it.
+    #[doc(hidden)]
     pub fn store(&self) -> &Arc<dyn View> {
         &self.view
     }

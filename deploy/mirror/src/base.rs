@@ -86,7 +86,7 @@ impl Writing {
             return Err(changed("it has got another base, or was closed"));
         }
         // A repair ends with a new epoch.
-        mirror.wants_repair &= self.former.is_some_and(|it| it.epoch == self.base.epoch);
+        mirror.wants_repair &= self.continues_epoch();
         mirror.base = Some(self.base);
         hub.set(mirror).await?;
         Ok(true)
@@ -103,8 +103,15 @@ impl Writing {
         });
         let (parts, made) = making.await;
         self.parts = Some(parts);
-        let made = made.transpose().map_err(|it| hub.drop_state_after(it));
-        Ok(made?.unwrap_or_default())
+        match made.transpose() {
+            Err(refusal) if self.continues_epoch() => Err(hub.drop_state_after(refusal)),
+            // A seed has a store of its own, and the former base stays readable.
+            made => Ok(made?.unwrap_or_default()),
+        }
+    }
+
+    fn continues_epoch(&self) -> bool {
+        self.former.is_some_and(|it| it.epoch == self.base.epoch)
     }
 }
 

@@ -17,23 +17,23 @@ pub(crate) struct Purge {
     units: Vec<v1::UnitRef>,
     position: Option<v1::ReportPosition>,
     /// The LSN of the journal at which this copier began.
-    claim_lsn: u64,
+    fence_lsn: u64,
     /// An earlier copier may have stored extents for a batch that is still on its way.
     spares_awaited: bool,
     pub(crate) damage: Damage,
 }
 
 impl Purge {
-    /// MIRROR-M9: makes a whole pass in an epoch that no copier has claimed up to `claim_lsn`.
-    /// Like the first seed, the pass after it needs the units that are away too.
+    /// MIRROR-M9: makes a whole pass in an epoch that no copier has claimed up to `fence_lsn`.
+    /// Like the first seed, the pass after it waits for units that have been away only for a short time.
     pub(crate) async fn after_seed(
         hub: &Hub,
         mirrored: &Mirrored,
-        claim_lsn: u64,
+        fence_lsn: u64,
     ) -> Result<(), Refusal> {
         let mut purge = Purge {
             spares_awaited: false,
-            ..Purge::new(hub, claim_lsn)
+            ..Purge::new(hub, fence_lsn)
         };
         if mirrored.unclaimed == Some(Seed::First) {
             purge.units = usable(&hub.members());
@@ -42,13 +42,13 @@ impl Purge {
         Ok(())
     }
 
-    pub(crate) fn new(hub: &Hub, claim_lsn: u64) -> Purge {
+    pub(crate) fn new(hub: &Hub, fence_lsn: u64) -> Purge {
         let mut units = usable(&hub.members());
         units.retain(|unit| unit.live);
         Purge {
             units,
             position: None,
-            claim_lsn,
+            fence_lsn,
             spares_awaited: true,
             damage: Damage::new(),
         }
@@ -59,11 +59,11 @@ impl Purge {
         let Some(unit) = self.units.last().cloned() else {
             return Ok(true);
         };
-        let part = units::list(hub, &unit, self.position, self.claim_lsn).await?;
+        let part = units::list(hub, &unit, self.position, self.fence_lsn).await?;
         let (position, unit_id) = (part.position.unwrap_or_default(), unit.unit_id);
         let spares_awaited = self.spares_awaited;
         // A unit that has restarted has forgotten that a later copier has listed it.
-        if !spares_awaited && hub.log.end(true).await?.next_lsn != self.claim_lsn + 1 {
+        if !spares_awaited && hub.log.end(true).await?.next_lsn != self.fence_lsn + 1 {
             return Err(changed("another copier has started"));
         }
         let judging = move || judge(&mirrored, unit_id, &part.list, spares_awaited);
@@ -74,7 +74,7 @@ impl Purge {
                 unit_id,
                 copies: verdict.unneeded,
                 run: position.run,
-                judged_lsn: self.claim_lsn,
+                judged_lsn: self.fence_lsn,
             };
             units::delete(hub, &unit, request).await?;
         }
