@@ -8,7 +8,7 @@
 //! - [`redundancy`]: names of redundancy rules, and the units that they need; [`compression`]: codecs of extents
 //! - [`contents`]: ranges of lists of extents, holes and patches
 //! - [`jobs`]: names of the long work that a cluster does, and the settings that pause it
-//! - [`lsns`]: ranges of the log; [`roles`]: roles of a process
+//! - [`lsns`]: ranges of the log; [`roles`]: roles of a process; [`modes`]: set-uid and set-gid
 //! - [`access`]: bounds of the table of users; [`pins`]: names and bounds of named pins
 //! - [`objects`]: names and bounds of objects; [`shards`]: the map of shards, and the paths that a change needs
 //! - [`quotas`]: quotas and object lock; [`replication`]: bounds of replication streams
@@ -27,6 +27,7 @@ pub mod limits;
 mod lineage;
 pub mod lsns;
 pub mod mirror;
+pub mod modes;
 mod newcomer;
 pub mod objects;
 mod operation;

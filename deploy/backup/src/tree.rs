@@ -15,6 +15,7 @@ use bytes::Bytes;
 use dfs_env::Env;
 use dfs_fs::{Address, AttrChange, Entry, Fs, Kind, When, WriteOptions};
 use dfs_materializer::replay::{Walk, Walked};
+use dfs_wire::modes::SET_IDS;
 use dfs_wire::{Code, Refusal, objects, v1};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
@@ -22,7 +23,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::losses::{GIVE_UP, IfLost, LostFiles, Top};
 use crate::replaying::Replayed;
-use attributes::{SET_IDS, acls_and_times, remove_acls, set_attr};
+use attributes::{acls_and_times, remove_acls, set_attr};
 
 /// A page ends after this many entries or extents.
 const PAGE_ENTRIES: usize = 1024;

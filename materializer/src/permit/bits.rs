@@ -1,5 +1,6 @@
 //! Compares a user with the mode and the ACL of an inode, as POSIX.1e does (FOLD-M1).
 use crate::state::values::EntryValue;
+pub(crate) use dfs_wire::modes::{SET_GID, SET_IDS, SET_UID};
 use dfs_wire::v1::{self, AclTag};
 
 pub(super) const READ: u32 = 4;
@@ -8,9 +9,6 @@ pub(super) const SEARCH: u32 = 1;
 /// Every grant has this right beside `READ` and `WRITE`: the user has found the inode.
 pub(super) const FOUND: u32 = 8;
 
-pub(crate) const SET_UID: u32 = 0o4000;
-pub(crate) const SET_GID: u32 = 0o2000;
-pub(crate) const SET_IDS: u32 = SET_UID | SET_GID;
 pub(super) const STICKY: u32 = 0o1000;
 
 /// The attributes of an inode that permissions depend on.

@@ -1,9 +1,7 @@
 //! Gives a restored entry its archived owner, permissions and times.
 use dfs_fs::{Address, AttrChange, Entry, Fs, Kind};
+use dfs_wire::modes::SET_IDS;
 use dfs_wire::{Code, Refusal, v1};
-
-/// The set-uid and set-gid bits of a mode.
-pub(super) const SET_IDS: u32 = 0o6000;
 
 pub(super) async fn acls_and_times(fs: &Fs, at: &Address, entry: &Entry) -> Result<(), Refusal> {
     if entry.acl.is_some() || entry.default_acl.is_some() {
