@@ -95,6 +95,11 @@ impl Writer {
         self.references_bytes
     }
 
+    /// Returns the first extents and holes of the file, as far as they are known to be stored.
+    pub fn stored_extents(&self) -> &[v1::ExtentRef] {
+        &self.stored.extents
+    }
+
     /// Takes the next bytes or the next hole. Waits while too many bytes are in flight (EXTENTS-W2).
     pub async fn push_part(&mut self, part: Part) -> Result<(), Refusal> {
         match part {

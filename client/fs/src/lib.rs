@@ -57,6 +57,11 @@
 //!   another change, it sends each one alone, and asks for the limits first. So a quota or a lock gets no bytes again.
 //! - F17 If one record replaces a file by one that is new to the stream, as a put of S3 does, so does one record of the other
 //!   cluster. So the name has the old file there until the new bytes have arrived.
+//! - F18 While a large write of a stream stores its extents, it also appends them to a file without a name. That file ends with
+//!   its session, but its versions stay for the retention. So the next attempt copies the last version by reference, sends the
+//!   rest, and makes its step by a copy. Only the process knows that version; without it, the write begins again.
+//! - F19 A one-way stream lets no further user read or search a directory of its target through which entries are reached that
+//!   are not from the source. This holds for new permissions and for moves, in the state that the stream has read (F11).
 
 mod acting;
 mod address;
@@ -121,7 +126,9 @@ pub use ops::status::Status;
 pub use ops::undo::{Undo, UndoFilter, UndoTarget, UndoneSteps};
 pub use ops::write::{Source, WriteOptions, source_of};
 pub use ops::write_ranges::{Writes, Written};
-pub use replication::{Stream, StreamConflict, StreamEnd, StreamOptions, StreamProgress};
+pub use replication::{
+    SavedWrite, Stream, StreamConflict, StreamEnd, StreamOptions, StreamProgress,
+};
 pub use session::{Fate, Journal, Sent, Succession};
 pub use unfinished::{UNFINISHED_PIECE_BYTES, UNFINISHED_PREFIX, is_unfinished};
 pub use walk::Walked;

@@ -1,4 +1,4 @@
-//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F14).
+//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F19).
 //!
 //! The stream reads the feeds of both clusters, and handles the earliest waiting change first. So every change that waits in
 //! the receiving cluster is a later one, which its sender did not know. `deploy/docs/streams.md` has the rule for these.
@@ -7,9 +7,9 @@
 //! - `backlog.rs`: the changes that wait; `spool.rs`: keeps most of them on a disk
 //! - `nodes.rs`: the rows that say which inodes are the same entry, and where they are
 //! - `names.rs`, `obstacles.rs`, `contents.rs`: decide the next write for a change; `ahead.rs`: reads for them
-//! - `rights.rs`: keeps a conflict from opening an entry
+//! - `rights.rs`: keeps a conflict from opening an entry; `own_entries.rs`: does so for those that only the target has
 //! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
-//! - `transfer.rs`: brings the bytes of a file to the other cluster
+//! - `transfer.rs`: brings the bytes of a file to the other cluster; `saving.rs`: continues that after an interruption
 //! - `overlap.rs`: refuses a second stream for the same entries
 //! - `retry.rs`: the size of a round, and the pauses after refusals
 //! - `stop.rs`: remembers that a refusal has stopped it; `explain.rs`: says what to do then
@@ -24,9 +24,11 @@ mod names;
 mod nodes;
 mod obstacles;
 mod overlap;
+mod own_entries;
 mod retry;
 mod rights;
 mod run;
+mod saving;
 mod spool;
 mod stop;
 mod transfer;
@@ -50,6 +52,7 @@ use end::End;
 use explain::with_side;
 use nodes::Rows;
 pub(crate) use run::Stepping;
+pub use saving::SavedWrite;
 
 /// Writes for one change. Each missing directory above its entry needs one, and so does each name.
 const WRITES_MAX: u32 = 8192;
@@ -150,7 +153,8 @@ impl Side {
 struct Attempt {
     refusals: u32,
     is_conflict: bool,
-    /// A change of the other cluster waits for the same entry or name, so the order of the two may matter.
+    /// A change of the other cluster waits for the same entry or name, or the decision depends on the earlier changes of its
+    /// run. So the order may matter.
     has_rival: bool,
     /// The other cluster does not accept the change as it was made, or its bytes cannot be read. A later change may have
     /// removed the cause.
@@ -171,6 +175,7 @@ pub struct Stream {
     is_stopped: bool,
     /// A limit has refused a step of a run, so the next change goes alone and asks for the limits first.
     has_met_limit: bool,
+    saved: SavedWrite,
     options: StreamOptions,
 }
 
@@ -273,6 +278,7 @@ impl Stream {
             &self.options,
         ))
         .await?;
+        stream.save_in(&self.saved);
         if stream.ends.iter().any(|end| end.stored.holder != holder) {
             return Err(end::in_other_hands(&source.name));
         }
@@ -331,6 +337,7 @@ impl Stream {
         Ok(Stream {
             is_stopped: target.stored.is_stopped,
             has_met_limit: false,
+            saved: SavedWrite::default(),
             ends,
             rows: Rows::default(),
             position,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_env::{Backoff, Env, Tasks};
-use dfs_fs::{Fs, FsConfig, Stream, StreamOptions};
+use dfs_fs::{Fs, FsConfig, SavedWrite, Stream, StreamOptions};
 use dfs_materializer::MaterializerRole;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::connector::NodeConnector;
@@ -24,6 +24,8 @@ const AFTER_REFUSAL: Backoff = Backoff {
     first: Duration::from_secs(5),
     longest: Duration::from_secs(300),
 };
+/// The first attempt waits only this long for the target, so that a stream soon shows that it is down.
+const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// The directory for waiting changes, in the data directory of the process.
 const WORK_DIR: &str = "stream-work";
 /// The name in the records of a stream, unless it signs in.
@@ -111,6 +113,7 @@ fn start(node: &Node, name: &str, settings: v1::StreamSettings) -> Running {
         peer: settings.peer.unwrap_or_default(),
         report: report.clone(),
         failures: 0,
+        saved: SavedWrite::default(),
     };
     let work = Box::pin(runner.keep_running());
     Running { report, work }
@@ -125,6 +128,7 @@ struct Runner {
     report: Arc<Mutex<v1::StreamReport>>,
     /// The attempts that have failed since the stream has last advanced.
     failures: u32,
+    saved: SavedWrite,
 }
 
 impl Runner {
@@ -181,8 +185,17 @@ impl Runner {
             config.clone(),
         ))
         .await?;
-        let peer = Box::pin(Fs::connect(env.clone(), to_peer, config)).await;
-        let peer = peer.map_err(|refusal| {
+        let connecting = async {
+            if self.failures == 0 {
+                let brief = FsConfig {
+                    timeout: FIRST_ANSWER_WITHIN,
+                    ..config.clone()
+                };
+                Box::pin(Fs::connect(env.clone(), to_peer.clone(), brief)).await?;
+            }
+            Box::pin(Fs::connect(env.clone(), to_peer, config)).await
+        };
+        let peer = Box::pin(connecting).await.map_err(|refusal: Refusal| {
             let addresses = self.peer.sequencers.join(",");
             refusal.naming(format!("cannot use the target at {addresses}"))
         })?;
@@ -191,6 +204,7 @@ impl Runner {
 
     async fn run(&mut self, env: &Env) -> Result<Infallible, Refusal> {
         let mut stream = Box::new(Box::pin(self.open(env)).await?);
+        stream.save_in(&self.saved);
         // Only the waiting changes show that a directory was moved, and `repl resume` must report that.
         Box::pin(stream.advance(0)).await?;
         self.report.lock().is_open |= !stream.is_stopped();

@@ -6,6 +6,7 @@
 mod conflicts;
 mod distance;
 mod large;
+mod own_entries;
 
 use dfs_fs::v1::{self, FeedAction, PinId};
 use dfs_fs::{
@@ -65,6 +66,13 @@ impl Site {
             "mode" => {
                 let mode = u32::from_str_radix(word, 8).unwrap();
                 Box::pin(fs.set_attr(at, AttrChange::mode(mode))).await
+            }
+            "chown" => {
+                let change = AttrChange {
+                    uid: word.parse().ok(),
+                    ..AttrChange::default()
+                };
+                Box::pin(fs.set_attr(at, change)).await
             }
             "xattr" => {
                 let (name, value) = ("user.a".into(), word.to_owned().into());

@@ -58,8 +58,8 @@ impl Fs {
             attr: commit.attr,
             ..v1::Copy::default()
         };
-        let done = match Box::pin(preparing.append_pieces(unnamed, &content.extents)).await {
-            Ok(()) => Box::pin(copying.copy_as(unnamed, When::Head, at, copy)).await,
+        let done = match Box::pin(preparing.append_pieces(unnamed, 0, &content.extents)).await {
+            Ok(_) => Box::pin(copying.copy_as(unnamed, When::Head, at, copy)).await,
             Err(refusal) => Err(unprepared(at, refusal)),
         };
         // If this fails, the end of the session releases the file.
@@ -68,7 +68,7 @@ impl Fs {
     }
 
     /// Returns the client for the records that prepare a write. Only the last one is the change of the caller.
-    fn for_pieces(&self) -> Fs {
+    pub(crate) fn for_pieces(&self) -> Fs {
         Fs {
             if_lsn: None,
             operation: None,
@@ -80,7 +80,7 @@ impl Fs {
     }
 
     /// Makes an unnamed file in the directory of `at`, and returns its inode.
-    async fn make_beside(&self, at: &Address) -> Result<u64, Refusal> {
+    pub(crate) async fn make_beside(&self, at: &Address) -> Result<u64, Refusal> {
         let attr = v1::Attr {
             mode: PRIVATE,
             uid: self.config().uid,
@@ -93,14 +93,16 @@ impl Fs {
         Ok(made.map_err(|refusal| unprepared(at, refusal))?.inode)
     }
 
-    async fn append_pieces(
+    /// Appends extents to a file of this size. Returns the LSN of the last record.
+    pub(crate) async fn append_pieces(
         &self,
         file: &Address,
+        mut size: u64,
         extents: &[v1::ExtentRef],
-    ) -> Result<(), Refusal> {
+    ) -> Result<u64, Refusal> {
         let longest = extents.iter().map(Message::encoded_len).max().unwrap_or(1);
         let per_piece = (self.listed_bytes_max / PIECES_PER_RECORD / longest).max(1);
-        let mut size = 0;
+        let mut lsn = 0;
         for piece in extents.chunks(per_piece) {
             let content = v1::Content {
                 size: piece.iter().map(|it| u64::from(it.length)).sum(),
@@ -110,9 +112,9 @@ impl Fs {
             };
             let if_size = Some(size);
             size += content.size;
-            Box::pin(self.join(file, content, if_size)).await?;
+            lsn = Box::pin(self.join(file, content, if_size)).await?.lsn;
         }
-        Ok(())
+        Ok(lsn)
     }
 }
 

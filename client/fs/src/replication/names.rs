@@ -68,6 +68,7 @@ impl Stream {
             attempt: self.attempt,
         };
         let write = Box::pin(decision.next_write(change, before)).await?;
+        let write = Box::pin(decision.keeping_closed(write, before.is_empty())).await?;
         Ok((write, decision.attempt))
     }
 }

@@ -79,7 +79,7 @@ impl Decision<'_> {
     }
 
     /// Returns the directories from `inode` up to the one below `top`, or `None` if `top` is not at or above it.
-    async fn way_up(
+    pub(super) async fn way_up(
         &self,
         side: Side,
         mut inode: u64,

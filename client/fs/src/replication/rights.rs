@@ -1,11 +1,11 @@
 //! Keeps the outcome of a conflict from giving users rights that neither cluster has given them.
 
+use dfs_wire::modes::SET_IDS;
+
 use super::changes::FIRST_COPY_US;
 use super::nodes::Node;
 use super::write::{Action, Write};
 use crate::entry::Entry;
-
-const SET_IDS: u32 = 0o6000;
 
 /// Returns the write that gives an entry a mode in both clusters.
 fn with_mode(node: &Node, mode: u32) -> Option<Write> {
@@ -38,6 +38,20 @@ pub(super) fn stay_apart(one: &Node, other: &Node) -> bool {
         && entries.is_some_and(|(one, other)| {
             one.is_directory() && (one.may_hide_more_than(other) || other.may_hide_more_than(one))
         })
+}
+
+/// Closes a directory to the users whom `limit` may keep out. Only root stays if the owners differ too, because an owner can
+/// open it again.
+pub(super) fn limited_by(mut directory: Entry, limit: &Entry) -> Entry {
+    const GROUP_AND_OTHERS: u32 = 0o077;
+    directory.mode &= limit.mode | !GROUP_AND_OTHERS;
+    if limit.may_hide_more_than(&directory) {
+        directory.mode &= !GROUP_AND_OTHERS;
+        if directory.uid != limit.uid {
+            directory.uid = 0;
+        }
+    }
+    directory
 }
 
 /// Returns whether a file would run with the rights of an owner or a group, while `written` does not.

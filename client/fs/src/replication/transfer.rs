@@ -39,6 +39,18 @@ pub(super) struct Destination<'a> {
     pub(super) mode: v1::CommitMode,
 }
 
+impl Destination<'_> {
+    /// Gives the file the bytes of another file of its cluster, by reference.
+    pub(super) async fn copy_from(&self, from: &Address, when: When) -> Result<Committed, Refusal> {
+        let copy = v1::Copy {
+            mode: self.mode as i32,
+            attr: Some(self.attr),
+            ..v1::Copy::default()
+        };
+        Box::pin(self.fs.copy_as(from, when, &address(self.place)?, copy)).await
+    }
+}
+
 impl Stream {
     pub(super) async fn send_whole(
         &self,
@@ -57,6 +69,9 @@ impl Stream {
         }
         if entry.extents > 0 && self.asks_for_limits(entry.size) {
             Box::pin(self.check_limits(version, &to)).await?;
+        }
+        if let Some(done) = Box::pin(self.continue_write(version, 0..entry.size, &to)).await? {
+            return Ok(done);
         }
         let source = from.read_entry(&version.at, when, &entry, None)?;
         let options = WriteOptions {
@@ -109,13 +124,7 @@ impl Stream {
         if !arrived.is_copy_of(&pieces) {
             return Ok(None);
         }
-        let copy = v1::Copy {
-            mode: to.mode as i32,
-            attr: Some(to.attr),
-            ..v1::Copy::default()
-        };
-        let (when, at) = (When::Lsn(arrived.lsn), address(to.place)?);
-        Box::pin(to.fs.copy_as(&there, when, &at, copy))
+        Box::pin(to.copy_from(&there, When::Lsn(arrived.lsn)))
             .await
             .map(Some)
     }
@@ -159,6 +168,9 @@ impl Stream {
         if let [range] = &ranges[..]
             && bytes_in(&ranges) >= LONG_BYTES
         {
+            if let Some(done) = Box::pin(self.continue_write(version, range.clone(), &to)).await? {
+                return Ok(done);
+            }
             let source = Box::pin(from.read_with_holes(&version.at, when, range.clone())).await?;
             return Box::pin(to.fs.write_long_range(at, range.clone(), source, mtime_ns)).await;
         }

@@ -392,7 +392,11 @@ impl Stream {
             top: end.top_inode,
             follows: turn.follows.clone(),
         };
-        let stepping = Arc::new(Stepping { step, turn });
+        let stepping = Arc::new(Stepping {
+            step,
+            turn,
+            saver: Default::default(),
+        });
         let fs = Fs {
             stream_step: Some(stepping.clone()),
             ..end.fs.clone()

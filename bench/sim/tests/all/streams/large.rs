@@ -1,6 +1,6 @@
-//! Checks by the extents of the receiver that the bytes of large files are sent once (FS-F14).
-use super::{Site, Stream, create, drain, open, quiet_with, sites};
-use dfs_fs::{AppendOptions, Part, Source, When, WriteOptions, Writes, v1};
+//! Checks by the extents of the receiver that the bytes of large files are sent once (FS-F14, FS-F18).
+use super::{Duration, Site, Stream, create, drain, open, quiet_with, sites};
+use dfs_fs::{AppendOptions, Part, SavedWrite, Source, When, WriteOptions, Writes, v1};
 use futures::{StreamExt, stream};
 
 const MIB: u64 = 1 << 20;
@@ -262,6 +262,57 @@ fn a_file_whose_extents_fit_no_record_arrives_in_one_step() {
             let events = site.events().await.into_iter();
             let of_file = events.filter(|it| it.path_after.ends_with(b"/file"));
             assert_eq!(of_file.count(), 2);
+            let listed = Box::pin(site.fs.list(&site.at("."), When::Head, b"", 0)).await;
+            assert_eq!(listed.unwrap().value.entries.len(), 1);
+        }
+    });
+}
+
+/// Lets the stream work for a part of the time that its next write needs. Returns true if that has arrived.
+async fn advance_briefly(stream: &mut Stream, site: &Site) -> bool {
+    let advancing = Box::pin(advance(stream));
+    let ended = site.fs.env().timeout(Duration::from_secs(12), advancing);
+    ended.await.is_ok()
+}
+
+#[test]
+fn a_large_write_arrives_over_a_link_that_keeps_breaking() {
+    const ROUND_TRIP: Duration = Duration::from_millis(300);
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let mut sites = sites(&clients, "broken").await;
+        let (mut stream, saved) = (create(&sites, true).await, SavedWrite::default());
+        stream.save_in(&saved);
+        let source = sites[0].clone();
+        processes.move_away(1, ROUND_TRIP / 2);
+        // The saved bytes of a version that is never sent must not become those of the next one.
+        source.put("file", sparse(b'x', 120)).await;
+        assert!(!advance_briefly(&mut stream, &source).await);
+        sites[1].put("file", sparse(b'y', 1)).await;
+        source.put("file", sparse(b'a', 120)).await;
+        for is_append in [false, true] {
+            if is_append {
+                source.append("file", sparse(b'b', 120)).await;
+                assert!(!advance_briefly(&mut stream, &source).await);
+                // A long outage ends the session, and the primary then uses a new client.
+                Box::pin(sites[1].fs.close()).await.unwrap();
+                sites[1].fs = clients[2].clone();
+                processes.move_away(2, ROUND_TRIP / 2);
+                stream = open(&sites).await;
+                stream.save_in(&saved);
+            }
+            for attempt in 0.. {
+                assert!(attempt < 12, "the file never arrives");
+                Box::pin(stream.reopen()).await.unwrap();
+                if advance_briefly(&mut stream, &source).await {
+                    break;
+                }
+            }
+            let (sent, arrived) = (source.content("file").await, sites[1].content("file").await);
+            assert_ne!(sent.crc32c, 0);
+            assert_eq!((arrived.size, arrived.crc32c), (sent.size, sent.crc32c));
+        }
+        for site in &sites {
             let listed = Box::pin(site.fs.list(&site.at("."), When::Head, b"", 0)).await;
             assert_eq!(listed.unwrap().value.entries.len(), 1);
         }

@@ -1,0 +1,86 @@
+//! Tests that a one-way stream opens no way to entries that only its target has (FS-F19).
+use super::{Site, When, create, quiet_with, sites};
+
+const CLOSED: &str = "mkdir d/e, put d/e/f 1, mode d 700";
+
+/// Changes of the source that are sent, changes of the target, further changes of the source, and then a directory of the
+/// target with its mode and its owner.
+const CASES: [[&str; 4]; 14] = [
+    ["", CLOSED, "mkdir d", "d 700 0"],
+    ["", "mkdir d, mode d 700", "mkdir d", "d 755 0"],
+    ["", "mkdir d, put d/own 1", "mkdir d, mode d 700", "d 700 0"],
+    [CLOSED, "", "mode d 755", "d 755 0"],
+    [CLOSED, "put d/e/own 1", "mode d 755", "d 700 0"],
+    [
+        CLOSED,
+        "put d/e/own 1, mode d/e 700",
+        "mode d 755",
+        "d 755 0",
+    ],
+    [
+        "mkdir d",
+        "mode d 750, chown d 7, put d/own 1",
+        "xattr d 1",
+        "d 750 7",
+    ],
+    [CLOSED, "chown d 7, put d/own 1", "chown d 8", "d 700 0"],
+    [CLOSED, "", "mv d/e e", "e 755 0"],
+    [CLOSED, "put d/e/own 1", "mv d/e e", "e 700 0"],
+    [CLOSED, "put d/e/own 1, chown d/e 7", "mv d/e e", "e 700 0"],
+    [
+        CLOSED,
+        "put d/e/own 1",
+        "mkdir d/c, mv d/e d/c/e",
+        "d/c/e 755 0",
+    ],
+    // Changes that are sent together must see each other.
+    [
+        "mkdir d/e, mkdir c, mode d 700, mode c 700",
+        "put d/e/own 1",
+        "mv d/e c/e, mode c 755",
+        "c 700 0",
+    ],
+    [
+        "mkdir d/e, mkdir d/c/b, mode d 700",
+        "put d/e/own 1",
+        "mv d/c c, mv d/e c/b/e",
+        "c/b/e 700 0",
+    ],
+];
+
+async fn permissions(site: &Site, path: &str) -> String {
+    let entry = Box::pin(site.fs.stat(&site.at(path), When::Head)).await;
+    let entry = entry.unwrap().value;
+    format!("{path} {:o} {}", entry.mode, entry.uid)
+}
+
+#[test]
+fn a_directory_with_entries_of_the_target_is_not_opened() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "own").await;
+        sites[0].run_all("mkdir first, put first/sent 1").await;
+        sites[1]
+            .run_all("mkdir first, put first/own 1, mode first 700")
+            .await;
+        let mut stream = create(&sites, false).await;
+        let mut send = async || assert!(Box::pin(stream.advance(100)).await.unwrap().is_idle);
+        send().await;
+        assert_eq!(permissions(&sites[1], "first").await, "first 700 0");
+        assert!(sites[1].tree().await.contains_key("first/sent"));
+        for (number, [base, of_target, of_source, expected]) in CASES.into_iter().enumerate() {
+            let [source, target] = sites.clone().map(|site| Site {
+                top: format!("{}/{number}", site.top),
+                ..site
+            });
+            source.run_all(&format!("mkdir ., {base}")).await;
+            send().await;
+            target.run_all(of_target).await;
+            send().await;
+            source.run_all(of_source).await;
+            send().await;
+            let (path, _) = expected.split_once(' ').unwrap();
+            assert_eq!(permissions(&target, path).await, expected, "case {number}");
+        }
+    });
+}

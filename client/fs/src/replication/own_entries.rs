@@ -1,0 +1,147 @@
+//! Keeps a one-way stream from opening the way to entries that only its target has (FS-F19).
+
+use bytes::Bytes;
+use dfs_wire::{Refusal, v1};
+use futures::future::try_join_all;
+
+use super::Side;
+use super::names::Decision;
+use super::rights::limited_by;
+use super::write::{Action, Write};
+use crate::address::{Address, MAIN_TREE};
+use crate::entry::Entry;
+use crate::when::When;
+
+/// The rows of so many entries share a round trip.
+const PAGE_ENTRIES: u32 = 256;
+
+impl Decision<'_> {
+    /// Returns the write, or one that takes its place or must come first. `is_first`: no other change of its run precedes it.
+    pub(super) async fn keeping_closed(
+        &mut self,
+        write: Write,
+        is_first: bool,
+    ) -> Result<Write, Refusal> {
+        let may_open = match &write.action {
+            Action::Set { access, .. } => access.is_some(),
+            Action::Rename { to } => to.parent != write.place.parent,
+            _ => false,
+        };
+        let end = self.end(write.side);
+        if !may_open || end.sends() {
+            return Ok(write);
+        }
+        let found = end.entry_at(&write.place).await?;
+        let Some(directory) = found.filter(Entry::is_directory) else {
+            return Ok(write);
+        };
+        match write.action {
+            Action::Rename { .. } => Box::pin(self.before_move(write, &directory, is_first)).await,
+            _ => Box::pin(self.without_opening(write, &directory, is_first)).await,
+        }
+    }
+
+    /// The directory keeps its permissions, and loses those that the source does not give.
+    async fn without_opening(
+        &mut self,
+        mut write: Write,
+        old: &Entry,
+        is_first: bool,
+    ) -> Result<Write, Refusal> {
+        if let Action::Set {
+            access: Some(attr), ..
+        } = &mut write.action
+            && let Some(access) = &mut write.access
+        {
+            let new = Entry {
+                mode: attr.mode,
+                uid: attr.uid,
+                gid: attr.gid,
+                acl: access.acl.clone(),
+                ..old.clone()
+            };
+            let opens = old.may_hide_more_than(&new);
+            self.attempt.has_rival |= opens && !is_first;
+            if opens && is_first && Box::pin(self.has_own_entries(old, &[old])).await? {
+                let kept = limited_by(old.clone(), &new);
+                (attr.mode, attr.uid, attr.gid) = (kept.mode, kept.uid, kept.gid);
+                (access.mode, access.acl) = (kept.mode, kept.acl);
+                self.attempt.is_conflict = true;
+            }
+        }
+        Ok(write)
+    }
+
+    /// A directory that leaves closed ones is first closed as far as they are.
+    async fn before_move(
+        &mut self,
+        write: Write,
+        moved: &Entry,
+        is_first: bool,
+    ) -> Result<Write, Refusal> {
+        self.attempt.has_rival |= !is_first;
+        let parent = match &write.action {
+            Action::Rename { to } if is_first => to.parent,
+            _ => return Ok(write),
+        };
+        let (side, top) = (Side::Target, self.end(Side::Target).top_inode);
+        let old = Box::pin(self.way_up(side, write.place.parent, top)).await?;
+        let new = Box::pin(self.way_up(side, parent, top)).await?;
+        let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
+        let is_lost = |it: &&Entry| {
+            let mut present = new.iter().chain([moved]);
+            present.all(|other| it.may_hide_more_than(other))
+        };
+        let lost: Vec<&Entry> = old.iter().filter(is_lost).collect();
+        let closed = lost.iter().copied().fold(moved.clone(), limited_by);
+        if (closed.mode, closed.uid) == (moved.mode, moved.uid)
+            || !Box::pin(self.has_own_entries(moved, &lost)).await?
+        {
+            return Ok(write);
+        }
+        self.attempt.is_conflict = true;
+        let access = Some(v1::Attr {
+            mode: closed.mode,
+            uid: closed.uid,
+            gid: closed.gid,
+            mtime_ns: closed.mtime_ns,
+        });
+        Ok(Write {
+            action: Action::Set {
+                access,
+                mtime_ns: None,
+            },
+            rows: Vec::new(),
+            is_sent: false,
+            completes: false,
+            ..write
+        })
+    }
+
+    /// Returns whether an entry below `top` is not from the source. It does not look into directories that hide as much as
+    /// each of `lost` does.
+    async fn has_own_entries(&self, top: &Entry, lost: &[&Entry]) -> Result<bool, Refusal> {
+        let end = self.end(Side::Target);
+        let mut due = vec![(top.inode, Bytes::new())];
+        while let Some((directory, after)) = due.pop() {
+            let at = Address::below(MAIN_TREE, directory, "")?;
+            let when = When::Lsn(end.seen_lsn());
+            let listed = Box::pin(end.fs.list_itself(&at, when, &after, PAGE_ENTRIES));
+            let page = listed.await?.value;
+            let mut partners = Vec::new();
+            for entry in &page.entries {
+                partners.push(Box::pin(self.partner_inode(Side::Target, entry.inode)));
+                if entry.is_directory() && lost.iter().any(|it| it.may_hide_more_than(entry)) {
+                    due.push((entry.inode, Bytes::new()));
+                }
+            }
+            if try_join_all(partners).await?.contains(&None) {
+                return Ok(true);
+            }
+            if let Some(last) = page.entries.last().filter(|_| page.more) {
+                due.push((directory, last.name.clone()));
+            }
+        }
+        Ok(false)
+    }
+}

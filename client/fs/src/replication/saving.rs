@@ -1,0 +1,291 @@
+//! Saves the bytes of a large write while they arrive, so that the write continues after an interruption (FS-F18).
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dfs_wire::{Code, Refusal, v1};
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use super::contents::Version;
+use super::end::address;
+use super::retry::Hindrance;
+use super::transfer::{Destination, LARGE_BYTES};
+use super::{Side, Stream};
+use crate::address::{Address, MAIN_TREE};
+use crate::entry::Committed;
+use crate::fs::Fs;
+use crate::ops::copy_range::CopiedRange;
+use crate::ops::write::For;
+use crate::when::When;
+
+/// Saving takes a round trip and a record. A faster write saves nothing.
+const SAVE_EVERY: Duration = Duration::from_secs(5);
+
+/// Remembers how much of a large write has arrived. Clones share this.
+#[derive(Clone, Debug, Default)]
+pub struct SavedWrite(Arc<Mutex<Option<(Sent, Saved)>>>);
+
+/// Identifies the bytes of a write: a range of one version of a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Sent {
+    stream: u64,
+    side: Side,
+    inode: u64,
+    lsn: u64,
+    range: Range<u64>,
+}
+
+/// A version of a file without a name in the receiving cluster. It has the first bytes of a write.
+#[derive(Clone, Copy, Debug, Default)]
+struct Saved {
+    inode: u64,
+    lsn: u64,
+    size: u64,
+}
+
+/// A file without a name, which is released when this is dropped. Its versions stay for the retention.
+struct Unnamed {
+    /// Its changes are no steps, and are refused after the session that holds the file has ended.
+    fs: Fs,
+    inode: u64,
+    at: Address,
+}
+
+impl Unnamed {
+    async fn beside(fs: &Fs, place: &Address) -> Result<Unnamed, Refusal> {
+        let fs = fs.in_session(Box::pin(fs.session()).await?);
+        let inode = Box::pin(fs.make_beside(place)).await?;
+        let at = Address::below(MAIN_TREE, inode, "")?;
+        Ok(Unnamed { fs, inode, at })
+    }
+}
+
+impl Drop for Unnamed {
+    fn drop(&mut self) {
+        // The release runs in the background, because the cluster may not answer. The end of the session releases the file too.
+        if Handle::try_current().is_ok() {
+            let (fs, inode) = (self.fs.clone(), self.inode);
+            self.fs.env().spawn("release", async move {
+                let _ = Box::pin(fs.release(MAIN_TREE, inode)).await;
+            });
+        }
+    }
+}
+
+/// Appends the extents that one attempt has stored to a file without a name.
+pub(super) struct Saver {
+    fs: Fs,
+    place: Address,
+    sent: Sent,
+    shared: SavedWrite,
+    file: Option<Unnamed>,
+    saved: Saved,
+    /// The number of extents of this attempt that the file has.
+    extents: usize,
+    due: Instant,
+}
+
+impl Saver {
+    /// Makes the file a copy of the one that an earlier attempt has left.
+    async fn begin_with(&mut self, earlier: Saved) -> Result<(), Refusal> {
+        let file = Box::pin(Unnamed::beside(&self.fs, &self.place)).await?;
+        let from = Address::below(MAIN_TREE, earlier.inode, "")?;
+        let when = When::Lsn(earlier.lsn);
+        let copied = Box::pin(file.fs.copy(&from, when, &file.at, false)).await?;
+        self.note(file, copied.lsn, earlier.size);
+        Ok(())
+    }
+
+    /// `stored` has all extents of this attempt so far.
+    async fn save(&mut self, stored: &[v1::ExtentRef]) -> Result<(), Refusal> {
+        let new = &stored[self.extents..];
+        if new.is_empty() {
+            return Ok(());
+        }
+        let file = match self.file.take() {
+            Some(file) => file,
+            None => Box::pin(Unnamed::beside(&self.fs, &self.place)).await?,
+        };
+        let lsn = Box::pin(file.fs.append_pieces(&file.at, self.saved.size, new)).await?;
+        let added: u64 = new.iter().map(|it| u64::from(it.length)).sum();
+        self.extents = stored.len();
+        self.note(file, lsn, self.saved.size + added);
+        Ok(())
+    }
+
+    fn note(&mut self, file: Unnamed, lsn: u64, size: u64) {
+        let inode = file.inode;
+        (self.saved, self.file) = (Saved { inode, lsn, size }, Some(file));
+        *self.shared.0.lock() = Some((self.sent.clone(), self.saved));
+        self.due = self.fs.env().now() + SAVE_EVERY;
+    }
+}
+
+impl Fs {
+    /// Saves the extents that a large step of a stream has stored, if that is due. It does nothing for other writes.
+    pub(crate) async fn save_stored(&self, stored: &[v1::ExtentRef]) -> Result<(), Refusal> {
+        let Some(stepping) = &self.stream_step else {
+            return Ok(());
+        };
+        let mut slot = stepping.saver.lock().await;
+        let now = self.env().now();
+        let Some(saver) = slot.as_mut().filter(|it| it.due <= now) else {
+            return Ok(());
+        };
+        match Box::pin(saver.save(stored)).await {
+            Err(refusal) if !hinders_any_write(&refusal) => {
+                tracing::debug!(%refusal, "a stream cannot save the bytes of a write");
+                *slot = None;
+                Ok(())
+            }
+            saved => saved,
+        }
+    }
+
+    async fn swap_saver(&self, saver: Option<Saver>) -> Option<Saver> {
+        let mut slot = self.stream_step.as_ref()?.saver.lock().await;
+        std::mem::replace(&mut *slot, saver)
+    }
+}
+
+impl Stream {
+    /// Notes the progress of large writes in `saved`, and continues the write that an earlier [`Stream`] has noted there.
+    /// [`Stream::reopen`] continues without this.
+    pub fn save_in(&mut self, saved: &SavedWrite) {
+        self.saved = saved.clone();
+    }
+
+    /// Completes a write of this range that was interrupted. `None`: the caller must send all of it, and `to` saves its bytes.
+    pub(super) async fn continue_write(
+        &self,
+        version: &Version,
+        range: Range<u64>,
+        to: &Destination<'_>,
+    ) -> Result<Option<Committed>, Refusal> {
+        if range.end - range.start <= LARGE_BYTES {
+            return Ok(None);
+        }
+        let sent = Sent {
+            stream: self.end(version.side).settings.id,
+            side: version.side,
+            inode: version.entry.inode,
+            lsn: version.entry.lsn,
+            range,
+        };
+        let place = address(to.place)?;
+        let new_saver = || Saver {
+            fs: to.fs.for_pieces(),
+            place: place.clone(),
+            sent: sent.clone(),
+            shared: self.saved.clone(),
+            file: None,
+            saved: Saved::default(),
+            extents: 0,
+            due: to.fs.env().now() + SAVE_EVERY,
+        };
+        let earlier = self.saved.0.lock().clone();
+        if let Some((_, earlier)) = earlier.filter(|it| it.0 == sent) {
+            let continuing = async {
+                let saver = Box::pin(self.send_rest(version, new_saver(), earlier, to)).await?;
+                Box::pin(complete(version, &saver, to)).await
+            };
+            match Box::pin(continuing).await {
+                Err(refusal) if !hinders_any_write(&refusal) => {
+                    tracing::info!(%refusal, "a stream begins an interrupted write again");
+                    *self.saved.0.lock() = None;
+                }
+                done => return done.map(Some),
+            }
+        }
+        to.fs.swap_saver(Some(new_saver())).await;
+        Ok(None)
+    }
+
+    /// Returns the saver when its file has the whole range.
+    async fn send_rest(
+        &self,
+        version: &Version,
+        mut saver: Saver,
+        earlier: Saved,
+        to: &Destination<'_>,
+    ) -> Result<Saver, Refusal> {
+        Box::pin(saver.begin_with(earlier)).await?;
+        let (range, place) = (saver.sent.range.clone(), saver.place.clone());
+        let rest = range.start + earlier.size..range.end;
+        if rest.is_empty() {
+            return Ok(saver);
+        }
+        let purpose = match range == (0..version.entry.size) {
+            true => For::New(None),
+            false => For::Existing,
+        };
+        let (from, when) = (&self.end(version.side).fs, When::Lsn(version.lsn));
+        let source = Box::pin(from.read_with_holes(&version.at, when, rest.clone())).await?;
+        let (fs, size) = (to.fs.clone().for_upload(), rest.end - rest.start);
+        fs.swap_saver(Some(saver)).await;
+        let stored = Box::pin(fs.store_as_extents(&place, source, size, purpose)).await?;
+        let saver = fs.swap_saver(None).await;
+        let mut saver = saver.ok_or_else(|| unusable(&place, "it could not be saved"))?;
+        Box::pin(saver.save(&stored.extents)).await?;
+        Ok(saver)
+    }
+}
+
+/// Gives the destination the saved bytes by reference. This is the step.
+async fn complete(
+    version: &Version,
+    saver: &Saver,
+    to: &Destination<'_>,
+) -> Result<Committed, Refusal> {
+    let (wanted, place) = (&version.entry, &saver.place);
+    let (mut inode, mut lsn) = (saver.saved.inode, saver.saved.lsn);
+    let mut merged = None;
+    if saver.sent.range != (0..wanted.size) {
+        let file = merged.insert(Box::pin(Unnamed::beside(&saver.fs, place)).await?);
+        (inode, lsn) = (file.inode, Box::pin(merge(saver, file)).await?);
+    }
+    let (from, when) = (Address::below(MAIN_TREE, inode, "")?, When::Lsn(lsn));
+    let arrived = Box::pin(saver.fs.stat(&from, when)).await?.value;
+    let are_known = arrived.crc32c != 0 && wanted.crc32c != 0;
+    if arrived.size != wanted.size || (are_known && arrived.crc32c != wanted.crc32c) {
+        return Err(unusable(place, "its size or its checksum is wrong"));
+    }
+    Box::pin(to.copy_from(&from, when)).await
+}
+
+/// Makes `file` a copy of the destination, with the saved bytes in their range. Returns the LSN of that version.
+async fn merge(saver: &Saver, file: &Unnamed) -> Result<u64, Refusal> {
+    let (fs, range) = (&file.fs, &saver.sent.range);
+    let copied = Box::pin(fs.copy(&saver.place, When::Head, &file.at, false)).await?;
+    let from = Address::below(MAIN_TREE, saver.saved.inode, "")?;
+    let (mut lsn, mut offset) = (copied.lsn, range.start);
+    while offset < range.end {
+        let rest = CopiedRange {
+            from_offset: offset - range.start,
+            to_offset: offset,
+            length: range.end - offset,
+        };
+        let copied = Box::pin(fs.copy_range(&from, &file.at, rest)).await?;
+        if copied.bytes == 0 {
+            return Err(unusable(&saver.place, "some of its bytes are missing"));
+        }
+        (lsn, offset) = (copied.lsn, offset + copied.bytes);
+    }
+    Ok(lsn)
+}
+
+fn unusable(place: &Address, why: &str) -> Refusal {
+    let what = format!("cannot continue the write of {place}");
+    Refusal::new(Code::Mismatch, what, why)
+}
+
+/// Returns whether a write that begins at its first byte would fail too, or the refused request may still take effect.
+fn hinders_any_write(refusal: &Refusal) -> bool {
+    !matches!(Hindrance::of(refusal), Hindrance::Lasting)
+        || matches!(refusal.code(), Code::Denied | Code::Exists)
+        || refusal.is_retryable()
+        || refusal.is_data_loss()
+}
