@@ -24,8 +24,6 @@ const AFTER_REFUSAL: Backoff = Backoff {
     first: Duration::from_secs(5),
     longest: Duration::from_secs(300),
 };
-/// The first attempt waits only this long for the target, so that a stream soon shows that it is down.
-const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// The directory for waiting changes, in the data directory of the process.
 const WORK_DIR: &str = "stream-work";
 /// The name in the records of a stream, unless it signs in.
@@ -185,17 +183,8 @@ impl Runner {
             config.clone(),
         ))
         .await?;
-        let connecting = async {
-            if self.failures == 0 {
-                let brief = FsConfig {
-                    timeout: FIRST_ANSWER_WITHIN,
-                    ..config.clone()
-                };
-                Box::pin(Fs::connect(env.clone(), to_peer.clone(), brief)).await?;
-            }
-            Box::pin(Fs::connect(env.clone(), to_peer, config)).await
-        };
-        let peer = Box::pin(connecting).await.map_err(|refusal: Refusal| {
+        let peer = Box::pin(Fs::connect(env.clone(), to_peer, config)).await;
+        let peer = peer.map_err(|refusal| {
             let addresses = self.peer.sequencers.join(",");
             refusal.naming(format!("cannot use the target at {addresses}"))
         })?;

@@ -155,7 +155,7 @@ impl Fs {
         writer.compressed(codec)
     }
 
-    async fn policies_above(&self, at: &Address) -> Result<Policies, Refusal> {
+    pub(crate) async fn policies_above(&self, at: &Address) -> Result<Policies, Refusal> {
         let Some(directory) = at.parent() else {
             return Ok(Policies::default());
         };

@@ -16,11 +16,11 @@ use crate::when::When;
 const PAGE_ENTRIES: u32 = 256;
 
 impl Decision<'_> {
-    /// Returns the write, or one that takes its place or must come first. `is_first`: no other change of its run precedes it.
+    /// Returns the write, or one that takes its place or must come first. `goes_alone`: it is not sent behind other changes.
     pub(super) async fn keeping_closed(
         &mut self,
         write: Write,
-        is_first: bool,
+        goes_alone: bool,
     ) -> Result<Write, Refusal> {
         let may_open = match &write.action {
             Action::Set { access, .. } => access.is_some(),
@@ -36,8 +36,10 @@ impl Decision<'_> {
             return Ok(write);
         };
         match write.action {
-            Action::Rename { .. } => Box::pin(self.before_move(write, &directory, is_first)).await,
-            _ => Box::pin(self.without_opening(write, &directory, is_first)).await,
+            Action::Rename { .. } => {
+                Box::pin(self.before_move(write, &directory, goes_alone)).await
+            }
+            _ => Box::pin(self.without_opening(write, &directory, goes_alone)).await,
         }
     }
 
@@ -46,8 +48,9 @@ impl Decision<'_> {
         &mut self,
         mut write: Write,
         old: &Entry,
-        is_first: bool,
+        goes_alone: bool,
     ) -> Result<Write, Refusal> {
+        let joined = joined_with(&write, old);
         if let Action::Set {
             access: Some(attr), ..
         } = &mut write.action
@@ -61,8 +64,8 @@ impl Decision<'_> {
                 ..old.clone()
             };
             let opens = old.may_hide_more_than(&new);
-            self.attempt.has_rival |= opens && !is_first;
-            if opens && is_first && Box::pin(self.has_own_entries(old, &[old])).await? {
+            self.attempt.has_rival |= opens && !goes_alone;
+            if opens && goes_alone && Box::pin(self.has_own_entries(old, joined, &[old])).await? {
                 let kept = limited_by(old.clone(), &new);
                 (attr.mode, attr.uid, attr.gid) = (kept.mode, kept.uid, kept.gid);
                 (access.mode, access.acl) = (kept.mode, kept.acl);
@@ -77,11 +80,11 @@ impl Decision<'_> {
         &mut self,
         write: Write,
         moved: &Entry,
-        is_first: bool,
+        goes_alone: bool,
     ) -> Result<Write, Refusal> {
-        self.attempt.has_rival |= !is_first;
+        self.attempt.has_rival |= !goes_alone;
         let parent = match &write.action {
-            Action::Rename { to } if is_first => to.parent,
+            Action::Rename { to } if goes_alone => to.parent,
             _ => return Ok(write),
         };
         let (side, top) = (Side::Target, self.end(Side::Target).top_inode);
@@ -95,7 +98,7 @@ impl Decision<'_> {
         let lost: Vec<&Entry> = old.iter().filter(is_lost).collect();
         let closed = lost.iter().copied().fold(moved.clone(), limited_by);
         if (closed.mode, closed.uid) == (moved.mode, moved.uid)
-            || !Box::pin(self.has_own_entries(moved, &lost)).await?
+            || !Box::pin(self.has_own_entries(moved, None, &lost)).await?
         {
             return Ok(write);
         }
@@ -119,29 +122,66 @@ impl Decision<'_> {
     }
 
     /// Returns whether an entry below `top` is not from the source. It does not look into directories that hide as much as
-    /// each of `lost` does.
-    async fn has_own_entries(&self, top: &Entry, lost: &[&Entry]) -> Result<bool, Refusal> {
+    /// each of `lost` does. `joined` is the directory of the source that is about to become the partner of `top`.
+    async fn has_own_entries(
+        &self,
+        top: &Entry,
+        joined: Option<u64>,
+        lost: &[&Entry],
+    ) -> Result<bool, Refusal> {
         let end = self.end(Side::Target);
-        let mut due = vec![(top.inode, Bytes::new())];
-        while let Some((directory, after)) = due.pop() {
+        let partner = Box::pin(self.partner_inode(Side::Target, top.inode)).await?;
+        let mut due = vec![(top.inode, joined.or(partner), Bytes::new())];
+        while let Some((directory, in_source, after)) = due.pop() {
             let at = Address::below(MAIN_TREE, directory, "")?;
             let when = When::Lsn(end.seen_lsn());
             let listed = Box::pin(end.fs.list_itself(&at, when, &after, PAGE_ENTRIES));
             let page = listed.await?.value;
-            let mut partners = Vec::new();
+            let mut finding = Vec::new();
             for entry in &page.entries {
-                partners.push(Box::pin(self.partner_inode(Side::Target, entry.inode)));
-                if entry.is_directory() && lost.iter().any(|it| it.may_hide_more_than(entry)) {
-                    due.push((entry.inode, Bytes::new()));
-                }
+                finding.push(Box::pin(self.source_inode(entry, in_source)));
             }
-            if try_join_all(partners).await?.contains(&None) {
+            let found = try_join_all(finding).await?;
+            if found.contains(&None) {
                 return Ok(true);
             }
+            for (entry, same) in page.entries.iter().zip(found) {
+                if entry.is_directory() && lost.iter().any(|it| it.may_hide_more_than(entry)) {
+                    due.push((entry.inode, same, Bytes::new()));
+                }
+            }
             if let Some(last) = page.entries.last().filter(|_| page.more) {
-                due.push((directory, last.name.clone()));
+                due.push((directory, in_source, last.name.clone()));
             }
         }
         Ok(false)
     }
+
+    /// Returns the partner of an entry of the target, or else the unpaired entry of its name and kind in `directory` of the
+    /// source. The stream pairs those two later, as in a first copy into a target that already has the tree.
+    async fn source_inode(
+        &self,
+        entry: &Entry,
+        directory: Option<u64>,
+    ) -> Result<Option<u64>, Refusal> {
+        let partner = Box::pin(self.partner_inode(Side::Target, entry.inode)).await?;
+        let (None, Some(parent)) = (partner, directory) else {
+            return Ok(partner);
+        };
+        let name = entry.name.clone();
+        let place = v1::StreamPlace { parent, name };
+        let found = Box::pin(self.end(Side::Source).entry_at(&place)).await?;
+        let Some(same) = found.filter(|it| it.kind == entry.kind) else {
+            return Ok(None);
+        };
+        let other = Box::pin(self.partner_inode(Side::Source, same.inode)).await?;
+        Ok(other.is_none().then_some(same.inode))
+    }
+}
+
+/// Returns the inode of the source that the write pairs with a directory of the target.
+fn joined_with(write: &Write, directory: &Entry) -> Option<u64> {
+    let mut rows = write.rows.iter();
+    rows.find(|row| !row.is_of_target && row.partner == directory.inode)
+        .map(|row| row.inode)
 }

@@ -1,4 +1,4 @@
-//! Saves the bytes of a large write while they arrive, so that the write continues after an interruption (FS-F18).
+//! Saves the bytes of a large write that an outage has interrupted, so that it continues after the next one (FS-F18).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::contents::Version;
 use super::end::address;
-use super::retry::Hindrance;
+use super::retry::{Hindrance, is_outage};
 use super::transfer::{Destination, LARGE_BYTES};
 use super::{Side, Stream};
 use crate::address::{Address, MAIN_TREE};
@@ -24,9 +24,23 @@ use crate::when::When;
 /// Saving takes a round trip and a record. A faster write saves nothing.
 const SAVE_EVERY: Duration = Duration::from_secs(5);
 
-/// Remembers how much of a large write has arrived. Clones share this.
+/// Remembers an unfinished large write and its saved bytes. Clones share this.
 #[derive(Clone, Debug, Default)]
 pub struct SavedWrite(Arc<Mutex<Option<(Sent, Saved)>>>);
+
+impl SavedWrite {
+    /// Returns the number of bytes that the next attempt does not need to send.
+    pub fn bytes(&self) -> u64 {
+        self.0.lock().as_ref().map_or(0, |(_, saved)| saved.size)
+    }
+
+    /// Forgets a large write, unless an outage has ended its attempt. So one that does not fit saves nothing when it is retried.
+    pub(super) fn note_end(&self, outcome: &Result<Committed, Refusal>) {
+        if !outcome.as_ref().is_err_and(is_outage) {
+            *self.0.lock() = None;
+        }
+    }
+}
 
 /// Identifies the bytes of a write: a range of one version of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +52,7 @@ struct Sent {
     range: Range<u64>,
 }
 
-/// A version of a file without a name in the receiving cluster. It has the first bytes of a write.
+/// A version of a file without a name in the receiving cluster. It has the first bytes of a write. Size 0: there is none.
 #[derive(Clone, Copy, Debug, Default)]
 struct Saved {
     inode: u64,
@@ -86,6 +100,8 @@ pub(super) struct Saver {
     /// The number of extents of this attempt that the file has.
     extents: usize,
     due: Instant,
+    /// The write continues an earlier one, so it cannot complete without the file.
+    is_needed: bool,
 }
 
 impl Saver {
@@ -96,6 +112,7 @@ impl Saver {
         let when = When::Lsn(earlier.lsn);
         let copied = Box::pin(file.fs.copy(&from, when, &file.at, false)).await?;
         self.note(file, copied.lsn, earlier.size);
+        self.is_needed = true;
         Ok(())
     }
 
@@ -135,8 +152,9 @@ impl Fs {
         let Some(saver) = slot.as_mut().filter(|it| it.due <= now) else {
             return Ok(());
         };
+        let is_needed = saver.is_needed;
         match Box::pin(saver.save(stored)).await {
-            Err(refusal) if !hinders_any_write(&refusal) => {
+            Err(refusal) if !is_needed && !hinders_any_write(&refusal) => {
                 tracing::debug!(%refusal, "a stream cannot save the bytes of a write");
                 *slot = None;
                 Ok(())
@@ -158,7 +176,7 @@ impl Stream {
         self.saved = saved.clone();
     }
 
-    /// Completes a write of this range that was interrupted. `None`: the caller must send all of it, and `to` saves its bytes.
+    /// Completes a write of this range that was interrupted. `None`: the caller must send all of it, and `to` may save its bytes.
     pub(super) async fn continue_write(
         &self,
         version: &Version,
@@ -175,7 +193,18 @@ impl Stream {
             lsn: version.entry.lsn,
             range,
         };
+        let noted = self.saved.0.lock().clone();
+        let Some((_, earlier)) = noted.filter(|it| it.0 == sent) else {
+            // Saved bytes stay for the retention, so the first attempt saves none.
+            *self.saved.0.lock() = Some((sent, Saved::default()));
+            return Ok(None);
+        };
         let place = address(to.place)?;
+        // A file without a name keeps its history in every directory.
+        let policies = Box::pin(to.fs.policies_above(&place)).await?;
+        if policies.history.is_some_and(|it| it.is_off) {
+            return Ok(None);
+        }
         let new_saver = || Saver {
             fs: to.fs.for_pieces(),
             place: place.clone(),
@@ -185,9 +214,9 @@ impl Stream {
             saved: Saved::default(),
             extents: 0,
             due: to.fs.env().now() + SAVE_EVERY,
+            is_needed: false,
         };
-        let earlier = self.saved.0.lock().clone();
-        if let Some((_, earlier)) = earlier.filter(|it| it.0 == sent) {
+        if earlier.size > 0 {
             let continuing = async {
                 let saver = Box::pin(self.send_rest(version, new_saver(), earlier, to)).await?;
                 Box::pin(complete(version, &saver, to)).await
@@ -195,7 +224,7 @@ impl Stream {
             match Box::pin(continuing).await {
                 Err(refusal) if !hinders_any_write(&refusal) => {
                     tracing::info!(%refusal, "a stream begins an interrupted write again");
-                    *self.saved.0.lock() = None;
+                    *self.saved.0.lock() = Some((sent.clone(), Saved::default()));
                 }
                 done => return done.map(Some),
             }

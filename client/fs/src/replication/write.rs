@@ -401,7 +401,11 @@ impl Stream {
             stream_step: Some(stepping.clone()),
             ..end.fs.clone()
         };
+        let is_large = write.bytes() > super::transfer::LARGE_BYTES;
         let committed = Box::pin(self.act(&fs, write, to)).await;
+        if is_large {
+            self.saved.note_end(&committed);
+        }
         stepping.turn.take().await; // it may have failed before its request
         Ok(Done {
             side,

@@ -8,7 +8,6 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 /// Two systems. The first one has the profiles `dev` for itself, and `other` for the second one.
 fn two_systems() -> (System, System) {
@@ -280,10 +279,7 @@ fn the_primary_runs_a_stream_unless_it_is_paused() {
     ok(&other, "dev down");
     ok(&system, "dev down");
     ok(&system, "dev up");
-    let began = Instant::now();
-    assert_ne!(system.json("repl get demo")["state"], "active");
-    has_state(&system, "failing");
-    assert!(began.elapsed() < Duration::from_secs(20));
+    assert_eq!(system.json("repl get demo")["state"], "starting");
     ok(&other, "dev up");
     put(&system, "/demo/h", "again");
     arrives(&system, "other:/demo/h", "again");

@@ -4,6 +4,7 @@ use dfs_fs::{AppendOptions, Part, SavedWrite, Source, When, WriteOptions, Writes
 use futures::{StreamExt, stream};
 
 const MIB: u64 = 1 << 20;
+const ROUND_TRIP: Duration = Duration::from_millis(300);
 const PIECES: &str = ".dfs-unfinished-0123456789abcdef";
 
 /// A hole makes a file large at little cost.
@@ -58,6 +59,16 @@ impl Site {
     async fn content(&self, path: &str) -> v1::Content {
         let entry = Box::pin(self.fs.stat_with_content(&self.at(path), When::Head)).await;
         entry.unwrap().value.content.unwrap()
+    }
+
+    async fn has_bytes_of(&self, other: &Site, path: &str) -> bool {
+        let mut both = Vec::new();
+        for site in [self, other] {
+            let at = site.at(path);
+            let reading = Box::pin(site.fs.read(&at, When::Head, None)).await.unwrap();
+            both.push(reading.collect().await.unwrap());
+        }
+        both[0] == both[1]
     }
 
     async fn stored_extents(&self) -> u64 {
@@ -275,9 +286,38 @@ async fn advance_briefly(stream: &mut Stream, site: &Site) -> bool {
     ended.await.is_ok()
 }
 
+/// Interrupts the next write twice. Only the second attempt may save bytes.
+async fn interrupt_twice(stream: &mut Stream, site: &Site, saved: &SavedWrite) {
+    assert!(!advance_briefly(stream, site).await);
+    assert_eq!(saved.bytes(), 0);
+    Box::pin(stream.reopen()).await.unwrap();
+    assert!(!advance_briefly(stream, site).await);
+}
+
+#[test]
+fn a_large_write_saves_nothing_where_history_is_off() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "forgetful").await;
+        let [source, target] = &sites;
+        let top = target.at(".");
+        Box::pin(target.fs.set_history(&top, Some(false)))
+            .await
+            .unwrap();
+        let (mut stream, saved) = (create(&sites, false).await, SavedWrite::default());
+        stream.save_in(&saved);
+        processes.move_away(1, ROUND_TRIP / 2);
+        source.put("file", sparse(b'a', 120)).await;
+        interrupt_twice(&mut stream, source, &saved).await;
+        assert_eq!(saved.bytes(), 0);
+        Box::pin(stream.reopen()).await.unwrap();
+        advance(&mut stream).await;
+        assert!(target.has_bytes_of(source, "file").await);
+    });
+}
+
 #[test]
 fn a_large_write_arrives_over_a_link_that_keeps_breaking() {
-    const ROUND_TRIP: Duration = Duration::from_millis(300);
     quiet_with(1, |processes, clients| async move {
         processes.until_newest_format().await;
         let mut sites = sites(&clients, "broken").await;
@@ -287,13 +327,15 @@ fn a_large_write_arrives_over_a_link_that_keeps_breaking() {
         processes.move_away(1, ROUND_TRIP / 2);
         // The saved bytes of a version that is never sent must not become those of the next one.
         source.put("file", sparse(b'x', 120)).await;
-        assert!(!advance_briefly(&mut stream, &source).await);
+        interrupt_twice(&mut stream, &source, &saved).await;
+        assert!(saved.bytes() > 0);
         sites[1].put("file", sparse(b'y', 1)).await;
         source.put("file", sparse(b'a', 120)).await;
         for is_append in [false, true] {
             if is_append {
                 source.append("file", sparse(b'b', 120)).await;
-                assert!(!advance_briefly(&mut stream, &source).await);
+                interrupt_twice(&mut stream, &source, &saved).await;
+                assert!(saved.bytes() > 0);
                 // A long outage ends the session, and the primary then uses a new client.
                 Box::pin(sites[1].fs.close()).await.unwrap();
                 sites[1].fs = clients[2].clone();
@@ -302,7 +344,7 @@ fn a_large_write_arrives_over_a_link_that_keeps_breaking() {
                 stream.save_in(&saved);
             }
             for attempt in 0.. {
-                assert!(attempt < 12, "the file never arrives");
+                assert!(attempt < 14, "the file never arrives");
                 Box::pin(stream.reopen()).await.unwrap();
                 if advance_briefly(&mut stream, &source).await {
                     break;
@@ -311,6 +353,7 @@ fn a_large_write_arrives_over_a_link_that_keeps_breaking() {
             let (sent, arrived) = (source.content("file").await, sites[1].content("file").await);
             assert_ne!(sent.crc32c, 0);
             assert_eq!((arrived.size, arrived.crc32c), (sent.size, sent.crc32c));
+            assert!(sites[1].has_bytes_of(&source, "file").await);
         }
         for site in &sites {
             let listed = Box::pin(site.fs.list(&site.at("."), When::Head, b"", 0)).await;

@@ -4,47 +4,72 @@ use super::{Site, When, create, quiet_with, sites};
 const CLOSED: &str = "mkdir d/e, put d/e/f 1, mode d 700";
 
 /// Changes of the source that are sent, changes of the target, further changes of the source, and then a directory of the
-/// target with its mode and its owner.
-const CASES: [[&str; 4]; 14] = [
-    ["", CLOSED, "mkdir d", "d 700 0"],
-    ["", "mkdir d, mode d 700", "mkdir d", "d 755 0"],
-    ["", "mkdir d, put d/own 1", "mkdir d, mode d 700", "d 700 0"],
-    [CLOSED, "", "mode d 755", "d 755 0"],
-    [CLOSED, "put d/e/own 1", "mode d 755", "d 700 0"],
+/// target with its mode and its owner, and the number of conflicts.
+const CASES: [[&str; 4]; 18] = [
+    ["", CLOSED, "mkdir d", "d 700 0, 1"],
+    ["", "mkdir d, mode d 700", "mkdir d", "d 755 0, 0"],
+    [
+        "",
+        "mkdir d, put d/own 1",
+        "mkdir d, mode d 700",
+        "d 700 0, 0",
+    ],
+    [CLOSED, "", "mode d 755", "d 755 0, 0"],
+    [CLOSED, "put d/e/own 1", "mode d 755", "d 700 0, 1"],
     [
         CLOSED,
         "put d/e/own 1, mode d/e 700",
         "mode d 755",
-        "d 755 0",
+        "d 755 0, 0",
     ],
     [
         "mkdir d",
         "mode d 750, chown d 7, put d/own 1",
         "xattr d 1",
-        "d 750 7",
+        "d 750 7, 1",
     ],
-    [CLOSED, "chown d 7, put d/own 1", "chown d 8", "d 700 0"],
-    [CLOSED, "", "mv d/e e", "e 755 0"],
-    [CLOSED, "put d/e/own 1", "mv d/e e", "e 700 0"],
-    [CLOSED, "put d/e/own 1, chown d/e 7", "mv d/e e", "e 700 0"],
+    [CLOSED, "chown d 7, put d/own 1", "chown d 8", "d 700 0, 1"],
+    [CLOSED, "", "mv d/e e", "e 755 0, 0"],
+    [CLOSED, "put d/e/own 1", "mv d/e e", "e 700 0, 1"],
+    [
+        CLOSED,
+        "put d/e/own 1, chown d/e 7",
+        "mv d/e e",
+        "e 700 0, 1",
+    ],
     [
         CLOSED,
         "put d/e/own 1",
         "mkdir d/c, mv d/e d/c/e",
-        "d/c/e 755 0",
+        "d/c/e 755 0, 0",
+    ],
+    // An unpaired entry is from the source if that has an unpaired one of the same name and kind.
+    ["", "mkdir d/e/c, mode d 700", "mkdir d/e/c", "d 755 0, 0"],
+    ["", CLOSED, "mkdir d/e", "d 700 0, 1"],
+    [
+        "",
+        "mkdir d, put d/e 1, mode d 700",
+        "mkdir d/e",
+        "d 700 0, 2",
+    ],
+    [
+        CLOSED,
+        "mv d/e/f f, put d/e/f own",
+        "mode d 755",
+        "d 700 0, 1",
     ],
     // Changes that are sent together must see each other.
     [
         "mkdir d/e, mkdir c, mode d 700, mode c 700",
         "put d/e/own 1",
         "mv d/e c/e, mode c 755",
-        "c 700 0",
+        "c 700 0, 1",
     ],
     [
         "mkdir d/e, mkdir d/c/b, mode d 700",
         "put d/e/own 1",
         "mv d/c c, mv d/e c/b/e",
-        "c/b/e 700 0",
+        "c/b/e 700 0, 1",
     ],
 ];
 
@@ -63,11 +88,23 @@ fn a_directory_with_entries_of_the_target_is_not_opened() {
         sites[1]
             .run_all("mkdir first, put first/own 1, mode first 700")
             .await;
+        let same = "mkdir same/e, put same/e/f 1, mkdir home, put home/f 1, mode home 700";
+        sites[0].run_all(&format!("{same}, chown home 8")).await;
+        sites[1]
+            .run_all(&format!("{same}, chown home 7, mode same 700"))
+            .await;
         let mut stream = create(&sites, false).await;
-        let mut send = async || assert!(Box::pin(stream.advance(100)).await.unwrap().is_idle);
+        let mut send = async || {
+            let progress = Box::pin(stream.advance(100)).await.unwrap();
+            assert!(progress.is_idle);
+            progress.conflicts.len()
+        };
         send().await;
+        assert_eq!(permissions(&sites[1], "same").await, "same 755 0");
+        assert_eq!(permissions(&sites[1], "home").await, "home 700 8");
         assert_eq!(permissions(&sites[1], "first").await, "first 700 0");
         assert!(sites[1].tree().await.contains_key("first/sent"));
+        let mut wrong = Vec::new();
         for (number, [base, of_target, of_source, expected]) in CASES.into_iter().enumerate() {
             let [source, target] = sites.clone().map(|site| Site {
                 top: format!("{}/{number}", site.top),
@@ -78,9 +115,13 @@ fn a_directory_with_entries_of_the_target_is_not_opened() {
             target.run_all(of_target).await;
             send().await;
             source.run_all(of_source).await;
-            send().await;
+            let conflicts = send().await;
             let (path, _) = expected.split_once(' ').unwrap();
-            assert_eq!(permissions(&target, path).await, expected, "case {number}");
+            let found = format!("{}, {conflicts}", permissions(&target, path).await);
+            if found != expected {
+                wrong.push(format!("case {number}: {found} instead of {expected}"));
+            }
         }
+        assert!(wrong.is_empty(), "{wrong:#?}");
     });
 }
