@@ -455,3 +455,27 @@ tests:
               summary: 'a stream between this cluster and another one fails'
               runbook: deploy/runbook/DfsStreamFails.md
       - {eval_time: 26m, alertname: DfsStreamFails, exp_alerts: []}
+  - interval: 1m
+    input_series:
+      - series: 'dfs_node_damaged_key_directories{node="1"}'
+        values: '0 2 0'
+      - series: 'dfs_node_master_key_missing{node="1"}'
+        values: '0 0 0'
+      - series: 'dfs_node_damaged_key_directories{node="2"}'
+        values: '0 0 0'
+      - series: 'dfs_node_master_key_missing{node="2"}'
+        values: '0 1 0'
+    alert_rule_test:
+      - {eval_time: 0m, alertname: DfsKeysAtRisk, exp_alerts: []}
+      - eval_time: 1m
+        alertname: DfsKeysAtRisk
+        exp_alerts:
+          - exp_labels: {node: "1", severity: "critical"}
+            exp_annotations:
+              summary: 'key files of node 1 are lost or damaged: do not stop it'
+              runbook: deploy/runbook/DfsKeysAtRisk.md
+          - exp_labels: {node: "2", severity: "critical"}
+            exp_annotations:
+              summary: 'key files of node 2 are lost or damaged: do not stop it'
+              runbook: deploy/runbook/DfsKeysAtRisk.md
+      - {eval_time: 2m, alertname: DfsKeysAtRisk, exp_alerts: []}

@@ -279,6 +279,13 @@ groups:
         annotations:
           summary: 'unit {{ $labels.unit }} has damage on its disk'
           runbook: deploy/runbook/DfsDamage.md
+      - alert: DfsKeysAtRisk
+        expr: max by (node) (dfs_node_damaged_key_directories + dfs_node_master_key_missing) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: 'key files of node {{ $labels.node }} are lost or damaged: do not stop it'
+          runbook: deploy/runbook/DfsKeysAtRisk.md
       - alert: DfsFsyncSlow
         expr: max by (instance) (rate(dfs_unit_fsync_seconds_sum[5m]) / (rate(dfs_unit_fsync_seconds_count[5m]) > 0) or rate(dfs_sequencer_fsync_seconds_sum[5m]) / (rate(dfs_sequencer_fsync_seconds_count[5m]) > 0)) > 0.1
         for: 5m

@@ -1,13 +1,20 @@
-//! Checks the master key of a process before any role starts, and answers `dfsctl encrypt` afterwards.
+//! Checks the master key of a process before any role starts. Afterwards it watches the key files, and answers
+//! `dfsctl encrypt`.
 use crate::config::EncryptionConfig;
 use async_trait::async_trait;
-use dfs_env::Env;
-use dfs_keys::{KEY_FILES, KeyError, MasterKeys, Unlocked, Vault, read_ring};
+use dfs_env::{Env, Task};
+use dfs_keys::{KEY_FILES, KeyError, MasterKeys, Unlocked, Vault, Wrapping, read_ring};
 use dfs_log_units::clear_bytes;
 use dfs_rpc::encryption::Encryption;
 use dfs_wire::{Code, Refusal, v1};
+use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// An operator should see a loss before the next restart. A check reads only two small files in each directory.
+const CHECK_EVERY: Duration = Duration::from_secs(3);
 
 /// Returns the refusal for a directory whose key is missing.
 pub(crate) fn locked(what: impl Into<String>, error: &KeyError) -> Refusal {
@@ -43,14 +50,24 @@ pub(crate) async fn open_vault(
     Ok(masters.map(Vault::new).unwrap_or_default())
 }
 
+/// The keys that a running process has, and that its next start would not find.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct KeysAtRisk {
+    /// The number of directories whose key files are missing, damaged or outdated.
+    pub(crate) directories: u64,
+    /// The file with the master keys cannot be read, or lacks one that a directory needs.
+    pub(crate) lacks_master_key: bool,
+}
+
 /// The keys of a running process. It keeps none of the roles alive.
 pub(crate) struct ProcessKeys {
     env: Env,
     config: EncryptionConfig,
     vault: Vault,
     dirs: Vec<PathBuf>,
-    /// Allows one rotation at a time.
+    /// Allows one rotation or check at a time. During a rotation the two key files differ.
     rotating: tokio::sync::Mutex<()>,
+    at_risk: Mutex<KeysAtRisk>,
 }
 
 impl ProcessKeys {
@@ -66,7 +83,80 @@ impl ProcessKeys {
             vault,
             dirs,
             rotating: tokio::sync::Mutex::new(()),
+            at_risk: Mutex::default(),
         }
+    }
+
+    /// Returns the result of the last check, and reads no disk.
+    pub(crate) fn at_risk(&self) -> KeysAtRisk {
+        *self.at_risk.lock()
+    }
+
+    /// Starts a task that checks the key files regularly, if there are any.
+    pub(crate) fn watch(self: &Arc<Self>) -> Option<Task<()>> {
+        if self.env.is_simulated() || self.dirs.is_empty() || self.vault.masters().is_none() {
+            return None;
+        }
+        Some(self.env.spawn("keys", self.clone().check_regularly()))
+    }
+
+    async fn check_regularly(self: Arc<Self>) {
+        loop {
+            self.env.sleep(CHECK_EVERY).await;
+            let _alone = self.rotating.lock().await;
+            self.check().await;
+        }
+    }
+
+    async fn check(&self) {
+        let (mut found, mut needed) = (KeysAtRisk::default(), Vec::new());
+        for dir in &self.dirs {
+            // A role that does not run, or whose disk fails, reports that itself.
+            let Ok(unlocked) = self.unlocked(dir) else {
+                continue;
+            };
+            let Ok(wrapping) = unlocked.wrapping().await else {
+                continue;
+            };
+            match self.is_sound(&wrapping) {
+                true => needed.extend(wrapping.masters),
+                false => found.directories += 1,
+            }
+        }
+        found.lacks_master_key = self.key_file_lacks(&needed).await;
+        let before = std::mem::replace(&mut *self.at_risk.lock(), found);
+        if found != before && found != KeysAtRisk::default() {
+            tracing::error!(
+                directories = found.directories,
+                lacks_master_key = found.lacks_master_key,
+                "key files are lost or damaged: do not stop this process, and see dfsctl status"
+            );
+        }
+    }
+
+    /// Files from another process, or from before a rotation, may be intact and need a master key that is gone.
+    fn is_sound(&self, wrapping: &Wrapping) -> bool {
+        let known = self.vault.masters().map(|it| it.ids()).unwrap_or_default();
+        wrapping.is_whole && wrapping.masters.iter().all(|id| known.contains(id))
+    }
+
+    /// Checks only a file. A key service is not asked again and again, and a pipe gives its text only once.
+    async fn key_file_lacks(&self, needed: &[String]) -> bool {
+        let Some(path) = self.config.key_file.clone() else {
+            return false;
+        };
+        let is_pipe = move || {
+            path.metadata()
+                .is_ok_and(|it| !it.is_file() && !it.is_dir())
+        };
+        if self.env.blocking(is_pipe).await {
+            return false;
+        }
+        let Ok(Some(masters)) = self.config.read(&self.env).await else {
+            return true;
+        };
+        let given = masters.ids();
+        needed.iter().any(|id| !given.contains(id))
     }
 
     fn unlocked(&self, dir: &Path) -> io::Result<Unlocked> {
@@ -77,13 +167,13 @@ impl ProcessKeys {
     async fn describe(&self, dir: &Path, row: &mut v1::EncryptedDirectory) -> io::Result<()> {
         let unlocked = self.unlocked(dir)?;
         let wrapping = unlocked.wrapping().await?;
+        row.has_damaged_keys = !self.is_sound(&wrapping);
         row.master_keys = wrapping.masters;
-        row.has_damaged_keys = !wrapping.is_whole;
         row.clear_bytes = clear_bytes(&*unlocked.disk).await?;
         let why = "KEYS or KEYS.copy is missing, damaged or outdated; dfsctl encrypt rotate writes them again";
-        match wrapping.is_whole {
-            true => Ok(()),
-            false => Err(io::Error::other(why)),
+        match row.has_damaged_keys {
+            true => Err(io::Error::other(why)),
+            false => Ok(()),
         }
     }
 
@@ -133,6 +223,7 @@ impl Encryption for ProcessKeys {
         for dir in &self.dirs {
             outcomes.push(self.rotate_one(dir, &masters).await);
         }
+        self.check().await;
         let mut state = self.state().await?;
         for (row, outcome) in state.directories.iter_mut().zip(outcomes) {
             match outcome {

@@ -66,6 +66,7 @@ pub struct RoleSet {
     voters: Option<Arc<Voters>>,
     units: Arc<Units>,
     materializers: Arc<Materializers>,
+    keys: Arc<ProcessKeys>,
     pub owner: v1::Owner,
     pub cluster_id: bytes::Bytes,
     heard: Heard,
@@ -108,7 +109,8 @@ impl RoleSet {
         };
         identify(&place, &registered, incarnation);
         let units = units.start(&place, &registered, owner);
-        show_keys(&place);
+        let keys = show_keys(&place);
+        tasks.extend(keys.watch());
         let materializers = Materializers::new();
         let (heard, beating) = {
             let source = beats(&place, owner, units.clone(), materializers.clone());
@@ -127,6 +129,7 @@ impl RoleSet {
             voters,
             units,
             materializers,
+            keys,
             owner,
             cluster_id: registered.cluster_id,
             heard,
@@ -201,11 +204,13 @@ async fn open_voters(place: &Place) -> anyhow::Result<Option<Arc<Voters>>> {
 }
 
 /// Lets operators see and rotate the keys of this process.
-fn show_keys(place: &Place) {
+fn show_keys(place: &Place) -> Arc<ProcessKeys> {
     let (config, vault) = (&place.config, place.directory.vault.clone());
     let dirs = place.directory.with_keys(config);
     let keys = ProcessKeys::new(place.env.clone(), config.encryption.clone(), vault, dirs);
-    place.shared.write().encryption = Some(Arc::new(keys));
+    let keys = Arc::new(keys);
+    place.shared.write().encryption = Some(keys.clone());
+    keys
 }
 
 /// Waits until a role is open. In the meantime, people who ask for its state learn that nobody has to start it.

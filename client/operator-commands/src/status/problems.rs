@@ -4,6 +4,7 @@
 //! - `clocks.rs`: processes with wrong clocks
 //! - `disks.rs`: full disks of sequencers
 //! - `extents.rs`: extents that units lack; `groups.rs`: extents with too few copies
+//! - `keys.rs`: lost key files of running processes
 //! - `log.rs`: ranges of the log with too few copies
 //! - `mirror.rs`: a mirror that fails, or is behind
 //! - `outdated.rs`: units that wait for a person to choose their directory
@@ -18,6 +19,7 @@ pub(crate) mod clocks;
 pub(crate) mod disks;
 mod extents;
 pub(crate) mod groups;
+mod keys;
 pub(crate) mod log;
 mod mirror;
 mod outdated;
@@ -75,7 +77,9 @@ impl Problem {
 
 /// Returns the problems. Those that stop reads or writes come first, then those that need a person.
 pub(crate) fn problems(seen: &Seen) -> Vec<Problem> {
-    let mut found = sequencers::problems(seen);
+    // These come first, because the advice for other problems may be a restart.
+    let mut found = keys::problems(seen);
+    found.extend(sequencers::problems(seen));
     // A sequencer that does not lead hears from no other member, so its list of absent members means nothing.
     if seen.is_led() {
         found.extend(clocks::problems(seen));

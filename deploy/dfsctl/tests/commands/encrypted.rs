@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
 const PLANTED: &str = "planted-7f3a9c";
+const KEY_FILES: [&str; 2] = ["KEYS", "KEYS.copy"];
 const UP: [&str; 6] = ["dev", "up", "--port", "0", "--key-file", "master.key"];
 
 /// Returns the files of units and sequencers that have the text.
@@ -152,15 +153,33 @@ fn lost_key_files_are_reported_while_the_process_can_write_them_again() {
     system.ok(UP);
     system.write("f", PLANTED.repeat(2000));
     system.steps("put f /f");
+    let read = |name| std::fs::read(system.path(&format!("dev/sequencer-1/{name}")));
+    let outdated = KEY_FILES.map(|name| read(name).expect("read"));
+    std::fs::remove_file(system.path("master.key")).expect("removed");
+    new_key(&system);
+    system.steps("encrypt rotate");
     // The log loses its keys, and the extents get those of another directory.
-    for name in ["KEYS", "KEYS.copy"] {
+    for name in KEY_FILES {
         let path = |dir: &str| system.path(&format!("dev/unit-1/{dir}/{name}"));
         std::fs::rename(path("log"), path("extents")).expect("moved");
+    }
+    // The sequencer gets intact files that need a master key which is gone.
+    for (name, bytes) in KEY_FILES.into_iter().zip(outdated) {
+        system.write(&format!("dev/sequencer-1/{name}"), bytes);
+    }
+    std::fs::remove_file(system.path("master.key")).expect("removed");
+    let status = until("reported", || {
+        let said = String::from_utf8(system.run(["status"]).stdout).expect("text");
+        (said.contains("in 3 directories") && said.contains("encryption.key_file")).then_some(said)
+    });
+    for part in ["degraded", "do not stop", "dfsctl encrypt new-key"] {
+        assert!(status.contains(part), "{status}");
     }
     assert_eq!(warning(&system).expect("a finding")["verdict"], "bad");
     let said = system.run(["log", "verify"]).stderr;
     assert!(said.contains("dfsctl encrypt rotate"), "{said}");
-    system.steps("encrypt rotate; log verify; dev down");
+    new_key(&system);
+    system.steps("encrypt rotate; status; log verify; dev down");
     system.ok(UP);
     assert!(system.steps("cat /f") == PLANTED.repeat(2000));
 }

@@ -1,4 +1,5 @@
-//! The figures of the process itself: memory, time, and disks.
+//! The figures of the process itself: memory, time, disks, and keys.
+use crate::encryption::KeysAtRisk;
 use dfs_env::{memory, space_of};
 use dfs_rpc::metrics::Kind::{Counter, Gauge};
 use dfs_rpc::metrics::{Figure, Metric, Sample, Samples};
@@ -33,6 +34,8 @@ pub(super) const METRICS: &[Metric] = &[
     of("dfs_node_open_files_max", NODE, "Largest number of files and connections that the process may have open."),
     of("dfs_node_disk_total_bytes", NODE, "Size of the disk with the data directory."),
     of("dfs_node_disk_available_bytes", NODE, "Free space on the disk with the data directory."),
+    of("dfs_node_damaged_key_directories", NODE, "Directories whose files KEYS and KEYS.copy are not both intact and current."),
+    of("dfs_node_master_key_missing", NODE, "1 if the file `encryption.key_file` cannot be read, or lacks a master key that a directory needs."),
     counter("dfs_node_calls_refused_total", "Calls that were refused because of their credentials or the role of their user."),
     counter("dfs_node_spans_left_out_total", "Spans of sampled requests that were not recorded, because there were too many."),
     counter("dfs_node_spans_dropped_total", "Spans that could not be sent to the collector of traces."),
@@ -44,6 +47,7 @@ pub(crate) struct Own<'a> {
     pub(crate) roles: &'a str,
     pub(crate) dir: &'a Path,
     pub(crate) uptime: Duration,
+    pub(crate) keys: KeysAtRisk,
 }
 
 pub(crate) fn own_samples(own: &Own<'_>) -> Vec<Sample> {
@@ -52,6 +56,9 @@ pub(crate) fn own_samples(own: &Own<'_>) -> Vec<Sample> {
     samples.add("dfs_node_info", &labels, Figure::Level(1.0));
     let uptime = Figure::Level(own.uptime.as_secs_f64());
     samples.add("dfs_node_uptime_seconds", &[], uptime);
+    samples.level("dfs_node_damaged_key_directories", own.keys.directories);
+    let is_missing = u64::from(own.keys.lacks_master_key);
+    samples.level("dfs_node_master_key_missing", is_missing);
     samples.count("dfs_node_calls_refused_total", refused_calls());
     samples.count("dfs_node_spans_left_out_total", ring::left_out());
     samples.count("dfs_node_spans_dropped_total", crate::traces::dropped());

@@ -54,6 +54,7 @@ impl RoleSet {
             roles: &names.join(","),
             dir: &self.config.dir,
             uptime,
+            keys: self.keys.at_risk(),
         });
         for voter in self.voters.iter().flat_map(|voters| voters.running()) {
             samples.extend(voter.samples());
