@@ -190,7 +190,7 @@ fn a_process_with_a_unit_is_removed_by_the_advice() {
 }
 
 #[test]
-fn a_repeated_addition_completes_the_profile() {
+fn a_repeated_addition_or_removal_finishes_the_job() {
     let system = System::up();
     let before = std::fs::read(system.path("config.toml")).expect("read");
     let (_second, two) = serve(&system, "two", &first(&system));
@@ -199,6 +199,21 @@ fn a_repeated_addition_completes_the_profile() {
     system.write("config.toml", before);
     assert_eq!(system.run(["node", "add", &two]).code, 4);
     assert!(system.ok(["profile", "list"]).contains(&two));
+
+    // An interrupted removal leaves a seat outside the group. So does a sequencer that was never added.
+    for (number, by_address) in [(3, false), (4, true)] {
+        let name = format!("sequencer/{number}");
+        let (_outside, address) = serve(&system, &name.replace('/', "-"), &two);
+        until("outside", || {
+            let row = system.run(["node", "get", &address, "-o", "json"]).stdout;
+            let row: serde_json::Value = serde_json::from_slice(&row).ok()?;
+            (row["live"] == true).then_some(())
+        });
+        system.ok(["node", "remove", if by_address { &address } else { &name }]);
+        let said = system.refused(11, ["node", "add", &address]);
+        assert!(said.contains("it was removed permanently"), "{said}");
+        system.refused(3, ["node", "remove", &name]);
+    }
 }
 
 /// Three of the sequencers run in one process.

@@ -6,6 +6,7 @@ use crate::status::losses;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
+use dfs_env::Env;
 use dfs_rpc::roles::Connector;
 use dfs_wire::v1;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,14 +54,14 @@ pub(super) fn all_named(status: &v1::GroupStatus, name: &Named) -> Vec<Row> {
 
 /// Returns the cluster's own spelling of an address. Other names stay as they are, and so does one with several spellings.
 pub(super) async fn as_listed(call: &Call, status: &v1::GroupStatus, name: &Named) -> Named {
-    match &spellings(call, status, name).await[..] {
+    match &spellings(&call.env, status, name).await[..] {
         [only] => only.clone(),
         _ => name.clone(),
     }
 }
 
 /// Returns the listed names that this one may mean. A host name can have the addresses of several members.
-async fn spellings(call: &Call, status: &v1::GroupStatus, name: &Named) -> Vec<Named> {
+async fn spellings(env: &Env, status: &v1::GroupStatus, name: &Named) -> Vec<Named> {
     let (Named::Address(typed), true) = (name.clone(), all_named(status, name).is_empty()) else {
         return vec![name.clone()];
     };
@@ -76,19 +77,29 @@ async fn spellings(call: &Call, status: &v1::GroupStatus, name: &Named) -> Vec<N
             .filter(|it| !resolve(it).is_disjoint(&typed));
         meant.map(Named::Address).collect()
     };
-    call.env.blocking(resolving).await
+    env.blocking(resolving).await
 }
 
 /// Returns the only member with this name. Several members are an error.
 pub(super) async fn one(call: &Call, status: &v1::GroupStatus, name: &Named) -> Outcome<Row> {
-    let names = spellings(call, status, name).await;
+    only(status, name, &spellings(&call.env, status, name).await)
+}
+
+fn only(status: &v1::GroupStatus, name: &Named, names: &[Named]) -> Outcome<Row> {
     let mut found: Vec<Row> = names.iter().flat_map(|it| all_named(status, it)).collect();
     match (found.pop(), found.is_empty()) {
         (Some(row), true) => Ok(row),
         (Some(row), false) => {
-            let all = found.iter().map(|row| row.name.to_string());
-            let all: Vec<String> = all.chain([row.name.to_string()]).collect();
-            let why = format!("this process runs {}", all.join(", "));
+            found.push(row);
+            let listed =
+                |show: fn(&Row) -> String| Vec::from_iter(found.iter().map(show)).join(", ");
+            let why = match names.len() {
+                1 => format!("this process runs {}", listed(|row| row.name.to_string())),
+                _ => format!(
+                    "its host name fits {}",
+                    listed(|row| format!("{} at {}", row.name, row.address))
+                ),
+            };
             Err(Failure::usage(
                 format!("{name} has several members"),
                 why,
@@ -105,5 +116,37 @@ pub(super) async fn one(call: &Call, status: &v1::GroupStatus, name: &Named) -> 
                 advice,
             ))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_host_name_that_fits_several_processes_is_refused() {
+        let addresses = ["127.0.0.1:9010", "localhost:9010", "127.0.0.1:9011"];
+        let member = |(id, address): (u64, &str)| v1::GroupMember {
+            id,
+            address: address.into(),
+            ..v1::GroupMember::default()
+        };
+        let status = v1::GroupStatus {
+            group: (1..).zip(addresses).map(member).collect(),
+            ..v1::GroupStatus::default()
+        };
+        let find = async |typed: &str| {
+            let name = Named::Address(typed.into());
+            let found = only(
+                &status,
+                &name,
+                &spellings(&Env::real(), &status, &name).await,
+            );
+            found.map(|row| row.name).map_err(|failure| failure.why)
+        };
+        assert_eq!(find("localhost:9010").await, Ok(Named::Sequencer(2)));
+        assert_eq!(find("localhost:9011").await, Ok(Named::Sequencer(3)));
+        let why = "its host name fits sequencer/1 at 127.0.0.1:9010, sequencer/2 at localhost:9010";
+        assert_eq!(find("LOCALHOST:9010").await, Err(why.to_owned()));
     }
 }

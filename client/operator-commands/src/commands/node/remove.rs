@@ -1,17 +1,18 @@
 //! `dfsctl node remove`: removes a member from the cluster. If it has the last copy of data, the user has to name
 //! this data.
-use super::asked::Group;
-use super::list::one;
+use super::asked::{Group, request};
+use super::list::{all_named, one};
 use super::named::Named;
 use super::refusals;
-use super::row::{Row, rows};
-use crate::status::gather::gather;
+use super::row::{Row, State, rows};
+use crate::status::gather::{gather, patiently};
 use crate::status::problems::groups::alone_without;
 use dfs_cli::ask;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_rpc::caller::Caller;
+use dfs_rpc::leading::Dial;
 use dfs_rpc::roles::Sequencer;
 use dfs_wire::v1::admin_answer::Answer;
 use dfs_wire::v1::admin_request::Op;
@@ -49,6 +50,13 @@ enum Removal {
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let group = Group::find(call).await?;
     let status = group.status_for_change().await?;
+    if finish_unlisted(&group, &status, &args).await? {
+        let removed = Removed {
+            name: args.name.to_string(),
+            ..Removed::default()
+        };
+        return removed.print(call, &status, &format!("{} is removed", args.name));
+    }
     let row = one(call, &status, &args.name).await?;
     let name = row.name.to_string();
     let removal = removal(&row.name, &args)?;
@@ -68,25 +76,13 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             true => removal.giving_up(typed(call, &name, &loss)?),
             false => removal,
         };
-        match carry_out(&group, removal).await {
-            // An earlier attempt has removed it, and its answer was lost. The member existed a moment ago.
-            Err(refusal) if refusal.code() == Code::NotFound => {}
-            done => done?,
-        }
-        if matches!(row.name, Named::Sequencer(_)) {
-            group.remember().await?;
-        }
+        remove(&group, &status, &row, removal).await?;
     }
     let did = match (call.options.dry_run, shares_its_process(&status, &row)) {
         (true, _) => "would be removed",
         (false, false) => "is removed; its process can be stopped",
         (false, true) => "is removed; keep its process running, because another member runs in it",
     };
-    let fields = json!({
-        "name": name, "address": row.address, "dry_run": call.options.dry_run,
-        "would_be_lost": loss.name,
-    });
-    let lsn = status.next_lsn.saturating_sub(1);
     let mut line = format!("{name} at {} {did}", row.address);
     if call.options.dry_run && !loss.name.is_empty() {
         point_to_files(call, &loss);
@@ -99,8 +95,102 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     } else if let (true, Named::Unit(unit)) = (call.options.dry_run, &row.name) {
         line.push_str(&left_alone(&group, *unit).await);
     }
-    call.output
-        .result("NodeRemoved", lsn, fields, name.as_bytes(), &line)
+    let removed = Removed {
+        name,
+        address: row.address,
+        would_be_lost: loss.name,
+    };
+    removed.print(call, &status, &line)
+}
+
+async fn remove(
+    group: &Group<'_>,
+    status: &v1::GroupStatus,
+    row: &Row,
+    removal: Removal,
+) -> Outcome {
+    let voter = voter_outside(group, status, row).await;
+    if let Some(id) = voter {
+        unseat(group, id).await?;
+    }
+    match carry_out(group, removal).await {
+        // An earlier attempt has removed it, and its answer was lost. The member existed a moment ago.
+        Err(refusal) if refusal.code() == Code::NotFound => {}
+        done => done?,
+    }
+    if voter.is_some() || matches!(row.name, Named::Sequencer(_)) {
+        group.remember().await?;
+    }
+    Ok(())
+}
+
+/// The fields of the result.
+#[derive(Default)]
+struct Removed {
+    name: String,
+    /// Empty for a sequencer that had left the group before.
+    address: String,
+    would_be_lost: String,
+}
+
+impl Removed {
+    fn print(&self, call: &Call, status: &v1::GroupStatus, line: &str) -> Outcome {
+        let fields = json!({
+            "name": self.name, "address": self.address, "dry_run": call.options.dry_run,
+            "would_be_lost": self.would_be_lost,
+        });
+        let lsn = status.next_lsn.saturating_sub(1);
+        call.output
+            .result("NodeRemoved", lsn, fields, self.name.as_bytes(), line)
+    }
+}
+
+/// Finishes the removal of a sequencer that is not listed. An interrupted command may have taken it out of the group,
+/// and left its seat or the profile unchanged. Returns whether it had a seat.
+async fn finish_unlisted(
+    group: &Group<'_>,
+    status: &v1::GroupStatus,
+    args: &Args,
+) -> Outcome<bool> {
+    let Named::Sequencer(id) = args.name else {
+        return Ok(false);
+    };
+    if group.call.options.dry_run || args.lost || !all_named(status, &args.name).is_empty() {
+        return Ok(false);
+    }
+    let had_seat = unseat(group, id).await?;
+    group.remember().await?;
+    Ok(had_seat)
+}
+
+/// Frees the seat of a sequencer outside the group, so that it cannot be added. Returns false if it has none.
+async fn unseat(group: &Group<'_>, id: u64) -> Outcome<bool> {
+    let op = Op::RemoveVoter(v1::RemoveVoter { id, force: false });
+    match group.try_ask(op).await {
+        Ok(_) => Ok(true),
+        Err(refusal) if refusal.code() == Code::NotFound => Ok(false),
+        Err(refusal) => Err(refusal.into()),
+    }
+}
+
+/// Returns the number of the sequencer in a process that is outside the group. Only that process knows it.
+async fn voter_outside(group: &Group<'_>, status: &v1::GroupStatus, row: &Row) -> Option<u64> {
+    if row.state != State::Outside || row.live != Some(true) {
+        return None;
+    }
+    let asked = async {
+        let sequencer = group.connector.dial(&row.address).await?;
+        let op = Op::GroupStatus(v1::GroupStatusRequest {});
+        sequencer.administer(Caller::own(), request(op)).await
+    };
+    let answered = patiently(&group.call.env, "the sequencer", asked).await;
+    let Answer::GroupStatus(own) = answered.ok()?.answer? else {
+        return None;
+    };
+    // The group may know a member under another spelling of this address.
+    let is_member = status.group.iter().any(|member| member.id == own.voter);
+    let is_of_cluster = own.cluster_id.is_empty() || own.cluster_id == status.cluster_id;
+    (is_of_cluster && !is_member).then_some(own.voter)
 }
 
 impl Removal {
