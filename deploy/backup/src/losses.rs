@@ -31,18 +31,12 @@ pub(crate) struct Top {
 impl Top {
     /// Returns the roots of the main tree and of all complete branches.
     pub(crate) fn roots(state: &State) -> Result<Vec<Top>, Refusal> {
-        let mut roots = vec![Top::default()];
-        for pin in state.branches()? {
-            roots.push(Top {
-                path: v1::Path {
-                    tree: pin.created_lsn,
-                    ..v1::Path::default()
-                },
-                branch: pin.name,
-                fork_lsn: pin.lsn,
-            });
-        }
-        Ok(roots)
+        let roots = state.roots()?.into_iter().map(|(path, pin)| Top {
+            path,
+            fork_lsn: pin.as_ref().map_or(0, |pin| pin.lsn),
+            branch: pin.map(|pin| pin.name).unwrap_or_default(),
+        });
+        Ok(roots.collect())
     }
 
     /// Returns the address of an entry below it, for people.

@@ -63,6 +63,19 @@ impl State {
         Ok(pins)
     }
 
+    /// Returns the root of the main tree, and those of all complete branches with their pins.
+    pub fn roots(&self) -> Result<Vec<(v1::Path, Option<v1::NamedPin>)>, Refusal> {
+        let mut roots = vec![(v1::Path::default(), None)];
+        for pin in self.branches()? {
+            let root = v1::Path {
+                tree: pin.created_lsn,
+                ..v1::Path::default()
+            };
+            roots.push((root, Some(pin)));
+        }
+        Ok(roots)
+    }
+
     /// Returns the entry at `top` and everything below it, as it was at `lsn`. This is any LSN from the floor to that
     /// of the state, or that of a point pin. No permissions are checked. An earlier version of a file in a directory
     /// without history may name extents that are gone (FOLD-K8).

@@ -172,6 +172,7 @@ fn fields(salvage: &Salvage, made: Option<&Made>) -> Value {
         "other_lost_changes": others.into_iter().map(change).collect::<Vec<_>>(),
         "further_lost_changes": loss.further_changes,
         "missing": loss.missing_units,
+        "unread_extents": salvage.unread.iter().map(ToString::to_string).collect::<Vec<_>>(),
     })
 }
 
@@ -191,6 +192,9 @@ fn lines(salvage: &Salvage, made: Option<&Made>) -> Vec<String> {
     }];
     if let Err(refusal) = salvage.digests.check() {
         lines.push(format!("warning: {refusal}"));
+    }
+    for refusal in &salvage.unread {
+        lines.push(format!("warning: extents are left out: {refusal}"));
     }
     lines.extend(made.into_iter().flat_map(stored_lines));
     lines.extend(loss_lines(&salvage.loss, &time));

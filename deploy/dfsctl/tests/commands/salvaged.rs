@@ -92,6 +92,8 @@ fn the_records_before_a_hole_become_a_new_cluster_and_the_rest_is_named() {
     .expect("moved");
     let said = system.refused(3, "offline log inspect data/unit-2".split(' '));
     assert!(said.contains("it has extents, but no log"), "{said}");
+    // Another one cannot be read.
+    system.write("data/unit-3/extents/KEYS", "damaged");
     let before = local_tree(&system.path("data"));
     let said = system.refused(
         11,
@@ -106,6 +108,8 @@ fn the_records_before_a_hole_become_a_new_cluster_and_the_rest_is_named() {
     let said = String::from_utf8_lossy(&ended.stdout);
     for part in [
         "on 2 log units",
+        "extents are left out",
+        "unit-3/extents",
         " of /harmed",
         " of x:/harmed",
         ":/other",

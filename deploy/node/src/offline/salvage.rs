@@ -31,6 +31,8 @@ pub struct Salvage {
     pub snapshot_lsn: u64,
     pub digests: Digests,
     pub loss: Loss,
+    /// The errors of units without a log whose extents cannot be read. The salvage leaves these extents out.
+    pub unread: Vec<Refusal>,
 }
 
 /// The records after a salvaged state.
@@ -87,7 +89,12 @@ impl Inspection {
                 );
                 return Err(Refusal::new(Code::State, what, why).advice(advice));
             }
-            let (log, extents) = self.open_units().await?;
+            let (log, mut extents) = self.open_units().await?;
+            let mut unread = Vec::new();
+            // Each copy is compared with the checksum in the state, so that of an unknown unit does no harm.
+            for unit in &self.without_log {
+                unread.extend(self.add_extents(unit, &mut extents).await.err());
+            }
             let source: Arc<dyn ExtentSource> = Arc::new(Extents(extents));
             let mut replay = self.begin(&source, work_dir).await?;
             let snapshot_lsn = replay.stamp().lsn;
@@ -117,6 +124,7 @@ impl Inspection {
                 snapshot_lsn,
                 digests,
                 loss,
+                unread,
             })
         })
     }
@@ -131,12 +139,6 @@ impl Inspection {
             logs.push(log.map_err(|error| unreadable_unit(&unit.dir, &error))?);
             after.cut_seq = after.cut_seq.max(unit.survey.newest.cut_seq + 1);
             self.add_extents(&unit.dir, &mut extents).await?;
-        }
-        // Each copy is compared with the checksum in the state, so that of an unknown unit does no harm.
-        for unit in &self.without_log {
-            if let Err(refusal) = self.add_extents(unit, &mut extents).await {
-                tracing::warn!(%refusal, "the extents of a unit without a log are left out");
-            }
         }
         after.log_time_us = self.newest_time_us() + 1;
         let log = JoinedLog::new(logs, &self.order, &self.findings, after);
@@ -268,15 +270,8 @@ impl Salvage {
         let lost: BTreeSet<(u64, u64)> = lost.iter().map(|id| (id.session, id.counter)).collect();
         let is_lost = |id: v1::ExtentId| lost.contains(&(id.session, id.counter));
         let state = &self.restore.state;
-        let branches = state
-            .branches()?
-            .into_iter()
-            .map(|pin| (pin.created_lsn, format!("{}:/", pin.name)));
-        for (tree, root) in [(0, "/".to_owned())].into_iter().chain(branches) {
-            let top = v1::Path {
-                tree,
-                ..v1::Path::default()
-            };
+        for (top, pin) in state.roots()? {
+            let root = pin.map_or_else(|| "/".to_owned(), |pin| format!("{}:/", pin.name));
             for walked in state.walk(&top, state.stamp().lsn)? {
                 let walked = walked?;
                 let extents = walked.entry.content.iter().flat_map(|it| &it.extents);
