@@ -1,7 +1,7 @@
 //! A store for one refold. It is on the role's disk if a second state may not fit into memory, which is twice as fast.
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use dfs_wire::{Code, Refusal};
 
@@ -23,6 +23,8 @@ pub(crate) struct ScratchPlace {
     is_on_disk: AtomicBool,
     /// The disk has failed a refold, or has become full during one.
     avoids_disk: AtomicBool,
+    /// If it is set, it replaces the memory that the system reports.
+    pub(super) memory_bytes: OnceLock<u64>,
 }
 
 /// Returns an empty store that is deleted with its last user. Without space on the disk it is in memory, because replicas that
@@ -43,7 +45,11 @@ async fn open_on_disk(hub: &RoleHub) -> Option<LsmView> {
     let dir = hub.dir().filter(|_| !avoids_disk)?;
     // The previous one may still be closing.
     let path = dir.join(DIR).join(hub.env.wall_us().to_string());
-    let opening = move || uses_disk(&dir).then(|| LsmView::temporary(&path));
+    let memory_bytes = hub.scratch.memory_bytes.get().copied();
+    let opening = move || {
+        let memory_bytes = memory_bytes.or_else(dfs_env::memory::usable_bytes);
+        uses_disk(&dir, memory_bytes).then(|| LsmView::temporary(&path))
+    };
     hub.env.blocking(opening).await?.ok()
 }
 
@@ -58,12 +64,11 @@ pub(super) fn check_disk(hub: &RoleHub, has_failed: bool) -> Result<(), Refusal>
     Ok(())
 }
 
-fn uses_disk(dir: &Path) -> bool {
+/// `memory_bytes` is `None` if it is not known.
+fn uses_disk(dir: &Path, memory_bytes: Option<u64>) -> bool {
     let own = bytes_below(&dir.join(VIEW_DIR));
-    // The tests of this crate use the disk, and those of the commands use memory.
-    let memory = dfs_env::memory::usable_bytes().filter(|_| !cfg!(test));
     let free = dfs_env::space_of(dir).map_or(0, |space| space.beyond_headroom());
-    memory.is_none_or(|bytes| bytes < own * STORES_IN_MEMORY)
+    memory_bytes.is_none_or(|bytes| bytes <= own * STORES_IN_MEMORY)
         && free > own * STORES + JOURNALS_BYTES
 }
 

@@ -109,6 +109,7 @@ async fn a_kept_store_goes_on_and_a_deleted_one_is_folded_again() {
     let node = start(&log, dir.path(), 3).await;
     let mut client = node.client().await;
     assert_eq!(client.names("", None).await.unwrap().len(), 101);
+    node.role.hub().scratch.memory_bytes.set(0).unwrap();
     let ask = request(Op::Digest(v1::DigestRequest { at_lsn: before.0 }));
     let answer = client.ask(ask).await.unwrap();
     let proven = v1::DigestAnswer {
@@ -117,7 +118,16 @@ async fn a_kept_store_goes_on_and_a_deleted_one_is_folded_again() {
         refolded: true,
     };
     assert_eq!(answer.body, Some(Body::Digest(proven)));
-    node.role.stop().await;
+    for _ in 0..PATIENCE_MS {
+        // The refold has used the disk, and leaves nothing there.
+        let refolds = std::fs::read_dir(dir.path().join("refold")).unwrap();
+        if refolds.count() == 0 {
+            node.role.stop().await;
+            return;
+        }
+        tick(&node.env).await;
+    }
+    panic!("the store of the refold stays");
 }
 
 #[tokio::test]
@@ -127,6 +137,7 @@ async fn a_failed_disk_ends_only_a_refold_that_uses_it() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(&log, dir.path(), 1).await;
     let (hub, obstacle) = (node.role.hub(), dir.path().join("refold"));
+    hub.scratch.memory_bytes.set(0).unwrap();
     std::fs::write(&obstacle, "").unwrap();
     let _in_memory = open(hub).await;
     check_disk(hub, true).unwrap();
@@ -202,15 +213,13 @@ async fn a_wrong_store_is_set_aside() {
     assert_eq!(answer.digest, before.1);
     assert_eq!(node.role.suspect(), None);
     for _ in 0..PATIENCE_MS {
-        // The refold has used the disk, and leaves nothing there.
-        let refolds = std::fs::read_dir(dir.path().join("refold")).unwrap();
-        if !dir.path().join("odd").exists() && refolds.count() == 0 {
+        if !dir.path().join("odd").exists() {
             node.role.stop().await;
             return;
         }
         tick(&node.env).await;
     }
-    panic!("the mark or the store of the refold stays");
+    panic!("the mark stays");
 }
 
 /// A store that cannot be read may contain the only remaining state, until another store has caught up.
