@@ -260,6 +260,24 @@ impl v1::KeptExtents {
     }
 }
 
+impl v1::UnmergedExtents {
+    /// Describes this result of a merge, for people. `shown` makes text of a path.
+    pub fn describe(&self, shown: impl Fn(&[u8]) -> String) -> String {
+        let counted = |count: u64, noun: &str| match count {
+            1 => format!("1 {noun}"),
+            _ => format!("{count} {noun}s"),
+        };
+        let paths: Vec<String> = self.paths.iter().map(|path| shown(path)).collect();
+        let named = match self.files.saturating_sub(paths.len() as u64) {
+            _ if paths.is_empty() => String::new(),
+            0 => format!(": {}", paths.join(", ")),
+            more => format!(": {} and {more} more", paths.join(", ")),
+        };
+        let (extents, files) = (counted(self.extents, "extent"), counted(self.files, "file"));
+        format!("left out {extents} of {files}, because {}{named}", self.why)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

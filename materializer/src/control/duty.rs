@@ -23,10 +23,8 @@ pub(crate) enum Duty {
     ChooseUnits(v1::UnitsChosen),
     FreezeGroup(v1::GroupFrozen),
     ChangeUnits(v1::UnitsChanged),
-    /// All files of the conversion that began at this LSN have their redundancy.
-    EndConversion(u64),
-    /// Cancels the job that began at this LSN, because its file cannot be found any more.
-    CancelConversion(u64),
+    /// Ends a conversion or a merge. It is cancelled if its file cannot be found any more.
+    EndJob(v1::ConversionEnded),
 }
 
 impl Duty {
@@ -47,8 +45,7 @@ impl Duty {
             Duty::ChooseUnits(chosen) => control::units_chosen(context, chosen.clone()),
             Duty::FreezeGroup(frozen) => control::group_frozen(context, *frozen),
             Duty::ChangeUnits(changed) => control::units_changed(context, changed.clone()),
-            Duty::EndConversion(begun_lsn) => control::conversion_ended(context, *begun_lsn),
-            Duty::CancelConversion(begun_lsn) => control::conversion_cancelled(context, *begun_lsn),
+            Duty::EndJob(ended) => control::job_ended(context, *ended),
         }
     }
 

@@ -167,10 +167,7 @@ impl Control {
             Duty::ChooseUnits(v1::UnitsChosen { group, .. })
             | Duty::FreezeGroup(v1::GroupFrozen { group, .. })
             | Duty::ChangeUnits(v1::UnitsChanged { group, .. }) => self.repairs.finished(*group),
-            Duty::Tick
-            | Duty::OpenGroup(_)
-            | Duty::EndConversion(_)
-            | Duty::CancelConversion(_) => {}
+            Duty::Tick | Duty::OpenGroup(_) | Duty::EndJob(_) => {}
         }
     }
 }

@@ -112,7 +112,8 @@ impl Converting {
             return Ok(Duration::ZERO);
         }
         let Some(files) = file_jobs::files(&self.hub, lsn, begun.clone()).await? else {
-            return self.end(lsn).await.map(|()| Duration::ZERO);
+            self.begin(0);
+            return Ok(Duration::ZERO);
         };
         self.round(Search::new(lsn, begun, files)).await
     }
@@ -256,7 +257,7 @@ impl Converting {
 
     async fn end(&mut self, lsn: u64) -> Result<(), Refusal> {
         tracing::info!(lsn, "a conversion of files is over");
-        self.ask(Work::Control(Duty::EndConversion(lsn))).await?;
+        file_jobs::end(&self.hub, lsn).await?;
         self.begin(0);
         Ok(())
     }

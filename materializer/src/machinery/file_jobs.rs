@@ -49,6 +49,7 @@ pub(crate) fn tell(
     }
     answer.cancelled_lsns = state::cancelled(read)?;
     answer.kept_extents = hub.reports.converting.kept.load().to_vec();
+    answer.unmerged = hub.reports.unmerged.load().to_vec();
     Ok(())
 }
 
@@ -71,8 +72,8 @@ pub(super) async fn goes_on(hub: &RoleHub, lsn: u64) -> Result<bool, Refusal> {
     Ok(is_wanted.await? && is_control_primary(hub))
 }
 
-/// Finds the files of the job that began at this LSN. Returns `None` if its file or directory does not exist any more.
-/// If that is not known, it also cancels the job, so that nobody takes it for complete.
+/// Finds the files of the job that began at this LSN. If its file or directory does not exist any more, ends the job and
+/// returns `None`. If that is not known, the job is cancelled, so that nobody takes it for complete.
 pub(super) async fn files(
     hub: &RoleHub,
     lsn: u64,
@@ -95,6 +96,10 @@ pub(super) async fn files(
     };
     let deadline = hub.env.now() + ASK_MAX;
     let seen = hub.seen(&v1::View::default(), deadline).await?;
+    let mut ended = v1::ConversionEnded {
+        begun_lsn: lsn,
+        is_cancelled: false,
+    };
     match reads::followed(hub, &seen, &Asked::Stat(request)).await {
         Ok(Body::Entry(entry)) if entry.links > 0 => {
             let begun = v1::ConversionBegun {
@@ -102,21 +107,36 @@ pub(super) async fn files(
                 name: entry.name,
                 ..begun
             };
-            look(hub, move |read| JobFiles::begin(read, &begun)).await
+            if let Some(files) = look(hub, move |read| JobFiles::begin(read, &begun)).await? {
+                return Ok(Some(files));
+            }
         }
-        Ok(_) => Ok(None),
+        Ok(_) => {}
         Err(refusal) if matches!(refusal.code(), Code::NotFound | Code::Trimmed) => {
-            if look(hub, |read| state::format(read)).await? >= dfs_wire::format::MERGES {
-                hub.ask_loop(Work::Control(Duty::CancelConversion(lsn)), deadline)
-                    .await?;
-            } else if refusal.code() == Code::Trimmed {
+            let format = look(hub, |read| state::format(read)).await?;
+            ended.is_cancelled = format >= dfs_wire::format::MERGES;
+            if !ended.is_cancelled && refusal.code() == Code::Trimmed {
                 return Err(refusal); // this format has no cancellation, so the job waits for the upgrade
             }
             tracing::warn!(lsn, %refusal, "a job ends, because its file cannot be found");
-            Ok(None)
         }
-        Err(refusal) => Err(refusal),
+        Err(refusal) => return Err(refusal),
     }
+    record(hub, ended).await.map(|()| None)
+}
+
+/// Ends a job that is complete.
+pub(super) async fn end(hub: &RoleHub, begun_lsn: u64) -> Result<(), Refusal> {
+    let ended = v1::ConversionEnded {
+        begun_lsn,
+        is_cancelled: false,
+    };
+    record(hub, ended).await
+}
+
+async fn record(hub: &RoleHub, ended: v1::ConversionEnded) -> Result<(), Refusal> {
+    let work = Work::Control(Duty::EndJob(ended));
+    hub.ask_loop(work, hub.env.now() + ASK_MAX).await.map(drop)
 }
 
 /// Reads the newest state. The role ends if its store fails.

@@ -2,6 +2,8 @@
 //!
 //! The primary does this outside its loop, one merge after the other. Only the request and the splices are recorded, so
 //! another primary finds the extents that are left.
+mod unmerged;
+
 use std::sync::Arc;
 
 use dfs_extents::{Extents, FilePart};
@@ -14,14 +16,16 @@ use super::file_jobs::{self, AGAIN, EVERY, another_attempt, goes_on, look};
 use super::hub::{ConversionProgress, RoleHub};
 use super::inventory::is_control_primary;
 use super::own_extents::{OwnSession, ask};
-use crate::control::Duty;
 use crate::plan::Merged;
 use crate::shard::Work;
 use crate::state::{self, JobFiles, ShortRun};
+use unmerged::{Obstacle, Unmerged};
 
 /// A merge ends after this many rounds, even if clients go on writing short extents. A round merges up to 512 extents into
 /// one, so these are enough for the most extents that a file can have.
 const ROUNDS_MAX: u32 = 4;
+/// The number of rows about unmerged extents that the status keeps. A command that waits for a merge looks every second.
+const RESULTS_MAX: usize = 32;
 
 /// Runs until the role ends.
 pub(crate) async fn run(hub: Arc<RoleHub>) {
@@ -52,6 +56,8 @@ struct Merging {
     lsn: u64,
     rounds: u32,
     progress: ConversionProgress,
+    /// The extents that the latest search and its round have left out.
+    unmerged: Unmerged,
 }
 
 /// A part of the search.
@@ -77,6 +83,7 @@ impl Merging {
             lsn,
             rounds: 0,
             progress: ConversionProgress::default(),
+            unmerged: Unmerged::default(),
         }
     }
 
@@ -104,11 +111,16 @@ impl Merging {
         if !self.may_work().await? {
             return Ok(());
         }
-        let files = file_jobs::files(&self.hub, lsn, begun).await?;
-        let Some(files) = files.filter(|_| self.rounds < ROUNDS_MAX) else {
-            return self.end().await;
+        let tree = begun.tree;
+        let Some(files) = file_jobs::files(&self.hub, lsn, begun).await? else {
+            *self = Merging::of(&self.hub, 0);
+            return Ok(());
         };
-        let Some(left) = self.count(files.clone()).await? else {
+        if self.rounds >= ROUNDS_MAX {
+            return self.end().await;
+        }
+        self.unmerged = Unmerged::default();
+        let Some(left) = self.count(tree, files.clone()).await? else {
             return Ok(());
         };
         if left == 0 {
@@ -136,23 +148,47 @@ impl Merging {
 
     async fn end(&mut self) -> Result<(), Refusal> {
         tracing::info!(lsn = self.lsn, "a merge of short extents is over");
-        ask(&self.hub, Work::Control(Duty::EndConversion(self.lsn))).await?;
+        self.report().await?;
+        file_jobs::end(&self.hub, self.lsn).await?;
         *self = Merging::of(&self.hub, 0);
         Ok(())
     }
 
-    /// Returns the next runs; `None` if the merge may not go on.
-    async fn step(&mut self, mut files: JobFiles) -> Result<Option<Step>, Refusal> {
+    /// Publishes the extents that are left out. A command that sees the end of the merge must find them.
+    async fn report(&self) -> Result<(), Refusal> {
+        let (lsn, unmerged) = (self.lsn, self.unmerged.clone());
+        let rows = look(&self.hub, move |read| unmerged.report(read, lsn)).await?;
+        let shared = &self.hub.reports.unmerged;
+        let mut all: Vec<v1::UnmergedExtents> = shared.load().to_vec();
+        all.retain(|row| row.lsn != lsn);
+        all.extend(rows);
+        all.drain(..all.len().saturating_sub(RESULTS_MAX));
+        shared.store(Arc::new(all));
+        Ok(())
+    }
+
+    /// Returns the next runs; `None` if the merge may not go on. Given the tree of the files, it also notes the extents that it
+    /// passes over.
+    async fn step(
+        &mut self,
+        mut files: JobFiles,
+        tree: Option<u64>,
+    ) -> Result<Option<Step>, Refusal> {
         if !self.may_work().await? {
             return Ok(None);
         }
-        let began = self.hub.env.now();
+        let (began, mut unmerged) = (self.hub.env.now(), self.unmerged.clone());
         let step = look(&self.hub, move |read| {
+            let before = tree.map(|tree| (tree, files.clone()));
             let found = state::short_runs(read, &mut files)?;
+            if let Some((tree, before)) = before {
+                unmerged.add_passed(read, tree, before, &found.runs)?;
+            }
             let (runs, next) = (found.runs, (!found.is_last).then_some(files));
-            Ok(Step { runs, next })
+            Ok((Step { runs, next }, unmerged))
         });
-        let step = step.await?;
+        let (step, unmerged) = step.await?;
+        self.unmerged = unmerged;
         self.rest(began).await;
         Ok(Some(step))
     }
@@ -163,11 +199,11 @@ impl Merging {
         self.hub.env.sleep(worked.min(EVERY)).await;
     }
 
-    /// Returns the bytes that the next round will write; `None` if the merge may not go on.
-    async fn count(&mut self, files: JobFiles) -> Result<Option<u64>, Refusal> {
+    /// Returns the bytes that the next round will write, and notes the extents that it will pass over; `None` if the merge may not go on.
+    async fn count(&mut self, tree: u64, files: JobFiles) -> Result<Option<u64>, Refusal> {
         let (mut bytes, mut next) = (0, Some(files));
         while let Some(files) = next {
-            let Some(step) = self.step(files).await? else {
+            let Some(step) = self.step(files, Some(tree)).await? else {
                 return Ok(None);
             };
             bytes += step.runs.iter().map(ShortRun::bytes).sum::<u64>();
@@ -179,7 +215,7 @@ impl Merging {
     async fn round(&mut self, files: JobFiles) -> Result<Round, Refusal> {
         let (mut round, mut next) = (Round::default(), Some(files));
         while let Some(files) = next.filter(|_| !round.is_interrupted) {
-            let Some(step) = self.step(files).await? else {
+            let Some(step) = self.step(files, None).await? else {
                 round.is_interrupted = true;
                 break;
             };
@@ -210,15 +246,19 @@ impl Merging {
                 break;
             }
             let (began, bytes) = (self.hub.env.now(), run.bytes());
+            let (file, count) = (run.path.clone(), run.extents.len());
             match self.merge(&extents, run).await {
                 Ok(()) => self.progress.done_bytes += bytes,
-                // A client has changed, renamed or removed the file. The next round reads its extents again.
-                Err(refusal) if is_outdated(&refusal) => {}
                 Err(refusal) if refusal.code() == Code::NoSpace => return Err(refusal),
-                Err(refusal) if is_hopeless(&refusal) => {
-                    tracing::warn!(%refusal, "some short extents are not merged");
-                }
-                Err(refusal) => round.failed = Some(refusal),
+                Err(refusal) => match obstacle(&refusal) {
+                    Some(obstacle) => {
+                        if obstacle != Obstacle::Changed {
+                            tracing::warn!(%refusal, "some short extents are not merged");
+                        }
+                        self.unmerged.add(obstacle, file, count);
+                    }
+                    None => round.failed = Some(refusal),
+                },
             }
             self.progress.total_bytes = self.progress.total_bytes.max(self.progress.done_bytes);
             self.show();
@@ -252,15 +292,13 @@ impl Merging {
     }
 }
 
-fn is_outdated(refusal: &Refusal) -> bool {
-    matches!(
-        refusal.code(),
-        Code::Conflict | Code::NotFound | Code::WrongKind
-    )
-}
-
-/// Returns true if the bytes are damaged or lost, or if the file would lose its lock. Waiting for them would hold up all later merges.
-fn is_hopeless(refusal: &Refusal) -> bool {
-    matches!(refusal.code(), Code::Corrupt | Code::Lost | Code::Invalid)
-        || refusal.state_cause() == v1::StateCause::ObjectLocked
+/// Returns the reason to leave out a run that has failed. Waiting for such a run would hold up all later merges.
+fn obstacle(refusal: &Refusal) -> Option<Obstacle> {
+    match refusal.code() {
+        // A client has changed, renamed or removed the file. The next round reads its extents again.
+        Code::Conflict | Code::NotFound | Code::WrongKind => Some(Obstacle::Changed),
+        _ if refusal.state_cause() == v1::StateCause::ObjectLocked => Some(Obstacle::Locked),
+        Code::Corrupt | Code::Lost | Code::Invalid => Some(Obstacle::Damaged),
+        _ => None,
+    }
 }

@@ -248,15 +248,11 @@ pub fn conversion_ended(context: &Context<'_>, begun_lsn: u64) -> Planned {
         begun_lsn,
         is_cancelled: false,
     };
-    fact(context, Kind::ConversionEnded(ended))
+    job_ended(context, ended)
 }
 
-/// Ends a conversion that is not complete.
-pub(crate) fn conversion_cancelled(context: &Context<'_>, begun_lsn: u64) -> Planned {
-    let ended = v1::ConversionEnded {
-        begun_lsn,
-        is_cancelled: true,
-    };
+/// Ends or cancels a conversion or a merge.
+pub(crate) fn job_ended(context: &Context<'_>, ended: v1::ConversionEnded) -> Planned {
     fact(context, Kind::ConversionEnded(ended))
 }
 

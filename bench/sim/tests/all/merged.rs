@@ -149,11 +149,14 @@ fn a_merge_ends_although_a_file_is_damaged() {
         }
         put(&fs, 2).await;
         let lsn = other.merge_extents(&Address::root(0)).await.unwrap().lsn;
-        let waited = other.env().timeout(
-            Duration::from_secs(600),
-            other.wait_for_conversion(lsn, |_| {}),
-        );
-        waited.await.expect("it ends").unwrap();
+        let waited = other
+            .env()
+            .timeout(Duration::from_secs(600), other.wait_for_merge(lsn, |_| {}));
+        let [left] = &waited.await.expect("it ends").unwrap()[..] else {
+            panic!("there is one reason");
+        };
+        assert!(left.why.contains("damaged"), "{left:?}");
+        assert_eq!((left.files, left.paths.len()), (1, 1));
         assert_eq!(
             (extents(&other, 0).await, extents(&other, 2).await),
             (PARTS, 1)

@@ -116,24 +116,31 @@ pub(super) async fn note_pause(call: &Call, place: &ResolvedAddress, kind: Kind)
     }
 }
 
-/// Shows the progress of a conversion or merge until it ends. A dry run has no LSN, and nothing to wait for.
-pub(super) async fn follow(call: &Call, place: &ResolvedAddress, lsn: u64) -> Result<(), Refusal> {
+/// Shows the progress of a conversion until it ends. A dry run has no LSN, and nothing to wait for.
+async fn follow(call: &Call, place: &ResolvedAddress, lsn: u64) -> Result<(), Refusal> {
     if lsn == 0 {
         return Ok(());
     }
+    let waited = place
+        .fs
+        .wait_for_conversion(lsn, progress_notes(call, place));
+    if let Some(kept) = waited.await? {
+        let text = kept.describe();
+        call.messages.note(&format!("{}: {text}", place.typed));
+    }
+    Ok(())
+}
+
+/// Returns a function that shows the progress of a conversion or merge each time it has changed.
+pub(super) fn progress_notes(call: &Call, place: &ResolvedAddress) -> impl FnMut(&Conversion) {
     let mut said = String::new();
-    let tell = |conversion: &Conversion| {
+    move |conversion: &Conversion| {
         let text = progress(conversion);
         if text != said {
             call.messages.note(&format!("{}: {text}", place.typed));
             said = text;
         }
-    };
-    if let Some(kept) = place.fs.wait_for_conversion(lsn, tell).await? {
-        let text = kept.describe();
-        call.messages.note(&format!("{}: {text}", place.typed));
     }
-    Ok(())
 }
 
 fn progress(conversion: &Conversion) -> String {

@@ -74,8 +74,29 @@ impl Fs {
     pub async fn wait_for_conversion(
         &self,
         lsn: u64,
-        mut tell: impl FnMut(&v1::Conversion),
+        tell: impl FnMut(&v1::Conversion),
     ) -> Result<Option<v1::KeptExtents>, Refusal> {
+        let kept = self.wait_for_job(lsn, tell).await?.kept_extents;
+        Ok(kept.into_iter().find(|it| it.lsn == lsn))
+    }
+
+    /// Does the same for a merge. Returns the short extents that it has left out, if the primary knows of any.
+    pub async fn wait_for_merge(
+        &self,
+        lsn: u64,
+        tell: impl FnMut(&v1::Conversion),
+    ) -> Result<Vec<v1::UnmergedExtents>, Refusal> {
+        let mut unmerged = self.wait_for_job(lsn, tell).await?.unmerged;
+        unmerged.retain(|it| it.lsn == lsn);
+        Ok(unmerged)
+    }
+
+    /// Returns the first status of the primary in which the job is over.
+    async fn wait_for_job(
+        &self,
+        lsn: u64,
+        mut tell: impl FnMut(&v1::Conversion),
+    ) -> Result<v1::MaterializerStatusAnswer, Refusal> {
         loop {
             match self.status_of_primary_only(PROGRESS).await {
                 // A primary that was deposed may not know the request.
@@ -87,10 +108,7 @@ impl Fs {
                     let mut all = primary.conversions.iter().chain(&primary.merges);
                     match all.find(|it| it.lsn == lsn) {
                         Some(conversion) => tell(conversion),
-                        None => {
-                            let mut kept = primary.kept_extents.iter();
-                            return Ok(kept.find(|it| it.lsn == lsn).copied());
-                        }
+                        None => return Ok(primary),
                     }
                 }
                 // Another materializer is about to take over, and continues the conversion.

@@ -47,6 +47,9 @@ fn without_paths(mut status: v1::MaterializerStatusAnswer) -> v1::MaterializerSt
     for job in status.conversions.iter_mut().chain(&mut status.merges) {
         job.path.clear();
     }
+    for unmerged in &mut status.unmerged {
+        unmerged.paths.clear();
+    }
     // Such a user does not see all pins (FOLD-K7).
     status.filling_pins.clear();
     // The damage of an archive may name a file of the tree.

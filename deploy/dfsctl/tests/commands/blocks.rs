@@ -88,8 +88,20 @@ async fn a_merge_moves_patches_to_extents() {
 fn a_merge_of_extents_is_no_conflict_for_a_branch() {
     let system = System::up();
     system.write("f", "x".repeat(100_000));
-    system.steps("put f /f; append f /f; branch create x; append f x:/f; block merge --wait /f");
-    assert_eq!(system.steps("branch merge x; cat /f").len(), 300_000);
+    system.steps(
+        "mkdir /d; put f /d/f; append f /d/f; put f /d/short; branch create x; append f x:/d/f",
+    );
+    let merged = system.run("block merge --wait /d -o json".split(' '));
+    let left =
+        "left out 2 extents of 1 file, because a copy or a branch shares bytes with them: /d/f\n";
+    assert!(
+        merged.code == 0 && merged.stderr.ends_with(left),
+        "{merged:?}"
+    );
+    let begun: serde_json::Value = serde_json::from_slice(&merged.stdout).expect("JSON");
+    let watched = system.ok(["job", "watch", begun["job"].as_str().expect("a name")]);
+    assert!(watched.contains(left.trim_end()), "{watched}");
+    assert_eq!(system.steps("branch merge x; cat /d/f").len(), 300_000);
 }
 
 #[test]
@@ -112,5 +124,7 @@ fn a_job_whose_file_cannot_be_followed_is_cancelled() {
         system.steps("job resume job/merge");
         let ended = until("ended", || waiting.0.try_wait().expect("known"));
         assert_eq!(ended.code(), Some(11), "{forget}");
+        let records = system.steps("log tail");
+        assert_eq!(records.matches("ConversionEnded").count(), 1, "{records}");
     }
 }

@@ -44,6 +44,8 @@ pub(crate) struct Reports {
     pub(crate) converting: Conversions,
     /// The merge that goes on now, by its LSN.
     pub(crate) merging: ArcSwap<BTreeMap<u64, ConversionProgress>>,
+    /// The short extents that the last merges of this process have left out.
+    pub(crate) unmerged: ArcSwap<Vec<v1::UnmergedExtents>>,
 }
 
 /// The values that the process reports about this role in its keep-alive (`v1::Beat`).

@@ -1,8 +1,8 @@
 //! `dfsctl block merge`: asks the cluster to merge the short extents of files.
-use crate::commands::setrep::{follow, note_pause};
-use dfs_cli::Call;
+use crate::commands::setrep::{note_pause, progress_notes};
 use dfs_cli::failure::Outcome;
 use dfs_cli::wrote::Wrote;
+use dfs_cli::{Call, quote};
 use dfs_wire::jobs::{Kind, Name};
 use serde_json::json;
 use std::ffi::OsString;
@@ -11,7 +11,7 @@ const HELP: &str = "A file that was written in many small pieces has many short 
      merges them in the background: dfsctl job list shows how far it has come, and dfsctl stat shows the number of extents.\n\n\
      Each merged file gets a new version with the same bytes, attributes and redundancy. The short extents keep their space \
      until the retention has passed. Extents that a file shares with a branch, or with a copy made by `dfsctl cp`, are not merged. Files that are \
-     damaged, or that clients change all the time, may keep short extents.\n\n\
+     damaged, or that clients change all the time, may keep short extents. --wait and `dfsctl job watch job/merge-LSN` say which files were left out, and why.\n\n\
      Examples:\n  dfsctl block merge /demo\n  dfsctl block merge --wait /demo/a.txt";
 
 #[derive(clap::Args, Debug)]
@@ -42,8 +42,13 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             lsn,
         })?;
         note_pause(call, &place, Kind::Merge).await;
-        if args.wait {
-            follow(call, &place, lsn).await?;
+        // A dry run has no LSN, and nothing to wait for.
+        if args.wait && lsn > 0 {
+            let waited = place.fs.wait_for_merge(lsn, progress_notes(call, &place));
+            for unmerged in waited.await? {
+                let text = unmerged.describe(quote::shown);
+                call.messages.note(&format!("{}: {text}", place.typed));
+            }
         }
         Ok(())
     };

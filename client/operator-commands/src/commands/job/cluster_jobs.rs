@@ -134,12 +134,17 @@ impl ClusterJobs {
         }
     }
 
-    /// Describes the shared extents that a conversion has left unchanged, if it has ended lately.
+    /// Describes the extents that a conversion or a merge has left unchanged, if it has ended lately.
     fn kept(&self, name: Name) -> Option<String> {
         let (_, primary) = self.cluster.primary()?;
-        let mut all = primary.kept_extents.iter();
-        let kept = all.find(|it| name == Name::numbered(Kind::Convert, it.lsn));
-        kept.map(v1::KeptExtents::describe)
+        let is_it = |kind, lsn| name == Name::numbered(kind, lsn);
+        let kept = primary.kept_extents.iter();
+        let kept = kept.filter(|it| is_it(Kind::Convert, it.lsn));
+        let unmerged = primary.unmerged.iter();
+        let unmerged = unmerged.filter(|it| is_it(Kind::Merge, it.lsn));
+        let mut all: Vec<String> = kept.map(v1::KeptExtents::describe).collect();
+        all.extend(unmerged.map(|it| it.describe(quote::shown)));
+        (!all.is_empty()).then(|| all.join("; "))
     }
 
     pub(super) fn item(&self, job: &Job) -> Item {
