@@ -8,6 +8,7 @@ use dfs_log_units::clear_bytes;
 use dfs_rpc::encryption::Encryption;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,6 +16,8 @@ use std::time::Duration;
 
 /// An operator should see a loss before the next restart. A check reads only two small files in each directory.
 const CHECK_EVERY: Duration = Duration::from_secs(3);
+/// A single check of the master key may fail because an editor is writing the file, or because no file can be opened.
+const FAILURES_MIN: u32 = 2;
 
 /// Returns the refusal for a directory whose key is missing.
 pub(crate) fn locked(what: impl Into<String>, error: &KeyError) -> Refusal {
@@ -59,6 +62,45 @@ pub(crate) struct KeysAtRisk {
     pub(crate) lacks_master_key: bool,
 }
 
+/// The results of the checks so far.
+#[derive(Default)]
+struct Checks {
+    /// The master keys that each directory needs; `None` if its key files are not sound. A directory that cannot be
+    /// checked keeps its last verdict, because the memory may still have the only copy of its keys.
+    directories: BTreeMap<PathBuf, Option<Vec<String>>>,
+    /// The number of checks in a row in which the file with the master keys was not sufficient.
+    key_file_failures: u32,
+}
+
+impl Checks {
+    fn needed(&self) -> Vec<String> {
+        self.directories
+            .values()
+            .flatten()
+            .flatten()
+            .cloned()
+            .collect()
+    }
+
+    fn note_key_file(&mut self, checked: Result<(), Refusal>) {
+        let Err(refusal) = checked else {
+            self.key_file_failures = 0;
+            return;
+        };
+        self.key_file_failures = self.key_file_failures.saturating_add(1);
+        if self.key_file_failures <= FAILURES_MIN {
+            tracing::warn!(%refusal, "the check of encryption.key_file has failed");
+        }
+    }
+
+    fn at_risk(&self) -> KeysAtRisk {
+        KeysAtRisk {
+            directories: self.directories.values().filter(|it| it.is_none()).count() as u64,
+            lacks_master_key: self.key_file_failures >= FAILURES_MIN,
+        }
+    }
+}
+
 /// The keys of a running process. It keeps none of the roles alive.
 pub(crate) struct ProcessKeys {
     env: Env,
@@ -67,7 +109,7 @@ pub(crate) struct ProcessKeys {
     dirs: Vec<PathBuf>,
     /// Allows one rotation or check at a time. During a rotation the two key files differ.
     rotating: tokio::sync::Mutex<()>,
-    at_risk: Mutex<KeysAtRisk>,
+    checks: Mutex<Checks>,
 }
 
 impl ProcessKeys {
@@ -83,13 +125,13 @@ impl ProcessKeys {
             vault,
             dirs,
             rotating: tokio::sync::Mutex::new(()),
-            at_risk: Mutex::default(),
+            checks: Mutex::default(),
         }
     }
 
     /// Returns the result of the last check, and reads no disk.
     pub(crate) fn at_risk(&self) -> KeysAtRisk {
-        *self.at_risk.lock()
+        self.checks.lock().at_risk()
     }
 
     /// Starts a task that checks the key files regularly, if there are any.
@@ -109,7 +151,7 @@ impl ProcessKeys {
     }
 
     async fn check(&self) {
-        let (mut found, mut needed) = (KeysAtRisk::default(), Vec::new());
+        let before = self.at_risk();
         for dir in &self.dirs {
             // A role that does not run, or whose disk fails, reports that itself.
             let Ok(unlocked) = self.unlocked(dir) else {
@@ -118,13 +160,13 @@ impl ProcessKeys {
             let Ok(wrapping) = unlocked.wrapping().await else {
                 continue;
             };
-            match self.is_sound(&wrapping) {
-                true => needed.extend(wrapping.masters),
-                false => found.directories += 1,
-            }
+            let verdict = self.is_sound(&wrapping).then_some(wrapping.masters);
+            self.checks.lock().directories.insert(dir.clone(), verdict);
         }
-        found.lacks_master_key = self.key_file_lacks(&needed).await;
-        let before = std::mem::replace(&mut *self.at_risk.lock(), found);
+        let needed = self.checks.lock().needed();
+        let checked = self.check_key_file(&needed).await;
+        self.checks.lock().note_key_file(checked);
+        let found = self.at_risk();
         if found != before && found != KeysAtRisk::default() {
             tracing::error!(
                 directories = found.directories,
@@ -141,22 +183,26 @@ impl ProcessKeys {
     }
 
     /// Checks only a file. A key service is not asked again and again, and a pipe gives its text only once.
-    async fn key_file_lacks(&self, needed: &[String]) -> bool {
+    async fn check_key_file(&self, needed: &[String]) -> Result<(), Refusal> {
         let Some(path) = self.config.key_file.clone() else {
-            return false;
+            return Ok(());
         };
         let is_pipe = move || {
             path.metadata()
                 .is_ok_and(|it| !it.is_file() && !it.is_dir())
         };
         if self.env.blocking(is_pipe).await {
-            return false;
+            return Ok(());
         }
-        let Ok(Some(masters)) = self.config.read(&self.env).await else {
-            return true;
-        };
-        let given = masters.ids();
-        needed.iter().any(|id| !given.contains(id))
+        let masters = self.config.read(&self.env).await?;
+        let given = masters.map(|it| it.ids()).unwrap_or_default();
+        match needed.iter().find(|id| !given.contains(id)) {
+            Some(id) => {
+                let why = format!("it lacks the master key {id}");
+                Err(Refusal::new(Code::Invalid, "encryption.key_file", why))
+            }
+            None => Ok(()),
+        }
     }
 
     fn unlocked(&self, dir: &Path) -> io::Result<Unlocked> {
@@ -234,5 +280,33 @@ impl Encryption for ProcessKeys {
         let master_key = masters.current_id();
         tracing::info!(master_key, "a rotation of the master key has ended");
         Ok(state)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_closed_directory_keeps_its_verdict_and_one_failed_read_is_no_loss() {
+        let temporary = tempfile::tempdir().expect("a directory");
+        let (dir, file) = (temporary.path().join("log"), temporary.path().join("key"));
+        let config = EncryptionConfig {
+            key_file: Some(file.clone()),
+            ..EncryptionConfig::default()
+        };
+        let keys = ProcessKeys::new(Env::real(), config, Vault::default(), vec![dir.clone()]);
+        keys.checks.lock().directories.insert(dir, None);
+        let check = async || {
+            keys.check().await;
+            let found = keys.at_risk();
+            (found.directories, found.lacks_master_key)
+        };
+        assert_eq!(check().await, (1, false));
+        assert_eq!(check().await, (1, true));
+        std::fs::write(&file, "5a".repeat(32)).expect("written");
+        assert_eq!(check().await, (1, false));
+        std::fs::write(&file, "").expect("written");
+        assert_eq!(check().await, (1, false));
     }
 }

@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
     after_help = "The checks are: health (the problems that dfsctl status reports), version, clock (of \
         each process, compared with this machine), reach (whether each port answers), disk (fsync times), \
         lag, limits (open files), memory, space, certificate (when it expires) and encryption (a process \
-        without a master key while others have one, and damaged key files). \
+        without a master key while others have one, and lost or damaged key files). \
         Checks without a problem are only counted, unless you \
         give -o wide or -o json.
 
@@ -70,6 +70,7 @@ async fn cluster(call: &Call) -> Outcome<(u64, Vec<Finding>)> {
     );
     let mut findings = doctor::examine(&seen, &answers, env!("CARGO_PKG_VERSION"));
     findings.extend(expiring);
+    findings.extend(encryption::lost_keys(&seen, &in_clear));
     findings.extend(in_clear);
     findings.sort_by_key(|finding| Reverse(finding.verdict));
     Ok((seen.last_lsn(), findings))

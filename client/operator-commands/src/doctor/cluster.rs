@@ -1,7 +1,7 @@
 //! Checks the whole cluster: the problems that status reports, versions, and lag.
 use super::{Finding, Verdict, clocks};
 use crate::status::Seen;
-use crate::status::problems::problems;
+use crate::status::problems::{keys, problems};
 use crate::tellers::ProcessAnswer;
 use dfs_cli::figures;
 use std::collections::BTreeSet;
@@ -23,14 +23,16 @@ pub(super) fn findings(
     findings
 }
 
-/// Returns each problem that status reports, with its advice.
+/// Returns each problem that status reports, with its advice. Lost keys belong to the check `encryption`.
 fn health(seen: &Seen) -> Vec<Finding> {
     let problems = problems(seen);
     if problems.is_empty() {
         let text = "no problem is known; the log and all files have their copies";
         return vec![Finding::new("health", "cluster", Verdict::Ok, text, "")];
     }
-    let found = problems.into_iter().map(|problem| {
+    let of_keys = keys::problems(seen);
+    let others = problems.into_iter().filter(|it| !of_keys.contains(it));
+    let found = others.map(|problem| {
         let verdict = match problem.stops {
             true => Verdict::Bad,
             false => Verdict::Warn,

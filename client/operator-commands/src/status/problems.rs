@@ -19,7 +19,7 @@ pub(crate) mod clocks;
 pub(crate) mod disks;
 mod extents;
 pub(crate) mod groups;
-mod keys;
+pub(crate) mod keys;
 pub(crate) mod log;
 mod mirror;
 mod outdated;
@@ -75,11 +75,10 @@ impl Problem {
     }
 }
 
-/// Returns the problems. Those that stop reads or writes come first, then those that need a person.
+/// Returns the problems. Lost keys come first, because the advice for other problems may be a restart. Then come those
+/// that stop reads or writes, then those that need a person.
 pub(crate) fn problems(seen: &Seen) -> Vec<Problem> {
-    // These come first, because the advice for other problems may be a restart.
-    let mut found = keys::problems(seen);
-    found.extend(sequencers::problems(seen));
+    let mut found = sequencers::problems(seen);
     // A sequencer that does not lead hears from no other member, so its list of absent members means nothing.
     if seen.is_led() {
         found.extend(clocks::problems(seen));
@@ -105,7 +104,7 @@ pub(crate) fn problems(seen: &Seen) -> Vec<Problem> {
     }
     found.extend(disks::problems(seen));
     found.sort_by_key(|problem| (!problem.stops, problem.act.is_empty()));
-    found
+    keys::problems(seen).into_iter().chain(found).collect()
 }
 
 fn again(address: &str, otherwise: &str) -> String {

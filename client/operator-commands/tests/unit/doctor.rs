@@ -259,3 +259,33 @@ fn a_machine_is_looked_at_before_anything_runs() {
     );
     assert!(local::examine(&Env::real(), &dir.path().join("none")).is_err());
 }
+
+#[test]
+fn lost_keys_come_before_all_other_problems_and_are_found_once() {
+    use super::encryption::{damaged_keys, lost_keys};
+    let mut seen = seen();
+    seen.status.units.clear();
+    seen.status.materializers.clear();
+    let figures = vec![
+        level("dfs_node_master_key_missing", 1.0),
+        level("dfs_node_damaged_key_directories", 1.0),
+    ];
+    seen.processes = vec![reply("h1:1", figures)];
+    let found = problems(&seen);
+    assert!(found[0].what.contains("encryption.key_file"), "{found:?}");
+    assert!(
+        found[1].what.contains("KEYS.copy") && found[2].stops,
+        "{found:?}"
+    );
+
+    let general = examine(&seen, &[], "1");
+    assert!(general.iter().all(|it| !it.act.contains("encrypt")));
+    let verdicts = |known: &[Finding]| -> Vec<Verdict> {
+        lost_keys(&seen, known)
+            .iter()
+            .map(|it| it.verdict)
+            .collect()
+    };
+    assert_eq!(verdicts(&[]), [Verdict::Bad, Verdict::Bad]);
+    assert_eq!(verdicts(&[damaged_keys("h1:1", "/log")]), [Verdict::Bad]);
+}

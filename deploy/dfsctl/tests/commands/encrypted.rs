@@ -158,6 +158,13 @@ fn lost_key_files_are_reported_while_the_process_can_write_them_again() {
     std::fs::remove_file(system.path("master.key")).expect("removed");
     new_key(&system);
     system.steps("encrypt rotate");
+    // A copy of the master key mends its loss.
+    std::fs::rename(system.path("master.key"), system.path("copy.key")).expect("moved");
+    let lost = until("found", || warning(&system));
+    assert_eq!(lost["verdict"], "bad");
+    assert_eq!(system.run(["doctor"]).code, 1);
+    std::fs::rename(system.path("copy.key"), system.path("master.key")).expect("moved");
+    until("mended", || warning(&system).is_none().then_some(()));
     // The log loses its keys, and the extents get those of another directory.
     for name in KEY_FILES {
         let path = |dir: &str| system.path(&format!("dev/unit-1/{dir}/{name}"));
