@@ -79,7 +79,8 @@ Examples:
         after_help = "Sequencers: most of the remaining sequencers must answer. With two sequencers, add \
             --force, because the cluster then stops if the last one fails. A leader first hands over. A \
             removed sequencer cannot return with its old number: start it with an empty data directory and \
-            join = true, and run dfsctl node add. If the removal is interrupted, run the command again.
+            join = true, and run dfsctl node add. If the removal is interrupted, run the command again; add \
+            --force if the sequencer is no longer listed.
 
 Log units: drain the unit first, unless it is away and has no data. A unit that will never come back is \
             removed with --lost: other units then copy the data that it had.

@@ -209,11 +209,44 @@ fn a_repeated_addition_or_removal_finishes_the_job() {
             let row: serde_json::Value = serde_json::from_slice(&row).ok()?;
             (row["live"] == true).then_some(())
         });
-        system.ok(["node", "remove", if by_address { &address } else { &name }]);
+        // Neither a mistyped number nor a dry run changes anything.
+        for (more, part) in [
+            ("", "no member with this name"),
+            ("--force --dry-run", "would be retired"),
+        ] {
+            let ended = system.run(format!("node remove {name} {more}").split_whitespace());
+            assert!(ended.code == 3 && ended.stderr.contains(part), "{ended:?}");
+        }
+        if by_address {
+            system.ok(["node", "remove", &address]);
+        } else {
+            let ended = system.run(["node", "remove", &name, "--force"]);
+            assert!(
+                ended.code == 3 && ended.stderr.contains("now retired"),
+                "{ended:?}"
+            );
+        }
         let said = system.refused(11, ["node", "add", &address]);
         assert!(said.contains("it was removed permanently"), "{said}");
-        system.refused(3, ["node", "remove", &name]);
     }
+    let ended = system.run("node remove sequencer/99 --force".split(' '));
+    assert!(
+        ended.code == 3 && ended.stderr.contains("never given out"),
+        "{ended:?}"
+    );
+
+    // The profile still has the address of a dead sequencer that has left the group.
+    let (dead, address) = serve(&system, "dead", &two);
+    system.ok(["node", "add", &address]);
+    let before = std::fs::read(system.path("config.toml")).expect("read");
+    drop(dead);
+    system.ok(["node", "remove", &address, "--force"]);
+    system.write("config.toml", before);
+    let ended = until("removed", || {
+        Some(system.run(["node", "remove", &address])).filter(|it| it.code == 0)
+    });
+    assert!(ended.stderr.contains("sequencer/N --force"), "{ended:?}");
+    assert!(!system.ok(["profile", "list"]).contains(&address));
 }
 
 /// Three of the sequencers run in one process.

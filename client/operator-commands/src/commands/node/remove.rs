@@ -26,7 +26,7 @@ pub struct Args {
     /// The member: sequencer/N, unit/N, materializer/N, node/N, or the address of a process with one role
     #[arg(value_name = "NAME")]
     name: Named,
-    /// Remove a sequencer even if only one is left
+    /// Remove a sequencer even if only one is left, or retire the number of one that is not listed
     #[arg(long)]
     force: bool,
     /// The unit is lost and will never come back
@@ -50,13 +50,7 @@ enum Removal {
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let group = Group::find(call).await?;
     let status = group.status_for_change().await?;
-    if finish_unlisted(&group, &status, &args).await? {
-        let removed = Removed {
-            name: args.name.to_string(),
-            ..Removed::default()
-        };
-        return removed.print(call, &status, &format!("{} is removed", args.name));
-    }
+    finish_unlisted(&group, &status, &args).await?;
     let row = one(call, &status, &args.name).await?;
     let name = row.name.to_string();
     let removal = removal(&row.name, &args)?;
@@ -95,12 +89,13 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     } else if let (true, Named::Unit(unit)) = (call.options.dry_run, &row.name) {
         line.push_str(&left_alone(&group, *unit).await);
     }
-    let removed = Removed {
-        name,
-        address: row.address,
-        would_be_lost: loss.name,
-    };
-    removed.print(call, &status, &line)
+    let fields = json!({
+        "name": name, "address": row.address, "dry_run": call.options.dry_run,
+        "would_be_lost": loss.name,
+    });
+    let lsn = status.next_lsn.saturating_sub(1);
+    call.output
+        .result("NodeRemoved", lsn, fields, name.as_bytes(), &line)
 }
 
 async fn remove(
@@ -118,49 +113,44 @@ async fn remove(
         Err(refusal) if refusal.code() == Code::NotFound => {}
         done => done?,
     }
-    if voter.is_some() || matches!(row.name, Named::Sequencer(_)) {
+    let is_outside = row.state == State::Outside;
+    if is_outside || matches!(row.name, Named::Sequencer(_)) {
         group.remember().await?;
+    }
+    if is_outside && voter.is_none() {
+        let advice = "the number of its sequencer is not known; unless that sequencer was removed completely, it can \
+                      be added again; to prevent this: dfsctl node remove sequencer/N --force";
+        group.call.messages.note(advice);
     }
     Ok(())
 }
 
-/// The fields of the result.
-#[derive(Default)]
-struct Removed {
-    name: String,
-    /// Empty for a sequencer that had left the group before.
-    address: String,
-    would_be_lost: String,
-}
-
-impl Removed {
-    fn print(&self, call: &Call, status: &v1::GroupStatus, line: &str) -> Outcome {
-        let fields = json!({
-            "name": self.name, "address": self.address, "dry_run": call.options.dry_run,
-            "would_be_lost": self.would_be_lost,
-        });
-        let lsn = status.next_lsn.saturating_sub(1);
-        call.output
-            .result("NodeRemoved", lsn, fields, self.name.as_bytes(), line)
-    }
-}
-
 /// Finishes the removal of a sequencer that is not listed. An interrupted command may have taken it out of the group,
-/// and left its seat or the profile unchanged. Returns whether it had a seat.
-async fn finish_unlisted(
-    group: &Group<'_>,
-    status: &v1::GroupStatus,
-    args: &Args,
-) -> Outcome<bool> {
-    let Named::Sequencer(id) = args.name else {
-        return Ok(false);
+/// and left its seat or the profile unchanged. The seat needs `--force`, because a mistyped number may be that of a
+/// sequencer that waits to be added. The command then fails as for any unknown member, with or without `--dry-run`.
+async fn finish_unlisted(group: &Group<'_>, status: &v1::GroupStatus, args: &Args) -> Outcome {
+    let (call, name) = (group.call, &args.name);
+    let Named::Sequencer(id) = *name else {
+        return Ok(());
     };
-    if group.call.options.dry_run || args.lost || !all_named(status, &args.name).is_empty() {
-        return Ok(false);
+    if args.lost || !all_named(status, name).is_empty() {
+        return Ok(());
     }
-    let had_seat = unseat(group, id).await?;
-    group.remember().await?;
-    Ok(had_seat)
+    if args.force {
+        let said = if call.options.dry_run {
+            "its number would be retired permanently, if it is still taken"
+        } else if unseat(group, id).await? {
+            "its number was still taken, and is now retired permanently"
+        } else {
+            "its number was never given out, or is retired already"
+        };
+        call.messages
+            .note(&format!("{name} is not in the group; {said}"));
+    }
+    if !call.options.dry_run {
+        group.remember().await?;
+    }
+    Ok(())
 }
 
 /// Frees the seat of a sequencer outside the group, so that it cannot be added. Returns false if it has none.
