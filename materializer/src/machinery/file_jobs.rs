@@ -100,7 +100,7 @@ pub(super) async fn files(
         begun_lsn: lsn,
         is_cancelled: false,
     };
-    match reads::followed(hub, &seen, &Asked::Stat(request)).await {
+    let lost = match reads::followed(hub, &seen, &Asked::Stat(request)).await {
         Ok(Body::Entry(entry)) if entry.links > 0 => {
             let begun = v1::ConversionBegun {
                 parent: entry.parent,
@@ -110,17 +110,23 @@ pub(super) async fn files(
             if let Some(files) = look(hub, move |read| JobFiles::begin(read, &begun)).await? {
                 return Ok(Some(files));
             }
+            Some(Refusal::new(
+                Code::NotFound,
+                "the file of the job",
+                "it was moved again",
+            ))
         }
-        Ok(_) => {}
-        Err(refusal) if matches!(refusal.code(), Code::NotFound | Code::Trimmed) => {
-            let format = look(hub, |read| state::format(read)).await?;
-            ended.is_cancelled = format >= dfs_wire::format::MERGES;
-            if !ended.is_cancelled && refusal.code() == Code::Trimmed {
-                return Err(refusal); // this format has no cancellation, so the job waits for the upgrade
-            }
-            tracing::warn!(lsn, %refusal, "a job ends, because its file cannot be found");
-        }
+        Ok(_) => None,
+        Err(refusal) if matches!(refusal.code(), Code::NotFound | Code::Trimmed) => Some(refusal),
         Err(refusal) => return Err(refusal),
+    };
+    if let Some(refusal) = lost {
+        let format = look(hub, |read| state::format(read)).await?;
+        ended.is_cancelled = format >= dfs_wire::format::MERGES;
+        if !ended.is_cancelled && refusal.code() == Code::Trimmed {
+            return Err(refusal); // this format has no cancellation, so the job waits for the upgrade
+        }
+        tracing::warn!(lsn, %refusal, "a job ends, because its file cannot be found");
     }
     record(hub, ended).await.map(|()| None)
 }

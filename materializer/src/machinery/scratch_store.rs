@@ -23,7 +23,7 @@ pub(crate) struct ScratchPlace {
     is_on_disk: AtomicBool,
     /// The disk has failed a refold, or has become full during one.
     avoids_disk: AtomicBool,
-    /// If it is set, it replaces the memory that the system reports.
+    /// Only tests set it, to force a refold onto the disk. It replaces the memory that the system reports.
     pub(super) memory_bytes: OnceLock<u64>,
 }
 

@@ -155,7 +155,7 @@ fn a_merge_ends_although_a_file_is_damaged() {
         let [left] = &waited.await.expect("it ends").unwrap()[..] else {
             panic!("there is one reason");
         };
-        assert!(left.why.contains("damaged"), "{left:?}");
+        assert!(left.why.contains("could not be read"), "{left:?}");
         assert_eq!((left.files, left.paths.len()), (1, 1));
         assert_eq!(
             (extents(&other, 0).await, extents(&other, 2).await),

@@ -1,6 +1,7 @@
 //! The gRPC service of the materializer. It passes calls to the role's trait.
-use super::admit::OBSERVE;
+use super::admit::{ADMINISTER, OBSERVE};
 use super::{Awaited, Front, Needs, Outbound, answer};
+use crate::caller::Caller;
 use crate::trace::within;
 use dfs_wire::v1;
 use dfs_wire::v1::materializer_server::Materializer;
@@ -35,10 +36,24 @@ impl Materializer for Front {
         let materializer =
             materializer.map_err(|absent| self.not_yet(Awaited::Materializer, absent))?;
         let status = materializer.status().await;
-        match OBSERVE.check(&call.caller, "show paths") {
-            Ok(()) => answer(status),
-            Err(_) => answer(status.map(without_paths)),
+        answer(status.map(|status| shown_to(&call.caller, status)))
+    }
+}
+
+/// Removes the parts of a status that this caller may not see.
+fn shown_to(
+    caller: &Caller,
+    mut status: v1::MaterializerStatusAnswer,
+) -> v1::MaterializerStatusAnswer {
+    // The merge has found these names itself, also in directories that are closed to the user.
+    if ADMINISTER.check(caller, "show the names of files").is_err() {
+        for unmerged in &mut status.unmerged {
+            unmerged.paths.clear();
         }
+    }
+    match OBSERVE.check(caller, "show paths") {
+        Ok(()) => status,
+        Err(_) => without_paths(status),
     }
 }
 
@@ -46,9 +61,6 @@ impl Materializer for Front {
 fn without_paths(mut status: v1::MaterializerStatusAnswer) -> v1::MaterializerStatusAnswer {
     for job in status.conversions.iter_mut().chain(&mut status.merges) {
         job.path.clear();
-    }
-    for unmerged in &mut status.unmerged {
-        unmerged.paths.clear();
     }
     // Such a user does not see all pins (FOLD-K7).
     status.filling_pins.clear();
@@ -68,4 +80,44 @@ fn without_paths(mut status: v1::MaterializerStatusAnswer) -> v1::MaterializerSt
         stream.trouble = "an administrator can see why".to_owned();
     }
     status
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::Gate;
+    use crate::caller::{Proof, Verified};
+    use dfs_env::Env;
+    use dfs_wire::v1::UserRole;
+
+    #[tokio::test]
+    async fn only_an_administrator_sees_the_files_that_a_merge_has_left_out() {
+        let named = |role: UserRole| {
+            let verified = Verified {
+                user: v1::User {
+                    role: role as i32,
+                    ..v1::User::default()
+                },
+                proof: Proof::Certificate { expires_us: 0 },
+                gate: Gate::new(Env::real()),
+                lsn: 0,
+            };
+            let status = v1::MaterializerStatusAnswer {
+                unmerged: vec![v1::UnmergedExtents {
+                    paths: vec!["/closed/f".into()],
+                    ..v1::UnmergedExtents::default()
+                }],
+                ..v1::MaterializerStatusAnswer::default()
+            };
+            let shown = shown_to(&Caller::of_user(verified, None), status);
+            shown.unmerged[0].paths.len()
+        };
+        let roles = [
+            UserRole::None,
+            UserRole::Observe,
+            UserRole::Operate,
+            UserRole::Administer,
+        ];
+        assert_eq!(roles.map(named), [0, 0, 0, 1]);
+    }
 }

@@ -92,13 +92,14 @@ fn a_merge_of_extents_is_no_conflict_for_a_branch() {
         "mkdir /d; put f /d/f; append f /d/f; put f /d/short; branch create x; append f x:/d/f",
     );
     let merged = system.run("block merge --wait /d -o json".split(' '));
-    let left =
-        "left out 2 extents of 1 file, because a copy or a branch shares bytes with them: /d/f\n";
+    let left = "left out 2 extents of 1 file, because a copy or a branch may share bytes with them: /d/f\n";
     assert!(
         merged.code == 0 && merged.stderr.ends_with(left),
         "{merged:?}"
     );
     let begun: serde_json::Value = serde_json::from_slice(&merged.stdout).expect("JSON");
+    assert_eq!(begun["unmerged"][0]["extents"], 2);
+    assert_eq!(begun["unmerged"][0]["paths"][0]["path"], "/d/f");
     let watched = system.ok(["job", "watch", begun["job"].as_str().expect("a name")]);
     assert!(watched.contains(left.trim_end()), "{watched}");
     assert_eq!(system.steps("branch merge x; cat /d/f").len(), 300_000);

@@ -26,9 +26,9 @@ pub(super) enum Obstacle {
 impl Obstacle {
     fn why(self) -> &'static str {
         match self {
-            Obstacle::Shared => "a copy or a branch shares bytes with them",
+            Obstacle::Shared => "a copy or a branch may share bytes with them",
             Obstacle::Redundancy => "their redundancies differ",
-            Obstacle::Damaged => "some of their bytes are damaged or lost",
+            Obstacle::Damaged => "some of their bytes could not be read or verified",
             Obstacle::Locked => "a locked object without a checksum would lose its lock",
             Obstacle::Changed => "clients changed the files during the merge",
         }

@@ -4,7 +4,8 @@ use dfs_cli::failure::Outcome;
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, quote};
 use dfs_wire::jobs::{Kind, Name};
-use serde_json::json;
+use dfs_wire::v1;
+use serde_json::{Value, json};
 use std::ffi::OsString;
 
 const HELP: &str = "A file that was written in many small pieces has many short extents, and is read more slowly. The cluster \
@@ -31,26 +32,54 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         let place = call.target(path).await?;
         let lsn = place.fs.merge_extents(&place.at).await?.lsn;
         let job = (lsn > 0).then(|| format!("job/{}", Name::numbered(Kind::Merge, lsn)));
-        call.wrote(Wrote {
-            kind: "MergeBegun",
-            did: "started merging the extents of",
-            place: &place,
-            more: job
-                .as_ref()
-                .map_or_else(String::new, |job| format!("  {job}")),
-            fields: json!({ "job": job }),
-            lsn,
-        })?;
-        note_pause(call, &place, Kind::Merge).await;
+        let print = |fields: Value| {
+            call.wrote(Wrote {
+                kind: "MergeBegun",
+                did: "started merging the extents of",
+                place: &place,
+                more: job
+                    .as_ref()
+                    .map_or_else(String::new, |job| format!("  {job}")),
+                fields,
+                lsn,
+            })
+        };
         // A dry run has no LSN, and nothing to wait for.
-        if args.wait && lsn > 0 {
-            let waited = place.fs.wait_for_merge(lsn, progress_notes(call, &place));
-            for unmerged in waited.await? {
-                let text = unmerged.describe(quote::shown);
-                call.messages.note(&format!("{}: {text}", place.typed));
-            }
+        let waits = args.wait && lsn > 0;
+        let prints_last = waits && call.output.is_json();
+        if !prints_last {
+            print(json!({ "job": job }))?;
+        }
+        note_pause(call, &place, Kind::Merge).await;
+        if !waits {
+            return Ok(());
+        }
+        let waited = place
+            .fs
+            .wait_for_merge(lsn, progress_notes(call, &place))
+            .await;
+        if prints_last {
+            let rows = waited.as_deref().ok().map(to_json);
+            print(json!({ "job": job, "unmerged": rows }))?;
+        }
+        for unmerged in waited? {
+            let text = unmerged.describe(quote::shown);
+            call.messages.note(&format!("{}: {text}", place.typed));
         }
         Ok(())
     };
     call.each(&paths, one).await
+}
+
+fn to_json(unmerged: &[v1::UnmergedExtents]) -> Vec<Value> {
+    let row = |it: &v1::UnmergedExtents| {
+        let mut paths = Vec::new();
+        for path in &it.paths {
+            let mut object = json!({});
+            dfs_cli::json::put_bytes(&mut object, "path", path);
+            paths.push(object);
+        }
+        json!({ "why": it.why, "extents": it.extents, "files": it.files, "paths": paths })
+    };
+    unmerged.iter().map(row).collect()
 }
