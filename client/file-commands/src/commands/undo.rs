@@ -104,8 +104,12 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         }
         for (step, outcome) in &done.steps {
             counts.add(*outcome);
-            if let Some(line) = line_of(step, *outcome, call.options.dry_run) {
-                items.push(&line, fields_of(step, *outcome))?;
+            let (word, why) = match undo.keeps_copy(step) {
+                true => (words_of(*outcome).0, why_kept(step.kind())),
+                false => words_of(*outcome),
+            };
+            if let Some(line) = line_of(step, *outcome, why, call.options.dry_run) {
+                items.push(&line, fields_of(step, word))?;
             }
         }
     }
@@ -221,6 +225,14 @@ fn kind_word(kind: UndoKind) -> &'static str {
     }
 }
 
+/// Explains a step that was skipped for the sake of a copy.
+fn why_kept(kind: UndoKind) -> &'static str {
+    match kind {
+        UndoKind::Attributes | UndoKind::Rename => "it may hide a copy that stays below it",
+        _ => "it is a copy of a removed file that cannot come back",
+    }
+}
+
 /// Returns the word for programs, and the reason for people.
 fn words_of(outcome: UndoOutcome) -> (&'static str, &'static str) {
     match outcome {
@@ -245,7 +257,7 @@ fn words_of(outcome: UndoOutcome) -> (&'static str, &'static str) {
 }
 
 /// Returns `None` for a step that needs no line.
-fn line_of(step: &UndoStep, outcome: UndoOutcome, dry_run: bool) -> Option<String> {
+fn line_of(step: &UndoStep, outcome: UndoOutcome, why: &str, dry_run: bool) -> Option<String> {
     let did = match outcome {
         UndoOutcome::Already => return None,
         UndoOutcome::Undone | UndoOutcome::Depends if dry_run => "would undo",
@@ -265,18 +277,18 @@ fn line_of(step: &UndoStep, outcome: UndoOutcome, dry_run: bool) -> Option<Strin
     };
     let (kind, lsn) = (kind_word(step.kind()), step.id.unwrap_or_default().lsn);
     let line = format!("{did} {kind} {paths} of lsn {lsn}");
-    Some(match (words_of(outcome).1, step.kept_lsn) {
+    Some(match (why, step.kept_lsn) {
         ("", 0) => line,
         ("", kept) => format!("{line}: it comes back as it was at lsn {kept}, with new inodes"),
         (why, _) => format!("{line}: {why}"),
     })
 }
 
-fn fields_of(step: &UndoStep, outcome: UndoOutcome) -> Value {
+fn fields_of(step: &UndoStep, outcome: &str) -> Value {
     let mut fields = json!({
         "record_lsn": step.id.unwrap_or_default().lsn,
         "change": kind_word(step.kind()),
-        "outcome": words_of(outcome).0,
+        "outcome": outcome,
         "inode": step.inode,
         "tree": step.tree,
         "kept_lsn": (step.kept_lsn > 0).then_some(step.kept_lsn),

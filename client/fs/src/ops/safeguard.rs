@@ -144,7 +144,7 @@ async fn make(fs: &Fs, verb: &str, entry: &Threatened) -> Result<Option<PinId>, 
 }
 
 /// Returns `None` if the cluster has said no, and an error if it has not answered.
-fn unless_refused<T>(answer: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
+pub(super) fn unless_refused<T>(answer: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
     match answer {
         Err(it) if !it.is_final() => Err(it),
         answer => Ok(answer.ok()),

@@ -1,8 +1,10 @@
 //! Undoes the changes of an operation or of a range of the log, the newest first (FOLD-U2, FOLD-U3).
 //!
-//! It has one page of steps in memory. The cluster remembers what is undone, so a new `Undo` continues an interrupted one.
+//! It has one page of steps in memory. After a skipped removal, it also has a summary of each such file, and the inodes that
+//! the steps have made. The cluster remembers what is undone, so a new `Undo` continues an interrupted one.
 
 mod forecast;
+mod missing;
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -12,19 +14,23 @@ use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
 use dfs_wire::v1::{UndoOutcome, mutate};
 use dfs_wire::{Code, Refusal, v1};
+use futures::TryStreamExt;
 
 use super::restore_path::{RestoreChange, may_be_copy};
-use super::safeguard::{Safeguard, Threatened};
+use super::safeguard::{Safeguard, Threatened, unless_refused};
 use super::unexpected_answer;
 use crate::address::Address;
 use crate::entry::Entry;
 use crate::fs::Fs;
 use crate::when::When;
 use forecast::Forecast;
+use missing::{Hiding, Missing, is_removal};
 
 const WHAT: &str = "the undo";
 /// The fewest steps that a request offers. The primary reads all of them, also those that it then leaves for later.
 const OFFERED_MIN: usize = 8;
+/// A kept copy can block another removal, so the dry run before an undo is repeated, at most this often.
+const TRIALS_MAX: usize = 8;
 
 /// The records to undo.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +71,11 @@ pub struct Undo {
     hidden: u64,
     too_old: u64,
     safeguard: Safeguard,
+    missing: Missing,
+    hiding: Hiding,
+    has_looked_ahead: bool,
+    /// The last step that was skipped to keep a copy of a missing file, or to keep it hidden.
+    kept: Option<v1::UndoStepId>,
 }
 
 impl Fs {
@@ -94,6 +105,7 @@ impl Fs {
         }
         Undo {
             fs: self.with_if_lsn(None),
+            missing: Missing::new(request.clone()),
             request: Some(request),
             steps: VecDeque::new(),
             is_fresh: true,
@@ -102,6 +114,9 @@ impl Fs {
             hidden: 0,
             too_old: 0,
             safeguard: Safeguard::default(),
+            hiding: Hiding::default(),
+            has_looked_ahead: false,
+            kept: None,
         }
     }
 
@@ -228,16 +243,34 @@ impl Undo {
         self.safeguard.name()
     }
 
+    /// Returns whether a step of the last [`Undo::next_steps`] was skipped because it has made a copy of a removed file that
+    /// cannot come back, or has moved or changed a directory above that copy. Its outcome is `Changed`.
+    pub fn keeps_copy(&self, step: &v1::UndoStep) -> bool {
+        self.kept.is_some() && self.kept == step.id
+    }
+
     /// Undoes or skips the next steps. Returns `None` after the last one.
     ///
     /// # Errors
     /// `Trimmed`: the log no longer has the records. `Invalid`: an LSN is in the future. `State`: the cluster is in safe
     /// mode, or below data format 12.
     pub async fn next_steps(&mut self) -> Result<Option<UndoneSteps>, Refusal> {
+        if !self.has_steps().await? {
+            self.safeguard.has_skipped |= self.hidden + self.too_old > 0;
+            return Box::pin(self.safeguard.end(&self.fs)).await.map(|()| None);
+        }
+        if !self.has_looked_ahead && self.steps.iter().any(releases) {
+            Box::pin(self.look_ahead()).await?;
+            self.has_looked_ahead = true;
+        }
+        self.take_steps().await.map(Some)
+    }
+
+    /// Reads pages until one has steps. Returns false after the last one.
+    async fn has_steps(&mut self) -> Result<bool, Refusal> {
         while self.steps.is_empty() {
             let Some(request) = self.request.clone() else {
-                self.safeguard.has_skipped |= self.hidden + self.too_old > 0;
-                return Box::pin(self.safeguard.end(&self.fs)).await.map(|()| None);
+                return Ok(false);
             };
             let (page, next) = self.fs.undo_page(request).await?;
             let threatened = page.steps.iter().filter_map(threatened).collect();
@@ -246,21 +279,104 @@ impl Undo {
             self.too_old += page.too_old;
             (self.steps, self.request, self.is_fresh) = (page.steps.into(), next, true);
         }
+        Ok(true)
+    }
+
+    /// Finds the removals that will be skipped, if their turn comes only after that of their copies (FOLD-U11).
+    async fn look_ahead(&mut self) -> Result<(), Refusal> {
+        if !self.has_late_removal().await? {
+            return Ok(());
+        }
+        for _ in 0..TRIALS_MAX {
+            let mut trial = Undo {
+                fs: self.fs.with_dry_run(true),
+                request: self.request.clone(),
+                steps: self.steps.clone(),
+                forecast: Some(self.forecast.clone().unwrap_or_else(Forecast::new)),
+                safeguard: Safeguard::default(),
+                missing: self.missing.clone(),
+                hiding: self.hiding.clone(),
+                ..*self
+            };
+            // The undo itself reports a refusal when it gets there.
+            unless_refused(trial.run_to_end().await)?;
+            trial.missing.read(&self.fs).await?;
+            let has_grown = trial.missing.known() > self.missing.known();
+            self.missing = trial.missing;
+            if !has_grown {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a removal follows a step that releases contents. The page has such a step.
+    async fn has_late_removal(&self) -> Result<bool, Refusal> {
+        let is_open = |step: &v1::UndoStep| is_removal(step) && !step.is_undone;
+        let first = self.steps.iter().position(releases).unwrap_or(0);
+        let mut is_found = self.steps.range(first..).any(is_open);
+        let rest = self.request.clone();
+        let mut next = rest.and_then(|it| only_of_kind(it, v1::UndoKind::Delete));
+        while !is_found && let Some(request) = next.take() {
+            let (page, following) = self.fs.undo_page(request).await?;
+            (is_found, next) = (page.steps.iter().any(is_open), following);
+        }
+        Ok(is_found)
+    }
+
+    async fn run_to_end(&mut self) -> Result<(), Refusal> {
+        while self.has_steps().await? {
+            let Err(refusal) = self.take_steps().await else {
+                continue;
+            };
+            if refusal.state_cause() != v1::StateCause::QuotaExceeded {
+                return Err(refusal);
+            }
+            // The newer steps may make room.
+            if let (Some(step), Some(forecast)) = (self.steps.pop_front(), &mut self.forecast) {
+                forecast.judge(&step, UndoOutcome::Undone);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a dry run has met a new directory with an entry that the newer steps would leave there.
+    async fn stays_filled(&self, step: &v1::UndoStep) -> Result<bool, Refusal> {
+        let Some(forecast) = self.forecast.as_ref().filter(|_| !step.with_entries) else {
+            return Ok(false);
+        };
+        let at = Address::below(step.tree, step.inode, "")?;
+        let mut entries = self.fs.list_all(&at, When::Head);
+        while let Some(entry) = unless_refused(entries.try_next().await)?.flatten() {
+            if !forecast.takes_away(entry.inode) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Undoes or skips the first steps of the page.
+    async fn take_steps(&mut self) -> Result<UndoneSteps, Refusal> {
+        self.kept = None;
         let run = self.next_run().await?;
         self.is_fresh &= run.lsn == 0;
         let mut steps = Vec::with_capacity(run.steps);
-        for step in self.steps.drain(..run.steps) {
+        for step in Vec::from_iter(self.steps.drain(..run.steps)) {
+            let is_sure = self.kept.is_some()
+                || (run.outcome == UndoOutcome::NotEmpty
+                    && Box::pin(self.stays_filled(&step)).await?);
             let outcome = match &mut self.forecast {
-                Some(forecast) => forecast.judge(&step, run.outcome),
-                None => run.outcome,
+                Some(forecast) if !is_sure => forecast.judge(&step, run.outcome),
+                _ => run.outcome,
             };
+            self.missing.note(&step, outcome);
             self.safeguard.has_skipped |=
                 !matches!(outcome, UndoOutcome::Undone | UndoOutcome::Already);
             self.safeguard.has_released |= outcome == UndoOutcome::Undone && releases(&step);
             steps.push((step, outcome));
         }
         let lsn = run.lsn;
-        Ok(Some(UndoneSteps { steps, lsn }))
+        Ok(UndoneSteps { steps, lsn })
     }
 
     async fn next_run(&mut self) -> Result<Run, Refusal> {
@@ -275,10 +391,22 @@ impl Undo {
         if first.with_entries && self.fs.is_changed_below(first).await? {
             return Ok(Run::skipped(1, UndoOutcome::NotEmpty));
         }
-        let is_plain = |step: &&v1::UndoStep| !step.with_entries && step.kept_lsn == 0;
+        if self.hiding.needs(first) {
+            return Box::pin(self.keep_first()).await;
+        }
+        let hiding = &self.hiding;
+        let is_plain =
+            |step: &&v1::UndoStep| !step.with_entries && step.kept_lsn == 0 && !hiding.needs(step);
         let others = self.steps.iter().skip(1).take_while(is_plain);
         let offered = std::iter::once(first).chain(others).take(self.offered);
-        let steps: Vec<v1::UndoStepId> = offered.filter_map(|step| step.id).collect();
+        let mut offered: Vec<&v1::UndoStep> = offered.collect();
+        let copy = Box::pin(self.missing.first_copy(&self.fs, &offered)).await?;
+        match copy {
+            Some(0) => return Box::pin(self.keep_first()).await,
+            Some(copy) => offered.truncate(copy),
+            None => {}
+        }
+        let steps: Vec<v1::UndoStepId> = offered.iter().filter_map(|step| step.id).collect();
         let (most, op) = (steps.len(), mutate::Op::Undo(v1::Undo { steps }));
         let done = self.fs.mutate_there(&WHAT, op).await?;
         let (steps, outcome) = (done.entries as usize, done.undo_outcome);
@@ -297,6 +425,38 @@ impl Undo {
             _ => Run::skipped(steps, outcome),
         })
     }
+
+    /// Skips a step for the sake of a copy of a missing file. If the primary would skip it too, its reason is the better one.
+    async fn keep_first(&mut self) -> Result<Run, Refusal> {
+        let id = self.steps[0].id;
+        let steps = Vec::from_iter(id);
+        let (fs, op) = (
+            self.fs.with_dry_run(true),
+            mutate::Op::Undo(v1::Undo { steps }),
+        );
+        let planned = unless_refused(fs.mutate_there(&WHAT, op).await)?;
+        let outcome = planned.map_or(UndoOutcome::Undone, |done| done.undo_outcome);
+        // In a dry run, a conflict may be one with a newer step.
+        let is_skipped = outcome != UndoOutcome::Undone && !self.fs.dry_run;
+        if is_skipped || outcome == UndoOutcome::Already {
+            return Ok(Run::skipped(1, outcome));
+        }
+        if releases(&self.steps[0]) {
+            self.hiding.add_above(&self.fs, &self.steps[0]).await?;
+        }
+        self.kept = id;
+        Ok(Run::skipped(1, UndoOutcome::Changed))
+    }
+}
+
+/// Returns the request for the steps of one kind, or `None` if it selects none of them.
+fn only_of_kind(
+    mut request: v1::UndoListRequest,
+    kind: v1::UndoKind,
+) -> Option<v1::UndoListRequest> {
+    let is_selected = request.kinds.is_empty() || request.kinds.contains(&(kind as i32));
+    request.kinds = vec![kind as i32];
+    is_selected.then_some(request)
 }
 
 /// Returns whether the inverse of a step may release contents.

@@ -12,6 +12,8 @@ const WORDS: usize = 1 << 21;
 #[derive(Hash)]
 enum Fact<'a> {
     Changes(u64),
+    /// An entry is removed or renamed.
+    Leaves(u64),
     /// An entry leaves this path.
     Frees(&'a [u8]),
     /// An entry comes to this path.
@@ -20,6 +22,7 @@ enum Fact<'a> {
 }
 
 /// A set of facts with one bit for each, so that it does not grow.
+#[derive(Clone)]
 pub(super) struct Forecast(Vec<u64>);
 
 impl Forecast {
@@ -48,11 +51,19 @@ impl Forecast {
             self.add(Fact::Frees(after));
             self.add(Fact::Fills(before));
         }
+        if matches!(step.kind(), UndoKind::Create | UndoKind::Rename) {
+            self.add(Fact::Leaves(step.inode));
+        }
         directories().for_each(|it| self.add(Fact::ChangesBelow(it)));
         match depends {
             true => UndoOutcome::Depends,
             false => outcome,
         }
+    }
+
+    /// Returns whether the steps so far would remove or rename an entry.
+    pub(super) fn takes_away(&self, inode: u64) -> bool {
+        self.has(Fact::Leaves(inode))
     }
 
     fn add(&mut self, fact: Fact<'_>) {
