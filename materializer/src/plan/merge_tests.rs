@@ -1,6 +1,8 @@
 //! Tests which extents a merge replaces, and that it changes nothing else (FOLD-B17).
+use super::pins_tests::{create, unpin};
+use super::ranges_tests::written;
 use super::{Merged, Planned, Planning, Unplanned, replace_extents};
-use crate::alone::{Alone, op, path, put};
+use crate::alone::{Alone, inline, op, path, put};
 use crate::objects;
 use crate::permit::Who;
 use crate::state::{self, JobFiles, ShortRun};
@@ -149,6 +151,29 @@ fn extents_that_a_copy_needs_stay() {
         ..v1::Remove::default()
     };
     alone.act(Op::Remove(remove)).unwrap();
+    assert_eq!(runs(&alone, lsn).len(), 1);
+}
+
+/// FOLD-J6: the merge of the branch would take the moved patches for a write.
+#[test]
+fn patches_that_a_branch_may_have_stay() {
+    let write = |alone: &mut Alone, offset, content| {
+        let write = written(alone, offset, content);
+        alone.act(Op::WriteRanges(Box::new(write))).unwrap();
+    };
+    let (mut alone, lsn) = with_file(&[4 * MIB, 4 * MIB]);
+    write(&mut alone, Some(5), inline(b"ab"));
+    let found_before = stored(&alone, &runs(&alone, lsn)[0]);
+    alone.act(create("branch/a", 0)).unwrap();
+    assert_eq!(runs(&alone, lsn), []);
+    assert_eq!(code(plan(&alone, &found_before)), Code::Conflict);
+    alone.act(unpin("branch/a")).unwrap();
+    assert_eq!(runs(&alone, lsn).len(), 1);
+
+    alone.act(create("branch/b", 0)).unwrap();
+    let own = content(vec![alone.extent(50, 4 * MIB)]);
+    alone.act(put("f", own)).unwrap();
+    write(&mut alone, Some(5), inline(b"ab"));
     assert_eq!(runs(&alone, lsn).len(), 1);
 }
 

@@ -26,6 +26,8 @@ pub(crate) struct ShortRun {
     pub(crate) patches: Vec<v1::Patch>,
     /// All of them have this redundancy.
     pub(crate) redundancy: Option<v1::Redundancy>,
+    /// The newest fork when the run was found, or 0.
+    pub(crate) fork_lsn: u64,
 }
 
 impl ShortRun {
@@ -48,13 +50,18 @@ pub(crate) struct ShortRuns {
     pub(crate) is_last: bool,
 }
 
+/// Returns the newest fork of any branch, or 0.
+pub(crate) fn newest_fork(read: &dyn Read) -> Result<u64, ViewError> {
+    let branches = super::pins::of_kinds(read, |kind| kind == v1::NamedPinKind::Branch)?;
+    Ok(branches.iter().map(|pin| pin.lsn).max().unwrap_or(0))
+}
+
 /// Searches the next entries and extents.
 pub(crate) fn short_runs(read: &dyn Read, files: &mut JobFiles) -> Result<ShortRuns, ViewError> {
-    let branches = super::pins::of_kinds(read, |kind| kind == v1::NamedPinKind::Branch)?;
     let mut finder = Finder {
         read,
         tree: files.tree,
-        fork_lsn: branches.iter().map(|pin| pin.lsn).max().unwrap_or(0),
+        fork_lsn: newest_fork(read)?,
         redundancies: BTreeMap::new(),
         runs: Vec::new(),
     };
@@ -79,6 +86,7 @@ impl Finder<'_> {
             return Ok(());
         }
         extent_groups::add(self.read, &mut part.extents)?;
+        let moves_patches = !patches.is_empty() && self.is_in_no_branch(&part.extents)?;
         let (mut run, mut offset) = (None::<ShortRun>, part.offset);
         // A patch gets the redundancy of the stored extent before it, or else of the first one.
         let first = part.extents.iter().find(|extent| extent.extent.is_some());
@@ -89,7 +97,7 @@ impl Finder<'_> {
             if extent.extent.is_some() {
                 group = extent.group;
             }
-            if !self.may_merge(&extent)? {
+            if !self.may_merge(&extent, moves_patches)? {
                 self.end(run.take());
                 continue;
             }
@@ -109,6 +117,7 @@ impl Finder<'_> {
                 extents: Vec::new(),
                 patches: patches.to_vec(),
                 redundancy,
+                fork_lsn: self.fork_lsn,
             });
             run.extents.push(extent);
         }
@@ -124,15 +133,29 @@ impl Finder<'_> {
     }
 
     /// An extent that another file needs would stay, so its bytes would then be stored twice.
-    fn may_merge(&self, extent: &v1::ExtentRef) -> Result<bool, ViewError> {
+    fn may_merge(&self, extent: &v1::ExtentRef, moves_patches: bool) -> Result<bool, ViewError> {
         match extent.extent {
             Some(id) if is_short(extent) => Ok(!is_shared(
                 self.read,
                 (id.session, id.counter),
                 self.fork_lsn,
             )?),
-            _ => Ok(extent.is_patch()),
+            _ => Ok(moves_patches && extent.is_patch()),
         }
+    }
+
+    /// Returns whether it is certain that no branch has this version of a file. Its merge would take moved patches for a write
+    /// (FOLD-J6). Patches have no holds, so only an extent that nothing else has can show this.
+    fn is_in_no_branch(&self, extents: &[v1::ExtentRef]) -> Result<bool, ViewError> {
+        if self.fork_lsn == 0 {
+            return Ok(true);
+        }
+        for id in extents.iter().filter_map(|it| it.extent) {
+            if !is_shared(self.read, (id.session, id.counter), self.fork_lsn)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn redundancy(&mut self, group: u64) -> Result<Option<v1::Redundancy>, ViewError> {

@@ -7,6 +7,7 @@ use crate::plan::{Context, Ids, Planned, Planning, Unplanned};
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Located, Operation};
 use crate::state::{self, ShortRun, extent_groups};
+use crate::view::Read;
 use dfs_wire::contents::patches_in;
 use dfs_wire::format::MERGES;
 use dfs_wire::objects::INFO;
@@ -44,11 +45,7 @@ pub(crate) fn replace_extents(
     let operation = Operation { verb, path };
     safe_mode::check_place(context.settings)?;
     let seen = planning.overlay.over(planning.folded);
-    // A conversion leaves out extents that are newer than its request, so this one would keep the old redundancy.
-    if state::is_converting(&seen)? {
-        let why = "files are being converted";
-        return Err(operation.refuse(Code::Conflict, why).into());
-    }
+    check_still_wanted(&seen, operation, run)?;
     let at = walk::locate(&planning, operation)?;
     let entry = file(operation, &at)?.value;
     let context = Context {
@@ -100,6 +97,23 @@ pub(crate) fn replace_extents(
     splice::push(plan, &mut draft, &at, &entry, change)?;
     keep_object(&mut draft, &at, &entry, crc32c);
     plan.finish(operation, draft)
+}
+
+/// Refuses a run if a conversion or a branch has come in its way since the search.
+fn check_still_wanted(
+    seen: &dyn Read,
+    operation: Operation<'_>,
+    run: &ShortRun,
+) -> Result<(), Unplanned> {
+    // A conversion leaves out extents that are newer than its request, so this one would keep the old redundancy.
+    let why = if state::is_converting(seen)? {
+        "files are being converted"
+    } else if state::newest_fork(seen)? > run.fork_lsn {
+        "a new branch may have inherited them"
+    } else {
+        return Ok(());
+    };
+    Err(operation.refuse(Code::Conflict, why).into())
 }
 
 /// Sets the metadata of an object again if the fold takes the change for a write, and removes it (FOLD-O3).
