@@ -120,12 +120,18 @@ pub struct Entry {
     pub special: Option<v1::Special>,
 }
 
+/// The bits that let the group and all others list and enter a directory.
+const OPEN: u32 = 0o055;
+
 impl Entry {
+    /// Returns whether this directory may keep out any user.
+    pub(crate) fn may_hide(&self) -> bool {
+        self.mode & OPEN != OPEN || self.acl.is_some()
+    }
+
     /// Returns whether this directory may keep out a user whom the other one lets in.
     pub(crate) fn may_hide_more_than(&self, other: &Entry) -> bool {
-        const OPEN: u32 = 0o055;
-        let is_open = self.mode & OPEN == OPEN && self.acl.is_none();
-        !is_open && (!self.has_users_of(other) || other.mode & !self.mode & OPEN != 0)
+        self.may_hide() && (!self.has_users_of(other) || other.mode & !self.mode & OPEN != 0)
     }
 
     /// Returns whether the modes of both entries apply to the same users.

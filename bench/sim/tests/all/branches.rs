@@ -1,9 +1,10 @@
 //! Merges branches with random changes, and with conflicts (FOLD-J5, FOLD-J6).
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
+use dfs_fs::v1::{OperationId, UndoOutcome};
 use dfs_fs::{
     Address, AttrChange, Branch, Fs, MAIN_TREE, MergeOutcome, MergedEntry, UndoFilter, UndoTarget,
-    When, WriteOptions, source_of,
+    When, WriteOptions, Writes, source_of,
 };
 use dfs_sim::quiet_with;
 use std::collections::BTreeMap;
@@ -27,9 +28,23 @@ async fn run(fs: &Fs, tree: u64, command: &str) -> bool {
             let to = Address::in_tree(tree, words[2]).unwrap();
             Box::pin(fs.rename(&at, &to, false)).await.is_ok()
         }
-        _ => {
+        "ln" => {
+            let to = Address::in_tree(tree, words[2]).unwrap();
+            Box::pin(fs.link(&at, &to)).await.is_ok()
+        }
+        "patch" => {
+            let writes = Writes::at(words[2].parse().unwrap(), bytes::Bytes::from("ab"));
+            Box::pin(fs.write_ranges(&at, writes)).await.is_ok()
+        }
+        verb => {
+            let mode = match verb {
+                "open" => 0o755,
+                "share" => 0o775,
+                "hide" => 0o600,
+                _ => 0o700,
+            };
             let change = AttrChange {
-                mode: Some(0o700),
+                mode: Some(mode),
                 ..AttrChange::default()
             };
             Box::pin(fs.set_attr(&at, change)).await.is_ok()
@@ -83,6 +98,38 @@ async fn merge(fs: &Fs, branch: &Branch) -> Vec<(String, MergeOutcome)> {
     all.iter().map(|it| (path(it), it.outcome)).collect()
 }
 
+/// Returns the paths of the conflicts.
+async fn conflicts(fs: &Fs, branch: &Branch) -> Vec<String> {
+    let all = merge(fs, branch).await.into_iter();
+    all.filter(|it| it.1.is_conflict()).map(|it| it.0).collect()
+}
+
+/// Returns the number of skipped steps.
+async fn undo(fs: &Fs, operation: OperationId) -> usize {
+    use UndoOutcome::{Already, Depends, Undone};
+    let mut undo = fs.undo(&UndoTarget::Operation(operation), &UndoFilter::default());
+    let mut skipped = 0;
+    while let Some(done) = Box::pin(undo.next_steps()).await.unwrap() {
+        let outcomes = done.steps.iter().map(|it| it.1);
+        skipped += outcomes
+            .filter(|it| ![Undone, Already, Depends].contains(it))
+            .count();
+    }
+    skipped
+}
+
+/// Removes the branch of the last case, and everything in the main tree. Returns a new branch with these changes.
+async fn next_case(fs: &Fs, at_fork: &str, in_branch: &str) -> Branch {
+    let _ = fs.delete_branch("trial").await; // the first case has none
+    for path in read_tree(fs, MAIN_TREE).await.keys() {
+        run(fs, MAIN_TREE, &format!("rm {path}")).await;
+    }
+    run_all(fs, MAIN_TREE, at_fork).await;
+    let trial = branch(fs, "trial").await;
+    run_all(fs, trial.tree, in_branch).await;
+    trial
+}
+
 /// Merges a branch while the main tree is still as at the fork, repeats that, and undoes it.
 async fn merge_and_undo(fs: &Fs, branch: &Branch) {
     let before = read_tree(fs, MAIN_TREE).await;
@@ -102,11 +149,7 @@ async fn merge_and_undo(fs: &Fs, branch: &Branch) {
     assert!(!again.iter().any(|it| it.1.is_conflict()), "{again:?}");
     assert_eq!(read_tree(fs, MAIN_TREE).await, wanted);
 
-    let mut undo = fs.undo(
-        &UndoTarget::Operation(operation.id()),
-        &UndoFilter::default(),
-    );
-    while Box::pin(undo.next_steps()).await.unwrap().is_some() {}
+    undo(fs, operation.id()).await;
     assert_eq!(read_tree(fs, MAIN_TREE).await, before);
     assert_eq!(read_tree(fs, branch.tree).await, wanted);
 }
@@ -282,5 +325,133 @@ fn a_conflict_ends_when_a_copy_makes_both_sides_equal() {
             read_tree(&fs, MAIN_TREE).await,
             read_tree(&fs, trial.tree).await
         );
+    });
+}
+
+#[test]
+fn an_undo_keeps_the_new_name_of_a_file_whose_old_name_is_taken() {
+    quiet_with(6, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        for (in_branch, later) in [
+            ("mv d/f new", "put d/f zzz"),
+            ("mv d/f g", "put d/f zzz"),
+            ("mv d/f new, rm d", "put d zzz"),
+            ("mv d/f new, mkdir d/f", "put d/f/later zzz"),
+            ("mv d/f t, mkdir d/f, mv t d/f/old", "put d/f/later zzz"),
+            ("mkdir n, mv d/f n/f, chmod e, mv n e/n", "put d/f zzz"),
+            ("mv d/f t, mv g d/f, mv t g", "put d/f zzz"),
+            ("mv g t, mv d/f g, mv t d/f", "put g zzz"),
+        ] {
+            let at_fork = "mkdir d, mkdir e, put d/f in-extents, put g yy";
+            let trial = next_case(&fs, at_fork, &format!("{in_branch}, put other x")).await;
+            let before = read_tree(&fs, MAIN_TREE).await;
+            let operation = fs.new_operation();
+            merge(&fs.with_operation(Some(&operation)), &trial).await;
+            let mistake = fs.new_operation();
+            run_all(&fs.with_operation(Some(&mistake)), MAIN_TREE, later).await;
+
+            let foreseen = undo(&fs.with_dry_run(true), operation.id()).await;
+            assert_eq!(undo(&fs, operation.id()).await, foreseen, "{in_branch}");
+            let after = read_tree(&fs, MAIN_TREE).await;
+            // The later put itself has overwritten one of the swapped files.
+            let file = before[if later == "put g zzz" { "g" } else { "d/f" }];
+            assert!(
+                after.values().any(|it| *it == file),
+                "{in_branch}: {after:?}"
+            );
+            assert!(!after.contains_key("other"), "{in_branch}");
+            let is_closed = after["e/"].0 == 0o700;
+            assert_eq!(is_closed, after.contains_key("e/n/f"), "{in_branch}");
+            assert_eq!(undo(&fs, mistake.id()).await, 0, "{in_branch}");
+            assert_eq!(undo(&fs, operation.id()).await, 0, "{in_branch}");
+            assert_eq!(read_tree(&fs, MAIN_TREE).await, before, "{in_branch}");
+        }
+    });
+}
+
+#[test]
+fn an_undo_keeps_no_copy_of_a_file_that_is_not_missing() {
+    quiet_with(9, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        run_all(&fs, MAIN_TREE, "mkdir a, put a/f x, put target yy").await;
+        for (undone, later) in [
+            ("put g x, rm a/f, mv a b, put b/f zzz", "other"),
+            ("put new zzz, put target zzz, rm new", "new"),
+        ] {
+            let (before, operation) = (read_tree(&fs, MAIN_TREE).await, fs.new_operation());
+            run_all(&fs.with_operation(Some(&operation)), MAIN_TREE, undone).await;
+            run_all(&fs, MAIN_TREE, &format!("put {later} x")).await;
+            undo(&fs, operation.id()).await;
+            let mut after = read_tree(&fs, MAIN_TREE).await;
+            after.remove(later);
+            assert_eq!(after, before, "{undone}");
+        }
+    });
+}
+
+#[test]
+fn removed_links_and_moved_patches_are_no_conflicts() {
+    quiet_with(7, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        for in_branch in [
+            "put d/a yy, rm d",
+            "put d/a yy, mv d/a g, rm d",
+            "chmod d/a, rm d, put d x",
+            "put d/a yy, mv d/a t, rm d, mv t d",
+        ] {
+            let trial = next_case(&fs, "mkdir d, put d/a x, ln d/a d/b", in_branch).await;
+            Box::pin(merge_and_undo(&fs, &trial)).await;
+        }
+        let at_fork = "put f in-extents, patch f 10, patch f 50000";
+        let trial = next_case(&fs, at_fork, "patch f 20").await;
+        for _ in 0..2 {
+            let job = fs.merge_extents(&Address::root(MAIN_TREE)).await.unwrap();
+            fs.wait_for_conversion(job.lsn, |_| {}).await.unwrap();
+            assert_eq!(conflicts(&fs, &trial).await, [""; 0]);
+        }
+    });
+}
+
+#[test]
+fn private_entries_stay_out_of_a_directory_that_the_main_tree_has_opened() {
+    quiet_with(8, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        let at_fork =
+            "mkdir c/d/e, chmod c, chmod c/d/e, put c/d/f x, mkdir safe, chmod safe, mkdir p";
+        let cases: [(&str, &str, &[&str]); 9] = [
+            (
+                "put c/d/g x, put c/d/f yy",
+                "mv c/d d",
+                &["/c/d/f", "/c/d/g"],
+            ),
+            (
+                "mkdir c/d/n, put c/d/n/g x",
+                "mv c/d d",
+                &["/c/d/n", "/c/d/n/g"],
+            ),
+            ("open c/d/e", "mv c/d/e e", &["/c/d/e"]),
+            ("put c/d/g x", "open c", &["/c/d/g"]),
+            (
+                "chmod p, put c/d/g x",
+                "mv c/d p/d, share p",
+                &["/c/d/g", "/p"],
+            ),
+            ("put c/d/g x", "mv c/d safe/d", &[]),
+            ("put c/d/e/g x, hide c/d/f", "mv c/d d", &[]),
+            ("chmod c/d, put c/d/g x", "mv c/d d", &[]),
+            ("mv c/d/e e, open e, put e/g x", "open c", &[]),
+        ];
+        for (in_branch, in_main, skipped) in cases {
+            let trial = next_case(&fs, at_fork, in_branch).await;
+            run_all(&fs, MAIN_TREE, in_main).await;
+            for fs in [&fs.with_dry_run(true), &fs, &fs] {
+                assert_eq!(conflicts(fs, &trial).await, skipped, "{in_branch}");
+            }
+        }
+        let trial = next_case(&fs, at_fork, "put c/d/g x").await;
+        merge(&fs, &trial).await;
+        run_all(&fs, MAIN_TREE, "mv c/d d").await;
+        let already = ("/c/d/g".to_owned(), MergeOutcome::Already);
+        assert_eq!(merge(&fs, &trial).await, [already]);
     });
 }

@@ -2,6 +2,7 @@
 
 mod left_open;
 pub(crate) mod merge;
+mod old_names;
 mod order;
 pub(crate) mod steps;
 

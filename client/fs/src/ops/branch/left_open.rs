@@ -1,87 +1,229 @@
-//! Keeps the entries of a branch out of directories that a conflict leaves open to more users than the branch does (FOLD-J6).
+//! Keeps the entries of a branch out of directories that the main tree leaves open to more users than the branch does (FOLD-J6).
+//!
+//! It compares the directories above an entry in both trees. Those of the main tree count as they are after the steps that have
+//! not been skipped, so a dry run gets the same answers.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use bytes::Bytes;
 use dfs_wire::Refusal;
+use parking_lot::Mutex;
 
+use super::Branch;
 use super::steps::{MergeAction, Slot, Step};
 use crate::address::{Address, MAIN_TREE};
 use crate::entry::Entry;
 use crate::fs::Fs;
 use crate::when::When;
 
-/// The directories that a merge could not close, or could not move below a closed one.
+/// A directory in one of both trees.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    tree: u64,
+    inode: u64,
+    /// It counts as it will be after its step, even if that is still to come. Only for the main tree.
+    is_foreseen: bool,
+}
+
+impl Key {
+    fn new(tree: u64, inode: u64, is_foreseen: bool) -> Key {
+        Key {
+            tree,
+            inode,
+            is_foreseen: is_foreseen && tree == MAIN_TREE,
+        }
+    }
+}
+
+struct Directory {
+    entry: Entry,
+    /// A directory that the merge moves has its parent in the branch, because that move is checked itself.
+    parent: Key,
+}
+
+/// The changes that the merge makes to a directory of the main tree.
+struct Expected {
+    /// Its place in the branch.
+    place: Slot,
+    moves: bool,
+    gets_attributes: bool,
+    is_made: bool,
+}
+
 pub(super) struct LeftOpen {
     fs: Fs,
     tree: u64,
+    fork_lsn: u64,
     branch_lsn: u64,
-    /// Their paths in the branch.
-    paths: BTreeSet<Bytes>,
+    expected: BTreeMap<u64, Expected>,
+    /// The directories that were read. `None`: the main tree has removed it.
+    known: Mutex<BTreeMap<Key, Option<Arc<Directory>>>>,
 }
 
 impl LeftOpen {
-    pub(super) fn new(fs: &Fs, tree: u64, branch_lsn: u64) -> LeftOpen {
+    pub(super) fn new(fs: &Fs, branch: &Branch, branch_lsn: u64, steps: &[Step]) -> LeftOpen {
+        let expected = steps.iter().filter(|it| it.may_close()).filter_map(|step| {
+            let expected = Expected {
+                place: step.after.clone()?,
+                moves: step.action == MergeAction::Move,
+                gets_attributes: true,
+                is_made: false,
+            };
+            Some((step.old_inode, expected))
+        });
         LeftOpen {
             fs: fs.clone(),
-            tree,
+            tree: branch.tree,
+            fork_lsn: branch.fork_lsn,
             branch_lsn,
-            paths: BTreeSet::new(),
+            expected: expected.collect(),
+            known: Mutex::default(),
         }
     }
 
-    /// Notes the directory of a step with a conflict, if a directory on its path hides more in the branch than any does now.
-    pub(super) async fn note_skipped(&mut self, step: &Step) -> Result<(), Refusal> {
-        let may_close = step.may_close() && step.path.len() > 1;
-        let Some(place) = step.after.as_ref().filter(|_| may_close) else {
-            return Ok(());
-        };
-        let in_main = Address::below(MAIN_TREE, step.old_inode, "")?;
-        let Some(present) = self.fs.find(&in_main, When::Head).await? else {
-            return Ok(());
-        };
-        let present = self.upwards(MAIN_TREE, present.lsn, present.value).await?;
-        let wanted = self.in_branch(place).await?;
-        let wanted = self.upwards(self.tree, self.branch_lsn, wanted).await?;
-        let hides_more = |one: &Entry| present.iter().all(|it| one.may_hide_more_than(it));
-        if wanted.iter().any(hides_more) {
-            self.paths.insert(step.path.clone());
+    /// Notes that a step has not changed its directory.
+    pub(super) fn note_unchanged(&mut self, step: &Step) {
+        if step.may_close() {
+            self.expected.remove(&step.old_inode);
+            self.forget(step.old_inode);
         }
-        Ok(())
     }
 
-    /// Returns whether a step would show something in such a directory. One that only takes permissions away does not.
-    pub(super) async fn keeps_out(&self, step: &Step) -> Result<bool, Refusal> {
-        let is_below = step.above().any(|it| self.paths.contains(it));
-        let Some(place) = step.after.as_ref().filter(|_| is_below) else {
+    /// Notes that a step has changed its directory. It may have moved it without its attributes.
+    pub(super) fn note_made(&mut self, step: &Step, has_attributes: bool) {
+        if step.may_close()
+            && let Some(expected) = self.expected.get_mut(&step.old_inode)
+        {
+            (expected.is_made, expected.gets_attributes) = (true, has_attributes);
+            self.forget(step.old_inode);
+        }
+    }
+
+    fn forget(&mut self, inode: u64) {
+        for is_foreseen in [false, true] {
+            let key = Key::new(MAIN_TREE, inode, is_foreseen);
+            self.known.get_mut().remove(&key);
+        }
+    }
+
+    /// Returns whether a step would show something at `to` that the branch hides. One that only takes permissions away does not.
+    pub(super) async fn keeps_out(&self, step: &Step, to: &Slot) -> Result<bool, Refusal> {
+        let Some(place) = step.after.as_ref().filter(|_| !step.is_by_inode) else {
             return Ok(false);
         };
-        let in_main = Address::below(MAIN_TREE, place.parent, &place.name)?;
-        let present = match step.action {
-            MergeAction::Change => self.fs.find(&in_main, When::Head).await?,
-            _ => None,
-        };
-        let Some(present) = present else {
-            return Ok(true);
+        let in_branch = self.upwards(Key::new(self.tree, place.parent, false));
+        let in_branch = in_branch.await?.unwrap_or_default();
+        let is_open = self.is_more_open(to, &in_branch).await?;
+        Ok(is_open && (step.action != MergeAction::Change || !self.only_closes(place, to).await?))
+    }
+
+    /// Returns whether one of the directories of the branch hides more than each one above a place of the main tree.
+    async fn is_more_open(&self, to: &Slot, in_branch: &[Arc<Directory>]) -> Result<bool, Refusal> {
+        // No step waits for the permissions of the root.
+        let below_root = &in_branch[..in_branch.len().saturating_sub(1)];
+        if !below_root.iter().any(|it| it.entry.may_hide()) {
+            return Ok(false);
+        }
+        for is_foreseen in [true, false] {
+            let key = Key::new(MAIN_TREE, to.parent, is_foreseen);
+            // The step itself reports a missing directory.
+            let Some(all) = self.upwards(key).await? else {
+                return Ok(false);
+            };
+            // A place without a name is the directory itself.
+            let above = &all[usize::from(to.name.is_empty()).min(all.len())..];
+            let is_lacking = |one: &Entry| above.iter().all(|it| one.may_hide_more_than(&it.entry));
+            if below_root.iter().any(|it| is_lacking(&it.entry)) {
+                return Ok(true);
+            }
+            // A step does not wait for a directory that is above it only in the main tree. That one may still meet a conflict.
+            let is_unsure = |inode: u64| {
+                self.expected.get(&inode).is_some_and(|it| !it.is_made)
+                    && in_branch.iter().all(|it| it.entry.inode != inode)
+            };
+            if !above.iter().any(|it| is_unsure(it.entry.inode)) {
+                break;
+            }
+        }
+        Ok(false)
+    }
+
+    async fn only_closes(&self, place: &Slot, to: &Slot) -> Result<bool, Refusal> {
+        let in_main = Address::below(MAIN_TREE, to.parent, &to.name)?;
+        let Some(present) = self.fs.find(&in_main, When::Head).await? else {
+            return Ok(false);
         };
         let wanted = self.in_branch(place).await?;
         let has_same_bytes = wanted.is_directory() || wanted.is_copy_of(&present);
-        let opens = !wanted.has_users_of(&present) || wanted.mode & !present.mode != 0;
-        Ok(opens || !has_same_bytes)
+        Ok(has_same_bytes && wanted.has_users_of(&present) && wanted.mode & !present.mode == 0)
+    }
+
+    /// Returns a directory and all those above it, or `None` if one of them was removed.
+    async fn upwards(&self, mut key: Key) -> Result<Option<Vec<Arc<Directory>>>, Refusal> {
+        let mut all: Vec<Arc<Directory>> = Vec::new();
+        let mut way = Vec::new();
+        // The directories were read at different times, so concurrent moves can make them form a circle.
+        while key.inode != 0 && !way.contains(&key) {
+            let Some(directory) = self.directory(key).await? else {
+                return Ok(None);
+            };
+            way.push(key);
+            key = directory.parent;
+            all.push(directory);
+        }
+        Ok(Some(all))
+    }
+
+    async fn directory(&self, key: Key) -> Result<Option<Arc<Directory>>, Refusal> {
+        let known = self.known.lock().get(&key).cloned();
+        if let Some(directory) = known {
+            return Ok(directory);
+        }
+        let directory = Box::pin(self.read(key)).await?.map(Arc::new);
+        self.known.lock().insert(key, directory.clone());
+        Ok(directory)
+    }
+
+    async fn read(&self, key: Key) -> Result<Option<Directory>, Refusal> {
+        let (at, is_main) = (
+            Address::below(key.tree, key.inode, "")?,
+            key.tree == MAIN_TREE,
+        );
+        let when = match is_main {
+            true => When::Head,
+            false => When::Lsn(self.branch_lsn),
+        };
+        let Some(found) = self.fs.find(&at, when).await? else {
+            return Ok(None);
+        };
+        let mut entry = found.value;
+        let (mut tree, mut inode) = (key.tree, entry.parent);
+        let expected = self.expected.get(&key.inode);
+        if let Some(expected) = expected.filter(|it| is_main && (it.is_made || key.is_foreseen)) {
+            if expected.moves {
+                (tree, inode) = (self.tree, expected.place.parent);
+            }
+            if expected.gets_attributes {
+                let old = self.fs.stat(&at, When::Lsn(self.fork_lsn)).await?;
+                take_changes(&mut entry, &old, self.in_branch(&expected.place).await?);
+            }
+        }
+        let parent = Key::new(tree, inode, key.is_foreseen);
+        Ok(Some(Directory { entry, parent }))
     }
 
     async fn in_branch(&self, place: &Slot) -> Result<Entry, Refusal> {
         let at = Address::below(self.tree, place.parent, &place.name)?;
         Ok(self.fs.stat(&at, When::Lsn(self.branch_lsn)).await?.value)
     }
+}
 
-    /// Returns a directory and all those above it.
-    async fn upwards(&self, tree: u64, lsn: u64, directory: Entry) -> Result<Vec<Entry>, Refusal> {
-        let mut all = vec![directory];
-        while let Some(parent @ 1..) = all.last().map(|it| it.parent) {
-            let at = Address::below(tree, parent, "")?;
-            all.push(self.fs.stat(&at, When::Lsn(lsn)).await?.value);
-        }
-        Ok(all)
+/// Gives a directory the permissions and the owner of the branch, as far as that has changed them.
+fn take_changes(present: &mut Entry, old: &Entry, new: Entry) {
+    if (new.uid, new.gid) != (old.uid, old.gid) {
+        (present.uid, present.gid) = (new.uid, new.gid);
+    }
+    if (new.mode, &new.acl) != (old.mode, &old.acl) {
+        (present.mode, present.acl) = (new.mode, new.acl);
     }
 }

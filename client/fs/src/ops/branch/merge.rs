@@ -11,11 +11,11 @@ use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
 use dfs_wire::v1::{UndoOutcome, mutate};
 use dfs_wire::{Code, Refusal, v1};
-use futures::TryStreamExt;
 use futures::future::join_all;
 
 use super::Branch;
 use super::left_open::LeftOpen;
+use super::old_names;
 use super::order::Order;
 use super::steps::{MergeAction, Slot, Step, Steps};
 use crate::address::{Address, MAIN_TREE};
@@ -38,7 +38,7 @@ pub enum MergeOutcome {
     /// The main tree has moved or removed the entry.
     Gone,
     NameTaken,
-    /// The main tree lacks the directory for the entry, or could not close it as the branch has.
+    /// The main tree lacks the directory for the entry, or leaves it open to more users than the branch does.
     NoDirectory,
     /// The directory to remove has entries that stay.
     NotEmpty,
@@ -84,10 +84,8 @@ pub struct BranchMerge {
     parked: BTreeSet<usize>,
     /// The files that lose a name and get another one.
     renamed: BTreeSet<u64>,
-    /// The files that only lose names.
-    unlinked: BTreeSet<u64>,
-    /// The paths that these still have in the branch. They are searched when a conflict first needs them.
-    last_paths: Option<BTreeMap<u64, Bytes>>,
+    /// The names of the fork that files without a path still have in the branch. They are searched when a conflict first needs them.
+    old_names: Option<BTreeMap<u64, Bytes>>,
     /// The files that did not get a new name.
     not_renamed: BTreeSet<u64>,
     left_open: LeftOpen,
@@ -136,17 +134,16 @@ impl Fs {
         let unlinks = |it: &&Step| matches!(it.action, MergeAction::Remove | MergeAction::Replace);
         let unlinked = steps.all.iter().filter(unlinks).map(|it| it.old_inode);
         let named: BTreeSet<u64> = steps.all.iter().filter_map(|it| it.names).collect();
-        let (renamed, unlinked) = unlinked.partition(|it| named.contains(it));
+        let renamed = unlinked.filter(|it| named.contains(it)).collect();
         Ok(BranchMerge {
             fs: self.with_if_lsn(None),
             tree: branch.tree,
             branch_lsn: changes.lsn,
             last_lsn: 0,
             renamed,
-            unlinked,
-            last_paths: None,
+            old_names: None,
             not_renamed: BTreeSet::new(),
-            left_open: LeftOpen::new(self, branch.tree, changes.lsn),
+            left_open: LeftOpen::new(self, branch, changes.lsn, &steps.all),
             order: Order::of(&steps.all),
             steps,
             made: BTreeMap::new(),
@@ -201,15 +198,15 @@ impl BranchMerge {
             let path = &self.steps.all[index].path;
             let mut tried = tried.map_err(|refusal| with_path(refusal, path))?;
             let step = &self.steps.all[index];
-            if tried.outcome.is_conflict() || tried.of_attributes.is_some() {
-                Box::pin(self.left_open.note_skipped(step)).await?;
+            match tried.outcome {
+                MergeOutcome::Merged => self
+                    .left_open
+                    .note_made(step, tried.of_attributes.is_none()),
+                _ => self.left_open.note_unchanged(step),
             }
-            if tried.outcome == MergeOutcome::Gone
-                && step.is_by_inode
-                && self.unlinked.contains(&step.old_inode)
-            {
+            if tried.outcome == MergeOutcome::Gone && step.is_by_inode {
                 let inode = step.old_inode;
-                match Box::pin(self.last_path(inode)).await? {
+                match Box::pin(self.old_name(inode)).await? {
                     Some(path) => self.steps.all[index].path = path,
                     None => tried.outcome = MergeOutcome::Already,
                 }
@@ -225,27 +222,14 @@ impl BranchMerge {
         Ok(Some(entries))
     }
 
-    /// Returns a path of a file in the branch. Its count of names does not show this: those below removed directories count too.
-    async fn last_path(&mut self, inode: u64) -> Result<Option<Bytes>, Refusal> {
-        if self.last_paths.is_none() {
-            let mut paths = BTreeMap::new();
-            let mut walk = self
-                .fs
-                .walk(&Address::root(self.tree), When::Lsn(self.branch_lsn));
-            while let Some(found) = walk.try_next().await? {
-                if self.unlinked.contains(&found.entry.inode) {
-                    paths.insert(
-                        found.entry.inode,
-                        [b"/", found.address.path()].concat().into(),
-                    );
-                }
-            }
-            self.last_paths = Some(paths);
+    /// Returns a path that a file has in the branch by a name of the fork.
+    async fn old_name(&mut self, inode: u64) -> Result<Option<Bytes>, Refusal> {
+        if self.old_names.is_none() {
+            let search = old_names::search(&self.fs, self.tree, self.branch_lsn, &self.steps.all);
+            self.old_names = Some(search.await?);
         }
-        Ok(self
-            .last_paths
-            .as_ref()
-            .and_then(|paths| paths.get(&inode).cloned()))
+        let paths = self.old_names.as_ref();
+        Ok(paths.and_then(|paths| paths.get(&inode).cloned()))
     }
 
     /// Gives a directory an interim name, so that the steps that wait for its place can go on.
@@ -350,13 +334,17 @@ impl BranchMerge {
             parent: found.parent,
             name: found.name.clone(),
         };
-        let done = self.plan(self.op_of(step, &to)).await?;
-        Ok(
-            (self.judge(step, &done) == MergeOutcome::Already).then_some(Tried {
-                inode: done.inode,
-                ..Tried::without_record(MergeOutcome::Already)
-            }),
-        )
+        self.already_at(step, &to).await
+    }
+
+    /// Returns the result of a step whose change the main tree has at this place. Writes nothing.
+    async fn already_at(&self, step: &Step, to: &Slot) -> Result<Option<Tried>, Refusal> {
+        let done = self.plan(self.op_of(step, to)).await?;
+        let already = Tried {
+            inode: done.inode,
+            ..Tried::without_record(MergeOutcome::Already)
+        };
+        Ok((self.judge(step, &done) == MergeOutcome::Already).then_some(already))
     }
 
     /// Makes the change at its place in the main tree.
@@ -366,14 +354,12 @@ impl BranchMerge {
         if unlinks && self.not_renamed.contains(&step.old_inode) {
             return Ok(Tried::without_record(MergeOutcome::NotRenamed));
         }
-        if Box::pin(self.left_open.keeps_out(step)).await? {
-            return Ok(Tried::without_record(MergeOutcome::NoDirectory));
-        }
         let in_directory = |parent| Slot {
             parent,
             name: step.to.name.clone(),
         };
-        let to = match self.made.get(&step.to.parent).copied() {
+        let made = self.made.get(&step.to.parent).copied();
+        let to = match made {
             _ if step.is_elsewhere => return Ok(Tried::without_record(MergeOutcome::Gone)),
             None => step.to.clone(),
             Some(Made::As(inode)) => in_directory(inode),
@@ -382,6 +368,12 @@ impl BranchMerge {
             Some(Made::Foreseen) if is_move => self.interim_place(step),
             Some(Made::Foreseen) => return Ok(Tried::without_record(MergeOutcome::Merged)),
         };
+        // A new directory has passed this check itself, and hides as much as in the branch.
+        let is_checked = matches!(made, Some(Made::Foreseen));
+        if !is_checked && Box::pin(self.left_open.keeps_out(step, &to)).await? {
+            let already = Box::pin(self.already_at(step, &to)).await?;
+            return Ok(already.unwrap_or(Tried::without_record(MergeOutcome::NoDirectory)));
+        }
         let tried = self.send(step, &to).await?;
         match is_move {
             true => Box::pin(self.complete_move(step, tried)).await,
@@ -394,10 +386,7 @@ impl BranchMerge {
         let is_in_place = tried.inode == step.old_inode;
         let (outcome, changed) = match tried.outcome {
             MergeOutcome::Merged => {
-                let itself = Slot {
-                    parent: step.old_inode,
-                    name: Bytes::new(),
-                };
+                let itself = Slot::of_directory(step.old_inode);
                 (MergeOutcome::Merged, self.send(step, &itself).await?)
             }
             // An earlier merge has moved it, so the request was about its attributes.

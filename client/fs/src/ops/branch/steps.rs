@@ -40,6 +40,14 @@ impl Slot {
         })
     }
 
+    /// Returns the place of a directory wherever it is.
+    pub(super) fn of_directory(inode: u64) -> Slot {
+        Slot {
+            parent: inode,
+            name: Bytes::new(),
+        }
+    }
+
     pub(super) fn to_wire(&self) -> v1::BranchPlace {
         v1::BranchPlace {
             parent: self.parent,
@@ -169,10 +177,7 @@ fn is_directory(entry: v1::BranchEntry) -> bool {
 fn in_place(change: &v1::BranchChange, inode: u64) -> Step {
     let place = Slot::of(change.place.as_ref());
     let to = match change.after.is_some_and(is_directory) {
-        true => Slot {
-            parent: inode,
-            name: Bytes::new(),
-        },
+        true => Slot::of_directory(inode),
         false => place.clone(),
     };
     Step {
