@@ -162,17 +162,24 @@ impl Finder<'_> {
         if let Some(known) = self.redundancies.get(&group) {
             return Ok(*known);
         }
-        // Groups of data formats below 4 name no redundancy. Each of their units has a copy.
-        let found = super::group(self.read, group)?.map(|group| {
-            let rule = Some(v1::redundancy::Rule::Replicated(group.unit_ids.len() as u32));
-            group.redundancy.unwrap_or(v1::Redundancy { rule })
-        });
+        let found = group_redundancy(self.read, group)?;
         self.redundancies.insert(group, found);
         Ok(found)
     }
 }
 
+/// Groups of data formats below 4 name no redundancy. Each of their units has a copy.
+pub(crate) fn group_redundancy(
+    read: &dyn Read,
+    group: u64,
+) -> Result<Option<v1::Redundancy>, ViewError> {
+    Ok(super::group(read, group)?.map(|group| {
+        let rule = Some(v1::redundancy::Rule::Replicated(group.unit_ids.len() as u32));
+        group.redundancy.unwrap_or(v1::Redundancy { rule })
+    }))
+}
+
 /// Holes are not stored, so they are never short.
-fn is_short(extent: &v1::ExtentRef) -> bool {
+pub(crate) fn is_short(extent: &v1::ExtentRef) -> bool {
     extent.extent.is_some() && extent.length < SHORT_BYTES
 }

@@ -2,12 +2,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use dfs_wire::limits::{EXTENT_BYTES_MAX, PATH_BYTES_MAX};
+use dfs_wire::limits::PATH_BYTES_MAX;
 use dfs_wire::v1;
 
 use crate::state::keys::{self, letter};
 use crate::state::values::PlaceValue;
-use crate::state::{self, JobFiles, ROOT_INODE, ShortRun, extent_groups, rows};
+use crate::state::{
+    JobFiles, ROOT_INODE, ShortRun, extent_groups, group_redundancy, is_short, rows,
+};
 use crate::view::{Keyspace, Read, ViewError};
 
 /// The number of files that are named for each reason. Every status has these paths.
@@ -140,7 +142,8 @@ fn obstacles(
         }
         let pair = &mut extents[at - 1..=at];
         extent_groups::add(read, pair)?;
-        let obstacle = match redundancy(read, pair[0].group)? == redundancy(read, pair[1].group)? {
+        let redundancy = |extent: &v1::ExtentRef| group_redundancy(read, extent.group);
+        let obstacle = match redundancy(&pair[0])? == redundancy(&pair[1])? {
             true => Obstacle::Shared,
             false => Obstacle::Redundancy,
         };
@@ -148,18 +151,6 @@ fn obstacles(
         found.insert(at, obstacle);
     }
     Ok(found.into_values().collect())
-}
-
-fn is_short(extent: &v1::ExtentRef) -> bool {
-    extent.extent.is_some() && (extent.length as usize) < EXTENT_BYTES_MAX / 2
-}
-
-/// Groups of data formats below 4 name no redundancy. Each of their units has a copy.
-fn redundancy(read: &dyn Read, group: u64) -> Result<Option<v1::Redundancy>, ViewError> {
-    Ok(state::group(read, group)?.map(|group| {
-        let rule = Some(v1::redundancy::Rule::Replicated(group.unit_ids.len() as u32));
-        group.redundancy.unwrap_or(v1::Redundancy { rule })
-    }))
 }
 
 /// Returns `None` if a directory above the file was removed, or if the path is too long.
