@@ -370,6 +370,33 @@ fn an_undo_keeps_the_new_name_of_a_file_whose_old_name_is_taken() {
 }
 
 #[test]
+fn an_undo_keeps_only_the_older_steps_that_may_hide_a_copy() {
+    quiet_with(10, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        for (undone, path, mode) in [
+            ("mv t c/t, put c/t zzz", "c/t", 0o644),
+            ("open c, put c/g zzz", "c/", 0o700),
+            ("mv c d, put d/g zzz", "c/", 0o700),
+            ("mv e c/e, put c/e/g zzz", "c/e/", 0o755),
+        ] {
+            next_case(
+                &fs,
+                "mkdir c, chmod c, mkdir e, put f zzz, put t x",
+                "put t x",
+            )
+            .await;
+            let operation = fs.new_operation();
+            let undone = format!("{undone}, rm f");
+            run_all(&fs.with_operation(Some(&operation)), MAIN_TREE, &undone).await;
+            run_all(&fs, MAIN_TREE, "put f yy").await;
+            undo(&fs, operation.id()).await;
+            let after = read_tree(&fs, MAIN_TREE).await;
+            assert_eq!(after.get(path).map(|it| it.0), Some(mode), "{undone}");
+        }
+    });
+}
+
+#[test]
 fn an_undo_keeps_no_copy_of_a_file_that_is_not_missing() {
     quiet_with(9, |processes, [fs, _, _]| async move {
         processes.until_newest_format().await;

@@ -228,7 +228,7 @@ fn kind_word(kind: UndoKind) -> &'static str {
 /// Explains a step that was skipped for the sake of a copy.
 fn why_kept(kind: UndoKind) -> &'static str {
     match kind {
-        UndoKind::Attributes | UndoKind::Rename => "it may hide a copy that stays below it",
+        UndoKind::Attributes | UndoKind::Rename => "it may hide a copy that stays",
         _ => "it is a copy of a removed file that cannot come back",
     }
 }

@@ -391,12 +391,13 @@ impl Undo {
         if first.with_entries && self.fs.is_changed_below(first).await? {
             return Ok(Run::skipped(1, UndoOutcome::NotEmpty));
         }
-        if self.hiding.needs(first) {
+        if Box::pin(self.hiding.needs(&self.fs, first)).await? {
             return Box::pin(self.keep_first()).await;
         }
         let hiding = &self.hiding;
-        let is_plain =
-            |step: &&v1::UndoStep| !step.with_entries && step.kept_lsn == 0 && !hiding.needs(step);
+        let is_plain = |step: &&v1::UndoStep| {
+            !step.with_entries && step.kept_lsn == 0 && !hiding.may_need(step)
+        };
         let others = self.steps.iter().skip(1).take_while(is_plain);
         let offered = std::iter::once(first).chain(others).take(self.offered);
         let mut offered: Vec<&v1::UndoStep> = offered.collect();
@@ -442,7 +443,7 @@ impl Undo {
             return Ok(Run::skipped(1, outcome));
         }
         if releases(&self.steps[0]) {
-            self.hiding.add_above(&self.fs, &self.steps[0]).await?;
+            self.hiding.add(&self.fs, &self.steps[0]).await?;
         }
         self.kept = id;
         Ok(Run::skipped(1, UndoOutcome::Changed))

@@ -141,8 +141,11 @@ impl LeftOpen {
                 self.expected.get(&inode).is_some_and(|it| !it.is_made)
                     && in_branch.iter().all(|it| it.entry.inode != inode)
             };
-            if !above.iter().any(|it| is_unsure(it.entry.inode)) {
-                break;
+            match above.iter().filter(|it| is_unsure(it.entry.inode)).count() {
+                0 => break,
+                1 => {}
+                // The merge may open one of them, and fail to close another. A repeated merge decides.
+                _ => return Ok(true),
             }
         }
         Ok(false)

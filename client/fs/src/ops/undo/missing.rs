@@ -47,8 +47,9 @@ impl Summary {
 pub(super) struct Missing {
     /// Asks for the first page of the undo.
     selection: UndoListRequest,
-    /// The inodes that the selected steps have made. The undo would remove these anyway, so they are never missing.
-    created: Option<BTreeSet<u64>>,
+    /// The oldest selected step that has made each inode, or brought it back. The undo would remove that file anyway, so a
+    /// later removal does not count.
+    created: Option<BTreeMap<u64, (u64, u32)>>,
     /// They are read only when a step could remove a copy.
     unread: Vec<UndoStep>,
     /// The files of each removal, by its LSN and index.
@@ -113,7 +114,8 @@ impl Missing {
     fn add(&mut self, removal: &UndoStep, files: Vec<(u64, Summary)>) {
         let mut missing = Vec::new();
         for (inode, file) in files {
-            if self.created.as_ref().is_none_or(|it| !it.contains(&inode)) {
+            let made = self.created.as_ref().and_then(|it| it.get(&inode));
+            if made.is_none_or(|made| *made > place_of(removal)) {
                 *self.files.entry(file.clone()).or_default() += 1;
                 missing.push(file);
             }
@@ -160,12 +162,13 @@ impl Missing {
     }
 }
 
-/// The directories above the copies that stay. An older step may have closed or moved one, to hide such a copy.
+/// The copies that stay, and the directories above them. An older step may have closed or moved one, to hide such a copy.
 #[derive(Clone, Default)]
 pub(super) struct Hiding(BTreeSet<u64>);
 
 impl Hiding {
-    pub(super) async fn add_above(&mut self, fs: &Fs, copy: &UndoStep) -> Result<(), Refusal> {
+    pub(super) async fn add(&mut self, fs: &Fs, copy: &UndoStep) -> Result<(), Refusal> {
+        self.0.insert(copy.inode);
         let mut at = Address::in_tree(copy.tree, &copy.path_after)?;
         let when = When::Lsn(place_of(copy).0);
         while let Some(found) = unless_refused(Box::pin(fs.stat(&at, when)).await)?
@@ -177,24 +180,62 @@ impl Hiding {
         Ok(())
     }
 
-    /// Returns whether undoing a step could show a copy to more users.
-    pub(super) fn needs(&self, step: &UndoStep) -> bool {
-        let may_open = matches!(step.kind(), UndoKind::Attributes | UndoKind::Rename);
-        may_open && self.0.contains(&step.inode)
+    /// Returns false if [`Hiding::needs`] is certain to. An exchange names only one of its two entries.
+    pub(super) fn may_need(&self, step: &UndoStep) -> bool {
+        match step.kind() {
+            UndoKind::Attributes => self.0.contains(&step.inode),
+            UndoKind::Rename => {
+                !self.0.is_empty()
+                    && directory_of(&step.path_before) != directory_of(&step.path_after)
+            }
+            _ => false,
+        }
     }
+
+    /// Returns whether undoing a step could show a copy to more users.
+    pub(super) async fn needs(&self, fs: &Fs, step: &UndoStep) -> Result<bool, Refusal> {
+        if !self.may_need(step) {
+            return Ok(false);
+        }
+        let entry_at = |path: &Bytes, lsn: u64| {
+            let at = Address::in_tree(step.tree, path);
+            async move { unless_refused(Box::pin(fs.stat(&at?, When::Lsn(lsn))).await) }
+        };
+        let lsn = place_of(step).0;
+        if step.kind() == UndoKind::Rename {
+            let other = entry_at(&step.path_before, lsn).await?;
+            let hides = |inode: u64| self.0.contains(&inode);
+            return Ok(hides(step.inode) || other.is_some_and(|it| hides(it.inode)));
+        }
+        let old = entry_at(&step.path_after, lsn.saturating_sub(1)).await?;
+        let new = entry_at(&step.path_after, lsn).await?;
+        let both = old
+            .zip(new)
+            .filter(|(old, new)| old.inode == step.inode && new.inode == step.inode);
+        Ok(both.is_none_or(|(old, new)| new.may_hide_more_than(&old)))
+    }
+}
+
+fn directory_of(path: &[u8]) -> &[u8] {
+    &path[..path.iter().rposition(|byte| *byte == b'/').unwrap_or(0)]
 }
 
 fn place_of(step: &UndoStep) -> (u64, u32) {
     step.id.map_or((0, 0), |id| (id.lsn, id.index))
 }
 
-/// Returns the inodes that the selected steps have made. A further name has a path before its step.
-async fn created_by(fs: &Fs, selection: UndoListRequest) -> Result<BTreeSet<u64>, Refusal> {
-    let (mut inodes, mut next) = (BTreeSet::new(), only_of_kind(selection, UndoKind::Create));
+/// Returns the oldest selected step that has made each inode. A further name has a path before its step.
+async fn created_by(
+    fs: &Fs,
+    selection: UndoListRequest,
+) -> Result<BTreeMap<u64, (u64, u32)>, Refusal> {
+    let (mut inodes, mut next) = (BTreeMap::new(), only_of_kind(selection, UndoKind::Create));
     while let Some(request) = next {
         let (page, following) = fs.undo_page(request).await?;
-        let new = page.steps.iter().filter(|it| it.path_before.is_empty());
-        inodes.extend(new.map(|it| it.inode));
+        // The newest steps come first.
+        for step in page.steps.iter().filter(|it| it.path_before.is_empty()) {
+            inodes.insert(step.inode, place_of(step));
+        }
         next = following;
     }
     Ok(inodes)
