@@ -69,7 +69,7 @@ pub(crate) async fn load_stored(
 /// cluster, the branch and the moment, and so might be that of a healthy file.
 pub(crate) fn write_again(file: &str) -> String {
     format!(
-        "If this is the present version of {file} and not on a mirror, write it again in the same cluster and branch: dfsctl put --skip never LOCAL ADDRESS"
+        "On a mirror, fetch it again with dfsctl repl verify NAME --repair. Otherwise, if this is the present version of {file}, write it again in the same cluster and branch: dfsctl put --skip never LOCAL ADDRESS"
     )
 }
 
