@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dfs_env::{Backoff, Env, Tasks};
-use dfs_fs::When;
 use dfs_log::{Event, Follow, Follower, FrameAt};
 use dfs_wire::{Code, Refusal, v1};
+use futures::future::try_join;
 use tokio::time::Instant;
 
 use crate::base::{Seed, Writing};
@@ -186,23 +186,6 @@ async fn loaded(hub: &Hub, epoch: u64, journal_lsn: u64) -> Result<Option<Mirror
     }
 }
 
-/// Refuses another log (MIRROR-M6). A copy of the source's disks has the same lineage, so only the log time tells them apart.
-async fn check_log_time(source: &Source, mirrored: &Mirrored) -> Result<(), Refusal> {
-    let stamp = mirrored.state.stamp();
-    let time_us = match source.fs.resolve(When::Lsn(stamp.lsn)).await {
-        Err(refusal) if refusal.code() == Code::Trimmed => 0,
-        moment => moment?.log_time_us,
-    };
-    if time_us == 0 || time_us == stamp.log_time_us {
-        return Ok(());
-    }
-    let why = format!(
-        "it has another record at LSN {}, as if it ran from a copy of its disks",
-        stamp.lsn
-    );
-    Err(diverged(why))
-}
-
 /// Returns without a refusal if the units need a repair, and with their damage if that is the reason.
 async fn follow(
     hub: &Arc<Hub>,
@@ -210,9 +193,7 @@ async fn follow(
     mirrored: Mirrored,
     claim_lsn: u64,
 ) -> Result<Damage, Refusal> {
-    let end = source.end().await?;
-    end.check_continues(&mirrored)?;
-    Box::pin(check_log_time(source, &mirrored)).await?;
+    let end = source.end_after(&mirrored).await?;
     let pin = source.pin_at(mirrored.lsn()).await?;
     // MIRROR-M5: from now on the units refuse what an earlier copier has judged.
     for unit in usable(&hub.members()) {
@@ -339,10 +320,16 @@ impl Copier {
         } else {
             heard_lsn
         };
+        let mirrored = self.mirrored.clone();
         if goal <= lsn {
+            if until.lsn == lsn && until.digest != mirrored.state.stamp().digest {
+                source.check_last_record(&mirrored).await?;
+            }
             return Ok(false);
         }
-        Box::pin(self.read_until(goal)).await?;
+        // The frames of another log may never come, or may seem to continue the state.
+        let reading = try_join(source.check_last_record(&mirrored), self.read_until(goal));
+        Box::pin(reading).await?;
         let draft = Box::pin(self.draft(goal)).await?;
         if draft.changes_access {
             source.check_security().await?;
@@ -367,7 +354,9 @@ impl Copier {
         if missing.deleted > 0 {
             source.pin_at(lsn).await?; // then only a void frame has named these extents
         }
-        if source.end().await?.lineage != self.lineage {
+        let (end, ()) =
+            Box::pin(try_join(source.end(), source.check_last_record(&mirrored))).await?;
+        if end.lineage != self.lineage {
             return Err(changed("the log of the source was promoted"));
         }
         let digest = |at: &FrameAt| (at.last_lsn() == until.lsn).then_some(until.digest);

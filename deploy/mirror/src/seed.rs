@@ -42,10 +42,10 @@ pub(crate) async fn run(
 ) -> Result<(), Refusal> {
     let _seeding = Seeding(hub);
     hub.is_seeding.store(true, Ordering::Relaxed);
-    let end = source.end().await?;
-    if let Some(mirrored) = hub.mirrored() {
-        end.check_continues(&mirrored)?;
-    }
+    let end = match hub.mirrored() {
+        Some(mirrored) => source.end_after(&mirrored).await?,
+        None => source.end().await?,
+    };
     let lineage = end.lineage;
     let state = Box::pin(fetch_state(hub, source)).await?;
     source.check_security().await?;

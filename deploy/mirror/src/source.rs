@@ -74,9 +74,8 @@ impl End {
 
 pub(crate) fn diverged(why: String) -> Refusal {
     let advice = format!(
-        "Name the right source with dfsctl repl create mirror {NAME} --peer ADDRESSES, its flags for credentials, and --bandwidth keep. \
-                  To follow this one, keep the other records with \
-                  dfsctl repl promote {NAME} --force, run dfsctl pin delete mirror/{NAME} on the source, and export them with dfsctl repl rewind {NAME} --peer ADDRESSES --export DIRECTORY"
+        "If its address is wrong, name the right one with dfsctl repl create mirror {NAME} --peer ADDRESSES, its flags for credentials, and --bandwidth keep. \
+         Otherwise the mirror may have the only copy of some files. Run dfsctl repl promote {NAME} --force, which then says how to keep either cluster"
     );
     Refusal::new(
         Code::Mismatch,
@@ -185,6 +184,28 @@ impl Source {
 
     pub(crate) async fn end(&self) -> Result<End, Refusal> {
         Box::pin(end_of(&self.env, &self.connector, &self.settings)).await
+    }
+
+    /// MIRROR-M6: returns the end of a log that has all records of the mirror, and refuses any other.
+    pub(crate) async fn end_after(&self, mirrored: &Mirrored) -> Result<End, Refusal> {
+        let end = self.end().await?;
+        end.check_continues(mirrored)?;
+        self.check_last_record(mirrored).await?;
+        Ok(end)
+    }
+
+    /// A copy of the source's disks has the same lineage, so only the log time tells them apart.
+    pub(crate) async fn check_last_record(&self, mirrored: &Mirrored) -> Result<(), Refusal> {
+        let stamp = mirrored.state.stamp();
+        let theirs = Box::pin(self.fs.log_time_of(stamp.lsn)).await?;
+        if theirs.is_none_or(|time_us| time_us == stamp.log_time_us) {
+            return Ok(());
+        }
+        let why = format!(
+            "it has another record at LSN {}, as if it ran from a copy of its disks",
+            stamp.lsn
+        );
+        Err(diverged(why))
     }
 
     /// Returns a snapshot at or above this LSN, however long the source needs for it.

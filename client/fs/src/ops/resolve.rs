@@ -2,7 +2,7 @@
 
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
-use dfs_wire::{Refusal, v1};
+use dfs_wire::{Code, Refusal, v1};
 
 use crate::fs::Fs;
 use crate::when::When;
@@ -39,5 +39,14 @@ impl Fs {
             log_time_us: resolved.log_time_us,
             now_us: resolved.now_us,
         })
+    }
+
+    /// Returns the log time of an LSN, or `None` if it is no longer kept. It tells the records of a cluster from those
+    /// that a copy of its disks has at the same LSNs (LOG-Y3).
+    pub async fn log_time_of(&self, lsn: u64) -> Result<Option<u64>, Refusal> {
+        match self.resolve(When::Lsn(lsn)).await {
+            Err(refusal) if refusal.code() == Code::Trimmed => Ok(None),
+            moment => Ok(Some(moment?.log_time_us).filter(|time_us| *time_us > 0)),
+        }
     }
 }

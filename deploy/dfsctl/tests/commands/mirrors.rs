@@ -3,6 +3,7 @@ mod archives;
 mod extents;
 mod obstacles;
 mod secured;
+mod set_back;
 mod verify;
 
 use crate::backups::damage;

@@ -1,19 +1,12 @@
 //! Tests LOG-U9 with commands: the only sequencer is started with an older copy of its directory. The advice changes no
 //! log unit, and with the newest copy everything works again.
 use crate::host::{Host, live_units, problem};
-use crate::system::System;
+use crate::system::{System, copy_directory};
 use serde_json::Value;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 const UNITS: [&str; 3] = ["one", "two", "three"];
 const OLDER: &str = "its directory is older than the log on the log units";
-
-fn copy(from: &Path, to: &Path) {
-    let mut cp = std::process::Command::new("cp");
-    let copied = cp.arg("-a").args([from, to]).status();
-    assert!(copied.expect("cp runs").success());
-}
 
 fn is_well(status: &Value) -> bool {
     status["health"] == "healthy" && live_units(status) == 3
@@ -25,7 +18,7 @@ impl Host {
         self.stop(&["main"]);
         let (main, path) = (self.system.path("main"), |name| self.system.path(name));
         std::fs::rename(&main, path(kept)).expect("moved aside");
-        copy(&path(other), &main);
+        copy_directory(&path(other), &main);
         self.serve("main", "\"sequencer\"");
     }
 }
@@ -38,7 +31,7 @@ fn an_older_copy_of_the_only_sequencer_is_named_and_the_newest_one_helps() {
     host.until("a primary", is_well);
     host.system.ok(["mkdir", "/first"]);
     host.stop(&["main"]);
-    copy(&host.system.path("main"), &host.system.path("older"));
+    copy_directory(&host.system.path("main"), &host.system.path("older"));
     host.serve("main", "\"sequencer\"");
     host.until("a primary", is_well);
     for path in ["/second", "/third"] {
@@ -96,7 +89,7 @@ fn the_newest_copy_is_accepted_after_a_snapshot_of_the_same_run() {
         assert!(sent.expect("sh runs").success());
     };
     signal("STOP");
-    copy(&host.system.path("main"), &host.system.path("older"));
+    copy_directory(&host.system.path("main"), &host.system.path("older"));
     signal("CONT");
     for path in ["/first", "/second"] {
         host.system.ok(["mkdir", path, "--timeout", "60s"]);
@@ -125,7 +118,7 @@ fn a_system_of_one_process_names_the_older_copy_when_it_starts() {
     let system = System::up();
     system.ok(["dev", "down"]);
     let (dir, older) = (system.path("dev/sequencer-1"), system.path("older"));
-    copy(&dir, &older);
+    copy_directory(&dir, &older);
     system.ok(["dev", "up", "--port", "0"]);
     system.ok(["mkdir", "/d"]);
     // It writes down within a second which run it has followed.

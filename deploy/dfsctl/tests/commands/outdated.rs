@@ -1,21 +1,13 @@
 //! Tests a unit that starts with an older copy of its directory: no file is written that only this copy has, because the
 //! copy will be replaced.
 use crate::host::{Host, live_units, problem};
-use crate::system::{System, pause};
+use crate::system::{System, copy_directory, pause};
 use serde_json::Value;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// This is too large for a record.
 const BYTES: usize = 300_000;
-
-fn copy(from: &Path, to: &Path) {
-    let copied = std::process::Command::new("cp")
-        .arg("-a")
-        .args([from, to])
-        .status();
-    assert!(copied.expect("cp runs").success());
-}
 
 struct Story {
     system: System,
@@ -33,7 +25,7 @@ impl Story {
         let story = Story { system, unit };
         story.put("/first").expect("it is written");
         story.down();
-        copy(&story.unit, &story.system.path("older"));
+        copy_directory(&story.unit, &story.system.path("older"));
         story.up();
         story.put("/second").expect("it is written");
         story.exchange("newer", "older");
@@ -215,7 +207,7 @@ fn the_newer_copy_of_one_of_three_units_brings_all_files_back() {
     let unit = host.system.path("one").join("unit-1");
     let (older, newer) = (host.system.path("older"), host.system.path("newer"));
     host.stop(&["one"]);
-    copy(&unit, &older);
+    copy_directory(&unit, &older);
     host.units(&["one"]);
     host.until("it is back", is_well);
     let file = host.system.write("file", vec![b'x'; BYTES]);

@@ -1,9 +1,8 @@
 //! Tests that the log can continue from its units when all sequencers are lost.
 use crate::host::{Host, live_units};
-use crate::system::{System, lsn};
+use crate::system::{System, copy_directory, lsn};
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// Returns the last LSN that a promotion has kept. The end of a session may have followed the last change of a test.
@@ -98,11 +97,6 @@ impl Story {
     }
 }
 
-fn copy(from: &Path, to: &Path) {
-    let copied = Command::new("cp").arg("-a").args([from, to]).status();
-    assert!(copied.expect("cp runs").success());
-}
-
 /// Returns the names, times and bytes of all files below a directory.
 fn contents(dir: &Path) -> Vec<(std::path::PathBuf, i64, Vec<u8>)> {
     let tree = crate::system::local_tree(dir).into_iter();
@@ -178,7 +172,7 @@ fn an_older_copy_of_the_sequencers_directory_helps() {
     let mut story = Story::begin();
     story.put("/first");
     story.system.ok(["dev", "down"]);
-    copy(
+    copy_directory(
         &story.system.path("dev/sequencer-1"),
         &story.system.path("copy"),
     );
@@ -205,7 +199,7 @@ fn directories_that_do_not_belong_together_are_refused() {
     story.system.ok(["dev", "down"]);
     story.move_sequencer("lost");
     let system = &story.system;
-    copy(&system.path("dev/unit-1"), &system.path("unit-copy"));
+    copy_directory(&system.path("dev/unit-1"), &system.path("unit-copy"));
     let to = ["--to", "new/sequencer-1"];
     let refused = |code, dirs: &[&str], why: &str| {
         let words = ["offline", "log", "promote"].iter().chain(dirs).chain(&to);
@@ -236,7 +230,7 @@ fn a_directory_that_an_earlier_promotion_has_lacked_is_refused() {
     let mut story = Story::begin();
     let [unit, early, late] = ["dev/unit-1", "early", "late"].map(|it| story.system.path(it));
     story.system.ok(["dev", "down"]);
-    copy(&unit, &early);
+    copy_directory(&unit, &early);
     story.up();
     story.put("/given-up");
     story.system.ok(["dev", "down"]);

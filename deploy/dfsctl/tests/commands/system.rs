@@ -246,6 +246,12 @@ pub(crate) fn lsn(printed: &str) -> u64 {
     digits.parse().expect("a number")
 }
 
+/// Copies a directory with all its attributes, as an operator would.
+pub(crate) fn copy_directory(from: &Path, to: &Path) {
+    let copied = Command::new("cp").arg("-a").args([from, to]).status();
+    assert!(copied.expect("cp runs").success());
+}
+
 /// Asserts that two trees are equal, including links, modes and times.
 pub(crate) fn assert_equal_trees(one: &Path, other: &Path) {
     assert_eq!(local_tree(one), local_tree(other));

@@ -1,5 +1,6 @@
 //! The commands for mirrors. This file creates and shows them, and has what the others share.
 pub(super) mod demote;
+mod fork;
 pub(super) mod promote;
 pub(super) mod rewind;
 pub(super) mod verify;

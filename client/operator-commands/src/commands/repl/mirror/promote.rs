@@ -76,11 +76,14 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     call.output
         .result("MirrorPromoted", lsn, fields, name.as_bytes(), &line)?;
     if !dry_run && report.source_silent_us != u64::MAX {
-        let peer = own.connector.sequencers().join(",");
+        let (peer, source) = (
+            own.connector.sequencers().join(","),
+            report.source.join(","),
+        );
         call.messages.note(&format!(
             "the former source does not know this; unless it was demoted, it accepts changes whenever it runs\n  \
-             do: keep clients away from it, and run there: dfsctl repl rewind NEW_NAME --peer {peer} --export DIRECTORY\n  \
-             or: if it stays in use, give up this cluster instead, and run on the former source: dfsctl pin delete mirror/{name}"
+             do: to keep this cluster, keep clients away from the former source, and run there: dfsctl repl rewind NEW_NAME --peer {peer} --export DIRECTORY\n  \
+             or: to keep the former source, run dfsctl pin delete mirror/{name} there, and then here: dfsctl repl rewind {name} --peer {source} --export DIRECTORY"
         ));
     }
     Ok(())

@@ -1,6 +1,7 @@
 //! `dfsctl repl rewind`: exports what a former source has after the promotion of its mirror, and makes it a mirror of that.
 use super::{
-    CreateArgs, begin, check_ordinary, check_security, check_source, history, never_quiet,
+    CreateArgs, Peer, begin, check_ordinary, check_security, check_source, fork, history,
+    never_quiet,
 };
 use crate::commands::log;
 use dfs_cli::call::Call;
@@ -8,6 +9,7 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::options::local_path;
 use dfs_cli::{Exit, ask, events, figures, quote};
 use dfs_fs::{Address, Fs, Kind, MAIN_TREE, Part, When};
+use dfs_wire::v1::NamedPinKind;
 use dfs_wire::{Code, Refusal, v1};
 use futures::{StreamExt, TryStreamExt};
 use std::collections::BTreeSet;
@@ -39,17 +41,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     Box::pin(check_source(&args.mirror, &own, &peer)).await?;
     let last_lsn = seen.next_lsn.saturating_sub(1);
     Box::pin(check_security(&own, &peer, last_lsn)).await?;
-    let fork = own.fs.lineage().await?.common_until(&peer.lineage);
-    if fork == 0 {
-        let why = format!("it has no record in common with {}", args.mirror.peers());
-        let advice = "Name the cluster that was its mirror with --peer";
-        return Err(Failure::new(
-            Exit::State,
-            "cannot rewind this cluster",
-            why,
-            advice,
-        ));
-    }
+    let fork = Box::pin(last_common_lsn(call, &own.fs, &peer)).await?;
+    Box::pin(note_lost_pins(call, &own.fs, fork)).await?;
     let records = figures::count(last_lsn.saturating_sub(fork), "record", "records");
     if call.options.dry_run {
         let done = format!("would have exported {records} after lsn {fork}, and ");
@@ -91,6 +84,41 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     );
     args.mirror.report(call, "MirrorRewound", fork, &done)?;
     call.messages.note("running clients still remember the records that were given up\n  do: restart the gateways and mounts of this cluster");
+    Ok(())
+}
+
+async fn last_common_lsn(call: &Call, own: &Fs, peer: &Peer) -> Outcome<u64> {
+    let by_lineage = own.lineage().await?.common_until(&peer.lineage);
+    if by_lineage == 0 {
+        let why = format!("it has no record in common with {}", peer.address);
+        let advice = "Name the cluster that was its mirror with --peer";
+        let what = "cannot rewind this cluster";
+        return Err(Failure::new(Exit::State, what, why, advice));
+    }
+    let compared = Box::pin(fork::find(own, peer, by_lineage)).await?;
+    if compared.is_none() {
+        call.messages.note(&format!(
+            "warning: the clusters cannot be compared at lsn {by_lineage}, where they parted, because it is no longer kept\n  \
+             do: if one of them was ever set back to a copy of its disks, first save the files that dfsctl diff shows"
+        ));
+    }
+    Ok(compared.unwrap_or(by_lineage))
+}
+
+/// Names the snapshots and branches that were made after the last common record.
+async fn note_lost_pins(call: &Call, own: &Fs, fork: u64) -> Outcome {
+    let pins = own.pins(NamedPinKind::Unspecified).await?.value;
+    let is_lost = |pin: &v1::NamedPin| {
+        matches!(pin.kind(), NamedPinKind::Snapshot | NamedPinKind::Branch)
+            && pin.created_lsn > fork
+    };
+    let lost = pins.into_iter().filter_map(|it| it.pin).filter(is_lost);
+    let names: Vec<String> = lost.map(|pin| pin.id().to_string()).collect();
+    if !names.is_empty() {
+        let names = names.join(" ");
+        call.messages
+            .note(&format!("note: a rewind deletes {names}"));
+    }
     Ok(())
 }
 
@@ -156,9 +184,9 @@ impl Export<'_> {
         let mut records = Written::create(self.dir.join("records.jsonl"))?;
         let kept = self.lsns.start.max(trim_lsn)..self.lsns.end;
         let is_whole = kept == self.lsns;
-        Box::pin(log::export(self.call, kept, |it| records.line(&it))).await?;
+        Box::pin(log::export(self.call, kept.clone(), |it| records.line(&it))).await?;
         records.end()?;
-        if !(Box::pin(self.changes()).await? && is_whole) {
+        if !(Box::pin(self.changes(kept.start)).await? && is_whole) {
             self.call.exit.add(Exit::Partial);
             self.call.messages.note(
                 "the oldest of these records are no longer kept, so the export has all files, but not all changes",
@@ -166,7 +194,7 @@ impl Export<'_> {
         }
         let mut met = Met::default();
         Box::pin(self.files(MAIN_TREE, self.dir.join("files"), &mut met)).await?;
-        let branches = self.fs.pins(v1::NamedPinKind::Branch).await?.value;
+        let branches = self.fs.pins(NamedPinKind::Branch).await?.value;
         for pin in branches.into_iter().filter_map(|report| report.pin) {
             let tree = self.fs.branch(&pin.name).await?.tree;
             let top = self.dir.join("branches").join(&pin.name);
@@ -190,9 +218,9 @@ impl Export<'_> {
     }
 
     /// Writes the events of the main tree. Returns false if they are no longer kept.
-    async fn changes(&self) -> Outcome<bool> {
+    async fn changes(&self, first_lsn: u64) -> Outcome<bool> {
         let mut changes = Written::create(self.dir.join("changes.jsonl"))?;
-        let feed = self.fs.feed(&Address::default(), self.lsns.start);
+        let feed = self.fs.feed(&Address::default(), first_lsn);
         let mut feed = feed.until(self.lsns.end - 1);
         loop {
             let page = match feed.next_page().await {

@@ -1,7 +1,7 @@
 //! `dfsctl repl verify`: compares the digests of a mirror with those of its source, and reads all its files.
 mod contents;
 
-use super::{Peer, edit, history, named, unusable};
+use super::{Peer, edit, fork, history, named, unusable};
 use clap::ValueEnum;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
@@ -86,6 +86,12 @@ async fn compare(call: &Call, source: &Peer, own: &Fs, args: &Args) -> Outcome<V
     }
     // The mirror must have a state that is not newer than the first sample.
     own.digest(None).await?;
+    if let Some(lsn) = Box::pin(fork::lacking_in_source(own, source)).await? {
+        let what = format!("the mirror {} differs from its source", args.name);
+        let why = format!("it has a record at lsn {lsn} which its source lacks");
+        let advice = "Keep the mirror, because it may have the only copy of some files. Follow the advice of dfsctl status there";
+        return Err(Failure::new(Exit::Violation, what, why, advice));
+    }
     let mut samples = Vec::new();
     for _ in 0..args.samples {
         let pause = Duration::from_micros(call.env.random_u64() % SAMPLE_WITHIN_US);

@@ -1,0 +1,76 @@
+//! Sets a source back to a copy of its disks, so that only its mirror has the last file.
+use super::{address, assert_has, follows, mirror, ok, pair, put};
+use crate::system::{System, copy_directory, lsn};
+
+/// Returns the source, its mirror, and the LSN of `/precious`.
+fn set_back() -> (System, System, u64) {
+    let (east, west) = pair();
+    ok(&east, "dev down");
+    copy_directory(&east.path("dev"), &east.path("old"));
+    ok(&east, "dev up");
+    for name in ["a", "b", "c", "d"] {
+        ok(&east, &format!("mkdir /{name}"));
+    }
+    let precious = put(&east, "precious");
+    follows(&west, precious);
+    ok(&east, "dev down");
+    std::fs::remove_dir_all(east.path("dev")).expect("removed");
+    std::fs::rename(east.path("old"), east.path("dev")).expect("moved");
+    ok(&east, "dev up");
+    (east, west, precious)
+}
+
+fn assert_stopped(west: &System, why: &str) {
+    mirror(west, |it| it["trouble"].to_string().contains(why));
+    let said = west.refused(13, ["repl", "verify", "west"]);
+    assert!(said.contains("which its source lacks"), "{said}");
+}
+
+#[test]
+fn a_rewind_of_the_mirror_exports_what_its_source_has_lost() {
+    let (east, west, _) = set_back();
+    assert_stopped(&west, "dfsctl repl promote west --force");
+    let said = west.run("repl promote west --force -y".split(' ')).stderr;
+    let rewind = format!("repl rewind west --peer {} --export", address(&east));
+    assert!(said.contains(&rewind), "{said}");
+    ok(&west, "snapshot create / late");
+    ok(&east, "pin delete mirror/west -y");
+
+    // A mirror has the states of its source, but not its records.
+    let ended = west.run(format!("{rewind} ./diverged -y").split(' '));
+    assert_eq!(ended.code, 9, "{}", ended.stderr);
+    assert!(ended.stderr.contains("snapshot/late"), "{}", ended.stderr);
+    let exported = |name: &str| std::fs::read_to_string(west.path("diverged/files").join(name));
+    assert!(exported("precious").expect("exported") == "precious".repeat(50_000));
+    assert!(exported("first").is_err());
+    follows(&west, put(&east, "second"));
+    assert_has(&west, "second");
+}
+
+#[test]
+fn a_rewind_of_the_source_exports_what_it_has_written_at_the_same_lsns() {
+    let (east, west, precious) = set_back();
+    assert!(put(&east, "instead") < precious);
+    let mut number = 0;
+    while lsn(&ok(&east, &format!("mkdir /new{number}"))) < precious + 5 {
+        number += 1;
+    }
+    assert_stopped(&west, "as if it ran from a copy of its disks");
+    ok(&west, "repl promote west --force -y");
+
+    let peer = address(&west);
+    ok(
+        &east,
+        &format!("repl rewind east --peer {peer} --export ./diverged -y"),
+    );
+    let exported = |name: &str| std::fs::read_to_string(east.path("diverged").join(name));
+    assert!(exported("files/instead").expect("exported") == "instead".repeat(50_000));
+    assert!(
+        exported("changes.jsonl")
+            .expect("exported")
+            .contains("/new0")
+    );
+    assert!(exported("files/first").is_err());
+    follows(&east, put(&west, "second"));
+    assert_has(&east, "precious");
+}
