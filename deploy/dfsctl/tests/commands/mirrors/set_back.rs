@@ -2,7 +2,7 @@
 use super::{address, assert_has, follows, mirror, ok, pair, put};
 use crate::system::{System, copy_directory, lsn};
 
-/// Returns the source, its mirror, and the LSN of `/precious`.
+/// Returns the source, its mirror, and the last LSN of the mirror.
 fn set_back() -> (System, System, u64) {
     let (east, west) = pair();
     ok(&east, "dev down");
@@ -11,13 +11,13 @@ fn set_back() -> (System, System, u64) {
     for name in ["a", "b", "c", "d"] {
         ok(&east, &format!("mkdir /{name}"));
     }
-    let precious = put(&east, "precious");
-    follows(&west, precious);
+    follows(&west, put(&east, "precious"));
     ok(&east, "dev down");
+    let last = mirror(&west, |it| it["state"] == "failing")["mirrored_lsn"].as_u64();
     std::fs::remove_dir_all(east.path("dev")).expect("removed");
     std::fs::rename(east.path("old"), east.path("dev")).expect("moved");
     ok(&east, "dev up");
-    (east, west, precious)
+    (east, west, last.expect("an LSN"))
 }
 
 fn assert_stopped(west: &System, why: &str) {
@@ -49,10 +49,10 @@ fn a_rewind_of_the_mirror_exports_what_its_source_has_lost() {
 
 #[test]
 fn a_rewind_of_the_source_exports_what_it_has_written_at_the_same_lsns() {
-    let (east, west, precious) = set_back();
-    assert!(put(&east, "instead") < precious);
+    let (east, west, last) = set_back();
+    assert!(put(&east, "instead") < last);
     let mut number = 0;
-    while lsn(&ok(&east, &format!("mkdir /new{number}"))) < precious + 5 {
+    while lsn(&ok(&east, &format!("mkdir /new{number}"))) <= last {
         number += 1;
     }
     assert_stopped(&west, "as if it ran from a copy of its disks");

@@ -1,7 +1,7 @@
 //! `dfsctl repl rewind`: exports what a former source has after the promotion of its mirror, and makes it a mirror of that.
 use super::{
     CreateArgs, Peer, begin, check_ordinary, check_security, check_source, fork, history,
-    never_quiet,
+    never_quiet, unusable,
 };
 use crate::commands::log;
 use dfs_cli::call::Call;
@@ -42,7 +42,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let last_lsn = seen.next_lsn.saturating_sub(1);
     Box::pin(check_security(&own, &peer, last_lsn)).await?;
     let fork = Box::pin(last_common_lsn(call, &own.fs, &peer)).await?;
-    Box::pin(note_lost_pins(call, &own.fs, fork)).await?;
+    Box::pin(note_lost_pins(call, &own.fs, &peer)).await?;
     let records = figures::count(last_lsn.saturating_sub(fork), "record", "records");
     if call.options.dry_run {
         let done = format!("would have exported {records} after lsn {fork}, and ");
@@ -96,30 +96,42 @@ async fn last_common_lsn(call: &Call, own: &Fs, peer: &Peer) -> Outcome<u64> {
         return Err(Failure::new(Exit::State, what, why, advice));
     }
     let compared = Box::pin(fork::find(own, peer, by_lineage)).await?;
-    if compared.is_none() {
-        call.messages.note(&format!(
+    match compared {
+        None => call.messages.note(&format!(
             "warning: the clusters cannot be compared at lsn {by_lineage}, where they parted, because it is no longer kept\n  \
              do: if one of them was ever set back to a copy of its disks, first save the files that dfsctl diff shows"
-        ));
+        )),
+        Some(0) => call.messages.note(
+            "note: the last record that both clusters have is no longer kept, so the export has all files",
+        ),
+        Some(_) => {}
     }
     Ok(compared.unwrap_or(by_lineage))
 }
 
-/// Names the snapshots and branches that were made after the last common record.
-async fn note_lost_pins(call: &Call, own: &Fs, fork: u64) -> Outcome {
-    let pins = own.pins(NamedPinKind::Unspecified).await?.value;
-    let is_lost = |pin: &v1::NamedPin| {
-        matches!(pin.kind(), NamedPinKind::Snapshot | NamedPinKind::Branch)
-            && pin.created_lsn > fork
-    };
-    let lost = pins.into_iter().filter_map(|it| it.pin).filter(is_lost);
-    let names: Vec<String> = lost.map(|pin| pin.id().to_string()).collect();
+/// Names the snapshots and branches that the peer lacks.
+async fn note_lost_pins(call: &Call, own: &Fs, peer: &Peer) -> Outcome {
+    let theirs = points(&peer.fs).await;
+    let theirs = theirs.map_err(|refusal| unusable(&peer.address, refusal))?;
+    let ours = points(own).await?;
+    let names: Vec<&str> = ours.difference(&theirs).map(|it| it.0.as_str()).collect();
     if !names.is_empty() {
         let names = names.join(" ");
         call.messages
             .note(&format!("note: a rewind deletes {names}"));
     }
     Ok(())
+}
+
+/// Returns the snapshots and branches, with the times at which they were made.
+async fn points(fs: &Fs) -> Result<BTreeSet<(String, u64)>, Refusal> {
+    let pins = Box::pin(fs.pins(NamedPinKind::Unspecified)).await?.value;
+    let pins = pins.into_iter().filter_map(|report| report.pin);
+    let points =
+        pins.filter(|it| matches!(it.kind(), NamedPinKind::Snapshot | NamedPinKind::Branch));
+    Ok(points
+        .map(|it| (it.id().to_string(), it.created_us))
+        .collect())
 }
 
 /// The records that only this cluster has.
