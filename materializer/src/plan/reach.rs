@@ -4,7 +4,7 @@
 //! result, then it also has all these rows.
 use super::totals::Bound;
 use super::{Planning, Unplanned};
-use crate::state::walk::Names;
+use crate::state::walk::{self, Names};
 use crate::state::{ROOT_INODE, held, locks, totals};
 use crate::view::Keyspace;
 use bytes::Bytes;
@@ -73,22 +73,16 @@ fn from_root(planning: Planning<'_>, path: v1::Path) -> Result<Place, Unplanned>
     if matches!(path.base_inode, 0 | ROOT_INODE) {
         return Ok(Place::Path(path.path));
     }
-    let (mut at, mut parts) = (path.base_inode, vec![path.path]);
-    while at != ROOT_INODE {
-        match planning.place(0, at)? {
-            Some(place) if !place.detached && parts.len() <= PATH_BYTES_MAX => {
-                parts.push(place.name);
-                at = place.parent;
-            }
-            None if at == path.base_inode && is_unnamed(planning, at)? => {
-                return Ok(Place::Shards(ShardSet::CONTROL));
-            }
-            // It is a file with several names, or was removed, or another shard has just made it.
-            _ => return Ok(Place::Shards(ShardSet::ALL)),
-        }
+    let base = path.base_inode;
+    if let Some(mut parts) = walk::names_to(base, |at| planning.place(0, at))? {
+        parts.push(path.path);
+        return Ok(Place::Path(Bytes::from(parts.join(&b'/'))));
     }
-    let parts: Vec<&[u8]> = parts.iter().rev().map(|part| &part[..]).collect();
-    Ok(Place::Path(joined(&parts)))
+    if planning.place(0, base)?.is_none() && is_unnamed(planning, base)? {
+        return Ok(Place::Shards(ShardSet::CONTROL));
+    }
+    // It is a file with several names, or was removed, or another shard has just made it.
+    Ok(Place::Shards(ShardSet::ALL))
 }
 
 fn is_unnamed(planning: Planning<'_>, inode: u64) -> Result<bool, Unplanned> {

@@ -1,9 +1,9 @@
 //! Finds what a path names at one LSN, and since when. The history of a path consists of such look-ups (FOLD-R7).
 use super::At;
+use crate::state::keys;
 use crate::state::rows::{self, Row};
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Names, Operation, store_failed};
-use crate::state::{ROOT_INODE, keys};
 use crate::view::{Keyspace, Read};
 use bytes::Bytes;
 use dfs_wire::limits::PATH_BYTES_MAX;
@@ -164,31 +164,17 @@ pub(super) fn find(
     for (parent, name) in places {
         let row = at.entry(tree, parent, name)?;
         if row.is_some_and(|row| row.value.inode == entry.value.inode) {
-            let names = names_to(at, tree, parent, name)?;
-            return Ok(names.map_or(Elsewhere::Nowhere, Elsewhere::At));
+            let Some(mut names) = walk::names_to(parent, |inode| at.place(tree, inode))? else {
+                return Ok(Elsewhere::Nowhere);
+            };
+            names.push(name.clone());
+            return Ok(Elsewhere::At(names));
         }
     }
     if record.is_some() || entry.value.kind() == v1::Kind::Directory {
         return Ok(Elsewhere::Nowhere);
     }
     Ok(Elsewhere::Unknown)
-}
-
-fn names_to(
-    at: At<'_>,
-    tree: u64,
-    parent: u64,
-    name: &Bytes,
-) -> Result<Option<Vec<Bytes>>, Refusal> {
-    let Some(above) = walk::above(&at, tree, parent)? else {
-        return Ok(None);
-    };
-    let mut names = Vec::with_capacity(above.len());
-    for inode in above.into_iter().rev().filter(|it| *it != ROOT_INODE) {
-        names.extend(at.place(tree, inode)?.map(|place| place.name));
-    }
-    names.push(name.clone());
-    Ok(Some(names))
 }
 
 /// Returns the path with these names, if a request can name it and the reader could find it by listings. The names that

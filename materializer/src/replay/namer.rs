@@ -9,10 +9,8 @@ use dfs_wire::{Refusal, settings, v1};
 use super::{State, frames};
 use crate::read::At;
 use crate::state::ROOT_INODE;
-use crate::state::walk::Names;
-
-/// No path has more names. The lost records may have left a cycle among the directories that are known.
-const NAMES_MAX: usize = 4096;
+use crate::state::values::PlaceValue;
+use crate::state::walk::{self, Names};
 
 /// A change of one name by a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +33,7 @@ pub struct NamedChange {
 pub struct Namer {
     state: State,
     /// The parent and the name of each directory that these frames have made or moved, by its tree and inode.
-    places: BTreeMap<(u64, u64), (u64, Vec<u8>)>,
+    places: BTreeMap<(u64, u64), PlaceValue>,
 }
 
 impl Namer {
@@ -85,40 +83,40 @@ impl Namer {
             Kind::Moved(m) if m.kind() == v1::Kind::Directory => (m.inode, m.to_parent, &m.to_name),
             _ => return,
         };
-        self.places
-            .insert((kind.branch(), inode), (parent, name.to_vec()));
+        let place = PlaceValue {
+            parent,
+            name: name.clone(),
+            ..PlaceValue::default()
+        };
+        self.places.insert((kind.branch(), inode), place);
     }
 
-    fn place(&self, tree: u64, directory: u64) -> Result<Option<(u64, Vec<u8>)>, Refusal> {
+    fn place(&self, tree: u64, directory: u64) -> Result<Option<PlaceValue>, Refusal> {
         if let Some(place) = self.places.get(&(tree, directory)) {
             return Ok(Some(place.clone()));
         }
-        let place = At::head(self.state.snapshot()).place(tree, directory)?;
-        Ok(place.map(|place| (place.parent, place.name.to_vec())))
+        match At::head(self.state.snapshot()).place(tree, directory)? {
+            // The state does not know a branch that was made after it.
+            None if tree != 0 => self.place(0, directory),
+            place => Ok(place),
+        }
     }
 
-    fn path(&self, tree: u64, mut directory: u64, name: &[u8]) -> Result<Vec<u8>, Refusal> {
-        let mut names = vec![name.to_vec()];
-        // The root's own entry has the parent 0.
-        while directory > ROOT_INODE && names.len() < NAMES_MAX {
-            // The state does not know a branch that was made after it.
-            let place = match self.place(tree, directory)? {
-                None if tree != 0 => self.place(0, directory)?,
-                place => place,
-            };
-            let Some((parent, name)) = place else { break };
-            names.push(name);
-            directory = parent;
-        }
-        names.push(match directory > ROOT_INODE {
-            true => format!("inode {directory}").into_bytes(),
-            false => Vec::new(),
-        });
-        names.reverse();
+    fn path(&self, tree: u64, directory: u64, name: &[u8]) -> Result<Vec<u8>, Refusal> {
+        // The lost records may have left a cycle among the known directories. The climb ends there too.
+        let (top, names) = walk::climb(directory, |at| self.place(tree, at))?;
+        let mut path: Vec<u8> = Vec::new();
         if tree != 0 {
-            names[0].splice(..0, format!("branch {tree}:").into_bytes());
+            path.extend(format!("branch {tree}:").into_bytes());
         }
-        Ok(names.join(&b'/'))
+        if top > ROOT_INODE {
+            path.extend(format!("inode {top}").into_bytes());
+        }
+        for part in names.iter().map(|it| &it[..]).chain([name]) {
+            path.push(b'/');
+            path.extend_from_slice(part);
+        }
+        Ok(path)
     }
 }
 

@@ -1,9 +1,8 @@
 //! Goes through the extents of the files that a conversion or a merge names, in steps of bounded work.
 use super::content::{self, Part};
 use super::detached::{Below, Descent, Directory};
-use super::keys::{self, letter};
-use super::rows;
-use super::values::{EntryValue, PlaceValue};
+use super::values::EntryValue;
+use super::{keys, rows, walk};
 use crate::view::{Keyspace, Read, ViewError};
 use dfs_wire::limits::PART_EXTENTS;
 use dfs_wire::v1;
@@ -61,11 +60,8 @@ impl JobFiles {
             Some(_) => Ok(Some(everything)),
             None => {
                 // The skeleton has the place of each directory.
-                let place = keys::control(letter::PLACE, &[tree, inode]);
-                let place = rows::current::<PlaceValue>(read, Keyspace::Control, &place)?;
-                Ok(place
-                    .filter(|place| !place.value.detached)
-                    .map(|_| everything))
+                let place = walk::current_place(read, tree, inode)?;
+                Ok(place.filter(|place| !place.detached).map(|_| everything))
             }
         }
     }

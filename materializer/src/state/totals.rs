@@ -231,8 +231,7 @@ pub(crate) fn reservation(read: &dyn Read, session: u64, directory: u64) -> Resu
 }
 
 pub(crate) fn place(read: &dyn Read, directory: u64) -> Result<Option<PlaceValue>, ViewError> {
-    let key = keys::control(letter::PLACE, &[0, directory]);
-    Ok(rows::current(read, Keyspace::Control, &key)?.map(|row| row.value))
+    super::walk::current_place(read, 0, directory)
 }
 
 pub(crate) fn entry(

@@ -1,8 +1,10 @@
 //! Finds the entry at a path. Checks the names, the kinds, and whether the path is connected to the root (FOLD-P0b).
 use super::ROOT_INODE;
 use super::branches::BranchValue;
-use super::rows::Row;
+use super::keys::{self, letter};
+use super::rows::{self, Row};
 use super::values::{EntryValue, PlaceValue};
+use crate::view::{Keyspace, Read, ViewError};
 use bytes::Bytes;
 use dfs_wire::limits::{NAME_BYTES_MAX, PATH_BYTES_MAX};
 use dfs_wire::{Code, Refusal, v1};
@@ -181,6 +183,43 @@ pub(crate) fn above<N: Names>(
     Ok(Some(above))
 }
 
+/// Returns the names from the root down to a directory. Returns `None` if the directory is not connected to the root.
+pub(crate) fn names_to<E>(
+    directory: u64,
+    place: impl Fn(u64) -> Result<Option<PlaceValue>, E>,
+) -> Result<Option<Vec<Bytes>>, E> {
+    let attached = |at: u64| place(at).map(|found| found.filter(|it| !it.detached));
+    let (top, names) = climb(directory, attached)?;
+    Ok((top == ROOT_INODE).then_some(names))
+}
+
+/// Climbs from a directory towards the root, as far as `place` knows the way. Returns the directory that it reaches, and
+/// the names from there down.
+pub(crate) fn climb<E>(
+    directory: u64,
+    place: impl Fn(u64) -> Result<Option<PlaceValue>, E>,
+) -> Result<(u64, Vec<Bytes>), E> {
+    let (mut at, mut names) = (directory, Vec::new());
+    // The root's own entry has the parent 0.
+    while at > ROOT_INODE && names.len() < DEPTH_MAX {
+        let Some(found) = place(at)? else { break };
+        names.push(found.name);
+        at = found.parent;
+    }
+    names.reverse();
+    Ok((at, names))
+}
+
+/// Returns the row of a directory in the skeleton.
+pub(crate) fn current_place(
+    read: &dyn Read,
+    tree: u64,
+    directory: u64,
+) -> Result<Option<PlaceValue>, ViewError> {
+    let key = keys::control(letter::PLACE, &[tree, directory]);
+    Ok(rows::current(read, Keyspace::Control, &key)?.map(|row| row.value))
+}
+
 /// Finds the end of a path. All names except the last must be directories, and symlinks are not followed.
 pub(crate) fn locate<N: Names>(state: &N, operation: Operation<'_>) -> Result<Located, N::Stop> {
     let mut names = names(operation)?;
@@ -294,14 +333,14 @@ pub(crate) fn directory(
 }
 
 /// Returns the refusal if the store failed. The fold notices the failure too, and stops.
-pub(crate) fn store_failed(error: crate::view::ViewError) -> Refusal {
+pub(crate) fn store_failed(error: ViewError) -> Refusal {
     let refusal = Refusal::new(
         Code::Unavailable,
         "the materializer's store",
         error.to_string(),
     );
     match error {
-        crate::view::ViewError::Full(_) => refusal.advice("Free some space on its disk"),
+        ViewError::Full(_) => refusal.advice("Free some space on its disk"),
         _ => refusal,
     }
 }

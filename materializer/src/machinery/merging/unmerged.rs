@@ -5,12 +5,8 @@ use bytes::Bytes;
 use dfs_wire::limits::PATH_BYTES_MAX;
 use dfs_wire::v1;
 
-use crate::state::keys::{self, letter};
-use crate::state::values::PlaceValue;
-use crate::state::{
-    JobFiles, ROOT_INODE, ShortRun, extent_groups, group_redundancy, is_short, rows,
-};
-use crate::view::{Keyspace, Read, ViewError};
+use crate::state::{JobFiles, ShortRun, extent_groups, group_redundancy, is_short, walk};
+use crate::view::{Read, ViewError};
 
 /// The number of files that are named for each reason. Every status has these paths.
 const NAMED_MAX: usize = 10;
@@ -155,16 +151,11 @@ fn obstacles(
 
 /// Returns `None` if a directory above the file was removed, or if the path is too long.
 fn whole_path(read: &dyn Read, file: &v1::Path) -> Result<Option<Bytes>, ViewError> {
-    let (mut at, mut path) = (file.base_inode, [&b"/"[..], &file.path[..]].concat());
-    while at != ROOT_INODE {
-        let key = keys::control(letter::PLACE, &[file.tree, at]);
-        let row = rows::current::<PlaceValue>(read, Keyspace::Control, &key)?;
-        let place = row.map(|row| row.value).filter(|place| !place.detached);
-        let Some(place) = place.filter(|_| path.len() <= PATH_BYTES_MAX) else {
-            return Ok(None);
-        };
-        path = [&b"/"[..], &place.name[..], &path[..]].concat();
-        at = place.parent;
-    }
-    Ok(Some(path.into()))
+    let place = |at: u64| walk::current_place(read, file.tree, at);
+    let Some(mut names) = walk::names_to(file.base_inode, place)? else {
+        return Ok(None);
+    };
+    names.push(file.path.clone());
+    let path: Vec<u8> = names.join(&b'/');
+    Ok((path.len() <= PATH_BYTES_MAX).then(|| [&b"/"[..], &path[..]].concat().into()))
 }

@@ -5,9 +5,9 @@ use crate::fold::kinds::xattrs_after;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Context, Planned, Unplanned};
 use crate::state::walk::{self, Located, Names, Operation};
-use crate::state::{ROOT_INODE, pins, stream_rows};
+use crate::state::{pins, stream_rows};
 use dfs_wire::format::STREAMS;
-use dfs_wire::limits::{ACL_ENTRIES_MAX, PATH_BYTES_MAX, USER_XATTRS};
+use dfs_wire::limits::{ACL_ENTRIES_MAX, USER_XATTRS};
 use dfs_wire::pins::{POSITION_BYTES_MAX, check_name};
 use dfs_wire::replication::{EXPECTED_MAX, ROWS_MAX, VIA_MAX};
 use dfs_wire::v1::mutation::Kind;
@@ -32,15 +32,9 @@ pub(super) fn is_top(plan: &Plan<'_>, tree: u64, directory: u64) -> Result<bool,
     if tree != 0 || pins::oldest_cursor(folded)? == u64::MAX {
         return Ok(false);
     }
-    let (mut at, mut names) = (directory, Vec::new());
-    while at != ROOT_INODE && names.len() <= PATH_BYTES_MAX {
-        let Some(place) = plan.planning.place(0, at)? else {
-            return Ok(false);
-        };
-        names.push(place.name);
-        at = place.parent;
-    }
-    names.reverse();
+    let Some(names) = walk::names_to(directory, |at| plan.planning.place(0, at))? else {
+        return Ok(false);
+    };
     let path = names.join(&b'/');
     let streams = pins::of_kinds(folded, |kind| kind == v1::NamedPinKind::Stream)?;
     Ok(streams.iter().any(|pin| pin.path == path))
