@@ -2,6 +2,8 @@
 //!
 //! The primary does this outside its loop, one merge after the other. Only the request and the splices are recorded, so
 //! another primary finds the extents that are left.
+#[cfg(test)]
+mod tests;
 mod unmerged;
 
 use std::sync::Arc;
@@ -18,8 +20,8 @@ use super::inventory::is_control_primary;
 use super::own_extents::{OwnSession, ask};
 use crate::plan::Merged;
 use crate::shard::Work;
-use crate::state::{self, JobFiles, ShortRun};
-use unmerged::{Obstacle, Unmerged};
+use crate::state::{self, JobFiles, LeftOut, Obstacle, ShortRun};
+use unmerged::Unmerged;
 
 /// A merge ends after this many rounds, even if clients go on writing short extents. A round merges up to 512 extents into
 /// one, so these are enough for the most extents that a file can have.
@@ -63,6 +65,7 @@ struct Merging {
 /// A part of the search.
 struct Step {
     runs: Vec<ShortRun>,
+    left_out: Vec<LeftOut>,
     /// The files that are left.
     next: Option<JobFiles>,
 }
@@ -111,7 +114,6 @@ impl Merging {
         if !self.may_work().await? {
             return Ok(());
         }
-        let tree = begun.tree;
         let Some(files) = file_jobs::files(&self.hub, lsn, begun).await? else {
             *self = Merging::of(&self.hub, 0);
             return Ok(());
@@ -120,7 +122,7 @@ impl Merging {
             return self.end().await;
         }
         self.unmerged = Unmerged::default();
-        let Some(left) = self.count(tree, files.clone()).await? else {
+        let Some(left) = self.count(files.clone()).await? else {
             return Ok(());
         };
         if left == 0 {
@@ -167,28 +169,21 @@ impl Merging {
         Ok(())
     }
 
-    /// Returns the next runs; `None` if the merge may not go on. Given the tree of the files, it also notes the extents that it
-    /// passes over.
-    async fn step(
-        &mut self,
-        mut files: JobFiles,
-        tree: Option<u64>,
-    ) -> Result<Option<Step>, Refusal> {
+    /// Returns the next runs; `None` if the merge may not go on.
+    async fn step(&mut self, mut files: JobFiles) -> Result<Option<Step>, Refusal> {
         if !self.may_work().await? {
             return Ok(None);
         }
-        let (began, mut unmerged) = (self.hub.env.now(), self.unmerged.clone());
+        let began = self.hub.env.now();
         let step = look(&self.hub, move |read| {
-            let before = tree.map(|tree| (tree, files.clone()));
             let found = state::short_runs(read, &mut files)?;
-            if let Some((tree, before)) = before {
-                unmerged.add_passed(read, tree, before, &found.runs)?;
-            }
-            let (runs, next) = (found.runs, (!found.is_last).then_some(files));
-            Ok((Step { runs, next }, unmerged))
+            Ok(Step {
+                runs: found.runs,
+                left_out: found.left_out,
+                next: (!found.is_last).then_some(files),
+            })
         });
-        let (step, unmerged) = step.await?;
-        self.unmerged = unmerged;
+        let step = step.await?;
         self.rest(began).await;
         Ok(Some(step))
     }
@@ -200,13 +195,16 @@ impl Merging {
     }
 
     /// Returns the bytes that the next round will write, and notes the extents that it will pass over; `None` if the merge may not go on.
-    async fn count(&mut self, tree: u64, files: JobFiles) -> Result<Option<u64>, Refusal> {
+    async fn count(&mut self, files: JobFiles) -> Result<Option<u64>, Refusal> {
         let (mut bytes, mut next) = (0, Some(files));
         while let Some(files) = next {
-            let Some(step) = self.step(files, Some(tree)).await? else {
+            let Some(step) = self.step(files).await? else {
                 return Ok(None);
             };
             bytes += step.runs.iter().map(ShortRun::bytes).sum::<u64>();
+            for left_out in step.left_out {
+                self.unmerged.add(left_out);
+            }
             next = step.next;
         }
         Ok(Some(bytes))
@@ -215,7 +213,7 @@ impl Merging {
     async fn round(&mut self, files: JobFiles) -> Result<Round, Refusal> {
         let (mut round, mut next) = (Round::default(), Some(files));
         while let Some(files) = next.filter(|_| !round.is_interrupted) {
-            let Some(step) = self.step(files, None).await? else {
+            let Some(step) = self.step(files).await? else {
                 round.is_interrupted = true;
                 break;
             };
@@ -246,7 +244,7 @@ impl Merging {
                 break;
             }
             let (began, bytes) = (self.hub.env.now(), run.bytes());
-            let (file, count) = (run.path.clone(), run.extents.len());
+            let (path, count) = (run.path.clone(), run.extents.len());
             match self.merge(&extents, run).await {
                 Ok(()) => self.progress.done_bytes += bytes,
                 Err(refusal) if refusal.code() == Code::NoSpace => return Err(refusal),
@@ -255,7 +253,11 @@ impl Merging {
                         if obstacle != Obstacle::Changed {
                             tracing::warn!(%refusal, "some short extents are not merged");
                         }
-                        self.unmerged.add(obstacle, file, count);
+                        self.unmerged.add(LeftOut {
+                            path,
+                            extents: count,
+                            obstacle,
+                        });
                     }
                     None => round.failed = Some(refusal),
                 },

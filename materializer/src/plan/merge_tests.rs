@@ -5,7 +5,7 @@ use super::{Merged, Planned, Planning, Unplanned, replace_extents};
 use crate::alone::{Alone, inline, op, path, put};
 use crate::objects;
 use crate::permit::Who;
-use crate::state::{self, JobFiles, ShortRun};
+use crate::state::{self, JobFiles, LeftOut, Obstacle, ShortRun};
 use dfs_wire::crc32c::combine;
 use dfs_wire::format::{FORMAT, MERGES};
 use dfs_wire::objects::{ENABLED, VERSIONING};
@@ -14,7 +14,7 @@ use dfs_wire::{Code, v1};
 
 const MIB: u32 = 1 << 20;
 
-fn content(extents: Vec<v1::ExtentRef>) -> v1::Content {
+pub(crate) fn content(extents: Vec<v1::ExtentRef>) -> v1::Content {
     let add = |sum, extent: &v1::ExtentRef| combine(sum, extent.crc32c, extent.length.into());
     v1::Content {
         size: state::content::length(&extents),
@@ -25,7 +25,7 @@ fn content(extents: Vec<v1::ExtentRef>) -> v1::Content {
 }
 
 /// Returns a shard with the file `f`, and the LSN of the request to merge everything. A length of 0 is a hole.
-fn with_file(lengths: &[u32]) -> (Alone, u64) {
+pub(crate) fn with_file(lengths: &[u32]) -> (Alone, u64) {
     let mut alone = Alone::in_format(FORMAT);
     let extents = lengths
         .iter()
@@ -55,22 +55,27 @@ fn convert_all() -> Op {
     })
 }
 
-fn runs(alone: &Alone, lsn: u64) -> Vec<ShortRun> {
+pub(crate) fn search(alone: &Alone, lsn: u64) -> (Vec<ShortRun>, Vec<LeftOut>) {
     let read = alone.snapshot();
     let begun = state::conversion(read, lsn).unwrap().unwrap();
     let mut files = JobFiles::begin(read, &begun).unwrap().unwrap();
-    let mut runs = Vec::new();
+    let (mut runs, mut left_out) = (Vec::new(), Vec::new());
     loop {
         let found = state::short_runs(read, &mut files).unwrap();
         runs.extend(found.runs);
+        left_out.extend(found.left_out);
         if found.is_last {
-            return runs;
+            return (runs, left_out);
         }
     }
 }
 
+pub(crate) fn runs(alone: &Alone, lsn: u64) -> Vec<ShortRun> {
+    search(alone, lsn).0
+}
+
 /// Returns the run with an extent that has its bytes.
-fn stored(alone: &Alone, run: &ShortRun) -> Merged {
+pub(crate) fn stored(alone: &Alone, run: &ShortRun) -> Merged {
     let extent = v1::ExtentRef {
         crc32c: content(run.extents.clone()).crc32c,
         ..alone.extent(1_000_000 + alone.next_lsn, run.bytes() as u32)
@@ -81,7 +86,7 @@ fn stored(alone: &Alone, run: &ShortRun) -> Merged {
     }
 }
 
-fn plan(alone: &Alone, merged: &Merged) -> Result<Planned, Unplanned> {
+pub(crate) fn plan(alone: &Alone, merged: &Merged) -> Result<Planned, Unplanned> {
     let planning = Planning {
         overlay: &alone.overlay,
         folded: alone.snapshot(),
@@ -166,6 +171,12 @@ fn patches_that_a_branch_may_have_stay() {
     let found_before = stored(&alone, &runs(&alone, lsn)[0]);
     alone.act(create("branch/a", 0)).unwrap();
     assert_eq!(runs(&alone, lsn), []);
+    let (_, left_out) = search(&alone, lsn);
+    let reasons: Vec<_> = left_out
+        .iter()
+        .map(|it| (it.obstacle, it.extents))
+        .collect();
+    assert_eq!(reasons, [(Obstacle::Shared, 1)]);
     assert_eq!(code(plan(&alone, &found_before)), Code::Conflict);
     alone.act(unpin("branch/a")).unwrap();
     assert_eq!(runs(&alone, lsn).len(), 1);
@@ -242,7 +253,7 @@ fn older_builds_get_none_of_these_records() {
 }
 
 /// Makes the root a bucket with object lock, and gives `f` a legal hold.
-fn hold_file(alone: &mut Alone) {
+pub(crate) fn hold_file(alone: &mut Alone) {
     let (name, value) = (VERSIONING.into(), ENABLED.into());
     let versions = v1::SetXattr {
         path: path(""),

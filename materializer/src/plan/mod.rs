@@ -21,7 +21,7 @@ mod held_tests;
 #[cfg(test)]
 mod locks_tests;
 #[cfg(test)]
-mod merge_tests;
+pub(crate) mod merge_tests;
 #[cfg(test)]
 pub(crate) mod pins_tests;
 #[cfg(test)]

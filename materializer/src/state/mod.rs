@@ -58,7 +58,7 @@ pub use settings::settings;
 pub(crate) use settings::{
     EXPIRY, expiry_us, made_with, safe_mode_left_lsn, setting_key, settings_lsn,
 };
-pub(crate) use short_extents::{ShortRun, group_redundancy, is_short, newest_fork, short_runs};
+pub(crate) use short_extents::{LeftOut, Obstacle, ShortRun, newest_fork, short_runs};
 
 use dfs_wire::v1;
 

@@ -1,13 +1,13 @@
 //! Finds successive short extents of a file that one extent can replace (FOLD-B17).
 use super::content::{self, Part};
 use super::detached::Below;
-use super::extent_groups;
-use super::holds::is_shared;
 use super::job_files::JobFiles;
+use super::{extent_groups, holds};
 use crate::view::{Read, ViewError};
 use dfs_wire::limits::EXTENT_BYTES_MAX;
 use dfs_wire::v1;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// Longer extents stay as they are. Any two shorter ones fit into one extent.
 const SHORT_BYTES: u32 = EXTENT_BYTES_MAX as u32 / 2;
@@ -42,10 +42,30 @@ impl ShortRun {
     }
 }
 
+/// The reason why short extents are not merged. The search finds the first two, and the others show when a run is merged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Obstacle {
+    Shared,
+    Redundancy,
+    Damaged,
+    Locked,
+    Changed,
+}
+
+/// Extents of one file that are not merged.
+#[derive(Debug)]
+pub(crate) struct LeftOut {
+    /// The directory and the name of the file.
+    pub(crate) path: v1::Path,
+    pub(crate) extents: usize,
+    pub(crate) obstacle: Obstacle,
+}
+
 /// The result of one step.
 #[derive(Debug, Default)]
 pub(crate) struct ShortRuns {
     pub(crate) runs: Vec<ShortRun>,
+    pub(crate) left_out: Vec<LeftOut>,
     /// The search is over.
     pub(crate) is_last: bool,
 }
@@ -63,11 +83,55 @@ pub(crate) fn short_runs(read: &dyn Read, files: &mut JobFiles) -> Result<ShortR
         tree: files.tree,
         fork_lsn: newest_fork(read)?,
         redundancies: BTreeMap::new(),
-        runs: Vec::new(),
+        found: ShortRuns::default(),
     };
     let is_last = files.next(read, |file, part| finder.add(file, part))?;
-    let runs = finder.runs;
-    Ok(ShortRuns { runs, is_last })
+    Ok(ShortRuns {
+        is_last,
+        ..finder.found
+    })
+}
+
+/// Successive short extents and patches that one extent can replace, or a single one that is shared.
+struct Piece {
+    bytes: Range<u64>,
+    extents: Vec<v1::ExtentRef>,
+    redundancy: Option<v1::Redundancy>,
+    is_shared: bool,
+}
+
+impl Piece {
+    fn obstacle_to(&self, next: &Piece) -> Option<Obstacle> {
+        if self.redundancy != next.redundancy {
+            return Some(Obstacle::Redundancy);
+        }
+        (self.is_shared || next.is_shared).then_some(Obstacle::Shared)
+    }
+
+    fn has_room_for(&self, next: &Piece) -> bool {
+        self.bytes.end == next.bytes.start
+            && self.extents.len() + next.extents.len() <= EXTENTS_PER_RUN
+            && next.bytes.end - self.bytes.start <= EXTENT_BYTES_MAX as u64
+    }
+
+    /// A merge of only this piece would gain nothing.
+    fn is_one_extent(&self) -> bool {
+        matches!(&self.extents[..], [only] if !only.is_patch())
+    }
+}
+
+/// Returns a reason for each shared patch, and for each extent that stays alone beside another such one.
+fn obstacles(pieces: &[Piece]) -> Vec<Obstacle> {
+    let of_patch = |it: &Piece| (it.is_shared && !it.is_one_extent()).then_some(Obstacle::Shared);
+    let mut found: Vec<Option<Obstacle>> = pieces.iter().map(of_patch).collect();
+    for (at, pair) in pieces.windows(2).enumerate() {
+        if pair.iter().all(Piece::is_one_extent) && pair[0].has_room_for(&pair[1]) {
+            let obstacle = pair[0].obstacle_to(&pair[1]);
+            found[at] = found[at].or(obstacle);
+            found[at + 1] = obstacle;
+        }
+    }
+    found.into_iter().flatten().collect()
 }
 
 struct Finder<'a> {
@@ -75,73 +139,82 @@ struct Finder<'a> {
     tree: u64,
     fork_lsn: u64,
     redundancies: BTreeMap<u64, Option<v1::Redundancy>>,
-    runs: Vec<ShortRun>,
+    found: ShortRuns,
 }
 
 impl Finder<'_> {
-    fn add(&mut self, file: &Below, mut part: Part) -> Result<(), ViewError> {
+    fn add(&mut self, file: &Below, part: Part) -> Result<(), ViewError> {
         let patches = content::patches(&file.value);
         let mut pairs = part.extents.windows(2);
         if patches.is_empty() && !pairs.any(|pair| pair.iter().all(is_short)) {
             return Ok(());
         }
+        let pieces = self.pieces(part, patches)?;
+        let path = v1::Path {
+            tree: self.tree,
+            base_inode: file.parent,
+            path: file.name.clone(),
+        };
+        for same in obstacles(&pieces).chunk_by(|one, other| one == other) {
+            self.found.left_out.push(LeftOut {
+                path: path.clone(),
+                extents: same.len(),
+                obstacle: same[0],
+            });
+        }
+        let gains = |piece: &Piece| !piece.is_shared && !piece.is_one_extent();
+        for piece in pieces.into_iter().filter(gains) {
+            self.found.runs.push(ShortRun {
+                path: path.clone(),
+                offset: piece.bytes.start,
+                extents: piece.extents,
+                patches: patches.to_vec(),
+                redundancy: piece.redundancy,
+                fork_lsn: self.fork_lsn,
+            });
+        }
+        Ok(())
+    }
+
+    /// Joins the short extents and the patches of a part as far as possible.
+    fn pieces(&mut self, mut part: Part, patches: &[v1::Patch]) -> Result<Vec<Piece>, ViewError> {
         extent_groups::add(self.read, &mut part.extents)?;
         let moves_patches = !patches.is_empty() && self.is_in_no_branch(&part.extents)?;
-        let (mut run, mut offset) = (None::<ShortRun>, part.offset);
+        let (mut pieces, mut offset) = (Vec::<Piece>::new(), part.offset);
         // A patch gets the redundancy of the stored extent before it, or else of the first one.
         let first = part.extents.iter().find(|extent| extent.extent.is_some());
         let mut group = first.map_or(0, |first| first.group);
         for extent in part.extents {
-            let (begins, length) = (offset, u64::from(extent.length));
-            offset += length;
+            let bytes = offset..offset + u64::from(extent.length);
+            offset = bytes.end;
             if extent.extent.is_some() {
                 group = extent.group;
             }
-            if !self.may_merge(&extent, moves_patches)? {
-                self.end(run.take());
-                continue;
+            let is_shared = match extent.extent {
+                Some(id) if is_short(&extent) => self.is_shared(id)?,
+                None if extent.is_patch() => !moves_patches,
+                _ => continue,
+            };
+            let next = Piece {
+                bytes,
+                extents: vec![extent],
+                redundancy: self.redundancy(group)?,
+                is_shared,
+            };
+            match pieces.last_mut() {
+                Some(last) if last.has_room_for(&next) && last.obstacle_to(&next).is_none() => {
+                    last.bytes.end = next.bytes.end;
+                    last.extents.extend(next.extents);
+                }
+                _ => pieces.push(next),
             }
-            let redundancy = self.redundancy(group)?;
-            self.end(run.take_if(|run| {
-                run.redundancy != redundancy
-                    || run.extents.len() == EXTENTS_PER_RUN
-                    || offset - run.offset > EXTENT_BYTES_MAX as u64
-            }));
-            let run = run.get_or_insert_with(|| ShortRun {
-                path: v1::Path {
-                    tree: self.tree,
-                    base_inode: file.parent,
-                    path: file.name.clone(),
-                },
-                offset: begins,
-                extents: Vec::new(),
-                patches: patches.to_vec(),
-                redundancy,
-                fork_lsn: self.fork_lsn,
-            });
-            run.extents.push(extent);
         }
-        self.end(run);
-        Ok(())
-    }
-
-    fn end(&mut self, run: Option<ShortRun>) {
-        let gains = |run: &ShortRun| {
-            run.extents.len() > 1 || run.extents.iter().any(v1::ExtentRef::is_patch)
-        };
-        self.runs.extend(run.filter(gains));
+        Ok(pieces)
     }
 
     /// An extent that another file needs would stay, so its bytes would then be stored twice.
-    fn may_merge(&self, extent: &v1::ExtentRef, moves_patches: bool) -> Result<bool, ViewError> {
-        match extent.extent {
-            Some(id) if is_short(extent) => Ok(!is_shared(
-                self.read,
-                (id.session, id.counter),
-                self.fork_lsn,
-            )?),
-            _ => Ok(moves_patches && extent.is_patch()),
-        }
+    fn is_shared(&self, id: v1::ExtentId) -> Result<bool, ViewError> {
+        holds::is_shared(self.read, (id.session, id.counter), self.fork_lsn)
     }
 
     /// Returns whether it is certain that no branch has this version of a file. Its merge would take moved patches for a write
@@ -151,7 +224,7 @@ impl Finder<'_> {
             return Ok(true);
         }
         for id in extents.iter().filter_map(|it| it.extent) {
-            if !is_shared(self.read, (id.session, id.counter), self.fork_lsn)? {
+            if !self.is_shared(id)? {
                 return Ok(true);
             }
         }
@@ -169,10 +242,7 @@ impl Finder<'_> {
 }
 
 /// Groups of data formats below 4 name no redundancy. Each of their units has a copy.
-pub(crate) fn group_redundancy(
-    read: &dyn Read,
-    group: u64,
-) -> Result<Option<v1::Redundancy>, ViewError> {
+fn group_redundancy(read: &dyn Read, group: u64) -> Result<Option<v1::Redundancy>, ViewError> {
     Ok(super::group(read, group)?.map(|group| {
         let rule = Some(v1::redundancy::Rule::Replicated(group.unit_ids.len() as u32));
         group.redundancy.unwrap_or(v1::Redundancy { rule })
@@ -180,6 +250,6 @@ pub(crate) fn group_redundancy(
 }
 
 /// Holes are not stored, so they are never short.
-pub(crate) fn is_short(extent: &v1::ExtentRef) -> bool {
+fn is_short(extent: &v1::ExtentRef) -> bool {
     extent.extent.is_some() && extent.length < SHORT_BYTES
 }
