@@ -111,11 +111,14 @@ impl Converting {
         if !self.freeze().await? {
             return Ok(Duration::ZERO);
         }
-        let Some(files) = file_jobs::files(&self.hub, lsn, begun.clone()).await? else {
-            self.begin(0);
-            return Ok(Duration::ZERO);
-        };
-        self.round(Search::new(lsn, begun, files)).await
+        match file_jobs::files(&self.hub, lsn, begun.clone()).await? {
+            Ok(files) => self.round(Search::new(lsn, begun, files)).await,
+            Err(missing) => {
+                file_jobs::give_up(&self.hub, lsn, missing).await?;
+                self.begin(0);
+                Ok(Duration::ZERO)
+            }
+        }
     }
 
     fn begin(&mut self, lsn: u64) {

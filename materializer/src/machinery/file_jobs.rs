@@ -72,16 +72,25 @@ pub(super) async fn goes_on(hub: &RoleHub, lsn: u64) -> Result<bool, Refusal> {
     Ok(is_wanted.await? && is_control_primary(hub))
 }
 
-/// Finds the files of the job that began at this LSN. If its file or directory does not exist any more, ends the job and
-/// returns `None`. If that is not known, the job is cancelled, so that nobody takes it for complete.
+/// The reason why a job has no files.
+pub(super) enum Missing {
+    /// Its file or directory does not exist any more.
+    Removed,
+    /// Its file has left its name, and the way to the new one is not known.
+    Lost(Refusal),
+    /// Its file has left the new name too, while that was looked up.
+    MovedAgain,
+}
+
+/// Finds the files of the job that began at this LSN.
 pub(super) async fn files(
     hub: &RoleHub,
     lsn: u64,
     begun: v1::ConversionBegun,
-) -> Result<Option<JobFiles>, Refusal> {
+) -> Result<Result<JobFiles, Missing>, Refusal> {
     let there = begun.clone();
     if let Some(files) = look(hub, move |read| JobFiles::begin(read, &there)).await? {
-        return Ok(Some(files));
+        return Ok(Ok(files));
     }
     // Directories are found by their inodes, and files by the records that have moved them.
     let request = v1::StatRequest {
@@ -96,39 +105,43 @@ pub(super) async fn files(
     };
     let deadline = hub.env.now() + ASK_MAX;
     let seen = hub.seen(&v1::View::default(), deadline).await?;
-    let mut ended = v1::ConversionEnded {
-        begun_lsn: lsn,
-        is_cancelled: false,
-    };
-    let lost = match reads::followed(hub, &seen, &Asked::Stat(request)).await {
+    match reads::followed(hub, &seen, &Asked::Stat(request)).await {
         Ok(Body::Entry(entry)) if entry.links > 0 => {
             let begun = v1::ConversionBegun {
                 parent: entry.parent,
                 name: entry.name,
                 ..begun
             };
-            if let Some(files) = look(hub, move |read| JobFiles::begin(read, &begun)).await? {
-                return Ok(Some(files));
-            }
-            Some(Refusal::new(
-                Code::NotFound,
-                "the file of the job",
-                "it was moved again",
-            ))
+            let files = look(hub, move |read| JobFiles::begin(read, &begun)).await?;
+            Ok(files.ok_or(Missing::MovedAgain))
         }
-        Ok(_) => None,
-        Err(refusal) if matches!(refusal.code(), Code::NotFound | Code::Trimmed) => Some(refusal),
-        Err(refusal) => return Err(refusal),
-    };
-    if let Some(refusal) = lost {
-        let format = look(hub, |read| state::format(read)).await?;
-        ended.is_cancelled = format >= dfs_wire::format::MERGES;
-        if !ended.is_cancelled && refusal.code() == Code::Trimmed {
-            return Err(refusal); // this format has no cancellation, so the job waits for the upgrade
+        Ok(_) => Ok(Err(Missing::Removed)),
+        Err(refusal) if matches!(refusal.code(), Code::NotFound | Code::Trimmed) => {
+            Ok(Err(Missing::Lost(refusal)))
         }
-        tracing::warn!(lsn, %refusal, "a job ends, because its file cannot be found");
+        Err(refusal) => Err(refusal),
     }
-    record(hub, ended).await.map(|()| None)
+}
+
+/// Ends a job that has no files. If its file may still exist, the job is cancelled, so that nobody takes it for complete.
+pub(super) async fn give_up(hub: &RoleHub, lsn: u64, missing: Missing) -> Result<(), Refusal> {
+    let can_cancel = look(hub, |read| state::format(read)).await? >= dfs_wire::format::MERGES;
+    match missing {
+        Missing::Removed => return end(hub, lsn).await,
+        // The job waits for the upgrade to a format that can cancel it.
+        Missing::Lost(refusal) if !can_cancel && refusal.code() == Code::Trimmed => {
+            return Err(refusal);
+        }
+        Missing::Lost(refusal) => {
+            tracing::warn!(lsn, %refusal, "a job ends, because its file cannot be found");
+        }
+        Missing::MovedAgain => tracing::warn!(lsn, "a job ends, because its file was moved again"),
+    }
+    let ended = v1::ConversionEnded {
+        begun_lsn: lsn,
+        is_cancelled: can_cancel,
+    };
+    record(hub, ended).await
 }
 
 /// Ends a job that is complete.

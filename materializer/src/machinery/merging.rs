@@ -114,9 +114,13 @@ impl Merging {
         if !self.may_work().await? {
             return Ok(());
         }
-        let Some(files) = file_jobs::files(&self.hub, lsn, begun).await? else {
-            *self = Merging::of(&self.hub, 0);
-            return Ok(());
+        let files = match file_jobs::files(&self.hub, lsn, begun).await? {
+            Ok(files) => files,
+            Err(missing) => {
+                file_jobs::give_up(&self.hub, lsn, missing).await?;
+                *self = Merging::of(&self.hub, 0);
+                return Ok(());
+            }
         };
         if self.rounds >= ROUNDS_MAX {
             return self.end().await;
