@@ -71,6 +71,13 @@ impl MasterKeys {
         Ok(self.find(id)?.derive(purpose, salt))
     }
 
+    /// Returns these keys, and then those that only `earlier` has.
+    pub(super) fn followed_by(&self, earlier: Option<MasterKeys>) -> MasterKeys {
+        let is_missing = |key: &Secret| self.0.iter().all(|it| id_of(it) != id_of(key));
+        let missing = earlier.into_iter().flat_map(|it| it.0).filter(is_missing);
+        MasterKeys(self.0.iter().cloned().chain(missing).collect())
+    }
+
     pub(super) fn current(&self) -> &Secret {
         &self.0[0]
     }

@@ -100,7 +100,76 @@ fn a_missing_key_is_named_and_one_damaged_file_is_repaired() {
         for name in KEY_FILES {
             platter.flip_bit(name, 50, 1);
         }
-        assert_eq!(reason(unlock(&vault, &disk).await), KeyError::RingIsLost);
+        let restarted = Vault::new(masters("a"));
+        assert_eq!(
+            reason(unlock(&restarted, &disk).await),
+            KeyError::RingIsLost
+        );
+    });
+}
+
+async fn rotate(vault: &Vault, to: &str) {
+    vault.set_masters(masters(to));
+    let unlocked = vault.unlocked(Path::new(DIR)).expect("it is open");
+    unlocked.rotate(&masters(to)).await.expect("rotated");
+}
+
+async fn stored(disk: &Arc<dyn Disk>, master: &str) -> KeyRing {
+    let ring = read_ring(&**disk, Some(&masters(master))).await;
+    ring.expect("the master key fits").expect("a ring")
+}
+
+#[test]
+fn a_directory_that_has_missed_a_rotation_opens_with_its_former_master_key() {
+    SimWorld::run(1, |_| async {
+        let (disk, vault) = (SimDisk::new(1).open_disk(), Vault::new(masters("a")));
+        let sealed = seal(&unlock(&vault, &disk).await.expect("a new ring"));
+        for lost_and_replaced in ["b", "c"] {
+            vault.set_masters(masters(lost_and_replaced));
+        }
+        assert_eq!(vault.masters().expect("keys").ids(), masters("c").ids());
+        unlock(&vault, &disk).await.expect("the first key is kept");
+        rotate(&vault, "c").await;
+        assert!(opens(&stored(&disk, "c").await, &sealed));
+    });
+}
+
+#[test]
+fn a_directory_that_is_opened_again_gets_its_lost_keys_back() {
+    SimWorld::run(1, |_| async {
+        let (disk, vault) = (SimDisk::new(1).open_disk(), Vault::new(masters("a")));
+        let ring = unlock(&vault, &disk).await.expect("a new ring");
+        let before = seal(&ring);
+        let outdated = disk.read_small(KEY_FILES[0]).await.expect("read");
+        rotate(&vault, "b").await;
+        let after = seal(&ring);
+        // The files are outdated, damaged, or missing.
+        for text in [outdated, Some("damaged".into()), None] {
+            let disk = SimDisk::new(1).open_disk();
+            for (name, text) in KEY_FILES.into_iter().zip(text.iter().cycle()) {
+                disk.replace_small(name, text.clone())
+                    .await
+                    .expect("written");
+            }
+            let opened = vault.unlock(Path::new(DIR), &disk, true).await;
+            let opened = opened.expect("the vault has the keys").expect("a ring");
+            for ring in [opened, stored(&disk, "b").await] {
+                assert!(opens(&ring, &before) && opens(&ring, &after));
+            }
+        }
+    });
+}
+
+#[test]
+fn a_directory_in_the_place_of_another_one_keeps_its_own_keys() {
+    SimWorld::run(1, |_| async {
+        let (disk, vault) = (SimDisk::new(1).open_disk(), Vault::new(masters("a")));
+        let own = seal(&unlock(&vault, &disk).await.expect("a new ring"));
+        let (disk, other) = (SimDisk::new(2).open_disk(), Vault::new(masters("a")));
+        let foreign = seal(&unlock(&other, &disk).await.expect("a new ring"));
+        unlock(&vault, &disk).await.expect("the master key fits");
+        let ring = stored(&disk, "a").await;
+        assert!(opens(&ring, &own) && opens(&ring, &foreign));
     });
 }
 

@@ -20,7 +20,9 @@ pub struct Vault(Arc<Mutex<Held>>);
 #[derive(Default)]
 struct Held {
     masters: Option<MasterKeys>,
-    /// Only the roles keep their disks open.
+    /// These, and then all earlier ones. A rotation leaves out closed directories, which still need their former key.
+    known_masters: Option<MasterKeys>,
+    /// Only the roles keep their disks open. A ring outlives its role, because it may be the last copy.
     directories: BTreeMap<PathBuf, (Weak<dyn Disk>, KeyRing)>,
 }
 
@@ -52,13 +54,17 @@ impl Vault {
         self.0.lock().masters.clone()
     }
 
-    /// Sets the keys with which rings are opened from now on.
+    /// Sets the keys with which rings are wrapped from now on. Earlier keys still open rings.
     pub fn set_masters(&self, masters: MasterKeys) {
-        self.0.lock().masters = Some(masters);
+        let mut held = self.0.lock();
+        let earlier = held.known_masters.take();
+        held.known_masters = Some(masters.followed_by(earlier));
+        held.masters = Some(masters);
     }
 
     /// Returns the ring of the directory `dir`, or `None` if encryption is off. Repairs one file of the ring from the
     /// other. A directory without a ring gets a new one, unless it is known to have encrypted data (`is_encrypted`).
+    /// If this vault has opened the directory before, it writes the keys again that the files have lost since.
     ///
     /// # Errors
     /// A [`KeyError`], after which nothing was changed, or the error of the disk.
@@ -68,16 +74,20 @@ impl Vault {
         disk: &Arc<dyn Disk>,
         is_encrypted: bool,
     ) -> io::Result<Option<KeyRing>> {
-        let masters = match self.masters() {
+        let known_masters = self.0.lock().known_masters.clone();
+        let masters = match known_masters {
             Some(masters) => masters,
             None if is_encrypted => return Err(KeyError::NoMasterKey.into()),
             None => return Ok(None),
         };
         let copies = Copies::read(&**disk).await?;
-        let ring = match copies.newest()? {
-            Some(newest) => {
+        let used = self.0.lock().directories.get(dir).map(|it| it.1.clone());
+        let ring = match (copies.newest(), used) {
+            (Ok(Some(newest)), used) => {
                 let ring = newest.open(&masters)?;
-                if !copies.are_equal() {
+                if used.is_some_and(|used| ring.add_missing(&used)) {
+                    save(&ring, &masters, &**disk).await?;
+                } else if !copies.are_equal() {
                     match newest.save(&**disk).await {
                         // A full disk must stay readable. The next start or rotation tries again.
                         Err(e) if is_full(&e) && copies.intact.len() == 1 => {}
@@ -86,12 +96,12 @@ impl Vault {
                 }
                 ring
             }
-            None if is_encrypted => return Err(KeyError::RingIsLost.into()),
-            None => {
-                let first = Secret::random();
-                let wrapped = Wrapped::new(first.expose(), masters.current());
-                wrapped.save(&**disk).await?;
-                KeyRing::new(first)
+            (Err(error), None) => return Err(error.into()),
+            (Ok(None), None) if is_encrypted => return Err(KeyError::RingIsLost.into()),
+            (_, used) => {
+                let ring = used.unwrap_or_else(|| KeyRing::new(Secret::random()));
+                save(&ring, &masters, &**disk).await?;
+                ring
             }
         };
         let open = (Arc::downgrade(disk), ring.clone());
@@ -109,6 +119,11 @@ impl Vault {
             masters: self.masters(),
         })
     }
+}
+
+async fn save(ring: &KeyRing, masters: &MasterKeys, disk: &dyn Disk) -> io::Result<()> {
+    let wrapped = Wrapped::new(&ring.expose(), masters.current());
+    wrapped.save(disk).await
 }
 
 impl Unlocked {
