@@ -93,9 +93,19 @@ impl Finding {
     }
 }
 
-/// Returns all findings about the cluster, the worst first.
-pub(crate) fn examine(seen: &Seen, answers: &[ProcessAnswer], own_version: &str) -> Vec<Finding> {
-    let mut findings = cluster::findings(seen, answers, own_version);
+/// Returns all findings about the cluster, the worst first. Lost keys lead, because other advice may be a restart.
+/// `of_encryption` has the findings from the answers of the processes about their directories.
+pub(crate) fn examine(
+    seen: &Seen,
+    answers: &[ProcessAnswer],
+    of_encryption: Vec<Finding>,
+    own_version: &str,
+) -> Vec<Finding> {
+    let mut findings = encryption::lost_keys(seen, &of_encryption);
+    findings.extend(of_encryption);
+    let health = cluster::health(seen, &findings);
+    findings.extend(health);
+    findings.extend(cluster::findings(seen, answers, own_version));
     for answer in answers {
         findings.extend(members::findings(answer, more_space(seen)));
     }

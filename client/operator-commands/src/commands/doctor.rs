@@ -58,7 +58,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 
 async fn cluster(call: &Call) -> Outcome<(u64, Vec<Finding>)> {
     let connector = call.connections.connector().await?;
-    let (seen, answers, expiring, in_clear) = futures::join!(
+    let (seen, answers, expiring, of_keys) = futures::join!(
         gather::gather(&call.env, &connector),
         ask_all(&call.env, &connector),
         Box::pin(of_certificates(call, &connector)),
@@ -68,10 +68,8 @@ async fn cluster(call: &Call) -> Outcome<(u64, Vec<Finding>)> {
         seen.map_err(Failure::from)?,
         answers.map_err(Failure::from)?,
     );
-    let mut findings = doctor::examine(&seen, &answers, env!("CARGO_PKG_VERSION"));
+    let mut findings = doctor::examine(&seen, &answers, of_keys, env!("CARGO_PKG_VERSION"));
     findings.extend(expiring);
-    findings.extend(encryption::lost_keys(&seen, &in_clear));
-    findings.extend(in_clear);
     findings.sort_by_key(|finding| Reverse(finding.verdict));
     Ok((seen.last_lsn(), findings))
 }

@@ -1,7 +1,7 @@
 //! Checks the whole cluster: the problems that status reports, versions, and lag.
 use super::{Finding, Verdict, clocks};
 use crate::status::Seen;
-use crate::status::problems::{keys, problems};
+use crate::status::problems::except_lost_keys;
 use crate::tellers::ProcessAnswer;
 use dfs_cli::figures;
 use std::collections::BTreeSet;
@@ -16,23 +16,20 @@ pub(super) fn findings(
     processes: &[ProcessAnswer],
     own_version: &str,
 ) -> Vec<Finding> {
-    let mut findings = health(seen);
-    findings.push(versions(processes, own_version));
+    let mut findings = vec![versions(processes, own_version)];
     findings.extend(clocks::findings(seen, processes));
     findings.extend(lags(seen));
     findings
 }
 
-/// Returns each problem that status reports, with its advice. Lost keys belong to the check `encryption`.
-fn health(seen: &Seen) -> Vec<Finding> {
-    let problems = problems(seen);
-    if problems.is_empty() {
+/// Returns each problem that status reports, with its advice. Lost keys belong to the findings `of_keys`.
+pub(super) fn health(seen: &Seen, of_keys: &[Finding]) -> Vec<Finding> {
+    let problems = except_lost_keys(seen);
+    if problems.is_empty() && of_keys.iter().all(|it| it.verdict != Verdict::Bad) {
         let text = "no problem is known; the log and all files have their copies";
         return vec![Finding::new("health", "cluster", Verdict::Ok, text, "")];
     }
-    let of_keys = keys::problems(seen);
-    let others = problems.into_iter().filter(|it| !of_keys.contains(it));
-    let found = others.map(|problem| {
+    let found = problems.into_iter().map(|problem| {
         let verdict = match problem.stops {
             true => Verdict::Bad,
             false => Verdict::Warn,

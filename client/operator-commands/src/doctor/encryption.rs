@@ -18,7 +18,7 @@ pub(crate) fn damaged_keys(address: &str, dir: &str) -> Finding {
 
 /// Returns the lost keys that processes have found themselves. Leaves out the damaged files of a process if `known`
 /// names its directories already.
-pub(crate) fn lost_keys(seen: &Seen, known: &[Finding]) -> Vec<Finding> {
+pub(super) fn lost_keys(seen: &Seen, known: &[Finding]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for process in &seen.processes {
         let address = process.address.as_str();

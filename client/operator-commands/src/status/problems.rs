@@ -75,9 +75,13 @@ impl Problem {
     }
 }
 
-/// Returns the problems. Lost keys come first, because the advice for other problems may be a restart. Then come those
-/// that stop reads or writes, then those that need a person.
+/// Returns the problems. Lost keys come first, because the advice for other problems may be a restart.
 pub(crate) fn problems(seen: &Seen) -> Vec<Problem> {
+    [keys::problems(seen), except_lost_keys(seen)].concat()
+}
+
+/// Returns first the problems that stop reads or writes, then those that need a person.
+pub(crate) fn except_lost_keys(seen: &Seen) -> Vec<Problem> {
     let mut found = sequencers::problems(seen);
     // A sequencer that does not lead hears from no other member, so its list of absent members means nothing.
     if seen.is_led() {
@@ -104,7 +108,7 @@ pub(crate) fn problems(seen: &Seen) -> Vec<Problem> {
     }
     found.extend(disks::problems(seen));
     found.sort_by_key(|problem| (!problem.stops, problem.act.is_empty()));
-    keys::problems(seen).into_iter().chain(found).collect()
+    found
 }
 
 fn again(address: &str, otherwise: &str) -> String {

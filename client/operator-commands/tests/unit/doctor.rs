@@ -1,6 +1,6 @@
 //! Tests what `doctor` finds in made-up answers of processes.
 #![allow(clippy::unwrap_used, reason = "tests")]
-use super::{Finding, Verdict, examine, local};
+use super::{Finding, Verdict, local};
 use crate::status::Seen;
 use crate::status::problems::problems;
 use crate::tellers::ProcessAnswer;
@@ -8,6 +8,10 @@ use dfs_env::Env;
 use dfs_fs::{Refusal, Status};
 use dfs_wire::v1::figure::Value;
 use dfs_wire::{Code, v1};
+
+fn examine(seen: &Seen, answers: &[ProcessAnswer], own_version: &str) -> Vec<Finding> {
+    super::examine(seen, answers, Vec::new(), own_version)
+}
 
 fn seen() -> Seen {
     let primary = v1::MaterializerStatusAnswer {
@@ -262,7 +266,7 @@ fn a_machine_is_looked_at_before_anything_runs() {
 
 #[test]
 fn lost_keys_come_before_all_other_problems_and_are_found_once() {
-    use super::encryption::{damaged_keys, lost_keys};
+    use super::encryption::damaged_keys;
     let mut seen = seen();
     seen.status.units.clear();
     seen.status.materializers.clear();
@@ -278,14 +282,28 @@ fn lost_keys_come_before_all_other_problems_and_are_found_once() {
         "{found:?}"
     );
 
-    let general = examine(&seen, &[], "1");
-    assert!(general.iter().all(|it| !it.act.contains("encrypt")));
-    let verdicts = |known: &[Finding]| -> Vec<Verdict> {
-        lost_keys(&seen, known)
-            .iter()
-            .map(|it| it.verdict)
-            .collect()
-    };
-    assert_eq!(verdicts(&[]), [Verdict::Bad, Verdict::Bad]);
-    assert_eq!(verdicts(&[damaged_keys("h1:1", "/log")]), [Verdict::Bad]);
+    for known in [Vec::new(), vec![damaged_keys("h1:1", "/log")]] {
+        let findings = super::examine(&seen, &[], known, "1");
+        let (of_keys, others) = findings.split_at(2);
+        let is_lost_key = |it: &Finding| (it.check, it.verdict) == ("encryption", Verdict::Bad);
+        assert!(of_keys.iter().all(is_lost_key), "{findings:?}");
+        assert_eq!(others[0].verdict, Verdict::Bad);
+        assert!(others.iter().all(|it| !it.act.contains("encrypt")));
+    }
+}
+
+#[test]
+fn a_cluster_with_lost_keys_is_not_called_healthy() {
+    let mut seen = seen();
+    let mut process = reply("h1:1", vec![level("dfs_node_master_key_missing", 1.0)]);
+    // A clock in 1970 would be another problem.
+    process.here_us = 1_800_000_000_000_000;
+    process.answer.as_mut().unwrap().wall_us = process.here_us;
+    seen.processes = vec![process];
+    let findings = examine(&seen, &[], "1");
+    assert_eq!(verdict(&findings, "encryption", "h1:1"), Verdict::Bad);
+    assert!(
+        findings.iter().all(|it| it.check != "health"),
+        "{findings:?}"
+    );
 }

@@ -8,7 +8,7 @@ use dfs_cli::figures;
 const KEEP_RUNNING: &str =
     "do not stop this process, because it may have the last copy of the keys";
 
-pub(crate) fn problems(seen: &Seen) -> Vec<Problem> {
+pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     // A rotation needs a master key, so that comes first.
     let of = |process| [lost_master_key(process), damaged_files(process)];
     seen.processes.iter().flat_map(of).flatten().collect()
