@@ -4,7 +4,8 @@
 //! - `commands/VERB.rs`: one file for each command
 //! - `links.rs`, `attributes.rs`, `mode.rs`: follow symlinks and change attributes, for chmod, chown and touch
 //! - [`acl`]: parses and prints ACLs
-//! - `sides.rs`, `filter.rs`: the sides that diff and sync compare, and the entries that they leave out
+//! - `sides.rs`, `filter.rs`: the sides that diff and sync compare, and the entries that they leave out; `comparison.rs`:
+//!   the walk over both sides
 //! - `stored_as.rs`: the redundancy and compression of the files that a command writes; `compressed.rs`: how much smaller
 //!   files became
 //! - `inherited.rs`: shows settings that directories inherit
@@ -18,6 +19,7 @@
 pub mod acl;
 pub mod attributes;
 mod commands;
+mod comparison;
 mod compressed;
 pub mod copying;
 mod entry;

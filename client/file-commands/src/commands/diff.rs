@@ -1,4 +1,5 @@
 //! `dfsctl diff`: shows the differences between two trees: two moments, two places, or a local and a remote tree.
+use crate::comparison::{Comparison, Skip};
 use crate::filter::Filter;
 use crate::sides::{self, Become, Differences};
 use crate::transfer;
@@ -8,9 +9,8 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::output::Column;
 use dfs_cli::quote;
 use dfs_fs::Refusal;
-use dfs_transfer::compare::{CompareOptions, Pair, Side, compare, is_below};
-use dfs_transfer::{Obstacle, Obstacles, Special, Specials};
-use futures::TryStreamExt;
+use dfs_transfer::compare::{CompareOptions, Pair, Side};
+use dfs_transfer::{Obstacle, Specials};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -85,9 +85,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let shown = Shown {
         attributes: args.attributes,
         removals: true,
-        obstacles: None,
     };
-    let found = print(call, left, right, options, shown).await?;
+    let comparison = Comparison::new(&call.env, left, right, options);
+    let found = print(call, comparison, shown).await?;
     call.messages.note(&sides::sum(found));
     if found.counts.iter().any(|count| *count > 0) {
         call.exit.add(Exit::Other);
@@ -134,46 +134,34 @@ pub(crate) struct Shown {
     pub(crate) attributes: bool,
     /// Entries that are only on the left side.
     pub(crate) removals: bool,
-    /// Present if the left side is the target of a sync. Entries that it would leave are no differences.
-    pub(crate) obstacles: Option<Obstacles>,
 }
 
 /// Prints every difference when it is found, and a summary at the end.
 pub(crate) async fn print(
     call: &Call,
-    left: Side,
-    right: Side,
-    options: CompareOptions,
-    mut shown: Shown,
+    mut comparison: Comparison,
+    shown: Shown,
 ) -> Outcome<Differences> {
     let mut list = call.output.list("DifferenceList", vec![Column::text("")]);
-    let mut pairs = compare(&call.env, left, right, options);
-    let (mut found, mut lsn, mut untold) = (Differences::default(), 0, None);
+    let (mut found, mut lsn) = (Differences::default(), 0);
     let mut specials = Specials::default();
-    while let Some(pair) = pairs.try_next().await? {
-        if is_below(&pair.path, &untold) {
-            continue;
-        }
-        if let Some(special) = special(&pair, &shown) {
-            specials.add(special);
-            untold = Some(pair.path);
-            continue;
-        }
-        if let Some(failure) = unreadable(&pair) {
-            call.failed(&failure);
-            found.unread += 1;
-            untold = Some(pair.path);
-            continue;
-        }
-        let (source, target) = (pair.right.as_ref(), pair.left.as_ref());
-        if let Some(obstacles) = &mut shown.obstacles
-            && let Some(obstacle) = obstacles.find(source, target, pair.is_equal()).await
-        {
-            if let Obstacle::Refused(refusal) = obstacle {
-                call.failed(&not_synced(refusal, &pair));
-                found.refused += 1;
+    while let Some((pair, skip)) = comparison.next_pair().await? {
+        if let Some(skip) = skip {
+            match skip {
+                Skip::Special(special) => specials.add(special),
+                Skip::Unreadable(refusal) => {
+                    call.failed(&Failure {
+                        exit: Exit::Partial,
+                        ..Failure::from(refusal)
+                    });
+                    found.unread += 1;
+                }
+                Skip::Obstacle(Obstacle::Refused(refusal)) => {
+                    call.failed(&not_synced(refusal, &pair));
+                    found.refused += 1;
+                }
+                Skip::Obstacle(Obstacle::Spared) => {}
             }
-            untold = Some(pair.path);
             continue;
         }
         let nodes = [&pair.left, &pair.right].into_iter().flatten();
@@ -194,16 +182,6 @@ pub(crate) async fn print(
     Ok(found)
 }
 
-/// Returns the kind of a pipe, socket or device that exists only on one side. It is never stored, so it is no
-/// difference. A sync also skips one in its source if the target has another entry.
-fn special(pair: &Pair, shown: &Shown) -> Option<Special> {
-    match (&pair.left, &pair.right) {
-        (Some(node), None) | (None, Some(node)) => node.special,
-        (Some(_), Some(source)) if shown.obstacles.is_some() => source.special,
-        _ => None,
-    }
-}
-
 /// The sync itself would go on with the other entries, unless this one is the root.
 fn not_synced(refusal: Refusal, pair: &Pair) -> Failure {
     let failure = Failure::from(refusal);
@@ -212,13 +190,4 @@ fn not_synced(refusal: Refusal, pair: &Pair) -> Failure {
         what: format!("cannot sync {}", failure.what),
         ..failure
     }
-}
-
-fn unreadable(pair: &Pair) -> Option<Failure> {
-    let nodes = [&pair.left, &pair.right].into_iter().flatten();
-    let refusal = nodes.filter_map(|node| node.unreadable.clone()).next()?;
-    Some(Failure {
-        exit: Exit::Partial,
-        ..Failure::from(refusal)
-    })
 }

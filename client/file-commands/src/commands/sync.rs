@@ -1,5 +1,6 @@
 //! `dfsctl sync`: makes one tree like another, in one direction.
 use crate::commands::{diff, rm};
+use crate::comparison::Comparison;
 use crate::filter::Filter;
 use crate::safeguard::Copies;
 use crate::sides::{self, Named};
@@ -13,9 +14,7 @@ use dfs_cli::figures;
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::Address;
-use dfs_transfer::compare::{CompareOptions, compare, is_below};
-use dfs_transfer::{Obstacles, Progress, SyncOptions, TransferOptions, sync};
-use futures::TryStreamExt;
+use dfs_transfer::{Progress, SyncOptions, TransferOptions, sync};
 use std::ffi::OsString;
 use std::sync::Arc;
 
@@ -30,7 +29,7 @@ SRC and DST are addresses, which begin with / or with a name and :/, or local pa
 
 Only files with another size or time are copied, so the command can be repeated, also after an interruption. \
         Within a cluster files are copied by reference and need no further space, also with --ec and --compress. Pipes, sockets and devices \
-        are skipped. Excluded entries are neither copied nor removed. --dry-run prints the differences in \
+        are not copied, but --delete removes those that only DST has. Excluded entries are neither copied nor removed. --dry-run prints the differences in \
         the form of dfsctl diff, and fails for entries that the sync would refuse to replace.
 
 Examples:
@@ -63,6 +62,22 @@ pub struct Args {
     /// Number of files that are copied at the same time
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     jobs: Option<u16>,
+}
+
+impl Args {
+    fn options(&self) -> SyncOptions {
+        let default = TransferOptions::default();
+        SyncOptions {
+            transfer: TransferOptions {
+                jobs: self.jobs.map_or(default.jobs, usize::from),
+                xattrs: self.xattrs,
+                ..default
+            },
+            checksum: self.checksum,
+            delete: self.delete,
+            keep: self.filter.keep(),
+        }
+    }
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
@@ -102,29 +117,14 @@ const NAMED_MAX: usize = 3;
 
 /// Asks before anything is transferred, because local files have no history to restore them from.
 async fn ask_about_removals(call: &Call, from: &Named, to: &Named, args: &Args) -> Outcome {
-    let options = CompareOptions {
+    let options = SyncOptions {
         checksum: false,
-        keep: args.filter.keep(),
+        ..args.options()
     };
-    let mut pairs = compare(&call.env, to.side(), from.side(), options);
-    let (mut removals, mut first, mut staying) = (0, Vec::new(), None);
-    let mut obstacles = Obstacles::at(to.side(), args.delete);
-    while let Some(pair) = pairs.try_next().await? {
-        if is_below(&pair.path, &staying) {
-            continue;
-        }
-        let (source, target) = (pair.right.as_ref(), pair.left.as_ref());
-        let mut nodes = source.into_iter().chain(target);
-        if nodes.any(|node| node.unreadable.is_some())
-            || obstacles
-                .find(source, target, pair.is_equal())
-                .await
-                .is_some()
-        {
-            staying = Some(pair.path); // a sync does not change this entry or anything below it
-            continue;
-        }
-        if pair.right.is_none() || pair.changes.kind {
+    let mut comparison = Comparison::of_sync(&call.env, from.side(), to.side(), options);
+    let (mut removals, mut first) = (0, Vec::new());
+    while let Some((pair, skip)) = comparison.next_pair().await? {
+        if skip.is_none() && (pair.right.is_none() || pair.changes.kind) {
             removals += 1;
             if first.len() < NAMED_MAX {
                 first.push(quote::shown(&pair.path));
@@ -165,16 +165,12 @@ async fn refuse_overlap(call: &Call, from: &ResolvedAddress, to: &ResolvedAddres
 }
 
 async fn show(call: &Call, from: &Named, to: &Named, args: &Args) -> Outcome {
-    let options = CompareOptions {
-        checksum: args.checksum,
-        keep: args.filter.keep(),
-    };
+    let comparison = Comparison::of_sync(&call.env, from.side(), to.side(), args.options());
     let shown = diff::Shown {
         attributes: true,
         removals: args.delete,
-        obstacles: Some(Obstacles::at(to.side(), args.delete)),
     };
-    let found = diff::print(call, to.side(), from.side(), options, shown).await?;
+    let found = diff::print(call, comparison, shown).await?;
     call.messages
         .note(&format!("would have synced  {}", sides::sum(found)));
     Ok(())
@@ -188,21 +184,16 @@ async fn transfer(
     args: &Args,
 ) -> Outcome {
     let (progress, began) = (Arc::new(Progress::default()), call.env.now());
-    let default = TransferOptions::default();
-    let options = SyncOptions {
-        transfer: TransferOptions {
-            jobs: args.jobs.map_or(default.jobs, usize::from),
-            xattrs: args.xattrs,
-            ..default
-        },
-        checksum: args.checksum,
-        delete: args.delete,
-        keep: args.filter.keep(),
-    };
     if let Some(place) = to.place() {
         call.undoing.may_replace(place).await;
     }
-    let syncing = sync(&call.env, from.side(), to.side(), options, progress.clone());
+    let syncing = sync(
+        &call.env,
+        from.side(),
+        to.side(),
+        args.options(),
+        progress.clone(),
+    );
     // The sync itself finds the totals while it compares.
     let unknown = async { Ok(Found::default()) };
     let mut copies = Copies::new(call);

@@ -134,9 +134,11 @@ fn a_large_removal_asks_and_a_batch_returns_the_worst() {
 #[test]
 fn a_sync_that_removes_much_asks_first() {
     let system = System::up();
-    for i in 0..1001 {
+    for i in 0..1000 {
         system.write(&format!("big/{i}"), "");
     }
+    // A socket is never copied, but it is removed too.
+    std::os::unix::net::UnixListener::bind(system.path("big/1000")).expect("made");
     system.ok(["mkdir", "/e"]);
     let left = || {
         std::fs::read_dir(system.path("big"))
@@ -149,6 +151,8 @@ fn a_sync_that_removes_much_asks_first() {
     assert_eq!(left(), 1001);
     system.ok(["sync", "--delete", "--exclude", "1*", "/e", "big"]);
     assert_eq!(left(), 112);
+    std::fs::remove_file(system.path("big/1000")).expect("removed");
+    system.write("big/1000", "");
     system.ok(["put", "big", "/e"]);
     system.write("big/new", "");
     system.ok(["sync", "-y", "--delete", "/e", "big"]);

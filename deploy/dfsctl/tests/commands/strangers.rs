@@ -47,6 +47,8 @@ fn a_pipe_in_a_tree_is_skipped_and_alone_is_a_conflict() {
         assert!(said.contains("1 pipe skipped"), "{line}: {said}");
     }
     assert_eq!(system.ok(["ls", "/tree"]), "a\n");
+    let removed = system.steps("sync --delete --dry-run /tree tree");
+    assert!(removed.contains("- pipe\n"), "{removed}");
 
     for words in [vec!["put"], vec!["put", "--no-replace"]] {
         let words = words.iter().chain(["tree/pipe", "/x"].iter());
