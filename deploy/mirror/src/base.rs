@@ -9,17 +9,28 @@ use futures::{StreamExt, stream};
 use crate::hub::{Hub, Mirrored, changed};
 use crate::journal::{Entry, Facts, Part, Reader};
 
-/// The seed that has written a base. The id of such a base is its epoch XOR this number, and other ids are random.
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// The kind of seed that has written a base. A copier needs it to resume the purge after a seed (MIRROR-M9).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Seed {
-    First = 0,
-    Later = 1,
+    First,
+    Later,
 }
 
 impl Seed {
+    /// Returns the id of the base that this seed writes. Stored mirrors depend on these values.
+    ///
+    /// The id is the only place that stores the kind, because `MirrorBase` has no field for it, and a sequencer of an
+    /// older build would drop a new one. All other bases have random ids, which hit one of these with a chance of 2^-63.
+    fn base_id(self, epoch: u64) -> u64 {
+        match self {
+            Seed::First => epoch,
+            Seed::Later => epoch ^ 1,
+        }
+    }
+
     /// Returns `None` for a base that continues its epoch, or that an older build has written.
     pub(crate) fn of(base: v1::MirrorBase) -> Option<Seed> {
-        let has_written = |seed: &Seed| base.id == base.epoch ^ *seed as u64;
+        let has_written = |seed: &Seed| base.id == seed.base_id(base.epoch);
         [Seed::First, Seed::Later].into_iter().find(has_written)
     }
 }
@@ -45,8 +56,8 @@ impl Writing {
             proven_lsn: mirrored.proven_lsn,
         };
         let id = match former {
-            None => mirrored.epoch ^ Seed::First as u64,
-            Some(former) if former.epoch != mirrored.epoch => mirrored.epoch ^ Seed::Later as u64,
+            None => Seed::First.base_id(mirrored.epoch),
+            Some(former) if former.epoch != mirrored.epoch => Seed::Later.base_id(mirrored.epoch),
             Some(_) => hub.env.random_u64(),
         };
         Writing {
@@ -136,5 +147,25 @@ async fn next_part(reader: &mut Reader, base: u64) -> Result<Part, Refusal> {
         if let Some(part) = part.filter(|part| part.base == base) {
             return Ok(part);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ids_of_stored_bases_keep_their_meaning() {
+        let seed = |id| {
+            Seed::of(v1::MirrorBase {
+                epoch: 7,
+                id,
+                from_lsn: 1,
+            })
+        };
+        assert_eq!(
+            [7, 6, 8].map(seed),
+            [Some(Seed::First), Some(Seed::Later), None]
+        );
     }
 }
