@@ -81,6 +81,27 @@ fn assert_too_old(mirror: &System) {
     }
 }
 
+/// A command ignores the bound for the files that it changes. So it gets as far as its change, which a mirror refuses.
+fn assert_changes_ignore_the_bound(mirror: &System, before: u64) {
+    let restore = format!("restore /first@{before}");
+    for change in [
+        "rm /second",
+        "mv /second /moved",
+        "chmod 600 /second",
+        "truncate /second -s 1",
+        "touch /second",
+        "put copy/large /second",
+        "sync copy /synced",
+        "hdfs dfs -rm /second",
+        "hdfs dfs -chmod 600 /second",
+        restore.as_str(),
+    ] {
+        let line = format!("--consistency bounded:1ms {change}");
+        let said = mirror.run(line.split(' ')).stderr;
+        assert!(said.contains("it is a mirror"), "{change}: {said}");
+    }
+}
+
 #[test]
 fn a_mirror_outlives_its_source() {
     let (east, west) = pair();
@@ -135,6 +156,7 @@ fn a_mirror_outlives_its_source() {
     assert_too_old(&west);
     ok(&west, "get /demo copy");
     assert_equal_trees(&east.path("copy"), &west.path("copy"));
+    assert_changes_ignore_the_bound(&west, before);
 
     let promoted = west.json("repl promote west -y");
     assert!(

@@ -1,13 +1,16 @@
 //! Finds damaged and missing extents of a mirror, wherever they are used, and repairs them.
 use super::{address, follows, mirror, ok, pair, put};
 use crate::backups::damage;
-use crate::system::{System, lsn};
+use crate::nodes::{Serving, free_address};
+use crate::system::{System, lsn, until};
 use dfs_env::Env;
+use dfs_load::relay::{Harm, Relay};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::Connector;
 use dfs_wire::v1;
 use futures::StreamExt;
-use serde_json::json;
+use serde_json::{Value, json};
+use std::process::Stdio;
 
 /// Deletes the extents of this length from the only unit of a system.
 async fn lose(address: String, length: u32) -> anyhow::Result<()> {
@@ -112,4 +115,52 @@ fn damaged_and_missing_files_of_a_mirror_are_named_and_repaired() {
     ok(&east, "dev up");
     mirror(&west, |it| it["state"] == "following");
     assert_eq!(west.json("repl verify west")["contents"], intact);
+}
+
+#[test]
+fn snapshots_and_branches_may_be_deleted_while_a_mirror_is_verified() {
+    let (east, west) = (System::up(), System::new());
+    let runtime = tokio::runtime::Runtime::new().expect("it runs");
+    let (listen, seen) = (free_address(), free_address());
+    let relay = runtime.block_on(Relay::start(&Env::real(), &seen, &listen));
+    let relay = relay.expect("it listens");
+    let dir = west.path("data");
+    west.write(
+        "west.toml",
+        format!("dir = {dir:?}\nlisten = {listen:?}\nadvertise = {seen:?}\n"),
+    );
+    let mut serve = west.command(["serve", "--config", "west.toml"]);
+    serve.stdout(Stdio::null()).stderr(Stdio::null());
+    let _serving = Serving(serve.spawn().expect("it runs"));
+    west.connect(&listen);
+
+    put(&east, "first");
+    put(&east, "old");
+    east.steps("branch create trial; put old trial:/branched; snapshot create / monday");
+    let last = lsn(&east.steps("rm /old"));
+    let create = format!("repl create mirror west --peer {} -y", address(&east));
+    until("had the mirror the newest format", || {
+        (west.run(create.split(' ')).code == 0).then_some(())
+    });
+    follows(&west, last);
+
+    // The command lists the pins, and then repeats its read of `/first` until the relay lets it pass.
+    let mark = b"firstfirst";
+    relay.harm(Harm::Break, mark, u32::MAX);
+    let mut verify =
+        west.command("repl verify west --only contents --timeout 2m -o json".split(' '));
+    verify.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let verifying = verify.spawn().expect("it runs");
+    until("read `/first`", || (relay.harmed() > 0).then_some(()));
+    let deleted = east.steps("branch delete trial; snapshot delete monday");
+    follows(&west, lsn(&deleted));
+    relay.harm(Harm::Break, mark, 0);
+
+    let ended = verifying.wait_with_output().expect("it ends");
+    assert!(ended.status.success(), "{ended:?}");
+    let verified: Value = serde_json::from_slice(&ended.stdout).expect("JSON");
+    assert_eq!(verified["contents"]["files"], 1);
+    // The file of the branch is gone. The retention still keeps `/old`.
+    let pinned = json!({ "files": 1, "bytes": 3 * 50_000, "unreadable": 0 });
+    assert_eq!(verified["contents"]["pinned"], pinned);
 }
