@@ -18,6 +18,10 @@ use std::time::Duration;
 const CHECK_EVERY: Duration = Duration::from_secs(3);
 /// A single check of the master key may fail because an editor is writing the file, or because no file can be opened.
 const FAILURES_MIN: u32 = 2;
+/// Unlike a start, a rotation can do without the former master key.
+const UNREAD_AT_ROTATION: &str = "Do not stop this process, because it may have the last copy of the keys. Make its \
+    master key available there again. Only if no copy exists, put a new one there with dfsctl encrypt new-key; no data \
+    is lost by that. Then run dfsctl encrypt rotate again";
 
 /// Returns the refusal for a directory whose key is missing.
 pub(crate) fn locked(what: impl Into<String>, error: &KeyError) -> Refusal {
@@ -187,6 +191,7 @@ impl ProcessKeys {
         let Some(path) = self.config.key_file.clone() else {
             return Ok(());
         };
+        let file = path.display().to_string();
         let is_pipe = move || {
             path.metadata()
                 .is_ok_and(|it| !it.is_file() && !it.is_dir())
@@ -198,7 +203,7 @@ impl ProcessKeys {
         let given = masters.map(|it| it.ids()).unwrap_or_default();
         match needed.iter().find(|id| !given.contains(id)) {
             Some(id) => {
-                let why = format!("it lacks the master key {id}");
+                let why = format!("{file} lacks the master key {id}");
                 Err(Refusal::new(Code::Invalid, "encryption.key_file", why))
             }
             None => Ok(()),
@@ -216,11 +221,16 @@ impl ProcessKeys {
         row.has_damaged_keys = !self.is_sound(&wrapping);
         row.master_keys = wrapping.masters;
         row.clear_bytes = clear_bytes(&*unlocked.disk).await?;
-        let why = "KEYS or KEYS.copy is missing, damaged or outdated; dfsctl encrypt rotate writes them again";
-        match row.has_damaged_keys {
-            true => Err(io::Error::other(why)),
-            false => Ok(()),
+        if row.has_damaged_keys {
+            let why = "KEYS or KEYS.copy is missing, damaged or outdated; dfsctl encrypt rotate writes them again";
+            return Err(io::Error::other(why));
         }
+        let checked = self.check_key_file(&row.master_keys).await;
+        checked.map_err(|refusal| {
+            io::Error::other(format!(
+                "{refusal}; do not stop this process, and see dfsctl status"
+            ))
+        })
     }
 
     /// Returns the ids of the master keys that the directory needed before.
@@ -260,7 +270,8 @@ impl Encryption for ProcessKeys {
         if self.vault.masters().is_none() {
             return self.state().await;
         }
-        let Some(masters) = self.config.read(&self.env).await? else {
+        let read = self.config.read(&self.env).await;
+        let Some(masters) = read.map_err(|refusal| refusal.advice(UNREAD_AT_ROTATION))? else {
             return self.state().await;
         };
         // A role that starts again from now on may find the new key in its directory.

@@ -146,6 +146,25 @@ fn disks_reveal_nothing_and_open_only_with_the_rotated_key() {
     assert_a_unit_without_a_key_is_named(&system);
 }
 
+/// Removes the master key, and follows the advice of `encrypt rotate`.
+fn assert_a_new_master_key_replaces_a_lost_one(system: &System) {
+    let row = || json(system, "status")["items"][0].clone();
+    let old = row()["master_keys"][0].as_str().expect("an id").to_owned();
+    std::fs::remove_file(system.path("master.key")).expect("removed");
+    let problem = row()["problem"].to_string();
+    assert!(problem.contains("master.key cannot be read"), "{problem}");
+    let said = system.refused(2, ["encrypt", "rotate"]);
+    for part in ["Do not stop this process", "dfsctl encrypt new-key"] {
+        assert!(said.contains(part), "{said}");
+    }
+    new_key(system);
+    let problem = row()["problem"].to_string();
+    let lack = format!("master.key lacks the master key {old}");
+    assert!(problem.contains(&lack), "{problem}");
+    system.steps("encrypt rotate");
+    assert_eq!(row()["problem"], Value::Null);
+}
+
 #[test]
 fn lost_key_files_are_reported_while_the_process_can_write_them_again() {
     let system = System::new();
@@ -155,9 +174,7 @@ fn lost_key_files_are_reported_while_the_process_can_write_them_again() {
     system.steps("put f /f");
     let read = |name| std::fs::read(system.path(&format!("dev/sequencer-1/{name}")));
     let outdated = KEY_FILES.map(|name| read(name).expect("read"));
-    std::fs::remove_file(system.path("master.key")).expect("removed");
-    new_key(&system);
-    system.steps("encrypt rotate");
+    assert_a_new_master_key_replaces_a_lost_one(&system);
     // A copy of the master key mends its loss.
     std::fs::rename(system.path("master.key"), system.path("copy.key")).expect("moved");
     let lost = until("found", || warning(&system));
@@ -179,7 +196,7 @@ fn lost_key_files_are_reported_while_the_process_can_write_them_again() {
         let said = String::from_utf8(system.run(["status"]).stdout).expect("text");
         (said.contains("in 3 directories") && said.contains("encryption.key_file")).then_some(said)
     });
-    for part in ["degraded", "do not stop", "dfsctl encrypt new-key"] {
+    for part in ["degraded", "do not stop", "encrypt new-key", "stays until"] {
         assert!(status.contains(part), "{status}");
     }
     assert_eq!(warning(&system).expect("a finding")["verdict"], "bad");

@@ -7,7 +7,7 @@ use dfs_cli::figures;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
-const KEEP: &str = "the rotation is not complete, so keep the old master key";
+const KEEP: &str = "the rotation is not complete, so do not remove any master key";
 
 #[derive(clap::Args, Debug)]
 #[command(

@@ -20,9 +20,10 @@ pub(crate) fn lost_master_key(process: &ProcessAnswer) -> Option<Problem> {
         "the file encryption.key_file of the process at {address} cannot be read, or lacks a master key that is in use"
     );
     let act = format!(
-        "{KEEP_RUNNING}; put a copy of the file back, from a backup or from a process with the same key; only without \
-         a copy, make a new file as the user of the process with dfsctl encrypt new-key --to FILE, and run dfsctl \
-         encrypt rotate; never copy the new file over that of another process"
+        "{KEEP_RUNNING}; dfsctl encrypt status names the file and the key; put a copy of the file back, from a backup \
+         or from a process with the same key; only without a copy, make a new file as the user of the process with \
+         dfsctl encrypt new-key --to FILE; the problem then stays until you run dfsctl encrypt rotate; never copy the \
+         new file over that of another process"
     );
     let is_lost = book.sum("dfs_node_master_key_missing", &[]) > 0.0;
     is_lost.then(|| Problem::of(what).act(act))
