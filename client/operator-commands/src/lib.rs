@@ -21,4 +21,4 @@ mod tellers;
 pub use commands::config::{Config, Elsewhere, run as run_config};
 pub use commands::{Command, run};
 pub use proof_check::{ProofCheckArgs, check_proof};
-pub use status::diagnose;
+pub use status::{diagnose, lost_keys};

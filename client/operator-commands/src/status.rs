@@ -28,7 +28,7 @@ use dfs_cli::cause::Stop;
 use dfs_cli::figures;
 use dfs_env::{Env, hex};
 use dfs_rpc::connector::NodeConnector;
-use dfs_wire::v1;
+use dfs_wire::{Refusal, v1};
 use futures::future::LocalBoxFuture;
 pub(crate) use gather::Seen;
 pub(crate) use health::Health;
@@ -50,6 +50,22 @@ pub fn diagnose<'a>(
         let seen = gather::gather(env, connector).await.ok()?;
         stop(&seen)
     })
+}
+
+/// Asks one process for the keys that its next start would not find. Returns each problem with its advice, in the
+/// words of `status`. No other process has to answer.
+///
+/// # Errors
+/// If the process does not answer, or refuses the caller.
+pub async fn lost_keys(
+    env: &Env,
+    connector: &Arc<NodeConnector>,
+    address: &str,
+) -> Result<Vec<String>, Refusal> {
+    let process = crate::tellers::ask(env, connector, address.to_owned()).await;
+    let found = problems::keys::of_process(&process).into_iter();
+    let lines = found.map(|it| format!("{}\n  do: {}", it.what, it.act));
+    process.answer.map(|_| lines.collect())
 }
 
 fn stop(seen: &Seen) -> Option<Stop> {

@@ -74,7 +74,11 @@ pub(crate) fn addresses(members: &v1::Members, voters: Vec<String>) -> BTreeSet<
         .collect()
 }
 
-async fn ask(env: &Env, connector: &Arc<NodeConnector>, address: String) -> ProcessAnswer {
+pub(crate) async fn ask(
+    env: &Env,
+    connector: &Arc<NodeConnector>,
+    address: String,
+) -> ProcessAnswer {
     let teller = patiently(env, &address, connector.figures(&address)).await;
     // Excludes the time to connect: the clock is read while the request is running.
     let (begun, wall_us) = (env.now(), env.wall_us());

@@ -306,6 +306,13 @@ fn take_lock(root: &Path) -> anyhow::Result<File> {
     Ok(file)
 }
 
+/// Returns whether a process has started with a master key in this data directory. Returns false if its identity is
+/// unreadable.
+pub fn is_encrypted(root: &Path) -> bool {
+    let text = std::fs::read(root.join(IDENTITY)).unwrap_or_default();
+    parse(&text, root).is_ok_and(|it| it.format == ENCRYPTED_FORMAT)
+}
+
 fn parse(text: &[u8], root: &Path) -> anyhow::Result<Identity> {
     let damaged = |why: String| {
         let what = format!("{}/{IDENTITY}", root.display());

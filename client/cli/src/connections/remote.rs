@@ -59,8 +59,8 @@ pub async fn connect(
     })
 }
 
-/// Finds a sequencer of the cluster `within` this time. Nothing else of the cluster has to answer.
-pub async fn reach(env: &Env, profile: &Profile, within: Duration) -> Outcome<Arc<NodeConnector>> {
+/// Returns a connector with the certificates and credentials of a profile. It has not called any process yet.
+pub fn connector(env: &Env, profile: &Profile) -> Outcome<Arc<NodeConnector>> {
     let cluster_id = hex::decode(&profile.cluster_id).ok_or_else(|| {
         let what = format!("bad cluster id `{}`", profile.cluster_id);
         Failure::usage(what, "it is not hexadecimal", "Correct the profile")
@@ -75,6 +75,12 @@ pub async fn reach(env: &Env, profile: &Profile, within: Duration) -> Outcome<Ar
     if let Some(credentials) = profile.credentials()? {
         connector.sign_in(credentials);
     }
+    Ok(connector)
+}
+
+/// Finds a sequencer of the cluster `within` this time. Nothing else of the cluster has to answer.
+pub async fn reach(env: &Env, profile: &Profile, within: Duration) -> Outcome<Arc<NodeConnector>> {
+    let connector = connector(env, profile)?;
     let found = find(env, &connector, within).await;
     found.map_err(|refusal| hint(Failure::from(refusal), profile))?;
     Ok(connector)

@@ -1,12 +1,13 @@
 //! `dfsctl dev down`: stops a development system in order.
 use super::directory::DevDirectory;
+use super::keys;
 use super::name::Name;
 use super::process::{Server, server_of};
 use dfs_cli::options::local_path;
 use dfs_cli::profile::{self, Profiles};
-use dfs_cli::{Answering, Call, Exit, Failure, Outcome, answering};
+use dfs_cli::{Answering, Call, Exit, Failure, Outcome, answering, ask};
 use rustix::io::Errno;
-use rustix::process::{Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -21,6 +22,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
     after_help = "The data is kept: dfsctl dev up continues with it. If no system runs, there is \
         nothing to do. Without --dir, the command fails with exit code 11 if the profile refers to a system \
         in another directory.
+
+If an encrypted system has lost its master key or its key files, a stop may lose all its data. The command then \
+        warns and asks first; without a terminal it needs -y.
 
 Examples:
   dfsctl dev down
@@ -55,24 +59,41 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let Server::Process(process) = server else {
         return Err(unknown(&directory));
     };
-    let pid = process.as_raw_nonzero();
-    let shown_pid = u32::try_from(pid.get()).ok();
+    let shown_pid = u32::try_from(process.as_raw_nonzero().get()).ok();
+    let begun = call.env.now();
+    let has_lost_keys = keys::warn_if_lost(call, &directory, shown_pid).await;
+    // A process that hangs does not make the command wait twice.
+    let left = (begun + STOPPED_WITHIN).saturating_duration_since(call.env.now());
     if call.options.dry_run {
         return tell(call, &directory, "would be stopped", shown_pid);
+    }
+    if has_lost_keys {
+        let question = "stop the system? Without a copy of its keys, all its data is lost";
+        ask::confirm(question, call.options.yes)?;
+    }
+    stop(call, &directory, process, left).await?;
+    tell(call, &directory, "is stopped", shown_pid)
+}
+
+async fn stop(call: &Call, directory: &DevDirectory, process: Pid, within: Duration) -> Outcome {
+    let (server, pid) = (Server::Process(process), process.as_raw_nonzero());
+    // During a question, the process may have ended, and its id may belong to another program now.
+    if server_of(directory)? != server {
+        return Ok(());
     }
     match kill_process(process, Signal::TERM) {
         // The process has already ended.
         Ok(()) | Err(Errno::SRCH) => {}
         Err(error) => return Err(Failure::local("stop", directory.path(), &error.into())),
     }
-    let gone = call.env.timeout(STOPPED_WITHIN, async {
-        while server_of(&directory)? == server {
+    let gone = call.env.timeout(within, async {
+        while server_of(directory)? == server {
             call.env.sleep(LOOK_EVERY).await;
         }
         Ok(())
     });
     match gone.await {
-        Ok(gone) => gone.and_then(|()| tell(call, &directory, "is stopped", shown_pid)),
+        Ok(gone) => gone,
         Err(_) => {
             let what = format!("the system in {} still runs", directory.path().display());
             let why = format!("process {pid} does not end");

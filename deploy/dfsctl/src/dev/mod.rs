@@ -4,6 +4,7 @@ mod demo;
 mod directory;
 mod down;
 mod files;
+mod keys;
 mod name;
 mod present;
 mod process;

@@ -165,6 +165,16 @@ fn assert_a_new_master_key_replaces_a_lost_one(system: &System) {
     assert_eq!(row()["problem"], Value::Null);
 }
 
+fn assert_a_stop_warns_and_asks(system: &System) {
+    let said = system.run(["dev", "down", "--dry-run"]).stderr;
+    assert!(said.contains("do not stop this process"), "{said}");
+    let ended = system.run(["dev", "down", "-q"]);
+    assert_eq!(ended.code, 2, "{}", ended.stderr);
+    for part in ["warning: ", "all its data is lost", "add -y"] {
+        assert!(ended.stderr.contains(part), "{}", ended.stderr);
+    }
+}
+
 #[test]
 fn lost_key_files_are_reported_while_the_process_can_write_them_again() {
     let system = System::new();
@@ -180,6 +190,7 @@ fn lost_key_files_are_reported_while_the_process_can_write_them_again() {
     let lost = until("found", || warning(&system));
     assert_eq!(lost["verdict"], "bad");
     assert_eq!(system.run(["doctor"]).code, 1);
+    assert_a_stop_warns_and_asks(&system);
     std::fs::rename(system.path("copy.key"), system.path("master.key")).expect("moved");
     until("mended", || warning(&system).is_none().then_some(()));
     // The log loses its keys, and the extents get those of another directory.

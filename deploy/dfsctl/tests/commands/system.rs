@@ -186,7 +186,7 @@ impl Ended {
 impl Drop for System {
     fn drop(&mut self) {
         // Even a test that has failed must leave no process running.
-        let _ = self.command(["dev", "down"]).output();
+        let _ = self.command(["dev", "down", "-y"]).output();
     }
 }
 

@@ -9,9 +9,13 @@ const KEEP_RUNNING: &str =
     "do not stop this process, because it may have the last copy of the keys";
 
 pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
+    seen.processes.iter().flat_map(of_process).collect()
+}
+
+pub(crate) fn of_process(process: &ProcessAnswer) -> Vec<Problem> {
     // A rotation needs a master key, so that comes first.
-    let of = |process| [lost_master_key(process), damaged_files(process)];
-    seen.processes.iter().flat_map(of).flatten().collect()
+    let found = [lost_master_key(process), damaged_files(process)];
+    found.into_iter().flatten().collect()
 }
 
 pub(crate) fn lost_master_key(process: &ProcessAnswer) -> Option<Problem> {
