@@ -4,16 +4,22 @@ mod rotate;
 mod status;
 
 use super::node::asked::Group;
+use crate::status::gather::patiently;
 use crate::tellers::addresses;
 use clap::Subcommand;
 use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;
+use dfs_env::Env;
+use dfs_rpc::connector::NodeConnector;
+use dfs_rpc::roles::Connector;
 use dfs_wire::{Code, Refusal, v1};
 use futures::future::join_all;
 use std::time::Duration;
 
 /// A process may wait 20 s for its key service, and then syncs two files in each directory.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+/// A note is not worth a longer wait.
+const NOTE_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Subcommand, Debug)]
 pub enum Args {
@@ -47,19 +53,20 @@ pub(super) struct Process {
 
 /// Returns the addresses of the processes that have no master key although another process has one.
 pub(super) fn lacking_keys(processes: &[Process]) -> Vec<&str> {
-    let (mut lacking, mut is_any_encrypted) = (Vec::new(), false);
-    for Process { address, state } in processes {
-        let Ok(state) = state else { continue };
-        if !state.master_keys.is_empty() {
-            is_any_encrypted = true;
-        } else if !state.directories.is_empty() {
-            lacking.push(address.as_str());
-        }
+    in_clear_unlike(processes, processes)
+}
+
+/// Returns the addresses of the `processes` that store data in clear, if any of the `others` has a master key.
+pub(super) fn in_clear_unlike<'a>(processes: &'a [Process], others: &[Process]) -> Vec<&'a str> {
+    let mut states = others.iter().filter_map(|it| it.state.as_ref().ok());
+    if states.all(|it| it.master_keys.is_empty()) {
+        return Vec::new();
     }
-    match is_any_encrypted {
-        true => lacking,
-        false => Vec::new(),
-    }
+    let in_clear = processes.iter().filter(|process| {
+        let state = process.state.as_ref();
+        state.is_ok_and(|it| it.master_keys.is_empty() && !it.directories.is_empty())
+    });
+    in_clear.map(|it| it.address.as_str()).collect()
 }
 
 /// Returns the directories whose keys are not safe on their disks, each with the address of its process.
@@ -85,30 +92,45 @@ pub(super) async fn ask_all_within(
 ) -> Outcome<Vec<Process>> {
     let group = Group::find(call).await?;
     let status = group.status().await?;
-    let mut members = status.members.unwrap_or_default();
-    let has_disks = |member: &v1::Member| member.roles.iter().any(|role| role != "materializer");
-    members.members.retain(has_disks);
     // Learners have encrypted directories, too.
     let sequencers = status.group.into_iter().map(|member| member.address);
-    let all = addresses(&members, sequencers.collect()).into_iter();
-    Ok(join_all(all.map(|address| ask_one(call, &group, address, ask, within))).await)
+    let all = with_disks(status.members.unwrap_or_default(), sequencers.collect());
+    let asked = all.map(|address| ask_one(&call.env, &group.connector, address, ask, within));
+    Ok(join_all(asked).await)
+}
+
+/// Asks the processes of any cluster for their states, for a note. Returns none if no sequencer answers.
+pub(super) async fn states_of(env: &Env, connector: &NodeConnector) -> Vec<Process> {
+    let listed = async { connector.sequencer().await?.status().await };
+    let Ok(status) = patiently(env, "the sequencer", listed).await else {
+        return Vec::new();
+    };
+    let all = with_disks(status.members.unwrap_or_default(), status.voter_addresses);
+    join_all(all.map(|address| ask_one(env, connector, address, Ask::State, NOTE_WITHIN))).await
+}
+
+/// Returns the addresses of the processes with a sequencer or log units.
+fn with_disks(mut members: v1::Members, sequencers: Vec<String>) -> impl Iterator<Item = String> {
+    let has_disks = |member: &v1::Member| member.roles.iter().any(|role| role != "materializer");
+    members.members.retain(has_disks);
+    addresses(&members, sequencers).into_iter()
 }
 
 async fn ask_one(
-    call: &Call,
-    group: &Group<'_>,
+    env: &Env,
+    connector: &NodeConnector,
     address: String,
     ask: Ask,
     within: Duration,
 ) -> Process {
     let asked = async {
-        let process = group.connector.encryption(&address).await?;
+        let process = connector.encryption(&address).await?;
         match ask {
             Ask::State => process.state().await,
             Ask::Rotate => process.rotate().await,
         }
     };
-    let state = call.env.timeout(within, asked).await;
+    let state = env.timeout(within, asked).await;
     let state = state.unwrap_or_else(|_| {
         let why = "it did not answer in time";
         Err(Refusal::new(Code::TimedOut, address.clone(), why))

@@ -79,6 +79,16 @@ fn assert_a_unit_without_a_key_is_named(system: &System) {
     assert_eq!(mode(system, "unit"), 0o750);
 }
 
+fn assert_a_mirror_without_a_key_is_named(source: &System) {
+    let (mirror, peer) = (System::up(), first(source));
+    let create = format!("repl create mirror west --peer {peer} --dry-run");
+    let in_clear = format!("stores data in clear at {}", first(&mirror));
+    until("named the mirror", || {
+        let ended = mirror.run(create.split(' '));
+        (ended.code == 0 && ended.stderr.contains(&in_clear)).then_some(())
+    });
+}
+
 #[test]
 fn disks_reveal_nothing_and_open_only_with_the_rotated_key() {
     let system = System::up();
@@ -99,6 +109,7 @@ fn disks_reveal_nothing_and_open_only_with_the_rotated_key() {
         system.ok(["put", name.as_str(), format!("/{name}").as_str()]);
     }
     system.ok(["scrub", "--wait"]);
+    assert_a_mirror_without_a_key_is_named(&system);
     let status = json(&system, "status");
     let extents = &status["items"][2];
     assert_eq!(extents["master_keys"][0], old.as_str(), "{status}");

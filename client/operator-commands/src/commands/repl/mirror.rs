@@ -7,6 +7,7 @@ pub(super) mod verify;
 
 use super::Replication;
 use super::peer_files::PeerFiles;
+use crate::commands::encrypt;
 use crate::status::mirror as shown;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
@@ -353,6 +354,18 @@ async fn check_security(own: &Cluster, peer: &Peer, last_lsn: u64) -> Outcome {
     ))
 }
 
+/// Each process encrypts with its own master key, so the copy of an encrypted source may be stored in clear.
+async fn note_copy_in_clear(call: &Call, own: &Cluster, peer: &Peer) {
+    let source = encrypt::states_of(&call.env, &peer.connector).await;
+    let mirror = encrypt::states_of(&call.env, &own.connector).await;
+    let in_clear = encrypt::in_clear_unlike(&mirror, &source).join(", ");
+    if !in_clear.is_empty() {
+        call.messages.note(&format!(
+            "warning: the source encrypts its disks, but this cluster stores data in clear at {in_clear}\n  do: if the copy must be encrypted too, give these processes a master key before they store it, as deploy/docs/encryption.md shows"
+        ));
+    }
+}
+
 pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
     let own = call.connections.cluster().await?;
     let (new, peer) = Box::pin(args.resolve(call, &own)).await?;
@@ -366,6 +379,7 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
     Box::pin(check_source(&args, &own, &peer)).await?;
     Box::pin(check_security(&own, &peer, last_lsn)).await?;
     let had_files = Box::pin(check_empty(&own, last_lsn)).await?;
+    Box::pin(note_copy_in_clear(call, &own, &peer)).await;
     if !call.options.dry_run {
         if had_files {
             let question = "make this cluster a mirror? The history of its deleted files is lost";
