@@ -8,7 +8,7 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::json::put_bytes;
 use dfs_cli::output::{Column, Item};
 use dfs_cli::quote;
-use dfs_fs::Address;
+use dfs_fs::{Address, Code, Fs, When};
 use dfs_wire::v1::change_shards::Change;
 use dfs_wire::{CONTROL_SHARD, v1};
 use serde_json::json;
@@ -49,16 +49,18 @@ pub enum Args {
     /// Give the paths of a shard to the shard before it
     #[command(after_help = "Examples:\n  dfsctl shard merge 1")]
     Merge {
-        /// The number of the shard
-        shard: u64,
+        /// The number of the shard, or a path that it has
+        #[arg(value_name = "SHARD|PATH")]
+        shard: OsString,
     },
     /// Make another materializer the primary of a shard
     ///
     /// If that materializer leads another shard, the two shards exchange their primaries.
     #[command(after_help = "Examples:\n  dfsctl shard move 1 node/3")]
     Move {
-        /// The number of the shard
-        shard: u64,
+        /// The number of the shard, or a path that it has
+        #[arg(value_name = "SHARD|PATH")]
+        shard: OsString,
         /// The materializer, such as node/3
         #[arg(value_parser = node_id)]
         node: u64,
@@ -113,13 +115,15 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let fs = call.connections.cluster().await?.fs;
     // This also finds a materializer that is too old for shards.
     let seen = fs.shards().await?;
+    let map = (seen.value.map.clone()).unwrap_or_else(v1::ShardMap::undivided);
+    let id_of = |typed: &OsStr| place_of(&map, typed).map(|place| map.shards[place].id);
     let change = match args {
         Args::List => return list(call, &seen.value, seen.lsn),
-        Args::Get { shard } => return get(call, &seen.value, seen.lsn, &shard),
+        Args::Get { shard } => return get(call, &seen.value, &map, seen.lsn, &shard),
         Args::Split { path } => Change::SplitAt(unescape(&path).into()),
-        Args::Merge { shard } => Change::Merge(shard),
+        Args::Merge { shard } => Change::Merge(id_of(&shard)?),
         Args::Move { shard, node } => Change::MoveTo(v1::MoveShard {
-            shard,
+            shard: id_of(&shard)?,
             node_id: node,
         }),
         Args::Auto { per_s } => Change::SplitPerS(per_s),
@@ -133,6 +137,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let fs = fs.with_dry_run(dry_run);
     let done = fs.change_shards(change.clone()).await?;
     let (shard, lsn) = (done.entries, done.lsn);
+    let noted = Box::pin(notes(&fs, &change)).await;
     let words = match change {
         Change::SplitAt(path) => format!("split off shard {shard} at {}", quote::shown(&path)),
         Change::Merge(_) => format!("merged shard {shard}"),
@@ -151,7 +156,46 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let fields = json!({ "shard": shard, "lsn": lsn, "dry_run": dry_run });
     let name = shard.to_string();
     call.output
-        .result("ShardChange", lsn, fields, name.as_bytes(), &line)
+        .result("ShardChange", lsn, fields, name.as_bytes(), &line)?;
+    for note in noted.into_iter().flatten() {
+        call.messages.note(&note);
+    }
+    Ok(())
+}
+
+/// Returns what a user may not expect of a change. An operator who may not read its path gets no notes.
+async fn notes(fs: &Fs, change: &Change) -> [Option<String>; 2] {
+    match change {
+        Change::SplitAt(path) => [missing(fs, path).await, divided_quota(fs, path).await],
+        Change::AddLease(path) => [missing(fs, path).await, None],
+        _ => [None, None],
+    }
+}
+
+async fn missing(fs: &Fs, path: &[u8]) -> Option<String> {
+    let found = fs.find(&Address::new(path).ok()?, When::Head).await.ok()?;
+    let path = quote::shown(path);
+    let note =
+        format!("{path} does not exist now; that is allowed, and the path is never a pattern");
+    found.is_none().then_some(note)
+}
+
+/// Names the highest directory with a quota above the path. A shard that begins at such a directory has all of it.
+async fn divided_quota(fs: &Fs, path: &[u8]) -> Option<String> {
+    let mut at = Address::new(path).ok()?.parent()?;
+    let ruled = loop {
+        match fs.ruled_directories(&at).await {
+            Err(refusal) if refusal.code() == Code::NotFound => at = at.parent()?,
+            found => break found.ok()?.value,
+        }
+    };
+    let has_quota = |it: &&v1::RuledDirectory| it.rules.unwrap_or_default().has_quota();
+    let highest = ruled.iter().rfind(has_quota)?;
+    let directory = (0..highest.above).try_fold(at, |at, _| at.parent())?;
+    let directory = quote::shown(&[&b"/"[..], directory.path()].concat());
+    Some(format!(
+        "the split divides {directory}, which has a quota, so all changes below it go through the primary of the cluster; see deploy/docs/shards.md"
+    ))
 }
 
 fn list(call: &Call, all: &v1::ShardList, lsn: u64) -> Outcome {
@@ -176,22 +220,26 @@ fn list_leases(call: &Call, all: &v1::ShardList, lsn: u64) -> Outcome {
     list.end(lsn, false)
 }
 
-fn get(call: &Call, all: &v1::ShardList, lsn: u64, typed: &OsStr) -> Outcome {
+/// Finds the shard with this number, or the one that has this path.
+fn place_of(map: &v1::ShardMap, typed: &OsStr) -> Outcome<usize> {
     let named = typed.to_string_lossy();
-    let map = all.map.clone().unwrap_or_else(v1::ShardMap::undivided);
     let place = match named.starts_with('/') {
         true => Some(map.place_of(Address::new(unescape(typed))?.path())),
         false => (map.shards.iter()).position(|it| named.parse::<u64>() == Ok(it.id)),
     };
-    let Some(place) = place else {
+    place.ok_or_else(|| {
         let why = "the cluster has no shard with this number, and a path begins with a slash";
         let (what, advice) = (
             format!("no shard {named}"),
             "dfsctl shard list shows all shards",
         );
-        return Err(Failure::new(Exit::NotFound, what, why, advice));
-    };
-    let (mut item, mut columns) = (item(all, &map, place), COLUMNS.to_vec());
+        Failure::new(Exit::NotFound, what, why, advice)
+    })
+}
+
+fn get(call: &Call, all: &v1::ShardList, map: &v1::ShardMap, lsn: u64, typed: &OsStr) -> Outcome {
+    let place = place_of(map, typed)?;
+    let (mut item, mut columns) = (item(all, map, place), COLUMNS.to_vec());
     columns.push(Column::text("AUTOMATIC SPLITS"));
     item.cells.push(match map.split_per_s {
         0 => "off".to_owned(),
