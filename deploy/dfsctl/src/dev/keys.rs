@@ -6,8 +6,8 @@ use dfs_cli::{Call, Outcome, remote};
 use dfs_node::directory::is_encrypted;
 use std::time::Duration;
 
-/// The process is on this machine, and answers from its memory.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
+/// The process answers from its memory, but its machine may be busy. The rest of the time is enough for a stop.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 
 /// Prints the keys that the process `pid` has lost on its disks, and returns whether there are any. A system that cannot
 /// be asked must still be stopped, so it only gets a note.
