@@ -61,16 +61,10 @@ impl KeyRing {
         self.0.write().push(RingKey::new(secret));
     }
 
-    /// Adds the keys that only another ring has, and returns whether there were any.
-    pub(super) fn add_missing(&self, other: &KeyRing) -> bool {
-        let (mut keys, others) = (self.0.write(), other.0.read());
-        let before = keys.len();
-        for key in others.iter() {
-            if keys.iter().all(|it| it.id != key.id) {
-                keys.push(RingKey::new(key.secret.clone()));
-            }
-        }
-        keys.len() > before
+    /// Returns whether `earlier` is an outdated copy of this ring.
+    pub(super) fn has_grown_from(&self, earlier: &KeyRing) -> bool {
+        let (keys, earlier) = (self.expose(), earlier.expose());
+        keys.len() > earlier.len() && keys.starts_with(&earlier)
     }
 
     /// Returns all keys, one after the other.

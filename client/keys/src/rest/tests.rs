@@ -151,8 +151,10 @@ fn a_directory_that_is_opened_again_gets_its_lost_keys_back() {
                     .await
                     .expect("written");
             }
+            let former_bytes = ring.expose().len();
             let opened = vault.unlock(Path::new(DIR), &disk, true).await;
             let opened = opened.expect("the vault has the keys").expect("a ring");
+            assert!(opened.expose().len() > former_bytes, "no key was added");
             for ring in [opened, stored(&disk, "b").await] {
                 assert!(opens(&ring, &before) && opens(&ring, &after));
             }
@@ -169,7 +171,7 @@ fn a_directory_in_the_place_of_another_one_keeps_its_own_keys() {
         let foreign = seal(&unlock(&other, &disk).await.expect("a new ring"));
         unlock(&vault, &disk).await.expect("the master key fits");
         let ring = stored(&disk, "a").await;
-        assert!(opens(&ring, &own) && opens(&ring, &foreign));
+        assert!(!opens(&ring, &own) && opens(&ring, &foreign));
     });
 }
 

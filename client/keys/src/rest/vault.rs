@@ -84,24 +84,25 @@ impl Vault {
         let used = self.0.lock().directories.get(dir).map(|it| it.1.clone());
         let ring = match (copies.newest(), used) {
             (Ok(Some(newest)), used) => {
-                let ring = newest.open(&masters)?;
-                if used.is_some_and(|used| ring.add_missing(&used)) {
-                    save(&ring, &masters, &**disk).await?;
-                } else if !copies.are_equal() {
-                    match newest.save(&**disk).await {
+                let stored = newest.open(&masters)?;
+                match used.filter(|it| it.has_grown_from(&stored)) {
+                    Some(used) => renewed(used, &masters, &**disk).await?,
+                    None if copies.are_equal() => stored,
+                    None => match newest.save(&**disk).await {
                         // A full disk must stay readable. The next start or rotation tries again.
-                        Err(e) if is_full(&e) && copies.intact.len() == 1 => {}
-                        saved => saved?,
-                    }
+                        Err(e) if is_full(&e) && copies.intact.len() == 1 => stored,
+                        saved => saved.map(|()| stored)?,
+                    },
                 }
-                ring
             }
-            (Err(error), None) => return Err(error.into()),
-            (Ok(None), None) if is_encrypted => return Err(KeyError::RingIsLost.into()),
-            (_, used) => {
-                let ring = used.unwrap_or_else(|| KeyRing::new(Secret::random()));
-                save(&ring, &masters, &**disk).await?;
-                ring
+            (_, Some(used)) if is_encrypted => renewed(used, &masters, &**disk).await?,
+            (Err(error), _) => return Err(error.into()),
+            (Ok(None), _) if is_encrypted => return Err(KeyError::RingIsLost.into()),
+            (Ok(None), _) => {
+                let first = Secret::random();
+                let wrapped = Wrapped::new(first.expose(), masters.current());
+                wrapped.save(&**disk).await?;
+                KeyRing::new(first)
             }
         };
         let open = (Arc::downgrade(disk), ring.clone());
@@ -121,9 +122,14 @@ impl Vault {
     }
 }
 
-async fn save(ring: &KeyRing, masters: &MasterKeys, disk: &dyn Disk) -> io::Result<()> {
-    let wrapped = Wrapped::new(&ring.expose(), masters.current());
-    wrapped.save(disk).await
+/// Stores a ring with one more key, so an old master key and an old copy of the files do not open future data. That key is
+/// used only after both files have it.
+async fn renewed(ring: KeyRing, masters: &MasterKeys, disk: &dyn Disk) -> io::Result<KeyRing> {
+    let (mut keys, added) = (ring.expose(), Secret::random());
+    keys.extend_from_slice(added.expose());
+    Wrapped::new(&keys, masters.current()).save(disk).await?;
+    ring.add(added);
+    Ok(ring)
 }
 
 impl Unlocked {
@@ -140,19 +146,14 @@ impl Unlocked {
         Ok(Wrapping { masters, is_whole })
     }
 
-    /// Wraps the ring with the first master key, unless both files have that already. The ring also gets a new key,
-    /// so the old master key and an old copy of the files do not open future data. That key is used only after both
-    /// files have it. Calls for one directory must not overlap.
+    /// Wraps the ring with the first master key, unless both files have that already. The ring also gets a new key.
+    /// Calls for one directory must not overlap.
     pub async fn rotate(&self, masters: &MasterKeys) -> io::Result<()> {
         let wrapping = self.wrapping().await?;
         if wrapping.is_whole && wrapping.masters == [masters.current_id()] {
             return Ok(());
         }
-        let (mut keys, added) = (self.ring.expose(), Secret::random());
-        keys.extend_from_slice(added.expose());
-        let wrapped = Wrapped::new(&keys, masters.current());
-        wrapped.save(&*self.disk).await?;
-        self.ring.add(added);
+        renewed(self.ring.clone(), masters, &*self.disk).await?;
         Ok(())
     }
 }
