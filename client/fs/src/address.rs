@@ -250,6 +250,12 @@ impl fmt::Display for Address {
     }
 }
 
+/// Returns the paths of the directories above a path that begins with a slash, without the root.
+pub(crate) fn directories_above(path: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let ends = (1..path.len()).filter(move |end| path[*end] == b'/');
+    ends.map(move |end| &path[..end])
+}
+
 /// Leaves out the inode of the root, so that equal addresses compare as equal.
 fn origin(directory: u64, known: Option<Known>) -> Option<Arc<Origin>> {
     let base = match directory {

@@ -243,8 +243,9 @@ impl Undo {
         self.safeguard.name()
     }
 
-    /// Returns whether a step of the last [`Undo::next_steps`] was skipped because it has made a copy of a removed file that
-    /// cannot come back, or has moved or changed a directory above that copy. Its outcome is `Changed`.
+    /// Returns whether a step of the last [`Undo::next_steps`] was skipped for the sake of a copy of a removed file that cannot
+    /// come back. The step has made or written that copy, or has closed or moved it or a directory above it. Its outcome is
+    /// `Changed`.
     pub fn keeps_copy(&self, step: &v1::UndoStep) -> bool {
         self.kept.is_some() && self.kept == step.id
     }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::steps::{MergeAction, Slot, Step};
+use crate::address::directories_above;
 
 /// A step that must come first.
 #[derive(Clone, Copy)]
@@ -92,7 +93,7 @@ impl<'a> Index<'a> {
     fn waits_of(&self, step: &Step) -> Vec<Wait> {
         let (mut first, mut waits) = (Vec::<usize>::new(), Vec::new());
         if step.after.is_some() {
-            let closers = step.above().filter_map(|path| self.closers.get(path));
+            let closers = directories_above(&step.path).filter_map(|path| self.closers.get(path));
             waits.extend(closers);
         }
         first.extend(self.makers.get(&step.to.parent));
@@ -110,7 +111,7 @@ impl<'a> Index<'a> {
         }
         if step.action == MergeAction::Move {
             // Once all directories above have their places, it cannot get below itself.
-            first.extend(step.above().filter_map(|path| self.arrivals.get(path)));
+            first.extend(directories_above(&step.path).filter_map(|path| self.arrivals.get(path)));
         }
         if matches!(step.action, MergeAction::Add | MergeAction::Move) {
             waits.extend(self.leavers.get(&step.to).copied());

@@ -84,12 +84,6 @@ impl Step {
     pub(super) fn may_close(&self) -> bool {
         self.changes_directory || self.action == MergeAction::Move
     }
-
-    /// Returns the paths of the directories above it in the branch, without the root.
-    pub(super) fn above(&self) -> impl Iterator<Item = &[u8]> {
-        let slashes = (1..self.path.len()).filter(|at| self.path[*at] == b'/');
-        slashes.map(|end| &self.path[..end])
-    }
 }
 
 /// All steps of a merge.

@@ -5,6 +5,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use dfs_wire::v1::{UndoKind, UndoOutcome, UndoStep};
 
+use crate::address::directories_above;
+
 /// The size of the set: 16 MiB. After a million steps, about one conflict in a hundred is shown as `Depends`.
 const WORDS: usize = 1 << 21;
 
@@ -33,7 +35,7 @@ impl Forecast {
     /// Returns the outcome to show for the next step, and notes the step if it would be undone.
     pub(super) fn judge(&mut self, step: &UndoStep, outcome: UndoOutcome) -> UndoOutcome {
         let (before, after) = (&step.path_before[..], &step.path_after[..]);
-        let directories = || above(before).chain(above(after));
+        let directories = || directories_above(before).chain(directories_above(after));
         let depends = match outcome {
             UndoOutcome::Undone | UndoOutcome::Denied | UndoOutcome::Collected => false,
             _ if self.has(Fact::Changes(step.inode)) => true,
@@ -86,10 +88,4 @@ fn place_of(fact: &Fact<'_>) -> Option<(usize, u64)> {
     fact.hash(&mut hasher);
     let hash = hasher.finish();
     Some(((hash / 64) as usize % WORDS, 1 << (hash % 64)))
-}
-
-/// Returns the paths of the directories above a path, without the root.
-fn above(path: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let ends = (1..path.len()).filter(move |end| path[*end] == b'/');
-    ends.map(move |end| &path[..end])
 }

@@ -12,7 +12,7 @@ use futures::TryStreamExt;
 use futures::future::try_join_all;
 
 use super::{only_of_kind, releases};
-use crate::address::Address;
+use crate::address::{Address, directories_above};
 use crate::entry::Entry;
 use crate::fs::Fs;
 use crate::ops::safeguard::unless_refused;
@@ -22,6 +22,8 @@ use crate::when::When;
 const AT_ONCE: usize = 64;
 
 /// A summary that is equal for a file and its copies. If another file has it too, that file only stays without need.
+///
+/// [`Entry::is_copy_of`] must err in the other direction: it also compares the times, and needs a checksum.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Summary {
     size: u64,
@@ -186,7 +188,8 @@ impl Hiding {
             UndoKind::Attributes => self.0.contains(&step.inode),
             UndoKind::Rename => {
                 !self.0.is_empty()
-                    && directory_of(&step.path_before) != directory_of(&step.path_after)
+                    && directories_above(&step.path_before).last()
+                        != directories_above(&step.path_after).last()
             }
             _ => false,
         }
@@ -214,10 +217,6 @@ impl Hiding {
             .filter(|(old, new)| old.inode == step.inode && new.inode == step.inode);
         Ok(both.is_none_or(|(old, new)| new.may_hide_more_than(&old)))
     }
-}
-
-fn directory_of(path: &[u8]) -> &[u8] {
-    &path[..path.iter().rposition(|byte| *byte == b'/').unwrap_or(0)]
 }
 
 fn place_of(step: &UndoStep) -> (u64, u32) {
