@@ -166,7 +166,7 @@ fn step_of(snapshot: &Snapshot, logged: &Logged, change: &Change<'_>) -> Result<
             is_directory: change.kind == Some(v1::Kind::Directory as i32),
         },
         (FeedAction::Exchange, Some(from), Some(to)) => Inverse::Exchange {
-            other_inode: Version::read(after, from.clone())?.entry.inode,
+            other_inode: change.other_inode,
             from: to,
             to: from,
         },

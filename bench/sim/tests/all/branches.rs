@@ -32,6 +32,10 @@ async fn run(fs: &Fs, tree: u64, command: &str) -> bool {
             let to = Address::in_tree(tree, words[2]).unwrap();
             Box::pin(fs.link(&at, &to)).await.is_ok()
         }
+        "swap" => {
+            let other = Address::in_tree(tree, words[2]).unwrap();
+            Box::pin(fs.exchange(&at, &other)).await.is_ok()
+        }
         "patch" => {
             let writes = Writes::at(words[2].parse().unwrap(), bytes::Bytes::from("ab"));
             Box::pin(fs.write_ranges(&at, writes)).await.is_ok()
@@ -378,10 +382,13 @@ fn an_undo_keeps_only_the_older_steps_that_may_hide_a_copy() {
             ("open c, put c/g zzz", "c/", 0o700),
             ("mv c d, put d/g zzz", "c/", 0o700),
             ("mv e c/e, put c/e/g zzz", "c/e/", 0o755),
+            ("swap c/d e, put c/d/g zzz", "c/d/g", 0o644),
+            ("swap e c/d, put c/d/g zzz", "c/d/g", 0o644),
+            ("swap t c/d, put g zzz", "t", 0o644),
         ] {
             next_case(
                 &fs,
-                "mkdir c, chmod c, mkdir e, put f zzz, put t x",
+                "mkdir c/d, chmod c, mkdir e, put f zzz, put t x",
                 "put t x",
             )
             .await;
@@ -392,6 +399,29 @@ fn an_undo_keeps_only_the_older_steps_that_may_hide_a_copy() {
             undo(&fs, operation.id()).await;
             let after = read_tree(&fs, MAIN_TREE).await;
             assert_eq!(after.get(path).map(|it| it.0), Some(mode), "{undone}");
+        }
+    });
+}
+
+#[test]
+fn a_dry_run_of_an_undo_knows_both_entries_of_an_exchange() {
+    quiet_with(11, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        for (first, by_others, last, skipped) in [
+            ("put c yy", "put other x", "swap a c", 0),
+            ("mkdir n, put n/c yy", "put other x", "swap n/c a", 0),
+            ("swap a b", "put other x", "swap a b", 0),
+            ("rm b", "put b zzz", "swap a b", 1),
+        ] {
+            next_case(&fs, "put a x, put b yy", "put a x").await;
+            let operation = fs.new_operation();
+            let within = fs.with_operation(Some(&operation));
+            run_all(&within, MAIN_TREE, first).await;
+            run_all(&fs, MAIN_TREE, by_others).await;
+            run_all(&within, MAIN_TREE, last).await;
+            for fs in [&fs.with_dry_run(true), &fs] {
+                assert_eq!(undo(fs, operation.id()).await, skipped, "{first}");
+            }
         }
     });
 }

@@ -18,6 +18,8 @@ pub(crate) struct Change<'a> {
     pub(crate) before: Option<Spot<'a>>,
     pub(crate) after: Option<Spot<'a>>,
     pub(crate) inode: u64,
+    /// The second entry of an exchange, or 0.
+    pub(crate) other_inode: u64,
     /// The kind of the entry. Only mutations of names have it.
     pub(crate) kind: Option<i32>,
     /// Its record undoes other changes.
@@ -55,6 +57,10 @@ fn spot(tree: u64, parent: u64, name: &Bytes) -> Option<Spot<'_>> {
 /// Describes a mutation that makes, removes or moves names.
 fn of_name(kind: &Kind) -> Option<Change<'_>> {
     let tree = kind.branch();
+    let other_inode = match kind {
+        Kind::Exchanged(m) => m.second_inode,
+        _ => 0,
+    };
     let (action, before, after, inode, kind) = match kind {
         Kind::Made(m) => {
             let at = spot(tree, m.parent, &m.name);
@@ -90,6 +96,7 @@ fn of_name(kind: &Kind) -> Option<Change<'_>> {
         before,
         after,
         inode,
+        other_inode,
         kind: Some(kind),
         is_undo: false,
     })
@@ -126,6 +133,7 @@ fn of_entry(kind: &Kind) -> Option<Change<'_>> {
         before: at,
         after: at,
         inode,
+        other_inode: 0,
         kind: None,
         is_undo: false,
     })

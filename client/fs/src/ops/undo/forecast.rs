@@ -49,7 +49,13 @@ impl Forecast {
             return outcome;
         }
         self.add(Fact::Changes(step.inode));
-        if !matches!(step.kind(), UndoKind::Write | UndoKind::Attributes) {
+        if step.other_inode != 0 {
+            // An exchange leaves both names taken.
+            self.add(Fact::Changes(step.other_inode));
+            self.add(Fact::Leaves(step.other_inode));
+            self.add(Fact::Fills(after));
+            self.add(Fact::Fills(before));
+        } else if !matches!(step.kind(), UndoKind::Write | UndoKind::Attributes) {
             self.add(Fact::Frees(after));
             self.add(Fact::Fills(before));
         }

@@ -182,14 +182,14 @@ impl Hiding {
         Ok(())
     }
 
-    /// Returns false if [`Hiding::needs`] is certain to. An exchange names only one of its two entries.
+    /// Returns false if [`Hiding::needs`] is certain to. It needs no request.
     pub(super) fn may_need(&self, step: &UndoStep) -> bool {
+        let hides = self.0.contains(&step.inode) || self.0.contains(&step.other_inode);
+        let (before, after) = (&step.path_before, &step.path_after);
         match step.kind() {
-            UndoKind::Attributes => self.0.contains(&step.inode),
+            UndoKind::Attributes => hides,
             UndoKind::Rename => {
-                !self.0.is_empty()
-                    && directories_above(&step.path_before).last()
-                        != directories_above(&step.path_after).last()
+                hides && directories_above(before).last() != directories_above(after).last()
             }
             _ => false,
         }
@@ -197,21 +197,14 @@ impl Hiding {
 
     /// Returns whether undoing a step could show a copy to more users.
     pub(super) async fn needs(&self, fs: &Fs, step: &UndoStep) -> Result<bool, Refusal> {
-        if !self.may_need(step) {
-            return Ok(false);
+        let may_need = self.may_need(step);
+        if !may_need || step.kind() == UndoKind::Rename {
+            return Ok(may_need);
         }
-        let entry_at = |path: &Bytes, lsn: u64| {
-            let at = Address::in_tree(step.tree, path);
-            async move { unless_refused(Box::pin(fs.stat(&at?, When::Lsn(lsn))).await) }
-        };
+        let at = Address::in_tree(step.tree, &step.path_after)?;
         let lsn = place_of(step).0;
-        if step.kind() == UndoKind::Rename {
-            let other = entry_at(&step.path_before, lsn).await?;
-            let hides = |inode: u64| self.0.contains(&inode);
-            return Ok(hides(step.inode) || other.is_some_and(|it| hides(it.inode)));
-        }
-        let old = entry_at(&step.path_after, lsn.saturating_sub(1)).await?;
-        let new = entry_at(&step.path_after, lsn).await?;
+        let old = unless_refused(Box::pin(fs.stat(&at, When::Lsn(lsn.saturating_sub(1)))).await)?;
+        let new = unless_refused(Box::pin(fs.stat(&at, When::Lsn(lsn))).await)?;
         let both = old
             .zip(new)
             .filter(|(old, new)| old.inode == step.inode && new.inode == step.inode);
