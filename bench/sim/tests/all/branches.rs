@@ -85,6 +85,11 @@ async fn read_tree(fs: &Fs, tree: u64) -> Tree {
     all
 }
 
+async fn last_lsn(fs: &Fs) -> u64 {
+    let root = Address::root(MAIN_TREE);
+    Box::pin(fs.stat(&root, When::Head)).await.unwrap().lsn
+}
+
 async fn branch(fs: &Fs, name: &str) -> Branch {
     fs.create_branch(name, When::Head, false).await.unwrap();
     fs.branch(name).await.unwrap()
@@ -110,8 +115,12 @@ async fn conflicts(fs: &Fs, branch: &Branch) -> Vec<String> {
 
 /// Returns the number of skipped steps.
 async fn undo(fs: &Fs, operation: OperationId) -> usize {
+    Box::pin(undo_target(fs, UndoTarget::Operation(operation))).await
+}
+
+async fn undo_target(fs: &Fs, target: UndoTarget) -> usize {
     use UndoOutcome::{Already, Depends, Undone};
-    let mut undo = fs.undo(&UndoTarget::Operation(operation), &UndoFilter::default());
+    let mut undo = fs.undo(&target, &UndoFilter::default());
     let mut skipped = 0;
     while let Some(done) = Box::pin(undo.next_steps()).await.unwrap() {
         let outcomes = done.steps.iter().map(|it| it.1);
@@ -399,6 +408,27 @@ fn an_undo_keeps_only_the_older_steps_that_may_hide_a_copy() {
             undo(&fs, operation.id()).await;
             let after = read_tree(&fs, MAIN_TREE).await;
             assert_eq!(after.get(path).map(|it| it.0), Some(mode), "{undone}");
+        }
+    });
+}
+
+#[test]
+fn a_file_that_came_back_is_missing_if_it_existed_before_the_undone_steps() {
+    quiet_with(12, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        for has_existed in [true, false] {
+            next_case(&fs, "put f zzz", "put f x").await;
+            let existed = last_lsn(&fs).await;
+            run_all(&fs, MAIN_TREE, "rm f").await;
+            let removed = last_lsn(&fs).await;
+            undo_target(&fs, UndoTarget::Lsns(existed + 1..=removed)).await;
+            run_all(&fs, MAIN_TREE, "put copy zzz, rm f").await;
+            let last = last_lsn(&fs).await;
+            run_all(&fs, MAIN_TREE, "put f yy").await;
+            let before = if has_existed { existed } else { removed };
+            undo_target(&fs, UndoTarget::Lsns(before + 1..=last)).await;
+            let after = read_tree(&fs, MAIN_TREE).await;
+            assert_eq!(after.contains_key("copy"), has_existed);
         }
     });
 }

@@ -317,7 +317,7 @@ impl Undo {
         let first = self.steps.iter().position(releases).unwrap_or(0);
         let mut is_found = self.steps.range(first..).any(is_open);
         let rest = self.request.clone();
-        let mut next = rest.and_then(|it| only_of_kind(it, v1::UndoKind::Delete));
+        let mut next = rest.and_then(|it| only_of_kinds(it, &[v1::UndoKind::Delete]));
         while !is_found && let Some(request) = next.take() {
             let (page, following) = self.fs.undo_page(request).await?;
             (is_found, next) = (page.steps.iter().any(is_open), following);
@@ -451,14 +451,15 @@ impl Undo {
     }
 }
 
-/// Returns the request for the steps of one kind, or `None` if it selects none of them.
-fn only_of_kind(
+/// Returns the request for the steps of these kinds, or `None` if it selects none of them.
+fn only_of_kinds(
     mut request: v1::UndoListRequest,
-    kind: v1::UndoKind,
+    kinds: &[v1::UndoKind],
 ) -> Option<v1::UndoListRequest> {
-    let is_selected = request.kinds.is_empty() || request.kinds.contains(&(kind as i32));
-    request.kinds = vec![kind as i32];
-    is_selected.then_some(request)
+    let mut kinds: Vec<i32> = kinds.iter().map(|kind| *kind as i32).collect();
+    kinds.retain(|kind| request.kinds.is_empty() || request.kinds.contains(kind));
+    request.kinds = kinds;
+    (!request.kinds.is_empty()).then_some(request)
 }
 
 /// Returns whether the inverse of a step may release contents.

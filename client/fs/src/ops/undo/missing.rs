@@ -11,7 +11,7 @@ use dfs_wire::v1::{UndoKind, UndoListRequest, UndoOutcome, UndoStep};
 use futures::TryStreamExt;
 use futures::future::try_join_all;
 
-use super::{only_of_kind, releases};
+use super::{only_of_kinds, releases};
 use crate::address::{Address, directories_above};
 use crate::entry::Entry;
 use crate::fs::Fs;
@@ -49,9 +49,8 @@ impl Summary {
 pub(super) struct Missing {
     /// Asks for the first page of the undo.
     selection: UndoListRequest,
-    /// The oldest selected step that has made each inode, or brought it back. The undo would remove that file anyway, so a
-    /// later removal does not count.
-    created: Option<BTreeMap<u64, (u64, u32)>>,
+    /// The inodes that did not exist before the selected steps. The undo would remove these anyway, so they are never missing.
+    created: Option<BTreeSet<u64>>,
     /// They are read only when a step could remove a copy.
     unread: Vec<UndoStep>,
     /// The files of each removal, by its LSN and index.
@@ -116,8 +115,7 @@ impl Missing {
     fn add(&mut self, removal: &UndoStep, files: Vec<(u64, Summary)>) {
         let mut missing = Vec::new();
         for (inode, file) in files {
-            let made = self.created.as_ref().and_then(|it| it.get(&inode));
-            if made.is_none_or(|made| *made > place_of(removal)) {
+            if self.created.as_ref().is_none_or(|it| !it.contains(&inode)) {
                 *self.files.entry(file.clone()).or_default() += 1;
                 missing.push(file);
             }
@@ -216,17 +214,19 @@ fn place_of(step: &UndoStep) -> (u64, u32) {
     step.id.map_or((0, 0), |id| (id.lsn, id.index))
 }
 
-/// Returns the oldest selected step that has made each inode. A further name has a path before its step.
-async fn created_by(
-    fs: &Fs,
-    selection: UndoListRequest,
-) -> Result<BTreeMap<u64, (u64, u32)>, Refusal> {
-    let (mut inodes, mut next) = (BTreeMap::new(), only_of_kind(selection, UndoKind::Create));
+/// Returns the inodes that the selected steps have made, without those that they have removed first and then brought back.
+async fn created_by(fs: &Fs, selection: UndoListRequest) -> Result<BTreeSet<u64>, Refusal> {
+    let mut inodes = BTreeSet::new();
+    let mut next = only_of_kinds(selection, &[UndoKind::Create, UndoKind::Delete]);
     while let Some(request) = next {
         let (page, following) = fs.undo_page(request).await?;
-        // The newest steps come first.
-        for step in page.steps.iter().filter(|it| it.path_before.is_empty()) {
-            inodes.insert(step.inode, place_of(step));
+        // The oldest step comes last, and decides. A further name has a path before its step.
+        for step in &page.steps {
+            if is_removal(step) {
+                inodes.remove(&step.inode);
+            } else if step.path_before.is_empty() {
+                inodes.insert(step.inode);
+            }
         }
         next = following;
     }
