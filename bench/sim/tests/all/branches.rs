@@ -542,3 +542,27 @@ fn private_entries_stay_out_of_a_directory_that_the_main_tree_has_opened() {
         assert_eq!(merge(&fs, &trial).await, [already]);
     });
 }
+
+#[test]
+fn a_directory_whose_step_is_still_to_come_must_hide_an_entry_before_and_after_it() {
+    quiet_with(13, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        let at_fork = "mkdir c/d, chmod c, mkdir p/q/r, chmod p";
+        let (entry, both) = (["/c/d/g"], ["/c/d/g", "/p/q"]);
+        // The last two are the conflicts of the first merge, and those of the second one.
+        let cases: [(&str, &str, &[&str], &[&str]); 4] = [
+            ("open p, chmod p/q", "mv c/d p/q/d", &entry, &[]),
+            ("open p, chmod p/q", "mv c/d p/q/d, share p/q", &both, &both),
+            ("share p/q, share p/q/r", "mv c/d p/q/r/d", &[], &[]),
+            ("mv p/q q", "mv c/d p/q/d", &entry, &entry),
+        ];
+        for (in_branch, in_main, first, second) in cases {
+            let trial = next_case(&fs, at_fork, &format!("{in_branch}, put c/d/g x")).await;
+            run_all(&fs, MAIN_TREE, in_main).await;
+            for (fs, skipped) in [(&fs.with_dry_run(true), first), (&fs, first), (&fs, second)] {
+                let found = conflicts(fs, &trial).await;
+                assert_eq!(found, skipped, "{in_branch}; {in_main}");
+            }
+        }
+    });
+}

@@ -21,24 +21,23 @@ use crate::when::When;
 struct Key {
     tree: u64,
     inode: u64,
-    /// It counts as it will be after its step, even if that is still to come. Only for the main tree.
-    is_foreseen: bool,
 }
 
 impl Key {
-    fn new(tree: u64, inode: u64, is_foreseen: bool) -> Key {
-        Key {
-            tree,
-            inode,
-            is_foreseen: is_foreseen && tree == MAIN_TREE,
-        }
+    fn new(tree: u64, inode: u64) -> Key {
+        Key { tree, inode }
     }
 }
 
 struct Directory {
+    /// It has the attributes of its step, even if that is still to come.
     entry: Entry,
-    /// A directory that the merge moves has its parent in the branch, because that move is checked itself.
+    /// A directory that the merge has moved has its parent in the branch, because that move was checked itself.
     parent: Key,
+    /// Only while its step is still to come: the directory as it is now.
+    present: Option<Entry>,
+    /// Only while its move is still to come: its parent in the branch.
+    next_parent: Option<Key>,
 }
 
 /// The changes that the merge makes to a directory of the main tree.
@@ -100,10 +99,7 @@ impl LeftOpen {
     }
 
     fn forget(&mut self, inode: u64) {
-        for is_foreseen in [false, true] {
-            let key = Key::new(MAIN_TREE, inode, is_foreseen);
-            self.known.get_mut().remove(&key);
-        }
+        self.known.get_mut().remove(&Key::new(MAIN_TREE, inode));
     }
 
     /// Returns whether a step would show something at `to` that the branch hides. One that only takes permissions away does not.
@@ -111,7 +107,7 @@ impl LeftOpen {
         let Some(place) = step.after.as_ref().filter(|_| !step.is_by_inode) else {
             return Ok(false);
         };
-        let in_branch = self.upwards(Key::new(self.tree, place.parent, false));
+        let in_branch = self.upwards(Key::new(self.tree, place.parent));
         let in_branch = in_branch.await?.unwrap_or_default();
         let is_open = self.is_more_open(to, &in_branch).await?;
         Ok(is_open && (step.action != MergeAction::Change || !self.only_closes(place, to).await?))
@@ -121,34 +117,37 @@ impl LeftOpen {
     async fn is_more_open(&self, to: &Slot, in_branch: &[Arc<Directory>]) -> Result<bool, Refusal> {
         // No step waits for the permissions of the root.
         let below_root = &in_branch[..in_branch.len().saturating_sub(1)];
-        if !below_root.iter().any(|it| it.entry.may_hide()) {
+        let mut lacking: Vec<&Entry> = below_root.iter().map(|it| &it.entry).collect();
+        lacking.retain(|it| it.may_hide());
+        if lacking.is_empty() {
             return Ok(false);
         }
-        for is_foreseen in [true, false] {
-            let key = Key::new(MAIN_TREE, to.parent, is_foreseen);
-            // The step itself reports a missing directory.
-            let Some(all) = self.upwards(key).await? else {
-                return Ok(false);
-            };
-            // A place without a name is the directory itself.
-            let above = &all[usize::from(to.name.is_empty()).min(all.len())..];
-            let is_lacking = |one: &Entry| above.iter().all(|it| one.may_hide_more_than(&it.entry));
-            if below_root.iter().any(|it| is_lacking(&it.entry)) {
-                return Ok(true);
-            }
+        // The step itself reports a missing directory.
+        let Some(all) = self.upwards(Key::new(MAIN_TREE, to.parent)).await? else {
+            return Ok(false);
+        };
+        // A place without a name is the directory itself.
+        for directory in all.iter().skip(usize::from(to.name.is_empty())) {
             // A step does not wait for a directory that is above it only in the main tree. That one may still meet a conflict.
-            let is_unsure = |inode: u64| {
-                self.expected.get(&inode).is_some_and(|it| !it.is_made)
-                    && in_branch.iter().all(|it| it.entry.inode != inode)
-            };
-            match above.iter().filter(|it| is_unsure(it.entry.inode)).count() {
-                0 => break,
-                1 => {}
-                // The merge may open one of them, and fail to close another. A repeated merge decides.
-                _ => return Ok(true),
+            let entry = &directory.entry;
+            let is_awaited = in_branch.iter().any(|it| it.entry.inode == entry.inode);
+            let if_skipped = directory
+                .present
+                .as_ref()
+                .filter(|_| !is_awaited)
+                .unwrap_or(entry);
+            lacking.retain(|it| it.may_hide_more_than(entry) || it.may_hide_more_than(if_skipped));
+            if let Some(next_parent) = directory.next_parent {
+                let there = self.upwards(next_parent).await?.unwrap_or_default();
+                let is_open = lacking
+                    .iter()
+                    .any(|one| there.iter().all(|it| one.may_hide_more_than(&it.entry)));
+                if is_open || is_awaited {
+                    return Ok(is_open);
+                }
             }
         }
-        Ok(false)
+        Ok(!lacking.is_empty())
     }
 
     async fn only_closes(&self, place: &Slot, to: &Slot) -> Result<bool, Refusal> {
@@ -199,20 +198,28 @@ impl LeftOpen {
         let Some(found) = self.fs.find(&at, when).await? else {
             return Ok(None);
         };
-        let mut entry = found.value;
-        let (mut tree, mut inode) = (key.tree, entry.parent);
-        let expected = self.expected.get(&key.inode);
-        if let Some(expected) = expected.filter(|it| is_main && (it.is_made || key.is_foreseen)) {
-            if expected.moves {
-                (tree, inode) = (self.tree, expected.place.parent);
-            }
-            if expected.gets_attributes {
-                let old = self.fs.stat(&at, When::Lsn(self.fork_lsn)).await?;
-                take_changes(&mut entry, &old, self.in_branch(&expected.place).await?);
-            }
+        let mut directory = Directory {
+            parent: Key::new(key.tree, found.parent),
+            entry: found.value,
+            present: None,
+            next_parent: None,
+        };
+        let Some(expected) = self.expected.get(&key.inode).filter(|_| is_main) else {
+            return Ok(Some(directory));
+        };
+        let next_parent = Key::new(self.tree, expected.place.parent);
+        if !expected.is_made {
+            directory.present = Some(directory.entry.clone());
+            directory.next_parent = expected.moves.then_some(next_parent);
+        } else if expected.moves {
+            directory.parent = next_parent;
         }
-        let parent = Key::new(tree, inode, key.is_foreseen);
-        Ok(Some(Directory { entry, parent }))
+        if expected.gets_attributes {
+            let old = self.fs.stat(&at, When::Lsn(self.fork_lsn)).await?;
+            let new = self.in_branch(&expected.place).await?;
+            take_changes(&mut directory.entry, &old, new);
+        }
+        Ok(Some(directory))
     }
 
     async fn in_branch(&self, place: &Slot) -> Result<Entry, Refusal> {
