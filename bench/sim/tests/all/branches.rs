@@ -566,3 +566,29 @@ fn a_directory_whose_step_is_still_to_come_must_hide_an_entry_before_and_after_i
         }
     });
 }
+
+#[test]
+fn a_write_through_a_removed_link_stays_out_of_an_open_directory() {
+    quiet_with(14, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        let at_fork = "mkdir c, chmod c, put c/a x, ln c/a c/b, mkdir p, put p/a x, ln p/a p/b";
+        let cases: [(&str, &str, &[&str]); 5] = [
+            ("put c/a yy, rm c/a", "open c", &["/c/b"]),
+            ("chmod p, put p/a yy, rm p/a", "share p", &["/p", "/p/b"]),
+            (
+                "put c/a yy, mv c/a c/g, mv c/b c/h",
+                "open c",
+                &["", "/c/a", "/c/b", "/c/g", "/c/h"],
+            ),
+            ("hide c/a, rm c/a", "open c", &[]),
+            ("put c/a yy, rm c/a", "share p", &[]),
+        ];
+        for (in_branch, in_main, skipped) in cases {
+            let trial = next_case(&fs, at_fork, in_branch).await;
+            run_all(&fs, MAIN_TREE, in_main).await;
+            for fs in [&fs.with_dry_run(true), &fs, &fs] {
+                assert_eq!(conflicts(fs, &trial).await, skipped, "{in_branch}");
+            }
+        }
+    });
+}

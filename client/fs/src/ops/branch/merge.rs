@@ -84,8 +84,6 @@ pub struct BranchMerge {
     parked: BTreeSet<usize>,
     /// The files that lose a name and get another one.
     renamed: BTreeSet<u64>,
-    /// The names of the fork that files without a path still have in the branch. They are searched when a conflict first needs them.
-    old_names: Option<BTreeMap<u64, Bytes>>,
     /// The files that did not get a new name.
     not_renamed: BTreeSet<u64>,
     left_open: LeftOpen,
@@ -130,7 +128,14 @@ impl Fs {
     /// be undone by its id. A dry run foresees the outcomes. The branch and its fork do not change.
     pub async fn merge_branch(&self, branch: &Branch, when: When) -> Result<BranchMerge, Refusal> {
         let changes = self.branch_changes(branch, when).await?;
-        let steps = Steps::of(self, branch.fork_lsn, changes.value).await?;
+        let mut steps = Steps::of(self, branch.fork_lsn, changes.value).await?;
+        Box::pin(old_names::add(
+            self,
+            branch.tree,
+            changes.lsn,
+            &mut steps.all,
+        ))
+        .await?;
         let unlinks = |it: &&Step| matches!(it.action, MergeAction::Remove | MergeAction::Replace);
         let unlinked = steps.all.iter().filter(unlinks).map(|it| it.old_inode);
         let named: BTreeSet<u64> = steps.all.iter().filter_map(|it| it.names).collect();
@@ -141,7 +146,6 @@ impl Fs {
             branch_lsn: changes.lsn,
             last_lsn: 0,
             renamed,
-            old_names: None,
             not_renamed: BTreeSet::new(),
             left_open: LeftOpen::new(self, branch, changes.lsn, &steps.all),
             order: Order::of(&steps.all),
@@ -196,20 +200,13 @@ impl BranchMerge {
         let mut entries = Vec::with_capacity(ready.len());
         for (index, tried) in ready.into_iter().zip(results) {
             let path = &self.steps.all[index].path;
-            let mut tried = tried.map_err(|refusal| with_path(refusal, path))?;
+            let tried = tried.map_err(|refusal| with_path(refusal, path))?;
             let step = &self.steps.all[index];
             match tried.outcome {
                 MergeOutcome::Merged => self
                     .left_open
                     .note_made(step, tried.of_attributes.is_none()),
                 _ => self.left_open.note_unchanged(step),
-            }
-            if tried.outcome == MergeOutcome::Gone && step.is_by_inode {
-                let inode = step.old_inode;
-                match Box::pin(self.old_name(inode)).await? {
-                    Some(path) => self.steps.all[index].path = path,
-                    None => tried.outcome = MergeOutcome::Already,
-                }
             }
             entries.push(self.note(index, tried));
             entries.extend(tried.of_attributes.map(|outcome| MergedEntry {
@@ -220,16 +217,6 @@ impl BranchMerge {
             }));
         }
         Ok(Some(entries))
-    }
-
-    /// Returns a path that a file has in the branch by a name of the fork.
-    async fn old_name(&mut self, inode: u64) -> Result<Option<Bytes>, Refusal> {
-        if self.old_names.is_none() {
-            let search = old_names::search(&self.fs, self.tree, self.branch_lsn, &self.steps.all);
-            self.old_names = Some(search.await?);
-        }
-        let paths = self.old_names.as_ref();
-        Ok(paths.and_then(|paths| paths.get(&inode).cloned()))
     }
 
     /// Gives a directory an interim name, so that the steps that wait for its place can go on.
@@ -351,7 +338,8 @@ impl BranchMerge {
     async fn arrive(&self, step: &Step) -> Result<Tried, Refusal> {
         let is_move = step.action == MergeAction::Move;
         let unlinks = matches!(step.action, MergeAction::Remove | MergeAction::Replace);
-        if unlinks && self.not_renamed.contains(&step.old_inode) {
+        // A change by the inode would show under the old name, which stays.
+        if (unlinks || step.is_by_inode) && self.not_renamed.contains(&step.old_inode) {
             return Ok(Tried::without_record(MergeOutcome::NotRenamed));
         }
         let in_directory = |parent| Slot {
@@ -476,6 +464,10 @@ impl BranchMerge {
             _ if finds_moved && step.action == MergeAction::Remove => MergeOutcome::Already,
             // The merge has removed its old names, and the new ones have the changed file.
             UndoOutcome::Moved if step.is_by_inode && self.renamed.contains(&step.old_inode) => {
+                MergeOutcome::Already
+            }
+            // The branch has no name of the fork for it either.
+            UndoOutcome::Moved if step.is_by_inode && step.old_name.is_none() => {
                 MergeOutcome::Already
             }
             UndoOutcome::Moved => MergeOutcome::Gone,

@@ -1,6 +1,6 @@
-//! Finds out whether a branch still has a name of the fork for a file that it has changed by its inode (FOLD-J6).
+//! Finds a name of the fork that a branch still has for a file that it has changed by its inode (FOLD-J6).
 //!
-//! The count of names does not show this, because those below removed directories count too.
+//! The count of names can only show that there is none, because those below removed directories count too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,34 +8,60 @@ use bytes::Bytes;
 use dfs_wire::Refusal;
 use futures::TryStreamExt;
 
-use super::steps::{MergeAction, Step};
+use super::steps::{MergeAction, Slot, Step};
 use crate::address::Address;
 use crate::fs::Fs;
+use crate::ops::safeguard::unless_refused;
 use crate::when::When;
 
-/// Returns one such path for each file that has one. It may read the whole branch.
-pub(super) async fn search(
-    fs: &Fs,
-    tree: u64,
-    lsn: u64,
-    steps: &[Step],
-) -> Result<BTreeMap<u64, Bytes>, Refusal> {
-    let by_inode = steps.iter().filter(|it| it.is_by_inode);
-    let mut wanted: BTreeSet<u64> = by_inode.map(|it| it.old_inode).collect();
+/// Gives the step of each such file one of these names, and its path. It may read the whole branch.
+pub(super) async fn add(fs: &Fs, tree: u64, lsn: u64, steps: &mut [Step]) -> Result<(), Refusal> {
+    let mut wanted = candidates(fs, tree, lsn, steps).await?;
+    if wanted.is_empty() {
+        return Ok(());
+    }
     // New names have steps of their own, which bring the changed file.
-    let new = steps
+    let new: BTreeSet<Bytes> = steps
         .iter()
-        .filter(|it| matches!(it.action, MergeAction::Add | MergeAction::Replace));
-    let new: BTreeSet<&Bytes> = new.map(|it| &it.path).collect();
-    let mut paths = BTreeMap::new();
+        .filter(|it| matches!(it.action, MergeAction::Add | MergeAction::Replace))
+        .map(|it| it.path.clone())
+        .collect();
     let mut walk = fs.walk(&Address::root(tree), When::Lsn(lsn));
     while !wanted.is_empty()
         && let Some(found) = walk.try_next().await?
     {
         let path = Bytes::from([b"/", found.address.path()].concat());
-        if !new.contains(&path) && wanted.remove(&found.entry.inode) {
-            paths.insert(found.entry.inode, path);
+        if !new.contains(&path)
+            && let Some(index) = wanted.remove(&found.entry.inode)
+        {
+            let (parent, name) = (found.entry.parent, found.entry.name);
+            steps[index].old_name = Some(Slot { parent, name });
+            steps[index].path = path;
         }
     }
-    Ok(paths)
+    Ok(())
+}
+
+/// Returns the positions of the steps whose files have more names than the branch has given them, by their inodes.
+async fn candidates(
+    fs: &Fs,
+    tree: u64,
+    lsn: u64,
+    steps: &[Step],
+) -> Result<BTreeMap<u64, usize>, Refusal> {
+    let mut new_names: BTreeMap<u64, u64> = BTreeMap::new();
+    for inode in steps.iter().filter_map(|it| it.names) {
+        *new_names.entry(inode).or_default() += 1;
+    }
+    let mut candidates = BTreeMap::new();
+    for (index, step) in steps.iter().enumerate() {
+        if step.is_by_inode {
+            let at = Address::below(tree, step.old_inode, "")?;
+            let file = unless_refused(Box::pin(fs.stat(&at, When::Lsn(lsn))).await)?;
+            if file.is_none_or(|it| new_names.get(&step.old_inode) != Some(&it.links)) {
+                candidates.insert(step.old_inode, index);
+            }
+        }
+    }
+    Ok(candidates)
 }

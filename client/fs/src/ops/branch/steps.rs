@@ -73,6 +73,8 @@ pub(super) struct Step {
     pub(super) names: Option<u64>,
     /// The file is found by its inode, and not by a name.
     pub(super) is_by_inode: bool,
+    /// A name of the fork that such a file still has in the branch. `path` leads there.
+    pub(super) old_name: Option<Slot>,
     /// The directory to remove has another place in the main tree, so it stays.
     pub(super) is_elsewhere: bool,
     /// It changes the attributes of a directory that keeps its place.
