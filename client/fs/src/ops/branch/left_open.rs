@@ -34,7 +34,7 @@ struct Directory {
     entry: Entry,
     /// A directory that the merge has moved has its parent in the branch, because that move was checked itself.
     parent: Key,
-    /// Only while its step is still to come: the directory as it is now.
+    /// Only while its step is still to come: the directory with its present attributes.
     present: Option<Entry>,
     /// Only while its move is still to come: its parent in the branch.
     next_parent: Option<Key>,

@@ -129,13 +129,8 @@ impl Fs {
     pub async fn merge_branch(&self, branch: &Branch, when: When) -> Result<BranchMerge, Refusal> {
         let changes = self.branch_changes(branch, when).await?;
         let mut steps = Steps::of(self, branch.fork_lsn, changes.value).await?;
-        Box::pin(old_names::add(
-            self,
-            branch.tree,
-            changes.lsn,
-            &mut steps.all,
-        ))
-        .await?;
+        let search = old_names::add(self, branch.tree, changes.lsn, &mut steps.all);
+        Box::pin(search).await?;
         let unlinks = |it: &&Step| matches!(it.action, MergeAction::Remove | MergeAction::Replace);
         let unlinked = steps.all.iter().filter(unlinks).map(|it| it.old_inode);
         let named: BTreeSet<u64> = steps.all.iter().filter_map(|it| it.names).collect();
@@ -462,12 +457,12 @@ impl BranchMerge {
             UndoOutcome::Already => MergeOutcome::Already,
             // An earlier merge has removed the entry, and moved a directory to its place.
             _ if finds_moved && step.action == MergeAction::Remove => MergeOutcome::Already,
-            // The merge has removed its old names, and the new ones have the changed file.
-            UndoOutcome::Moved if step.is_by_inode && self.renamed.contains(&step.old_inode) => {
-                MergeOutcome::Already
-            }
-            // The branch has no name of the fork for it either.
-            UndoOutcome::Moved if step.is_by_inode && step.old_name.is_none() => {
+            // The branch has no name of the fork for it either. Or the merge has removed its old names, and the new ones have
+            // the changed file.
+            UndoOutcome::Moved
+                if step.is_by_inode
+                    && (step.old_name.is_none() || self.renamed.contains(&step.old_inode)) =>
+            {
                 MergeOutcome::Already
             }
             UndoOutcome::Moved => MergeOutcome::Gone,
