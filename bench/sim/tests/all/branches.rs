@@ -572,23 +572,49 @@ fn a_write_through_a_removed_link_stays_out_of_an_open_directory() {
     quiet_with(14, |processes, [fs, _, _]| async move {
         processes.until_newest_format().await;
         let at_fork = "mkdir c, chmod c, put c/a x, ln c/a c/b, mkdir p, put p/a x, ln p/a p/b";
-        let cases: [(&str, &str, &[&str]); 5] = [
-            ("put c/a yy, rm c/a", "open c", &["/c/b"]),
-            ("chmod p, put p/a yy, rm p/a", "share p", &["/p", "/p/b"]),
+        let (write, old, written) = ("put c/a yy, rm c/a", (0o644, 1), (0o644, 32));
+        let closed = (0o600, 1);
+        // The last two are a name of the file in the main tree, and its mode and size after the merge.
+        let cases: [(&str, &str, &[&str], &str, _); 8] = [
+            (write, "open c", &["/c/b"], "c/b", old),
+            (
+                "chmod p, put p/a yy, rm p/a",
+                "share p",
+                &["/p", "/p/b"],
+                "p/b",
+                old,
+            ),
             (
                 "put c/a yy, mv c/a c/g, mv c/b c/h",
                 "open c",
                 &["", "/c/a", "/c/b", "/c/g", "/c/h"],
+                "c/b",
+                old,
             ),
-            ("hide c/a, rm c/a", "open c", &[]),
-            ("put c/a yy, rm c/a", "share p", &[]),
+            ("hide c/a, rm c/a", "open c", &[], "c/b", closed),
+            (write, "share p", &[], "c/b", written),
+            (write, "mv c/b b", &["/c/b"], "b", old),
+            (write, "mv c/b b, rm c", &["/c/b"], "b", old),
+            ("put c/a yy, rm c", "mv c/b b", &[], "b", old),
         ];
-        for (in_branch, in_main, skipped) in cases {
+        for (in_branch, in_main, skipped, path, wanted) in cases {
             let trial = next_case(&fs, at_fork, in_branch).await;
             run_all(&fs, MAIN_TREE, in_main).await;
             for fs in [&fs.with_dry_run(true), &fs, &fs] {
-                assert_eq!(conflicts(fs, &trial).await, skipped, "{in_branch}");
+                let found = conflicts(fs, &trial).await;
+                assert_eq!(found, skipped, "{in_branch}; {in_main}");
             }
+            let (mode, size, _) = read_tree(&fs, MAIN_TREE).await[path];
+            assert_eq!((mode, size), wanted, "{in_branch}; {in_main}");
         }
+
+        // A copy settles such a conflict, also in a directory that was made again.
+        let trial = next_case(&fs, at_fork, write).await;
+        run_all(&fs, MAIN_TREE, "rm c, mkdir c, chmod c").await;
+        assert_eq!(conflicts(&fs, &trial).await, ["/c/b"]);
+        let [from, to] = [trial.tree, MAIN_TREE].map(|tree| Address::in_tree(tree, "c/b").unwrap());
+        let copy = fs.copy(&from, When::Head, &to, false);
+        Box::pin(copy).await.unwrap();
+        assert_eq!(conflicts(&fs, &trial).await, [""; 0]);
     });
 }

@@ -104,10 +104,8 @@ impl LeftOpen {
 
     /// Returns whether a step would show something at `to` that the branch hides. One that only takes permissions away does not.
     pub(super) async fn keeps_out(&self, step: &Step, to: &Slot) -> Result<bool, Refusal> {
-        let (place, to) = match (&step.old_name, &step.after) {
-            (Some(name), _) => (name, name),
-            (None, Some(place)) if !step.is_by_inode => (place, to),
-            (None, _) => return Ok(false),
+        let Some(place) = &step.after else {
+            return Ok(false);
         };
         let in_branch = self.upwards(Key::new(self.tree, place.parent));
         let in_branch = in_branch.await?.unwrap_or_default();

@@ -82,8 +82,6 @@ pub struct BranchMerge {
     made: BTreeMap<u64, Made>,
     /// The moves whose directories have an interim name.
     parked: BTreeSet<usize>,
-    /// The files that lose a name and get another one.
-    renamed: BTreeSet<u64>,
     /// The files that did not get a new name.
     not_renamed: BTreeSet<u64>,
     left_open: LeftOpen,
@@ -131,16 +129,11 @@ impl Fs {
         let mut steps = Steps::of(self, branch.fork_lsn, changes.value).await?;
         let search = old_names::add(self, branch.tree, changes.lsn, &mut steps.all);
         Box::pin(search).await?;
-        let unlinks = |it: &&Step| matches!(it.action, MergeAction::Remove | MergeAction::Replace);
-        let unlinked = steps.all.iter().filter(unlinks).map(|it| it.old_inode);
-        let named: BTreeSet<u64> = steps.all.iter().filter_map(|it| it.names).collect();
-        let renamed = unlinked.filter(|it| named.contains(it)).collect();
         Ok(BranchMerge {
             fs: self.with_if_lsn(None),
             tree: branch.tree,
             branch_lsn: changes.lsn,
             last_lsn: 0,
-            renamed,
             not_renamed: BTreeSet::new(),
             left_open: LeftOpen::new(self, branch, changes.lsn, &steps.all),
             order: Order::of(&steps.all),
@@ -337,6 +330,10 @@ impl BranchMerge {
         if (unlinks || step.is_by_inode) && self.not_renamed.contains(&step.old_inode) {
             return Ok(Tried::without_record(MergeOutcome::NotRenamed));
         }
+        // The change would show only under names that the branch does not have. New names bring it with their own steps.
+        if step.lacks_old_name() {
+            return Ok(Tried::without_record(MergeOutcome::Already));
+        }
         let in_directory = |parent| Slot {
             parent,
             name: step.to.name.clone(),
@@ -457,14 +454,8 @@ impl BranchMerge {
             UndoOutcome::Already => MergeOutcome::Already,
             // An earlier merge has removed the entry, and moved a directory to its place.
             _ if finds_moved && step.action == MergeAction::Remove => MergeOutcome::Already,
-            // The branch has no name of the fork for it either. Or the merge has removed its old names, and the new ones have
-            // the changed file.
-            UndoOutcome::Moved
-                if step.is_by_inode
-                    && (step.old_name.is_none() || self.renamed.contains(&step.old_inode)) =>
-            {
-                MergeOutcome::Already
-            }
+            // No conflict if the branch has no old name for the file either.
+            UndoOutcome::Moved if step.lacks_old_name() => MergeOutcome::Already,
             UndoOutcome::Moved => MergeOutcome::Gone,
             UndoOutcome::Denied => MergeOutcome::Locked,
             UndoOutcome::NameTaken => MergeOutcome::NameTaken,

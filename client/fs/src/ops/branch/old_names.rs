@@ -14,7 +14,7 @@ use crate::fs::Fs;
 use crate::ops::safeguard::unless_refused;
 use crate::when::When;
 
-/// Gives the step of each such file one of these names, and its path. It may read the whole branch.
+/// Makes the step of each such file an ordinary change through one of these names. It may read the whole branch.
 pub(super) async fn add(fs: &Fs, tree: u64, lsn: u64, steps: &mut [Step]) -> Result<(), Refusal> {
     let mut wanted = candidates(fs, tree, lsn, steps).await?;
     if wanted.is_empty() {
@@ -35,8 +35,9 @@ pub(super) async fn add(fs: &Fs, tree: u64, lsn: u64, steps: &mut [Step]) -> Res
             && let Some(index) = wanted.remove(&found.entry.inode)
         {
             let (parent, name) = (found.entry.parent, found.entry.name);
-            steps[index].old_name = Some(Slot { parent, name });
-            steps[index].path = path;
+            let (step, place) = (&mut steps[index], Slot { parent, name });
+            (step.before, step.after) = (Some(place.clone()), Some(place.clone()));
+            (step.to, step.path) = (place, path);
         }
     }
     Ok(())

@@ -71,10 +71,9 @@ pub(super) struct Step {
     pub(super) makes: Option<u64>,
     /// The file or symlink to which this step gives a name, with its inode in the branch. `None` if it replaces a directory.
     pub(super) names: Option<u64>,
-    /// The file is found by its inode, and not by a name.
+    /// The branch has changed the file through a name that is gone, so the change is listed by the inode. The path and the
+    /// places are those of another name of the fork, if the branch still has one.
     pub(super) is_by_inode: bool,
-    /// A name of the fork that such a file still has in the branch. `path` leads there.
-    pub(super) old_name: Option<Slot>,
     /// The directory to remove has another place in the main tree, so it stays.
     pub(super) is_elsewhere: bool,
     /// It changes the attributes of a directory that keeps its place.
@@ -85,6 +84,11 @@ impl Step {
     /// Returns whether it may hide the entries of an existing directory, by other permissions or by another place.
     pub(super) fn may_close(&self) -> bool {
         self.changes_directory || self.action == MergeAction::Move
+    }
+
+    /// Returns whether it changes a file for which the branch has no name of the fork.
+    pub(super) fn lacks_old_name(&self) -> bool {
+        self.is_by_inode && self.to.name.is_empty()
     }
 }
 
