@@ -575,7 +575,7 @@ fn a_write_through_a_removed_link_stays_out_of_an_open_directory() {
         let (write, old, written) = ("put c/a yy, rm c/a", (0o644, 1), (0o644, 32));
         let closed = (0o600, 1);
         // The last two are a name of the file in the main tree, and its mode and size after the merge.
-        let cases: [(&str, &str, &[&str], &str, _); 8] = [
+        let cases: [(&str, &str, &[&str], &str, _); 10] = [
             (write, "open c", &["/c/b"], "c/b", old),
             (
                 "chmod p, put p/a yy, rm p/a",
@@ -596,6 +596,14 @@ fn a_write_through_a_removed_link_stays_out_of_an_open_directory() {
             (write, "mv c/b b", &["/c/b"], "b", old),
             (write, "mv c/b b, rm c", &["/c/b"], "b", old),
             ("put c/a yy, rm c", "mv c/b b", &[], "b", old),
+            ("hide c/a, rm c/a", "mv c/b b", &[], "b", closed),
+            (
+                "hide p/a, mv p/a g",
+                "put g x",
+                &["/g", "/p/a"],
+                "p/a",
+                closed,
+            ),
         ];
         for (in_branch, in_main, skipped, path, wanted) in cases {
             let trial = next_case(&fs, at_fork, in_branch).await;

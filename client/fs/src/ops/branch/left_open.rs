@@ -150,7 +150,8 @@ impl LeftOpen {
         Ok(!lacking.is_empty())
     }
 
-    async fn only_closes(&self, place: &Slot, to: &Slot) -> Result<bool, Refusal> {
+    /// Returns whether the entry at `to` would keep its bytes and its users, and gain no permission from the one in the branch.
+    pub(super) async fn only_closes(&self, place: &Slot, to: &Slot) -> Result<bool, Refusal> {
         let in_main = Address::below(MAIN_TREE, to.parent, &to.name)?;
         let Some(present) = self.fs.find(&in_main, When::Head).await? else {
             return Ok(false);

@@ -324,6 +324,11 @@ impl BranchMerge {
 
     /// Makes the change at its place in the main tree.
     async fn arrive(&self, step: &Step) -> Result<Tried, Refusal> {
+        // Taking permissions away is safe under all names that the file has in the main tree.
+        let itself = Slot::of_inode(step.old_inode);
+        if step.is_by_inode && Box::pin(self.left_open.only_closes(&itself, &itself)).await? {
+            return self.send(step, &itself).await;
+        }
         let is_move = step.action == MergeAction::Move;
         let unlinks = matches!(step.action, MergeAction::Remove | MergeAction::Replace);
         // A change by the inode would show under the old name, which stays.
@@ -366,7 +371,7 @@ impl BranchMerge {
         let is_in_place = tried.inode == step.old_inode;
         let (outcome, changed) = match tried.outcome {
             MergeOutcome::Merged => {
-                let itself = Slot::of_directory(step.old_inode);
+                let itself = Slot::of_inode(step.old_inode);
                 (MergeOutcome::Merged, self.send(step, &itself).await?)
             }
             // An earlier merge has moved it, so the request was about its attributes.

@@ -40,8 +40,8 @@ impl Slot {
         })
     }
 
-    /// Returns the place of a directory wherever it is.
-    pub(super) fn of_directory(inode: u64) -> Slot {
+    /// Returns the place of a directory, or of a file with hard links, wherever it is.
+    pub(super) fn of_inode(inode: u64) -> Slot {
         Slot {
             parent: inode,
             name: Bytes::new(),
@@ -177,7 +177,7 @@ fn is_directory(entry: v1::BranchEntry) -> bool {
 fn in_place(change: &v1::BranchChange, inode: u64) -> Step {
     let place = Slot::of(change.place.as_ref());
     let to = match change.after.is_some_and(is_directory) {
-        true => Slot::of_directory(inode),
+        true => Slot::of_inode(inode),
         false => place.clone(),
     };
     Step {
