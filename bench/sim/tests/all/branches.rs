@@ -575,7 +575,7 @@ fn a_write_through_a_removed_link_stays_out_of_an_open_directory() {
         let (write, old, written) = ("put c/a yy, rm c/a", (0o644, 1), (0o644, 32));
         let closed = (0o600, 1);
         // The last two are a name of the file in the main tree, and its mode and size after the merge.
-        let cases: [(&str, &str, &[&str], &str, _); 10] = [
+        let cases: [(&str, &str, &[&str], &str, _); 11] = [
             (write, "open c", &["/c/b"], "c/b", old),
             (
                 "chmod p, put p/a yy, rm p/a",
@@ -603,6 +603,13 @@ fn a_write_through_a_removed_link_stays_out_of_an_open_directory() {
                 &["/g", "/p/a"],
                 "p/a",
                 closed,
+            ),
+            (
+                "put c/a yy, mv c/a g, rm c",
+                "mv c d, put g x",
+                &["", "/c", "/g"],
+                "d/a",
+                old,
             ),
         ];
         for (in_branch, in_main, skipped, path, wanted) in cases {

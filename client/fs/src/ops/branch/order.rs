@@ -105,7 +105,9 @@ impl<'a> Index<'a> {
         let namers = self.namers.get(&step.old_inode).into_iter().flatten();
         for (namer, action) in namers.copied() {
             let replaces = step.action == MergeAction::Replace && step.makes.is_none();
-            if step.action == MergeAction::Remove || (replaces && action == MergeAction::Add) {
+            // A change by the inode is skipped with a new name, like the removal of the old one.
+            let follows = step.action == MergeAction::Remove || step.is_by_inode;
+            if follows || (replaces && action == MergeAction::Add) {
                 first.push(namer);
             }
         }
