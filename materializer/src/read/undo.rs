@@ -240,7 +240,7 @@ impl UndoQuery {
             path_before: sides.before.as_ref().map(Route::path).unwrap_or_default(),
             path_after: sides.after.as_ref().map(Route::path).unwrap_or_default(),
             inode: change.inode,
-            other_inode: change.other_inode,
+            other_inode: Some(change.other_inode),
             tree: change.tree,
             is_undone,
             with_entries: change.action == FeedAction::Restore,

@@ -49,10 +49,10 @@ impl Forecast {
             return outcome;
         }
         self.add(Fact::Changes(step.inode));
-        if step.other_inode != 0 {
+        if let Some(other) = step.other_inode.filter(|it| *it != 0) {
             // An exchange leaves both names taken.
-            self.add(Fact::Changes(step.other_inode));
-            self.add(Fact::Leaves(step.other_inode));
+            self.add(Fact::Changes(other));
+            self.add(Fact::Leaves(other));
             self.add(Fact::Fills(after));
             self.add(Fact::Fills(before));
         } else if !matches!(step.kind(), UndoKind::Write | UndoKind::Attributes) {

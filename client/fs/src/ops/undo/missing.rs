@@ -182,12 +182,17 @@ impl Hiding {
 
     /// Returns false if [`Hiding::needs`] is certain to. It needs no request.
     pub(super) fn may_need(&self, step: &UndoStep) -> bool {
-        let hides = self.0.contains(&step.inode) || self.0.contains(&step.other_inode);
+        let hides = self.0.contains(&step.inode);
+        let other_may_hide = match step.other_inode {
+            Some(other) => self.0.contains(&other),
+            None => !self.0.is_empty(),
+        };
         let (before, after) = (&step.path_before, &step.path_after);
         match step.kind() {
             UndoKind::Attributes => hides,
             UndoKind::Rename => {
-                hides && directories_above(before).last() != directories_above(after).last()
+                (hides || other_may_hide)
+                    && directories_above(before).last() != directories_above(after).last()
             }
             _ => false,
         }
@@ -195,14 +200,24 @@ impl Hiding {
 
     /// Returns whether undoing a step could show a copy to more users.
     pub(super) async fn needs(&self, fs: &Fs, step: &UndoStep) -> Result<bool, Refusal> {
-        let may_need = self.may_need(step);
-        if !may_need || step.kind() == UndoKind::Rename {
-            return Ok(may_need);
+        if !self.may_need(step) {
+            return Ok(false);
         }
-        let at = Address::in_tree(step.tree, &step.path_after)?;
+        let entry_at = |path: &Bytes, lsn: u64| {
+            let at = Address::in_tree(step.tree, path);
+            async move { unless_refused(Box::pin(fs.stat(&at?, When::Lsn(lsn))).await) }
+        };
         let lsn = place_of(step).0;
-        let old = unless_refused(Box::pin(fs.stat(&at, When::Lsn(lsn.saturating_sub(1)))).await)?;
-        let new = unless_refused(Box::pin(fs.stat(&at, When::Lsn(lsn))).await)?;
+        if step.kind() == UndoKind::Rename {
+            if step.other_inode.is_some() || self.0.contains(&step.inode) {
+                return Ok(true);
+            }
+            // An older materializer names only one entry of an exchange.
+            let other = entry_at(&step.path_before, lsn).await?;
+            return Ok(other.is_some_and(|it| self.0.contains(&it.inode)));
+        }
+        let old = entry_at(&step.path_after, lsn.saturating_sub(1)).await?;
+        let new = entry_at(&step.path_after, lsn).await?;
         let both = old
             .zip(new)
             .filter(|(old, new)| old.inode == step.inode && new.inode == step.inode);
@@ -263,4 +278,26 @@ async fn files_at(
         }
     }
     Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BTreeSet, Bytes, Hiding, UndoKind, UndoStep};
+
+    #[test]
+    fn a_rename_from_an_older_materializer_may_be_an_exchange_that_hides_a_copy() {
+        let hiding = Hiding(BTreeSet::from([7]));
+        for (other_inode, may_need) in [(None, true), (Some(7), true), (Some(0), false)] {
+            let step = UndoStep {
+                kind: UndoKind::Rename as i32,
+                path_before: Bytes::from("/c/d"),
+                path_after: Bytes::from("/e"),
+                inode: 8,
+                other_inode,
+                ..UndoStep::default()
+            };
+            assert_eq!(hiding.may_need(&step), may_need, "{other_inode:?}");
+            assert!(!Hiding::default().may_need(&step));
+        }
+    }
 }
