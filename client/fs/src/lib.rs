@@ -57,9 +57,9 @@
 //!   another change, it sends each one alone, and asks for the limits first. So a quota or a lock gets no bytes again.
 //! - F17 If one record replaces a file by one that is new to the stream, as a put of S3 does, so does one record of the other
 //!   cluster. So the name has the old file there until the new bytes have arrived.
-//! - F18 After an outage has interrupted a large write of a stream, its next attempts also append their extents to a file
-//!   without a name, unless the directory keeps no history. That file ends with its session, but its versions stay for the
-//!   retention. So a later attempt copies the last version by reference, sends the rest, and makes its step by a copy. Only the
+//! - F18 After an outage has interrupted a large write of a stream, its next attempts append their extents to a file without a
+//!   name, and make their step by a copy of it, unless the directory keeps no history. That file ends with its session, but its
+//!   versions stay for the retention. So a later attempt copies the last version by reference, and sends the rest. Only the
 //!   process knows that version, and forgets it after a refusal that is no outage. Without it, the write begins again.
 //! - F19 A one-way stream lets no further user read or search a directory of its target through which entries are reached that
 //!   are not from the source. This holds for new permissions and for moves, in the state that the stream has read (F11). An

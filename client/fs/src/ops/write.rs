@@ -219,19 +219,7 @@ impl Fs {
         span.covers(Box::pin(storing)).await
     }
 
-    /// Stores everything in extents, even if it would fit the record.
-    pub(crate) async fn store_as_extents(
-        &self,
-        at: &Address,
-        source: Source,
-        size: u64,
-        purpose: For,
-    ) -> Result<v1::Content, Refusal> {
-        let storage = Box::pin(self.storage_for(at, purpose)).await?;
-        Box::pin(self.store_before(&[], source, size, storage)).await
-    }
-
-    async fn storage_for(&self, at: &Address, purpose: For) -> Result<Storage, Refusal> {
+    pub(crate) async fn storage_for(&self, at: &Address, purpose: For) -> Result<Storage, Refusal> {
         let For::New(redundancy) = purpose else {
             return self.storage_to_add(at).await;
         };
@@ -270,7 +258,6 @@ impl Fs {
                 break;
             };
             take(&mut writer, part, &mut length, settings).await?;
-            self.save_stored(writer.stored_extents()).await?;
             let listed = writer.references_bytes();
             if let Some(at) = bounds.whole.take_if(|_| listed > listed_max) {
                 Box::pin(self.check_pieces(at)).await?;

@@ -304,7 +304,7 @@ impl Fs {
     }
 
     /// Stores the `size` bytes of a source, and then those of the patches.
-    pub(super) async fn store_before(
+    async fn store_before(
         &self,
         patches: &[v1::Patch],
         mut source: BoxStream<'_, Result<Part, Refusal>>,
@@ -315,7 +315,6 @@ impl Fs {
         let mut writer = self.writer(storage, Some(size + patched));
         while let Some(part) = source.try_next().await? {
             writer.push_part(part).await?;
-            self.save_stored(writer.stored_extents()).await?;
         }
         for patch in patches {
             writer.push(patch.data.clone()).await?;

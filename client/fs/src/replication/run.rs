@@ -7,10 +7,9 @@ use dfs_wire::replication::MADE;
 use dfs_wire::{Refusal, v1};
 use futures::future::join_all;
 use prost::Message;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::watch;
 
 use super::backlog::{Change, Route};
-use super::saving::Saver;
 use super::transfer::LARGE_BYTES;
 use super::write::{Step, Write};
 use super::{Side, Stream, is_of_limit};
@@ -33,8 +32,6 @@ pub(crate) struct Turn {
 pub(crate) struct Stepping {
     pub(crate) step: v1::StreamStep,
     pub(crate) turn: Turn,
-    /// Present while a large write stores its bytes.
-    pub(super) saver: Mutex<Option<Saver>>,
 }
 
 impl Turn {

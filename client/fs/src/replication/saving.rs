@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_wire::{Code, Refusal, v1};
+use futures::TryStreamExt;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -21,7 +22,7 @@ use crate::ops::copy_range::CopiedRange;
 use crate::ops::write::For;
 use crate::when::When;
 
-/// Saving takes a round trip and a record. A faster write saves nothing.
+/// Saving takes a round trip and a record.
 const SAVE_EVERY: Duration = Duration::from_secs(5);
 
 /// Remembers an unfinished large write and its saved bytes. Clones share this.
@@ -90,7 +91,7 @@ impl Drop for Unnamed {
 }
 
 /// Appends the extents that one attempt has stored to a file without a name.
-pub(super) struct Saver {
+struct Saver {
     fs: Fs,
     place: Address,
     sent: Sent,
@@ -100,8 +101,6 @@ pub(super) struct Saver {
     /// The number of extents of this attempt that the file has.
     extents: usize,
     due: Instant,
-    /// The write continues an earlier one, so it cannot complete without the file.
-    is_needed: bool,
 }
 
 impl Saver {
@@ -112,7 +111,6 @@ impl Saver {
         let when = When::Lsn(earlier.lsn);
         let copied = Box::pin(file.fs.copy(&from, when, &file.at, false)).await?;
         self.note(file, copied.lsn, earlier.size);
-        self.is_needed = true;
         Ok(())
     }
 
@@ -141,34 +139,6 @@ impl Saver {
     }
 }
 
-impl Fs {
-    /// Saves the extents that a large step of a stream has stored, if that is due. It does nothing for other writes.
-    pub(crate) async fn save_stored(&self, stored: &[v1::ExtentRef]) -> Result<(), Refusal> {
-        let Some(stepping) = &self.stream_step else {
-            return Ok(());
-        };
-        let mut slot = stepping.saver.lock().await;
-        let now = self.env().now();
-        let Some(saver) = slot.as_mut().filter(|it| it.due <= now) else {
-            return Ok(());
-        };
-        let is_needed = saver.is_needed;
-        match Box::pin(saver.save(stored)).await {
-            Err(refusal) if !is_needed && !hinders_any_write(&refusal) => {
-                tracing::debug!(%refusal, "a stream cannot save the bytes of a write");
-                *slot = None;
-                Ok(())
-            }
-            saved => saved,
-        }
-    }
-
-    async fn swap_saver(&self, saver: Option<Saver>) -> Option<Saver> {
-        let mut slot = self.stream_step.as_ref()?.saver.lock().await;
-        std::mem::replace(&mut *slot, saver)
-    }
-}
-
 impl Stream {
     /// Notes the progress of large writes in `saved`, and continues the write that an earlier [`Stream`] has noted there.
     /// [`Stream::reopen`] continues without this.
@@ -176,7 +146,7 @@ impl Stream {
         self.saved = saved.clone();
     }
 
-    /// Completes a write of this range that was interrupted. `None`: the caller must send all of it, and `to` may save its bytes.
+    /// Completes a write of this range that was interrupted, and saves its progress. `None`: the caller must send all of it.
     pub(super) async fn continue_write(
         &self,
         version: &Version,
@@ -205,61 +175,57 @@ impl Stream {
         if policies.history.is_some_and(|it| it.is_off) {
             return Ok(None);
         }
-        let new_saver = || Saver {
-            fs: to.fs.for_pieces(),
-            place: place.clone(),
+        let mut saver = Saver {
+            fs: to.fs.for_pieces().for_upload(),
+            place,
             sent: sent.clone(),
             shared: self.saved.clone(),
             file: None,
             saved: Saved::default(),
             extents: 0,
             due: to.fs.env().now() + SAVE_EVERY,
-            is_needed: false,
         };
-        if earlier.size > 0 {
-            let continuing = async {
-                let saver = Box::pin(self.send_rest(version, new_saver(), earlier, to)).await?;
-                Box::pin(complete(version, &saver, to)).await
-            };
-            match Box::pin(continuing).await {
-                Err(refusal) if !hinders_any_write(&refusal) => {
-                    tracing::info!(%refusal, "a stream begins an interrupted write again");
-                    *self.saved.0.lock() = Some((sent.clone(), Saved::default()));
-                }
-                done => return done.map(Some),
+        let continuing = async {
+            if earlier.size > 0 {
+                Box::pin(saver.begin_with(earlier)).await?;
             }
+            Box::pin(self.send_rest(version, &mut saver)).await?;
+            Box::pin(complete(version, &saver, to)).await
+        };
+        let continued = Box::pin(continuing).await;
+        match continued {
+            Err(refusal) if !hinders_any_write(&refusal) => {
+                tracing::info!(%refusal, "a stream begins an interrupted write again");
+                *self.saved.0.lock() = Some((sent, Saved::default()));
+                Ok(None)
+            }
+            done => done.map(Some),
         }
-        to.fs.swap_saver(Some(new_saver())).await;
-        Ok(None)
     }
 
-    /// Returns the saver when its file has the whole range.
-    async fn send_rest(
-        &self,
-        version: &Version,
-        mut saver: Saver,
-        earlier: Saved,
-        to: &Destination<'_>,
-    ) -> Result<Saver, Refusal> {
-        Box::pin(saver.begin_with(earlier)).await?;
-        let (range, place) = (saver.sent.range.clone(), saver.place.clone());
-        let rest = range.start + earlier.size..range.end;
+    /// Returns when the file of the saver has the whole range.
+    async fn send_rest(&self, version: &Version, saver: &mut Saver) -> Result<(), Refusal> {
+        let range = saver.sent.range.clone();
+        let rest = range.start + saver.saved.size..range.end;
         if rest.is_empty() {
-            return Ok(saver);
+            return Ok(());
         }
         let purpose = match range == (0..version.entry.size) {
             true => For::New(None),
             false => For::Existing,
         };
+        let storage = Box::pin(saver.fs.storage_for(&saver.place, purpose)).await?;
+        let mut writer = saver.fs.writer(storage, Some(rest.end - rest.start));
         let (from, when) = (&self.end(version.side).fs, When::Lsn(version.lsn));
-        let source = Box::pin(from.read_with_holes(&version.at, when, rest.clone())).await?;
-        let (fs, size) = (to.fs.clone().for_upload(), rest.end - rest.start);
-        fs.swap_saver(Some(saver)).await;
-        let stored = Box::pin(fs.store_as_extents(&place, source, size, purpose)).await?;
-        let saver = fs.swap_saver(None).await;
-        let mut saver = saver.ok_or_else(|| unusable(&place, "it could not be saved"))?;
-        Box::pin(saver.save(&stored.extents)).await?;
-        Ok(saver)
+        let mut source = Box::pin(from.read_with_holes(&version.at, when, rest)).await?;
+        while let Some(part) = source.try_next().await? {
+            writer.push_part(part).await?;
+            if saver.due <= saver.fs.env().now() {
+                Box::pin(saver.save(writer.stored_extents())).await?;
+            }
+        }
+        let stored = writer.finish().await?;
+        Box::pin(saver.save(&stored.extents)).await
     }
 }
 

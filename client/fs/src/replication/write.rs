@@ -392,11 +392,7 @@ impl Stream {
             top: end.top_inode,
             follows: turn.follows.clone(),
         };
-        let stepping = Arc::new(Stepping {
-            step,
-            turn,
-            saver: Default::default(),
-        });
+        let stepping = Arc::new(Stepping { step, turn });
         let fs = Fs {
             stream_step: Some(stepping.clone()),
             ..end.fs.clone()
