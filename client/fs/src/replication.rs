@@ -7,7 +7,7 @@
 //! - `backlog.rs`: the changes that wait; `spool.rs`: keeps most of them on a disk
 //! - `nodes.rs`: the rows that say which inodes are the same entry, and where they are
 //! - `names.rs`, `obstacles.rs`, `contents.rs`: decide the next write for a change; `ahead.rs`: reads for them
-//! - `rights.rs`: keeps a conflict from opening an entry; `own_entries.rs`: does so for those that only the target has
+//! - `rights.rs`: keeps a conflict from opening an entry; `own_entries.rs`: does so for those that only one cluster has
 //! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
 //! - `transfer.rs`: brings the bytes of a file to the other cluster; `saving.rs`: continues that after an interruption
 //! - `overlap.rs`: refuses a second stream for the same entries

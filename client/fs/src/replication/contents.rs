@@ -12,7 +12,7 @@ use super::backlog::{Change, Parts};
 use super::end::{Lookup, address};
 use super::names::{Decision, Placing};
 use super::nodes::{Node, empty_row};
-use super::rights::{clearing, closing, lends_more};
+use super::rights::{clearing, closing, lends_more, reopens};
 use super::transfer::bytes_in;
 use super::write::{Action, Write};
 use crate::address::Address;
@@ -191,6 +191,7 @@ impl Decision<'_> {
         let Some(version) = self.version(own, change.to.as_ref(), change.lsn()).await? else {
             return Ok(None);
         };
+        parts.access &= !(change.parts.names && reopens(own, &version.entry, &partner));
         // A range is enough only if the partner has exactly the bytes that the file had before the change.
         let was_equal = own.row.bytes_lsn > 0
             && partner.row.bytes_lsn > theirs.kept_bytes_lsn
@@ -267,21 +268,11 @@ impl Decision<'_> {
         taken: Node,
     ) -> Result<Option<Write>, Refusal> {
         let Placing { own, completes, .. } = placing;
-        let is_file = own.entry.as_ref().is_some_and(Entry::is_file);
-        let rank = |it: &Node| {
-            (
-                it.waiting.bytes_us.filter(|_| is_file),
-                it.waiting.latest_us,
-            )
-        };
-        let (winner, loser) = match rank(&taken) > rank(&own) {
-            true => (taken, own),
-            false => (own, taken),
-        };
-        if let Some(write) = closing(&winner, &loser) {
+        let (winner, loser) = winner_and_loser(&own, &taken);
+        if let Some(write) = closing(winner, loser) {
             return Ok(Some(write));
         }
-        let Some(version) = self.present_version(&winner).await? else {
+        let Some(version) = self.present_version(winner).await? else {
             return Ok(None);
         };
         // So two copies of a tree are not sent again when a stream begins.
@@ -300,7 +291,7 @@ impl Decision<'_> {
             && loser.row.partner != 0
             && self.can_replace_by(&version)
         {
-            let write = self.creation_over(&loser, place, winner, version);
+            let write = self.creation_over(loser, place, winner.clone(), version);
             return Ok(Some(Write { completes, ..write }));
         }
         let joined = |node: &Node, partner: &Node| StreamRow {
@@ -308,8 +299,8 @@ impl Decision<'_> {
             bytes_lsn: self.end(node.side).seen_lsn(),
             ..node.row.clone()
         };
-        let rows = vec![joined(&winner, &loser), joined(&loser, &winner)];
-        let write = Box::pin(self.fill(&loser, version, parts, &[])).await?;
+        let rows = vec![joined(winner, loser), joined(loser, winner)];
+        let write = Box::pin(self.fill(loser, version, parts, &[])).await?;
         Ok(write.map(|write| Write {
             rows,
             completes,
@@ -360,6 +351,21 @@ impl Decision<'_> {
             completes: true,
             ..Write::at(node, place.clone(), action, node.row.clone())
         }))
+    }
+}
+
+/// Says which of two entries with the same name keeps its content and its permissions if they become one.
+pub(super) fn winner_and_loser<'a>(own: &'a Node, taken: &'a Node) -> (&'a Node, &'a Node) {
+    let is_file = own.entry.as_ref().is_some_and(Entry::is_file);
+    let rank = |it: &Node| {
+        (
+            it.waiting.bytes_us.filter(|_| is_file),
+            it.waiting.latest_us,
+        )
+    };
+    match rank(taken) > rank(own) {
+        true => (taken, own),
+        false => (own, taken),
     }
 }
 

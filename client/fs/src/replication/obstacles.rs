@@ -169,6 +169,7 @@ impl Decision<'_> {
             && are_alike(&placing.own, &taken)
             && self.partner(taken.side, taken.inode()).await?.is_none()
             && let Some(names) = Box::pin(self.same_names(&placing.own, &taken)).await?
+            && !Box::pin(self.join_opens(&placing.own, &taken)).await?
         {
             placing.completes |= names.len() > 1;
             taken.row.places = names;

@@ -29,7 +29,8 @@ pub(super) fn closing(winner: &Node, loser: &Node) -> Option<Write> {
         .then(|| with_mode(winner, mode))?
 }
 
-/// Returns whether two directories must not become one, because that could open one of them. The first copy joins all.
+/// Returns whether two directories must not become one, because that could open one of them. For those of the first copy,
+/// their entries decide (`own_entries.rs`).
 pub(super) fn stay_apart(one: &Node, other: &Node) -> bool {
     let is_new = |it: &Node| it.waiting.latest_us > Some(FIRST_COPY_US);
     let entries = one.entry.as_ref().zip(other.entry.as_ref());
@@ -38,6 +39,13 @@ pub(super) fn stay_apart(one: &Node, other: &Node) -> bool {
         && entries.is_some_and(|(one, other)| {
             one.is_directory() && (one.may_hide_more_than(other) || other.may_hide_more_than(one))
         })
+}
+
+/// Returns whether the permissions with which a directory has entered the stream are outdated, and would open its partner
+/// until the later ones arrive. A join has given that one the present permissions already.
+pub(super) fn reopens(own: &Node, first: &Entry, partner: &Node) -> bool {
+    let is_closer = |it: &Entry| it.is_directory() && it.may_hide_more_than(first);
+    own.later.in_place.access && partner.entry.as_ref().is_some_and(is_closer)
 }
 
 /// Closes a directory to the users whom `limit` may keep out. Only root stays if the owners differ too, because an owner can

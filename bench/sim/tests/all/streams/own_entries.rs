@@ -1,5 +1,7 @@
-//! Tests that a one-way stream opens no way to entries that only its target has (FS-F19).
-use super::{Site, When, create, quiet_with, sites};
+//! Tests that a stream opens no way to entries that only one of its ends has (FS-F19).
+use super::{Site, When, create, drain, quiet_with, sites};
+use dfs_fs::CopyOptions;
+use dfs_fs::v1::{FeedAction, FeedEvent};
 
 const CLOSED: &str = "mkdir d/e, put d/e/f 1, mode d 700";
 
@@ -123,5 +125,86 @@ fn a_directory_with_entries_of_the_target_is_not_opened() {
             }
         }
         assert!(wrong.is_empty(), "{wrong:#?}");
+    });
+}
+
+/// The source, the target, changes of both after the stream was created, and then the modes of the top directories.
+const FIRST_COPIES: [[&str; 5]; 8] = [
+    ["mkdir d", CLOSED, "", "", "d 755, d.conflict- 700"],
+    [
+        "mkdir d/e, put d/e/f 2",
+        CLOSED,
+        "",
+        "",
+        "d 755, d.conflict- 700",
+    ],
+    [
+        "mkdir d, mode d 700, chown d 7",
+        CLOSED,
+        "",
+        "",
+        "d 700, d.conflict- 700",
+    ],
+    [
+        "mkdir d/e, mode d/e 700",
+        "mkdir d/e, mode d 700",
+        "",
+        "",
+        "d 755, d.conflict- 700",
+    ],
+    [CLOSED, "mkdir d", "", "xattr d 1", "d 700, d.conflict- 755"],
+    [CLOSED, "mkdir d, put d/own 1", "", "", "d 700"],
+    ["mkdir d/e/c", "mkdir d/e, mode d 700", "", "", "d 755"],
+    ["mkdir d", CLOSED, "mode d 700", "", "d 700"],
+];
+
+#[test]
+fn the_first_copy_of_a_two_way_stream_opens_no_private_entry() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        for (number, case) in FIRST_COPIES.into_iter().enumerate() {
+            let [in_source, in_target, of_source, of_target, expected] = case;
+            let sites = sites(&clients, &format!("first-{number}")).await;
+            let [source, target] = &sites;
+            source.run_all(in_source).await;
+            target.run_all(in_target).await;
+            let mut stream = create(&sites, true).await;
+            source.run_all(of_source).await;
+            target.run_all(of_target).await;
+            drain(&mut stream, &sites).await;
+            let listed = Box::pin(target.fs.list(&target.at("."), When::Head, b"", 0)).await;
+            let found = listed.unwrap().value.entries.into_iter().map(|it| {
+                let name = String::from_utf8_lossy(&it.name).replace(char::is_numeric, "");
+                format!("{name} {:o}", it.mode)
+            });
+            assert_eq!(Vec::from_iter(found).join(", "), expected, "{case:?}");
+            // The closed directory was not open for a moment either.
+            let is_set =
+                |it: &FeedEvent| it.origin.is_some() && it.action() == FeedAction::Attributes;
+            let was_set = target.events().await.iter().any(is_set);
+            assert!(in_target != CLOSED || !was_set, "{case:?}");
+        }
+    });
+}
+
+#[test]
+fn a_closed_copy_of_a_directory_is_joined_with_it() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "seeded").await;
+        let [source, target] = &sites;
+        source.run_all("mkdir d, put d/f 1").await;
+        target.run_all("mkdir d, mode d 700").await;
+        let (from, to) = (source.at("d/f"), target.at("d/f"));
+        let options = CopyOptions {
+            create_only: true,
+            keep_time: true,
+        };
+        Box::pin(target.fs.copy_with(&from, When::Head, &to, options))
+            .await
+            .unwrap();
+        let before = source.tree().await;
+        drain(&mut create(&sites, true).await, &sites).await;
+        assert_eq!(target.tree().await, before);
     });
 }
