@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_env::{Backoff, Env, Tasks};
-use dfs_fs::{Fs, FsConfig, SavedWrite, Stream, StreamOptions};
+use dfs_fs::{Fs, FsConfig, SavedWrite, Stream, StreamOptions, When};
 use dfs_materializer::MaterializerRole;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::connector::NodeConnector;
@@ -24,6 +24,8 @@ const AFTER_REFUSAL: Backoff = Backoff {
     first: Duration::from_secs(5),
     longest: Duration::from_secs(300),
 };
+/// An attempt reports a target that is silent for this time, and waits on.
+const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// The directory for waiting changes, in the data directory of the process.
 const WORK_DIR: &str = "stream-work";
 /// The name in the records of a stream, unless it signs in.
@@ -183,12 +185,34 @@ impl Runner {
             config.clone(),
         ))
         .await?;
-        let peer = Box::pin(Fs::connect(env.clone(), to_peer, config)).await;
-        let peer = peer.map_err(|refusal| {
-            let addresses = self.peer.sequencers.join(",");
-            refusal.naming(format!("cannot use the target at {addresses}"))
-        })?;
+        let connecting = Box::pin(async {
+            let peer = Box::pin(Fs::connect(env.clone(), to_peer, config)).await?;
+            // So far only a sequencer has answered.
+            Box::pin(peer.resolve(When::Head)).await?;
+            Ok::<_, Refusal>(peer)
+        });
+        let peer = Box::pin(self.wait_for_target(connecting)).await?;
         Box::pin(Stream::open(&own, &self.name, &peer, &self.options)).await
+    }
+
+    /// Reports a silent target long before the request times out.
+    async fn wait_for_target(
+        &self,
+        mut connecting: LocalBoxFuture<'_, Result<Fs, Refusal>>,
+    ) -> Result<Fs, Refusal> {
+        let target = format!("the target at {}", self.peer.sequencers.join(","));
+        let early = self.env.timeout(SILENT_AFTER, &mut connecting).await;
+        let connected = match early {
+            Ok(connected) => connected,
+            Err(_) => {
+                self.report.lock().delay = format!(
+                    "{target} does not answer. Check that it runs, and that the source can reach it"
+                );
+                connecting.await
+            }
+        };
+        self.report.lock().delay.clear();
+        connected.map_err(|refusal| refusal.naming(format!("cannot use {target}")))
     }
 
     async fn run(&mut self, env: &Env) -> Result<Infallible, Refusal> {

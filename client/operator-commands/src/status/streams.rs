@@ -12,6 +12,12 @@ pub(crate) fn report<'a>(status: &'a Status, name: &str) -> Option<&'a v1::Strea
     reports(status).find(|it| it.name == name)
 }
 
+/// Says why a stream does not advance: its last failure, or else that its target is silent.
+pub(crate) fn trouble(stream: &v1::StreamReport) -> Option<&str> {
+    let both = [stream.trouble.as_str(), stream.delay.as_str()];
+    both.into_iter().find(|it| !it.is_empty())
+}
+
 /// Returns whether the primary has answered, and nobody runs the stream.
 pub(crate) fn is_stopped(status: &Status, name: &str) -> bool {
     let mut answers = status.materializers.iter().flat_map(|(_, answer)| answer);

@@ -279,7 +279,10 @@ fn the_primary_runs_a_stream_unless_it_is_paused() {
     ok(&other, "dev down");
     ok(&system, "dev down");
     ok(&system, "dev up");
-    assert_eq!(system.json("repl get demo")["state"], "starting");
+    assert_ne!(system.json("repl get demo")["state"], "active");
+    has_state(&system, "failing");
+    let trouble = system.json("repl get demo")["trouble"].to_string();
+    assert!(trouble.contains("the source can reach it"), "{trouble}");
     ok(&other, "dev up");
     put(&system, "/demo/h", "again");
     arrives(&system, "other:/demo/h", "again");

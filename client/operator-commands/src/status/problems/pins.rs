@@ -33,10 +33,9 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
 }
 
 fn failing(stream: &v1::StreamReport) -> Option<Problem> {
-    let (name, trouble) = (&stream.name, quote::one_line(&stream.trouble));
+    let (name, trouble) = (&stream.name, quote::one_line(streams::trouble(stream)?));
     let act = format!("follow this advice. {}", streams::outlook(stream));
-    (!stream.trouble.is_empty())
-        .then(|| Problem::of(format!("stream/{name} fails: {trouble}")).act(act))
+    Some(Problem::of(format!("stream/{name} fails: {trouble}")).act(act))
 }
 
 fn filling(shares: &[v1::PinCost]) -> Option<Problem> {

@@ -44,7 +44,7 @@ fn state(pin: &v1::NamedPin, lag: &Lag, status: &Status) -> &'static str {
     }
     let of_source = Stream::settings_of(pin).ok().filter(|it| !it.is_target);
     match (streams::report(status, &pin.name), of_source) {
-        (Some(report), _) if !report.trouble.is_empty() => "failing",
+        (Some(report), _) if streams::trouble(report).is_some() => "failing",
         (_, Some(settings)) if settings.runner == 0 => "paused",
         _ if lag.is_copying => "copying",
         (Some(report), _) if !report.is_open => "starting",
@@ -67,8 +67,8 @@ fn shown(report: &v1::PinReport, lag: Lag, status: &Status, lsn: u64) -> Replica
         });
     let position = v1::StreamPosition::decode(&pin.position[..]).unwrap_or_default();
     let trouble = streams::report(status, &pin.name)
-        .map(|it| it.trouble.clone())
-        .filter(|it| !it.is_empty());
+        .and_then(streams::trouble)
+        .map(str::to_owned);
     let only_receives = settings
         .as_ref()
         .is_some_and(|it| it.is_target && !it.is_two_way);
