@@ -168,6 +168,8 @@ fn the_first_copy_of_a_two_way_stream_opens_no_private_entry() {
             let [source, target] = &sites;
             source.run_all(in_source).await;
             target.run_all(in_target).await;
+            let before = Box::pin(target.fs.stat(&target.at("d"), When::Head)).await;
+            let inode = before.unwrap().inode;
             let mut stream = create(&sites, true).await;
             source.run_all(of_source).await;
             target.run_all(of_target).await;
@@ -179,8 +181,9 @@ fn the_first_copy_of_a_two_way_stream_opens_no_private_entry() {
             });
             assert_eq!(Vec::from_iter(found).join(", "), expected, "{case:?}");
             // The closed directory was not open for a moment either.
-            let is_set =
-                |it: &FeedEvent| it.origin.is_some() && it.action() == FeedAction::Attributes;
+            let is_set = |it: &FeedEvent| {
+                it.inode == inode && it.origin.is_some() && it.action() == FeedAction::Attributes
+            };
             let was_set = target.events().await.iter().any(is_set);
             assert!(in_target != CLOSED || !was_set, "{case:?}");
         }
