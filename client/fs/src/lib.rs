@@ -130,7 +130,8 @@ pub use ops::undo::{Undo, UndoFilter, UndoTarget, UndoneSteps};
 pub use ops::write::{Source, WriteOptions, source_of};
 pub use ops::write_ranges::{Writes, Written};
 pub use replication::{
-    SavedWrite, Stream, StreamConflict, StreamEnd, StreamOptions, StreamProgress,
+    SavedWrite, Side as StreamSide, Stream, StreamConflict, StreamEnd, StreamOptions,
+    StreamProgress,
 };
 pub use session::{Fate, Journal, Sent, Succession};
 pub use unfinished::{UNFINISHED_PIECE_BYTES, UNFINISHED_PREFIX, is_unfinished};

@@ -117,8 +117,9 @@ pub struct StreamProgress {
     pub is_idle: bool,
 }
 
+/// Names a cluster by its role in a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Side {
+pub enum Side {
     Source,
     Target,
 }
@@ -260,6 +261,7 @@ impl Stream {
         let holder = fs.env().random_u64().max(1);
         for _ in 1..TAKE_OVER_ATTEMPTS {
             let mut stream = Box::pin(Stream::load(fs, name, peer, options)).await?;
+            stream.check_runner(name)?;
             match Box::pin(stream.take_over(holder)).await {
                 Err(it) if it.code() == Code::Conflict => fs.env().sleep(TAKE_OVER_PAUSE).await,
                 taken => return taken.map(|()| stream),
@@ -278,6 +280,7 @@ impl Stream {
             &self.options,
         ))
         .await?;
+        stream.check_runner(&source.name)?;
         stream.save_in(&self.saved);
         if stream.ends.iter().any(|end| end.stored.holder != holder) {
             return Err(end::in_other_hands(&source.name));
@@ -287,6 +290,14 @@ impl Stream {
             Err(it) if it.code() == Code::Conflict => Err(as_busy(&it)),
             taken => taken.map(|()| *self = stream),
         }
+    }
+
+    /// Returns the cluster that has lost records which the stream has seen, or their times. The other one may then have newer
+    /// files. This only reads, so the stream may be running. The arguments and errors are those of [`Stream::open`].
+    pub async fn stale_side(fs: &Fs, name: &str, peer: &Fs) -> Result<Option<Side>, Refusal> {
+        let options = StreamOptions::default();
+        let stream = Box::new(Box::pin(Stream::load(fs, name, peer, &options)).await?);
+        Box::pin(stream.find_stale()).await
     }
 
     async fn load(
@@ -300,7 +311,7 @@ impl Stream {
         let other = other.map_err(|refusal| match refusal.code() {
             Code::NotFound => {
                 let why = "the other cluster does not have its other end";
-                let advice = format!("Name the cluster with which it was created. If its end there was deleted, the stream cannot continue. {}", Stream::advice_at_end(name));
+                let advice = format!("Name the cluster with which it was created. If its end there was deleted, the stream cannot continue. {}", own.advice_at_end(None));
                 Refusal::new(Code::NotFound, format!("cannot open stream/{name}"), why).advice(advice)
             }
             _ => refusal,
@@ -314,18 +325,6 @@ impl Stream {
         let mut ends = [own, other];
         ends.sort_by_key(|end| end.settings.is_target);
         let [source, target] = &mut ends;
-        if source.settings.runner != options.runner {
-            let why = match source.settings.runner {
-                0 => "it is paused",
-                _ => "the primary of its source runs it",
-            };
-            let advice = format!(
-                "To run it here, pause it in its source: dfsctl repl pause {}",
-                source.name
-            );
-            let refusal = Refusal::new(Code::State, format!("cannot open stream/{name}"), why);
-            return Err(refusal.advice(advice));
-        }
         (source.peer_cluster, target.peer_cluster) =
             (target.settings.cluster, source.settings.cluster);
         let position = match source.stored.step > target.stored.step {
@@ -347,17 +346,40 @@ impl Stream {
         })
     }
 
-    /// Gives both pins a new version, so that no earlier request of any process takes effect any more.
-    async fn take_over(&mut self, holder: u64) -> Result<(), Refusal> {
+    /// `name` is that in the cluster in which the stream is opened.
+    fn check_runner(&self, name: &str) -> Result<(), Refusal> {
+        let source = self.end(Side::Source);
+        let why = match source.settings.runner {
+            runner if runner == self.options.runner => return Ok(()),
+            0 => "it is paused",
+            _ => "the primary of its source runs it",
+        };
+        let advice = format!(
+            "To run it here, pause it in its source: dfsctl repl pause {}",
+            source.name
+        );
+        let refusal = Refusal::new(Code::State, format!("cannot open stream/{name}"), why);
+        Err(refusal.advice(advice))
+    }
+
+    async fn find_stale(&self) -> Result<Option<Side>, Refusal> {
         for side in Side::BOTH {
             // A process that still runs may have changed one end after the other one was read.
-            let (name, fs) = (&self.end(side).name, &self.end(side).fs);
-            let version = Box::pin(end::active_pin(fs, name)).await?.version;
-            if version < self.end(side.other()).stored.peer_version {
-                let why = "its cluster has lost records that the stream had written";
-                return Err(explain::lost(name, Code::Mismatch, why));
+            let end = self.end(side);
+            let version = Box::pin(end::active_pin(&end.fs, &end.name)).await?.version;
+            if version < self.end(side.other()).stored.peer_version
+                || !Box::pin(end.continues_cursor()).await?
+            {
+                return Ok(Some(side));
             }
-            Box::pin(self.end(side).check_cursor()).await?;
+        }
+        Ok(None)
+    }
+
+    /// Gives both pins a new version, so that no earlier request of any process takes effect any more.
+    async fn take_over(&mut self, holder: u64) -> Result<(), Refusal> {
+        if let Some(stale) = Box::pin(self.find_stale()).await? {
+            return Err(explain::lost_records(self.end(Side::Source), stale));
         }
         self.position.holder = holder;
         for side in Side::BOTH {

@@ -8,7 +8,7 @@ use dfs_wire::{Code, Refusal, v1};
 use super::Side;
 use super::backlog::{Change, Parts, Route, ranges_of};
 use super::end::{End, address, place_of};
-use super::explain::lost;
+use super::explain::{advice, diff_command, lost};
 use crate::address::{Address, MAIN_TREE};
 use crate::when::When;
 
@@ -157,7 +157,8 @@ impl End {
         }
         let (top, side, lsn) = (&self.top, Side::of(&self.settings).word(), event.lsn);
         let why = format!("{top} was moved or removed in the {side} at LSN {lsn}");
-        Err(lost(&self.name, Code::State, why))
+        let diff = diff_command(b"NEW_PATH", &self.settings);
+        Err(lost(&self.name, Code::State, why).advice(advice(&self.name, diff, None)))
     }
 
     /// Returns the place at the end of a path, if it is below the directory of the stream.

@@ -8,7 +8,7 @@ use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
 
 use super::backlog::Backlog;
-use super::explain::{ended, lost};
+use super::explain::{advice, diff_command, lost};
 use super::spool::Spool;
 use super::{Side, Stream, StreamOptions};
 use crate::address::{Address, MAIN_TREE};
@@ -49,10 +49,14 @@ pub(super) async fn active_pin(fs: &Fs, name: &str) -> Result<v1::NamedPin, Refu
     let pin = pin.value.pin.unwrap_or_default();
     if pin.state() != PinState::Active {
         let range = pin.lost_range().unwrap_or_default();
-        let side = Stream::settings_of(&pin).map_or("cluster", |it| Side::of(&it).word());
+        let settings = Stream::settings_of(&pin).ok();
+        let side = settings
+            .as_ref()
+            .map_or("cluster", |it| Side::of(it).word());
         let state = pin.state_word();
         let why = format!("it was {state} in the {side}, so it has not kept {range}");
-        return Err(lost(name, Code::Trimmed, why));
+        let diff = settings.and_then(|it| diff_command(&pin.path, &it));
+        return Err(lost(name, Code::Trimmed, why).advice(advice(name, diff, None)));
     }
     Stream::settings_of(&pin)?;
     Ok(pin)
@@ -90,18 +94,18 @@ impl End {
         })
     }
 
-    /// Refuses a cursor that the log does not continue (FOLD-Y5).
-    pub(super) async fn check_cursor(&self) -> Result<(), Refusal> {
+    /// Returns false for a cursor that the log does not continue (FOLD-Y5).
+    pub(super) async fn continues_cursor(&self) -> Result<bool, Refusal> {
         if self.cursor.log_time_us == 0 {
-            return Ok(());
+            return Ok(true);
         }
         match Box::pin(checked(&self.fs, &self.top, self.cursor)).await {
-            Err(it) if it.code() == Code::Mismatch => Err(ended(&self.name, it)),
+            Err(it) if it.code() == Code::Mismatch => Ok(false),
             // A process that still runs has moved the pin past the cursor that was read.
             Err(it) if it.code() == Code::Trimmed => {
                 Box::pin(self.check_version()).await.and(Err(it))
             }
-            result => result.map(drop),
+            result => result.map(|_| true),
         }
     }
 

@@ -1,32 +1,67 @@
 //! Says why a stream has stopped, and what a person can do.
 
 use dfs_wire::v1::StateCause;
-use dfs_wire::{Code, Refusal};
+use dfs_wire::{Code, Refusal, v1};
 
+use super::end::End;
 use super::{Side, Stream, is_of_limit_or_lock};
 
 impl Stream {
-    /// Returns the advice for a stream that can never continue.
+    /// Returns the advice for a stream that can never continue, and whose directories are not known.
     pub fn advice_at_end(name: &str) -> String {
-        format!(
-            "First compare both directories with dfsctl diff; dfsctl repl get {name} shows where they were. Save files of the \
-             target that you need under another name, because a new stream overwrites those that differ, even newer ones. It \
-             also forgets removals that were waiting. Then delete this one, which leaves all files, and create it again, with \
-             the new path of a directory that was moved: dfsctl repl delete {name}"
-        )
+        advice(name, None, None)
     }
+}
+
+impl End {
+    /// `stale` is the cluster that has lost records.
+    pub(super) fn advice_at_end(&self, stale: Option<Side>) -> String {
+        let diff = diff_command(self.top.path(), &self.settings);
+        advice(&self.name, diff, stale)
+    }
+}
+
+/// Returns the advice for a stream that can never continue. No direction is safe by itself, because users may have written
+/// in both clusters since. So it has a snapshot.
+pub(super) fn advice(name: &str, diff: Option<String>, stale: Option<Side>) -> String {
+    let diff = diff.unwrap_or_else(|| "dfsctl diff".to_owned());
+    let (from, to) = match stale {
+        Some(stale) => (stale.other().word(), stale.word()),
+        None => ("cluster with the newer files", "other one"),
+    };
+    format!(
+        "First compare both directories with {diff}. A new stream replaces files that differ, even newer ones, and forgets \
+         removals that were waiting. So it should lead from the {from} to the {to}. Keep the present files of the {to} with \
+         dfsctl snapshot create. Then delete this stream, which leaves all files, and create the new one: dfsctl repl delete \
+         {name}"
+    )
+}
+
+/// Returns the command that compares `top` with the directory of the other end, and where to run it. `None`: the other
+/// cluster has no profile, or a path needs quotes. The user then finds both in `dfsctl repl get`.
+pub(super) fn diff_command(top: &[u8], settings: &v1::StreamSettings) -> Option<String> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
+    let (top, side) = (str::from_utf8(top).ok()?, Side::of(settings).word());
+    let (profile, peer) = (&settings.peer_profile, &settings.peer_path);
+    (!profile.is_empty() && top.chars().chain(peer.chars()).all(is_plain))
+        .then(|| format!("`dfsctl diff /{top} {profile}:{peer}` in the {side}"))
 }
 
 /// Returns the refusal for a stream that can never continue.
 pub(super) fn lost(name: &str, code: Code, why: impl Into<String>) -> Refusal {
-    let what = format!("cannot continue stream/{name}");
-    ended(name, Refusal::new(code, what, why))
-}
-
-pub(super) fn ended(name: &str, refusal: Refusal) -> Refusal {
-    refusal
+    Refusal::new(code, format!("cannot continue stream/{name}"), why)
         .because(StateCause::StreamEnded)
         .advice(Stream::advice_at_end(name))
+}
+
+/// Returns the refusal for a stream whose cluster `stale` has lost records.
+pub(super) fn lost_records(source: &End, stale: Side) -> Refusal {
+    let why = format!(
+        "the {} has lost records that the stream has seen, or their times, so the {} may have newer files",
+        stale.word(),
+        stale.other().word()
+    );
+    lost(&source.name, Code::Mismatch, why).advice(source.advice_at_end(Some(stale)))
 }
 
 /// Names the cluster that has refused, if a person can remove the cause there.

@@ -427,6 +427,61 @@ fn a_stream_with_a_dropped_pin_is_one_problem_and_can_be_created_again() {
     }
 }
 
+/// Restarts a system with the other copy of its directory. The first call only makes that copy.
+fn exchange_disks(system: &System) {
+    ok(system, "dev down");
+    let [dev, copy, aside] = ["dev", "copy", "aside"].map(|name| system.path(name));
+    if !copy.exists() {
+        let copied = Command::new("cp").arg("-a").args([&dev, &copy]).status();
+        assert!(copied.expect("cp runs").success());
+    }
+    for (from, to) in [(&dev, &aside), (&copy, &dev), (&aside, &copy)] {
+        std::fs::rename(from, to).expect("renamed");
+    }
+    ok(system, "dev up");
+}
+
+#[test]
+fn the_advice_for_a_cluster_that_was_set_back_keeps_the_files_of_both() {
+    let (system, other) = two_systems();
+    let run = "repl run demo --until-idle -q";
+    put(&system, "/demo/f", "old");
+    system.steps("repl create stream demo /demo other:/demo --paused");
+    ok(&system, run);
+    exchange_disks(&system);
+    exchange_disks(&other);
+    put(&system, "/demo/f", "newer");
+    ok(&system, run);
+    let check_advice = |stale: &str, good: &str| {
+        let said = system.run(run.split(' ')).stderr;
+        for part in [
+            format!("why: the {stale} has lost records"),
+            format!("from the {good} to the {stale}"),
+            "dfsctl diff /demo other:/demo".to_owned(),
+        ] {
+            assert!(said.contains(&part) && !said.contains("repl get"), "{said}");
+        }
+        system.json("repl delete demo --dry-run")["create_again"].clone()
+    };
+    exchange_disks(&other);
+    assert!(check_advice("target", "source").is_string());
+    exchange_disks(&other);
+    exchange_disks(&system);
+    assert!(check_advice("source", "target").is_null());
+
+    put(&system, "/demo/f", "written since");
+    let said = system.run("repl delete demo -y".split(' ')).stderr;
+    for (_, command) in said.lines().filter_map(|it| it.split_once(": dfsctl ")) {
+        // `diff` exits with 1.
+        assert!(system.run(command.split(' ')).code <= 1, "{said}");
+    }
+    ok(&system, run);
+    assert_eq!(ok(&system, "cat /demo/f other:/demo/f"), "newernewer");
+    let snapshot = ok(&system, "snapshot list -o name");
+    let kept = format!("cat /demo/f@snap/{}", snapshot.trim());
+    assert_eq!(ok(&system, &kept), "written since");
+}
+
 #[test]
 fn the_command_for_a_deleted_stream_has_the_exact_path_of_the_target() {
     let (system, _other) = two_systems();

@@ -6,7 +6,8 @@ pub(super) mod running;
 
 use super::peer_files::PeerFiles;
 use crate::commands::pin::Policy;
-use dfs_cli::address::Address;
+use again::Again;
+use dfs_cli::address::escape;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::remote::Cluster;
@@ -107,17 +108,16 @@ async fn settings(fs: &Fs, name: &str) -> Result<v1::StreamSettings, Refusal> {
 /// Returns the directory of the other end as a user types it.
 fn peer_address(settings: &v1::StreamSettings) -> Vec<u8> {
     let as_text = settings.peer_path.trim_start_matches('/').as_bytes();
-    let address = Address {
-        prefixes: vec![settings.peer_profile.clone()],
-        path: settings
-            .exact_peer_path
-            .as_deref()
-            .unwrap_or(as_text)
-            .to_vec(),
-        directory: false,
-        moment: None,
-    };
-    address.to_bytes()
+    let path = settings.exact_peer_path.as_deref().unwrap_or(as_text);
+    address_in(&settings.peer_profile, path)
+}
+
+/// Returns a path in the cluster of a profile as a user types it. An empty profile is the cluster in use.
+fn address_in(profile: &str, path: &[u8]) -> Vec<u8> {
+    match profile {
+        "" => escape(path),
+        _ => [profile.as_bytes(), b":", &escape(path)].concat(),
+    }
 }
 
 async fn peer(call: &Call, profile: &str) -> Outcome<Fs> {
@@ -222,7 +222,10 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
     let of_source = own
         .as_ref()
         .filter(|it| it.cluster == cluster && !it.is_target);
-    let again = of_source.map(|it| again::command(call, &pin, it));
+    let again = match of_source {
+        Some(settings) => Some(Box::pin(Again::of(call, &fs, &pin, settings)).await),
+        None => None,
+    };
     if !call.options.dry_run {
         let ends = own.as_ref().map_or(String::new(), |own| {
             let (path, peer) = (pins::path(&pin), quote::one_line(&own.peer_profile));
@@ -233,10 +236,10 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
         ask::confirm(&question, call.options.yes)?;
     }
     let lsn = Box::pin(fs.remove_pin(&id)).await?.lsn;
-    let fields = json!({ "create_again": again });
+    let fields = json!({ "create_again": again.as_ref().and_then(Again::for_scripts) });
     pins::changed(call, "StreamDeleted", "deleted", &id, fields, lsn)?;
     let advice = format!("Run this in the other cluster: dfsctl pin delete {id}");
-    let Some(own) = own else {
+    let Some(own) = &own else {
         call.messages
             .note(&format!("the other end may be left. {advice}"));
         return Ok(());
@@ -248,10 +251,10 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
         ));
         return Ok(());
     }
-    if let Some(command) = again {
-        again::note(call, &command);
+    if let Some(again) = again {
+        again.note(call);
     }
-    let deleted = Box::pin(delete_peer(call, &own)).await;
+    let deleted = Box::pin(delete_peer(call, own)).await;
     deleted.map_err(|failure| Failure {
         what: format!("cannot delete the other end of {id}"),
         why: format!("{}: {}", failure.what, failure.why),

@@ -130,7 +130,9 @@ fn begin_again(pin: &v1::NamedPin) -> String {
     let first = match pin.kind() {
         v1::NamedPinKind::Stream => {
             let advice = Stream::advice_at_end(name);
-            return format!("the stream can never continue. {advice}");
+            return format!(
+                "the stream can never continue; dfsctl repl get {name} shows its directories. {advice}"
+            );
         }
         v1::NamedPinKind::Archive if is_dropped_schedule => {
             format!(
