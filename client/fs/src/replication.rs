@@ -10,6 +10,7 @@
 //! - `rights.rs`: keeps a conflict from opening an entry; `own_entries.rs`: does so for those that only one cluster has
 //! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
 //! - `transfer.rs`: brings the bytes of a file to the other cluster; `saving.rs`: continues that after an interruption
+//! - `conflicts.rs`: reports conflicts with their paths
 //! - `overlap.rs`: refuses a second stream for the same entries
 //! - `retry.rs`: the size of a round, and the pauses after refusals
 //! - `stop.rs`: remembers that a refusal has stopped it; `explain.rs`: says what to do then
@@ -17,6 +18,7 @@
 mod ahead;
 mod backlog;
 mod changes;
+mod conflicts;
 mod contents;
 mod end;
 mod explain;
@@ -150,10 +152,11 @@ impl Side {
 }
 
 /// The state of the delivery of one change.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 struct Attempt {
     refusals: u32,
     is_conflict: bool,
+    loser: Option<conflicts::Loser>,
     /// A change of the other cluster waits for the same entry or name, or the decision depends on the earlier changes of its
     /// run. So the order may matter.
     has_rival: bool,
@@ -177,6 +180,7 @@ pub struct Stream {
     /// A limit has refused a step of a run, so the next change goes alone and asks for the limits first.
     has_met_limit: bool,
     saved: SavedWrite,
+    last_conflicts: Vec<String>,
     options: StreamOptions,
 }
 
@@ -337,6 +341,7 @@ impl Stream {
             is_stopped: target.stored.is_stopped,
             has_met_limit: false,
             saved: SavedWrite::default(),
+            last_conflicts: Vec::new(),
             ends,
             rows: Rows::default(),
             position,
@@ -405,6 +410,7 @@ impl Stream {
     /// The errors of [`Stream::open`] and of the writes. `Conflict`: another process has opened the stream. `State`: one of its
     /// directories was moved or removed.
     pub async fn advance(&mut self, most: u64) -> Result<StreamProgress, Refusal> {
+        self.last_conflicts.clear();
         match Box::pin(self.round(most)).await {
             Ok(progress) => Ok(progress),
             Err(refusal) => Err(Box::pin(self.stop(refusal)).await),
@@ -437,11 +443,8 @@ impl Stream {
             progress.changes += Box::pin(self.pass(side, &change)).await?;
             if self.attempt.is_conflict {
                 self.position.conflicts += 1;
-                progress.conflicts.push(StreamConflict {
-                    is_of_target: side == Side::Target,
-                    lsn: change.lsn(),
-                    name: change.to.or(change.from).unwrap_or_default().name,
-                });
+                let conflict = Box::pin(self.report_conflict(side, change)).await;
+                progress.conflicts.push(conflict);
             }
         }
         Box::pin(self.forget_rows()).await?;

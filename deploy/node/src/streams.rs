@@ -235,20 +235,6 @@ impl Runner {
                 (report.is_open, report.has_ended) = (true, false);
                 report.trouble.clear();
             }
-            for conflict in &progress.conflicts {
-                let cluster = if conflict.is_of_target {
-                    "target"
-                } else {
-                    "source"
-                };
-                let (name, lsn) = (self.name.as_str(), conflict.lsn);
-                tracing::info!(
-                    stream = name,
-                    cluster,
-                    lsn,
-                    "a change has met a change of the other cluster"
-                );
-            }
             if progress.is_idle {
                 Box::pin(stream.wait()).await;
             }

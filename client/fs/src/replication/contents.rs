@@ -9,6 +9,7 @@ use dfs_wire::{Refusal, v1};
 
 use super::Side;
 use super::backlog::{Change, Parts};
+use super::conflicts::Loser;
 use super::end::{Lookup, address};
 use super::names::{Decision, Placing};
 use super::nodes::{Node, empty_row};
@@ -184,7 +185,9 @@ impl Decision<'_> {
             time: asked.time && !later.time,
             access: asked.access && !later.access,
         };
-        self.attempt.is_conflict |= parts != asked;
+        if parts != asked {
+            self.note_loser(own, change.to.as_ref(), change.lsn());
+        }
         if parts == Parts::default() {
             return Ok(None);
         }
@@ -233,6 +236,16 @@ impl Decision<'_> {
             rows: rows.into(),
             ..write
         }))
+    }
+
+    /// Notes a conflict in which the version of an entry at `lsn` loses. Without a place, it has its present name.
+    fn note_loser(&mut self, node: &Node, place: Option<&StreamPlace>, lsn: u64) {
+        self.attempt.is_conflict = true;
+        self.attempt.loser = place.or(node.row.places.first()).map(|place| Loser {
+            side: node.side,
+            place: place.clone(),
+            lsn,
+        });
     }
 
     /// Returns the parts that the other cluster has changed later. An entry that comes back into the directory, or gets a name
@@ -284,7 +297,9 @@ impl Decision<'_> {
             bytes: !is_copy && version.entry.is_file(),
             ..Parts::ALL
         };
-        self.attempt.is_conflict |= parts.bytes;
+        if parts.bytes {
+            self.note_loser(loser, None, self.end(loser.side).seen_lsn());
+        }
         // FS-F17: the other cluster has replaced the loser, whose readers and other names must keep its bytes.
         if let [place] = &loser.row.places[..]
             && parts.bytes

@@ -237,6 +237,28 @@ impl End {
         }
     }
 
+    /// Returns the directories from `inode` up to the one below `top`, or `None` if `top` is not at or above it.
+    pub(super) async fn way_up(
+        &self,
+        mut inode: u64,
+        top: u64,
+        lsn: u64,
+    ) -> Result<Option<Vec<Entry>>, Refusal> {
+        let mut way = Vec::new();
+        while inode != top {
+            if inode == self.top_inode || inode == 0 {
+                return Ok(None);
+            }
+            let at = Address::below(MAIN_TREE, inode, "")?;
+            let Some(found) = Box::pin(self.fs.find(&at, When::Lsn(lsn))).await? else {
+                return Ok(None);
+            };
+            inode = found.parent;
+            way.push(found.value);
+        }
+        Ok(Some(way))
+    }
+
     pub(super) fn reader(&self) -> Reader {
         Reader {
             fs: self.fs.clone(),

@@ -65,7 +65,7 @@ impl Stream {
             stream: self,
             sender,
             change_at: change.at,
-            attempt: self.attempt,
+            attempt: self.attempt.clone(),
         };
         let write = Box::pin(decision.next_write(change, before)).await?;
         let write = Box::pin(decision.keeping_closed(write, before.is_empty())).await?;

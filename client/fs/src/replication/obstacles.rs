@@ -78,26 +78,15 @@ impl Decision<'_> {
         })
     }
 
-    /// Returns the directories from `inode` up to the one below `top`, or `None` if `top` is not at or above it.
+    /// Returns [`super::end::End::way_up`] in the state that was read.
     pub(super) async fn way_up(
         &self,
         side: Side,
-        mut inode: u64,
+        inode: u64,
         top: u64,
     ) -> Result<Option<Vec<Entry>>, Refusal> {
-        let (end, mut way) = (self.end(side), Vec::new());
-        while inode != top {
-            if inode == end.top_inode || inode == 0 {
-                return Ok(None);
-            }
-            let at = Address::below(MAIN_TREE, inode, "")?;
-            let Some(found) = Box::pin(end.fs.find(&at, When::Lsn(end.seen_lsn()))).await? else {
-                return Ok(None);
-            };
-            inode = found.parent;
-            way.push(found.value);
-        }
-        Ok(Some(way))
+        let end = self.end(side);
+        end.way_up(inode, top, end.seen_lsn()).await
     }
 
     /// The new directory of `partner` is below it. `between` is the way up from there.

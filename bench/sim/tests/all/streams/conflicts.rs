@@ -1,6 +1,6 @@
 //! Tests which change wins if both ends have changed an entry.
 use super::{Site, create, drain, sites};
-use dfs_fs::When;
+use dfs_fs::{Address, When};
 use dfs_sim::quiet_with;
 use std::time::Duration;
 
@@ -89,6 +89,35 @@ fn a_conflict_has_one_result_whichever_end_comes_first() {
                 );
             }
         }
+    });
+}
+
+#[test]
+fn a_conflict_is_reported_with_the_address_of_the_losing_version() {
+    quiet_with(5, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "lost").await;
+        let [source, target] = &sites;
+        source.run_all("mkdir d/e, put d/e/f first").await;
+        target.run_all("mkdir d/e, put d/e/f replaced").await;
+        let mut stream = create(&sites, true).await;
+        let mut losing_version = async || {
+            assert!(Box::pin(stream.advance(100)).await.unwrap().is_idle);
+            let said = stream.last_conflicts().join("\n");
+            let (_, rest) = said.split_once("the losing version is ").expect(&said);
+            let (path, rest) = rest.split_once('@').unwrap();
+            let lsn = rest.split(' ').next().unwrap().parse().unwrap();
+            (Address::new(path).unwrap(), When::Lsn(lsn))
+        };
+        let (at, when) = Box::pin(losing_version()).await;
+        assert_eq!(target.read(&at, when).await, "replaced");
+
+        // The address has the names of its time.
+        source.run_all("put d/e/f earlier, mv d moved").await;
+        processes.sleep(Duration::from_millis(5)).await;
+        target.run_all("put d/e/f later").await;
+        let (at, when) = Box::pin(losing_version()).await;
+        assert_eq!(source.read(&at, when).await, "earlier");
     });
 }
 

@@ -12,7 +12,7 @@ use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::remote::Cluster;
 use dfs_cli::{Exit, ask, figures, parse_bytes, pins, quote};
-use dfs_fs::{Code, Fs, Refusal, Stream, StreamEnd, StreamOptions, StreamProgress};
+use dfs_fs::{Code, Fs, Refusal, Stream, StreamEnd, StreamOptions};
 use dfs_wire::v1::{self, PinId, PinPolicy};
 use serde_json::json;
 use std::ffi::{OsStr, OsString};
@@ -150,7 +150,12 @@ pub(super) async fn run(call: &Call, args: RunArgs) -> Outcome {
     call.messages.note(&format!("running {id}"));
     let (mut changes, mut conflicts) = (0, 0);
     loop {
-        let progress = match Box::pin(stream.advance(Stream::ROUND_CHANGES)).await {
+        let advanced = Box::pin(stream.advance(Stream::ROUND_CHANGES)).await;
+        for conflict in stream.last_conflicts() {
+            let conflict = quote::one_line(conflict);
+            call.messages.note(&format!("conflict: {conflict}"));
+        }
+        let progress = match advanced {
             Err(refusal) if args.until_idle => return Err(refusal.into()),
             Err(refusal) => {
                 Box::pin(recover(call, &mut stream, refusal)).await?;
@@ -158,7 +163,6 @@ pub(super) async fn run(call: &Call, args: RunArgs) -> Outcome {
             }
             Ok(progress) => progress,
         };
-        note_conflicts(call, &progress);
         changes += progress.changes;
         conflicts += progress.conflicts.len() as u64;
         match (progress.is_idle, args.until_idle) {
@@ -191,19 +195,6 @@ async fn recover(call: &Call, stream: &mut Stream, mut refusal: Refusal) -> Outc
         }
     }
     Err(refusal.into())
-}
-
-fn note_conflicts(call: &Call, progress: &StreamProgress) {
-    for conflict in &progress.conflicts {
-        let side = if conflict.is_of_target {
-            "target"
-        } else {
-            "source"
-        };
-        let (name, lsn) = (quote::shown(&conflict.name), conflict.lsn);
-        let line = format!("conflict: the change of `{name}` at lsn {lsn} of the {side}");
-        call.messages.note(&line);
-    }
 }
 
 /// Deletes both ends, first the one in the cluster in use. A copy of a cluster deletes only its own.

@@ -99,6 +99,10 @@ fn shown(report: &v1::PinReport, lag: Lag, status: &Status, lsn: u64) -> Replica
         ("DIRECTION", or_dash(direction.map(str::to_owned))),
         ("CONFLICTS", figures::thousands(position.conflicts)),
     ];
+    if position.conflicts > 0 {
+        let place = "in the warnings of the source's primary, or in the output of dfsctl repl run";
+        details.push(("THEIR PATHS", place.to_owned()));
+    }
     details.extend(pins::loss(&pin).map(|loss| ("LOST", loss)));
     details.extend(trouble.map(|it| ("TROUBLE", quote::one_line(&it))));
     let name = pin.name.into_bytes();

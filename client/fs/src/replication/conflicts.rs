@@ -1,0 +1,70 @@
+//! Reports conflicts with their paths, so that a person can get the losing version before the retention ends.
+
+use dfs_wire::v1::StreamPlace;
+
+use super::backlog::Change;
+use super::{Side, Stream, StreamConflict};
+
+/// The version of an entry that a conflict leaves only in the history of its cluster.
+#[derive(Clone)]
+pub(super) struct Loser {
+    pub(super) side: Side,
+    /// Its name at `lsn`.
+    pub(super) place: StreamPlace,
+    pub(super) lsn: u64,
+}
+
+impl Stream {
+    /// Describes each conflict of the last [`Stream::advance`] in a sentence, even if that call has failed afterwards. Each
+    /// was also logged as a warning.
+    pub fn last_conflicts(&self) -> &[String] {
+        &self.last_conflicts
+    }
+
+    /// Reports the conflict of a change that was just delivered.
+    pub(super) async fn report_conflict(&mut self, side: Side, change: Change) -> StreamConflict {
+        let (cluster, lsn) = (side.word(), change.lsn());
+        // The directory of a removed entry may have gone with the same record.
+        let named_lsn = lsn - u64::from(change.to.is_none());
+        let place = change.to.or(change.from).unwrap_or_default();
+        let path = Box::pin(self.shown_path(side, &place, named_lsn)).await;
+        let mut conflict = format!("the change of {path} at lsn {lsn} of the {cluster}");
+        if let Some(loser) = &self.attempt.loser {
+            let path = match (loser.side, &loser.place, loser.lsn) == (side, &place, named_lsn) {
+                true => path,
+                false => Box::pin(self.shown_path(loser.side, &loser.place, loser.lsn)).await,
+            };
+            let (lsn, cluster) = (loser.lsn, loser.side.word());
+            conflict += &format!("; the losing version is {path}@{lsn} in the {cluster}");
+        }
+        tracing::warn!(
+            stream = self.end(Side::Source).name.as_str(),
+            cluster,
+            lsn,
+            conflict = conflict.as_str(),
+            "a change has met a change of the other cluster"
+        );
+        self.last_conflicts.push(conflict);
+        StreamConflict {
+            is_of_target: side == Side::Target,
+            lsn,
+            name: place.name,
+        }
+    }
+
+    /// Returns the path that a place had at an LSN, as an address. The rows may have later names, so this asks the cluster.
+    /// A failure must not stop the stream, and leaves only the last name.
+    async fn shown_path(&self, side: Side, place: &StreamPlace, lsn: u64) -> String {
+        let end = self.end(side);
+        let way = Box::pin(end.way_up(place.parent, end.top_inode, lsn)).await;
+        let path = way.ok().flatten().and_then(|way| {
+            let mut names = way.iter().rev().map(|it| &it.name).chain([&place.name]);
+            names.try_fold(end.top.clone(), |path, name| path.join(name).ok())
+        });
+        let shown = match path {
+            Some(path) => path.to_string(),
+            None => format!(".../{}", String::from_utf8_lossy(&place.name)),
+        };
+        shown.replace('@', "@@")
+    }
+}
