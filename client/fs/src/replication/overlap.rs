@@ -7,6 +7,7 @@ use super::{Stream, StreamEnd};
 use crate::address::Address;
 
 /// The pin of an existing stream in one cluster.
+#[derive(Clone)]
 struct Existing {
     name: String,
     top: Address,
@@ -27,6 +28,48 @@ async fn existing(end: &StreamEnd) -> Result<Vec<Existing>, Refusal> {
     Ok(readable.collect())
 }
 
+/// Returns the pins in the source and in the target of the streams between both clusters. `is_wanted` gets the settings in
+/// the source.
+async fn between(
+    source: &StreamEnd,
+    target: &StreamEnd,
+    is_wanted: impl Fn(&v1::StreamSettings) -> bool,
+) -> Result<Vec<(Existing, Existing)>, Refusal> {
+    let mut in_source = Box::pin(existing(source)).await?;
+    in_source.retain(|it| is_wanted(&it.settings));
+    if in_source.is_empty() {
+        return Ok(Vec::new());
+    }
+    let in_target = Box::pin(existing(target)).await?;
+    let pairs = in_source.into_iter().filter_map(|here| {
+        let there = in_target.iter().find(|it| {
+            it.settings.id == here.settings.id && it.settings.is_target != here.settings.is_target
+        });
+        Some((here, there?.clone()))
+    });
+    Ok(pairs.collect())
+}
+
+fn only_receives(settings: &v1::StreamSettings) -> bool {
+    settings.is_target && !settings.is_two_way
+}
+
+impl Stream {
+    /// Returns the name of a one-way stream from `target` to `source`, whose directories are equal to these or nested with
+    /// them. Two opposite streams do not settle conflicts.
+    pub async fn opposite(
+        source: &StreamEnd,
+        target: &StreamEnd,
+    ) -> Result<Option<String>, Refusal> {
+        let pairs = Box::pin(between(source, target, only_receives)).await?;
+        let found = pairs.into_iter().find(|(here, there)| {
+            overlap(here.top.path(), source.top.path())
+                && overlap(there.top.path(), target.top.path())
+        });
+        Ok(found.map(|(here, _)| here.name))
+    }
+}
+
 /// Refuses if a stream between the same clusters has a direction of the new one, and if their directories are equal or
 /// nested in one of the clusters. `id` is that of the new stream.
 pub(super) async fn check(
@@ -35,20 +78,9 @@ pub(super) async fn check(
     is_two_way: bool,
     id: u64,
 ) -> Result<(), Refusal> {
-    let mut in_source = Box::pin(existing(source)).await?;
-    in_source.retain(|it| it.settings.id != id);
-    if in_source.is_empty() {
-        return Ok(());
-    }
-    let in_target = Box::pin(existing(target)).await?;
-    for here in &in_source {
-        let is_opposite = here.settings.is_target && !here.settings.is_two_way && !is_two_way;
-        let there = in_target.iter().find(|it| {
-            it.settings.id == here.settings.id && it.settings.is_target != here.settings.is_target
-        });
-        let Some(there) = there.filter(|_| !is_opposite) else {
-            continue;
-        };
+    let is_rival = |it: &v1::StreamSettings| it.id != id && (is_two_way || !only_receives(it));
+    let pairs = Box::pin(between(source, target, is_rival)).await?;
+    for (here, there) in &pairs {
         for (old, new, side) in [(here, source, "source"), (there, target, "target")] {
             if overlap(old.top.path(), new.top.path()) {
                 let why = format!(

@@ -103,8 +103,11 @@ pub enum Create {
     Mirror(mirror::CreateArgs),
     /// Replicate a directory to a directory of another cluster, in one direction or in both
     ///
-    /// The primary of the source sends the entries that exist, and all later changes. If both clusters change the same thing, the
-    /// later change wins, and a removal loses against a change that it did not know. The other version stays in the history.
+    /// The primary of the source sends the entries that exist, and all later changes. At the beginning, the files of SOURCE
+    /// replace those of TARGET that differ, even newer ones, and also with --two-way.
+    ///
+    /// In a one-way stream, the source always wins. With --two-way, the later of two changes of the same thing wins, and a
+    /// removal loses against a change that it did not know. The other version stays in the history.
     #[command(after_help = "Examples:
   dfsctl repl create stream demo /demo other:/demo
   dfsctl repl create stream demo /demo other:/demo --two-way")]

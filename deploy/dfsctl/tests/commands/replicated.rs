@@ -62,6 +62,10 @@ fn a_two_way_stream_settles_conflicts_and_keeps_the_other_version() {
     put(&system, "/demo/large", &large);
     put(&system, "other:/demo/f", "old");
     ok(&system, "setfacl -m user:1234:r /demo/large");
+    let tried = system.run("repl create stream demo /demo other:/demo --dry-run".split(' '));
+    let (warning, diff) = tried.stderr.split_once(": dfsctl ").expect(&tried.stderr);
+    assert!(warning.contains("even newer ones"), "{warning}");
+    assert_eq!(system.run(diff.trim().split(' ')).stdout, b"+ f\n- large\n");
     ok(
         &system,
         "repl create stream demo /demo other:/demo --two-way --paused",
@@ -209,10 +213,12 @@ fn opposite_streams_do_not_send_a_change_back() {
         &system,
         "repl create stream demo /demo other:/demo --paused",
     );
-    ok(
-        &system,
-        "repl create stream back other:/demo /demo --paused",
+    let made = system.run("repl create stream back other:/demo /demo --paused".split(' '));
+    assert!(
+        made.code == 0 && made.stderr.contains("--two-way"),
+        "{made:?}"
     );
+    assert!(!made.stderr.contains("is not empty"), "{made:?}");
     let mut run = system.command(["repl", "run", "demo"]);
     let mut running = Running(run.stderr(Stdio::null()).spawn().expect("started"));
     let made = put(&system, "/demo/f", "bytes");

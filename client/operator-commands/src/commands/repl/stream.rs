@@ -3,6 +3,7 @@ mod again;
 mod lag;
 pub(super) mod list;
 pub(super) mod running;
+mod warnings;
 
 use super::peer_files::PeerFiles;
 use crate::commands::pin::Policy;
@@ -23,7 +24,7 @@ pub struct CreateArgs {
     name: String,
     /// The directory whose entries and changes are sent
     source: OsString,
-    /// The directory that gets them, such as PROFILE:/PATH; it must exist
+    /// The directory that gets them, such as PROFILE:/PATH; it must exist, and its files that differ are replaced
     target: OsString,
     /// Also send the entries and changes of TARGET to SOURCE
     #[arg(long)]
@@ -73,6 +74,8 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
         ..v1::PinOptions::default()
     };
     let made = Box::pin(Stream::create(&source, &target, args.two_way, options)).await?;
+    Box::pin(warnings::of_replaced_files(call, &source, &target)).await;
+    Box::pin(warnings::of_opposite_stream(call, &source, &target)).await;
     if !args.paused && !call.options.dry_run {
         let fs = source.fs.with_if_lsn(None);
         Box::pin(running::start(call, &fs, &args.name, peer)).await?;

@@ -1,0 +1,38 @@
+//! Warns of the effects of a new stream that a user may not expect. The stream exists by then, so a failed read only omits
+//! its warning.
+use super::address_in;
+use dfs_cli::call::Call;
+use dfs_cli::quote::for_shell;
+use dfs_fs::{Stream, StreamEnd, When};
+
+/// Call it before the stream runs, so that the advice names the state before the first copy.
+pub(super) async fn of_replaced_files(call: &Call, source: &StreamEnd, target: &StreamEnd) {
+    let (Some(lsn), Some(_)) = (
+        lsn_with_entries(target).await,
+        lsn_with_entries(source).await,
+    ) else {
+        return;
+    };
+    let [source, target] = [source, target].map(|it| address_in(&it.profile, it.top.path()));
+    let before = for_shell(&[&target[..], format!("@{lsn}").as_bytes()].concat());
+    let (source, target) = (for_shell(&source), for_shell(&target));
+    call.messages.note(&format!(
+        "warning: {target} is not empty. The stream replaces its files that differ from those of {source}, even newer ones\n  \
+         do: see which differ; their present versions stay only in the history: dfsctl diff {source} {before}"
+    ));
+}
+
+/// Returns the present LSN, if the directory has entries.
+async fn lsn_with_entries(end: &StreamEnd) -> Option<u64> {
+    let seen = Box::pin(end.fs.stat(&end.top, When::Head)).await.ok()?;
+    (seen.value.children > 0).then_some(seen.lsn)
+}
+
+pub(super) async fn of_opposite_stream(call: &Call, source: &StreamEnd, target: &StreamEnd) {
+    if let Ok(Some(name)) = Box::pin(Stream::opposite(source, target)).await {
+        call.messages.note(&format!(
+            "warning: stream/{name} sends these entries in the opposite direction. Two opposite streams do not settle \
+             conflicts, so the directories can differ\n  do: delete both, and create one stream with --two-way"
+        ));
+    }
+}
