@@ -37,6 +37,7 @@ pub enum Args {
     #[command(after_help = "Examples:\n  dfsctl repl pause demo")]
     Pause {
         /// The name of the stream, whose source is this cluster
+        #[arg(value_parser = stream::plain_name)]
         name: String,
     },
     /// Let the primary of this cluster send the changes of a stream
@@ -58,6 +59,7 @@ pub enum Args {
     #[command(after_help = "Examples:\n  dfsctl repl delete demo -y")]
     Delete {
         /// The name of the stream
+        #[arg(value_parser = stream::plain_name)]
         name: String,
         /// The profile of the other cluster; default: the one with which the stream was created
         #[arg(long, value_name = "PROFILE")]
@@ -66,7 +68,8 @@ pub enum Args {
     /// Check that this mirror is equal to its source
     ///
     /// It compares the digests of both clusters at the same LSN, which cover all names, attributes and checksums. Then it
-    /// reads every file of the mirror, also in snapshots and branches, and compares it with its checksum.
+    /// reads every file of the mirror, also in snapshots and branches, and compares it with its checksum. To check a stream, compare
+    /// its directories with `dfsctl diff`.
     #[command(after_help = "Examples:\n  dfsctl repl verify west")]
     Verify(mirror::verify::Args),
     /// Make this mirror an ordinary cluster, which accepts changes
@@ -170,7 +173,9 @@ async fn all(call: &Call) -> Outcome<Vec<Replication>> {
 
 async fn get(call: &Call, name: &str) -> Outcome {
     let mut all = all(call).await?.into_iter();
-    let Some(mut found) = all.find(|it| it.item.name == name.as_bytes()) else {
+    let is_meant =
+        |it: &Replication| it.item.name == name.as_bytes() || it.item.json["pin"] == name;
+    let Some(mut found) = all.find(is_meant) else {
         let (what, why) = (
             format!("cannot show {name}"),
             "there is no such replication",

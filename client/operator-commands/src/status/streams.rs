@@ -33,7 +33,7 @@ pub(crate) fn outlook(stream: &v1::StreamReport) -> String {
         "Only its source knows the cause".to_owned()
     } else {
         format!(
-            "Unless you must delete the stream, it then continues by itself. To continue at once, or with other \
+            "The stream continues by itself when the cause is gone. To try again at once, or with other \
              credentials: dfsctl repl resume {}",
             stream.name
         )

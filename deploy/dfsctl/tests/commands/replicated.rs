@@ -92,12 +92,14 @@ fn a_two_way_stream_settles_conflicts_and_keeps_the_other_version() {
     assert_eq!(idle["conflicts"], 1);
     assert_eq!(ok(&system, "cat /demo/g other:/demo/g"), "laterlater");
     assert_eq!(ok(&system, &format!("cat /demo/f@{earlier}")), "earlier");
-    let shown = system.json("repl get demo");
+    let said = system.refused(11, "repl verify demo".split(' '));
+    assert!(said.contains("dfsctl diff"), "{said}");
+    let shown = system.json("repl get stream/demo");
     assert_eq!(shown["peer"], "other:/demo");
     assert_eq!(shown["conflicts"], 1);
     assert_eq!(shown["lag_us"], 0);
 
-    ok(&system, "repl delete demo -y");
+    ok(&system, "repl delete stream/demo -y");
     assert_eq!(ok(&system, "--profile other repl list -o name"), "");
     assert_eq!(ok(&system, "ls other:/demo"), "g\nlarge\n");
 }

@@ -212,7 +212,9 @@ fn named(seen: &v1::HistoryAnswer, name: &str) -> Outcome<v1::Mirror> {
         None => "it is no mirror".to_owned(),
     };
     let what = format!("this cluster is not the mirror {name}");
-    let advice = "Run the command on the mirror, with --profile; dfsctl repl list shows its name";
+    let advice = format!(
+        "Run the command on the mirror, with --profile; dfsctl repl list shows its name. To check a stream, compare its directories with dfsctl diff; dfsctl repl get {name} shows them"
+    );
     Err(Failure::new(Exit::State, what, why, advice))
 }
 

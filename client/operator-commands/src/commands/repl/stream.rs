@@ -16,6 +16,7 @@ use dfs_cli::{Exit, ask, figures, parse_bytes, pins, quote};
 use dfs_fs::{Code, Fs, Refusal, Stream, StreamEnd, StreamOptions};
 use dfs_wire::v1::{self, PinId, PinPolicy};
 use serde_json::json;
+use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 
 #[derive(clap::Args, Debug)]
@@ -45,6 +46,7 @@ pub struct CreateArgs {
 #[derive(clap::Args, Debug)]
 pub struct RunArgs {
     /// The name of the stream
+    #[arg(value_parser = plain_name)]
     pub(super) name: String,
     /// The profile of the other cluster; default: the one with which the stream was created
     #[arg(long, value_name = "PROFILE")]
@@ -52,6 +54,11 @@ pub struct RunArgs {
     /// End when no change waits, or at the first failure
     #[arg(long)]
     until_idle: bool,
+}
+
+/// Accepts `stream/NAME` too, because messages print that.
+pub(super) fn plain_name(typed: &str) -> Result<String, Infallible> {
+    Ok(typed.strip_prefix("stream/").unwrap_or(typed).to_owned())
 }
 
 pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {

@@ -18,6 +18,7 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 #[derive(clap::Args, Debug)]
 pub struct ResumeArgs {
     /// The name of the stream
+    #[arg(value_parser = super::plain_name)]
     pub(crate) name: String,
     /// The profile with the addresses of the target; default: the one with which the stream was created
     #[arg(long, value_name = "PROFILE")]
