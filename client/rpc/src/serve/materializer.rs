@@ -72,12 +72,10 @@ fn without_paths(mut status: v1::MaterializerStatusAnswer) -> v1::MaterializerSt
     {
         archive.damage = "an administrator can see where".to_owned();
     }
-    for stream in status
-        .streams
-        .iter_mut()
-        .filter(|it| !it.trouble.is_empty())
-    {
-        stream.trouble = "an administrator can see why".to_owned();
+    let streams = status.streams.iter_mut();
+    let reasons = streams.flat_map(|it| [&mut it.trouble, &mut it.delay]);
+    for reason in reasons.filter(|it| !it.is_empty()) {
+        *reason = "an administrator can see why".to_owned();
     }
     status
 }
@@ -89,6 +87,22 @@ mod tests {
     use crate::caller::{Proof, Verified};
     use dfs_env::Env;
     use dfs_wire::v1::UserRole;
+
+    #[test]
+    fn the_reasons_of_a_stream_are_hidden() {
+        let stream = |trouble: &str, delay: &str| v1::StreamReport {
+            trouble: trouble.to_owned(),
+            delay: delay.to_owned(),
+            ..v1::StreamReport::default()
+        };
+        let status = v1::MaterializerStatusAnswer {
+            streams: vec![stream("/closed/f", ""), stream("", "10.0.2.1:9010")],
+            ..v1::MaterializerStatusAnswer::default()
+        };
+        let hidden = "an administrator can see why";
+        let expected = [stream(hidden, ""), stream("", hidden)];
+        assert_eq!(without_paths(status).streams, expected);
+    }
 
     #[tokio::test]
     async fn only_an_administrator_sees_the_files_that_a_merge_has_left_out() {
