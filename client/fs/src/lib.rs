@@ -64,7 +64,7 @@
 //! - F19 A one-way stream lets no further user read or search a directory of its target through which entries are reached that
 //!   are not from the source. This holds for new permissions and for moves, in the state that the stream has read (F11). An
 //!   unpaired entry counts as from the source if the same directory there has an unpaired entry of its name and kind.
-//!   A two-way stream does not join two directories if that could open an entry of which the winner shows no copy at that path.
+//!   A two-way stream keeps two directories apart if joining them could expose entries that only one of them has.
 
 mod acting;
 mod address;

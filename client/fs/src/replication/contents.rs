@@ -194,7 +194,8 @@ impl Decision<'_> {
         let Some(version) = self.version(own, change.to.as_ref(), change.lsn()).await? else {
             return Ok(None);
         };
-        parts.access &= !(change.parts.names && reopens(own, &version.entry, &partner));
+        let is_before_pairing = change.parts.names || change.lsn() <= own.row.bytes_lsn;
+        parts.access &= !(is_before_pairing && reopens(own, &version.entry, &partner));
         // A range is enough only if the partner has exactly the bytes that the file had before the change.
         let was_equal = own.row.bytes_lsn > 0
             && partner.row.bytes_lsn > theirs.kept_bytes_lsn

@@ -41,10 +41,10 @@ pub(super) fn stay_apart(one: &Node, other: &Node) -> bool {
         })
 }
 
-/// Returns whether the permissions with which a directory has entered the stream are outdated, and would open its partner
+/// Returns whether permissions that a directory had before it was paired are outdated, and would open its partner
 /// until the later ones arrive. A join has given that one the present permissions already.
-pub(super) fn reopens(own: &Node, first: &Entry, partner: &Node) -> bool {
-    let is_closer = |it: &Entry| it.is_directory() && it.may_hide_more_than(first);
+pub(super) fn reopens(own: &Node, earlier: &Entry, partner: &Node) -> bool {
+    let is_closer = |it: &Entry| it.is_directory() && it.may_hide_more_than(earlier);
     own.later.in_place.access && partner.entry.as_ref().is_some_and(is_closer)
 }
 

@@ -129,7 +129,7 @@ fn a_directory_with_entries_of_the_target_is_not_opened() {
 }
 
 /// The source, the target, changes of both after the stream was created, and then the modes of the top directories.
-const FIRST_COPIES: [[&str; 5]; 8] = [
+const FIRST_COPIES: [[&str; 5]; 10] = [
     ["mkdir d", CLOSED, "", "", "d 755, d.conflict- 700"],
     [
         "mkdir d/e, put d/e/f 2",
@@ -156,6 +156,8 @@ const FIRST_COPIES: [[&str; 5]; 8] = [
     [CLOSED, "mkdir d, put d/own 1", "", "", "d 700"],
     ["mkdir d/e/c", "mkdir d/e, mode d 700", "", "", "d 755"],
     ["mkdir d", CLOSED, "mode d 700", "", "d 700"],
+    ["mkdir d", CLOSED, "mode d 750, mode d 700", "", "d 700"],
+    [CLOSED, "", "", "mkdir d", "d 755, d.conflict- 700"],
 ];
 
 #[test]
@@ -169,7 +171,7 @@ fn the_first_copy_of_a_two_way_stream_opens_no_private_entry() {
             source.run_all(in_source).await;
             target.run_all(in_target).await;
             let before = Box::pin(target.fs.stat(&target.at("d"), When::Head)).await;
-            let inode = before.unwrap().inode;
+            let inode = before.map_or(0, |it| it.inode);
             let mut stream = create(&sites, true).await;
             source.run_all(of_source).await;
             target.run_all(of_target).await;
