@@ -49,18 +49,18 @@ pub enum Args {
     /// Give the paths of a shard to the shard before it
     #[command(after_help = "Examples:\n  dfsctl shard merge 1")]
     Merge {
-        /// The number of the shard, or a path that it has
-        #[arg(value_name = "SHARD|PATH")]
-        shard: OsString,
+        /// The number of the shard
+        #[arg(value_parser = shard_number)]
+        shard: u64,
     },
     /// Make another materializer the primary of a shard
     ///
     /// If that materializer leads another shard, the two shards exchange their primaries.
     #[command(after_help = "Examples:\n  dfsctl shard move 1 node/3")]
     Move {
-        /// The number of the shard, or a path that it has
-        #[arg(value_name = "SHARD|PATH")]
-        shard: OsString,
+        /// The number of the shard
+        #[arg(value_parser = shard_number)]
+        shard: u64,
         /// The materializer, such as node/3
         #[arg(value_parser = node_id)]
         node: u64,
@@ -111,19 +111,23 @@ fn per_second(text: &str) -> Result<u64, String> {
     number.map_err(|_| "write a whole number, or `off`".to_owned())
 }
 
+/// A path is not accepted, because a repeated merge would then take another shard.
+fn shard_number(text: &str) -> Result<u64, String> {
+    let why = "this is no number of a shard; dfsctl shard get PATH shows the one that has a path";
+    text.parse().map_err(|_| why.to_owned())
+}
+
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let fs = call.connections.cluster().await?.fs;
     // This also finds a materializer that is too old for shards.
     let seen = fs.shards().await?;
-    let map = (seen.value.map.clone()).unwrap_or_else(v1::ShardMap::undivided);
-    let id_of = |typed: &OsStr| place_of(&map, typed).map(|place| map.shards[place].id);
     let change = match args {
         Args::List => return list(call, &seen.value, seen.lsn),
-        Args::Get { shard } => return get(call, &seen.value, &map, seen.lsn, &shard),
+        Args::Get { shard } => return get(call, &seen.value, seen.lsn, &shard),
         Args::Split { path } => Change::SplitAt(unescape(&path).into()),
-        Args::Merge { shard } => Change::Merge(id_of(&shard)?),
+        Args::Merge { shard } => Change::Merge(shard),
         Args::Move { shard, node } => Change::MoveTo(v1::MoveShard {
-            shard: id_of(&shard)?,
+            shard,
             node_id: node,
         }),
         Args::Auto { per_s } => Change::SplitPerS(per_s),
@@ -220,26 +224,22 @@ fn list_leases(call: &Call, all: &v1::ShardList, lsn: u64) -> Outcome {
     list.end(lsn, false)
 }
 
-/// Finds the shard with this number, or the one that has this path.
-fn place_of(map: &v1::ShardMap, typed: &OsStr) -> Outcome<usize> {
+fn get(call: &Call, all: &v1::ShardList, lsn: u64, typed: &OsStr) -> Outcome {
     let named = typed.to_string_lossy();
+    let map = all.map.clone().unwrap_or_else(v1::ShardMap::undivided);
     let place = match named.starts_with('/') {
         true => Some(map.place_of(Address::new(unescape(typed))?.path())),
         false => (map.shards.iter()).position(|it| named.parse::<u64>() == Ok(it.id)),
     };
-    place.ok_or_else(|| {
+    let Some(place) = place else {
         let why = "the cluster has no shard with this number, and a path begins with a slash";
         let (what, advice) = (
             format!("no shard {named}"),
             "dfsctl shard list shows all shards",
         );
-        Failure::new(Exit::NotFound, what, why, advice)
-    })
-}
-
-fn get(call: &Call, all: &v1::ShardList, map: &v1::ShardMap, lsn: u64, typed: &OsStr) -> Outcome {
-    let place = place_of(map, typed)?;
-    let (mut item, mut columns) = (item(all, map, place), COLUMNS.to_vec());
+        return Err(Failure::new(Exit::NotFound, what, why, advice));
+    };
+    let (mut item, mut columns) = (item(all, &map, place), COLUMNS.to_vec());
     columns.push(Column::text("AUTOMATIC SPLITS"));
     item.cells.push(match map.split_per_s {
         0 => "off".to_owned(),
