@@ -20,8 +20,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(3);
 const FAILURES_MIN: u32 = 2;
 /// Unlike a start, a rotation can do without the former master key.
 const UNREAD_AT_ROTATION: &str = "Do not stop this process, because it may have the last copy of the keys. Make its \
-    master key available there again. Only if no copy exists, put a new one there with dfsctl encrypt new-key; no data \
-    is lost by that. Then run dfsctl encrypt rotate again";
+    master key available there again. Only if no copy exists, put a new one there with dfsctl encrypt new-key. That saves \
+    the data of this process, but no backup that needs the lost key. Then run dfsctl encrypt rotate again";
 
 /// Returns the refusal for a directory whose key is missing.
 pub(crate) fn locked(what: impl Into<String>, error: &KeyError) -> Refusal {
