@@ -1,5 +1,5 @@
 //! Tests what new users do: typing mistakes, unusual files, interrupted commands, signals, and two systems at once.
-use crate::system::{Ended, System, lsn, meanwhile};
+use crate::system::{Ended, System, lsn, meanwhile, until};
 use dfs_env::Env;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
@@ -210,7 +210,14 @@ fn of_a_file_that_is_never_still_no_mixture_is_put() {
         &["put", "large", "/old"],
     ] {
         let write = |large: &fs::File, times: u64| large.write_all_at(&times.to_le_bytes(), 0);
-        let put = meanwhile(&system.path("large"), write, || system.run(put));
+        let put = until("was the file changed during a put", || {
+            let put = meanwhile(&system.path("large"), write, || system.run(put));
+            // A writer that waits for a busy disk leaves the file still.
+            if put.code == 0 {
+                system.steps("rm -f /new; put old /old");
+            }
+            (put.code != 0).then_some(put)
+        });
         assert_eq!(put.code, 4, "{}", put.stderr);
         assert!(put.stderr.contains("it changes while it is read"));
     }
