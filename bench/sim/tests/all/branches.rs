@@ -1,7 +1,7 @@
 //! Merges branches with random changes, and with conflicts (FOLD-J5, FOLD-J6).
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
-use dfs_fs::v1::{OperationId, UndoOutcome};
+use dfs_fs::v1::{OperationId, UndoOutcome, Xattr};
 use dfs_fs::{
     Address, AttrChange, Branch, Fs, MAIN_TREE, MergeOutcome, MergedEntry, UndoFilter, UndoTarget,
     When, WriteOptions, Writes, source_of,
@@ -39,6 +39,12 @@ async fn run(fs: &Fs, tree: u64, command: &str) -> bool {
         "patch" => {
             let writes = Writes::at(words[2].parse().unwrap(), bytes::Bytes::from("ab"));
             Box::pin(fs.write_ranges(&at, writes)).await.is_ok()
+        }
+        "cut" => Box::pin(fs.truncate(&at, 50_000)).await.is_ok(),
+        "tag" => {
+            let (name, value) = ("user.tag".into(), "private".into());
+            let set = fs.set_xattrs(&at, vec![Xattr { name, value }], Vec::new());
+            Box::pin(set).await.is_ok()
         }
         verb => {
             let mode = match verb {
@@ -338,6 +344,16 @@ fn a_conflict_ends_when_a_copy_makes_both_sides_equal() {
             read_tree(&fs, MAIN_TREE).await,
             read_tree(&fs, trial.tree).await
         );
+
+        // This also holds for a write through a removed link, in a directory that was made again.
+        let at_fork = "mkdir c, chmod c, put c/a x, ln c/a c/b";
+        let trial = next_case(&fs, at_fork, "put c/a yy, rm c/a").await;
+        run_all(&fs, MAIN_TREE, "rm c, mkdir c, chmod c").await;
+        assert_eq!(conflicts(&fs, &trial).await, ["/c/b"]);
+        let [from, to] = [trial.tree, MAIN_TREE].map(|tree| Address::in_tree(tree, "c/b").unwrap());
+        let copy = fs.copy(&from, When::Head, &to, false);
+        Box::pin(copy).await.unwrap();
+        assert_eq!(conflicts(&fs, &trial).await, [""; 0]);
     });
 }
 
@@ -571,11 +587,13 @@ fn a_directory_whose_step_is_still_to_come_must_hide_an_entry_before_and_after_i
 fn a_write_through_a_removed_link_stays_out_of_an_open_directory() {
     quiet_with(14, |processes, [fs, _, _]| async move {
         processes.until_newest_format().await;
-        let at_fork = "mkdir c, chmod c, put c/a x, ln c/a c/b, mkdir p, put p/a x, ln p/a p/b";
+        // The checksum of u/a is not known.
+        let at_fork = "mkdir c, chmod c, put c/a x, ln c/a c/b, mkdir p, put p/a x, ln p/a p/b, \
+            mkdir u, put u/a in-extents, cut u/a, ln u/a u/b";
         let (write, old, written) = ("put c/a yy, rm c/a", (0o644, 1), (0o644, 32));
-        let closed = (0o600, 1);
+        let (hide, closed, both) = ("hide c/a, rm c", (0o600, 1), (0o600, 32));
         // The last two are a name of the file in the main tree, and its mode and size after the merge.
-        let cases: [(&str, &str, &[&str], &str, _); 11] = [
+        let cases: [(&str, &str, &[&str], &str, _); 17] = [
             (write, "open c", &["/c/b"], "c/b", old),
             (
                 "chmod p, put p/a yy, rm p/a",
@@ -595,7 +613,13 @@ fn a_write_through_a_removed_link_stays_out_of_an_open_directory() {
             (write, "share p", &[], "c/b", written),
             (write, "mv c/b b", &["/c/b"], "b", old),
             (write, "mv c/b b, rm c", &["/c/b"], "b", old),
-            ("put c/a yy, rm c", "mv c/b b", &[], "b", old),
+            ("put c/a yy, rm c", "mv c/b b", &["/b"], "b", old),
+            ("put c/a yy, rm c", "rm c", &[], "p/a", old),
+            ("tag c/a, rm c/a", "mv c/b b", &["/c/b"], "b", old),
+            ("tag c/b", "open c", &["/c/b"], "c/b", old),
+            ("hide c/a, tag c/a, rm c", "mv c/b b", &["/b"], "b", old),
+            (hide, "mv c/b b, put b yy", &["/c", "/c/a"], "b", both),
+            ("hide u/a, rm u", "mv u/b b", &[], "b", (0o600, 50_000)),
             ("hide c/a, rm c/a", "mv c/b b", &[], "b", closed),
             (
                 "hide p/a, mv p/a g",
@@ -622,14 +646,5 @@ fn a_write_through_a_removed_link_stays_out_of_an_open_directory() {
             let (mode, size, _) = read_tree(&fs, MAIN_TREE).await[path];
             assert_eq!((mode, size), wanted, "{in_branch}; {in_main}");
         }
-
-        // A copy settles such a conflict, also in a directory that was made again.
-        let trial = next_case(&fs, at_fork, write).await;
-        run_all(&fs, MAIN_TREE, "rm c, mkdir c, chmod c").await;
-        assert_eq!(conflicts(&fs, &trial).await, ["/c/b"]);
-        let [from, to] = [trial.tree, MAIN_TREE].map(|tree| Address::in_tree(tree, "c/b").unwrap());
-        let copy = fs.copy(&from, When::Head, &to, false);
-        Box::pin(copy).await.unwrap();
-        assert_eq!(conflicts(&fs, &trial).await, [""; 0]);
     });
 }

@@ -110,7 +110,7 @@ impl LeftOpen {
         let in_branch = self.upwards(Key::new(self.tree, place.parent));
         let in_branch = in_branch.await?.unwrap_or_default();
         let is_open = self.is_more_open(to, &in_branch).await?;
-        Ok(is_open && (step.action != MergeAction::Change || !self.only_closes(place, to).await?))
+        Ok(is_open && !self.only_closes(step).await?)
     }
 
     /// Returns whether one of the directories of the branch hides more than each one above a place of the main tree.
@@ -150,15 +150,20 @@ impl LeftOpen {
         Ok(!lacking.is_empty())
     }
 
-    /// Returns whether the entry at `to` would keep its bytes and its users, and gain no permission from the one in the branch.
-    pub(super) async fn only_closes(&self, place: &Slot, to: &Slot) -> Result<bool, Refusal> {
-        let in_main = Address::below(MAIN_TREE, to.parent, &to.name)?;
-        let Some(present) = self.fs.find(&in_main, When::Head).await? else {
+    /// Returns whether the branch has changed nothing of an entry but its mode, and has added no permission.
+    /// A step makes only the changes since the fork, so the present entry does not matter.
+    pub(super) async fn only_closes(&self, step: &Step) -> Result<bool, Refusal> {
+        let (MergeAction::Change, false, Some(before), Some(after)) =
+            (step.action, step.is_written, &step.before, &step.after)
+        else {
             return Ok(false);
         };
-        let wanted = self.in_branch(place).await?;
-        let has_same_bytes = wanted.is_directory() || wanted.is_copy_of(&present);
-        Ok(has_same_bytes && wanted.has_users_of(&present) && wanted.mode & !present.mode == 0)
+        let old = Box::pin(self.entry_at(MAIN_TREE, before, self.fork_lsn)).await?;
+        let new = Box::pin(self.entry_at(self.tree, after, self.branch_lsn)).await?;
+        Ok(new.mode & !old.mode == 0
+            && new.has_users_of(&old)
+            && (&new.xattrs, &new.default_acl) == (&old.xattrs, &old.default_acl)
+            && (new.is_directory() || new.mtime_ns == old.mtime_ns))
     }
 
     /// Returns a directory and all those above it, or `None` if one of them was removed.
@@ -217,15 +222,15 @@ impl LeftOpen {
         }
         if expected.gets_attributes {
             let old = self.fs.stat(&at, When::Lsn(self.fork_lsn)).await?;
-            let new = self.in_branch(&expected.place).await?;
-            take_changes(&mut directory.entry, &old, new);
+            let new = self.entry_at(self.tree, &expected.place, self.branch_lsn);
+            take_changes(&mut directory.entry, &old, new.await?);
         }
         Ok(Some(directory))
     }
 
-    async fn in_branch(&self, place: &Slot) -> Result<Entry, Refusal> {
-        let at = Address::below(self.tree, place.parent, &place.name)?;
-        Ok(self.fs.stat(&at, When::Lsn(self.branch_lsn)).await?.value)
+    async fn entry_at(&self, tree: u64, place: &Slot, lsn: u64) -> Result<Entry, Refusal> {
+        let at = Address::below(tree, place.parent, &place.name)?;
+        Ok(self.fs.stat_with_xattrs(&at, When::Lsn(lsn)).await?.value)
     }
 }
 

@@ -63,6 +63,7 @@ impl MergeOutcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MergedEntry {
     /// In the branch, with a leading slash. Empty for a file that is only known by its inode.
+    /// A skipped change of a file that has lost all its old names in the branch may have a path of the main tree.
     pub path: Bytes,
     /// The entry at the fork, or 0.
     pub inode: u64,
@@ -84,6 +85,8 @@ pub struct BranchMerge {
     parked: BTreeSet<usize>,
     /// The files that did not get a new name.
     not_renamed: BTreeSet<u64>,
+    /// The result of [`old_names::only_in_main`]. It is searched when a conflict first needs it.
+    only_in_main: Option<BTreeMap<u64, Bytes>>,
     left_open: LeftOpen,
     /// Only in a dry run: the names that would be free by now, by their directories.
     freed: BTreeMap<u64, BTreeSet<Bytes>>,
@@ -135,6 +138,7 @@ impl Fs {
             branch_lsn: changes.lsn,
             last_lsn: 0,
             not_renamed: BTreeSet::new(),
+            only_in_main: None,
             left_open: LeftOpen::new(self, branch, changes.lsn, &steps.all),
             order: Order::of(&steps.all),
             steps,
@@ -188,13 +192,20 @@ impl BranchMerge {
         let mut entries = Vec::with_capacity(ready.len());
         for (index, tried) in ready.into_iter().zip(results) {
             let path = &self.steps.all[index].path;
-            let tried = tried.map_err(|refusal| with_path(refusal, path))?;
+            let mut tried = tried.map_err(|refusal| with_path(refusal, path))?;
             let step = &self.steps.all[index];
             match tried.outcome {
                 MergeOutcome::Merged => self
                     .left_open
                     .note_made(step, tried.of_attributes.is_none()),
                 _ => self.left_open.note_unchanged(step),
+            }
+            if tried.outcome == MergeOutcome::Gone && step.lacks_old_name() {
+                let inode = step.old_inode;
+                match Box::pin(self.path_in_main(inode)).await? {
+                    Some(path) => self.steps.all[index].path = path,
+                    None => tried.outcome = MergeOutcome::Already,
+                }
             }
             entries.push(self.note(index, tried));
             entries.extend(tried.of_attributes.map(|outcome| MergedEntry {
@@ -205,6 +216,15 @@ impl BranchMerge {
             }));
         }
         Ok(Some(entries))
+    }
+
+    /// Returns a path under which the main tree keeps a file without its change.
+    async fn path_in_main(&mut self, inode: u64) -> Result<Option<Bytes>, Refusal> {
+        if self.only_in_main.is_none() {
+            self.only_in_main = Some(old_names::only_in_main(&self.fs, &self.steps.all).await?);
+        }
+        let paths = self.only_in_main.as_ref();
+        Ok(paths.and_then(|paths| paths.get(&inode).cloned()))
     }
 
     /// Gives a directory an interim name, so that the steps that wait for its place can go on.
@@ -326,7 +346,7 @@ impl BranchMerge {
     async fn arrive(&self, step: &Step) -> Result<Tried, Refusal> {
         // Taking permissions away is safe under all names that the file has in the main tree.
         let itself = Slot::of_inode(step.old_inode);
-        if step.is_by_inode && Box::pin(self.left_open.only_closes(&itself, &itself)).await? {
+        if step.is_by_inode && Box::pin(self.left_open.only_closes(step)).await? {
             return self.send(step, &itself).await;
         }
         let is_move = step.action == MergeAction::Move;
@@ -337,7 +357,8 @@ impl BranchMerge {
         }
         // The change would show only under names that the branch does not have. New names bring it with their own steps.
         if step.lacks_old_name() {
-            return Ok(Tried::without_record(MergeOutcome::Already));
+            let already = Box::pin(self.already_at(step, &itself)).await?;
+            return Ok(already.unwrap_or(Tried::without_record(MergeOutcome::Gone)));
         }
         let in_directory = |parent| Slot {
             parent,

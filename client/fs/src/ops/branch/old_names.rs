@@ -1,4 +1,4 @@
-//! Finds a name of the fork that a branch still has for a file that it has changed by its inode (FOLD-J6).
+//! Finds the remaining names of a file that a branch has changed by its inode (FOLD-J6).
 //!
 //! The count of names can only show that there is none, because those below removed directories count too.
 
@@ -9,12 +9,13 @@ use dfs_wire::Refusal;
 use futures::TryStreamExt;
 
 use super::steps::{MergeAction, Slot, Step};
-use crate::address::Address;
+use crate::address::{Address, MAIN_TREE};
 use crate::fs::Fs;
 use crate::ops::safeguard::unless_refused;
 use crate::when::When;
 
-/// Makes the step of each such file an ordinary change through one of these names. It may read the whole branch.
+/// Makes the step of each such file an ordinary change through a name of the fork that the branch still has.
+/// It may read the whole branch.
 pub(super) async fn add(fs: &Fs, tree: u64, lsn: u64, steps: &mut [Step]) -> Result<(), Refusal> {
     let mut wanted = candidates(fs, tree, lsn, steps).await?;
     if wanted.is_empty() {
@@ -41,6 +42,31 @@ pub(super) async fn add(fs: &Fs, tree: u64, lsn: u64, steps: &mut [Step]) -> Res
         }
     }
     Ok(())
+}
+
+/// Returns a path in the main tree for each file that has no old name in the branch. Names that the merge removes do not count.
+/// It may read the whole main tree.
+pub(super) async fn only_in_main(fs: &Fs, steps: &[Step]) -> Result<BTreeMap<u64, Bytes>, Refusal> {
+    let (mut wanted, mut removed) = (BTreeSet::new(), BTreeSet::new());
+    for step in steps {
+        if step.lacks_old_name() {
+            wanted.insert(step.old_inode);
+        } else if matches!(step.action, MergeAction::Remove | MergeAction::Replace) {
+            removed.insert(&step.to);
+        }
+    }
+    let mut paths = BTreeMap::new();
+    let mut walk = fs.walk(&Address::root(MAIN_TREE), When::Head);
+    while !wanted.is_empty()
+        && let Some(found) = walk.try_next().await?
+    {
+        let (parent, name) = (found.entry.parent, found.entry.name);
+        if !removed.contains(&Slot { parent, name }) && wanted.remove(&found.entry.inode) {
+            let path = Bytes::from([b"/", found.address.path()].concat());
+            paths.insert(found.entry.inode, path);
+        }
+    }
+    Ok(paths)
 }
 
 /// Returns the positions of the steps whose files have more names than the branch has given them, by their inodes.

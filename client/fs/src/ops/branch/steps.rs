@@ -74,6 +74,8 @@ pub(super) struct Step {
     /// The branch has changed the file through a name that is gone, so the change is listed by the inode. The path and the
     /// places are those of another name of the fork, if the branch still has one.
     pub(super) is_by_inode: bool,
+    /// It changes a file whose bytes in the branch may differ from those at the fork.
+    pub(super) is_written: bool,
     /// The directory to remove has another place in the main tree, so it stays.
     pub(super) is_elsewhere: bool,
     /// It changes the attributes of a directory that keeps its place.
@@ -188,6 +190,7 @@ fn in_place(change: &v1::BranchChange, inode: u64) -> Step {
         to,
         old_inode: inode,
         is_by_inode: is_by_inode(change),
+        is_written: change.is_written,
         changes_directory: change.after.is_some_and(is_directory),
         ..Step::default()
     }
