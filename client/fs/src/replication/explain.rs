@@ -32,8 +32,8 @@ pub(super) fn advice(name: &str, diff: Option<String>, stale: Option<Side>) -> S
     format!(
         "First compare both directories with {diff}. A new stream replaces files that differ, even newer ones, and forgets \
          removals that were waiting. So it should lead from the {from} to the {to}. Keep the present files of the {to} with \
-         dfsctl snapshot create. Then delete this stream, which leaves all files, and create the new one: dfsctl repl delete \
-         {name}"
+         dfsctl snapshot create. Then run `dfsctl repl delete {name}`, which leaves all files, and create the new stream. If \
+         that reverses a one-way stream, let it copy the files, and then repeat these steps in the old direction"
     )
 }
 

@@ -323,6 +323,7 @@ fn the_primary_runs_a_stream_unless_it_is_paused() {
     for said in [said, problems] {
         assert_eq!(said.matches("dfsctl repl delete demo").count(), 1, "{said}");
         assert!(said.contains("dfsctl diff"), "{said}");
+        assert!(said.contains("in the old direction"), "{said}");
         assert!(!said.contains("repl resume"), "{said}");
     }
     ok(&system, "diff /moved other:/demo");
@@ -478,11 +479,21 @@ fn the_advice_for_a_cluster_that_was_set_back_keeps_the_files_of_both() {
     assert!(check_advice("source", "target").is_null());
 
     put(&system, "/demo/f", "written since");
+    // With a wrong profile, it cannot see that the source has lost records.
+    let said = system.run("repl delete demo --peer dev --dry-run".split(' '));
+    let snapshot = said.stderr.find("dfsctl snapshot create");
+    let create = said.stderr.find("repl create stream");
+    assert!(snapshot.is_some() && snapshot < create, "{said:?}");
+
     let said = system.run("repl delete demo -y".split(' ')).stderr;
     for (_, command) in said.lines().filter_map(|it| it.split_once(": dfsctl ")) {
-        // `diff` exits with 1.
-        assert!(system.run(command.split(' ')).code <= 1, "{said}");
+        let ended = system.run(command.split(' ').chain(["-y"]));
+        assert!(
+            ended.code == 0 || command.starts_with("diff "),
+            "{command}: {ended:?}"
+        );
     }
+    assert_eq!(system.json("repl get demo")["direction"], "out");
     ok(&system, run);
     assert_eq!(ok(&system, "cat /demo/f other:/demo/f"), "newernewer");
     let snapshot = ok(&system, "snapshot list -o name");
@@ -519,6 +530,7 @@ fn a_deletion_says_if_the_stored_profile_is_its_own_cluster() {
         "{}",
         said.stderr
     );
+    assert!(said.stderr.contains("dfsctl snapshot create"), "{said:?}");
     ok(&system, "pin delete stream/demo -y");
     assert_eq!(ok(&system, "repl list -o name"), "");
 }

@@ -252,8 +252,9 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
         ));
         return Ok(());
     }
-    if let Some(again) = again {
-        again.note(call);
+    match again {
+        Some(again) => again.note(call),
+        None => again::note_in_target(call),
     }
     let deleted = Box::pin(delete_peer(call, own)).await;
     deleted.map_err(|failure| Failure {

@@ -1,4 +1,4 @@
-//! Prints the command that creates a deleted stream again, because its settings are lost with its pin.
+//! Prints the steps that create a deleted stream again, because its settings are lost with its pin.
 use super::super::peer_files;
 use super::{address_in, peer, peer_address};
 use dfs_cli::address::escape;
@@ -11,14 +11,16 @@ use std::time::Duration;
 /// A stream is often deleted because its target is gone, so the question for lost records must not wait long.
 const ASK_WITHIN: Duration = Duration::from_secs(10);
 
+const REPLACES: &str = "a new stream replaces the files of its target that differ, even newer ones";
+
 /// A stream whose source is the cluster in use, with the pin and the settings there.
 pub(super) struct Again<'a> {
     pin: &'a v1::NamedPin,
     settings: &'a v1::StreamSettings,
     /// Commands name it, because another cluster may be in use later. Its files would then overwrite those of the target.
     profile: String,
-    /// The cluster that is known to have lost records.
-    stale: Option<StreamSide>,
+    /// The source is known to have lost records. The check can fail, so no step may rely on `false` to keep files.
+    is_stale: bool,
 }
 
 impl<'a> Again<'a> {
@@ -40,38 +42,53 @@ impl<'a> Again<'a> {
             pin,
             settings,
             profile: profile.unwrap_or_else(|| "PROFILE_OF_THE_SOURCE".to_owned()),
-            stale,
+            is_stale: stale == Some(StreamSide::Source),
         }
     }
 
     /// Returns the command for scripts. `None`: it would overwrite the files that the source has lost.
     pub(super) fn for_scripts(&self) -> Option<String> {
-        (self.stale != Some(StreamSide::Source)).then(|| self.forward())
+        (!self.is_stale).then(|| self.forward())
     }
 
     pub(super) fn note(&self, call: &Call) {
         let source = for_shell(&address_in(&self.profile, &self.pin.path));
         let target = for_shell(&peer_address(self.settings));
-        let compare = format!("compare both directories: dfsctl diff {source} {target}");
-        let (stale, other, command) = match self.stale {
-            Some(StreamSide::Source) => (&source, &target, self.backward(&source, &target)),
-            Some(StreamSide::Target) => (&target, &source, self.forward()),
-            None => {
-                call.messages.note(&format!(
-                    "note: a new stream replaces files of the target that differ, even newer ones, and needs the new path of a \
-                     directory that was moved\n  do: {compare}\n  do: if the target has no newer files, create it again: {}",
-                    self.forward()
-                ));
-                return;
-            }
+        let forward = self.steps(&source, &target, &self.forward());
+        if !self.is_stale {
+            call.messages.note(&format!(
+                "note: {REPLACES}. If {target} has newer files, reverse these steps. Use the new path of a directory that \
+                 was moved{forward}"
+            ));
+            return;
+        }
+        let (profile, name) = (&self.profile, &self.pin.name);
+        // The stored credentials are those for the target, so this has none. A paused stream needs none.
+        let backward = |flags: &str| {
+            let command = format!("dfsctl repl create stream {name} {target} {source}{flags}");
+            self.steps(&target, &source, &command)
+        };
+        let steps = match self.settings.is_two_way {
+            true => backward(&self.flags()),
+            false => format!(
+                "{}\n  do: copy the files: dfsctl --profile {profile} repl run {name} --until-idle\n  \
+                 do: delete that stream, to return to the old direction: dfsctl --profile {profile} repl delete {name}{forward}",
+                backward(" --paused")
+            ),
         };
         call.messages.warning(&format!(
-            "warning: the cluster of {stale} has lost records, or their times, so {other} may have newer files\n  \
-             do: {compare}\n  \
-             do: keep the files that a new stream would replace: dfsctl snapshot create {stale} before-stream-{}\n  \
-             do: create a stream that leads from {other} to {stale}: {command}",
-            self.pin.created_lsn
+            "warning: the cluster of {source} has lost records, or their times, so {target} may have newer files{steps}"
         ));
+    }
+
+    /// Returns the steps that end with the command `create`, and lose no file in either direction. Each follows a line break.
+    fn steps(&self, from: &str, to: &str, create: &str) -> String {
+        format!(
+            "\n  do: compare both directories: dfsctl diff {from} {to}\n  \
+             do: keep the files that a new stream would replace: dfsctl snapshot create {to} before-stream-{}\n  \
+             do: create a stream that leads from {from} to {to}: {create}",
+            self.pin.created_lsn
+        )
     }
 
     fn forward(&self) -> String {
@@ -81,12 +98,6 @@ impl<'a> Again<'a> {
         let mut flags = self.flags();
         flags.extend(self.running_peer().map(peer_files::flags_of));
         format!("dfsctl --profile {profile} repl create stream {name} {source} {target}{flags}")
-    }
-
-    /// The stored credentials are those for the target, so this has none. `create` asks for them if they are needed.
-    fn backward(&self, source: &str, target: &str) -> String {
-        let (name, flags) = (&self.pin.name, self.flags());
-        format!("dfsctl repl create stream {name} {target} {source}{flags}")
     }
 
     /// A paused stream gets its credentials when it is resumed.
@@ -112,4 +123,12 @@ impl<'a> Again<'a> {
         }
         flags
     }
+}
+
+/// The target does not have the settings of the source, so this names no command that creates the stream.
+pub(super) fn note_in_target(call: &Call) {
+    call.messages.note(&format!(
+        "note: {REPLACES}\n  do: before you create one, compare both directories with dfsctl diff, and keep the files of \
+         its target with dfsctl snapshot create"
+    ));
 }
