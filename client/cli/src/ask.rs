@@ -18,6 +18,12 @@ pub fn confirm(question: &str, yes: bool) -> Outcome {
     }
 }
 
+/// Asks like [`confirm`] if a person can see the question and answer it. Otherwise it succeeds, so that scripts need no `-y`.
+pub fn confirm_at_terminal(question: &str, yes: bool) -> Outcome {
+    let is_attended = io::stdin().is_terminal() && io::stderr().is_terminal();
+    confirm(question, yes || !is_attended)
+}
+
 /// Succeeds only after `name` was typed, or given as an option.
 pub fn confirm_name(question: &str, name: &str, given: Option<&str>) -> Outcome {
     let typed = match given {

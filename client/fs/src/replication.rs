@@ -67,6 +67,7 @@ const TAKE_OVER_PAUSE: Duration = Duration::from_millis(100);
 const WAIT_MIN: Duration = Duration::from_millis(20);
 
 /// The source or the target of a new stream.
+#[derive(Clone)]
 pub struct StreamEnd {
     pub fs: Fs,
     /// The name of the stream in this cluster.

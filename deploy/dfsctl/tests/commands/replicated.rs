@@ -2,7 +2,7 @@
 use crate::backups::damage;
 use crate::consumers::rows;
 use crate::mirrors::{require_security, signed_in_as};
-use crate::system::{System, lsn, until};
+use crate::system::{System, lsn, skipped, until};
 use serde_json::json;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -41,6 +41,23 @@ fn has_state(system: &System, state: &str) {
     });
 }
 
+/// Checks that a command asks at a terminal, and fails without an answer.
+fn assert_asks(system: &System, line: &str) {
+    let mut script = Command::new("script");
+    system.settle(&mut script);
+    script.env("PROGRAM", env!("CARGO_BIN_EXE_dfsctl"));
+    script.args(["-qec", &format!("\"$PROGRAM\" {line}"), "/dev/null"]);
+    let Ok(ended) = script.stdin(Stdio::null()).output() else {
+        skipped("its question needs the program `script`");
+        return;
+    };
+    let shown = String::from_utf8_lossy(&ended.stdout);
+    assert!(
+        !ended.status.success() && shown.contains("[y/N]"),
+        "{shown}"
+    );
+}
+
 /// Ends `repl run`, even if the test fails.
 struct Running(Child);
 
@@ -66,6 +83,7 @@ fn a_two_way_stream_settles_conflicts_and_keeps_the_other_version() {
     let (warning, diff) = tried.stderr.split_once(": dfsctl ").expect(&tried.stderr);
     assert!(warning.contains("even newer ones"), "{warning}");
     assert_eq!(system.run(diff.trim().split(' ')).stdout, b"+ f\n- large\n");
+    assert_asks(&system, "repl create stream demo /demo other:/demo");
     ok(
         &system,
         "repl create stream demo /demo other:/demo --two-way --paused",

@@ -357,15 +357,18 @@ async fn check_security(own: &Cluster, peer: &Peer, last_lsn: u64) -> Outcome {
 }
 
 /// Each process encrypts with its own master key, so the copy of an encrypted source may be stored in clear.
-async fn note_copy_in_clear(call: &Call, own: &Cluster, peer: &Peer) {
+async fn confirm_copy_in_clear(call: &Call, own: &Cluster, peer: &Peer) -> Outcome {
     let source = encrypt::states_of(&call.env, &peer.connector).await;
     let mirror = encrypt::states_of(&call.env, &own.connector).await;
     let in_clear = encrypt::in_clear_unlike(&mirror, &source).join(", ");
-    if !in_clear.is_empty() {
-        call.messages.note(&format!(
-            "warning: the source encrypts its disks, but this cluster stores data in clear at {in_clear}\n  do: if the copy must be encrypted too, give these processes a master key before they store it, as deploy/docs/encryption.md shows"
-        ));
+    if in_clear.is_empty() {
+        return Ok(());
     }
+    call.messages.note(&format!(
+        "warning: the source encrypts its disks, but this cluster stores data in clear at {in_clear}\n  do: if the copy must be encrypted too, give these processes a master key before they store it, as deploy/docs/encryption.md shows"
+    ));
+    let question = "make this cluster a mirror? It stores the data of an encrypted source in clear";
+    ask::confirm_at_terminal(question, call.options.yes || call.options.dry_run)
 }
 
 pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
@@ -381,7 +384,7 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
     Box::pin(check_source(&args, &own, &peer)).await?;
     Box::pin(check_security(&own, &peer, last_lsn)).await?;
     let had_files = Box::pin(check_empty(&own, last_lsn)).await?;
-    Box::pin(note_copy_in_clear(call, &own, &peer)).await;
+    Box::pin(confirm_copy_in_clear(call, &own, &peer)).await?;
     if !call.options.dry_run {
         if had_files {
             let question = "make this cluster a mirror? The history of its deleted files is lost";

@@ -80,8 +80,20 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
         policy: args.policy.map(|policy| PinPolicy::from(policy) as i32),
         ..v1::PinOptions::default()
     };
+    // A dry run comes first, so that nobody confirms a stream that is then refused.
+    let tried = Box::new([&source, &target].map(|end| StreamEnd {
+        fs: end.fs.with_dry_run(true),
+        ..end.clone()
+    }));
+    Box::pin(Stream::create(
+        &tried[0],
+        &tried[1],
+        args.two_way,
+        options.clone(),
+    ))
+    .await?;
+    Box::pin(warnings::confirm_replaced_files(call, &source, &target)).await?;
     let made = Box::pin(Stream::create(&source, &target, args.two_way, options)).await?;
-    Box::pin(warnings::of_replaced_files(call, &source, &target)).await;
     Box::pin(warnings::of_opposite_stream(call, &source, &target)).await;
     if !args.paused && !call.options.dry_run {
         let fs = source.fs.with_if_lsn(None);

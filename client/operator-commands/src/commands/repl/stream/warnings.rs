@@ -1,17 +1,22 @@
-//! Warns of the effects of a new stream that a user may not expect. The stream exists by then, so a failed read only omits
-//! its warning.
+//! Warns of the effects of a new stream that a user may not expect. A failed read only omits its warning.
 use super::address_in;
+use dfs_cli::ask;
 use dfs_cli::call::Call;
+use dfs_cli::failure::Outcome;
 use dfs_cli::quote::for_shell;
 use dfs_fs::{Stream, StreamEnd, When};
 
-/// Call it before the stream runs, so that the advice names the state before the first copy.
-pub(super) async fn of_replaced_files(call: &Call, source: &StreamEnd, target: &StreamEnd) {
+/// Warns if both directories have entries, and asks at a terminal. Call it before the stream is created.
+pub(super) async fn confirm_replaced_files(
+    call: &Call,
+    source: &StreamEnd,
+    target: &StreamEnd,
+) -> Outcome {
     let (Some(lsn), Some(_)) = (
         lsn_with_entries(target).await,
         lsn_with_entries(source).await,
     ) else {
-        return;
+        return Ok(());
     };
     let [source, target] = [source, target].map(|it| address_in(&it.profile, it.top.path()));
     let before = for_shell(&[&target[..], format!("@{lsn}").as_bytes()].concat());
@@ -20,6 +25,8 @@ pub(super) async fn of_replaced_files(call: &Call, source: &StreamEnd, target: &
         "warning: {target} is not empty. The stream replaces its files that differ from those of {source}, even newer ones\n  \
          do: see which differ; their present versions stay only in the history: dfsctl diff {source} {before}"
     ));
+    let question = format!("replace the files of {target} that differ from those of {source}?");
+    ask::confirm_at_terminal(&question, call.options.yes || call.options.dry_run)
 }
 
 /// Returns the present LSN, if the directory has entries.
