@@ -182,6 +182,8 @@ pub struct Stream {
     has_met_limit: bool,
     saved: SavedWrite,
     last_conflicts: Vec<String>,
+    /// The directories of these conflicts.
+    paths: conflicts::Paths,
     options: StreamOptions,
 }
 
@@ -343,6 +345,7 @@ impl Stream {
             has_met_limit: false,
             saved: SavedWrite::default(),
             last_conflicts: Vec::new(),
+            paths: conflicts::Paths::new(),
             ends,
             rows: Rows::default(),
             position,
@@ -412,6 +415,7 @@ impl Stream {
     /// directories was moved or removed.
     pub async fn advance(&mut self, most: u64) -> Result<StreamProgress, Refusal> {
         self.last_conflicts.clear();
+        self.paths.clear();
         match Box::pin(self.round(most)).await {
             Ok(progress) => Ok(progress),
             Err(refusal) => Err(Box::pin(self.stop(refusal)).await),

@@ -110,6 +110,9 @@ impl End {
         let mut items = Vec::new();
         for event in events {
             self.check_top(event)?;
+            if may_move_directory(event) {
+                self.renamed_lsn = event.lsn;
+            }
             Box::pin(self.add_event(event, &mut items)).await?;
         }
         // Older builds do not count these, so they come last.
@@ -310,6 +313,15 @@ impl End {
             }
         }
         Ok(())
+    }
+}
+
+/// An exchange describes only one of its entries, and a removed directory can come back in another place.
+fn may_move_directory(event: &FeedEvent) -> bool {
+    match event.action() {
+        FeedAction::Exchange => true,
+        FeedAction::Rename | FeedAction::Remove => event.kind() == v1::Kind::Directory,
+        _ => false,
     }
 }
 

@@ -1,9 +1,15 @@
 //! Reports conflicts with their paths, so that a person can get the losing version before the retention ends.
 
+use std::collections::BTreeMap;
+
 use dfs_wire::v1::StreamPlace;
 
 use super::backlog::Change;
 use super::{Side, Stream, StreamConflict};
+use crate::address::Address;
+
+/// The paths of directories by their cluster, their inode, and the LSN from which each holds.
+pub(super) type Paths = BTreeMap<(Side, u64, u64), Address>;
 
 /// The version of an entry that a conflict leaves only in the history of its cluster.
 #[derive(Clone)]
@@ -29,11 +35,8 @@ impl Stream {
         let place = change.to.or(change.from).unwrap_or_default();
         let path = Box::pin(self.shown_path(side, &place, named_lsn)).await;
         let mut conflict = format!("the change of {path} at lsn {lsn} of the {cluster}");
-        if let Some(loser) = &self.attempt.loser {
-            let path = match (loser.side, &loser.place, loser.lsn) == (side, &place, named_lsn) {
-                true => path,
-                false => Box::pin(self.shown_path(loser.side, &loser.place, loser.lsn)).await,
-            };
+        if let Some(loser) = self.attempt.loser.take() {
+            let path = Box::pin(self.shown_path(loser.side, &loser.place, loser.lsn)).await;
             let (lsn, cluster) = (loser.lsn, loser.side.word());
             conflict += &format!("; the losing version is {path}@{lsn} in the {cluster}");
         }
@@ -52,19 +55,31 @@ impl Stream {
         }
     }
 
-    /// Returns the path that a place had at an LSN, as an address. The rows may have later names, so this asks the cluster.
-    /// A failure must not stop the stream, and leaves only the last name.
-    async fn shown_path(&self, side: Side, place: &StreamPlace, lsn: u64) -> String {
-        let end = self.end(side);
-        let way = Box::pin(end.way_up(place.parent, end.top_inode, lsn)).await;
-        let path = way.ok().flatten().and_then(|way| {
-            let mut names = way.iter().rev().map(|it| &it.name).chain([&place.name]);
-            names.try_fold(end.top.clone(), |path, name| path.join(name).ok())
-        });
-        let shown = match path {
+    /// Returns the path that a place had at an LSN, as an address. A failure must not stop the stream, and leaves only the
+    /// last name.
+    async fn shown_path(&mut self, side: Side, place: &StreamPlace, lsn: u64) -> String {
+        let directory = Box::pin(self.path_at(side, place.parent, lsn)).await;
+        let shown = match directory.and_then(|it| it.join(&place.name).ok()) {
             Some(path) => path.to_string(),
             None => format!(".../{}", String::from_utf8_lossy(&place.name)),
         };
         shown.replace('@', "@@")
+    }
+
+    /// Returns the path of a directory at an LSN that was read. The rows may have later names, so this asks the cluster.
+    async fn path_at(&mut self, side: Side, directory: u64, lsn: u64) -> Option<Address> {
+        let end = self.end(side);
+        // All LSNs since the last rename have the same paths.
+        let key = (side, directory, lsn.min(end.renamed_lsn));
+        if let Some(path) = self.paths.get(&key) {
+            return Some(path.clone());
+        }
+        let way = Box::pin(end.way_up(directory, end.top_inode, lsn)).await;
+        let way = way.ok().flatten()?;
+        let path = way
+            .iter()
+            .try_rfold(end.top.clone(), |path, it| path.join(&it.name).ok())?;
+        self.paths.insert(key, path.clone());
+        Some(path)
     }
 }

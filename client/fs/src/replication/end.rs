@@ -35,6 +35,8 @@ pub(super) struct End {
     pub(super) backlog: Backlog,
     /// The entries that were read ahead.
     pub(super) known: BTreeMap<Lookup, Option<Entry>>,
+    /// The last record that was read and may have changed the path of a directory; 0: there is none.
+    pub(super) renamed_lsn: u64,
     /// The feed continues here, at the beginning of a record.
     unread: FeedCursor,
     /// Since the pin was moved, changes were handled, or changes that are not sent were passed.
@@ -86,6 +88,7 @@ impl End {
             cursor,
             backlog: Backlog::new(Spool::new(fs.env().clone(), options)),
             known: BTreeMap::new(),
+            renamed_lsn: 0,
             unread: cursor,
             has_news: false,
             has_passed: false,

@@ -1,6 +1,6 @@
 //! Tests which change wins if both ends have changed an entry.
 use super::{Site, create, drain, sites};
-use dfs_fs::{Address, When};
+use dfs_fs::{Address, Stream, When};
 use dfs_sim::quiet_with;
 use std::time::Duration;
 
@@ -92,32 +92,48 @@ fn a_conflict_has_one_result_whichever_end_comes_first() {
     });
 }
 
+/// Handles all changes, and reads the losing versions at the addresses that the stream reports.
+async fn losing_versions(stream: &mut Stream, site: &Site) -> Vec<String> {
+    assert!(Box::pin(stream.advance(100)).await.unwrap().is_idle);
+    let mut versions = Vec::new();
+    for said in stream.last_conflicts() {
+        let Some((_, rest)) = said.split_once("the losing version is ") else {
+            continue;
+        };
+        let (path, rest) = rest.split_once('@').unwrap();
+        let lsn = rest.split(' ').next().unwrap().parse().unwrap();
+        let at = Address::new(path).unwrap();
+        versions.push(site.read(&at, When::Lsn(lsn)).await);
+    }
+    versions
+}
+
 #[test]
 fn a_conflict_is_reported_with_the_address_of_the_losing_version() {
     quiet_with(5, |processes, clients| async move {
         processes.until_newest_format().await;
         let sites = sites(&clients, "lost").await;
         let [source, target] = &sites;
-        source.run_all("mkdir d/e, put d/e/f first").await;
+        source
+            .run_all("mkdir d/e, put d/e/f first, put d/e/g 0")
+            .await;
         target.run_all("mkdir d/e, put d/e/f replaced").await;
         let mut stream = create(&sites, true).await;
-        let mut losing_version = async || {
-            assert!(Box::pin(stream.advance(100)).await.unwrap().is_idle);
-            let said = stream.last_conflicts().join("\n");
-            let (_, rest) = said.split_once("the losing version is ").expect(&said);
-            let (path, rest) = rest.split_once('@').unwrap();
-            let lsn = rest.split(' ').next().unwrap().parse().unwrap();
-            (Address::new(path).unwrap(), When::Lsn(lsn))
-        };
-        let (at, when) = Box::pin(losing_version()).await;
-        assert_eq!(target.read(&at, when).await, "replaced");
+        assert_eq!(
+            Box::pin(losing_versions(&mut stream, target)).await,
+            ["replaced"]
+        );
 
-        // The address has the names of its time.
-        source.run_all("put d/e/f earlier, mv d moved").await;
+        // Each address has the names of its time.
+        source
+            .run_all("put d/e/f before, mv d moved, put moved/e/g after")
+            .await;
         processes.sleep(Duration::from_millis(5)).await;
-        target.run_all("put d/e/f later").await;
-        let (at, when) = Box::pin(losing_version()).await;
-        assert_eq!(source.read(&at, when).await, "earlier");
+        target.run_all("put d/e/f later, put d/e/g later").await;
+        assert_eq!(
+            Box::pin(losing_versions(&mut stream, source)).await,
+            ["before", "after"]
+        );
     });
 }
 

@@ -42,6 +42,37 @@ fn a_run_takes_two_round_trips() {
 }
 
 #[test]
+fn the_conflicts_of_one_directory_share_the_search_for_its_path() {
+    const DEPTH: u32 = 10;
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let mut took = Vec::new();
+        for depth in [1, DEPTH] {
+            let sites = sites(&clients, &format!("deep-{depth}")).await;
+            let directory = "d/".repeat(depth as usize);
+            for site in &sites {
+                site.run_all(&format!("mkdir {directory}")).await;
+                for number in 0..REPEATS {
+                    site.run_all(&format!("put {directory}{number} {}", site.top))
+                        .await;
+                }
+            }
+            let (mut stream, env) = (create(&sites, false).await, sites[0].fs.env());
+            // The directories are the first changes.
+            Box::pin(stream.advance(depth.into())).await.unwrap();
+            processes.move_away(1, ROUND_TRIP / 2);
+            let began = env.now();
+            let progress = Box::pin(stream.advance(1000)).await.unwrap();
+            took.push(env.now() - began);
+            assert_eq!(progress.conflicts.len(), REPEATS as usize);
+            processes.move_away(1, Duration::ZERO);
+        }
+        let allowed = took[0] + ROUND_TRIP * (DEPTH + TRIPS_OF_ROUND);
+        assert!(took[1] <= allowed, "{took:?}");
+    });
+}
+
+#[test]
 fn a_directory_stays_if_its_run_has_not_emptied_it() {
     quiet_with(1, |processes, clients| async move {
         processes.until_newest_format().await;
