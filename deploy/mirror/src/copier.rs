@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dfs_env::{Backoff, Env, Tasks};
+use dfs_fs::Digest;
 use dfs_log::{Event, Follow, Follower, FrameAt};
 use dfs_wire::{Code, Refusal, v1};
 use futures::future::try_join;
@@ -313,20 +314,10 @@ impl Copier {
         let (hub, source) = (self.hub.clone(), self.source.clone());
         let lsn = self.mirrored.lsn();
         let until = source.fs.digest(None).await?;
-        // The replica that has answered may be behind. The batch then has no digest.
-        let heard_lsn = hub.lag.lock().source_lsn();
-        let goal = if until.lsn > lsn {
-            until.lsn
-        } else {
-            heard_lsn
+        let Some(goal) = self.goal(&until).await? else {
+            return Ok(false);
         };
         let mirrored = self.mirrored.clone();
-        if goal <= lsn {
-            if until.lsn == lsn && until.digest != mirrored.state.stamp().digest {
-                source.check_last_record(&mirrored).await?;
-            }
-            return Ok(false);
-        }
         // The frames of another log may never come, or may seem to continue the state.
         let reading = try_join(source.check_last_record(&mirrored), self.read_until(goal));
         Box::pin(reading).await?;
@@ -382,6 +373,20 @@ impl Copier {
         self.bytes_since_base += draft.frame_bytes as u64;
         self.has_garbage |= draft.leaves_garbage;
         Ok(last_lsn < goal)
+    }
+
+    /// Returns the LSN that the source has reached, or `None` if it has no new records. `answer` is its newest digest.
+    async fn goal(&mut self, answer: &Digest) -> Result<Option<u64>, Refusal> {
+        let own = self.mirrored.state.stamp();
+        if answer.lsn > own.lsn {
+            return Ok(Some(answer.lsn));
+        }
+        if answer.lsn == own.lsn && answer.digest != own.digest {
+            self.source.check_last_record(&self.mirrored).await?;
+        }
+        // The replica that has answered may be behind. The batch then has no digest.
+        let heard_lsn = self.hub.lag.lock().source_lsn();
+        Ok((heard_lsn > own.lsn).then_some(heard_lsn))
     }
 
     /// Also fits the bound for the next batch to the time that this one takes.

@@ -194,18 +194,14 @@ impl Decision<'_> {
         let Some(version) = self.version(own, change.to.as_ref(), change.lsn()).await? else {
             return Ok(None);
         };
-        let is_before_pairing = change.parts.names || change.lsn() <= own.row.bytes_lsn;
-        parts.access &= !(is_before_pairing && reopens(own, &version.entry, &partner));
+        parts.access &= !reopens(own, change, &version.entry, &partner);
         // A range is enough only if the partner has exactly the bytes that the file had before the change.
         let was_equal = own.row.bytes_lsn > 0
             && partner.row.bytes_lsn > theirs.kept_bytes_lsn
             && !has_new_bytes;
         // Set-uid and set-gid bits were meant for the bytes of their own cluster.
-        let lent = partner
-            .entry
-            .as_ref()
-            .filter(|it| parts.access && lends_more(&version.entry, it));
-        let cleared = match lent {
+        let is_lent = |it: &&Entry| parts.access && lends_more(&version.entry, it);
+        let cleared = match partner.entry.as_ref().filter(is_lent) {
             Some(written) if later.bytes && has_new_bytes => {
                 parts.access = false;
                 clearing(own, written)

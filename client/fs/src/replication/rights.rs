@@ -2,6 +2,7 @@
 
 use dfs_wire::modes::SET_IDS;
 
+use super::backlog::Change;
 use super::changes::FIRST_COPY_US;
 use super::nodes::Node;
 use super::write::{Action, Write};
@@ -43,9 +44,10 @@ pub(super) fn stay_apart(one: &Node, other: &Node) -> bool {
 
 /// Returns whether permissions that a directory had before it was paired are outdated, and would open its partner
 /// until the later ones arrive. A join has given that one the present permissions already.
-pub(super) fn reopens(own: &Node, earlier: &Entry, partner: &Node) -> bool {
+pub(super) fn reopens(own: &Node, change: &Change, earlier: &Entry, partner: &Node) -> bool {
     let is_closer = |it: &Entry| it.is_directory() && it.may_hide_more_than(earlier);
-    own.later.in_place.access && partner.entry.as_ref().is_some_and(is_closer)
+    let is_before_pairing = change.parts.names || change.lsn() <= own.row.bytes_lsn;
+    is_before_pairing && own.later.in_place.access && partner.entry.as_ref().is_some_and(is_closer)
 }
 
 /// Closes a directory to the users whom `limit` may keep out. Only root stays if the owners differ too, because an owner can
