@@ -10,11 +10,12 @@ use dfs_fs::{Address, When};
 use dfs_materializer::replay::{NeededExtents, Replay, State, stored_snapshot};
 use dfs_wire::{Code, Refusal, format, v1};
 
+use crate::advice::NAME;
 use crate::base::Writing;
 use crate::hub::{Hub, Job, Mirrored, changed};
 use crate::listed::Listed;
 use crate::placement::{Placement, shard_at, usable};
-use crate::source::{OfSnapshot, Source};
+use crate::source::{End, OfSnapshot, Source};
 use crate::units::{self, Lacking, Storer};
 
 /// The number of extents that are read from the state at a time.
@@ -46,6 +47,9 @@ pub(crate) async fn run(
         Some(mirrored) => source.end_after(&mirrored).await?,
         None => source.end().await?,
     };
+    if former.is_none() {
+        Box::pin(check_handed_over(hub, &end)).await?;
+    }
     let lineage = end.lineage;
     let state = Box::pin(fetch_state(hub, source)).await?;
     source.check_security().await?;
@@ -75,6 +79,25 @@ pub(crate) async fn run(
     tracing::info!(lsn, "the mirror has a whole state of its source");
     hub.fresh_dir("seed").await;
     Ok(())
+}
+
+/// MIRROR-M6: the first copy replaces the files of a former source, so its new source must have its records.
+async fn check_handed_over(hub: &Hub, end: &End) -> Result<(), Refusal> {
+    let own_id = hub.connector.sequencer().await?.status().await?.cluster_id;
+    let own = v1::LogLineage::of(&own_id, &hub.log.history().await?.renewals);
+    let (needed, common) = (hub.mirror().handed_over_lsn, end.common_with(&own));
+    if common >= needed {
+        return Ok(());
+    }
+    let why = format!(
+        "this cluster has handed over its records up to LSN {needed}, and the source has the same ones only up to {common}"
+    );
+    let advice = format!(
+        "This cluster may have the only copy of some files, so take it back with dfsctl repl promote {NAME} --force. \
+         Then follow the source with dfsctl repl rewind {NAME} --peer ADDRESSES --export DIRECTORY, \
+         or stop its clients and run dfsctl safemode leave here"
+    );
+    Err(Refusal::new(Code::Mismatch, "cannot copy the source", why).advice(advice))
 }
 
 async fn fetch_state(hub: &Arc<Hub>, source: &Arc<Source>) -> Result<State, Refusal> {

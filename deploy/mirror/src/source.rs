@@ -59,10 +59,14 @@ impl End {
         })
     }
 
+    /// Returns the last LSN up to which this log has the records of that lineage.
+    pub(crate) fn common_with(&self, lineage: &v1::LogLineage) -> u64 {
+        self.lineage.common_until(lineage).min(self.last_lsn)
+    }
+
     /// MIRROR-M6: refuses a log that lacks records of the mirror.
     pub(crate) fn check_continues(&self, mirrored: &Mirrored) -> Result<(), Refusal> {
-        let common = self.lineage.common_until(&mirrored.lineage);
-        match common.min(self.last_lsn) {
+        match self.common_with(&mirrored.lineage) {
             common if common >= mirrored.lsn() => Ok(()),
             common => Err(diverged(format!(
                 "the mirror has records up to LSN {}, and the source has the same ones only up to {common}",

@@ -10,18 +10,25 @@ const PIN: &str = "mirror";
 impl Order {
     /// A repeated command changes nothing, and a stale one is refused (LOG-I16).
     pub(super) fn set_mirror(&mut self, index: u64, set: &v1::SetMirror) -> Effects {
-        let with_version = |mirror: &Option<v1::Mirror>, version: u64| {
-            let mirror = mirror.clone()?;
-            Some(v1::Mirror { version, ..mirror })
+        // An older voter must decide the same, and does not know `handed_over_lsn`.
+        let compared = |mirror: &Option<v1::Mirror>| {
+            Some(v1::Mirror {
+                version: 0,
+                handed_over_lsn: 0,
+                ..mirror.clone()?
+            })
         };
-        if with_version(&self.mirror, 0) == with_version(&set.mirror, 0) {
+        if compared(&self.mirror) == compared(&set.mirror) {
             return Effects::quiet(Outcome::Stands);
         }
         if let Some((code, why)) = self.objection(set) {
             return Effects::refused(code, WHAT, why);
         }
         let was_mirror = self.mirror.is_some();
-        self.mirror = with_version(&set.mirror, index);
+        self.mirror = set.mirror.clone().map(|mirror| v1::Mirror {
+            version: index,
+            ..mirror
+        });
         if let Some(base) = self.mirror.as_ref().and_then(|mirror| mirror.base) {
             let pin = v1::Pin {
                 name: PIN.to_owned(),
@@ -194,6 +201,15 @@ mod tests {
         assert_eq!(set(&mut order, |it| it.is_bound = true), None);
         assert_eq!(apply(&mut order, Kind::SetMirror(stale.into())), CONFLICT);
         assert_eq!(end(&mut order), STATE);
+    }
+
+    #[test]
+    fn a_command_that_only_drops_the_field_of_a_newer_build_changes_nothing() {
+        let mut order = used();
+        assert_eq!(set(&mut order, |it| it.handed_over_lsn = 49), None);
+        let before = order.mirror.clone();
+        assert_eq!(set(&mut order, |it| it.handed_over_lsn = 0), None);
+        assert_eq!(order.mirror, before);
     }
 
     #[test]

@@ -147,6 +147,21 @@ impl System {
         self.ok(["connect", address, "--timeout", "30s"]);
     }
 
+    /// Stops the system, copies its directory, and starts it again.
+    pub(crate) fn save_disks(&self) {
+        self.ok(["dev", "down"]);
+        copy_directory(&self.path("dev"), &self.path("saved-disks"));
+        self.ok(["dev", "up"]);
+    }
+
+    /// Starts the system from the copy of [`System::save_disks`].
+    pub(crate) fn set_back(&self) {
+        self.ok(["dev", "down"]);
+        std::fs::remove_dir_all(self.path("dev")).expect("removed");
+        std::fs::rename(self.path("saved-disks"), self.path("dev")).expect("moved");
+        self.ok(["dev", "up"]);
+    }
+
     /// Suspends the process of `dev up` until the result is dropped.
     pub(crate) fn paused(&self) -> Paused {
         let pid = self.json("dev up")["pid"].as_i64();

@@ -231,7 +231,7 @@ async fn edit(call: &Call, own: &Cluster, name: &str, edit: impl Fn(&mut v1::Mir
 }
 
 /// LOG-M1: makes the cluster a mirror at a moment at which `may_end` accepts the last LSN of its log. Returns that LSN, or
-/// `None` if there was no such moment until the time-out.
+/// `None` if there was no such moment until the time-out. `mirror.handed_over_lsn` is lowered to that LSN.
 async fn begin(
     call: &Call,
     own: &Cluster,
@@ -243,7 +243,11 @@ async fn begin(
         let seen = history(call, &own.connector).await?;
         check_ordinary(&seen)?;
         let lsn = seen.next_lsn.saturating_sub(1);
-        if may_end(lsn).await? && set(own, &seen, Some(mirror.clone())).await? {
+        let mirror = v1::Mirror {
+            handed_over_lsn: mirror.handed_over_lsn.min(lsn),
+            ..mirror.clone()
+        };
+        if may_end(lsn).await? && set(own, &seen, Some(mirror)).await? {
             return Ok(Some(lsn));
         }
         call.env.sleep(ASK_EVERY).await;

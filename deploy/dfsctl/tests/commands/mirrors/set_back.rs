@@ -1,22 +1,18 @@
-//! Sets a source back to a copy of its disks, so that only its mirror has the last file.
+//! Sets one cluster back to a copy of its disks, so that only the other one has the last file.
 use super::{address, assert_has, follows, mirror, ok, pair, put};
-use crate::system::{System, copy_directory, lsn};
+use crate::system::{System, lsn};
 
 /// Returns the source, its mirror, and the last LSN of the mirror.
 fn set_back() -> (System, System, u64) {
     let (east, west) = pair();
-    ok(&east, "dev down");
-    copy_directory(&east.path("dev"), &east.path("old"));
-    ok(&east, "dev up");
+    east.save_disks();
     for name in ["a", "b", "c", "d"] {
         ok(&east, &format!("mkdir /{name}"));
     }
     follows(&west, put(&east, "precious"));
     ok(&east, "dev down");
     let last = mirror(&west, |it| it["state"] == "failing")["mirrored_lsn"].as_u64();
-    std::fs::remove_dir_all(east.path("dev")).expect("removed");
-    std::fs::rename(east.path("old"), east.path("dev")).expect("moved");
-    ok(&east, "dev up");
+    east.set_back();
     (east, west, last.expect("an LSN"))
 }
 
@@ -73,4 +69,27 @@ fn a_rewind_of_the_source_exports_what_it_has_written_at_the_same_lsns() {
     assert!(exported("files/first").is_err());
     follows(&east, put(&west, "second"));
     assert_has(&east, "precious");
+}
+
+#[test]
+fn a_demoted_cluster_keeps_the_files_that_its_peer_has_lost() {
+    let (east, west) = pair();
+    west.save_disks();
+    put(&east, "precious");
+    let peer = address(&west);
+    ok(&east, &format!("repl demote east --peer {peer} -y"));
+    west.set_back();
+    ok(&west, "repl promote west -y");
+    mirror(&east, |it| {
+        let trouble = it["trouble"].to_string();
+        trouble.contains("take it back with dfsctl repl promote east --force")
+    });
+    ok(&east, "repl promote east --force -y");
+    ok(
+        &east,
+        &format!("repl rewind east --peer {peer} --export ./diverged -y"),
+    );
+    let exported = std::fs::read_to_string(east.path("diverged/files/precious"));
+    assert!(exported.expect("exported") == "precious".repeat(50_000));
+    follows(&east, put(&west, "second"));
 }

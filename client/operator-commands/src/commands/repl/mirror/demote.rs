@@ -22,7 +22,8 @@ const OR_LEAVE: &str = "This cluster stays in safe mode until then; to accept ch
 pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     let own = call.connections.cluster().await?;
     check_ordinary(&history(call, &own.connector).await?)?;
-    let (mirror, peer) = Box::pin(args.resolve(call, &own)).await?;
+    let (mut mirror, peer) = Box::pin(args.resolve(call, &own)).await?;
+    mirror.handed_over_lsn = u64::MAX; // the whole log
     let own_id = own.id().await?;
     let source = peer.mirror.as_ref().and_then(|it| it.source.as_ref());
     if source.is_none_or(|source| source.cluster_id != own_id) {

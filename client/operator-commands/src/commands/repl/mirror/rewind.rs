@@ -37,11 +37,12 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let (own, dir) = (call.connections.cluster().await?, args.export.as_path());
     let seen = history(call, &own.connector).await?;
     check_ordinary(&seen)?;
-    let (mirror, peer) = Box::pin(args.mirror.resolve(call, &own)).await?;
+    let (mut mirror, peer) = Box::pin(args.mirror.resolve(call, &own)).await?;
     Box::pin(check_source(&args.mirror, &own, &peer)).await?;
     let last_lsn = seen.next_lsn.saturating_sub(1);
     Box::pin(check_security(&own, &peer, last_lsn)).await?;
     let fork = Box::pin(last_common_lsn(call, &own.fs, &peer)).await?;
+    mirror.handed_over_lsn = fork;
     Box::pin(note_lost_pins(call, &own.fs, &peer)).await?;
     let records = figures::count(last_lsn.saturating_sub(fork), "record", "records");
     if call.options.dry_run {
