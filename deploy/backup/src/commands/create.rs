@@ -1,7 +1,7 @@
 //! `dfsctl backup create`: makes one backup of the present state.
 use bytes::Bytes;
 use dfs_cli::{Call, Exit, Failure, Outcome, figures};
-use dfs_fs::{Address, Fs, When};
+use dfs_fs::{Address, Consistency, Fs, When};
 use dfs_wire::{Code, Refusal, v1};
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
@@ -9,7 +9,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{Location, Work};
 use crate::archive::Archive;
 use crate::base::{self, Made, Sharing};
-use crate::catalog::Catalog;
+use crate::catalog::{Backup, Catalog};
+use crate::chain::check_same_log;
 use crate::packing::Packer;
 use crate::replaying::shown;
 use crate::store::{IfMissing, Store, Target};
@@ -56,7 +57,9 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let lineage = fs.lineage().await?;
     let store = Store::open(&call.env, target, IfMissing::Create).await?;
     let archive = Archive::open_for(store, keys.as_ref(), &lineage, IfMissing::Create).await?;
-    let backup = Catalog::read(&archive).await?.newest + 1;
+    let newest = Catalog::read(&archive).await?.newest;
+    Box::pin(check_continues(&archive, newest, &fs)).await?;
+    let backup = newest + 1;
     // The same command finds the pin of an interrupted run.
     let hash = xxh3_64(&archive.envelope.archive.to_le_bytes());
     let pin = v1::PinId::of_backup((hash >> 32) as u32);
@@ -85,6 +88,23 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         ));
     }
     report(call, target, backup, &made)
+}
+
+/// Refuses a cluster that was set back behind the newest backup. That may have the only copy of some files, and would be
+/// pruned in favor of the new one. Damage, a promotion and the retention are good reasons for a new backup.
+async fn check_continues(archive: &Archive, newest: u64, fs: &Fs) -> Result<(), Refusal> {
+    if newest == 0 {
+        return Ok(());
+    }
+    let checking = async {
+        let backup = Backup::read(archive, newest).await?;
+        let fs = fs.with_consistency(Consistency::Linearizable);
+        check_same_log(&backup, &backup.end().await?, &fs).await
+    };
+    match Box::pin(checking).await {
+        Err(refusal) if matches!(refusal.code(), Code::Corrupt | Code::Trimmed) => Ok(()),
+        checked => checked,
+    }
 }
 
 fn report(call: &Call, target: &Target, backup: u64, made: &Made) -> Outcome {

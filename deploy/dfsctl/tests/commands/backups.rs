@@ -37,6 +37,23 @@ fn fill(system: &System) -> u64 {
 }
 
 #[test]
+fn a_cluster_that_was_set_back_adds_no_backup_to_its_archive() {
+    let system = System::up();
+    system.steps("touch /first");
+    system.save_disks();
+    system.steps("touch /lost; touch /too");
+    let lost = system.json("backup create ./archive")["lsn"].as_u64();
+    system.set_back();
+    // Its log is shorter at first, and then has other records.
+    for _ in 0..2 {
+        let said = system.refused(2, ["backup", "create", "./archive"]);
+        assert!(said.contains("from a copy of its disks"), "{said}");
+        while Some(lsn(&system.steps("touch /first"))) <= lost {}
+    }
+    system.steps("backup create ./other; touch /first; backup create ./other");
+}
+
+#[test]
 fn a_schedule_archives_every_change_through_an_outage_and_a_restart() {
     let system = System::up();
     ok(&system, "backup schedule ./archive --every 1day --keep 7");
