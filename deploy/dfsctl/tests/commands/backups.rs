@@ -40,10 +40,10 @@ fn fill(system: &System) -> u64 {
 fn a_cluster_that_was_set_back_adds_no_backup_to_its_archive() {
     let system = System::up();
     system.steps("touch /first");
-    system.save_disks();
+    system.exchange_disks();
     system.steps("touch /lost; touch /too");
     let lost = system.json("backup create ./archive")["lsn"].as_u64();
-    system.set_back();
+    system.exchange_disks();
     // Its log is shorter at first, and then has other records.
     for _ in 0..2 {
         let said = system.refused(2, ["backup", "create", "./archive"]);

@@ -454,20 +454,6 @@ fn a_stream_with_a_dropped_pin_is_one_problem_and_can_be_created_again() {
     }
 }
 
-/// Restarts a system with the other copy of its directory. The first call only makes that copy.
-fn exchange_disks(system: &System) {
-    ok(system, "dev down");
-    let [dev, copy, aside] = ["dev", "copy", "aside"].map(|name| system.path(name));
-    if !copy.exists() {
-        let copied = Command::new("cp").arg("-a").args([&dev, &copy]).status();
-        assert!(copied.expect("cp runs").success());
-    }
-    for (from, to) in [(&dev, &aside), (&copy, &dev), (&aside, &copy)] {
-        std::fs::rename(from, to).expect("renamed");
-    }
-    ok(system, "dev up");
-}
-
 #[test]
 fn the_advice_for_a_cluster_that_was_set_back_keeps_the_files_of_both() {
     let (system, other) = two_systems();
@@ -475,8 +461,8 @@ fn the_advice_for_a_cluster_that_was_set_back_keeps_the_files_of_both() {
     put(&system, "/demo/f", "old");
     system.steps("repl create stream demo /demo other:/demo --paused");
     ok(&system, run);
-    exchange_disks(&system);
-    exchange_disks(&other);
+    system.exchange_disks();
+    other.exchange_disks();
     put(&system, "/demo/f", "newer");
     ok(&system, run);
     let check_advice = |stale: &str, good: &str| {
@@ -490,10 +476,10 @@ fn the_advice_for_a_cluster_that_was_set_back_keeps_the_files_of_both() {
         }
         system.json("repl delete demo --dry-run")["create_again"].clone()
     };
-    exchange_disks(&other);
+    other.exchange_disks();
     assert!(check_advice("target", "source").is_string());
-    exchange_disks(&other);
-    exchange_disks(&system);
+    other.exchange_disks();
+    system.exchange_disks();
     assert!(check_advice("source", "target").is_null());
 
     put(&system, "/demo/f", "written since");

@@ -147,18 +147,16 @@ impl System {
         self.ok(["connect", address, "--timeout", "30s"]);
     }
 
-    /// Stops the system, copies its directory, and starts it again.
-    pub(crate) fn save_disks(&self) {
+    /// Restarts the system with the other copy of its directory. The first call only makes that copy.
+    pub(crate) fn exchange_disks(&self) {
         self.ok(["dev", "down"]);
-        copy_directory(&self.path("dev"), &self.path("saved-disks"));
-        self.ok(["dev", "up"]);
-    }
-
-    /// Starts the system from the copy of [`System::save_disks`].
-    pub(crate) fn set_back(&self) {
-        self.ok(["dev", "down"]);
-        std::fs::remove_dir_all(self.path("dev")).expect("removed");
-        std::fs::rename(self.path("saved-disks"), self.path("dev")).expect("moved");
+        let [dev, copy, aside] = ["dev", "other-disks", "aside"].map(|name| self.path(name));
+        if !copy.exists() {
+            copy_directory(&dev, &copy);
+        }
+        for (from, to) in [(&dev, &aside), (&copy, &dev), (&aside, &copy)] {
+            std::fs::rename(from, to).expect("renamed");
+        }
         self.ok(["dev", "up"]);
     }
 

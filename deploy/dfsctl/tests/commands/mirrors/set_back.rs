@@ -5,14 +5,14 @@ use crate::system::{System, lsn};
 /// Returns the source, its mirror, and the last LSN of the mirror.
 fn set_back() -> (System, System, u64) {
     let (east, west) = pair();
-    east.save_disks();
+    east.exchange_disks();
     for name in ["a", "b", "c", "d"] {
         ok(&east, &format!("mkdir /{name}"));
     }
     follows(&west, put(&east, "precious"));
     ok(&east, "dev down");
     let last = mirror(&west, |it| it["state"] == "failing")["mirrored_lsn"].as_u64();
-    east.set_back();
+    east.exchange_disks();
     (east, west, last.expect("an LSN"))
 }
 
@@ -74,11 +74,11 @@ fn a_rewind_of_the_source_exports_what_it_has_written_at_the_same_lsns() {
 #[test]
 fn a_demoted_cluster_keeps_the_files_that_its_peer_has_lost() {
     let (east, west) = pair();
-    west.save_disks();
+    west.exchange_disks();
     put(&east, "precious");
     let peer = address(&west);
     ok(&east, &format!("repl demote east --peer {peer} -y"));
-    west.set_back();
+    west.exchange_disks();
     ok(&west, "repl promote west -y");
     mirror(&east, |it| {
         let trouble = it["trouble"].to_string();
