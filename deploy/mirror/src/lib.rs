@@ -26,7 +26,8 @@
 //!   All copies of needed extents stay while any extent counts as lost.
 //! - M6 A mirror never drops records that it has. It stops if the source does not continue them.
 //!   This also holds for those of a former source, except the ones that a rewind has exported.
-//!   A source that runs from a copy of its disks is recognized only while it keeps the last LSN of the mirror.
+//!   A source that runs from a copy of its disks is recognized only while it keeps the last LSN of the mirror. Before the
+//!   first base, it is recognized only by its lineage and its length.
 //! - M7 A mirror takes no state that requires credentials, unless it requires them too.
 //! - M8 The live materializer with the lowest id copies. One whose fold or seed has failed steps down, and a ready one
 //!   takes over. Until it restarts, it becomes ready again only when no other one is, so a long seed is not interrupted.

@@ -10,7 +10,7 @@ use dfs_fs::{Address, When};
 use dfs_materializer::replay::{NeededExtents, Replay, State, stored_snapshot};
 use dfs_wire::{Code, Refusal, format, v1};
 
-use crate::advice::NAME;
+use crate::advice::{IF_WRONG_ADDRESS, NAME};
 use crate::base::Writing;
 use crate::hub::{Hub, Job, Mirrored, changed};
 use crate::listed::Listed;
@@ -85,17 +85,24 @@ pub(crate) async fn run(
 async fn check_handed_over(hub: &Hub, end: &End) -> Result<(), Refusal> {
     let own_id = hub.connector.sequencer().await?.status().await?.cluster_id;
     let own = v1::LogLineage::of(&own_id, &hub.log.history().await?.renewals);
-    let (needed, common) = (hub.mirror().handed_over_lsn, end.common_with(&own));
+    let mirror = hub.mirror();
+    let (needed, common) = (mirror.handed_over_lsn, end.common_with(&own));
     if common >= needed {
         return Ok(());
     }
     let why = format!(
         "this cluster has handed over its records up to LSN {needed}, and the source has the same ones only up to {common}"
     );
+    let rescue = match mirror.is_bound {
+        true => "stop it, and run dfsctl offline log salvage DIR --to NEW_DIR".to_owned(),
+        false => format!(
+            "take it back with dfsctl repl promote {NAME} --force. \
+             Then follow the source with dfsctl repl rewind {NAME} --peer ADDRESSES --export DIRECTORY. \
+             Only if no other cluster takes its place, run dfsctl safemode leave instead"
+        ),
+    };
     let advice = format!(
-        "This cluster may have the only copy of some files, so take it back with dfsctl repl promote {NAME} --force. \
-         Then follow the source with dfsctl repl rewind {NAME} --peer ADDRESSES --export DIRECTORY, \
-         or stop its clients and run dfsctl safemode leave here"
+        "{IF_WRONG_ADDRESS}. Otherwise this cluster may have the only copy of some files, so {rescue}"
     );
     Err(Refusal::new(Code::Mismatch, "cannot copy the source", why).advice(advice))
 }

@@ -15,7 +15,7 @@ use dfs_rpc::roles::Connector;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 
-use crate::advice::NAME;
+use crate::advice::{IF_WRONG_ADDRESS, NAME};
 use crate::hub::{Hub, Mirrored};
 
 /// The time in which a sequencer of the source must answer.
@@ -78,8 +78,8 @@ impl End {
 
 pub(crate) fn diverged(why: String) -> Refusal {
     let advice = format!(
-        "If its address is wrong, name the right one with dfsctl repl create mirror {NAME} --peer ADDRESSES, its flags for credentials, and --bandwidth keep. \
-         Otherwise the mirror may have the only copy of some files. Run dfsctl repl promote {NAME} --force, which then says how to keep either cluster"
+        "{IF_WRONG_ADDRESS}. Otherwise the mirror may have the only copy of some files. \
+         Run dfsctl repl promote {NAME} --force, which then says how to keep either cluster"
     );
     Refusal::new(
         Code::Mismatch,
