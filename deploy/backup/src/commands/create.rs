@@ -99,7 +99,11 @@ async fn check_continues(archive: &Archive, newest: u64, fs: &Fs) -> Result<(), 
     let checking = async {
         let backup = Backup::read(archive, newest).await?;
         let fs = fs.with_consistency(Consistency::Linearizable);
-        check_same_log(&backup, &backup.end().await?, &fs).await
+        let end = match backup.end().await {
+            Err(refusal) if refusal.code() == Code::Corrupt => backup.start(),
+            end => end?,
+        };
+        check_same_log(&backup, &end, &fs).await
     };
     match Box::pin(checking).await {
         Err(refusal) if matches!(refusal.code(), Code::Corrupt | Code::Trimmed) => Ok(()),
