@@ -593,7 +593,7 @@ fn a_write_through_a_removed_link_stays_out_of_an_open_directory() {
         let (write, old, written) = ("put c/a yy, rm c/a", (0o644, 1), (0o644, 32));
         let (hide, closed, both) = ("hide c/a, rm c", (0o600, 1), (0o600, 32));
         // The last two are a name of the file in the main tree, and its mode and size after the merge.
-        let cases: [(&str, &str, &[&str], &str, _); 17] = [
+        let cases: [(&str, &str, &[&str], &str, _); 18] = [
             (write, "open c", &["/c/b"], "c/b", old),
             (
                 "chmod p, put p/a yy, rm p/a",
@@ -614,6 +614,7 @@ fn a_write_through_a_removed_link_stays_out_of_an_open_directory() {
             (write, "mv c/b b", &["/c/b"], "b", old),
             (write, "mv c/b b, rm c", &["/c/b"], "b", old),
             ("put c/a yy, rm c", "mv c/b b", &["/b"], "b", old),
+            ("put c/a yy, rm c, put b z", "mv c/b b", &["/b"], "b", old),
             ("put c/a yy, rm c", "rm c", &[], "p/a", old),
             ("tag c/a, rm c/a", "mv c/b b", &["/c/b"], "b", old),
             ("tag c/b", "open c", &["/c/b"], "c/b", old),

@@ -44,15 +44,18 @@ pub(super) async fn add(fs: &Fs, tree: u64, lsn: u64, steps: &mut [Step]) -> Res
     Ok(())
 }
 
-/// Returns a path in the main tree for each file that has no old name in the branch. Names that the merge removes do not count.
-/// It may read the whole main tree.
+/// Returns a path in the main tree for each file that has no old name in the branch. Names that other steps remove or give do
+/// not count, because those steps report their own conflicts. It may read the whole main tree.
 pub(super) async fn only_in_main(fs: &Fs, steps: &[Step]) -> Result<BTreeMap<u64, Bytes>, Refusal> {
-    let (mut wanted, mut removed) = (BTreeSet::new(), BTreeSet::new());
+    let (mut wanted, mut with_steps) = (BTreeSet::new(), BTreeSet::new());
     for step in steps {
         if step.lacks_old_name() {
             wanted.insert(step.old_inode);
-        } else if matches!(step.action, MergeAction::Remove | MergeAction::Replace) {
-            removed.insert(&step.to);
+        } else if matches!(
+            step.action,
+            MergeAction::Add | MergeAction::Remove | MergeAction::Replace
+        ) {
+            with_steps.insert(&step.to);
         }
     }
     let mut paths = BTreeMap::new();
@@ -61,7 +64,7 @@ pub(super) async fn only_in_main(fs: &Fs, steps: &[Step]) -> Result<BTreeMap<u64
         && let Some(found) = walk.try_next().await?
     {
         let (parent, name) = (found.entry.parent, found.entry.name);
-        if !removed.contains(&Slot { parent, name }) && wanted.remove(&found.entry.inode) {
+        if !with_steps.contains(&Slot { parent, name }) && wanted.remove(&found.entry.inode) {
             let path = Bytes::from([b"/", found.address.path()].concat());
             paths.insert(found.entry.inode, path);
         }
