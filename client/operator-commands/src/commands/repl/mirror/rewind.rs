@@ -10,7 +10,7 @@ use dfs_cli::options::local_path;
 use dfs_cli::{Exit, ask, events, figures, quote};
 use dfs_fs::{Address, Fs, Kind, MAIN_TREE, Part, When};
 use dfs_wire::v1::NamedPinKind;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Code, Refusal};
 use futures::{StreamExt, TryStreamExt};
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
