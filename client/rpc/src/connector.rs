@@ -59,7 +59,9 @@ impl NodeConnector {
     }
 
     /// Sets the identity that later connections state. It is known once the process is registered, or from a profile.
+    /// Processes of other clusters are then refused, unless `cluster_id` is empty.
     pub fn identify(&self, cluster_id: bytes::Bytes, node_id: u64, incarnation: u64, role: &str) {
+        self.leading.expect_cluster(cluster_id.clone());
         *self.greeting.lock() = v1::Greeting {
             cluster_id,
             protocol: PROTOCOL_VERSION,
@@ -151,16 +153,36 @@ impl NodeConnector {
     }
 
     async fn open(&self, address: &str) -> Result<Connection, Refusal> {
-        let (greeting, tls) = (self.greeting.lock().clone(), self.tls());
-        Connection::open(address, greeting, self.speaker.clone(), &tls).await
+        self.open_in(self.stated_cluster(), address).await
+    }
+
+    async fn open_in(&self, cluster_id: Bytes, address: &str) -> Result<Connection, Refusal> {
+        let greeting = v1::Greeting {
+            cluster_id,
+            ..self.greeting.lock().clone()
+        };
+        Connection::open(address, greeting, self.speaker.clone(), &self.tls()).await
+    }
+
+    fn stated_cluster(&self) -> Bytes {
+        self.greeting.lock().cluster_id.clone()
     }
 
     async fn connection(&self, address: &str) -> Result<Connection, Refusal> {
+        self.connection_in(self.stated_cluster(), address).await
+    }
+
+    /// Connects to a member that the sequencer has listed. It must have the same cluster, even if no profile states one.
+    async fn member(&self, address: &str) -> Result<Connection, Refusal> {
+        self.connection_in(self.leading.cluster_id(), address).await
+    }
+
+    async fn connection_in(&self, cluster_id: Bytes, address: &str) -> Result<Connection, Refusal> {
         let kept = self.connections.lock().get(address).cloned();
         if let Some(connection) = kept.filter(|connection| !connection.is_broken()) {
-            return Ok(connection);
+            return Ok(connection.expecting(cluster_id));
         }
-        let connection = self.open(address).await?;
+        let connection = Box::pin(self.open_in(cluster_id, address)).await?;
         if !connection.is_encrypted && self.speaker.has_credentials() {
             return Err(needs_tls(address));
         }
@@ -291,9 +313,7 @@ impl Connector for NodeConnector {
         if let Some(local) = self.local.read().units.get(&unit_id).cloned() {
             return Ok(local);
         }
-        Ok(Arc::new(RemoteLogUnit::new(
-            self.connection(address).await?,
-        )))
+        Ok(Arc::new(RemoteLogUnit::new(self.member(address).await?)))
     }
 
     async fn materializer(&self, address: &str) -> Result<Arc<dyn Materializer>, Refusal> {
@@ -302,7 +322,7 @@ impl Connector for NodeConnector {
             return Ok(local);
         }
         Ok(Arc::new(RemoteMaterializer::new(
-            self.connection(address).await?,
+            self.member(address).await?,
         )))
     }
 }

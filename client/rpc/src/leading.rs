@@ -89,6 +89,16 @@ impl Leading {
         self.memory.set_run(run);
     }
 
+    /// Returns the cluster that this process expects or has used; empty: none yet.
+    pub(crate) fn cluster_id(&self) -> Bytes {
+        self.memory.cluster_id()
+    }
+
+    /// Refuses the sequencers of other clusters, without making this process a member. An empty id changes nothing.
+    pub(crate) fn expect_cluster(&self, cluster_id: Bytes) {
+        self.memory.expect_cluster(cluster_id);
+    }
+
     /// Sets the cluster that this process belongs to: sequencers of others are refused.
     pub fn belong_to(&self, cluster_id: Bytes) {
         self.memory.belong_to(cluster_id);

@@ -11,6 +11,7 @@
 //! - [`serve`]: serves the roles of this process on one port
 //! - [`remote`]: the same traits for roles of other processes
 //! - [`connector`]: calls local roles directly, and others over connections that stay open
+//! - `expected_cluster`: names the cluster for which a call is meant
 //! - [`leading`]: finds the sequencer that leads
 //! - [`lineage`]: distinguishes the system that a process uses from a running copy of its directories
 //! - `long_parts`: passes the data of long loads and stores to and from HTTP/2 without copying it
@@ -23,13 +24,15 @@
 //! - [`status`]: converts a refusal to a gRPC status with `ErrorInfo`, and back
 //!
 //! Invariants: R1 a connection carries nothing before its handshake has succeeded. R2 a refusal that is converted to
-//! a status and back is unchanged. R3 after a transport error, no new call uses the connection.
+//! a status and back is unchanged. R3 after a transport error, no new call uses the connection. R4 a process
+//! that knows its cluster refuses each call that is meant for another one.
 pub mod access;
 pub mod audit;
 pub mod caller;
 pub mod connector;
 pub mod credentials;
 pub mod encryption;
+mod expected_cluster;
 pub mod leading;
 pub mod lineage;
 mod long_parts;

@@ -23,6 +23,7 @@ pub(crate) use sign_in::identified;
 pub(crate) use traces::{keep_spans, spans};
 
 use crate::caller::{Caller, Speaker};
+use crate::expected_cluster::ExpectedCluster;
 use crate::roles::{Answers, Requests};
 use crate::serve::{
     CONNECTION_WINDOW_BYTES, FRAME_BYTES, KEEPALIVE, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
@@ -30,6 +31,7 @@ use crate::serve::{
 use crate::status::{from_status, is_transport};
 use crate::tls::{Tls, dial};
 use crate::trace::add_trace;
+use bytes::Bytes;
 use dfs_wire::limits::PROTOCOL_VERSION;
 use dfs_wire::v1::handshake_client::HandshakeClient;
 use dfs_wire::{Code, Refusal, v1};
@@ -56,6 +58,8 @@ pub(crate) struct Connection {
     pub(crate) is_encrypted: bool,
     broken: Arc<AtomicBool>,
     speaker: Speaker,
+    /// `None`: neither side knew its cluster at the handshake.
+    cluster: Option<Arc<ExpectedCluster>>,
 }
 
 impl Connection {
@@ -77,6 +81,7 @@ impl Connection {
         let dialled = Box::pin(dial(endpoint, address, tls)).await?;
         let channel = dialled.channel;
         let mut handshake = HandshakeClient::new(channel.clone());
+        let expected = ExpectedCluster::of(greeting.cluster_id.clone());
         let mut call = tonic::Request::new(greeting);
         call.set_timeout(CALL_TIMEOUT);
         let greeted = handshake
@@ -94,7 +99,16 @@ impl Connection {
             is_encrypted: dialled.is_encrypted,
             broken: Arc::default(),
             speaker,
+            cluster: expected.or_else(|| ExpectedCluster::of(greeted.cluster_id)),
         })
+    }
+
+    /// Names this cluster in all calls, unless the id is empty.
+    pub(crate) fn expecting(mut self, cluster_id: Bytes) -> Connection {
+        if self.cluster.as_ref().is_none_or(|it| it.id != cluster_id) {
+            self.cluster = ExpectedCluster::of(cluster_id).or(self.cluster);
+        }
+        self
     }
 
     /// Returns true if a call had a transport error. The next call then uses a new connection (R3).
@@ -129,6 +143,9 @@ impl Connection {
     pub(crate) fn opening<T>(&self, caller: &Caller, message: T) -> tonic::Request<T> {
         let mut request = add_trace(tonic::Request::new(message));
         self.speaker.name_caller(caller, &mut request);
+        if let Some(cluster) = &self.cluster {
+            cluster.add_to(&mut request);
+        }
         if self.is_encrypted {
             self.speaker.add_credentials(&mut request);
         }

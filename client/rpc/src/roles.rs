@@ -209,6 +209,10 @@ pub trait Peer: Send + Sync {
     fn witness(&self) -> Option<v1::Witness> {
         None
     }
+    /// Returns the id of the voter's cluster, once that is founded. Only a voter of this process can tell.
+    fn founded_cluster(&self) -> Option<bytes::Bytes> {
+        None
+    }
     async fn replicate(
         &self,
         caller: &Caller,

@@ -22,12 +22,14 @@ use crate::access::Gate;
 use crate::caller::Caller;
 use crate::credentials::Verifier;
 use crate::encryption::Encryption;
+use crate::expected_cluster::is_another;
 use crate::long_parts;
 use crate::roles::{Answers, Figures, LogUnit, Materializer, Peer, Requests, Sequencer};
 use crate::status::to_status;
 use crate::tls::{Keyring, Tls, accepted, rejection};
 use crate::trace::TraceContext;
 use admit::Needs;
+use bytes::Bytes;
 use dfs_wire::limits::{MESSAGE_BYTES_MAX, PROTOCOL_VERSION};
 use dfs_wire::v1::admin_server::AdminServer;
 use dfs_wire::v1::audit_server::AuditServer;
@@ -122,6 +124,13 @@ impl Roles {
     /// Returns [`Peer::witness`] of any of the voters.
     pub fn witness(&self) -> Option<v1::Witness> {
         self.peers.values().find_map(|voter| voter.witness())
+    }
+
+    /// Returns the id of the cluster; empty if it is not known yet. A sequencer serves before its process has registered.
+    fn cluster_id(&self) -> Bytes {
+        let registered = Some(self.identity.cluster_id.clone()).filter(|id| !id.is_empty());
+        let founded = || self.peers.values().find_map(|it| it.founded_cluster());
+        registered.or_else(founded).unwrap_or_default()
     }
 }
 
@@ -324,7 +333,8 @@ impl Handshake for Front {
             return Err(to_status(refusal));
         }
         let greeting = request.into_inner();
-        let greeted = self.roles.read().identity.clone();
+        let mut greeted = self.roles.read().identity.clone();
+        greeted.cluster_id = self.roles.read().cluster_id();
         check_greeting(&greeting, &greeted).map_err(to_status)?;
         Ok(Response::new(v1::Greeted {
             protocol: PROTOCOL_VERSION,
@@ -343,8 +353,7 @@ fn check_greeting(greeting: &v1::Greeting, own: &v1::Greeted) -> Result<(), Refu
         return Err(Refusal::new(Code::Mismatch, "handshake", why)
             .advice("Use the same version of dfs on both sides"));
     }
-    let both_known = !greeting.cluster_id.is_empty() && !own.cluster_id.is_empty();
-    if both_known && greeting.cluster_id != own.cluster_id {
+    if is_another(&own.cluster_id, &greeting.cluster_id) {
         return Err(
             Refusal::new(Code::Mismatch, "handshake", "this is another cluster")
                 .advice("Check the addresses in the profile or configuration"),

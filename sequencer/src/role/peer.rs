@@ -43,6 +43,11 @@ impl Peer for SequencerRole {
         self.standing.witness(&self.group, self.env.now())
     }
 
+    fn founded_cluster(&self) -> Option<bytes::Bytes> {
+        let id = self.board.with(|seen| seen.order.cluster_id.clone());
+        (!id.is_empty()).then(|| id.into())
+    }
+
     async fn replicate(
         &self,
         _: &Caller,

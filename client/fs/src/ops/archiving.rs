@@ -99,8 +99,13 @@ impl Fs {
     async fn ask_history(&self) -> Result<(Bytes, v1::HistoryAnswer), Refusal> {
         let asked = async {
             let sequencer = self.shared.dialog.connector.sequencer().await?;
-            let cluster_id = sequencer.status().await?.cluster_id;
-            Ok((cluster_id, sequencer.history(Caller::own()).await?))
+            let mut cluster_id = sequencer.status().await?.cluster_id;
+            let history = sequencer.history(Caller::own()).await?;
+            if cluster_id.is_empty() {
+                // It was founded in between. A mirror that stored the empty id would accept every cluster.
+                cluster_id = sequencer.status().await?.cluster_id;
+            }
+            Ok((cluster_id, history))
         };
         self.patiently("the sequencer", asked).await
     }

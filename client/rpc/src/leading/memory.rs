@@ -1,4 +1,5 @@
 //! Remembers the sequencer that leads, the voters, and the run of the system that this process has used.
+use crate::expected_cluster::is_another;
 use crate::lineage::Run;
 use crate::roles::Sequencer;
 use bytes::Bytes;
@@ -27,7 +28,7 @@ struct Known {
     voters_index: u64,
     /// The run of the system that this process has used. A copy of the system is ignored.
     run: Run,
-    /// The cluster that this process belongs to or has used; empty: none yet.
+    /// The cluster that this process belongs to, expects or has used; empty: none yet.
     cluster_id: Bytes,
     /// True if this process has roles of the cluster, and does not only send requests to it.
     is_member: bool,
@@ -59,8 +60,8 @@ impl Memory {
         known.serial += 1;
         let status = answered.status.clone();
         let leader = Arc::new(Found::new(env, answered, Some(known.serial)));
-        known.learn(status);
         known.leader = Some(leader.clone());
+        known.learn(status);
         leader
     }
 
@@ -124,6 +125,12 @@ impl Memory {
         self.known.lock().cluster_id.clone()
     }
 
+    pub(super) fn expect_cluster(&self, cluster_id: Bytes) {
+        if !cluster_id.is_empty() {
+            self.known.lock().cluster_id = cluster_id;
+        }
+    }
+
     pub(super) fn belonging(&self) -> Belonging {
         let known = self.known.lock();
         Belonging {
@@ -140,6 +147,10 @@ impl Memory {
 
 impl Known {
     fn learn(&mut self, status: v1::SequencerStatusAnswer) {
+        if is_another(&self.cluster_id, &status.cluster_id) {
+            self.leader = None; // the next search refuses it
+            return;
+        }
         if status.lineage.is_some() && status.halted.is_empty() {
             self.run = Run::of(status.lineage.as_ref());
         }

@@ -2,8 +2,8 @@
 use super::Dial;
 use super::memory::{Answered, Belonging, Memory};
 use crate::caller::Caller;
+use crate::expected_cluster::is_another;
 use crate::lineage::Judgement;
-use bytes::Bytes;
 use dfs_env::Env;
 use dfs_wire::v1::admin_request::Op;
 use dfs_wire::{Code, Refusal, v1};
@@ -49,7 +49,7 @@ pub(super) async fn search(
         let judged = |it: &Answered| run.judge(it.status.lineage.as_ref(), it.leads());
         match next {
             Some(Ok(answered)) if is_another(&own, &answered.status.cluster_id) => {
-                last = another_cluster(&answered.address, &own, &answered.status.cluster_id);
+                last = another_cluster(memory, &answered);
             }
             Some(Ok(answered)) if judged(&answered) == Judgement::Another => {
                 last = pass_over(env, &dial.speaker(), memory.belonging(), &answered).await;
@@ -130,15 +130,17 @@ async fn pass_over(
     }
 }
 
-/// An empty id matches every other: the sequencer has founded no cluster yet, or the process has joined none.
-fn is_another(own: &Bytes, other: &Bytes) -> bool {
-    !own.is_empty() && !other.is_empty() && own != other
-}
-
-fn another_cluster(address: &str, own: &Bytes, other: &Bytes) -> Refusal {
+fn another_cluster(memory: &Memory, answered: &Answered) -> Refusal {
+    let (own, other) = (memory.cluster_id(), &answered.status.cluster_id);
+    let address = &answered.address;
     let why =
         format!("it belongs to cluster {other:x}, but this process belongs to cluster {own:x}");
-    let advice = "Name the sequencers of the cluster that the data belong to, or start with another, empty directory";
+    let advice = match memory.belonging().is_member {
+        true => {
+            "Name the sequencers of the cluster that the data belong to, or start with another, empty directory"
+        }
+        false => "Check the addresses in the profile or configuration",
+    };
     Refusal::new(Code::Mismatch, format!("the sequencer at {address}"), why).advice(advice)
 }
 

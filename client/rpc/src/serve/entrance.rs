@@ -4,6 +4,7 @@ use super::admit::{Identity, reconnect};
 use crate::access::Gate;
 use crate::caller::{Caller, caller_of};
 use crate::credentials::Rejected;
+use crate::expected_cluster::{is_another, named_in};
 use crate::status::to_status;
 use dfs_wire::{Code, Refusal};
 use futures::FutureExt;
@@ -74,6 +75,12 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let expected = named_in(request.headers());
+        if expected.is_some_and(|id| is_another(&self.front.roles.read().cluster_id(), &id)) {
+            // R3: the caller then opens a new connection, whose handshake is refused.
+            let status = Status::unavailable("this is another cluster");
+            return Either::Right(refusal(status, None));
+        }
         let Some(gate) = self.front.gate() else {
             return Either::Left(self.services.call(request));
         };

@@ -2,12 +2,12 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use async_trait::async_trait;
-use dfs_env::Env;
 use dfs_env::sim::SimWorld;
+use dfs_env::{Env, Task};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::connector::NodeConnector;
 use dfs_rpc::leading::{Dial, Leading};
-use dfs_rpc::roles::{Answers, Requests, Sequencer};
+use dfs_rpc::roles::{Answers, Connector, Requests, Sequencer};
 use dfs_rpc::serve::{SharedRoles, serve};
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
@@ -16,10 +16,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
+use tokio::sync::oneshot;
 
 /// A group as all of its members describe it; the first one leads.
 #[derive(Default)]
 struct Group {
+    cluster_id: &'static str,
     voters: Vec<String>,
     voters_index: u64,
     /// All of them follow: an election goes on.
@@ -103,6 +105,7 @@ impl Sequencer for Voter {
         let marks = group.marks.get(&self.address);
         let leads = leads || marks.is_some();
         Ok(v1::SequencerStatusAnswer {
+            cluster_id: group.cluster_id.into(),
             lineage: marks.map(|marks| v1::Lineage {
                 runs: marks.len() as u64,
                 marks: marks.clone(),
@@ -358,4 +361,102 @@ async fn an_end_over_tcp_is_new_after_an_abandoned_question_and_after_a_refusal(
     assert_eq!(end().await, Err(unavailable("connection refused")));
     town.becomes(&["a"]);
     assert_eq!(end().await.unwrap().voters_index, 4);
+}
+
+/// A process with the only sequencer of a cluster. It has not registered yet, so its handshake names no cluster.
+struct Process {
+    address: String,
+    roles: SharedRoles,
+    stop: oneshot::Sender<()>,
+    serving: Task<()>,
+}
+
+impl Process {
+    async fn start(address: &str, cluster_id: &'static str) -> Process {
+        let listener = TcpListener::bind(address).await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let (town, roles) = (Town::default(), SharedRoles::default());
+        town.becomes(&[&address]);
+        town.group.lock().cluster_id = cluster_id;
+        roles.write().sequencer = Some(town.dial(&address).await.unwrap());
+        let (stop, stopped) = oneshot::channel();
+        let serving = serve(listener, roles.clone(), async {
+            stopped.await.unwrap_or_default()
+        });
+        let serving = Env::real().spawn("serve", async { serving.await.unwrap() });
+        Process {
+            address,
+            roles,
+            stop,
+            serving,
+        }
+    }
+
+    fn register(&self, cluster_id: &'static str) {
+        self.roles.write().identity.cluster_id = cluster_id.into();
+    }
+
+    async fn replaced_by(self, cluster_id: &'static str) -> Process {
+        drop(self.stop);
+        let _ = self.serving.await;
+        let next = Process::start(&self.address, cluster_id).await;
+        next.register(cluster_id);
+        next
+    }
+
+    fn client_of(&self, cluster_id: &'static str) -> Arc<NodeConnector> {
+        let sequencers = vec![self.address.clone()];
+        let connector = NodeConnector::new(Env::real(), SharedRoles::default(), sequencers);
+        connector.identify(cluster_id.into(), 0, 0, "client");
+        connector
+    }
+}
+
+const ANY_PORT: &str = "127.0.0.1:0";
+
+fn code<T>(result: Result<T, Refusal>) -> Option<Code> {
+    result.err().map(|refusal| refusal.code())
+}
+
+#[tokio::test]
+async fn a_sequencer_of_another_cluster_is_refused_before_its_process_has_registered() {
+    let process = Process::start(ANY_PORT, "two").await;
+    for (expected, refusal) in [("one", Some(Code::Mismatch)), ("two", None), ("", None)] {
+        assert_eq!(code(process.client_of(expected).sequencer().await), refusal);
+    }
+}
+
+#[tokio::test]
+async fn a_connection_ends_when_its_process_joins_another_cluster() {
+    let process = Process::start(ANY_PORT, "").await;
+    let connector = process.client_of("one");
+    let sequencer = connector.sequencer().await.unwrap();
+    process.register("two");
+    let end = sequencer.end(Caller::own(), v1::EndRequest::default());
+    assert_eq!(code(end.await), Some(Code::Unavailable));
+    assert_eq!(code(connector.sequencer().await), Some(Code::Mismatch));
+}
+
+#[tokio::test]
+async fn a_socket_that_is_opened_again_does_not_reach_another_cluster() {
+    for (expected, next) in [("one", "two"), ("", "two"), ("one", "one")] {
+        let process = Process::start(ANY_PORT, "one").await;
+        process.register("one");
+        let connector = process.client_of(expected);
+        let sequencer = connector.dial(&process.address).await.unwrap();
+        let _next = process.replaced_by(next).await;
+        let _ = sequencer.status().await; // this one may still use the closed socket
+        assert_eq!(sequencer.status().await.is_ok(), next == "one");
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_has_learned_its_cluster_refuses_members_of_another_cluster() {
+    let own = Process::start(ANY_PORT, "one").await;
+    let other = Process::start(ANY_PORT, "two").await;
+    other.register("two");
+    let (connector, refusal) = (own.client_of(""), Some(Code::Mismatch));
+    connector.sequencer().await.unwrap();
+    assert_eq!(code(connector.unit(1, &other.address).await), refusal);
+    assert_eq!(code(connector.materializer(&other.address).await), refusal);
 }
