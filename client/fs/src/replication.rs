@@ -265,6 +265,19 @@ impl Stream {
         peer: &Fs,
         options: &StreamOptions,
     ) -> Result<Stream, Refusal> {
+        let refusal = match Box::pin(Stream::take(fs, name, peer, options)).await {
+            Err(refusal) => refusal,
+            opened => return opened,
+        };
+        Err(Box::pin(stop::unopened(fs, name, peer, refusal)).await)
+    }
+
+    async fn take(
+        fs: &Fs,
+        name: &str,
+        peer: &Fs,
+        options: &StreamOptions,
+    ) -> Result<Stream, Refusal> {
         let holder = fs.env().random_u64().max(1);
         for _ in 1..TAKE_OVER_ATTEMPTS {
             let mut stream = Box::pin(Stream::load(fs, name, peer, options)).await?;
@@ -279,6 +292,20 @@ impl Stream {
 
     /// Continues after a refusal. `Conflict`: another process has opened the stream since.
     pub async fn reopen(&mut self) -> Result<(), Refusal> {
+        let Err(refusal) = Box::pin(self.take_again()).await else {
+            return Ok(());
+        };
+        let [source, target] = &self.ends;
+        Err(Box::pin(stop::unopened(
+            &source.fs,
+            &source.name,
+            &target.fs,
+            refusal,
+        ))
+        .await)
+    }
+
+    async fn take_again(&mut self) -> Result<(), Refusal> {
         let ([source, target], holder) = (&self.ends, self.position.holder);
         let mut stream = Box::pin(Stream::load(
             &source.fs,

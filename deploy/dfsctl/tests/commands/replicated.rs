@@ -1,4 +1,6 @@
 //! Tests replication streams between two systems.
+mod ended;
+
 use crate::backups::damage;
 use crate::consumers::rows;
 use crate::mirrors::{require_security, signed_in_as};
@@ -416,7 +418,7 @@ fn a_stream_between_secured_clusters_needs_administrators_and_keeps_permissions(
 
 #[test]
 fn a_stream_with_a_dropped_pin_is_one_problem_and_can_be_created_again() {
-    let (system, _other) = two_systems();
+    let (system, other) = two_systems();
     system.ok(["mkdir", "/me@@my place"]);
     let create = "repl create stream demo --two-way --budget 100KiB".split(' ');
     system.ok(create.chain(["/me@@my place", "other:/demo"]));
@@ -427,6 +429,7 @@ fn a_stream_with_a_dropped_pin_is_one_problem_and_can_be_created_again() {
     ok(&system, "gc run --keep 0s -y");
     has_state(&system, "dropped");
     system.refused(12, "repl resume demo".split(' '));
+    has_state(&other, "failing");
     let problems = system.json_with_any_code("status")["problems"].to_string();
     assert_eq!(
         problems.matches("repl delete demo").count(),
@@ -558,6 +561,18 @@ fn a_restored_copy_does_not_delete_the_stream_of_its_original() {
         "other",
         ok(&other, "dev up -o name").trim(),
     ]);
+    let version = || {
+        other.json("repl get demo")["version"]
+            .as_u64()
+            .expect("a number")
+    };
+    let before = version();
+    copy.refused(12, "repl run demo --until-idle".split(' '));
+    assert_eq!(
+        version(),
+        before,
+        "the copy has changed the pin of the target"
+    );
     let said = copy.run("repl delete demo -y".split(' ')).stderr;
     assert_eq!(ok(&copy, "repl list -o name"), "");
     ok(&system, "repl run demo --until-idle");
