@@ -15,6 +15,7 @@
 //! - `share.rs`: finds the part of a file that head and tail show
 //! - `human.rs`: `-h` for commands that show sizes
 //! - [`copying`]: copies of files and trees, for cp and for the shell of HDFS
+//! - [`ended_streams`]: warns if mv or rm takes the directory of a stream away
 //! - `target.rs`, `local.rs`, `transfer.rs`, `progress.rs`: parts that several commands share
 pub mod acl;
 pub mod attributes;
@@ -22,6 +23,7 @@ mod commands;
 mod comparison;
 mod compressed;
 pub mod copying;
+pub mod ended_streams;
 mod entry;
 mod filter;
 mod human;

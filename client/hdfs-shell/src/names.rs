@@ -12,6 +12,7 @@ use dfs_cli::owner::{Owner, OwnerIds, Unknown};
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress, say};
 use dfs_file_commands::attributes::{self, Below};
+use dfs_file_commands::ended_streams::warn_after;
 use dfs_file_commands::local::Local;
 use dfs_file_commands::mode::Mode;
 use dfs_fs::{AttrChange, Entry, When};
@@ -106,7 +107,8 @@ async fn remove(call: &Call, path: &Path, removal: Removal) -> ShellResult {
         removed.map_err(path.refused())?;
         print(call, &format!("Deleted {}", path.shown))
     };
-    action::carry_out(call, format!("removed {}", path.shown), remove).await
+    let removing = action::carry_out(call, format!("removed {}", path.shown), remove);
+    warn_after(call, &path.place, is_directory, Box::pin(removing)).await
 }
 
 /// # Errors
@@ -143,7 +145,8 @@ pub(super) async fn rmdir(call: &Call, mut words: Words) -> ShellResult {
             let removed = path.place.fs.remove(&path.place.at, false).await;
             removed.map(drop).map_err(path.refused())
         };
-        action::carry_out(call, format!("removed {}", path.shown), remove).await
+        let removing = action::carry_out(call, format!("removed {}", path.shown), remove);
+        warn_after(call, &path.place, true, Box::pin(removing)).await
     })
     .await
 }
@@ -217,14 +220,15 @@ pub(super) async fn mv(call: &Call, mut words: Words) -> ShellResult {
     resolve::each(call, "mv", &sources, |from| async move {
         let to = target.path_of(from.place.at.name().unwrap_or_default())?;
         refuse_two_clusters(call, &from, &to).await?;
-        from.stat().await?;
+        let is_directory = from.stat().await?.is_directory();
         let rename = async {
             let (fs, at) = (&from.place.fs, &from.place.at);
             let moved = fs.rename(at, &to.place.at, true).await;
             moved.map(drop).map_err(to.refused())
         };
         let moved = format!("moved {} to {}", from.shown, to.shown);
-        action::carry_out(call, moved, rename).await
+        let moving = action::carry_out(call, moved, rename);
+        warn_after(call, &from.place, is_directory, Box::pin(moving)).await
     })
     .await
 }

@@ -1,9 +1,11 @@
 //! `dfsctl mv`: moves and renames entries, each in one record.
+use crate::ended_streams::warn_after;
 use crate::target;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress};
+use dfs_fs::{Entry, Seen};
 use futures::future::join;
 use serde_json::json;
 use std::ffi::OsString;
@@ -52,9 +54,16 @@ async fn rename(
     let from = call.target(source).await?;
     let to = target::at(&from, target, into)?;
     target::same_cluster(call, &from, &to).await?;
-    refuse_same_file(&from, &to).await?;
+    let (here, there) = join(found(&from), found(&to)).await;
+    if let (Some(here), Some(there)) = (&here, &there) {
+        refuse_same_file(&from, here, &to, there).await?;
+    }
     call.undoing.may_replace_by_moving(&from, &to).await;
-    let done = match from.fs.rename(&from.at, &to.at, args.no_replace).await {
+    let may_be_directory = here.is_none_or(|it| it.is_directory());
+    let renaming = Box::pin(from.fs.rename(&from.at, &to.at, args.no_replace));
+    let replaces_directory = there.is_some_and(|it| it.is_directory());
+    let renaming = Box::pin(warn_after(call, &to, replaces_directory, renaming));
+    let done = match warn_after(call, &from, may_be_directory, renaming).await {
         Ok(done) => done,
         Err(refusal) => return Err(target::refused(&from, &to, refusal).await),
     };
@@ -68,21 +77,24 @@ async fn rename(
     })
 }
 
+/// If this read fails, the rename itself reports the error.
+async fn found(place: &ResolvedAddress) -> Option<Seen<Entry>> {
+    place.fs.find(&place.at, place.when).await.ok().flatten()
+}
+
 /// Refuses to rename one name of a file to another of its names, because this would move nothing. Refuses to rename a
 /// symlink to the file that it leads to, because this would destroy the file.
-async fn refuse_same_file(from: &ResolvedAddress, to: &ResolvedAddress) -> Outcome {
+async fn refuse_same_file(
+    from: &ResolvedAddress,
+    here: &Seen<Entry>,
+    to: &ResolvedAddress,
+    there: &Seen<Entry>,
+) -> Outcome {
     if from.at.tree() != to.at.tree() {
         return Ok(()); // the rename itself is refused
     }
-    let found = |place: &ResolvedAddress| {
-        let (fs, at, when) = (place.fs.clone(), place.at.clone(), place.when);
-        async move { fs.find(&at, when).await }
-    };
-    let (Ok(Some(here)), Ok(Some(there))) = join(found(from), found(to)).await else {
-        return Ok(()); // the rename itself reports the error
-    };
     if here.inode != there.inode {
-        return target::refuse_onto_its_end("move", from, &here, to).await;
+        return target::refuse_onto_its_end("move", from, here, to).await;
     }
     let what = format!("cannot move {} to {}", from.typed, to.typed);
     let why = format!("they are the same {}", here.kind.name());

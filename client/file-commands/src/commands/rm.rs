@@ -1,4 +1,5 @@
 //! `dfsctl rm`: removes files, and directories with everything below them, in one record.
+use crate::ended_streams;
 use dfs_cli::ask;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::Outcome;
@@ -53,7 +54,9 @@ async fn remove(call: &Call, path: &OsString, args: &Args) -> Outcome {
 
 async fn remove_at(call: &Call, place: &ResolvedAddress, args: &Args) -> Outcome {
     let below = check(call, place, args).await?;
-    let done = place.fs.removal(&place.at, args.recursive).await;
+    let removing = Box::pin(place.fs.removal(&place.at, args.recursive));
+    // Without -r, the entry is nearly always a file, whose removal should stay a single request.
+    let done = ended_streams::warn_after(call, place, args.recursive, removing).await;
     let removal = done.map_err(|refusal| match refusal.code() {
         Code::NotEmpty if !args.recursive => {
             refusal.advice("Add -r to remove the directory with everything below it")

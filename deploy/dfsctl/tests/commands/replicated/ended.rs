@@ -29,3 +29,47 @@ fn the_target_shows_that_a_cluster_was_set_back() {
         has_state(&other, "active");
     }
 }
+
+#[test]
+fn a_command_that_takes_the_directory_of_a_stream_away_warns() {
+    let (system, _other) = two_systems();
+    ok(&system, "mkdir -p /a/top");
+    ok(&system, "mkdir other:/new");
+    ok(&system, "ln -s /a /link");
+    ok(
+        &system,
+        "repl create stream demo /a/top other:/demo --paused",
+    );
+    for (line, warning) in [
+        ("mv /a/top /a/moved --dry-run", Some("would end")),
+        ("rm -r /a --dry-run", Some("would end")),
+        ("--dry-run hdfs dfs -rm -r /a", Some("would end")),
+        ("mv /a/top/in /a/top/renamed", None),
+        ("rm -r /a/top/in", None),
+        ("rm -r /a/to", None),
+        ("rm -r /a/to/top", None),
+        ("mv /a/top /a/moved", Some("ends")),
+        ("mv /a /b", Some("ends")),
+        ("rm -r -y /link/top", Some("ends")),
+        ("mv other:/new other:/demo", Some("ends")),
+        ("rm -r other:/demo", Some("ends")),
+        ("rm -r /link", None),
+        ("rm -r -q /a", None),
+        ("hdfs dfs -mv /a /c", Some("ends")),
+        ("hdfs dfs -rm -r /a/top", Some("ends")),
+    ] {
+        ok(&system, "mkdir -p /a/top/in /a/to/top");
+        let ended = system.run(line.split(' '));
+        let is_right = match warning {
+            Some(verb) => ended.stderr.contains(&format!("this {verb} stream/demo")),
+            None => !ended.stderr.contains("stream/"),
+        };
+        assert!(ended.code == 0 && is_right, "{line}: {ended:?}");
+    }
+    let said = system.refused(3, "rm -r /a/top".split(' '));
+    assert!(!said.contains("stream/"), "{said}");
+    let said = system.run("rm -r /a".split(' ')).stderr;
+    let (_, advice) = said.split_once("in its source: dfsctl ").expect(&said);
+    let steps = system.run(advice.lines().take(1).flat_map(|it| it.split(' ')));
+    assert!(steps.stderr.contains("repl create stream"), "{steps:?}");
+}
