@@ -10,7 +10,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub struct KeyRing(Arc<RwLock<Vec<RingKey>>>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct RingKey {
     id: [u8; ID_BYTES],
     secret: Secret,
@@ -61,10 +61,30 @@ impl KeyRing {
         self.0.write().push(RingKey::new(secret));
     }
 
+    /// Returns whether this ring has all keys of the other one.
+    pub(super) fn includes(&self, other: &KeyRing) -> bool {
+        let own = self.ids();
+        other.ids().iter().all(|id| own.contains(id))
+    }
+
     /// Returns whether `earlier` is an outdated copy of this ring.
     pub(super) fn has_grown_from(&self, earlier: &KeyRing) -> bool {
-        let (keys, earlier) = (self.expose(), earlier.expose());
-        keys.len() > earlier.len() && keys.starts_with(&earlier)
+        self.includes(earlier) && !earlier.includes(self)
+    }
+
+    /// Returns a new ring with the keys of both.
+    pub(super) fn joined(&self, other: &KeyRing) -> KeyRing {
+        let mut keys = self.0.read().clone();
+        for key in other.0.read().iter() {
+            if keys.iter().all(|it| it.id != key.id) {
+                keys.push(key.clone());
+            }
+        }
+        KeyRing(Arc::new(RwLock::new(keys)))
+    }
+
+    fn ids(&self) -> Vec<[u8; ID_BYTES]> {
+        self.0.read().iter().map(|key| key.id).collect()
     }
 
     /// Returns all keys, one after the other.

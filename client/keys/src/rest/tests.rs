@@ -176,6 +176,32 @@ fn a_directory_in_the_place_of_another_one_keeps_its_own_keys() {
 }
 
 #[test]
+fn a_directory_gets_its_lost_keys_back_after_another_one_was_in_its_place() {
+    for is_outdated in [false, true] {
+        SimWorld::run(1, |_| async move {
+            let (disk, vault) = (SimDisk::new(1).open_disk(), Vault::new(masters("a")));
+            let ring = unlock(&vault, &disk).await.expect("a new ring");
+            let outdated = disk.read_small(KEY_FILES[0]).await.expect("read");
+            rotate(&vault, "b").await;
+            let own = seal(&ring);
+            let other = SimDisk::new(2).open_disk();
+            let foreign = seal(&unlock(&vault, &other).await.expect("a new ring"));
+
+            let text = outdated.filter(|_| is_outdated);
+            for (disk, sealed, text) in [(disk, own, text), (other, foreign, None)] {
+                for name in KEY_FILES {
+                    let text = text.clone().unwrap_or("damaged".into());
+                    disk.replace_small(name, text).await.expect("written");
+                }
+                let opened = vault.unlock(Path::new(DIR), &disk, true).await;
+                opened.expect("the vault has the keys");
+                assert!(opens(&stored(&disk, "b").await, &sealed));
+            }
+        });
+    }
+}
+
+#[test]
 fn a_power_loss_during_a_rotation_loses_no_key() {
     for seed in 0..40 {
         SimWorld::run(seed, |world| async move {

@@ -22,8 +22,10 @@ struct Held {
     masters: Option<MasterKeys>,
     /// These, and then all earlier ones. A rotation leaves out closed directories, which still need their former key.
     known_masters: Option<MasterKeys>,
-    /// Only the roles keep their disks open. A ring outlives its role, because it may be the last copy.
+    /// The disk that was last opened at each path. Only the roles keep their disks open.
     directories: BTreeMap<PathBuf, (Weak<dyn Disk>, KeyRing)>,
+    /// The rings of all disks that were opened at each path. A ring outlives its role, because it may be the last copy.
+    rings: BTreeMap<PathBuf, Vec<KeyRing>>,
 }
 
 /// A directory that a role uses.
@@ -81,11 +83,10 @@ impl Vault {
             None => return Ok(None),
         };
         let copies = Copies::read(&**disk).await?;
-        let used = self.0.lock().directories.get(dir).map(|it| it.1.clone());
-        let ring = match (copies.newest(), used) {
-            (Ok(Some(newest)), used) => {
+        let ring = match (copies.newest(), self.used_at(dir, |_| true)) {
+            (Ok(Some(newest)), _) => {
                 let stored = newest.open(&masters)?;
-                match used.filter(|it| it.has_grown_from(&stored)) {
+                match self.used_at(dir, |it| it.has_grown_from(&stored)) {
                     Some(used) => renewed(used, &masters, &**disk).await?,
                     None if copies.are_equal() => stored,
                     None => match newest.save(&**disk).await {
@@ -106,8 +107,21 @@ impl Vault {
             }
         };
         let open = (Arc::downgrade(disk), ring.clone());
-        self.0.lock().directories.insert(dir.to_path_buf(), open);
+        let mut held = self.0.lock();
+        held.directories.insert(dir.to_path_buf(), open);
+        let rings = held.rings.entry(dir.to_path_buf()).or_default();
+        rings.retain(|it| !ring.includes(it));
+        rings.push(ring.clone());
         Ok(Some(ring))
+    }
+
+    /// Returns the keys of all rings at this path that `fit`. Lost files do not show which of its disks has come back.
+    fn used_at(&self, dir: &Path, fit: impl Fn(&KeyRing) -> bool) -> Option<KeyRing> {
+        let rings = self.0.lock().rings.get(dir)?.clone();
+        rings
+            .into_iter()
+            .filter(fit)
+            .reduce(|all, next| all.joined(&next))
     }
 
     /// Returns `None` if no role has the directory open.
