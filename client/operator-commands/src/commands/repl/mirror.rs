@@ -230,25 +230,27 @@ async fn edit(call: &Call, own: &Cluster, name: &str, edit: impl Fn(&mut v1::Mir
     }
 }
 
-/// LOG-M1: makes the cluster a mirror at a moment at which `may_end` accepts the last LSN of its log. Returns that LSN, or
-/// `None` if there was no such moment until the time-out. `mirror.handed_over_lsn` is lowered to that LSN.
+/// LOG-M1: makes the cluster a mirror at a moment at which `may_end` accepts the last LSN of its log, by returning the LSN
+/// that is handed over (LOG-M2). Returns the last LSN, or `None` if there was no such moment until the time-out.
 async fn begin(
     call: &Call,
     own: &Cluster,
     mirror: v1::Mirror,
-    may_end: impl AsyncFn(u64) -> Outcome<bool>,
+    may_end: impl AsyncFn(u64) -> Outcome<Option<u64>>,
 ) -> Outcome<Option<u64>> {
     let deadline = call.env.now() + call.options.timeout();
     while call.env.now() < deadline {
         let seen = history(call, &own.connector).await?;
         check_ordinary(&seen)?;
         let lsn = seen.next_lsn.saturating_sub(1);
-        let mirror = v1::Mirror {
-            handed_over_lsn: mirror.handed_over_lsn.min(lsn),
-            ..mirror.clone()
-        };
-        if may_end(lsn).await? && set(own, &seen, Some(mirror)).await? {
-            return Ok(Some(lsn));
+        if let Some(handed_over_lsn) = may_end(lsn).await? {
+            let mirror = v1::Mirror {
+                handed_over_lsn,
+                ..mirror.clone()
+            };
+            if set(own, &seen, Some(mirror)).await? {
+                return Ok(Some(lsn));
+            }
         }
         call.env.sleep(ASK_EVERY).await;
     }
@@ -394,8 +396,8 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
             let question = "make this cluster a mirror? The history of its deleted files is lost";
             ask::confirm(question, call.options.yes)?;
         }
-        let is_empty = async |lsn: u64| check_empty(&own, lsn).await.map(|_| true);
-        let begun = Box::pin(begin(call, &own, new, is_empty)).await?;
+        let if_empty = async |lsn: u64| check_empty(&own, lsn).await.map(|_| Some(0));
+        let begun = Box::pin(begin(call, &own, new, if_empty)).await?;
         begun.ok_or_else(never_quiet)?;
     }
     args.report(call, "MirrorCreated", 0, "")

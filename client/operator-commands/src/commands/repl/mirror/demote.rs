@@ -22,8 +22,7 @@ const OR_LEAVE: &str = "This cluster stays in safe mode until then; to accept ch
 pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     let own = call.connections.cluster().await?;
     check_ordinary(&history(call, &own.connector).await?)?;
-    let (mut mirror, peer) = Box::pin(args.resolve(call, &own)).await?;
-    mirror.handed_over_lsn = u64::MAX; // the whole log
+    let (mirror, peer) = Box::pin(args.resolve(call, &own)).await?;
     let own_id = own.id().await?;
     let source = peer.mirror.as_ref().and_then(|it| it.source.as_ref());
     if source.is_none_or(|source| source.cluster_id != own_id) {
@@ -97,12 +96,13 @@ async fn end_log(call: &Call, own: &Cluster, mirror: v1::Mirror, peer: &Peer) ->
         is_of_peer: true,
         ..Failure::from(refusal)
     };
-    let has_all = async |lsn: u64| -> Outcome<bool> {
+    let if_copied = async |lsn: u64| -> Outcome<Option<u64>> {
         let ours = own.fs.digest(None).await?;
         let theirs = peer.fs.digest(None).await.map_err(of_peer)?;
-        Ok((ours.lsn, theirs.lsn, theirs.digest) == (lsn, lsn, ours.digest))
+        let has_all = (ours.lsn, theirs.lsn, theirs.digest) == (lsn, lsn, ours.digest);
+        Ok(has_all.then_some(lsn))
     };
-    if let Some(lsn) = Box::pin(begin(call, own, mirror, has_all)).await? {
+    if let Some(lsn) = Box::pin(begin(call, own, mirror, if_copied)).await? {
         return Ok(lsn);
     }
     let last_lsn = own.fs.digest(None).await?.lsn;

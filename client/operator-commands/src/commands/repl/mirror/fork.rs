@@ -6,9 +6,19 @@ use super::{Peer, unusable};
 use dfs_cli::failure::Outcome;
 use dfs_fs::{Consistency, Fs, When};
 
-/// Returns the last common LSN, which is at most the one that the lineages have in common. 0 means that all records which
-/// can still be compared differ. `None` means that nothing contradicts the lineages, but that their LSN is no longer kept.
-pub(super) async fn find(own: &Fs, peer: &Peer, by_lineage: u64) -> Outcome<Option<u64>> {
+/// The place at which two logs part.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Fork {
+    /// The last common record has this LSN.
+    At(u64),
+    /// All records that can still be compared differ.
+    BeforeKept,
+    /// The LSN that the lineages name is no longer kept, so it cannot be compared.
+    Unchecked,
+}
+
+/// Returns the fork, which is at most at the last LSN that the lineages have in common.
+pub(super) async fn find(own: &Fs, peer: &Peer, by_lineage: u64) -> Outcome<Fork> {
     let shorter_end = last_lsn(own).await?.min(last_lsn_of(peer).await?);
     let compare = async |lsn: u64| Box::pin(is_common(own, peer, lsn)).await;
     search(by_lineage, shorter_end, compare).await
@@ -44,41 +54,41 @@ async fn search(
     by_lineage: u64,
     shorter_end: u64,
     is_common: impl AsyncFn(u64) -> Outcome<Option<bool>>,
-) -> Outcome<Option<u64>> {
+) -> Outcome<Fork> {
     let mut high = by_lineage.min(shorter_end);
     match is_common(high).await? {
-        Some(true) => return Ok(Some(high)),
-        None if high == by_lineage => return Ok(None),
+        Some(true) if high > 0 => return Ok(Fork::At(high)),
+        None if high == by_lineage => return Ok(Fork::Unchecked),
         _ => {}
     }
-    let (mut low, mut common) = (0, 0);
+    let (mut low, mut fork) = (0, Fork::BeforeKept);
     while low + 1 < high {
         let middle = low.midpoint(high);
         match is_common(middle).await? {
-            Some(true) => (low, common) = (middle, middle),
+            Some(true) => (low, fork) = (middle, Fork::At(middle)),
             Some(false) => high = middle,
             None => low = middle,
         }
     }
-    Ok(Some(common))
+    Ok(fork)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::search;
+    use super::{Fork, search};
 
     #[tokio::test]
     async fn only_a_record_that_was_compared_counts_as_common_if_the_lineages_are_wrong() {
         // The lineages name LSN 100. The logs are equal up to `equal`, and are kept from `floor` on.
         for (shorter_end, equal, floor, expected) in [
-            (200, 100, 1, Some(100)),
-            (200, 100, 101, None),
-            (70, 70, 1, Some(70)),
-            (200, 99, 1, Some(99)),
-            (200, 1, 1, Some(1)),
-            (70, 60, 60, Some(60)),
-            (200, 60, 61, Some(0)),
-            (70, 70, 80, Some(0)),
+            (200, 100, 1, Fork::At(100)),
+            (200, 100, 101, Fork::Unchecked),
+            (70, 70, 1, Fork::At(70)),
+            (200, 99, 1, Fork::At(99)),
+            (200, 1, 1, Fork::At(1)),
+            (70, 60, 60, Fork::At(60)),
+            (200, 60, 61, Fork::BeforeKept),
+            (70, 70, 80, Fork::BeforeKept),
         ] {
             let is_common = async |lsn: u64| Ok((lsn >= floor).then_some(lsn <= equal));
             let found = search(100, shorter_end, is_common).await.ok();

@@ -1,7 +1,8 @@
 //! `dfsctl repl rewind`: exports what a former source has after the promotion of its mirror, and makes it a mirror of that.
+use super::fork::{self, Fork};
 use super::{
-    CreateArgs, Peer, begin, check_ordinary, check_security, check_source, fork, history,
-    never_quiet, unusable,
+    CreateArgs, Peer, begin, check_ordinary, check_security, check_source, history, never_quiet,
+    unusable,
 };
 use crate::commands::log;
 use dfs_cli::call::Call;
@@ -37,12 +38,11 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let (own, dir) = (call.connections.cluster().await?, args.export.as_path());
     let seen = history(call, &own.connector).await?;
     check_ordinary(&seen)?;
-    let (mut mirror, peer) = Box::pin(args.mirror.resolve(call, &own)).await?;
+    let (mirror, peer) = Box::pin(args.mirror.resolve(call, &own)).await?;
     Box::pin(check_source(&args.mirror, &own, &peer)).await?;
     let last_lsn = seen.next_lsn.saturating_sub(1);
     Box::pin(check_security(&own, &peer, last_lsn)).await?;
     let fork = Box::pin(last_common_lsn(call, &own.fs, &peer)).await?;
-    mirror.handed_over_lsn = fork;
     Box::pin(note_lost_pins(call, &own.fs, &peer)).await?;
     let records = figures::count(last_lsn.saturating_sub(fork), "record", "records");
     if call.options.dry_run {
@@ -72,11 +72,13 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         call.messages.note("nothing was given up, and the cluster is in safe mode\n  do: run this again with a new directory, or: dfsctl safemode leave");
     })?;
     // Only while safe mode has lasted, no file has changed since the export.
-    let is_exported = async |_: u64| -> Outcome<bool> {
+    let if_exported = async |_: u64| -> Outcome<Option<u64>> {
         let entered = own.fs.safe_mode().await?.value;
-        Ok(entered.is_some_and(|state| state.lsn <= lsn))
+        Ok(entered
+            .is_some_and(|state| state.lsn <= lsn)
+            .then_some(fork))
     };
-    let begun = Box::pin(begin(call, &own, mirror, is_exported)).await?;
+    let begun = Box::pin(begin(call, &own, mirror, if_exported)).await?;
     begun.ok_or_else(never_quiet)?;
     let files = figures::count(files, "file", "files");
     let done = format!(
@@ -96,18 +98,22 @@ async fn last_common_lsn(call: &Call, own: &Fs, peer: &Peer) -> Outcome<u64> {
         let what = "cannot rewind this cluster";
         return Err(Failure::new(Exit::State, what, why, advice));
     }
-    let compared = Box::pin(fork::find(own, peer, by_lineage)).await?;
-    match compared {
-        None => call.messages.note(&format!(
-            "warning: the clusters cannot be compared at lsn {by_lineage}, where they parted, because it is no longer kept\n  \
-             do: if one of them was ever set back to a copy of its disks, first save the files that dfsctl diff shows"
-        )),
-        Some(0) => call.messages.note(
-            "note: the last record that both clusters have is no longer kept, so the export has all files",
-        ),
-        Some(_) => {}
+    match Box::pin(fork::find(own, peer, by_lineage)).await? {
+        Fork::At(lsn) => Ok(lsn),
+        Fork::Unchecked => {
+            call.messages.note(&format!(
+                "warning: the clusters cannot be compared at lsn {by_lineage}, where they parted, because it is no longer kept\n  \
+                 do: if one of them was ever set back to a copy of its disks, first save the files that dfsctl diff shows"
+            ));
+            Ok(by_lineage)
+        }
+        Fork::BeforeKept => {
+            call.messages.note(
+                "note: the last record that both clusters have is no longer kept, so the export has all files",
+            );
+            Ok(0)
+        }
     }
-    Ok(compared.unwrap_or(by_lineage))
 }
 
 /// Names the snapshots and branches that the peer lacks.
@@ -128,8 +134,7 @@ async fn note_lost_pins(call: &Call, own: &Fs, peer: &Peer) -> Outcome {
 async fn points(fs: &Fs) -> Result<BTreeSet<(String, u64)>, Refusal> {
     let pins = Box::pin(fs.pins(NamedPinKind::Unspecified)).await?.value;
     let pins = pins.into_iter().filter_map(|report| report.pin);
-    let points =
-        pins.filter(|it| matches!(it.kind(), NamedPinKind::Snapshot | NamedPinKind::Branch));
+    let points = pins.filter(|it| it.kind().is_point());
     Ok(points
         .map(|it| (it.id().to_string(), it.created_us))
         .collect())
