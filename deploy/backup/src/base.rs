@@ -28,9 +28,10 @@ const INDEX_PLACES: usize = 1 << 16;
 const INDEX_AFTER_BYTES: u64 = 256 << 20;
 
 /// Says whether a backup may share packs with the one before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sharing {
     Allowed,
+    /// The caller has read the backup before it, and has checked that it does not have another log.
+    With(Box<Backup>),
     /// All extents are copied again.
     Never,
 }
@@ -242,8 +243,15 @@ async fn known_places(
     let is_sound = last_check(archive)
         .await?
         .is_none_or(|check| check.damage.is_empty());
-    if sharing == Sharing::Allowed && is_sound && packer.backup > 1 {
-        named.extend(Box::pin(earlier_places(packer, packer.backup - 1, lineage)).await?);
+    match sharing {
+        Sharing::Allowed if is_sound && packer.backup > 1 => {
+            named.extend(Box::pin(earlier_places(packer, packer.backup - 1, lineage)).await?);
+        }
+        Sharing::With(earlier) if is_sound && earlier.base.lineage == *lineage => {
+            let places = unless_damaged(Box::pin(all_places(&earlier)).await)?;
+            named.extend(places.unwrap_or_default());
+        }
+        _ => {}
     }
     // A person or a rule of the store may have deleted old packs. Their extents are copied again.
     let missing = Box::pin(missing_packs(archive, &named)).await?;
@@ -260,7 +268,7 @@ async fn known_places(
     Ok(known)
 }
 
-fn unless_damaged<T>(read: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
+pub(crate) fn unless_damaged<T>(read: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
     match read {
         Err(refusal) if refusal.code() == Code::Corrupt => Ok(None),
         read => read.map(Some),
@@ -292,6 +300,11 @@ async fn places_of(
         Err(refusal) if refusal.code() != Code::Trimmed => return Err(refusal),
         _ => {}
     }
+    all_places(&backup).await
+}
+
+/// Returns the places of a base, and of the log after it.
+async fn all_places(backup: &Backup) -> Result<Vec<Place>, Refusal> {
     let mut places = backup.places().await?;
     let mut chunks = backup.chunks().await?;
     while let Some((_, chunk)) = chunks.read_next().await? {

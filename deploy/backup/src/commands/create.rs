@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Location, Work};
 use crate::archive::Archive;
-use crate::base::{self, Made, Sharing};
+use crate::base::{self, Made, Sharing, unless_damaged};
 use crate::catalog::{Backup, Catalog};
 use crate::chain::check_same_log;
 use crate::packing::Packer;
@@ -58,7 +58,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let store = Store::open(&call.env, target, IfMissing::Create).await?;
     let archive = Archive::open_for(store, keys.as_ref(), &lineage, IfMissing::Create).await?;
     let newest = Catalog::read(&archive).await?.newest;
-    Box::pin(check_continues(&archive, newest, &fs)).await?;
+    let sharing = Box::pin(check_continues(&archive, newest, &fs)).await?;
     let backup = newest + 1;
     // The same command finds the pin of an interrupted run.
     let hash = xxh3_64(&archive.envelope.archive.to_le_bytes());
@@ -70,11 +70,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         fs,
         pin,
     };
-    let sharing = if args.full {
-        Sharing::Never
-    } else {
-        Sharing::Allowed
-    };
+    let sharing = if args.full { Sharing::Never } else { sharing };
     let made = Box::pin(base::make(&packer, sharing, args.work.work_dir.clone())).await;
     let unpinned = packer.fs.remove_pin(&packer.pin).await;
     let made = args.work.end(made.map_err(Failure::from))?;
@@ -92,22 +88,23 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
 
 /// Refuses a cluster that was set back behind the newest backup. That may have the only copy of some files, and would be
 /// pruned in favor of the new one. Damage, a promotion and the retention are good reasons for a new backup.
-async fn check_continues(archive: &Archive, newest: u64, fs: &Fs) -> Result<(), Refusal> {
+/// Returns whether the new one can share the packs of the newest one.
+async fn check_continues(archive: &Archive, newest: u64, fs: &Fs) -> Result<Sharing, Refusal> {
     if newest == 0 {
-        return Ok(());
+        return Ok(Sharing::Never);
     }
-    let checking = async {
-        let backup = Backup::read(archive, newest).await?;
-        let fs = fs.with_consistency(Consistency::Linearizable);
-        let end = match backup.end().await {
-            Err(refusal) if refusal.code() == Code::Corrupt => backup.start(),
-            end => end?,
-        };
-        check_same_log(&backup, &end, &fs).await
+    let Some(backup) = unless_damaged(Backup::read(archive, newest).await)? else {
+        return Ok(Sharing::Never);
     };
-    match Box::pin(checking).await {
-        Err(refusal) if matches!(refusal.code(), Code::Corrupt | Code::Trimmed) => Ok(()),
-        checked => checked,
+    let fs = fs.with_consistency(Consistency::Linearizable);
+    let end = unless_damaged(backup.end().await)?;
+    let is_whole = end.is_some();
+    let end = end.unwrap_or_else(|| backup.start());
+    match Box::pin(check_same_log(&backup, &end, &fs)).await {
+        Err(refusal) if refusal.code() == Code::Corrupt => Ok(Sharing::Never),
+        Err(refusal) if refusal.code() != Code::Trimmed => Err(refusal),
+        _ if is_whole => Ok(Sharing::With(Box::new(backup))),
+        _ => Ok(Sharing::Never),
     }
 }
 
