@@ -105,6 +105,25 @@ impl Checks {
     }
 }
 
+/// The result of reading `encryption.key_file`.
+struct KeyFile {
+    name: String,
+    ids: Result<Vec<String>, Refusal>,
+}
+
+impl KeyFile {
+    fn check(&self, needed: &[String]) -> Result<(), Refusal> {
+        let given = self.ids.as_ref().map_err(Refusal::clone)?;
+        match needed.iter().find(|id| !given.contains(id)) {
+            Some(id) => {
+                let why = format!("{} lacks the master key {id}", self.name);
+                Err(Refusal::new(Code::Invalid, "encryption.key_file", why))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
 /// The keys of a running process. It keeps none of the roles alive.
 pub(crate) struct ProcessKeys {
     env: Env,
@@ -168,7 +187,8 @@ impl ProcessKeys {
             self.checks.lock().directories.insert(dir.clone(), verdict);
         }
         let needed = self.checks.lock().needed();
-        let checked = self.check_key_file(&needed).await;
+        let key_file = self.read_key_file().await;
+        let checked = key_file.map_or(Ok(()), |it| it.check(&needed));
         self.checks.lock().note_key_file(checked);
         let found = self.at_risk();
         if found != before && found != KeysAtRisk::default() {
@@ -186,28 +206,20 @@ impl ProcessKeys {
         wrapping.is_whole && wrapping.masters.iter().all(|id| known.contains(id))
     }
 
-    /// Checks only a file. A key service is not asked again and again, and a pipe gives its text only once.
-    async fn check_key_file(&self, needed: &[String]) -> Result<(), Refusal> {
-        let Some(path) = self.config.key_file.clone() else {
-            return Ok(());
-        };
-        let file = path.display().to_string();
+    /// Reads only a file. A key service is not asked again and again, and a pipe gives its text only once.
+    async fn read_key_file(&self) -> Option<KeyFile> {
+        let path = self.config.key_file.clone()?;
+        let name = path.display().to_string();
         let is_pipe = move || {
             path.metadata()
                 .is_ok_and(|it| !it.is_file() && !it.is_dir())
         };
         if self.env.blocking(is_pipe).await {
-            return Ok(());
+            return None;
         }
-        let masters = self.config.read(&self.env).await?;
-        let given = masters.map(|it| it.ids()).unwrap_or_default();
-        match needed.iter().find(|id| !given.contains(id)) {
-            Some(id) => {
-                let why = format!("{file} lacks the master key {id}");
-                Err(Refusal::new(Code::Invalid, "encryption.key_file", why))
-            }
-            None => Ok(()),
-        }
+        let masters = self.config.read(&self.env).await;
+        let ids = masters.map(|read| read.map(|it| it.ids()).unwrap_or_default());
+        Some(KeyFile { name, ids })
     }
 
     fn unlocked(&self, dir: &Path) -> io::Result<Unlocked> {
@@ -215,7 +227,12 @@ impl ProcessKeys {
         self.vault.unlocked(dir).ok_or_else(closed)
     }
 
-    async fn describe(&self, dir: &Path, row: &mut v1::EncryptedDirectory) -> io::Result<()> {
+    async fn describe(
+        &self,
+        dir: &Path,
+        key_file: Option<&KeyFile>,
+        row: &mut v1::EncryptedDirectory,
+    ) -> io::Result<()> {
         let unlocked = self.unlocked(dir)?;
         let wrapping = unlocked.wrapping().await?;
         row.has_damaged_keys = !self.is_sound(&wrapping);
@@ -225,7 +242,7 @@ impl ProcessKeys {
             let why = "KEYS or KEYS.copy is missing, damaged or outdated; dfsctl encrypt rotate writes them again";
             return Err(io::Error::other(why));
         }
-        let checked = self.check_key_file(&row.master_keys).await;
+        let checked = key_file.map_or(Ok(()), |it| it.check(&row.master_keys));
         checked.map_err(|refusal| {
             io::Error::other(format!(
                 "{refusal}; do not stop this process, and see dfsctl status"
@@ -250,13 +267,14 @@ impl Encryption for ProcessKeys {
             master_keys: masters.as_ref().map(MasterKeys::ids).unwrap_or_default(),
             ..v1::EncryptionState::default()
         };
+        let key_file = self.read_key_file().await;
         for dir in &self.dirs {
             let mut row = v1::EncryptedDirectory {
                 path: dir.display().to_string(),
                 ..v1::EncryptedDirectory::default()
             };
             if masters.is_some()
-                && let Err(error) = self.describe(dir, &mut row).await
+                && let Err(error) = self.describe(dir, key_file.as_ref(), &mut row).await
             {
                 row.problem = error.to_string();
             }
