@@ -85,7 +85,7 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
         fs: end.fs.with_dry_run(true),
         ..end.clone()
     }));
-    Box::pin(Stream::create(
+    let mut made = Box::pin(Stream::create(
         &tried[0],
         &tried[1],
         args.two_way,
@@ -93,7 +93,9 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
     ))
     .await?;
     Box::pin(warnings::confirm_replaced_files(call, &source, &target)).await?;
-    let made = Box::pin(Stream::create(&source, &target, args.two_way, options)).await?;
+    if !call.options.dry_run {
+        made = Box::pin(Stream::create(&source, &target, args.two_way, options)).await?;
+    }
     Box::pin(warnings::of_opposite_stream(call, &source, &target)).await;
     if !args.paused && !call.options.dry_run {
         let fs = source.fs.with_if_lsn(None);
