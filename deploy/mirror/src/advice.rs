@@ -4,9 +4,13 @@ use dfs_wire::v1;
 /// Stands for the name of the mirror in advice, because most code that fails does not know it.
 pub(crate) const NAME: &str = "MIRROR_NAME";
 
-/// The first advice for a source that lacks records. It contains [`NAME`].
-pub(crate) const IF_WRONG_ADDRESS: &str = "If its address is wrong, name the right one with dfsctl repl create mirror MIRROR_NAME \
-    --peer ADDRESSES, its flags for credentials, and --bandwidth keep";
+/// Returns the advice for a source that lacks records. It contains [`NAME`].
+pub(crate) fn check_address_or(otherwise: &str) -> String {
+    format!(
+        "If its address is wrong, name the right one with dfsctl repl create mirror {NAME} --peer ADDRESSES, \
+         its flags for credentials, and --bandwidth keep. Otherwise {otherwise}"
+    )
+}
 
 /// Replaces [`NAME`] in advice.
 pub(crate) fn with_name(advice: &str, mirror: &v1::Mirror) -> String {

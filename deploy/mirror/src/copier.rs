@@ -345,6 +345,7 @@ impl Copier {
         if missing.deleted > 0 {
             source.pin_at(lsn).await?; // then only a void frame has named these extents
         }
+        // The first check has protected the extents. The source may have been set back since, even during the read.
         let (end, ()) =
             Box::pin(try_join(source.end(), source.check_last_record(&mirrored))).await?;
         if end.lineage != self.lineage {

@@ -10,7 +10,7 @@ use dfs_fs::{Address, When};
 use dfs_materializer::replay::{NeededExtents, Replay, State, stored_snapshot};
 use dfs_wire::{Code, Refusal, format, v1};
 
-use crate::advice::{IF_WRONG_ADDRESS, NAME};
+use crate::advice::{NAME, check_address_or};
 use crate::base::Writing;
 use crate::hub::{Hub, Job, Mirrored, changed};
 use crate::listed::Listed;
@@ -83,9 +83,12 @@ pub(crate) async fn run(
 
 /// MIRROR-M6: the first copy replaces the files of a former source, so its new source must have its records.
 async fn check_handed_over(hub: &Hub, end: &End) -> Result<(), Refusal> {
+    let mirror = hub.mirror();
+    if mirror.handed_over_lsn == 0 {
+        return Ok(());
+    }
     let own_id = hub.connector.sequencer().await?.status().await?.cluster_id;
     let own = v1::LogLineage::of(&own_id, &hub.log.history().await?.renewals);
-    let mirror = hub.mirror();
     let (needed, common) = (mirror.handed_over_lsn, end.common_with(&own));
     if common >= needed {
         return Ok(());
@@ -101,9 +104,9 @@ async fn check_handed_over(hub: &Hub, end: &End) -> Result<(), Refusal> {
              Only if no other cluster takes its place, run dfsctl safemode leave instead"
         ),
     };
-    let advice = format!(
-        "{IF_WRONG_ADDRESS}. Otherwise this cluster may have the only copy of some files, so {rescue}"
-    );
+    let advice = check_address_or(&format!(
+        "this cluster may have the only copy of some files, so {rescue}"
+    ));
     Err(Refusal::new(Code::Mismatch, "cannot copy the source", why).advice(advice))
 }
 

@@ -15,7 +15,7 @@ use dfs_rpc::roles::Connector;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 
-use crate::advice::{IF_WRONG_ADDRESS, NAME};
+use crate::advice::{NAME, check_address_or};
 use crate::hub::{Hub, Mirrored};
 
 /// The time in which a sequencer of the source must answer.
@@ -77,10 +77,10 @@ impl End {
 }
 
 pub(crate) fn diverged(why: String) -> Refusal {
-    let advice = format!(
-        "{IF_WRONG_ADDRESS}. Otherwise the mirror may have the only copy of some files. \
+    let advice = check_address_or(&format!(
+        "the mirror may have the only copy of some files. \
          Run dfsctl repl promote {NAME} --force, which then says how to keep either cluster"
-    );
+    ));
     Refusal::new(
         Code::Mismatch,
         "the source does not continue the mirror",
