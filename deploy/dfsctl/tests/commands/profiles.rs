@@ -1,7 +1,6 @@
 //! Tests several systems on one machine: a command reaches only the system in its profile.
-use crate::system::{Ended, System};
+use crate::system::{Ended, System, copy_directory};
 use serde_json::Value;
-use std::process::Command;
 use std::time::Duration;
 
 /// Stops a second system at the end of the test, even if the test fails.
@@ -139,10 +138,7 @@ fn a_started_copy_does_not_take_the_name() {
     let _copy = Second(&system, "copy");
     let first = port(&system, &[]);
     system.ok(["dev", "down"]);
-    let mut copy = Command::new("cp");
-    copy.arg("-a")
-        .args([system.path("dev"), system.path("copy")]);
-    assert!(copy.status().expect("it runs").success());
+    copy_directory(&system.path("dev"), &system.path("copy"));
 
     assert_eq!(port(&system, &[]), first, "it comes back where it was");
     let said = system.refused(4, ["dev", "up", "--dir", "copy", "--port", "0"]);
