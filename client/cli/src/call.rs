@@ -7,6 +7,7 @@ use crate::messages::Messages;
 use crate::options::GlobalOptions;
 use crate::output::{Gathering, Output};
 use crate::owner::KnownNames;
+use crate::pins::KnownStreams;
 use crate::undo::Undoing;
 use dfs_env::Env;
 use std::io::Write;
@@ -28,6 +29,7 @@ pub struct Call {
     pub exit: WorstExit,
     pub undoing: Undoing,
     pub(crate) known_names: KnownNames,
+    pub(crate) known_streams: KnownStreams,
     /// The lines of the batch are read from standard input, so commands cannot read it.
     stdin_taken: bool,
 }
@@ -50,6 +52,7 @@ impl Call {
             exit: WorstExit::default(),
             undoing: Undoing::new(&options),
             known_names: KnownNames::default(),
+            known_streams: KnownStreams::default(),
             env,
             options,
             request_id,

@@ -2,11 +2,27 @@
 use crate::call::Call;
 use crate::failure::Outcome;
 use crate::json::put_bytes;
+use crate::place::ResolvedAddress;
 use crate::{address, ask, figures, quote};
 use dfs_fs::v1::{self, NamedPinKind, PinId};
 use dfs_fs::{Code, Fs};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+
+/// The pins of the streams that a command has read, by the profile of their cluster.
+pub(crate) type KnownStreams = tokio::sync::Mutex<BTreeMap<Option<String>, Vec<v1::NamedPin>>>;
+
+/// Returns the streams that this user may see in the cluster of a place. A command asks each cluster only once, and gets none
+/// if that read has failed or was dropped.
+pub async fn streams(call: &Call, place: &ResolvedAddress) -> Vec<v1::NamedPin> {
+    let mut known = call.known_streams.lock().await;
+    let is_first = !known.contains_key(&place.profile);
+    let streams = known.entry(place.profile.clone()).or_default();
+    if is_first && let Ok(seen) = Box::pin(place.fs.pins(NamedPinKind::Stream)).await {
+        streams.extend(seen.value.into_iter().filter_map(|report| report.pin));
+    }
+    streams.clone()
+}
 
 const WITHIN_RETENTION: &str = "then kept only within the retention";
 

@@ -85,6 +85,18 @@ impl Undoing {
         self.expect(to, Some(plain(&from.typed))).await;
     }
 
+    /// Does the same for a caller that has just read the entry at `to`.
+    pub fn may_replace_entry_by_moving(
+        &self,
+        from: &ResolvedAddress,
+        to: &ResolvedAddress,
+        there: Option<&Seen<Entry>>,
+    ) {
+        if !self.is_silent {
+            self.steps().ahead = there.map(|there| ahead(to, Some(plain(&from.typed)), there));
+        }
+    }
+
     async fn expect(&self, place: &ResolvedAddress, moved_from: Option<Address>) {
         if self.is_silent {
             return;

@@ -1,7 +1,7 @@
 //! Warns if a move or a removal takes the directory of a stream away, which ends that stream permanently.
 use dfs_cli::{Call, ResolvedAddress, pins};
 use dfs_fs::{Address, MAIN_TREE, When};
-use dfs_wire::v1::{NamedPin, NamedPinKind, PinState};
+use dfs_wire::v1::{NamedPin, PinState};
 use futures::future::{Either, select};
 use std::time::Duration;
 
@@ -19,13 +19,18 @@ pub async fn warn_after<T, E>(
     if !may_be_directory || call.options.quiet || place.at.tree() != MAIN_TREE {
         return change.await;
     }
-    let (done, streams) = match select(change, Box::pin(at_or_below(place))).await {
-        Either::Left((done, reading)) => {
-            let late = call.env.timeout(LATE_MAX, reading);
-            (done?, late.await.unwrap_or_default())
-        }
-        Either::Right((streams, change)) => (change.await?, streams),
+    let (done, streams) = match select(change, Box::pin(at_or_below(call, place))).await {
+        // The read also ends after a failed change, because the next paths of the command need its result.
+        Either::Left((done, reading)) => (
+            done,
+            call.env
+                .timeout(LATE_MAX, reading)
+                .await
+                .unwrap_or_default(),
+        ),
+        Either::Right((streams, change)) => (change.await, streams),
     };
+    let done = done?;
     for pin in streams {
         call.messages.note(&warning(&pin, call.options.dry_run));
     }
@@ -33,12 +38,9 @@ pub async fn warn_after<T, E>(
 }
 
 /// Returns the streams that this user may see, and whose directory is at or below a place.
-async fn at_or_below(place: &ResolvedAddress) -> Vec<NamedPin> {
-    let Ok(seen) = place.fs.pins(NamedPinKind::Stream).await else {
-        return Vec::new();
-    };
-    let pins = seen.value.into_iter().filter_map(|report| report.pin);
-    let mut streams: Vec<NamedPin> = pins.filter(|pin| pin.state() == PinState::Active).collect();
+async fn at_or_below(call: &Call, place: &ResolvedAddress) -> Vec<NamedPin> {
+    let mut streams = pins::streams(call, place).await;
+    streams.retain(|pin| pin.state() == PinState::Active);
     let top = |pin: &NamedPin| Address::new(&pin.path).unwrap_or_default();
     // No symlink changes the last name, so other names need no further request.
     streams.retain(|pin| top(pin).names().any(|name| Some(name) == place.at.name()));

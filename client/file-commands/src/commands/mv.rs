@@ -58,7 +58,8 @@ async fn rename(
     if let (Some(here), Some(there)) = (&here, &there) {
         refuse_same_file(&from, here, &to, there).await?;
     }
-    call.undoing.may_replace_by_moving(&from, &to).await;
+    call.undoing
+        .may_replace_entry_by_moving(&from, &to, there.as_ref());
     let may_be_directory = here.is_none_or(|it| it.is_directory());
     let renaming = Box::pin(from.fs.rename(&from.at, &to.at, args.no_replace));
     let replaces_directory = there.is_some_and(|it| it.is_directory());

@@ -50,7 +50,7 @@ fn a_command_that_takes_the_directory_of_a_stream_away_warns() {
         ("rm -r /a/to/top", None),
         ("mv /a/top /a/moved", Some("ends")),
         ("mv /a /b", Some("ends")),
-        ("rm -r -y /link/top", Some("ends")),
+        ("rm -rf -y /missing /a/to /link/top", Some("ends")),
         ("mv other:/new other:/demo", Some("ends")),
         ("rm -r other:/demo", Some("ends")),
         ("rm -r /link", None),
