@@ -22,6 +22,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "undo",
         "quotas",
         "shards",
+        "slices",
         "record",
         "object",
         "branches",
@@ -84,6 +85,9 @@ fn builder() -> tonic_prost_build::Builder {
         .boxed(".dfs.v1.Mutation.kind.pin_set")
         .boxed(".dfs.v1.Answer.body.space")
         .boxed(".dfs.v1.Answer.body.shards")
+        .boxed(".dfs.v1.Request.op.slices")
+        .boxed(".dfs.v1.Answer.body.slices")
+        .boxed(".dfs.v1.MaterializerStatusAnswer.slices")
         .boxed(".dfs.v1.Answer.body.redirect")
         .boxed(".dfs.v1.Request.op.undo_list")
         .boxed(".dfs.v1.Answer.body.found")

@@ -2,6 +2,7 @@
 use crate::fold::{FoldFrame, Folded, Folder, Halt};
 use crate::plan::{self, Context, CopySource, Ids, Overlay, PlanId, Planned, Planning, Unplanned};
 use crate::read::{self, At};
+use crate::slices::shadow::Shadow;
 use crate::view::{MemoryView, Snapshot, View};
 use dfs_rpc::caller::Caller;
 use dfs_wire::format::FIRST_FORMAT;
@@ -31,6 +32,7 @@ pub(crate) struct Alone {
     /// All folded frames, in order.
     pub(crate) frames: Vec<FoldFrame>,
     pub(crate) now_ns: i64,
+    shadow: Shadow,
 }
 
 pub(crate) fn owner(node_id: u64) -> v1::Owner {
@@ -117,6 +119,7 @@ impl Alone {
             in_flight: VecDeque::new(),
             frames: Vec::new(),
             now_ns: 5_000_000_000,
+            shadow: Shadow::new(),
         };
         let (settings, first) = (alone.settings, owner(NODE));
         let genesis = plan::control::genesis_in(format, b"cluster", settings, &[NODE], first);
@@ -280,6 +283,7 @@ impl Alone {
             let frame = self.next_frame(left);
             left -= frame.frame.header.count as usize;
             folded.push(self.folder.fold(&frame).unwrap());
+            self.shadow.fold(&frame);
             self.frames.push(frame);
         }
         self.folder.commit().unwrap();

@@ -1,6 +1,6 @@
 //! Why a shard cannot continue: its store fails, or its state is not reliable.
 use crate::view::ViewError;
-use dfs_wire::{Code, Refusal};
+use dfs_wire::{Code, Refusal, v1};
 
 #[derive(Debug)]
 pub(crate) enum Failure {
@@ -24,4 +24,9 @@ impl From<Refusal> for Failure {
 pub(crate) fn stopped() -> Refusal {
     Refusal::new(Code::Unavailable, "materializer", "it is stopping")
         .advice("Ask another replica, or this one after it was started again")
+}
+
+/// Returns whether a read has only lacked entries that other materializers store (FOLD-D3).
+pub(crate) fn is_slice_away(refusal: &Refusal) -> bool {
+    refusal.state_cause() == v1::StateCause::SliceAway
 }

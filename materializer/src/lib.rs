@@ -7,6 +7,7 @@
 //! - [`read`]: what a request can see at one LSN
 //! - `objects`: the keys of buckets as entries, for plans and reads
 //! - `permit`: decides what a verified user may do, for plans and reads
+//! - `slices`: shows the entries of several stores as one state, for plans and reads
 //! - `snapshot`: converts a complete state to bytes and back (SNAPSHOT.md)
 //! - `shard`: the rules for a replica and for the primary of a shard, which turn an input into actions
 //! - `control`: the decisions for the whole cluster, which the shard that contains CONTROL makes
@@ -34,6 +35,7 @@ pub mod read;
 pub mod replay;
 pub mod restore;
 mod shard;
+mod slices;
 mod snapshot;
 pub mod state;
 pub mod view;

@@ -11,6 +11,7 @@ use crate::trace::Trace;
 use dfs_env::Env;
 use dfs_env::sim::SimWorld;
 use dfs_fs::{Fs, FsConfig, When};
+use dfs_node::roles::view::MemoryView;
 use dfs_wire::format::FORMAT;
 use dfs_wire::v1;
 use parking_lot::Mutex;
@@ -311,6 +312,24 @@ impl Processes {
     /// Returns the name of the process that is the primary.
     pub async fn primary(&self) -> &'static str {
         self.cluster.primary().await
+    }
+
+    pub fn materializers(&self) -> &'static [&'static str] {
+        self.cluster.materializers()
+    }
+
+    pub fn crash(&self, name: &str) {
+        self.cluster.crash(&self.env, name);
+    }
+
+    /// Starts a process again. A materializer then has an empty store.
+    pub fn start(&self, name: &'static str) {
+        self.cluster.start(name);
+    }
+
+    /// Returns the store that a materializer uses now.
+    pub fn store(&self, name: &str) -> Arc<MemoryView> {
+        self.cluster.states.newest.lock()[name].clone()
     }
 
     /// Makes every write to the store of this materializer fail, or work again.

@@ -1,4 +1,4 @@
-//! Splits, merges and moves shards while the clients of a seed work (FOLD-L7).
+//! Splits, merges and moves shards while the clients of a seed work (FOLD-L7), and moves slices (FOLD-D5).
 use crate::alarms;
 use crate::cluster::Cluster;
 use dfs_env::sim::SimWorld;
@@ -10,6 +10,8 @@ use std::time::Duration;
 
 /// Seeds from this one on have several shards. It is a multiple of all rounds, so they have the same faults as those from 0.
 pub const FIRST_SEED_WITH_SHARDS: u64 = 168_000_000;
+/// Seeds from this one on also have slices, and again the same faults.
+pub const FIRST_SEED_WITH_SLICES: u64 = 2 * FIRST_SEED_WITH_SHARDS;
 /// The clients use these names. A shard that begins at `/a` or `/b/b` divides the root or a directory.
 const PATHS: [&str; 6] = ["a", "a/b", "b", "b/b", "b/c/b", "c"];
 const CHANGES: u32 = 8;
@@ -54,7 +56,18 @@ async fn split_once(cluster: &Cluster, env: &Env) -> Result<Fs, Refusal> {
     while fs.shards().await?.value.primary(1).is_none() {
         env.sleep(ASK_AGAIN).await;
     }
+    if has_slices(cluster.network.world()) {
+        let copies = 1 + cluster
+            .network
+            .world()
+            .below(cluster.materializers().len() as u64 - 1);
+        fs.change_shards(Change::SliceCopies(copies as u32)).await?;
+    }
     Ok(fs)
+}
+
+pub(crate) fn has_slices(world: &SimWorld) -> bool {
+    world.seed() >= FIRST_SEED_WITH_SLICES
 }
 
 async fn change_now_and_then(fs: Fs, world: SimWorld) {
@@ -77,6 +90,7 @@ async fn change(fs: &Fs, world: &SimWorld) -> Result<(), Refusal> {
     let any = |count: usize| world.below(count as u64) as usize;
     let (one, other) = (&shards[any(shards.len())], &shards[any(shards.len())]);
     let change = match world.below(3) {
+        _ if has_slices(world) && any(3) == 0 => Change::SliceCopies([0, 1, 1, 1, 2, 2][any(6)]),
         0 if one.id != 0 && shards.len() > 2 => Change::Merge(one.id),
         1 if one.id != 0 && other.node_id != 0 => Change::MoveTo(v1::MoveShard {
             shard: one.id,

@@ -1,6 +1,8 @@
 //! Damages folded state without its materializer knowing, and compares states row by row (FOLD-X4b).
 use crate::alarms;
 use crate::cluster::{Cluster, Damaged, address};
+use crate::splitting;
+use bytes::Bytes;
 use dfs_env::Env;
 use dfs_node::roles::view::{Keyspace, MemoryView, Read, View};
 use dfs_rpc::caller::Caller;
@@ -221,12 +223,25 @@ pub(crate) fn rows_are_equal(cluster: &Cluster) -> Result<(), String> {
             let (lsn, other, known) = first
                 .get_or_insert_with(|| (state.stamp.lsn, *name, std::collections::BTreeMap::new()));
             let same = known.entry(space).or_insert_with(|| rows.clone());
-            if *lsn == state.stamp.lsn && *same != rows {
+            if *lsn == state.stamp.lsn && !are_alike(cluster, space, same, &rows) {
                 return Err(format!("at LSN {lsn} {name} holds other rows than {other}"));
             }
         }
     }
     Ok(())
+}
+
+type Rows = [(Bytes, Bytes)];
+
+/// With slices, only the entries that both stores have are compared. The model judges whether one is missing.
+fn are_alike(cluster: &Cluster, space: Keyspace, one: &Rows, other: &Rows) -> bool {
+    if space != Keyspace::Head || !splitting::has_slices(cluster.network.world()) {
+        return one == other;
+    }
+    one.iter().all(|row| {
+        let place = other.binary_search_by_key(&&row.0, |(key, _)| key);
+        place.ok().is_none_or(|place| other[place] == *row)
+    })
 }
 
 #[cfg(test)]

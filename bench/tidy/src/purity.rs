@@ -34,6 +34,7 @@ const ROOMS: &[&str] = &[
     "materializer/src/permit",
     "materializer/src/plan",
     "materializer/src/shard",
+    "materializer/src/slices",
     "sequencer/src/membership",
     "sequencer/src/order",
 ];

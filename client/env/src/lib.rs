@@ -41,6 +41,7 @@ mod pace;
 mod task;
 pub mod text;
 mod thread;
+mod waiting;
 mod wakes;
 mod writer;
 
@@ -58,4 +59,5 @@ pub use failure::{DiskFailure, Lack, is_full};
 pub use pace::Pace;
 pub use task::{EnvRng, Task, TaskEnd, Tasks, current};
 pub use thread::{drop_on_thread, give_way, hold_thread};
+pub use waiting::wait_for;
 pub use wakes::{WakeTogether, keep_during, wake_kept};

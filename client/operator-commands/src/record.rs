@@ -78,6 +78,7 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::ShardsLocked(m) => format!("ShardsLocked {:?}", m.ids),
         Kind::ShardsUnlocked(m) => format!("ShardsUnlocked {:?}", m.ids),
         Kind::ShardLoad(m) => shards::load(m),
+        Kind::SlicesSet(m) => shards::slices(m),
     }
 }
 
@@ -301,6 +302,7 @@ fn kind_name(kind: &Kind) -> &'static str {
         Kind::ShardsLocked(_) => "ShardsLocked",
         Kind::ShardsUnlocked(_) => "ShardsUnlocked",
         Kind::ShardLoad(_) => "ShardLoad",
+        Kind::SlicesSet(_) => "SlicesSet",
     }
 }
 

@@ -21,7 +21,8 @@
 //! | 12 | the twelfth release | the forms in the first list below |
 //! | 13 | the thirteenth release | the forms in the second list below |
 //! | 14 | the fourteenth release | the forms in the third list below |
-//! | 15 | not released | witnessed runs in the files of log units (LOG-U12) |
+//! | 15 | the fifteenth release | witnessed runs in the files of log units (LOG-U12) |
+//! | 16 | not released | slices: `SlicesSet`, `CarriedEntries`, `SnapshotList.has_slices`; stores that lack entries (FOLD-D1) |
 //!
 //! Format 12 has added:
 //! - `Content.patches` and references to them, `Spliced.keeps_bytes`, `Locked`; `Refusal.state_cause` in slots
@@ -48,7 +49,9 @@
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
-pub const FORMAT: u32 = 15;
+pub const FORMAT: u32 = 16;
+/// The first format in which a materializer can store only some entries (FOLD-D1).
+pub const SLICES: u32 = 16;
 /// The first format in which log units note the LSNs of other stripes (LOG-U12).
 pub const WITNESSED_RUNS: u32 = 15;
 /// The first format with several shards (FOLD-L1).

@@ -25,6 +25,7 @@ pub(crate) mod replicas;
 mod results;
 pub(crate) mod session_leases;
 pub(crate) mod sharding;
+pub(crate) mod slicing;
 pub(crate) mod terms;
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ mod guards;
 mod halt;
 pub(crate) mod kinds;
 mod order;
+mod part;
 mod stage;
 mod time;
 mod void;
@@ -21,11 +22,13 @@ pub(crate) use changed::Changed;
 #[cfg(test)]
 pub(crate) use extent_groups_tests::move_all;
 pub use halt::Halt;
+pub(crate) use part::PartChange;
 pub(crate) use stage::{PROVISIONAL_LSN, Stage};
 
 use crate::fold::order::FrameOrder;
+use crate::fold::part::Storing;
 use crate::state::{self, row_sum::RowSum};
-use crate::view::{Keyspace, Layer, Layered, Snapshot, Stamp, View, ViewError};
+use crate::view::{Keyspace, Layer, Layered, Part, Read, Snapshot, Stamp, View, ViewError};
 use dfs_wire::format::FORMAT;
 use dfs_wire::frame::Frame;
 use dfs_wire::v1;
@@ -80,6 +83,7 @@ pub struct Folder {
     /// As in [`Stage`].
     has_totals: bool,
     row_sum: RowSum,
+    storing: Storing,
     records: usize,
     /// The changes of the open batch, if somebody has asked for them.
     changed: Option<Vec<Changed>>,
@@ -95,6 +99,7 @@ impl Folder {
         let has_totals = state::totals::are_used(&base)?;
         Ok(Folder {
             row_sum: RowSum::of(&base)?,
+            storing: Storing::of(state::slices::held(&base)?),
             view,
             base,
             layer: Layer::default(),
@@ -113,7 +118,29 @@ impl Folder {
         self.stamp
     }
 
-    /// Returns the state after the last commit.
+    /// Returns the rows after the last commit, and which slices they include.
+    pub(crate) fn part(&self) -> Part {
+        let (rows, held) = (self.base.clone(), self.storing.held.clone());
+        Part { rows, held }
+    }
+
+    /// Changes which entries the store has. This must not be called within a batch.
+    pub(crate) fn change_part(&mut self, change: PartChange) -> Result<(), ViewError> {
+        assert!(!self.is_dirty(), "a part changes between batches");
+        let batch = self.storing.change(change, self.base.stored())?;
+        if !batch.is_empty() {
+            self.view.commit(batch, self.stamp)?;
+            self.base = self.view.snapshot();
+        }
+        Ok(())
+    }
+
+    /// Returns the writes of the open batch, also those for other stores.
+    pub(crate) fn batch(&self) -> &Layer {
+        &self.layer
+    }
+
+    /// Returns the state after the last commit. It lacks the slices that the store does not have.
     pub fn snapshot(&self) -> &Snapshot {
         &self.base
     }
@@ -163,7 +190,10 @@ impl Folder {
             void = Some("it has already been folded".to_owned());
         }
         // FOLD-G1: the body of a void frame is never decoded.
-        let records = void.is_none().then(|| decode(frame)).transpose()?;
+        let records = void
+            .is_none()
+            .then(|| decode(frame, &self.storing))
+            .transpose()?;
 
         if let FrameOrder::Next(key, order) = place {
             let row = order.encode_to_vec().into();
@@ -203,20 +233,23 @@ impl Folder {
         &mut self,
         lsn: u64,
         log_time_us: u64,
-        record: Option<&v1::Record>,
+        record: Option<&Decoded>,
         folded: &mut Folded,
     ) -> Result<(), ViewError> {
         let digest = &mut self.stamp.digest;
+        let under = self.base.stored();
+        let carried = record.and_then(|it| it.carried.as_deref());
+        let with_carried = carried.map(|over| Layered { over, under });
         let mut stage = Stage::new(
             &mut self.layer,
-            self.base.stored(),
+            with_carried.as_ref().map_or(under, |it| it as &dyn Read),
             lsn,
             log_time_us,
             digest,
         );
         stage.changed = self.changed.as_mut();
         stage.has_totals = self.has_totals;
-        if let Some(record) = record {
+        if let Some(Decoded { record, .. }) = record {
             report(&stage, record, folded)?;
             kinds::apply(&mut stage, record)?;
             self.has_totals = stage.has_totals;
@@ -260,6 +293,10 @@ impl Folder {
     pub fn commit(&mut self) -> Result<Snapshot, ViewError> {
         if self.is_dirty() {
             self.row_sum.write(&mut self.layer, self.stamp.lsn);
+            if !self.storing.is_whole {
+                self.storing
+                    .leave_out(&mut self.layer, self.base.stored())?;
+            }
             self.view
                 .commit(std::mem::take(&mut self.layer), self.stamp)?;
             self.base = self.view.snapshot();
@@ -275,9 +312,15 @@ impl Folder {
     }
 }
 
+struct Decoded {
+    record: v1::Record,
+    /// The entries that it reads and the store may lack (FOLD-D2).
+    carried: Option<Box<Layer>>,
+}
+
 /// Decodes the records of a frame that takes effect. All records are checked before one is applied, so a frame is
 /// folded completely or not at all.
-fn decode(frame: &FoldFrame) -> Result<Vec<v1::Record>, Halt> {
+fn decode(frame: &FoldFrame, storing: &Storing) -> Result<Vec<Decoded>, Halt> {
     let first = frame.first_lsn;
     let undecodable = |lsn, what| Halt::Undecodable { lsn, what };
     let bodies = frame
@@ -286,13 +329,14 @@ fn decode(frame: &FoldFrame) -> Result<Vec<v1::Record>, Halt> {
         .map_err(|error| undecodable(first, error.to_string()))?;
     let mut records = Vec::with_capacity(bodies.len());
     for (lsn, body) in (first..).zip(bodies) {
+        let carried = storing.carried(lsn, &body)?;
         let record = v1::Record::decode(body)
             .map_err(|error| undecodable(lsn, format!("a record: {error}")))?;
         let unknown = record.mutations.iter().find_map(unknown);
         if let Some(what) = unknown {
             return Err(Halt::Unknown { lsn, what });
         }
-        records.push(record);
+        records.push(Decoded { record, carried });
     }
     Ok(records)
 }

@@ -1,4 +1,4 @@
-//! Samples of the records of format 14 for shards.
+//! Samples of the records of format 14 for shards, and of format 16 for slices.
 use dfs_wire::v1;
 use dfs_wire::v1::mutation::Kind;
 
@@ -29,11 +29,21 @@ pub(super) fn records() -> Vec<(&'static str, Kind)> {
         per_s: 5,
         split_path: "c".into(),
     };
+    let slices = v1::SliceMap {
+        copies: 2,
+        slices: vec![v1::Slice {
+            first_key: "k".into(),
+            node_ids: vec![3, 4],
+            bytes: 5,
+        }],
+        lsn: 6,
+    };
     vec![
         ("shards_set", Kind::ShardsSet(map)),
         ("shards_locked", Kind::ShardsLocked(named.clone())),
         ("shards_unlocked", Kind::ShardsUnlocked(named)),
         ("shard_load", Kind::ShardLoad(load)),
         ("shards_leased", Kind::ShardsSet(leased)),
+        ("slices_set", Kind::SlicesSet(slices)),
     ]
 }

@@ -9,10 +9,13 @@ use dfs_wire::Refusal;
 
 use super::config::TURN;
 use super::hub::{Command, RoleHub, Standing};
+use super::open::view_failed;
 use super::requester::Requester;
 use super::shard_loop::ShardLoop;
+use super::slices::{ask, reading};
 use super::{campaigns, notes, refold, snapshots};
 use crate::shard::{Action, Input, Task};
+use crate::slices::Fetch;
 use crate::state::values::AgreedValue;
 
 impl ShardLoop {
@@ -71,6 +74,7 @@ impl ShardLoop {
             }
             Task::OpenDigestLane => self.spawn("digest lane", open_digest_lane(hub)),
             Task::AskEnd { round } => self.spawn("end", ask_end(hub, round)),
+            Task::Fetch(wanted) => self.spawn("fetch", fetch(hub, wanted)),
             Task::Rest { us } => self.spawn("rest", rest(hub, us)),
             Task::Probe(ticket) => self.spawn("probe", campaigns::probe(hub, ticket)),
             Task::Refold { lsn, agreed } => {
@@ -81,6 +85,7 @@ impl ShardLoop {
                 frees,
                 keeps_log,
             } => {
+                let folded = reading::whole(&hub, folded.part());
                 self.spawn(
                     "take snapshot",
                     snapshots::take(hub, folded, frees, keeps_log),
@@ -118,6 +123,13 @@ async fn ask_end(hub: Arc<RoleHub>, round: u64) {
             Err(_) => hub.env.sleep(TURN).await,
         }
     }
+}
+
+async fn fetch(hub: Arc<RoleHub>, fetch: Fetch) {
+    let outcome = ask::confirmed(&hub, &fetch.wanted)
+        .await
+        .map_err(view_failed);
+    let _ = hub.commands.send(Command::Fetched(fetch, outcome)).await; // the loop ended
 }
 
 async fn rest(hub: Arc<RoleHub>, us: u64) {

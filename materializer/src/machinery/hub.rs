@@ -4,9 +4,11 @@
 //!
 //! - `command.rs`: what tasks tell the shard loop; `loop_progress.rs`: whether the loop works
 //! - `reports.rs`: what tasks find out for each other, for the status and for the keep-alive
+//! - `slices.rs`: the map of slices, and what the other materializers store
 mod command;
 mod loop_progress;
 mod reports;
+mod slices;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -36,11 +38,11 @@ use super::requester::{Arrival, Requester, Waiter};
 use super::scratch_store::ScratchPlace;
 use super::suspect;
 use super::watched::Watched;
-use crate::failure::stopped;
+use crate::failure::{is_slice_away, stopped};
 use crate::shard::{Answered, Clocks, Suspect, Work};
 use crate::state::{self, Term};
 use crate::view::Snapshot;
-pub(crate) use command::Command;
+pub(crate) use command::{Basis, Command};
 use loop_progress::LoopProgress;
 pub use reports::Progress;
 use reports::Reports;
@@ -67,6 +69,7 @@ pub(crate) struct RoleHub {
     pub(crate) gathered: Gathered,
     /// The map with the leases for reads. It is never older than the published state.
     pub(crate) shard_map: ArcSwap<v1::ShardMap>,
+    pub(crate) slices: slices::Slices,
     pub(crate) watched: Arc<Watched>,
     /// Limits the number of streams of the feed and of caches.
     pub(crate) pushed_streams: Arc<Semaphore>,
@@ -162,6 +165,7 @@ impl RoleHub {
             published: Published::default(),
             gathered: Gathered::default(),
             shard_map: ArcSwap::default(),
+            slices: slices::Slices::default(),
             watched: Arc::default(),
             pushed_streams: Arc::new(Semaphore::new(super::config::PUSHED_STREAMS_MAX)),
             lineage: Mutex::new(None),
@@ -299,8 +303,11 @@ impl RoleHub {
     }
 
     /// Ends the role because of an error of the store. A damaged store is moved to another place before the next
-    /// open.
+    /// open. The silence of another materializer ends nothing.
     pub(crate) fn fail_at_store(&self, refusal: Refusal) {
+        if is_slice_away(&refusal) {
+            return;
+        }
         if refusal.code() == Code::Corrupt {
             self.suspect_store();
         }

@@ -12,6 +12,7 @@
 //! - `shard_loop.rs`: the one loop that folds and publishes, and runs the rules of the shard ([`crate::shard`])
 //! - `carry_out.rs`: the actions that the rules request; `campaigns.rs`: lanes for a term; `unreadable.rs`: answers while the
 //!   log cannot be read further
+//! - `own_part.rs`: publishes a state of which the store has only a part, and changes that part
 //!
 //! **Tasks beside the loop**
 //! - `reads.rs`, `views.rs`, `refold.rs`: reads; `status.rs`: the status, and the values of all metrics
@@ -27,6 +28,7 @@
 //!   deletes rows below the floor
 //! - `snapshots.rs`: stores the state as extents on the log units; the primary takes snapshots, and a replica without a
 //!   state loads them
+//! - `slices.rs`: reads, serves and moves the entries that only some materializers store
 //! - `inventory.rs`: compares what units have with what they should have, and lets them fetch what is missing;
 //!   `empty_groups.rs`: finds the groups that are empty and have units away; `converting.rs`: gives files another redundancy
 //! - `merging.rs`: merges short extents; `file_jobs.rs`: what conversions and merges share; `own_extents.rs`: stores and loads
@@ -48,6 +50,7 @@
 //!   has caught up; `suspect.rs`: replaces a wrong state
 //! - `streams.rs`: receives requests and sends answers; `requester.rs`: the streams and tasks that wait for an answer from
 //!   the shard; `gathered.rs`: the reads of several clients that are answered together
+//! - `peers.rs`: streams to other materializers; `store_call.rs`: notes whether a read has got all their answers
 //! - `watched.rs`: the recent changes of the fold, for caches
 //! - `capabilities.rs`: adds capabilities for extents to answers
 //! - `lanes.rs`: appends; `traced.rs`: spans of sampled requests; `notes.rs`: log messages; `metrics.rs`: counts
@@ -91,6 +94,8 @@ mod metrics;
 mod notes;
 mod open;
 mod own_extents;
+mod own_part;
+mod peers;
 mod permitted;
 mod persist;
 mod pins;
@@ -106,8 +111,10 @@ mod role;
 mod scratch_store;
 mod search;
 mod shard_loop;
+mod slices;
 mod snapshots;
 mod status;
+mod store_call;
 mod store_watchdog;
 mod streams;
 mod suspect;

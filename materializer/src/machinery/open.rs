@@ -12,6 +12,7 @@ use super::kept_stores::{self, BROKEN_DIR};
 use super::suspect;
 use crate::failure::Failure;
 use crate::shard::Suspect;
+use crate::state::walk::store_failed;
 use crate::view::{LsmView, Stamp, View, ViewError};
 
 /// The store is inside the role's directory, so that the lock of the directory remains when the store is deleted.
@@ -153,6 +154,7 @@ fn failed_at(path: &Path, error: ViewError) -> Refusal {
 
 fn refused(what: String, error: ViewError) -> Refusal {
     let (code, advice) = match &error {
+        ViewError::Elsewhere(_) => return store_failed(error),
         ViewError::Disagree(_) | ViewError::Format(_) => (Code::Corrupt, ""),
         ViewError::Damaged => (
             Code::Corrupt,

@@ -21,6 +21,7 @@ use super::open::view_failed;
 use super::permitted;
 use super::records::record_at;
 use super::requester::{Arrival, Requester, Waiter};
+use super::store_call;
 use super::streams::{Body, Reply};
 use super::views::{CachedState, Seen};
 use crate::control::placing::Units;
@@ -309,7 +310,8 @@ fn serve_one(hub: &Arc<RoleHub>, seen: &Seen, read: Read) {
         hub.env.spawn("find", find(hub.clone(), seen.clone(), read));
         return;
     }
-    let body = read.body(hub, seen);
+    let body = store_call::checked(|| read.body(hub, seen));
+    let body = body.unwrap_or_else(|error| Err(view_failed(error)));
     if read.is_elsewhere(&body) {
         hub.env.spawn("find", find(hub.clone(), seen.clone(), read));
         return;

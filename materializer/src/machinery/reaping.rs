@@ -14,7 +14,8 @@ use tokio::time::Instant;
 use super::hub::RoleHub;
 use super::inventory::is_control_primary;
 use super::open::view_failed;
-use crate::plan::reap::{ENTRIES_PER_RECORD, EXTENTS_PER_RECORD, Reaping, of_extents};
+use crate::failure::is_slice_away;
+use crate::plan::reap::{ENTRIES_PER_RECORD, EXTENTS_PER_RECORD, Reaping, of_entries, of_extents};
 use crate::shard::Work;
 use crate::state::detached::{self, Descent, Directory};
 use crate::state::{self, REAPED};
@@ -124,7 +125,10 @@ impl Reaper {
     ) -> Result<T, Stop> {
         let newest = self.hub.published.newest().map_err(Stop::Later)?;
         let looked = self.hub.on_store(move || look(&newest)).await;
-        let looked = looked.map_err(Stop::StoreFailed)?;
+        let looked = looked.map_err(|refusal| match is_slice_away(&refusal) {
+            true => Stop::Later(refusal),
+            false => Stop::StoreFailed(refusal),
+        })?;
         looked.map_err(|error| Stop::StoreFailed(view_failed(error)))
     }
 
@@ -185,7 +189,9 @@ impl Reaper {
                 return Ok(removed);
             }
             removed += entries.len() as u64;
-            self.reap(Reaping::Entries(directory.tree, entries)).await?;
+            for reaping in of_entries(directory.tree, entries) {
+                self.reap(reaping).await?;
+            }
         }
     }
 }

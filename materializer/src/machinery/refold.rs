@@ -15,7 +15,7 @@ use crate::fold::{Folder, Halt};
 use crate::replay::up_to;
 use crate::state;
 use crate::state::values::AgreedValue;
-use crate::view::View;
+use crate::view::{KeySet, View};
 
 pub(crate) async fn answer(hub: Arc<RoleHub>, lsn: u64, reply: Reply) {
     match digest_at(&hub, lsn).await {
@@ -99,7 +99,7 @@ async fn refold(hub: &Arc<RoleHub>, lsn: u64) -> Result<(u64, u64), Refusal> {
         {
             let view = scratch_store::open(hub).await;
             let history = load::history(hub).await?;
-            let Ok(Some(_)) = load_into(hub, &view, &history, lsn).await else {
+            let Ok(Some(_)) = load_into(hub, &view, &history, lsn, &*held(hub)?).await else {
                 return Err(refusal);
             };
             fold_to(hub, Folder::new(view).map_err(view_failed)?, lsn).await
@@ -122,21 +122,28 @@ async fn begin(hub: &Arc<RoleHub>, snapshot_max: u64) -> Result<(Folder, u64), R
     let history = load::history(hub).await?;
     let mut begun_lsn = None;
     if history.trim_lsn > 1 {
-        begun_lsn = load_into(hub, &view, &history, snapshot_max).await?;
+        begun_lsn = load_into(hub, &view, &history, snapshot_max, &*held(hub)?).await?;
     }
     let folder = Folder::new(view).map_err(view_failed)?;
     Ok((folder, begun_lsn.unwrap_or(0)))
 }
 
+/// A second fold stores the same slices as the first, so it needs no more space.
+fn held(hub: &RoleHub) -> Result<Arc<KeySet>, Refusal> {
+    Ok(hub.published.newest()?.part().held)
+}
+
 /// Loads a snapshot. A store that has failed a write refuses to sync, which tells its errors from those of the units.
-async fn load_into(
+pub(super) async fn load_into(
     hub: &Arc<RoleHub>,
     view: &Arc<dyn View>,
     history: &v1::HistoryAnswer,
     lsn_max: u64,
+    keys: &KeySet,
 ) -> Result<Option<u64>, Refusal> {
+    let keys = Some(keys);
     let (loaded, view) = (
-        load::newest(hub, view, history, lsn_max).await,
+        load::newest(hub, load::Target { view, keys }, history, lsn_max).await,
         view.clone(),
     );
     let has_failed = loaded.is_err() && hub.env.blocking(move || view.persist()).await.is_err();
@@ -144,7 +151,11 @@ async fn load_into(
     loaded
 }
 
-async fn fold_to(hub: &Arc<RoleHub>, mut folder: Folder, lsn: u64) -> Result<Folder, Refusal> {
+pub(super) async fn fold_to(
+    hub: &Arc<RoleHub>,
+    mut folder: Folder,
+    lsn: u64,
+) -> Result<Folder, Refusal> {
     let begun = folder.stamp();
     if begun.lsn == lsn {
         return Ok(folder);

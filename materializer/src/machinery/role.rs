@@ -43,6 +43,7 @@ use super::reads;
 use super::reaping;
 use super::requester::Arrival;
 use super::shard_loop::{Inputs, ShardLoop};
+use super::slices;
 use super::snapshots;
 use super::store_watchdog;
 use super::streams::{Incoming, Reply, Stream};
@@ -363,7 +364,7 @@ async fn take_in(
     requests: Vec<v1::Request>,
 ) {
     let now = hub.env.now();
-    let (mut reads, mut arrivals) = (Vec::new(), Vec::new());
+    let (mut reads, mut arrivals, mut of_peers) = (Vec::new(), Vec::new(), Vec::new());
     let auditor = stream.auditor.as_ref().filter(|it| it.wants_reads());
     for mut request in requests {
         let counted = Counted::of(&request, now);
@@ -394,6 +395,7 @@ async fn take_in(
                     arrivals.push(arrival);
                 }
             }
+            Some(Asked::Slices(asked)) => of_peers.push((*asked, reply)),
             Some(Asked::Access(asked)) => {
                 access::serve(hub, Question::new(asked, caller, deadline), reply);
             }
@@ -414,6 +416,7 @@ async fn take_in(
             },
         }
     }
+    slices::serve::begin(hub, of_peers);
     if !reads.is_empty() {
         reads::serve(hub, reads);
     }

@@ -22,9 +22,11 @@ use super::lanes::Lanes;
 use super::leased;
 use super::metrics::CommittedBatch;
 use super::open::view_failed;
+use super::own_part::sets_slices;
 use super::promoted_log;
 use super::refold::halted;
 use super::requester::{Arrival, Requester};
+use super::slices::reading;
 use super::traced::Traces;
 use crate::failure::stopped;
 use crate::fold::{FoldFrame, Folder};
@@ -35,6 +37,7 @@ use crate::view::View;
 pub(crate) struct ShardLoop {
     pub(super) hub: Arc<RoleHub>,
     pub(super) folder: Folder,
+    pub(super) view: Arc<dyn View>,
     pub(super) shard: Shard<Requester>,
     pub(super) lanes: Lanes,
     pub(super) traces: Traces,
@@ -83,19 +86,23 @@ impl ShardLoop {
         own: Own,
         inputs: Inputs,
     ) -> Result<ShardLoop, Refusal> {
-        let folder = Folder::new(view).map_err(view_failed)?;
+        let folder = Folder::new(view.clone()).map_err(view_failed)?;
         let folded = folder.snapshot().clone();
         let settings_lsn = state::settings_lsn(&folded).map_err(view_failed)?;
         hub.settings_lsn.store(settings_lsn, Ordering::Relaxed);
         access::tell_gate(&hub, &folded)?;
         leased::note(&hub, &folded)?;
         hub.watched.add(folded.stamp.lsn, None);
-        hub.published.publish(folded.clone());
+        hub.slices
+            .swept_lsn
+            .store(folded.stamp.lsn, Ordering::SeqCst);
+        hub.published.publish(reading::whole(&hub, folder.part()));
         hub.note_replica(&folded)?;
         let shard = Shard::open(own, folded, hub.suspect(), hub.clocks()).map_err(view_failed)?;
-        Ok(ShardLoop {
+        let mut opened = ShardLoop {
             heard: hub.env.now(),
             folder,
+            view,
             shard,
             lanes: Lanes::default(),
             traces: Traces {
@@ -115,7 +122,10 @@ impl ShardLoop {
             gave_up: false,
             starts_over: None,
             hub,
-        })
+        };
+        opened.note_slices()?;
+        opened.shard.begin_with(opened.for_plans());
+        Ok(opened)
     }
 
     /// Runs until the role ends, and returns the reason.
@@ -338,6 +348,15 @@ impl ShardLoop {
                 self.starts_over = Some(why.clone());
                 return Err(why);
             }
+            Command::Fetched(fetch, outcome) => Input::Fetched(fetch, outcome),
+            Command::ChangePart {
+                change,
+                basis,
+                tell,
+            } => {
+                let _ = tell.send(self.change_part(change, &basis)?); // the role ends
+                return Ok(());
+            }
             Command::Rested => Input::Rested,
             Command::Stop => Input::Stop,
         };
@@ -396,6 +415,8 @@ impl ShardLoop {
             return Ok(());
         }
         let (began, before) = (self.hub.env.now(), self.folder.snapshot().stamp.lsn);
+        let now_us = self.hub.us_at(began);
+        self.shard.borrowed.follow(self.folder.batch(), now_us);
         let newest = self.folder.commit().map_err(view_failed)?;
         let control = self.frames.iter().flat_map(|it| &it.folded.control);
         if control.clone().next().is_some() {
@@ -405,6 +426,9 @@ impl ShardLoop {
             let all = control.clone();
             let locks = all.filter(|(_, it)| matches!(it.kind, Some(Kind::ShardsLocked(_))));
             self.hub.metrics.shard_locks.add(locks.count() as u64);
+        }
+        if control.clone().any(|(_, it)| sets_slices(it)) {
+            self.note_slices()?;
         }
         let mut kinds = control.map(|(_, mutation)| &mutation.kind);
         let is_setting = kinds.any(|kind| matches!(kind, Some(Kind::SettingChanged(_))));
@@ -424,11 +448,11 @@ impl ShardLoop {
         }
         let changes = self.folder.take_changes();
         self.hub.watched.add(newest.stamp.lsn, changes);
-        self.hub.published.publish(newest.clone());
+        self.publish();
         if is_setting {
             self.expiry.read(&self.hub.env, self.folder.snapshot())?;
         }
-        let frames = std::mem::take(&mut self.frames);
+        let (newest, frames) = (self.for_plans(), std::mem::take(&mut self.frames));
         self.step(Input::Folded { newest, frames })
     }
 

@@ -11,6 +11,8 @@ use dfs_env::Env;
 use dfs_wire::{Code, Refusal};
 
 use super::hub::RoleHub;
+use super::open::view_failed;
+use super::store_call;
 
 /// A healthy disk answers within milliseconds, an overloaded one within seconds.
 const HANGS_AFTER: Duration = Duration::from_secs(30);
@@ -60,25 +62,39 @@ fn hangs() -> Refusal {
     )
 }
 
+type Done = Box<dyn std::any::Any + Send>;
+
 impl RoleHub {
     /// Runs `work`, which the store may block, on a thread for blocking work. Ends the role if the call does not
-    /// return.
+    /// return. Fails without ending it if the work lacked entries of another materializer.
     pub(crate) async fn on_store<T, F>(&self, work: F) -> Result<T, Refusal>
     where
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
+        let done = self.call_store(Box::new(move || Box::new(work()))).await?;
+        Ok(*done.downcast().expect("it is the result of `work`"))
+    }
+
+    /// This is not generic, so the program has its code only once.
+    async fn call_store(&self, work: Box<dyn FnOnce() -> Done + Send>) -> Result<Done, Refusal> {
         let place = self.calls.clone().acquire_owned().await;
-        let done = self.env.blocking(move || {
-            let done = work();
+        let call = move || {
+            let done = store_call::run(work);
             drop(place); // even if nobody waits for the call any more
             done
-        });
-        let done = answer_within(&self.env, HANGS_AFTER, done).await;
-        done.ok_or_else(|| {
+        };
+        let done = async {
+            match self.slices.are_used() {
+                true => self.env.blocking_with_waits(call).await,
+                false => self.env.blocking(call).await,
+            }
+        };
+        let Some(done) = answer_within(&self.env, HANGS_AFTER, done).await else {
             self.fail(hangs());
-            hangs()
-        })
+            return Err(hangs());
+        };
+        done.map_err(view_failed)
     }
 }
 

@@ -211,6 +211,7 @@ fn bytes_of(answer: &v1::Answer) -> usize {
         Some(Body::UndoPage(page)) => page.encoded_len(),
         Some(Body::PathHistory(page)) => page.encoded_len(),
         Some(Body::Pins(page)) => page.encoded_len(),
+        Some(Body::Slices(page)) => page.encoded_len(),
         Some(Body::Access(table)) => table.encoded_len(),
         Some(Body::Placement(placement)) => placement.encoded_len(),
         _ => 64,

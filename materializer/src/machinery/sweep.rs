@@ -1,11 +1,13 @@
 //! Deletes rows that were superseded at or below the floor, and that no pin needs. This runs outside the loop (FOLD-X3).
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dfs_wire::Refusal;
 
 use super::hub::RoleHub;
 use super::open::view_failed;
+use super::slices::ask;
 use crate::state::Kept;
 use crate::state::swept::Sweep;
 use crate::view::{View, ViewError};
@@ -14,6 +16,9 @@ use crate::view::{View, ViewError};
 const EVERY: Duration = Duration::from_secs(1);
 /// The pause after each step, so that the sweep of a large store uses only a part of one thread.
 const PAUSE: Duration = Duration::from_millis(2);
+
+/// Reads of clients end within this time, or are repeated with a newer state.
+const SHORT_READS: Duration = Duration::from_secs(10);
 
 /// The floor, and the pinned LSNs below it. While these do not change, there is nothing new to delete.
 #[derive(Default, PartialEq)]
@@ -38,6 +43,7 @@ async fn sweep(hub: &RoleHub, view: &Arc<dyn View>, swept: &mut Basis) -> Result
     let Ok(newest) = hub.published.newest() else {
         return Ok(()); // the role ends
     };
+    let lsn = newest.stamp.lsn;
     let kept = hub.on_store(move || Kept::of(&*newest)).await?;
     let kept = kept.map_err(view_failed)?;
     let basis = Basis {
@@ -47,6 +53,10 @@ async fn sweep(hub: &RoleHub, view: &Arc<dyn View>, swept: &mut Basis) -> Result
     if basis == *swept {
         return Ok(());
     }
+    if hub.slices.are_used() {
+        await_readers(hub, lsn).await;
+    }
+    hub.slices.swept_lsn.fetch_max(lsn, Ordering::SeqCst);
     let mut left = Some(Sweep::new(kept));
     while let Some(mut sweep) = left {
         let Ok(newest) = hub.published.newest() else {
@@ -54,7 +64,7 @@ async fn sweep(hub: &RoleHub, view: &Arc<dyn View>, swept: &mut Basis) -> Result
         };
         let view = view.clone();
         let stepped = hub.on_store(move || -> Result<Option<Sweep>, ViewError> {
-            let Some(gone) = sweep.step(&*newest)? else {
+            let Some(gone) = sweep.step(&newest.part().rows)? else {
                 return Ok(None);
             };
             if !gone.is_empty() {
@@ -67,4 +77,19 @@ async fn sweep(hub: &RoleHub, view: &Arc<dyn View>, swept: &mut Basis) -> Result
     }
     *swept = basis;
     Ok(())
+}
+
+/// FOLD-D7: waits while any materializer may read a state before this LSN, and so need versions from this store.
+async fn await_readers(hub: &RoleHub, lsn: u64) {
+    hub.env.sleep(SHORT_READS).await;
+    loop {
+        let others = ask::holdings(hub).await.into_values();
+        let mut reading = others
+            .map(|it| it.reading_lsn)
+            .chain([hub.slices.reading_lsn()]);
+        if !reading.any(|it| (1..lsn).contains(&it)) {
+            return;
+        }
+        hub.env.sleep(EVERY).await;
+    }
 }

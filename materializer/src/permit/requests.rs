@@ -42,6 +42,7 @@ pub(crate) fn check_role(caller: &Caller, asked: &Asked) -> Result<(), Refusal> 
         Asked::References(_) => (Administer, "list the references to extents"),
         Asked::BranchChanges(_) => (Administer, "list the changes of a branch"),
         Asked::Known(_) => (Administer, "ask which extents are needed"),
+        Asked::Slices(_) => (Administer, "read the rows of a slice"),
     };
     caller.require(role, action)
 }

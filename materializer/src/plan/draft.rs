@@ -123,15 +123,20 @@ impl RecordDraft {
                 true,
             )
         };
-        if planned.encoded.len() <= RECORD_BYTES_MAX {
-            return Ok(planned);
-        }
-        let why = format!(
-            "its record would have {} bytes, and at most {RECORD_BYTES_MAX} are allowed",
-            planned.encoded.len()
-        );
-        Err(Refusal::new(Code::Invalid, what.to_string(), why))
+        check_size(what, &planned)?;
+        Ok(planned)
     }
+}
+
+pub(super) fn check_size(what: &(impl Display + ?Sized), planned: &Planned) -> Result<(), Refusal> {
+    if planned.encoded.len() <= RECORD_BYTES_MAX {
+        return Ok(());
+    }
+    let why = format!(
+        "its record would have {} bytes, and at most {RECORD_BYTES_MAX} are allowed",
+        planned.encoded.len()
+    );
+    Err(Refusal::new(Code::Invalid, what.to_string(), why))
 }
 
 /// Returns the tags that extents need, which are their buckets of the block map (FOLD-B2).

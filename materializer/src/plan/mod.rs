@@ -41,6 +41,7 @@ mod tests;
 #[cfg(test)]
 mod undo_tests;
 
+pub(crate) mod carry;
 pub mod control;
 mod leftover;
 pub(crate) mod lineage;
@@ -51,6 +52,7 @@ mod reach;
 pub(crate) mod reap;
 mod retention;
 pub(crate) mod shards;
+pub(crate) mod slices;
 
 pub(crate) use draft::refused;
 pub(crate) use earlier::Earlier;

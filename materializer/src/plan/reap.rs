@@ -1,6 +1,6 @@
 //! Plans the records that remove garbage from the state (FOLD-B3, FOLD-B5).
 use super::draft::{RecordDraft, buckets, planned, record, term_guard};
-use super::{Context, Overlay, PlanId, Planned, Planning, Unplanned};
+use super::{Context, Overlay, PlanId, Planned, Planning, Unplanned, carry};
 use crate::state::detached::{Below, Directory, is_due};
 use crate::state::keys::{self, letter};
 use crate::state::values::PlaceValue;
@@ -9,6 +9,7 @@ use crate::state::{self, Garbage, ROOT_INODE, rows};
 use crate::view::Keyspace;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, Tag, v1};
+use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of extents in one record. This limits its fold step, which reads and removes some rows for each
@@ -40,6 +41,21 @@ pub(crate) fn of_extents(garbage: &[Garbage]) -> Vec<Reaping> {
         Reaping::Extents(runs.collect())
     });
     records.collect()
+}
+
+/// Divides entries into records, each of which has space to carry its entries (FOLD-D2).
+pub(crate) fn of_entries(tree: u64, entries: Vec<Below>) -> Vec<Reaping> {
+    let (mut records, mut record, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for entry in entries {
+        if bytes >= carry::BATCH_BYTES {
+            records.push(Reaping::Entries(tree, std::mem::take(&mut record)));
+            bytes = 0;
+        }
+        bytes += entry.value.encoded_len();
+        record.push(entry);
+    }
+    records.push(Reaping::Entries(tree, record));
+    records
 }
 
 /// FOLD-U6: refuses if an undo has connected the directory again since its entries were found.

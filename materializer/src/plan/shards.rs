@@ -34,6 +34,7 @@ pub(super) fn what(change: &Change) -> String {
         Change::SplitPerS(_) => "cannot change when shards are split".to_owned(),
         Change::AddLease(_) => "cannot add a lease".to_owned(),
         Change::RemoveLease(_) => "cannot remove a lease".to_owned(),
+        Change::SliceCopies(_) => super::slices::WHAT.to_owned(),
     }
 }
 
@@ -69,6 +70,7 @@ pub(super) fn changed(
             map.split_per_s = *per_s;
             CONTROL_SHARD
         }
+        Change::SliceCopies(_) => CONTROL_SHARD, // slices have a map of their own
         Change::AddLease(path) => {
             add_lease(&mut map, what, path)?;
             CONTROL_SHARD

@@ -191,6 +191,7 @@ impl Copier {
             extents: stored.extents,
             groups: groups.clone(),
             first_mutations: layout.mutations.clone(),
+            has_slices: false, // no store of the new cluster has any entry yet
         };
         let encoded = list.encode_to_vec();
         // The first record has about the contents of the list. A mutation takes no more bytes there.

@@ -6,6 +6,7 @@ use super::records::Lane;
 use super::requests::{Answered, OpId};
 use crate::control::terms::Claim;
 use crate::plan::PlanId;
+use crate::slices::Fetch;
 use crate::state::values::AgreedValue;
 use crate::view::Snapshot;
 use dfs_log::Draft;
@@ -56,6 +57,8 @@ pub(crate) enum Task {
     AskEnd {
         round: u64,
     },
+    /// FOLD-D4: gets entries from the materializers that store them.
+    Fetch(Fetch),
     /// FOLD-L5: waits for this time.
     Rest {
         us: u64,

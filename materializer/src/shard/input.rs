@@ -8,6 +8,7 @@ use crate::control::repairs::Findings;
 use crate::control::terms::Claim;
 use crate::fold::Folded;
 use crate::plan::PlanId;
+use crate::slices::Fetch;
 use crate::view::Snapshot;
 use dfs_wire::{Refusal, v1};
 use std::sync::Arc;
@@ -60,6 +61,8 @@ pub(crate) enum Input<A> {
         ticket: PlanId,
         answers: bool,
     },
+    /// The answer to a [`super::Task::Fetch`].
+    Fetched(Fetch, Result<v1::RowsPage, Refusal>),
     /// The time of a [`super::Task::Rest`] is over.
     Rested,
     /// The lane for digests. `None` if no lane was available.

@@ -20,6 +20,7 @@
 //! - `arrive.rs`: admits a request; `plan.rs`: turns it into a record or a refusal; `control.rs`: does this for
 //!   requests of CONTROL
 //! - `append.rs`: appends a record to the lane; `fold.rs`: answers the request when the record is folded
+//! - `borrow.rs`: lets a request wait for entries that other materializers store
 //! - `refuse.rs`: lets a refusal wait until it is certainly true
 //! - `campaign.rs`: this node takes the shard; `leave.rs`: this node leaves the shard
 //! - `route.rs`: decides which primary plans a request; `shards.rs`: follows the map of shards, and changes it
@@ -64,6 +65,7 @@ use crate::control::Control;
 use crate::control::session_leases::Now;
 use crate::failure::Failure;
 use crate::plan::Planned;
+use crate::slices::Borrowed;
 use crate::state::{self, Term};
 use crate::view::{Snapshot, ViewError};
 use bytes::Bytes;
@@ -82,6 +84,7 @@ use rounds::Rounds;
 use slots::Slots;
 use snapshots::Snapshots;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// Facts that do not change while the role runs.
 pub(crate) struct Own {
@@ -106,6 +109,8 @@ pub(crate) struct Shard<A> {
     external: ExternalState,
     /// The newest committed state, which is already published.
     folded: Snapshot,
+    /// The entries that this state has from other stores.
+    pub(crate) borrowed: Arc<Borrowed>,
     log: LogSeen,
     /// The term according to the folded log.
     term: Option<Term>,
@@ -183,6 +188,7 @@ impl<A> Shard<A> {
             clocks,
             external: ExternalState::default(),
             folded,
+            borrowed: Arc::default(),
             log: LogSeen::default(),
             term,
             node_role: NodeRole::default(),
@@ -207,6 +213,11 @@ impl<A> Shard<A> {
             is_stopping: false,
             actions: Vec::new(),
         })
+    }
+
+    /// Replaces the state of [`Shard::open`] by one with the same LSN that also has the borrowed entries.
+    pub(crate) fn begin_with(&mut self, folded: Snapshot) {
+        self.folded = folded;
     }
 
     /// Handles an input, and adds the resulting actions to `actions`.
@@ -253,6 +264,7 @@ impl<A> Shard<A> {
             Input::DigestLane(lane) => self.take_digest_lane(lane)?,
             Input::Refolded { lsn, outcome } => self.refolded(lsn, outcome)?,
             Input::SnapshotEnded(outcome) => self.snapshot_ended(outcome)?,
+            Input::Fetched(fetch, outcome) => self.fetched(&fetch, outcome),
             Input::Rested => self.rounds.rested(),
             Input::Stop => self.is_stopping = true,
         }

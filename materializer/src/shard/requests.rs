@@ -41,6 +41,8 @@ pub(crate) enum Work {
     /// Applies the policy of a pin, or carries out a schedule.
     Pin(PinDuty),
     Shards(ShardDuty),
+    /// Records another map of slices.
+    Slices(v1::SliceMap),
     /// Records that extents are in another group now.
     Move(Move),
     /// Replaces short extents of a file by the one that has their bytes now.
@@ -90,6 +92,7 @@ impl Work {
             | Work::Reap(_)
             | Work::Pin(_)
             | Work::Shards(_)
+            | Work::Slices(_)
             | Work::Move(_)
             | Work::Merge(_) => true,
         }
@@ -157,6 +160,8 @@ pub(crate) struct Requests<A> {
     queue: VecDeque<OpId>,
     /// FOLD-P1: requests that wait for a plan to be folded, by this plan.
     blocked: BTreeMap<PlanId, Vec<OpId>>,
+    /// FOLD-D4: requests that wait for entries, by their fetch. The first one has asked for it.
+    fetching: BTreeMap<u64, Vec<OpId>>,
     /// A tick in flight is enough for all that need log time to advance.
     tick: Option<OpId>,
 }
@@ -175,6 +180,7 @@ impl<A> Requests<A> {
             next_deadline_us: None,
             queue: VecDeque::new(),
             blocked: BTreeMap::new(),
+            fetching: BTreeMap::new(),
             tick: None,
         }
     }
@@ -296,9 +302,28 @@ impl<A> Requests<A> {
         }
     }
 
+    pub(crate) fn await_fetch(&mut self, id: OpId, fetch: u64) {
+        self.fetching.entry(fetch).or_default().push(id);
+    }
+
+    /// Returns the newest fetch for which such a request waits.
+    pub(crate) fn fetch_of(&self, is_it: impl Fn(OpId) -> bool) -> Option<u64> {
+        let mut newest_first = self.fetching.iter().rev();
+        let found = newest_first.find(|(_, waiting)| waiting.iter().copied().any(&is_it));
+        found.map(|(fetch, _)| *fetch)
+    }
+
+    /// The requests that waited for a fetch are planned next. Returns the one that has asked for it.
+    pub(crate) fn end_fetch(&mut self, fetch: u64) -> Option<OpId> {
+        let waiting = self.fetching.remove(&fetch)?;
+        waiting.iter().rev().for_each(|id| self.put_back(*id));
+        waiting.first().copied()
+    }
+
     /// The term is over, so no request waits for a record any more.
     pub(crate) fn leave(&mut self) {
         self.blocked.clear();
+        self.fetching.clear();
         self.tick = None;
     }
 

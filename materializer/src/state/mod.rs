@@ -28,6 +28,7 @@ pub(crate) mod row_sum;
 pub(crate) mod rows;
 pub(crate) mod scan_at;
 pub(crate) mod shards;
+pub(crate) mod slices;
 pub(crate) mod stream_rows;
 pub(crate) mod swept;
 pub(crate) mod totals;

@@ -86,6 +86,20 @@ impl Weighed {
         self.kind() == v1::Kind::Directory
     }
 
+    /// Leaves out the attributes that do not count.
+    pub(crate) fn with_only_lock(self) -> Weighed {
+        let xattr = lock_in(&self.xattrs).map(|lock| {
+            let info = v1::ObjectInfo {
+                lock: Some(lock),
+                ..v1::ObjectInfo::default()
+            };
+            let (name, value) = (INFO.into(), info.encode_to_vec().into());
+            v1::Xattr { name, value }
+        });
+        let xattrs = xattr.into_iter().collect();
+        Weighed { xattrs, ..self }
+    }
+
     /// Returns what the bytes and the lock in this row add to totals.
     pub(crate) fn of_file(&self) -> Totals {
         let lock = lock_in(&self.xattrs).unwrap_or_default();

@@ -45,6 +45,19 @@ impl Layer {
         writes.map(|(key, value)| (Bytes::copy_from_slice(key), value.clone()))
     }
 
+    pub(crate) fn writes(&self, space: Keyspace) -> impl Iterator<Item = Write> {
+        self.within(space, &[], super::STAMP_KEY)
+    }
+
+    /// Removes and returns all writes of a keyspace.
+    pub(crate) fn take(&mut self, space: Keyspace) -> BTreeMap<Vec<u8>, Option<Bytes>> {
+        let taken = std::mem::take(&mut self.spaces[space as usize]);
+        for (key, value) in &taken {
+            self.bytes -= key.len() + value.as_ref().map_or(0, Bytes::len);
+        }
+        taken
+    }
+
     pub fn is_empty(&self) -> bool {
         self.spaces.iter().all(BTreeMap::is_empty)
     }

@@ -5,7 +5,7 @@ use std::iter::Peekable;
 use std::ops::Bound;
 
 /// A key with its new value, or with `None` if its row is deleted.
-pub(super) type Write = (Bytes, Option<Bytes>);
+pub(crate) type Write = (Bytes, Option<Bytes>);
 
 pub(super) fn range<'a>(from: &'a [u8], to: &'a [u8]) -> (Bound<&'a [u8]>, Bound<&'a [u8]>) {
     // If `from` is larger than `to`, the range is empty, as in the stores. Otherwise BTreeMap would panic.
@@ -13,7 +13,7 @@ pub(super) fn range<'a>(from: &'a [u8], to: &'a [u8]) -> (Bound<&'a [u8]>, Bound
 }
 
 /// Merges the writes and the rows of one range. Both are in ascending order.
-pub(super) fn scan<'a>(over: impl Iterator<Item = Write> + 'a, under: Scan<'a>) -> Scan<'a> {
+pub(crate) fn scan<'a>(over: impl Iterator<Item = Write> + 'a, under: Scan<'a>) -> Scan<'a> {
     let mut over = over.peekable();
     if over.peek().is_none() {
         return under;

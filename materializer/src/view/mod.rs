@@ -8,8 +8,9 @@ mod in_memory;
 mod layer;
 mod lsm;
 mod memory;
-mod merged;
+pub(crate) mod merged;
 mod pages;
+mod part;
 mod remembered;
 mod write_buffer;
 mod written;
@@ -23,6 +24,7 @@ pub(crate) use in_memory::InMemory;
 pub use layer::{Layer, Layered};
 pub use lsm::LsmView;
 pub use memory::MemoryView;
+pub(crate) use part::{KeySet, Keys, Part, all_keys};
 
 use crate::state::inherited;
 use bytes::Bytes;
@@ -129,7 +131,7 @@ impl Stamp {
     }
 }
 
-/// Why a store cannot be used. After any of these errors, its use ends. What can be built again is not repaired.
+/// Why a store cannot be used. After any of these errors but the last, its use ends. What can be built again is not repaired.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ViewError {
     /// The keyspaces were not written together. The store must be moved to another place, and the log folded again.
@@ -158,6 +160,9 @@ pub enum ViewError {
     /// Another process or role has opened the store. Try again after it has ended.
     #[error("the store is in use: {0}")]
     InUse(String),
+    /// The rows are in the store of another materializer, which does not return them now. This store stays usable.
+    #[error("{0}")]
+    Elsewhere(String),
 }
 
 impl ViewError {
@@ -208,11 +213,26 @@ pub trait Read {
 pub struct Snapshot {
     pub stamp: Stamp,
     rows: Arc<dyn Read + Send + Sync>,
+    /// Present if some of the rows come from other stores.
+    part: Option<Arc<Part>>,
 }
 
 impl Snapshot {
     pub(crate) fn new(stamp: Stamp, rows: Arc<dyn Read + Send + Sync>) -> Snapshot {
-        Snapshot { stamp, rows }
+        let part = None;
+        Snapshot { stamp, rows, part }
+    }
+
+    /// Returns the state whose `rows` add those of other stores to a part.
+    pub(crate) fn around(part: Arc<Part>, rows: Arc<dyn Read + Send + Sync>) -> Snapshot {
+        let (stamp, part) = (part.rows.stamp, Some(part));
+        Snapshot { stamp, rows, part }
+    }
+
+    /// Returns the rows of a whole state that are in the own store.
+    pub(crate) fn part(&self) -> Part {
+        let part = self.part.as_deref().cloned();
+        part.unwrap_or_else(|| Part::whole(self.clone()))
     }
 
     /// Returns the rows without those that branches inherit (FOLD-J2).

@@ -15,6 +15,7 @@ pub(crate) fn kind_of(op: &Op) -> &'static str {
         Op::BranchChanges(_) => "branch_changes",
         Op::Can(_) => "can",
         Op::Shards(_) => "shards",
+        Op::Slices(_) => "slices",
         Op::Pins(_) => "pins",
         Op::Objects(_) => "objects",
         Op::Resolve(_) => "resolve",

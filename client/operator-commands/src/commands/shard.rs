@@ -148,6 +148,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         Change::MoveTo(to) => format!("moved shard {shard} to node/{}", to.node_id),
         Change::AddLease(path) => format!("leased {}", quote::shown(&path)),
         Change::RemoveLease(path) => format!("removed the lease of {}", quote::shown(&path)),
+        Change::SliceCopies(copies) => format!("set the copies of slices to {copies}"),
         Change::SplitPerS(0) => "turned automatic splits off".to_owned(),
         Change::SplitPerS(per_s) => {
             format!("turned automatic splits on, from {per_s} changes per second")

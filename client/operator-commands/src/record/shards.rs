@@ -34,6 +34,13 @@ pub(super) fn load(load: &v1::ShardLoad) -> String {
     }
 }
 
+pub(super) fn slices(map: &v1::SliceMap) -> String {
+    match map.copies {
+        0 => "SlicesSet: all materializers store all entries".to_owned(),
+        copies => format!("SlicesSet: slices {}, copies {copies}", map.slices.len()),
+    }
+}
+
 fn path(from_root: &[u8]) -> String {
     quote::shown(&[&b"/"[..], from_root].concat())
 }

@@ -1,6 +1,6 @@
 //! `LineageStarted`: a new cluster continues the log, and forgets what belonged to the processes of the former one
 //! (FOLD-Y3).
-use super::{conversions, pins, sessions, shards, snapshot_taken};
+use super::{conversions, pins, sessions, shards, slices, snapshot_taken};
 use crate::fold::Stage;
 use crate::state::access::AccessRow;
 use crate::state::keys::{self, letter};
@@ -46,6 +46,7 @@ pub(crate) fn apply(stage: &mut Stage<'_>, started: &v1::LineageStarted) -> Resu
     }
     pins::drop_ranges(stage)?;
     shards::forget_nodes(stage)?;
+    slices::forget_nodes(stage)?;
     remove_access_keys(stage)?;
     agree(stage, started)
 }

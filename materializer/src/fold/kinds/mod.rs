@@ -38,6 +38,7 @@ mod rules;
 mod sessions;
 mod setting_changed;
 mod shards;
+mod slices;
 mod slot_done;
 mod snapshot_taken;
 mod spliced;
@@ -48,6 +49,7 @@ mod undone;
 mod xattr_set;
 
 pub(crate) use history_off::Releasing;
+pub(crate) use rules::passed_by;
 pub(crate) use setting_changed::KEPT as KEPT_SETTINGS;
 pub(crate) use totals::{Difference, before_row};
 
@@ -136,10 +138,11 @@ fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError>
         Kind::AclSet(m) => acl_set::apply(stage, m),
         Kind::ParentTouched(m) => parent_touched::apply(stage, m),
         Kind::Undone(m) => undone::apply(stage, m),
-        Kind::TotalsCounted(m) => rules::count(stage, *m),
+        Kind::TotalsCounted(m) => rules::count(stage, *m).map(drop),
         Kind::RulesSet(m) => rules::set(stage, m),
         Kind::Reserved(m) => rules::reserve(stage, *m),
         Kind::ShardsSet(m) => shards::set(stage, m),
+        Kind::SlicesSet(m) => slices::set(stage, m),
         Kind::ShardsLocked(m) => shards::locked(stage, m),
         Kind::ShardsUnlocked(m) => shards::unlocked(stage, m),
     }
@@ -180,6 +183,7 @@ pub(crate) fn is_control(kind: &Kind) -> bool {
         | Kind::ShardsLocked(_)
         | Kind::ShardsUnlocked(_)
         | Kind::ShardLoad(_)
+        | Kind::SlicesSet(_)
         | Kind::FormatRaised(_) => true,
         Kind::Made(_)
         | Kind::Removed(_)

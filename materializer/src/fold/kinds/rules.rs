@@ -3,18 +3,36 @@ use super::totals::{Difference, add, add_buckets, change};
 use crate::fold::Stage;
 use crate::state::totals::{self, DEPTH_MAX, TotalsValue, Weighed};
 use crate::state::{keys, rows};
-use crate::view::{Keyspace, Read, ViewError};
+use crate::view::{Keyspace, Layer, Read, ViewError};
 use bytes::Bytes;
 use dfs_wire::v1;
 
 /// Limits the step of the fold, even if a record names more entries.
 const COUNTED_MAX: u32 = 4096;
 
+/// The entries that a count has read, with their keys.
+type Passed = Vec<(Bytes, Weighed)>;
+
+/// Makes a count on trial, as if its record were the next one.
+pub(crate) fn passed_by(
+    folded: &dyn Read,
+    counted: v1::TotalsCounted,
+) -> Result<Passed, ViewError> {
+    let (mut written, mut digest) = (Layer::default(), 0);
+    count(
+        &mut Stage::new(&mut written, folded, 0, 0, &mut digest),
+        counted,
+    )
+}
+
 /// Continues where the last count has stopped. A subdirectory is added to its parent once all of it is counted.
-pub(super) fn count(stage: &mut Stage<'_>, counted: v1::TotalsCounted) -> Result<(), ViewError> {
+pub(super) fn count(
+    stage: &mut Stage<'_>,
+    counted: v1::TotalsCounted,
+) -> Result<Passed, ViewError> {
     // Plans wait for the result.
     if stage.is_overlay() || totals::place(&stage.read(), counted.directory)?.is_none() {
-        return Ok(());
+        return Ok(Vec::new());
     }
     if !stage.has_totals {
         stage.has_totals = true;
@@ -23,6 +41,7 @@ pub(super) fn count(stage: &mut Stage<'_>, counted: v1::TotalsCounted) -> Result
     let mut count = Count {
         left: counted.entries.clamp(1, COUNTED_MAX),
         links: Vec::new(),
+        passed: Vec::new(),
     };
     let mut path = vec![counted.directory];
     while let Some(&directory) = path.last() {
@@ -42,7 +61,7 @@ pub(super) fn count(stage: &mut Stage<'_>, counted: v1::TotalsCounted) -> Result
     for key in count.links {
         stage.put(Keyspace::Control, &key, Some(&()))?;
     }
-    Ok(())
+    Ok(count.passed)
 }
 
 /// The work of one record.
@@ -50,6 +69,7 @@ struct Count {
     left: u32,
     /// The keys for the names of linked files that it has passed.
     links: Vec<Vec<u8>>,
+    passed: Passed,
 }
 
 impl Count {
@@ -74,6 +94,7 @@ impl Count {
             let (key, value) = found?;
             let (name, entry) = (keys::name_of(&key), rows::decode::<Weighed>(&value)?.value);
             let (inode, is_linked) = (entry.inode, entry.linked);
+            self.passed.push((key.clone(), entry.clone()));
             row.next_name = Some(Bytes::copy_from_slice(name));
             let Some(weight) = totals::weight(read, entry)? else {
                 return Ok(Some(inode));

@@ -1,10 +1,13 @@
 //! The commands that the tasks of a role send to the shard loop.
 use dfs_log::Appender;
-use dfs_wire::Refusal;
+use dfs_wire::{Refusal, v1};
+use tokio::sync::oneshot;
 
 use crate::control::terms::Claim;
+use crate::fold::PartChange;
 use crate::plan::PlanId;
 use crate::shard::Ended;
+use crate::slices::Fetch;
 
 /// Commands to the loop from its tasks and its role.
 pub(crate) enum Command {
@@ -32,5 +35,22 @@ pub(crate) enum Command {
     /// A snapshot contains the state after the unreadable part of the log. The role is opened again and begins from
     /// the snapshot.
     StartOver(Refusal),
+    /// The entries that a plan has lacked (FOLD-D4).
+    Fetched(Fetch, Result<v1::RowsPage, Refusal>),
+    /// Changes which entries the store has, unless the basis is outdated (FOLD-D5).
+    ChangePart {
+        change: PartChange,
+        basis: Basis,
+        tell: oneshot::Sender<Result<(), Refusal>>,
+    },
     Stop,
+}
+
+/// The facts on which a change of the store's part relies.
+pub(crate) enum Basis {
+    Any,
+    /// The map of slices with this LSN is the current one.
+    Map(u64),
+    /// The store has all versions that were replaced after this LSN.
+    State(u64),
 }

@@ -2,6 +2,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
 
@@ -9,11 +10,21 @@ use crate::machinery::config::TURN;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
 use crate::machinery::own_extents::{self, Listed};
+use crate::machinery::slices::ask;
 use crate::snapshot::{Decoder, Piece, damaged, list_of, location_of};
-use crate::view::{Stamp, View, ViewError};
+use crate::state::slices;
+use crate::view::{KeySet, Keyspace, Stamp, View, ViewError};
 
 /// Work that blocks on the disk.
 type OnView = Box<dyn FnOnce(&dyn View) -> Result<(), ViewError> + Send>;
+
+/// The store that a snapshot is loaded into.
+#[derive(Clone, Copy)]
+pub(crate) struct Target<'a> {
+    pub(crate) view: &'a Arc<dyn View>,
+    /// The entries that it needs of a snapshot with slices. `None`: the other materializers are asked (FOLD-D5).
+    pub(crate) keys: Option<&'a KeySet>,
+}
 
 /// Fills `view` if it is empty.
 ///
@@ -36,11 +47,12 @@ pub(crate) async fn bootstrap(hub: &Arc<RoleHub>, view: &Arc<dyn View>) -> Resul
     }
     let suspect = hub.suspect();
     let lsn_max = suspect.map_or(u64::MAX, |suspect| suspect.snapshot_max());
-    let loaded = match newest(hub, view, &history, lsn_max).await {
+    let target = Target { view, keys: None };
+    let loaded = match newest(hub, target, &history, lsn_max).await {
         // FOLD-X4b: if this snapshot contains the same mistake, the majority of the replicas decides.
         Err(_) if suspect.is_some_and(|suspect| suspect.by_majority) => {
             let lsns = history.snapshots.iter().map(|row| row.lsn);
-            newest(hub, view, &history, lsns.min().unwrap_or(0)).await
+            newest(hub, target, &history, lsns.min().unwrap_or(0)).await
         }
         loaded => loaded,
     };
@@ -53,18 +65,18 @@ pub(crate) async fn bootstrap(hub: &Arc<RoleHub>, view: &Arc<dyn View>) -> Resul
     Ok(())
 }
 
-/// Fills `view` from the newest complete snapshot at or below `lsn_max`, and returns its LSN. Returns `None` if there
+/// Fills a store from the newest complete snapshot at or below `lsn_max`, and returns its LSN. Returns `None` if there
 /// is no snapshot and the log goes back to LSN 1.
 pub(crate) async fn newest(
     hub: &Arc<RoleHub>,
-    view: &Arc<dyn View>,
+    target: Target<'_>,
     history: &v1::HistoryAnswer,
     lsn_max: u64,
 ) -> Result<Option<u64>, Refusal> {
     let mut failed = None;
     let usable = |row: &&v1::SnapshotRow| row.shard == hub.shard && row.lsn <= lsn_max;
     for row in history.snapshots.iter().rev().filter(usable) {
-        match fill(hub, view, row).await {
+        match read(hub, Some(target), row).await {
             Ok(()) => {
                 tracing::info!(lsn = row.lsn, "loaded a snapshot");
                 return Ok(Some(row.lsn));
@@ -82,7 +94,7 @@ pub(crate) async fn newest(
         }));
     }
     if failed.is_some() {
-        empty(hub, view).await?;
+        empty(hub, target.view).await?;
     }
     Ok(None)
 }
@@ -107,12 +119,23 @@ pub(crate) async fn history(hub: &RoleHub) -> Result<v1::HistoryAnswer, Refusal>
     }
 }
 
-async fn fill(
-    hub: &Arc<RoleHub>,
-    view: &Arc<dyn View>,
-    row: &v1::SnapshotRow,
-) -> Result<(), Refusal> {
-    read(hub, Some(view), row).await
+type Rows = Vec<(Keyspace, Bytes, Bytes)>;
+
+/// Leaves out the entries of other slices.
+fn only_of(keys: Option<&KeySet>, rows: Rows) -> Result<Rows, ViewError> {
+    let Some(keys) = keys else { return Ok(rows) };
+    let mut own = Vec::new();
+    for (space, key, row) in rows {
+        if keys.contains(&key) || !slices::is_divided(space, &key, &row)? {
+            // A row would keep its whole chunk in memory.
+            own.push((
+                space,
+                Bytes::copy_from_slice(&key),
+                Bytes::copy_from_slice(&row),
+            ));
+        }
+    }
+    Ok(own)
 }
 
 /// Reads a complete snapshot without storing it, to find out whether a state may be given up for it.
@@ -120,13 +143,18 @@ pub(super) async fn check(hub: &Arc<RoleHub>, row: &v1::SnapshotRow) -> Result<(
     read(hub, None, row).await
 }
 
-/// Reads a snapshot into `view`, if there is one.
+/// Reads a snapshot into a store, if there is one.
 async fn read(
     hub: &Arc<RoleHub>,
-    view: Option<&Arc<dyn View>>,
+    target: Option<Target<'_>>,
     row: &v1::SnapshotRow,
 ) -> Result<(), Refusal> {
     let list = list(hub, row).await?;
+    let view = target.map(|it| it.view);
+    let keys = match target.filter(|_| list.has_slices).map(|it| it.keys) {
+        Some(None) => Some(ask::first_share(hub).await),
+        keys => keys.flatten().cloned(),
+    };
     let placer = Listed {
         hub: hub.clone(),
         groups: list.groups,
@@ -155,12 +183,23 @@ async fn read(
                         return Err(damaged(row, "its state is not the one that was registered"));
                     }
                 }
-                Piece::Rows(rows) => on_view(Box::new(|view| view.load(rows))).await?,
+                Piece::Rows(rows) => {
+                    let rows = only_of(keys.as_ref(), rows).map_err(view_failed)?;
+                    on_view(Box::new(|view| view.load(rows))).await?;
+                }
                 Piece::End => {}
             }
         }
     }
     decoder.finish().map_err(|e| damaged(row, e.to_string()))?;
+    if let Some(keys) = &keys {
+        let note = (
+            Keyspace::Control,
+            slices::HELD_KEY.into(),
+            slices::held_row(keys),
+        );
+        on_view(Box::new(|view| view.load(vec![note]))).await?;
+    }
     on_view(Box::new(move |view| view.end_load(stamp))).await
 }
 

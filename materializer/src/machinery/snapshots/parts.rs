@@ -4,6 +4,7 @@ use dfs_wire::Refusal;
 
 use crate::machinery::hub::{Command, RoleHub};
 use crate::machinery::open::view_failed;
+use crate::machinery::slices::ask;
 use crate::snapshot::Encoder;
 
 /// Returns the next part of the snapshot. Reads the store, and ends the role if it is damaged.
@@ -19,6 +20,9 @@ pub(super) async fn next_part(
     if let Err(error) = &part
         && error.wants_refold()
     {
+        if hub.slices.are_used() {
+            ask::report_damage(hub).await; // the row may have come from another store
+        }
         hub.fail_at_store(view_failed(error.clone()));
     }
     if let Some(lacking) = encoder.unsummed.take() {

@@ -11,10 +11,12 @@ use super::parts::next_part;
 use super::reserve;
 use crate::machinery::checkpoints;
 use crate::machinery::hub::RoleHub;
+use crate::machinery::open::view_failed;
 use crate::machinery::own_extents::{self, OwnSession, ask};
 use crate::machinery::trim_pins;
 use crate::shard::Work;
 use crate::snapshot::Encoder;
+use crate::state::slices;
 use crate::view::Snapshot;
 
 /// Takes a snapshot. If the units are full, `frees` is the number of bytes of the log that can be trimmed after it.
@@ -24,6 +26,7 @@ pub(super) async fn take(
     frees: Option<u64>,
     keeps_log: bool,
 ) -> Result<v1::SnapshotMade, Refusal> {
+    let _versions = hub.slices.read_for_long(snapshot.stamp.lsn);
     if let Some(frees) = frees {
         reserve::check(hub, snapshot.clone(), frees).await?;
     }
@@ -42,7 +45,8 @@ async fn make(
     keeps_log: bool,
 ) -> Result<v1::SnapshotMade, Refusal> {
     let extents = session.extents(frees.is_some())?;
-    let stamp = snapshot.stamp;
+    let (stamp, state) = (snapshot.stamp, snapshot.clone());
+    let has_slices = hub.on_store(move || slices::are_used(&state)).await?;
     let stored = store(hub, &extents, snapshot).await?;
     let list = v1::SnapshotList {
         shard: hub.shard,
@@ -51,6 +55,7 @@ async fn make(
         groups: groups_of(hub, &stored.extents).await?,
         extents: stored.extents.clone(),
         first_mutations: Vec::new(),
+        has_slices: has_slices.map_err(view_failed)?,
     };
     let encoded = list.encode_to_vec();
     let mut writer = extents.writer(Some(encoded.len() as u64), None);

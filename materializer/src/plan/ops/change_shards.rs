@@ -1,7 +1,8 @@
-//! Splits, merges or moves a shard, or sets when this happens automatically (FOLD-L7).
+//! Splits, merges or moves a shard, or sets when this happens automatically (FOLD-L7). Also sets the copies of slices.
 use super::Plan;
 use crate::plan::draft::RecordDraft;
-use crate::plan::{Planned, Unplanned, shards};
+use crate::plan::{Planned, Unplanned, shards, slices};
+use dfs_wire::v1::change_shards::Change;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
 
@@ -12,8 +13,12 @@ pub(crate) fn plan(plan: &Plan<'_>, op: &v1::ChangeShards) -> Result<Planned, Un
         let why = "this build does not know the change";
         return Err(Refusal::new(Code::Invalid, "cannot change shards", why).into());
     };
-    let changed = shards::changed(plan.planning, change, false)?;
     let mut draft = RecordDraft::default();
+    if let Change::SliceCopies(copies) = change {
+        let map = slices::with_copies(plan.planning, *copies)?;
+        draft.mutations.extend(map.map(Kind::SlicesSet));
+    }
+    let changed = shards::changed(plan.planning, change, false)?;
     draft.done.entries = changed.shard;
     draft.mutations.extend(changed.map.map(Kind::ShardsSet));
     plan.finish_as(&shards::what(change), draft)

@@ -16,6 +16,7 @@ pub(crate) mod restore_entry;
 use super::{Plan, rules, safe_mode};
 use crate::control::placing;
 use crate::permit::Who;
+use crate::plan::carry;
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::read::{Inverse, Name, UndoStep, Version};
@@ -61,8 +62,9 @@ pub(crate) fn plan_undo(plan: &mut Plan<'_>, steps: &[UndoStep]) -> Result<Plann
     const WHAT: &str = "cannot undo changes";
     check_cluster(plan, WHAT)?;
     let (mut batch, mut first, mut count) = (Batch::default(), None, 0);
+    let (carries, mut bytes) = (carry::is_due(plan.planning)?, 0);
     for step in steps {
-        if !batch.admits(step) {
+        if !batch.admits(step) || bytes >= carry::BATCH_BYTES {
             break;
         }
         let mut inverting = Inverting {
@@ -82,6 +84,9 @@ pub(crate) fn plan_undo(plan: &mut Plan<'_>, steps: &[UndoStep]) -> Result<Plann
             break;
         }
         if outcome == UndoOutcome::Undone {
+            if carries {
+                bytes += carry::bytes(plan.planning, &draft.mutations)?;
+            }
             batch.add(step, draft);
         }
         count += 1;

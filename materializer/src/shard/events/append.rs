@@ -32,6 +32,9 @@ impl<A> Shard<A> {
         if let Some(no_room) = self.want_of_room(is_privileged) {
             return self.refuse_for_room(id, no_room);
         }
+        if !self.add_entries(id, &mut planned) {
+            return;
+        }
         let Some(primary) = self.node_role.primary() else {
             return;
         };
@@ -72,7 +75,8 @@ impl<A> Shard<A> {
         });
     }
 
-    fn hold(&mut self, id: OpId) {
+    /// Plans nothing more until a record is folded, and then this request first.
+    pub(super) fn hold(&mut self, id: OpId) {
         self.records.is_held = true;
         self.requests.put_back(id);
     }

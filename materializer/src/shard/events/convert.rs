@@ -23,6 +23,9 @@ impl<A> Shard<A> {
                 _ => None,
             }
         });
+        if self.waits_for_entries(id) {
+            return Ok(());
+        }
         match planned.flatten() {
             Some(Ok(planned)) => {
                 self.append(id, planned, PendingAnswer::Done(v1::Done::default()), false)

@@ -1,6 +1,7 @@
 //! The changes that inputs make to the parts of a shard. Each kind of input has its own file.
 mod append;
 mod arrive;
+mod borrow;
 mod campaign;
 mod compare;
 mod control;

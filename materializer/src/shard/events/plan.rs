@@ -26,6 +26,9 @@ impl<A> Shard<A> {
         let Some(id) = self.requests.next() else {
             return Ok(());
         };
+        if self.follows_fetching_step(id) {
+            return Ok(());
+        }
         let Some(reach) = self.route(id)? else {
             return Ok(());
         };
@@ -64,6 +67,10 @@ impl<A> Shard<A> {
             Work::Shards(duty) => {
                 let duty = duty.clone();
                 self.do_shard_duty(id, &duty);
+                Ok(())
+            }
+            Work::Slices(_) => {
+                self.arrange_slices(id);
                 Ok(())
             }
             Work::Move(_) | Work::Merge(_) => self.record_stored(id),
@@ -118,7 +125,7 @@ impl<A> Shard<A> {
         if !is_asked_only {
             primary.ids = ids;
         }
-        if self.plans_again_with_all(id) {
+        if self.waits_for_entries(id) || self.plans_again_with_all(id) {
             return Ok(());
         }
         if let Ok(planned) = &planned

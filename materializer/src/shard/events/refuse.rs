@@ -12,6 +12,11 @@ impl<A> Shard<A> {
     /// like reads. This also applies to all refusals of a new client, because it has no slot before its session is
     /// open.
     pub(super) fn refuse(&mut self, id: OpId, refusal: Refusal) -> Result<(), Failure> {
+        self.refuse_now_or_later(id, refusal);
+        Ok(())
+    }
+
+    pub(super) fn refuse_now_or_later(&mut self, id: OpId, refusal: Refusal) {
         match self.record_of_refusal(id, &refusal) {
             Some(planned) => self.append(id, planned, PendingAnswer::Refusal(refusal), true),
             None if self.leads_any_shard() && self.requests.get(id).is_some() => {
@@ -19,7 +24,6 @@ impl<A> Shard<A> {
             }
             None => {}
         }
-        Ok(())
     }
 
     fn record_of_refusal(&self, id: OpId, refusal: &Refusal) -> Option<Planned> {

@@ -48,7 +48,11 @@ impl<A> Shard<A> {
         if self.division.is_none() {
             return Ok(Some(Reach::default()));
         }
-        let reach = match self.reach_of(id) {
+        let reach = self.reach_of(id);
+        if self.waits_for_entries(id) {
+            return Ok(None);
+        }
+        let reach = match reach {
             Ok(reach) => reach,
             Err(Unplanned::Blocked(ticket)) => {
                 self.requests.block(id, ticket);
@@ -97,14 +101,22 @@ impl<A> Shard<A> {
 
     /// FOLD-V2: a step of a stream that overtook the one before it would be refused.
     fn follows_waiting_step(&self, id: OpId) -> bool {
-        let step_of = |id: &OpId| match &self.requests.get(*id)?.work {
-            Work::Mutate { request, .. } => request.stream.as_ref(),
+        let mut waiting = self.rounds.waiting().iter().rev();
+        self.step_of(id)
+            .is_some_and(|step| waiting.any(|other| self.precedes(*other, step)))
+    }
+
+    pub(super) fn step_of(&self, id: OpId) -> Option<&v1::StreamStep> {
+        match &self.requests.get(id)?.work {
+            Work::Mutate { request, .. } => request.stream.as_deref(),
             _ => None,
-        };
-        step_of(&id).is_some_and(|step| {
-            let mut waiting = self.rounds.waiting().iter().rev().filter_map(step_of);
-            waiting.any(|it| it.to.as_ref().is_some_and(|to| to.position == step.follows))
-        })
+        }
+    }
+
+    /// Returns whether a request is the step immediately before this one.
+    pub(super) fn precedes(&self, id: OpId, step: &v1::StreamStep) -> bool {
+        let to = self.step_of(id).and_then(|it| it.to.as_ref());
+        to.is_some_and(|to| to.position == step.follows)
     }
 
     /// FOLD-L3: a release changes the holders or locks of a file without having its shard. If it followed a lock that is

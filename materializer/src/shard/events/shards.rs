@@ -164,6 +164,9 @@ impl<A> Shard<A> {
             if let Some(ticket) = changing.or_else(|| self.requests.blocking(awaited)) {
                 return self.requests.block(id, ticket);
             }
+            if let Some(fetch) = self.requests.fetch_of(|other| awaited.contains(&other)) {
+                return self.requests.await_fetch(id, fetch);
+            }
             self.rounds.unlocking = to_unlock;
         }
         let advanced = match duty {

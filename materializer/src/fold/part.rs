@@ -1,0 +1,144 @@
+//! Lets a store fold all records although it has only some slices (FOLD-D2), and gain or lose slices (FOLD-D5).
+use super::Halt;
+use crate::state::{keys, rows, slices};
+use crate::view::{KeySet, Keys, Keyspace, Layer, Read, ViewError, all_keys};
+use bytes::Bytes;
+use dfs_wire::v1;
+use prost::Message;
+use std::sync::Arc;
+
+/// A change of the part that a store has. It changes neither the state nor its digest.
+#[derive(Debug)]
+pub(crate) enum PartChange {
+    /// The fold also stores the writes to these keys from now on, and no longer those of an earlier such change.
+    Begin(KeySet),
+    /// Rows of these keys, from a state after the beginning.
+    Fill(Keyspace, Vec<v1::StoredRow>),
+    /// The store now has all rows of these keys.
+    Complete(Keys),
+    GiveUp(KeySet),
+    /// Deletes those of these rows that belong to other stores.
+    Delete(Keyspace, Vec<Bytes>),
+}
+
+/// The keys whose entries a fold stores.
+pub(super) struct Storing {
+    /// The store has all their entries.
+    pub(super) held: Arc<KeySet>,
+    /// These, and the keys that are being filled.
+    written: KeySet,
+    pub(super) is_whole: bool,
+}
+
+impl Storing {
+    pub(super) fn of(held: KeySet) -> Storing {
+        Storing {
+            is_whole: slices::covers(&held, &all_keys()),
+            written: held.clone(),
+            held: Arc::new(held),
+        }
+    }
+
+    /// Returns the rows that a record has with it, as far as the store may lack them.
+    pub(super) fn carried(&self, lsn: u64, record: &Bytes) -> Result<Option<Box<Layer>>, Halt> {
+        if self.is_whole {
+            return Ok(None);
+        }
+        let carried =
+            v1::CarriedEntries::decode(record.clone()).map_err(|error| Halt::Undecodable {
+                lsn,
+                what: format!("the entries of a record: {error}"),
+            })?;
+        let mut layer = Layer::default();
+        for entry in carried.entries {
+            let key = Bytes::from(keys::entry(0, entry.parent, &entry.name));
+            if self.held.contains(&key) {
+                continue;
+            }
+            let row = rows::encode(entry.lsn, entry.log_time_us, &entry.value);
+            if entry.is_inherited {
+                // The main tree may have replaced it, but not before the fork.
+                let version = Some(rows::superseded(&row, lsn));
+                layer.set_owned(Keyspace::History, keys::history(&key, entry.lsn), version);
+            } else {
+                layer.set(Keyspace::Head, &key, Some(row));
+            }
+        }
+        Ok((!layer.is_empty()).then(|| Box::new(layer)))
+    }
+
+    fn writes(&self, key: &[u8]) -> bool {
+        self.written.contains(&Bytes::copy_from_slice(key))
+    }
+
+    /// Removes the entries of other stores from a batch. A row that such an entry replaces here is deleted.
+    pub(super) fn leave_out(&self, batch: &mut Layer, stored: &dyn Read) -> Result<(), ViewError> {
+        for space in [Keyspace::Head, Keyspace::History] {
+            for (key, row) in batch.take(space) {
+                let is_foreign = match &row {
+                    Some(row) => slices::is_divided(space, &key, row)?,
+                    None => slices::is_entry(space, &key),
+                };
+                if !is_foreign || self.writes(&key) {
+                    batch.set_owned(space, key, row);
+                } else if space == Keyspace::Head && stored.get(space, &key)?.is_some() {
+                    batch.set_owned(space, key, None);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the writes that make the change.
+    pub(super) fn change(
+        &mut self,
+        change: PartChange,
+        stored: &dyn Read,
+    ) -> Result<Layer, ViewError> {
+        let mut batch = Layer::default();
+        match change {
+            PartChange::Begin(keys) => self.written = self.held.union(&keys).collect(),
+            PartChange::Fill(space, rows) => {
+                for row in rows {
+                    assert!(self.writes(&row.key), "FOLD-D5: a fill has a beginning");
+                    if space == Keyspace::History || !is_superseded(stored, &row)? {
+                        batch.set(space, &row.key, Some(row.value));
+                    }
+                }
+            }
+            PartChange::Complete(keys) => {
+                let is_begun = slices::covers(&self.written, &keys);
+                assert!(is_begun, "FOLD-D5: a fill has a beginning");
+                Arc::make_mut(&mut self.held).insert(keys);
+                self.is_whole = slices::covers(&self.held, &all_keys());
+                self.note(&mut batch);
+            }
+            PartChange::GiveUp(keys) => {
+                *self = Storing::of(slices::without(&self.held, &keys));
+                self.note(&mut batch);
+            }
+            PartChange::Delete(space, keys) => {
+                for key in keys.iter().filter(|key| !self.writes(key)) {
+                    // A directory may have taken the name since it was found.
+                    if let Some(row) = stored.get(space, key)?
+                        && slices::is_divided(space, key, &row)?
+                    {
+                        batch.set(space, key, None);
+                    }
+                }
+            }
+        }
+        Ok(batch)
+    }
+
+    fn note(&self, batch: &mut Layer) {
+        let row = Some(slices::held_row(&self.held));
+        batch.set(Keyspace::Control, slices::HELD_KEY, row);
+    }
+}
+
+/// Returns whether the fold has replaced or removed a fetched row in the meantime.
+fn is_superseded(stored: &dyn Read, row: &v1::StoredRow) -> Result<bool, ViewError> {
+    let version = keys::history(&row.key, rows::split(&row.value)?.lsn);
+    Ok(stored.get(Keyspace::History, &version)?.is_some())
+}

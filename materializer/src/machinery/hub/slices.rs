@@ -1,0 +1,79 @@
+//! The facts about slices that the tasks of a role share.
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use arc_swap::ArcSwapOption;
+use dfs_wire::v1;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore};
+
+use crate::machinery::peers::Peers;
+use crate::view::KeySet;
+
+/// The calls into the store for other materializers. They have their own limit, because all others may wait for such calls.
+const CALLS_MAX: usize = 8;
+
+pub(crate) struct Slices {
+    /// `None` if the entries were never divided.
+    pub(crate) map: ArcSwapOption<v1::SliceMap>,
+    /// Notifies all that wait when there is a new map.
+    pub(crate) changed: Notify,
+    pub(crate) peers: Peers,
+    /// The keys that other nodes have said they hold.
+    pub(crate) heard: Mutex<BTreeMap<u64, KeySet>>,
+    pub(crate) calls: Semaphore,
+    /// The store may lack versions of the states before this LSN (FOLD-D7).
+    pub(crate) swept_lsn: AtomicU64,
+    /// The states that are read for a long time.
+    reading: Mutex<Vec<u64>>,
+    pub(crate) is_suspected: AtomicBool,
+    /// The LSN of the map for which the store has exactly its share.
+    pub(crate) settled_lsn: AtomicU64,
+}
+
+/// Keeps all materializers from deleting the versions of a state.
+pub(crate) struct LongRead<'a> {
+    slices: &'a Slices,
+    lsn: u64,
+}
+
+impl Default for Slices {
+    fn default() -> Slices {
+        Slices {
+            map: ArcSwapOption::empty(),
+            changed: Notify::new(),
+            peers: Peers::default(),
+            heard: Mutex::default(),
+            calls: Semaphore::new(CALLS_MAX),
+            swept_lsn: AtomicU64::new(0),
+            reading: Mutex::default(),
+            is_suspected: AtomicBool::new(false),
+            settled_lsn: AtomicU64::new(0),
+        }
+    }
+}
+
+impl Slices {
+    pub(crate) fn are_used(&self) -> bool {
+        self.map.load().is_some()
+    }
+
+    pub(crate) fn read_for_long(&self, lsn: u64) -> LongRead<'_> {
+        self.reading.lock().push(lsn);
+        LongRead { slices: self, lsn }
+    }
+
+    /// Returns 0 if there is no long read.
+    pub(crate) fn reading_lsn(&self) -> u64 {
+        self.reading.lock().iter().copied().min().unwrap_or(0)
+    }
+}
+
+impl Drop for LongRead<'_> {
+    fn drop(&mut self) {
+        let mut reading = self.slices.reading.lock();
+        if let Some(place) = reading.iter().position(|lsn| *lsn == self.lsn) {
+            reading.swap_remove(place);
+        }
+    }
+}

@@ -1,0 +1,13 @@
+//! The tasks of a materializer that stores only some slices of the entries (FOLD-D rules).
+//!
+//! - `serve.rs`: answers other materializers; `ask.rs`: finds one that has the rows; `reading.rs`: lets reads wait for it
+//! - `keeping.rs`: fetches and deletes slices; `from_log.rs`: computes those that nobody has, and checks the own ones
+//! - `arranging.rs`: measures the slices on the primary, and changes the map
+//!
+//! `hub/slices.rs` has what they share, and `peers.rs` their streams.
+pub(super) mod arranging;
+pub(super) mod ask;
+mod from_log;
+pub(super) mod keeping;
+pub(super) mod reading;
+pub(super) mod serve;

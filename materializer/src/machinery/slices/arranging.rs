@@ -1,0 +1,166 @@
+//! Measures the slices on the primary of the cluster, and records a better map (FOLD-D6).
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use dfs_wire::{CONTROL_SHARD, Refusal, v1};
+use tokio::time::Instant;
+
+use super::ask;
+use crate::control::slicing::{self, Node, Piece};
+use crate::machinery::hub::RoleHub;
+use crate::machinery::inventory::is_control_primary;
+use crate::machinery::open::view_failed;
+use crate::shard::Work;
+use crate::slices::ROWS_MAX;
+use crate::state::{self, slices};
+use crate::view::ViewError;
+
+const EVERY: Duration = Duration::from_secs(1);
+/// After a measurement, the next one waits for this many times as long.
+const REST: u32 = 10;
+/// The slices are measured again when the log has grown by this part of their size. So the cost follows the writes.
+const GROWN_PART: u64 = 8;
+/// A measurement finds about this many places for splits for each node.
+const PIECES_PER_NODE: u64 = 32;
+/// A record that is not folded within this time is tried again in the next round.
+const ASK_MAX: Duration = Duration::from_secs(10);
+
+/// The facts of one term.
+#[derive(Default)]
+struct Arranger {
+    away_since: BTreeMap<u64, Instant>,
+    measured: Option<Measured>,
+}
+
+struct Measured {
+    log_bytes: u64,
+    nodes: usize,
+    rests_until: Instant,
+}
+
+/// Runs until the role ends.
+pub(crate) async fn run(hub: Arc<RoleHub>) {
+    let mut arranger = Arranger::default();
+    loop {
+        match hub.slices.map.load_full() {
+            Some(map) if map.copies > 0 && is_control_primary(&hub) => {
+                if let Err(refusal) = arranger.round(&hub, &map).await {
+                    tracing::debug!(%refusal, "arranging the slices was put off");
+                    arranger.measured = None;
+                }
+            }
+            _ => arranger = Arranger::default(),
+        }
+        hub.env.sleep(EVERY).await;
+    }
+}
+
+impl Arranger {
+    async fn round(&mut self, hub: &Arc<RoleHub>, map: &v1::SliceMap) -> Result<(), Refusal> {
+        let newest = hub.published.newest()?;
+        let read = move || {
+            Ok((
+                state::replicas(&*newest, CONTROL_SHARD)?,
+                state::log_bytes(&*newest)?,
+            ))
+        };
+        let (replicas, log_bytes) = hub.on_store(read).await?.map_err(view_failed)?;
+        let (mut new, begun, nodes) = (map.clone(), hub.env.now(), replicas.len());
+        let is_unassigned = map.slices.iter().all(|it| it.node_ids.is_empty());
+        let is_due = self.measured.as_ref().is_none_or(|last| {
+            let has_grown = log_bytes - last.log_bytes > slicing::total_bytes(map) / GROWN_PART;
+            begun >= last.rests_until && (has_grown || last.nodes != nodes)
+        });
+        if is_due || is_unassigned {
+            let pieces = measure(hub, map, nodes as u64).await;
+            slicing::resize(&mut new, &pieces, nodes);
+            let rests_until = hub.env.now() + (hub.env.now() - begun) * REST;
+            self.measured = Some(Measured {
+                log_bytes,
+                nodes,
+                rests_until,
+            });
+        }
+        slicing::assign(&mut new, &self.nodes(hub, &replicas));
+        if slicing::is_worth_a_record(map, &new) {
+            hub.ask_loop(Work::Slices(new), hub.env.now() + ASK_MAX)
+                .await?;
+        }
+        Ok(())
+    }
+
+    fn nodes(&mut self, hub: &RoleHub, replicas: &[u64]) -> Vec<Node> {
+        let (members, now) = (hub.members(), hub.env.now());
+        let mut nodes = Vec::new();
+        for member in &members.members {
+            let id = member.node_id;
+            let is_unable = member.stepped_down.contains(&CONTROL_SHARD) && id != hub.owner.node_id;
+            let away = match member.gone || is_unable {
+                true => Some(now - *self.away_since.entry(id).or_insert(now)),
+                false => self.away_since.remove(&id).and(None),
+            };
+            if replicas.contains(&id) && !member.removed {
+                let away_us = away.map(|it| it.as_micros() as u64);
+                nodes.push(Node { id, away_us });
+            }
+        }
+        nodes
+    }
+}
+
+/// Returns the pieces of each slice. One that cannot be read now keeps its size.
+async fn measure(hub: &Arc<RoleHub>, map: &v1::SliceMap, nodes: u64) -> Vec<Vec<Piece>> {
+    let mut ruler = Ruler {
+        expected: slicing::total_bytes(map),
+        found: 0,
+        pieces: PIECES_PER_NODE * nodes.max(1),
+    };
+    let mut all = Vec::new();
+    for (keys, slice) in slices::with_keys(map) {
+        let unchanged = Piece {
+            first_key: slice.first_key.clone(),
+            bytes: slice.bytes,
+        };
+        let pieces = ruler.pieces(hub, slices::to_wire(&keys)).await;
+        all.push(pieces.unwrap_or_else(|_| vec![unchanged]));
+    }
+    all
+}
+
+/// Chooses the size of the pieces. It grows during a measurement that finds more bytes than the last one.
+struct Ruler {
+    expected: u64,
+    found: u64,
+    pieces: u64,
+}
+
+impl Ruler {
+    async fn pieces(
+        &mut self,
+        hub: &Arc<RoleHub>,
+        mut rest: v1::KeyRange,
+    ) -> Result<Vec<Piece>, ViewError> {
+        let mut pieces: Vec<Piece> = Vec::new();
+        while rest.first < rest.end {
+            let step = (self.expected.max(self.found) / self.pieces).max(1);
+            let request = v1::RowsRequest {
+                keys: Some(rest.clone()),
+                of_history: false,
+                lsn: hub.published.applied_lsn(),
+                rows_max: ROWS_MAX,
+                bytes_max: u32::try_from(step).unwrap_or(u32::MAX),
+                only_size: true,
+            };
+            let v1::RowsPage { end, bytes, .. } = ask::page(hub, &request).await?;
+            let first_key = std::mem::replace(&mut rest.first, Bytes::copy_from_slice(&end));
+            self.found += bytes;
+            match pieces.last_mut() {
+                Some(last) if last.bytes < step / 2 => last.bytes += bytes,
+                _ => pieces.push(Piece { first_key, bytes }),
+            }
+        }
+        Ok(pieces)
+    }
+}

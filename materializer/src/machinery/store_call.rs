@@ -1,0 +1,63 @@
+//! The fetches of one call into the store (FOLD-D3).
+//!
+//! A read may take a refusal for a missing or hidden entry. So a failed fetch is also noted here, and replaces the result.
+use std::cell::RefCell;
+use std::time::Duration;
+
+use dfs_env::Env;
+
+use crate::view::ViewError;
+
+/// The fetches of a call end after this time in all, well before its store would count as hung.
+const WAITS_MAX: Duration = Duration::from_secs(20);
+
+#[derive(Default)]
+struct Fetches {
+    waited: Duration,
+    failed: Option<ViewError>,
+}
+
+thread_local! {
+    static OF_CALL: RefCell<Fetches> = RefCell::default();
+}
+
+/// Runs the work of a call. Fails if one of its fetches has failed, unless [`checked`] has reported that.
+pub(super) fn run<T>(work: impl FnOnce() -> T) -> Result<T, ViewError> {
+    OF_CALL.take();
+    checked(work)
+}
+
+/// Does the same for a part of a call that has its own answer.
+pub(super) fn checked<T>(work: impl FnOnce() -> T) -> Result<T, ViewError> {
+    let done = work();
+    let failed = OF_CALL.with_borrow_mut(|call| call.failed.take());
+    failed.map_or(Ok(done), Err)
+}
+
+pub(super) fn interrupted() -> ViewError {
+    ViewError::Elsewhere("the other materializers did not answer in time".to_owned())
+}
+
+/// Blocks until the future has ended.
+pub(super) fn fetch<T: Send + 'static>(
+    env: Env,
+    future: impl Future<Output = Result<T, ViewError>> + Send + 'static,
+) -> Result<T, ViewError> {
+    let mut call = OF_CALL.take();
+    let (left, begun, own) = (
+        WAITS_MAX.saturating_sub(call.waited),
+        env.now(),
+        env.clone(),
+    );
+    let limited = async move { own.timeout(left, future).await.ok() };
+    let fetched = match call.failed {
+        Some(error) => Err(error),
+        None => dfs_env::wait_for(limited)
+            .flatten()
+            .unwrap_or_else(|| Err(interrupted())),
+    };
+    call.waited += env.now() - begun;
+    call.failed = fetched.as_ref().err().cloned();
+    OF_CALL.set(call);
+    fetched
+}

@@ -1,0 +1,142 @@
+//! Adds to a record the entries that its fold reads, for the materializers that do not store them (FOLD-D2).
+use super::{Planned, Planning, Unplanned, draft};
+use crate::fold::kinds;
+use crate::state::rows::{self, Row};
+use crate::state::totals::Weighed;
+use crate::state::walk::Names;
+use crate::state::{keys, slices};
+use crate::view::{Keyspace, Read};
+use bytes::Bytes;
+use dfs_wire::limits::RECORD_BYTES_MAX;
+use dfs_wire::v1;
+use dfs_wire::v1::mutation::Kind;
+use prost::Message;
+use std::collections::BTreeMap;
+
+/// A record for many entries gets no further one at this size. The rest of its space is enough for the largest step.
+pub(crate) const BATCH_BYTES: usize = RECORD_BYTES_MAX / 4;
+
+/// Returns whether records carry entries. That begins with the record after the first map.
+pub(crate) fn is_due(planning: Planning<'_>) -> Result<bool, Unplanned> {
+    Ok(slices::are_used(&planning.overlay.over(planning.folded))?)
+}
+
+/// Completes the bytes of a record. It must be the next one that this planner appends.
+pub(crate) fn add(planning: Planning<'_>, planned: &mut Planned) -> Result<(), Unplanned> {
+    let kinds = planned.record.mutations.iter();
+    let carried = entries(planning, kinds.filter_map(|it| it.kind.as_ref()))?;
+    if !carried.entries.is_empty() {
+        planned.encoded = [&planned.encoded[..], &carried.encode_to_vec()]
+            .concat()
+            .into();
+    }
+    Ok(draft::check_size("the change is too large", planned)?)
+}
+
+/// Returns the bytes that these mutations take in a record, with their entries.
+pub(super) fn bytes(planning: Planning<'_>, kinds: &[Kind]) -> Result<usize, Unplanned> {
+    let own: usize = kinds.iter().map(Kind::encoded_len).sum();
+    Ok(own + entries(planning, kinds.iter())?.encoded_len())
+}
+
+pub(crate) fn entries<'a>(
+    planning: Planning<'_>,
+    kinds: impl Iterator<Item = &'a Kind>,
+) -> Result<v1::CarriedEntries, Unplanned> {
+    let mut by_key = BTreeMap::new();
+    for kind in kinds {
+        if let Kind::TotalsCounted(count) = kind {
+            by_key.extend(counted(planning, *count)?);
+        }
+        for (parent, name) in named(kind).into_iter().flatten() {
+            let key = keys::entry(kind.branch(), parent, name);
+            if let Some(row) = before(planning, kind.branch(), &key)? {
+                by_key.insert(Bytes::from(key), row);
+            }
+        }
+    }
+    let entry = |(key, row): (Bytes, Row<Bytes>)| v1::CarriedEntry {
+        parent: keys::parent_of(&key),
+        name: key.slice_ref(keys::name_of(&key)),
+        lsn: row.lsn,
+        log_time_us: row.log_time_us,
+        value: row.value,
+        is_inherited: !keys::is_of_main_tree(&key),
+    };
+    let entries = by_key.into_iter().map(entry).collect();
+    Ok(v1::CarriedEntries { entries })
+}
+
+/// Returns the entries that the fold of a mutation reads or writes, unless they are those of directories.
+fn named(kind: &Kind) -> [Option<(u64, &Bytes)>; 2] {
+    let (first, second) = match kind {
+        Kind::Made(m) => ((m.parent, &m.name), None),
+        Kind::Removed(m) => ((m.parent, &m.name), None),
+        Kind::ContentSet(m) => ((m.parent, &m.name), None),
+        Kind::Spliced(m) => ((m.parent, &m.name), None),
+        Kind::AttrSet(m) => ((m.parent, &m.name), None),
+        Kind::XattrSet(m) => ((m.parent, &m.name), None),
+        Kind::AclSet(m) => ((m.parent, &m.name), None),
+        Kind::Moved(m) => (
+            (m.from_parent, &m.from_name),
+            Some((m.to_parent, &m.to_name)),
+        ),
+        Kind::Linked(m) => (
+            (m.from_parent, &m.from_name),
+            Some((m.to_parent, &m.to_name)),
+        ),
+        Kind::Exchanged(m) => (
+            (m.first_parent, &m.first_name),
+            Some((m.second_parent, &m.second_name)),
+        ),
+        _ => return [None, None],
+    };
+    [Some(first), second]
+}
+
+/// Returns the row that the record will find at this key, if only some stores have it.
+fn before(planning: Planning<'_>, tree: u64, key: &[u8]) -> Result<Option<Row<Bytes>>, Unplanned> {
+    let (head, overlay) = (Keyspace::Head, planning.overlay);
+    if !keys::is_entry(key) {
+        return Ok(None);
+    }
+    if let Some(ticket) = overlay.lock(head, key) {
+        return Err(Unplanned::Blocked(ticket));
+    }
+    let in_main = keys::entry(0, keys::parent_of(key), keys::name_of(key));
+    let row = match overlay.over(planning.folded).get(head, key)? {
+        Some(row) if slices::is_divided(head, &in_main, &row)? => rows::split(&row)?,
+        _ => return Ok(None),
+    };
+    if tree != 0 {
+        // All stores have the rows that a branch has written.
+        let branch = planning.branch(tree)?;
+        return Ok(branch
+            .is_some_and(|it| row.lsn <= it.fork_lsn)
+            .then_some(row));
+    }
+    // A row in flight has no LSN yet.
+    match overlay.writer(head, key) {
+        Some(ticket) => Err(Unplanned::Blocked(ticket)),
+        None => Ok(Some(row)),
+    }
+}
+
+/// Returns the entries that a count passes, with only the fields that it adds up.
+fn counted(
+    planning: Planning<'_>,
+    count: v1::TotalsCounted,
+) -> Result<Vec<(Bytes, Row<Bytes>)>, Unplanned> {
+    let passed = kinds::passed_by(planning.folded, count)?;
+    // Any plan in flight may change the way of the count.
+    if let Some(ticket) = planning.overlay.newest() {
+        return Err(Unplanned::Blocked(ticket));
+    }
+    let files = passed.into_iter().filter(|(_, it)| !it.is_directory());
+    let row = |entry: Weighed| Row {
+        lsn: 0,
+        log_time_us: 0,
+        value: entry.with_only_lock().encode_to_vec().into(),
+    };
+    Ok(files.map(|(key, entry)| (key, row(entry))).collect())
+}

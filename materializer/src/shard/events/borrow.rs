@@ -1,0 +1,90 @@
+//! Lets a request wait for entries of other stores, and gives its record those that the fold needs (FOLD-D2, FOLD-D4).
+use crate::plan::{Planned, Planning, Unplanned, carry};
+use crate::shard::requests::{OpId, Work};
+use crate::shard::{Shard, Task};
+use crate::slices::Fetch;
+use dfs_wire::{Refusal, v1};
+
+impl<A> Shard<A> {
+    /// Returns true if the last plan has lacked entries. The request is planned again when they are here.
+    pub(super) fn waits_for_entries(&mut self, id: OpId) -> bool {
+        let Some(fetch) = self.borrowed.take_missed() else {
+            return false;
+        };
+        self.requests.await_fetch(id, fetch.id);
+        self.begin(Task::Fetch(fetch));
+        true
+    }
+
+    /// Returns true if the step of a stream before this one waits for entries. This one then waits behind it (FOLD-V2).
+    pub(super) fn follows_fetching_step(&mut self, id: OpId) -> bool {
+        let Some(step) = self.step_of(id) else {
+            return false;
+        };
+        let Some(fetch) = self.requests.fetch_of(|other| self.precedes(other, step)) else {
+            return false;
+        };
+        self.requests.await_fetch(id, fetch);
+        true
+    }
+
+    pub(crate) fn fetched(&mut self, fetch: &Fetch, outcome: Result<v1::RowsPage, Refusal>) {
+        let asker = self.requests.end_fetch(fetch.id);
+        match (outcome, asker) {
+            (Ok(page), _) => self.borrowed.add(fetch, page),
+            (Err(refusal), Some(asker)) => self.finish(asker, Err(refusal)),
+            (Err(_), None) => {}
+        }
+    }
+
+    /// Completes the record that is appended next. Returns false if the request waits instead, or is refused.
+    pub(super) fn add_entries(&mut self, id: OpId, planned: &mut Planned) -> bool {
+        let Some(primary) = self.node_role.primary() else {
+            return false;
+        };
+        let planning = Planning {
+            overlay: &primary.overlay,
+            folded: &self.folded,
+        };
+        let added = match carry::is_due(planning) {
+            Ok(false) => return true,
+            due => due.and_then(|_| carry::add(planning, planned)),
+        };
+        if self.waits_for_entries(id) {
+            return false;
+        }
+        match added {
+            Ok(()) => return true,
+            // Later plans would keep a count waiting for ever, and the next step of a stream would overtake this one.
+            Err(Unplanned::Blocked(_)) if planned.prepares || self.step_of(id).is_some() => {
+                self.hold(id);
+            }
+            Err(Unplanned::Blocked(ticket)) => self.requests.block(id, ticket),
+            Err(Unplanned::Refused(refusal)) => self.refuse_now_or_later(id, refusal),
+        }
+        false
+    }
+
+    /// Records a map of slices that a task of this node has chosen.
+    pub(super) fn arrange_slices(&mut self, id: OpId) {
+        let folded = &self.folded.clone();
+        let planned = self.planned(id, |op, primary, context| {
+            let overlay = &primary.overlay;
+            let Work::Slices(map) = &op.work else {
+                return None;
+            };
+            Some(crate::plan::slices::arrange(
+                Planning { overlay, folded },
+                map,
+                context,
+            ))
+        });
+        match planned.flatten() {
+            // A full store may need this record to give slices away (FOLD-T5).
+            Some(Ok(planned)) => self.append_privileged(id, planned),
+            Some(Err(Unplanned::Blocked(ticket))) => self.requests.block(id, ticket),
+            Some(Err(Unplanned::Refused(refusal))) => self.finish(id, Err(refusal)),
+            None => {}
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! The entries that a primary has fetched for its plans. The fold keeps them up to date (FOLD-D4).
+use super::joined::Lender;
+use super::page::Wanted;
+use crate::state::{keys, slices};
+use crate::view::{KeySet, Keys, Keyspace, Layer, ViewError};
+use bytes::Bytes;
+use dfs_wire::v1;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+
+/// Above this size, everything is forgotten.
+const BYTES_MAX: usize = 16 << 20;
+/// But not more often than this, so that a plan which needs more still gets all its rows together.
+const KEPT_US: u64 = 2_000_000;
+/// About the memory that a row or a range takes beside its bytes.
+const OVERHEAD_BYTES: usize = 160;
+
+/// Rows that a plan has lacked.
+#[derive(Clone, Debug)]
+pub(crate) struct Fetch {
+    pub(crate) id: u64,
+    pub(crate) wanted: Wanted,
+}
+
+/// Only the thread that plans uses this. It is shared with the states that plans read.
+#[derive(Default)]
+pub(crate) struct Borrowed(Mutex<Cache>);
+
+#[derive(Default)]
+struct Cache {
+    /// Head and history.
+    spaces: [Rows; 2],
+    bytes: usize,
+    missed: Option<Wanted>,
+    next_id: u64,
+    /// The writes since the fetches before this one are forgotten, so their answers are useless.
+    first_id: u64,
+    emptied_us: u64,
+}
+
+#[derive(Default)]
+struct Rows {
+    /// Each is as in the folded state. `None` stands for a removed row.
+    by_key: BTreeMap<Bytes, Option<Bytes>>,
+    /// All rows of these keys are here.
+    known: KeySet,
+    /// These, and the keys that were requested. Their writes are noted.
+    watched: KeySet,
+}
+
+impl Cache {
+    fn watch(&mut self, space: Keyspace, keys: Keys) {
+        self.bytes += keys.start.len() + keys.end.len() + OVERHEAD_BYTES;
+        self.spaces[space as usize].watched.insert(keys);
+    }
+}
+
+impl Borrowed {
+    /// Returns the first rows that a plan has lacked since the last call. That plan must not be used.
+    pub(crate) fn take_missed(&self) -> Option<Fetch> {
+        let mut cache = self.0.lock();
+        let wanted = cache.missed.take()?;
+        cache.watch(wanted.space, wanted.keys.clone());
+        let id = cache.next_id;
+        cache.next_id += 1;
+        Some(Fetch { id, wanted })
+    }
+
+    /// Adds the fetched rows, except for those that the fold has changed since.
+    pub(crate) fn add(&self, fetch: &Fetch, page: v1::RowsPage) {
+        let mut cache = self.0.lock();
+        if fetch.id < cache.first_id {
+            return;
+        }
+        cache.bytes += page.bytes as usize + page.rows.len() * OVERHEAD_BYTES;
+        let rows = &mut cache.spaces[fetch.wanted.space as usize];
+        // A part of a message would keep the whole buffer of its connection in memory.
+        let own = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
+        for row in &page.rows {
+            let value = || Some(own(&row.value));
+            rows.by_key.entry(own(&row.key)).or_insert_with(value);
+        }
+        rows.known
+            .insert(fetch.wanted.keys.start.clone()..own(&page.end));
+    }
+
+    /// Applies a batch of the fold, before plans see its state.
+    pub(crate) fn follow(&self, batch: &Layer, now_us: u64) {
+        let cache = &mut *self.0.lock();
+        cache.missed = None;
+        if cache.bytes > BYTES_MAX && now_us >= cache.emptied_us + KEPT_US {
+            (cache.spaces, cache.bytes) = Default::default();
+            (cache.first_id, cache.emptied_us) = (cache.next_id, now_us);
+        }
+        for space in [Keyspace::Head, Keyspace::History] {
+            let rows = &mut cache.spaces[space as usize];
+            if rows.watched.is_empty() {
+                continue;
+            }
+            for (key, row) in batch.writes(space) {
+                if slices::is_entry(space, &key) && rows.watched.contains(&key) {
+                    cache.bytes += key.len() + row.as_ref().map_or(0, Bytes::len) + OVERHEAD_BYTES;
+                    rows.by_key.insert(key, row);
+                }
+            }
+        }
+    }
+}
+
+impl Lender for Borrowed {
+    fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError> {
+        let cache = &mut *self.0.lock();
+        let (rows, Keys { start, end }) = (&cache.spaces[wanted.space as usize], &wanted.keys);
+        let Some(known) = rows.known.get(start) else {
+            cache.missed.get_or_insert_with(|| wanted.clone());
+            return Err(ViewError::Elsewhere(String::new()));
+        };
+        let mut page = v1::RowsPage {
+            end: end.min(&known.end).clone(),
+            ..v1::RowsPage::default()
+        };
+        for (key, row) in rows.by_key.range(start.clone()..page.end.clone()) {
+            if page.rows.len() == wanted.rows_max as usize {
+                page.end = key.clone();
+                break;
+            }
+            let key = key.clone();
+            page.rows
+                .extend(row.clone().map(|value| v1::StoredRow { key, value }));
+        }
+        Ok(page)
+    }
+
+    fn confirms(&self) -> bool {
+        true
+    }
+
+    /// So the files of a new directory need no fetches.
+    fn note_empty(&self, directory: u64) {
+        let (from, to) = keys::names_from(0, directory, &[]);
+        let (mut cache, keys) = (self.0.lock(), Bytes::from(from)..Bytes::from(to));
+        cache.watch(Keyspace::Head, keys.clone());
+        cache.spaces[Keyspace::Head as usize].known.insert(keys);
+    }
+}

@@ -1,0 +1,185 @@
+//! Joins the rows of one store with those of others, so that reads and plans need not know about slices (FOLD-D3).
+use super::page::{ROWS_MAX, Wanted};
+use crate::state::values::DirectoryValue;
+use crate::state::{keys, rows, slices};
+use crate::view::{
+    FirstRows, Keys, Keyspace, Part, Read, Scan, Snapshot, ViewError, all_keys, merged,
+};
+use bytes::Bytes;
+use dfs_wire::v1;
+use std::sync::Arc;
+
+/// Most directories fit into the first page of a scan. Each further page is `GROWTH` times as long.
+const FIRST_ENTRIES: u32 = 64;
+/// Most scans of history look for one version.
+const FIRST_VERSIONS: u32 = 2;
+const GROWTH: u32 = 16;
+
+/// Gives a state the entries that its store lacks.
+pub(crate) trait Lender: Send + Sync {
+    /// Returns a page that ends after the first key.
+    fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError>;
+    /// Returns true if the entries of the own store must also come from here (FOLD-D8).
+    fn confirms(&self) -> bool {
+        false
+    }
+    /// Hears that a directory has no entries.
+    fn note_empty(&self, _directory: u64) {}
+}
+
+/// Returns the whole state.
+pub(crate) fn joined(part: Part, lender: Arc<dyn Lender>) -> Snapshot {
+    let part = Arc::new(part);
+    Snapshot::around(part.clone(), Arc::new(Joined { part, lender }))
+}
+
+struct Joined {
+    part: Arc<Part>,
+    lender: Arc<dyn Lender>,
+}
+
+/// Returns the inode if all keys of a range begin with the same one.
+fn inode_of(from: &[u8], to: &[u8]) -> Option<u64> {
+    (from.get(..16)? == to.get(..16)?).then(|| keys::parent_of(from))
+}
+
+/// Returns false if a range has only rows that every store has, such as chunks and the versions of an own row.
+fn may_be_divided(space: Keyspace, from: &[u8], to: &[u8]) -> bool {
+    let has_no_names = |inode| {
+        let (chunks, chunks_end) = keys::chunks(0, inode);
+        keys::name_of(to) <= keys::FIRST_NAME || (from >= &chunks[..] && to <= &chunks_end[..])
+    };
+    matches!(space, Keyspace::Head | Keyspace::History)
+        && from < to.min(&all_keys().end)
+        && !inode_of(from, to).is_some_and(has_no_names)
+}
+
+impl Joined {
+    fn stored(&self) -> &dyn Read {
+        self.part.rows.stored()
+    }
+
+    /// Returns the rows from the beginning of a range on that one source has, and the key at which they end.
+    fn stretch(&self, wanted: &Wanted) -> Result<(Scan<'_>, Bytes), ViewError> {
+        let (space, Keys { start, end }) = (wanted.space, &wanted.keys);
+        let own = |end: &Bytes| Ok((self.stored().scan(space, start, end), end.clone()));
+        if !may_be_divided(space, start, end) {
+            return own(end);
+        }
+        if let Some(held) = self
+            .part
+            .held
+            .get(start)
+            .filter(|_| !self.lender.confirms())
+        {
+            return own(end.min(&held.end));
+        }
+        if self.is_in_empty_directory(wanted)? {
+            return own(end);
+        }
+        let page = self.lender.page(wanted)?;
+        let lent = page.rows.into_iter().map(|row| (row.key, Some(row.value)));
+        let own = self.stored().scan(space, start, &page.end);
+        Ok((merged::scan(lent, own), page.end))
+    }
+
+    /// Every store has the number of entries of each directory, which saves requests for new ones.
+    fn is_in_empty_directory(&self, wanted: &Wanted) -> Result<bool, ViewError> {
+        let directory = inode_of(&wanted.keys.start, &wanted.keys.end);
+        let Some(directory) = directory.filter(|_| wanted.space == Keyspace::Head) else {
+            return Ok(false);
+        };
+        let key = keys::own(0, directory);
+        let own = rows::current::<DirectoryValue>(self.stored(), Keyspace::Head, &key)?;
+        let is_empty = own.is_none_or(|own| own.value.children == 0);
+        if is_empty {
+            self.lender.note_empty(directory);
+        }
+        Ok(is_empty)
+    }
+
+    fn holds(&self, key: &[u8]) -> bool {
+        self.part.held.contains(&Bytes::copy_from_slice(key))
+    }
+
+    fn wanted(&self, space: Keyspace, keys: Keys) -> Wanted {
+        Wanted {
+            space,
+            keys,
+            lsn: self.part.rows.stamp.lsn,
+            rows_max: match space {
+                Keyspace::History => FIRST_VERSIONS,
+                _ => FIRST_ENTRIES,
+            },
+        }
+    }
+}
+
+impl Read for Joined {
+    fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
+        let own = self.stored().get(space, key)?;
+        let is_enough = match &own {
+            Some(row) => !self.lender.confirms() || !slices::is_divided(space, key, row)?,
+            None => !slices::is_entry(space, key) || self.holds(key),
+        };
+        if is_enough {
+            return Ok(own);
+        }
+        let wanted = self.wanted(space, slices::only(key));
+        if self.is_in_empty_directory(&wanted)? {
+            return Ok(own);
+        }
+        let mut lent = self.lender.page(&wanted)?.rows.into_iter();
+        Ok(lent.find(|row| row.key == key).map(|row| row.value))
+    }
+
+    fn get_remembered(&self, space: Keyspace, key: &[u8]) -> Option<Option<Bytes>> {
+        let own = self.stored().get_remembered(space, key)?;
+        (own.is_some() || !slices::is_entry(space, key) || self.holds(key)).then_some(own)
+    }
+
+    fn scan<'a>(&'a self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a> {
+        if !may_be_divided(space, from, to) {
+            return self.stored().scan(space, from, to);
+        }
+        let keys = Bytes::copy_from_slice(from)..Bytes::copy_from_slice(to);
+        let mut rest = self.wanted(space, keys);
+        let stretches = std::iter::from_fn(move || {
+            if rest.keys.is_empty() {
+                return None;
+            }
+            let (rows, end) = self.stretch(&rest).unwrap_or_else(|error| {
+                (Box::new(std::iter::once(Err(error))), rest.keys.end.clone())
+            });
+            rest.keys.start = end;
+            rest.rows_max = (rest.rows_max * GROWTH).min(ROWS_MAX);
+            Some(rows)
+        });
+        Box::new(stretches.flatten())
+    }
+
+    fn scan_remembered<'a>(
+        &'a self,
+        space: Keyspace,
+        from: &[u8],
+        to: &[u8],
+    ) -> Option<FirstRows<'a>> {
+        let keys = Bytes::copy_from_slice(from)..Bytes::copy_from_slice(to);
+        let is_own = !may_be_divided(space, from, to) || slices::covers(&self.part.held, &keys);
+        is_own.then(|| self.stored().scan_remembered(space, from, to))?
+    }
+
+    fn last(
+        &self,
+        space: Keyspace,
+        from: &[u8],
+        to: &[u8],
+    ) -> Result<Option<(Bytes, Bytes)>, ViewError> {
+        match may_be_divided(space, from, to) {
+            true => self
+                .scan(space, from, to)
+                .try_fold(None, |_, row| row.map(Some)),
+            false => self.stored().last(space, from, to),
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! Reads a state whose entries of files are divided among several stores (FOLD-D3, FOLD-D4). This does no I/O of its own.
+//!
+//! - `page.rs`: answers a request for rows from one store
+//! - `joined.rs`: shows the own rows and such pages as one whole state
+//! - `borrowed.rs`: keeps pages for plans, which must not wait
+mod borrowed;
+mod joined;
+mod page;
+
+#[cfg(test)]
+pub(crate) mod shadow;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use borrowed::{Borrowed, Fetch};
+pub(crate) use joined::{Lender, joined};
+pub(crate) use page::{ROWS_MAX, Wanted, agree, page};

@@ -1,0 +1,183 @@
+//! Reads the entries of a slice as they were at the LSN of another materializer (FOLD-D3).
+use crate::state::rows::{self, Versioned};
+use crate::state::{keys, slices};
+use crate::view::{Keys, Keyspace, Part, Read, ViewError};
+use bytes::Bytes;
+use dfs_wire::v1;
+use std::collections::BTreeMap;
+
+/// A page reads at most this many rows of each keyspace, which takes a few milliseconds.
+pub(crate) const ROWS_MAX: u32 = 4096;
+/// A page ends with the row that reaches this size, so that other answers on its stream do not wait long.
+const BYTES_MAX: u32 = 1 << 20;
+
+/// The first rows of a range in the state of one LSN.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Wanted {
+    pub(crate) space: Keyspace,
+    pub(crate) keys: Keys,
+    pub(crate) lsn: u64,
+    pub(crate) rows_max: u32,
+}
+
+impl Wanted {
+    pub(crate) fn request(&self) -> v1::RowsRequest {
+        v1::RowsRequest {
+            keys: Some(slices::to_wire(&self.keys)),
+            of_history: self.space == Keyspace::History,
+            lsn: self.lsn,
+            rows_max: self.rows_max,
+            ..v1::RowsRequest::default()
+        }
+    }
+}
+
+/// A page that is being made. It has all rows before `keys.end`, which only moves back.
+struct Filling {
+    keys: Keys,
+    rows: BTreeMap<Bytes, Bytes>,
+    bytes: usize,
+    rows_max: usize,
+    bytes_max: usize,
+}
+
+/// Returns `None` if the store lacks the first key. It must have folded the LSN, and have all versions of that state.
+pub(crate) fn page(
+    part: &Part,
+    asked: &v1::RowsRequest,
+) -> Result<Option<v1::RowsPage>, ViewError> {
+    let v1::KeyRange { first, end } = asked.keys.clone().unwrap_or_default();
+    let Some(held) = part.held.get(&first).filter(|_| first < end) else {
+        return Ok(None);
+    };
+    let bytes_max = Some(asked.bytes_max).filter(|it| (1..BYTES_MAX).contains(it));
+    let mut page = Filling {
+        keys: first..end.min(held.end.clone()),
+        rows: BTreeMap::new(),
+        bytes: 0,
+        rows_max: asked.rows_max.clamp(1, ROWS_MAX) as usize,
+        bytes_max: bytes_max.unwrap_or(BYTES_MAX) as usize,
+    };
+    let (stored, lsn) = (part.rows.stored(), asked.lsn);
+    let is_past = part.rows.stamp.lsn > lsn && !asked.only_size;
+    if asked.of_history {
+        page.scan(stored, Keyspace::History, |it| Ok(rows::until(it)? <= lsn))?;
+    } else if page.keys == slices::only(&page.keys.start) {
+        let key = page.keys.start.clone();
+        let row = match is_past {
+            true => version_at(stored, &key, lsn)?,
+            false => stored.get(Keyspace::Head, &key)?,
+        };
+        page.add(Keyspace::Head, key, row)?;
+    } else if is_past {
+        page.scan(stored, Keyspace::Head, |it| Ok(rows::split(it)?.lsn <= lsn))?;
+        page.add_superseded(stored, lsn)?;
+    } else {
+        page.scan(stored, Keyspace::Head, |_| Ok(true))?;
+    }
+    let rows = page.rows.into_iter().filter(|_| !asked.only_size);
+    Ok(Some(v1::RowsPage {
+        rows: rows
+            .map(|(key, value)| v1::StoredRow { key, value })
+            .collect(),
+        end: page.keys.end,
+        bytes: page.bytes as u64,
+        swept_lsn: lsn,
+    }))
+}
+
+fn version_at(stored: &dyn Read, key: &[u8], lsn: u64) -> Result<Option<Bytes>, ViewError> {
+    let row = rows::at(stored, Versioned::Namespace, key, lsn)?;
+    Ok(row.map(|row| rows::encode(row.lsn, row.log_time_us, &row.value)))
+}
+
+impl Filling {
+    fn add(&mut self, space: Keyspace, key: Bytes, row: Option<Bytes>) -> Result<(), ViewError> {
+        if let Some(row) = row
+            && slices::is_divided(space, &key, &row)?
+        {
+            self.bytes += key.len() + row.len();
+            self.rows.insert(key, row);
+        }
+        Ok(())
+    }
+
+    fn end_at(&mut self, key: Bytes) {
+        for (key, row) in self.rows.split_off(&key) {
+            self.bytes -= key.len() + row.len();
+        }
+        self.keys.end = key;
+    }
+
+    fn scan(
+        &mut self,
+        stored: &dyn Read,
+        space: Keyspace,
+        existed: impl Fn(&Bytes) -> Result<bool, ViewError>,
+    ) -> Result<(), ViewError> {
+        for (seen, row) in (0..).zip(stored.scan(space, &self.keys.start, &self.keys.end)) {
+            let (key, row) = row?;
+            if seen == ROWS_MAX || self.rows.len() >= self.rows_max || self.bytes >= self.bytes_max
+            {
+                self.end_at(key);
+                break;
+            }
+            let row = existed(&row)?.then_some(row);
+            self.add(space, key, row)?;
+        }
+        Ok(())
+    }
+
+    /// Adds the rows that were replaced or removed after the LSN. The newest version of each key shows that.
+    fn add_superseded(&mut self, stored: &dyn Read, lsn: u64) -> Result<(), ViewError> {
+        // If the range ends with a zero byte, the versions of its last key lie behind its end.
+        let to = [&self.keys.end[..], &[0xff; 9]].concat();
+        let mut versions = stored.scan(Keyspace::History, &self.keys.start, &to);
+        let (mut last, mut seen, bytes_before) = (Bytes::new(), 0, self.bytes);
+        while let Some((at, version)) = versions.next().transpose()? {
+            let Some((head, _)) = keys::split_history(&at) else {
+                return Err(ViewError::Format("a key of history".to_owned()));
+            };
+            let key = at.slice(..head.len());
+            if key >= self.keys.end {
+                break;
+            }
+            if key == last {
+                versions = stored.scan(Keyspace::History, &slices::only(&key).end, &to);
+                continue;
+            }
+            if seen == ROWS_MAX || self.bytes - bytes_before >= self.bytes_max {
+                self.end_at(key);
+                break;
+            }
+            (last, seen) = (key.clone(), seen + 1);
+            if key >= self.keys.start && rows::until(&version)? > lsn {
+                let row = version_at(stored, &key, lsn)?;
+                self.add(Keyspace::Head, key, row)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the shorter one of two answers to the same request, if the other one begins with the same rows. Each store
+/// deletes unneeded versions at its own time, so those that only one has do not count.
+pub(crate) fn agree(
+    space: Keyspace,
+    one: v1::RowsPage,
+    other: v1::RowsPage,
+) -> Option<v1::RowsPage> {
+    let (short, long) = match one.end <= other.end {
+        true => (one, other),
+        false => (other, one),
+    };
+    let mut begins = long.rows.iter().take_while(|row| row.key < short.end);
+    let is_equal = match space {
+        Keyspace::History => begins.all(|row| {
+            let place = short.rows.binary_search_by_key(&&row.key, |it| &it.key);
+            place.ok().is_none_or(|place| short.rows[place] == *row)
+        }),
+        _ => begins.eq(&short.rows),
+    };
+    is_equal.then_some(short)
+}

@@ -1,0 +1,272 @@
+//! Stores with some slices, and pages of a store that is ahead of them, show exactly the rows of a whole store.
+use super::shadow::{Shadow, without};
+use super::{Borrowed, Lender, Wanted, joined, page};
+use crate::alone::{Alone, inline, make, op, path, put};
+use crate::fold::{FoldFrame, Folder, PartChange};
+use crate::plan::{PlanId, Planning, Unplanned, carry};
+use crate::state::{keys, slices};
+use crate::view::{KeySet, Keyspace, Part, Read, STAMP_KEY, Snapshot, ViewError, all_keys};
+use bytes::Bytes;
+use dfs_wire::format::FORMAT;
+use dfs_wire::v1;
+use dfs_wire::v1::mutate::Op;
+use proptest::collection::vec;
+use proptest::prelude::{Strategy, any};
+use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use prost::Message;
+use std::sync::Arc;
+
+const SPACES: [Keyspace; 2] = [Keyspace::Head, Keyspace::History];
+/// Some of these names lie around the keys of chunks, or begin with another one.
+const PATHS: [&str; 9] = ["a", "a\x01", ".a", "0", "d", "d/a", "d/b", "d/e", "d/e/a"];
+
+fn changes() -> impl Strategy<Value = Op> {
+    (0..6, 0..PATHS.len(), 0..PATHS.len(), any::<u8>()).prop_map(|(kind, one, other, byte)| {
+        let (at, to) = (PATHS[one], path(PATHS[other]));
+        match kind {
+            0 => make(at),
+            1 => Op::Remove(v1::Remove {
+                path: path(at),
+                recursive: true,
+            }),
+            2 => Op::Rename(v1::Rename {
+                from: path(at),
+                to,
+                ..v1::Rename::default()
+            }),
+            _ => put(at, inline(&[byte])),
+        }
+    })
+}
+
+/// A log whose records carry their entries, and the whole state after each of them.
+struct Log {
+    frames: Vec<FoldFrame>,
+    states: Vec<Snapshot>,
+}
+
+fn fold(folder: &mut Folder, frame: &FoldFrame) -> Snapshot {
+    folder.fold(frame).unwrap();
+    folder.commit().unwrap()
+}
+
+fn for_random_logs(test: impl Fn(&Log)) {
+    let config = Config {
+        failure_persistence: None,
+        ..Config::with_cases(24)
+    };
+    let seeded = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
+    let judged = TestRunner::new_with_rng(config, seeded).run(&vec(changes(), 60), |all| {
+        let (mut alone, mut shadow) = (Alone::in_format(FORMAT), Shadow::new());
+        for change in [make("d/e")].into_iter().chain(all) {
+            let _ = alone.act(change); // some are refused
+        }
+        let frames: Vec<_> = alone.frames.iter().flat_map(|it| shadow.fold(it)).collect();
+        let mut whole = without(KeySet::new());
+        let states = frames.iter().map(|it| fold(&mut whole, it)).collect();
+        test(&Log { frames, states });
+        Ok(())
+    });
+    judged.unwrap();
+}
+
+/// A whole store that answers with very short pages.
+struct Holder(Part);
+
+impl Lender for Holder {
+    fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError> {
+        let request = v1::RowsRequest {
+            bytes_max: 100,
+            ..wanted.request()
+        };
+        Ok(page(&self.0, &request)?.unwrap())
+    }
+}
+
+impl Log {
+    fn holder(&self, place: usize) -> Holder {
+        Holder(self.states[place.min(self.states.len() - 1)].part())
+    }
+}
+
+fn rows(state: &dyn Read, space: Keyspace) -> Result<Vec<(Bytes, Bytes)>, ViewError> {
+    state.scan(space, &[], STAMP_KEY).collect()
+}
+
+fn everything() -> KeySet {
+    KeySet::from_iter([all_keys()])
+}
+
+#[test]
+fn a_part_and_the_pages_of_a_later_state_are_the_whole_state() {
+    for_random_logs(|log| {
+        let key = |name: &str| Bytes::from(keys::entry(0, 1, name.as_bytes()));
+        let lacking = [key(".a")..key("a"), key("a\x01")..all_keys().end];
+        let mut folder = without(KeySet::from_iter(lacking));
+        for (place, (frame, whole)) in log.frames.iter().zip(&log.states).enumerate() {
+            fold(&mut folder, frame);
+            let state = joined(folder.part(), Arc::new(log.holder(place + place % 3 * 10)));
+            for space in SPACES {
+                assert_eq!(rows(&state, space), rows(whole, space));
+            }
+            for (key, _) in rows(log.states.last().unwrap(), Keyspace::Head).unwrap() {
+                let after = [&key[..], &[0]].concat();
+                let around = |it: &Snapshot| {
+                    let next = it.scan(Keyspace::Head, &after, STAMP_KEY).next();
+                    (
+                        it.get(Keyspace::Head, &key),
+                        it.last(Keyspace::Head, &key, &after),
+                        next,
+                    )
+                };
+                assert_eq!(around(&state), around(whole));
+            }
+        }
+    });
+}
+
+#[test]
+fn a_store_that_is_filled_while_it_folds_becomes_whole() {
+    for_random_logs(|log| {
+        let (mut folder, mut frames) = (without(everything()), log.frames.iter());
+        let mut fold_next = |folder: &mut Folder, count| {
+            frames
+                .by_ref()
+                .take(count)
+                .for_each(|it| drop(fold(folder, it)));
+        };
+        fold_next(&mut folder, log.frames.len() / 2);
+        folder.change_part(PartChange::Begin(everything())).unwrap();
+        for space in SPACES {
+            let mut rest = all_keys();
+            while !rest.is_empty() {
+                let (keys, lsn, rows_max) = (rest.clone(), folder.stamp().lsn, 2);
+                let wanted = Wanted {
+                    space,
+                    keys,
+                    lsn,
+                    rows_max,
+                };
+                let page = log.holder(usize::MAX).page(&wanted).unwrap();
+                fold_next(&mut folder, 4);
+                folder
+                    .change_part(PartChange::Fill(space, page.rows))
+                    .unwrap();
+                rest.start = page.end;
+            }
+        }
+        folder
+            .change_part(PartChange::Complete(all_keys()))
+            .unwrap();
+        fold_next(&mut folder, usize::MAX);
+        for space in SPACES {
+            assert_eq!(
+                rows(folder.snapshot(), space),
+                rows(log.states.last().unwrap(), space)
+            );
+        }
+    });
+}
+
+#[test]
+fn a_store_that_has_given_up_its_slices_has_no_outdated_entry_and_keeps_its_directories() {
+    for_random_logs(|log| {
+        let (mut folder, whole) = (without(KeySet::new()), log.states.last().unwrap());
+        for (place, frame) in log.frames.iter().enumerate() {
+            if place == log.frames.len() / 2 {
+                folder
+                    .change_part(PartChange::GiveUp(everything()))
+                    .unwrap();
+            }
+            fold(&mut folder, frame);
+        }
+        for space in SPACES {
+            let (left, mut all) = (
+                rows(folder.snapshot(), space).unwrap(),
+                rows(whole, space).unwrap(),
+            );
+            assert!(left.iter().all(|row| all.contains(row)));
+            let keys = left.into_iter().map(|(key, _)| key).collect();
+            folder.change_part(PartChange::Delete(space, keys)).unwrap();
+            all.retain(|(key, row)| !slices::is_divided(space, key, row).unwrap());
+            assert_eq!(rows(folder.snapshot(), space).unwrap(), all);
+        }
+    });
+}
+
+#[test]
+fn borrowed_entries_follow_the_fold_also_while_they_are_fetched() {
+    for_random_logs(|log| {
+        let (mut folder, borrowed) = (without(everything()), Arc::new(Borrowed::default()));
+        let mut frames = log.frames.iter();
+        let mut fold_next = |folder: &mut Folder, count| {
+            for frame in frames.by_ref().take(count) {
+                folder.fold(frame).unwrap();
+                borrowed.follow(folder.batch(), 0);
+                folder.commit().unwrap();
+            }
+        };
+        let seen = |folder: &Folder, space| rows(&joined(folder.part(), borrowed.clone()), space);
+        fold_next(&mut folder, log.frames.len() / 2);
+        for space in SPACES {
+            while seen(&folder, space).is_err() {
+                let fetch = borrowed.take_missed().unwrap();
+                fold_next(&mut folder, 3);
+                borrowed.add(&fetch, log.holder(usize::MAX).page(&fetch.wanted).unwrap());
+            }
+        }
+        fold_next(&mut folder, usize::MAX);
+        for space in SPACES {
+            assert_eq!(
+                seen(&folder, space),
+                rows(log.states.last().unwrap(), space)
+            );
+        }
+    });
+}
+
+#[test]
+fn a_change_waits_for_the_version_that_it_has_to_carry() {
+    let (mut alone, write) = (Alone::in_format(FORMAT), op(put("f", inline(b"one"))));
+    let first = alone.plan(&write, None, None).unwrap();
+    let lsn = alone.fly(first);
+    let mut second = alone.plan(&write, None, None).unwrap();
+    let mut add = |alone: &Alone| {
+        let (overlay, folded) = (&alone.overlay, alone.snapshot());
+        carry::add(Planning { overlay, folded }, &mut second)
+    };
+    assert_eq!(add(&alone), Err(Unplanned::Blocked(PlanId(lsn))));
+    alone.land_all();
+    assert_eq!(add(&alone), Ok(()));
+    let carried = v1::CarriedEntries::decode(second.encoded.clone()).unwrap();
+    assert_eq!(
+        carried.entries.iter().map(|it| it.lsn).collect::<Vec<_>>(),
+        [lsn]
+    );
+    assert_eq!(v1::Record::decode(second.encoded), Ok(second.record));
+}
+
+#[test]
+fn carried_entries_keep_their_bytes() {
+    let entries = vec![v1::CarriedEntry {
+        parent: 1,
+        name: "n".into(),
+        lsn: 2,
+        log_time_us: 3,
+        value: "v".into(),
+        is_inherited: true,
+    }];
+    let golden = b"\x82\x14\x0e\x08\x01\x12\x01n\x18\x02\x20\x03\x2a\x01v\x30\x01";
+    assert_eq!(v1::CarriedEntries { entries }.encode_to_vec(), golden);
+}
+
+#[test]
+#[should_panic(expected = "an entry is not carried")]
+fn the_judge_catches_records_that_carry_nothing() {
+    let (mut alone, mut shadow) = (Alone::in_format(FORMAT), Shadow::new());
+    shadow.forgets = true;
+    for bytes in [b"one", b"two"] {
+        alone.act(put("f", inline(bytes))).unwrap();
+    }
+    alone.frames.iter().for_each(|it| drop(shadow.fold(it)));
+}
