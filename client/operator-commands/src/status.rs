@@ -2,7 +2,7 @@
 //! that need a person.
 //!
 //! - `gather.rs`, `losses.rs`: ask the members; `problems.rs`, `repairs.rs`, `drains.rs`, `health.rs`: judge the answers (pure)
-//! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`, `mirror.rs`, `shards.rs`, `spares.rs`:
+//! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`, `mirror.rs`, `shards.rs`, `slices.rs`, `spares.rs`:
 //!   parts of the screen
 //! - `json.rs`: the same in raw numbers
 mod backups;
@@ -19,7 +19,8 @@ pub(crate) mod problems;
 mod removed;
 mod repairs;
 mod shards;
-mod spares;
+pub(crate) mod slices;
+pub(crate) mod spares;
 pub(crate) mod streams;
 mod stripes;
 
@@ -87,6 +88,9 @@ pub(crate) fn to_text(seen: &Seen, wide: bool) -> String {
     history::to_text(&mut text, &seen.status, &problems::log::unreadable(seen));
     mirror::to_text(&mut text, &seen.status);
     shards::to_text(&mut text, shards::all(seen));
+    if let Some(slices) = slices::Slices::of(seen) {
+        let _ = writeln!(text, "slices        {}", slices.line());
+    }
     let capacity = members::Capacity::of(seen);
     let _ = writeln!(text, "capacity      {}", capacity.line());
     text.push_str(&stripes::lines(sequencer, wide));

@@ -79,7 +79,7 @@ pub enum Command {
     /// Show the groups of log units that store files
     #[command(subcommand)]
     Group(group::Args),
-    /// Divide the tree among materializers, so that several of them plan changes
+    /// Divide the tree among materializers, so that they share its changes or its entries
     #[command(subcommand)]
     Shard(shard::Args),
     /// Show, pause and cancel the long work that the cluster does automatically

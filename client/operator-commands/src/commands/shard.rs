@@ -1,4 +1,6 @@
 //! `dfsctl shard`: shows and changes how the paths of the tree are divided among materializers.
+mod copies;
+
 use clap::Subcommand;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use dfs_cli::address::{escape, unescape};
@@ -89,6 +91,15 @@ pub enum Args {
         #[arg(long, requires = "path")]
         remove: bool,
     },
+    /// Show or set how many materializers store the entry of each file
+    ///
+    /// With a number, the entries of files are divided into slices, and each materializer stores only its share of them.
+    /// Reads and changes may then need a further round trip. Each change of a file also repeats its earlier entry in the
+    /// log, even after a return to `all`. See deploy/docs/slices.md.
+    #[command(
+        after_help = "Examples:\n  dfsctl shard copies\n  dfsctl shard copies 2 --wait\n  dfsctl shard copies all"
+    )]
+    Copies(copies::Args),
 }
 
 fn absolute() -> impl TypedValueParser<Value = OsString> {
@@ -118,10 +129,16 @@ fn shard_number(text: &str) -> Result<u64, String> {
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    if let Args::Copies(args) = &args {
+        return Box::pin(copies::run(call, args)).await;
+    }
     let fs = call.connections.cluster().await?.fs;
     // This also finds a materializer that is too old for shards.
     let seen = fs.shards().await?;
     let change = match args {
+        Args::Copies(_) => {
+            unreachable!("it is handled above, because it must work without a primary")
+        }
         Args::List => return list(call, &seen.value, seen.lsn),
         Args::Get { shard } => return get(call, &seen.value, seen.lsn, &shard),
         Args::Split { path } => Change::SplitAt(unescape(&path).into()),
@@ -148,7 +165,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         Change::MoveTo(to) => format!("moved shard {shard} to node/{}", to.node_id),
         Change::AddLease(path) => format!("leased {}", quote::shown(&path)),
         Change::RemoveLease(path) => format!("removed the lease of {}", quote::shown(&path)),
-        Change::SliceCopies(copies) => format!("set the copies of slices to {copies}"),
+        Change::SliceCopies(copies) => copies::done(copies),
         Change::SplitPerS(0) => "turned automatic splits off".to_owned(),
         Change::SplitPerS(per_s) => {
             format!("turned automatic splits on, from {per_s} changes per second")

@@ -1,7 +1,8 @@
 //! Checks the whole cluster: the problems that status reports, versions, and lag.
 use super::{Finding, Verdict, clocks};
 use crate::status::Seen;
-use crate::status::problems::except_lost_keys;
+use crate::status::problems::{self, except_lost_keys};
+use crate::status::slices::Slices;
 use crate::tellers::ProcessAnswer;
 use dfs_cli::figures;
 use std::collections::BTreeSet;
@@ -19,6 +20,9 @@ pub(super) fn findings(
     let mut findings = vec![versions(processes, own_version)];
     findings.extend(clocks::findings(seen, processes));
     findings.extend(lags(seen));
+    // Their problems are findings of `health`.
+    let slices = Slices::of(seen).filter(|_| problems::slices::problems(seen).is_empty());
+    findings.extend(slices.map(|it| Finding::new("slices", "cluster", Verdict::Ok, it.line(), "")));
     findings
 }
 

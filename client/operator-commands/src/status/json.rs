@@ -1,5 +1,6 @@
 //! Shows the state of a cluster in raw numbers.
 use super::problems::{Problem, problems};
+use super::slices::Slices;
 use super::{
     Health, Seen, formats, history, members, mirror, removed, repairs, shards, unit_state,
 };
@@ -51,6 +52,9 @@ pub(crate) fn to_json(seen: &Seen) -> Value {
     }
     if let all @ [_, ..] = shards::all(seen) {
         fields["shards"] = shards::to_json(all);
+    }
+    if let Some(slices) = Slices::of(seen) {
+        fields["slices"] = slices.to_json();
     }
     fields
 }

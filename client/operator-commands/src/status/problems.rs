@@ -12,6 +12,7 @@
 //! - `pins.rs`: pins that lag, or exceed their budgets; snapshots that fill the disks; streams that fail
 //! - `room.rs`: too few members, or full ones
 //! - `sequencers.rs`: a missing leader, and voters that are away
+//! - `slices.rs`: slices with too few running materializers
 //! - `starting.rs`: roles that will serve soon
 mod awaited;
 mod backups;
@@ -26,8 +27,10 @@ mod outdated;
 mod pins;
 mod room;
 mod sequencers;
+pub(crate) mod slices;
 mod starting;
 
+use super::slices::Slices;
 use super::{Seen, drains};
 use dfs_cli::figures;
 use dfs_wire::roles::RoleName;
@@ -97,6 +100,7 @@ pub(crate) fn except_lost_keys(seen: &Seen) -> Vec<Problem> {
             found.extend(mirror::problems(seen));
         } else {
             found.extend(materializers(seen, is_written));
+            found.extend(slices::problems(seen));
             found.extend(extents::problems(seen));
             found.extend(groups::problems(seen));
             found.extend(unmet_settings(seen));
@@ -619,5 +623,12 @@ fn differing_replicas(seen: &Seen) -> Option<Problem> {
         "replicas folded LSN {lsn} to different digests: {}",
         listed.join(", ")
     );
-    Some(Problem::of(what).act("find out which one is right: dfsctl verify digest --refold"))
+    // FOLD-D8: a second fold of only some slices can repeat the wrong digest.
+    let act = match Slices::of(seen) {
+        Some(_) => {
+            "if this remains, compute all stores again: see \"If digests differ\" in deploy/docs/slices.md"
+        }
+        None => "find out which one is right: dfsctl verify digest --refold",
+    };
+    Some(Problem::of(what).act(act))
 }

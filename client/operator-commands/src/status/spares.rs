@@ -3,7 +3,7 @@ use super::Seen;
 use dfs_wire::v1;
 
 /// A materializer that is about to join is no spare, so there must be more of them than the setting allows.
-pub(super) fn all(seen: &Seen) -> Vec<u64> {
+pub(crate) fn all(seen: &Seen) -> Vec<u64> {
     let materializers = &seen.status.materializers;
     let is_full = |it: &v1::Settings| (1..materializers.len()).contains(&(it.replicas as usize));
     let spares = materializers.iter().filter(|(member, answer)| {

@@ -17,6 +17,8 @@ mod primary;
 mod repairs;
 #[path = "status_scrubs.rs"]
 mod scrubs;
+#[path = "status_slices.rs"]
+mod slices;
 #[path = "status_upgrade.rs"]
 mod upgrade;
 #[path = "status_waiting.rs"]

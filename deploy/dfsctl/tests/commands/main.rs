@@ -60,6 +60,7 @@ mod scrubbed;
 mod secured;
 mod seeing;
 mod serving;
+mod slices;
 mod space;
 mod steered;
 mod stopping;

@@ -7,10 +7,12 @@ use super::refusals;
 use super::row::{Row, State, rows};
 use crate::status::gather::{gather, patiently};
 use crate::status::problems::groups::alone_without;
+use crate::status::slices::Slices;
 use dfs_cli::ask;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::figures;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::leading::Dial;
 use dfs_rpc::roles::Sequencer;
@@ -58,6 +60,9 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         true => would_be_lost(&group, &row.name).await,
         false => v1::Loss::default(),
     };
+    if let Some(note) = Box::pin(last_slices(&group, &row.name)).await {
+        call.messages.note(&note);
+    }
     if call.options.dry_run {
         match row.name {
             Named::Sequencer(id) => refusals::of_sequencer(&status, id, args.force)?,
@@ -245,6 +250,22 @@ async fn left_alone(group: &Group<'_>, unit: u64) -> String {
             units.join(" or ")
         ),
     }
+}
+
+/// Warns of slices that only this materializer stores. They are not lost, because the log has them (FOLD-D5).
+async fn last_slices(group: &Group<'_>, name: &Named) -> Option<String> {
+    let (Named::Materializer(id) | Named::Node(id)) = *name else {
+        return None;
+    };
+    let seen = gather(&group.call.env, &group.connector).await.ok()?;
+    let alone = Slices::of(&seen)?.only_on(id) as u64;
+    let slices = figures::count(alone, "slice", "slices");
+    (alone > 0).then(|| {
+        format!(
+            "no other running materializer stores {slices} of {name}; without it, the files there are unavailable until \
+             their entries are computed from the log; keep its directory until this ends: dfsctl shard copies --wait"
+        )
+    })
 }
 
 /// Says how to find the files of the extents that would be lost. A refusal of the sequencer says this in its advice.

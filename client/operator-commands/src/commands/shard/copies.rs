@@ -1,0 +1,183 @@
+//! `dfsctl shard copies`: shows and sets how many materializers store each slice of the entries.
+use crate::following::{Late, Look, Pace, follow};
+use crate::status::gather::{Seen, gather};
+use crate::status::slices::{Share, Slices};
+use crate::status::spares;
+use dfs_cli::call::Call;
+use dfs_cli::exit::Exit;
+use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::figures;
+use dfs_cli::output::{Column, aligned_text};
+use dfs_wire::v1::change_shards::Change;
+use serde_json::json;
+use std::time::Duration;
+
+const COLUMNS: [Column; 5] = [
+    Column::text("MATERIALIZER"),
+    Column::figure("SLICES"),
+    Column::figure("SIZE"),
+    Column::figure("COMPLETE"),
+    Column::text("STATE"),
+];
+
+#[derive(clap::Args, Debug)]
+pub struct Args {
+    /// The number of materializers that store each slice, or `all`; without it, the slices are shown
+    #[arg(value_name = "N|all", value_parser = number)]
+    copies: Option<u32>,
+    /// Wait until each materializer has exactly its share
+    #[arg(long)]
+    wait: bool,
+    /// With --wait: the longest time to wait, such as 10m or 24h
+    #[arg(long, value_name = "D", default_value = "24h", value_parser = dfs_cli::options::parse_timeout)]
+    deadline: Duration,
+}
+
+/// The protocol writes `all` as 0.
+fn number(text: &str) -> Result<u32, &'static str> {
+    match (text, text.parse()) {
+        ("all", _) => Ok(0),
+        (_, Ok(copies @ 1..)) => Ok(copies),
+        _ => Err("write a whole number of at least 1, or `all`"),
+    }
+}
+
+fn word(copies: u32) -> String {
+    match copies {
+        0 => "all".to_owned(),
+        copies => copies.to_string(),
+    }
+}
+
+pub(super) fn done(copies: u32) -> String {
+    format!("set the copies of slices to {}", word(copies))
+}
+
+pub(super) async fn run(call: &Call, args: &Args) -> Outcome {
+    let Some(copies) = args.copies else {
+        let seen = match args.wait {
+            true => wait(call, args, 0).await?,
+            false => look(call).await?,
+        };
+        return show(call, &seen);
+    };
+    let (fs, dry_run) = (call.connections.cluster().await?.fs, call.options.dry_run);
+    // This finds a materializer that is too old for shards.
+    fs.shards().await?;
+    let fs = fs.with_dry_run(dry_run);
+    let lsn = fs.change_shards(Change::SliceCopies(copies)).await?.lsn;
+    let line = match dry_run {
+        true => format!("would have {}", done(copies)),
+        false => format!("{}  lsn {lsn}", done(copies)),
+    };
+    let fields =
+        json!({ "copies": (copies > 0).then_some(copies), "lsn": lsn, "dry_run": dry_run });
+    call.output
+        .result("SliceChange", lsn, fields, word(copies).as_bytes(), &line)?;
+    // The change is made, so the command does not fail because of its notes.
+    if copies > 0
+        && let Ok(seen) = look(call).await
+    {
+        notes(&seen, copies).for_each(|note| call.messages.note(&note));
+    }
+    if args.wait && !dry_run {
+        wait(call, args, lsn).await?;
+    }
+    Ok(())
+}
+
+fn notes(seen: &Seen, copies: u32) -> impl Iterator<Item = String> {
+    let (all, spares) = (seen.status.materializers.len(), spares::all(seen).len());
+    let replicas = (all - spares) as u64;
+    let single = (copies == 1).then(|| {
+        "with one copy, the files of a materializer that fails are unavailable until it returns, or until their \
+         entries are computed from the log"
+            .to_owned()
+    });
+    let undivided = (u64::from(copies) >= replicas).then(|| {
+        let replicas = figures::count(replicas, "replica", "replicas");
+        format!("nothing is divided, because the cluster has only {replicas}")
+    });
+    let outside = (spares > 0).then(|| {
+        let spares = figures::count(spares as u64, "materializer is", "materializers are");
+        format!(
+            "{spares} outside the replica set, and will store no slices; to change this: dfsctl config set shard_replicas {all}"
+        )
+    });
+    [single, undivided, outside].into_iter().flatten()
+}
+
+/// Fails if no materializer has a state, because that would look like a cluster without slices.
+async fn look(call: &Call) -> Outcome<Seen> {
+    let seen = Box::pin(gather(&call.env, &call.connections.connector().await?)).await?;
+    let mut answers = seen.status.materializers.iter();
+    if answers.any(|(_, it)| it.as_ref().is_ok_and(|it| it.applied_lsn > 0)) {
+        return Ok(seen);
+    }
+    let (what, why) = ("cannot show the slices", "no materializer reports them");
+    let advice = "dfsctl status shows what the materializers need";
+    Err(Failure::new(Exit::Unavailable, what, why, advice))
+}
+
+/// Waits until the slices are settled. `lsn` is that of the command's own change.
+async fn wait(call: &Call, args: &Args, lsn: u64) -> Outcome<Seen> {
+    let pace = Pace {
+        look_every: Duration::from_millis(500),
+        report_every: Duration::from_secs(5),
+        prefix: String::new(),
+    };
+    let late = Late {
+        within: args.deadline,
+        what: "the slices are not settled yet".to_owned(),
+        advice: "They continue to move; dfsctl shard copies shows each materializer",
+    };
+    let step = async || {
+        let seen = match look(call).await {
+            Err(failure) if failure.exit == Exit::Unavailable => return Ok(Look::Unknown(failure)),
+            seen => seen?,
+        };
+        let is_asked = |copies| args.copies.is_none_or(|asked| asked == copies);
+        let awaited = match Slices::of(&seen) {
+            Some(it) if !it.are_settled() => Some(format!("slices {}", it.line())),
+            Some(it) if is_asked(it.map.copies) || it.map.lsn > lsn => None,
+            // A materializer that catches up may not have reached the first map.
+            None if is_asked(0) && (seen.primary().is_some() || seen.members().is_mirror) => None,
+            _ => Some("the primary has not reported its slices".to_owned()),
+        };
+        Ok(awaited.map_or(Look::Ended(seen), |line| Look::GoesOn(vec![line])))
+    };
+    follow(call, pace, late, step).await
+}
+
+fn show(call: &Call, seen: &Seen) -> Outcome {
+    let lsn = seen.last_lsn();
+    let Some(slices) = Slices::of(seen) else {
+        let fields = json!({
+            "copies": null, "slices": 0, "bytes": 0, "map_lsn": 0, "settled": true, "short": 0, "materializers": [],
+        });
+        let text = "copies all: there are no slices, and every materializer stores all entries";
+        return call.output.data("Slices", lsn, fields, b"all", text);
+    };
+    let copies = slices.map.copies;
+    let row = |it: &Share<'_>| {
+        vec![
+            format!("materializer/{}", it.member.node_id),
+            it.assigned.len().to_string(),
+            match copies {
+                0 => "-".to_owned(),
+                _ => figures::bytes(it.bytes),
+            },
+            it.complete().map_or("-".to_owned(), |it| it.to_string()),
+            it.state.word().to_owned(),
+        ]
+    };
+    let table = aligned_text(&COLUMNS, slices.shares.iter().map(row).collect());
+    let text = format!("slices  {}\n\n{table}", slices.line());
+    call.output.data(
+        "Slices",
+        lsn,
+        slices.to_json(),
+        word(copies).as_bytes(),
+        &text,
+    )
+}

@@ -1,0 +1,195 @@
+//! Joins the reports of all materializers about their slices (FOLD-D1). Pure.
+//!
+//! A report names only complete slices, by their places in its own map. So a report of an older map says nothing
+//! about the newest one, and a slice that was just merged can be readable although no report names it.
+use super::Seen;
+use dfs_cli::figures;
+use dfs_wire::{Code, Refusal, v1};
+use serde_json::{Value, json};
+
+/// The newest map, and the share of each materializer.
+pub(crate) struct Slices<'a> {
+    pub(crate) map: &'a v1::SliceMap,
+    pub(crate) shares: Vec<Share<'a>>,
+}
+
+/// The slices of one materializer, as places in the newest map.
+pub(crate) struct Share<'a> {
+    pub(crate) member: &'a v1::Member,
+    pub(crate) state: State,
+    pub(crate) assigned: Vec<u32>,
+    /// The size of the assigned slices.
+    pub(crate) bytes: u64,
+    /// `None` if it is away, or has not folded the newest map.
+    held: Option<&'a [u32]>,
+    /// It does not answer this command, but the sequencer hears it. So it may answer other materializers.
+    is_out_of_reach: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    Settled,
+    Moving,
+    /// It does not answer, has halted, or doubts its state.
+    Away,
+}
+
+impl State {
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            State::Settled => "settled",
+            State::Moving => "moving",
+            State::Away => "away",
+        }
+    }
+}
+
+impl<'a> Share<'a> {
+    fn of(
+        map: &v1::SliceMap,
+        member: &'a v1::Member,
+        answer: Result<&'a v1::MaterializerStatusAnswer, &Refusal>,
+    ) -> Share<'a> {
+        let places = (0..).zip(&map.slices);
+        let own = places.filter(|(_, it)| map.copies == 0 || it.node_ids.contains(&member.node_id));
+        let assigned: Vec<u32> = own.clone().map(|(place, _)| place).collect();
+        let serving = (answer.ok()).filter(|it| it.halted.is_empty() && it.doubt.is_empty());
+        let report = serving.and_then(|it| it.slices.as_deref());
+        let report = report.filter(|it| it.map.as_ref().is_some_and(|it| it.lsn == map.lsn));
+        let state = match (serving, report) {
+            (None, _) => State::Away,
+            (_, Some(it)) if it.is_settled && it.held == assigned => State::Settled,
+            _ => State::Moving,
+        };
+        Share {
+            member,
+            state,
+            assigned,
+            bytes: own.map(|(_, it)| it.bytes).sum(),
+            held: report.map(|it| &it.held[..]),
+            is_out_of_reach: !member.gone && answer.is_err_and(|it| it.code() == Code::Unavailable),
+        }
+    }
+
+    /// Returns how many of its assigned slices it has, if that is known.
+    pub(crate) fn complete(&self) -> Option<usize> {
+        let held = self.held?.iter();
+        Some(held.filter(|it| self.assigned.contains(it)).count())
+    }
+
+    fn runs(&self) -> bool {
+        self.state != State::Away
+    }
+
+    fn may_hold(&self, place: u32) -> bool {
+        self.runs() && self.held.is_none_or(|held| held.contains(&place))
+    }
+
+    fn is_replica(&self) -> bool {
+        !self.member.replica_of.is_empty() || !self.assigned.is_empty()
+    }
+
+    fn to_json(&self) -> Value {
+        json!({
+            "node_id": self.member.node_id, "address": self.member.address, "slices": self.assigned.len(),
+            "bytes": self.bytes, "complete": self.complete(), "state": self.state.word(),
+        })
+    }
+}
+
+impl<'a> Slices<'a> {
+    /// Returns `None` if no materializer reports a map.
+    pub(crate) fn of(seen: &'a Seen) -> Option<Slices<'a>> {
+        let all = seen.status.materializers.iter();
+        let reports = (all.clone()).filter_map(|(_, it)| it.as_ref().ok()?.slices.as_deref());
+        let maps = reports.filter_map(|it| it.map.as_ref());
+        let map = maps.max_by_key(|it| it.lsn)?;
+        let shares = all.map(|(member, answer)| Share::of(map, member, answer.as_ref()));
+        let shares = shares.collect();
+        Some(Slices { map, shares })
+    }
+
+    /// Returns the places of the slices for which nodes are chosen. With `all` copies there are none.
+    fn places(&self) -> impl Iterator<Item = u32> {
+        let places = (0..).zip(&self.map.slices);
+        places.filter_map(|(place, it)| (!it.node_ids.is_empty()).then_some(place))
+    }
+
+    fn count(&self, is_so: impl Fn(&Share<'a>) -> bool) -> usize {
+        self.shares.iter().filter(|it| is_so(it)).count()
+    }
+
+    /// Returns the copies, as far as there are replicas.
+    pub(crate) fn possible_copies(&self) -> usize {
+        self.count(Share::is_replica).min(self.map.copies as usize)
+    }
+
+    /// Returns the slices that too few running materializers have completely.
+    pub(crate) fn short(&self) -> Vec<u32> {
+        let wanted = self.possible_copies();
+        let is_short = |place: &u32| self.count(|it| it.may_hold(*place)) < wanted;
+        self.places().filter(is_short).collect()
+    }
+
+    /// Returns whether no running materializer has a slice. One that is to store it may have a part of it.
+    pub(crate) fn is_unreadable(&self, place: u32) -> bool {
+        !self.shares.iter().any(|it| {
+            it.may_hold(place) || it.assigned.contains(&place) && (it.runs() || it.is_out_of_reach)
+        })
+    }
+
+    /// Counts the slices of a node that no other running materializer has.
+    pub(crate) fn only_on(&self, node_id: u64) -> usize {
+        let is_alone = |place: &u32| {
+            self.shares
+                .iter()
+                .all(|it| match it.member.node_id == node_id {
+                    true => it.held.unwrap_or(&it.assigned).contains(place),
+                    false => !it.may_hold(*place),
+                })
+        };
+        match self.count(|it| it.member.node_id == node_id) {
+            0 => 0,
+            _ => self.places().filter(is_alone).count(),
+        }
+    }
+
+    /// Returns whether each slice has its nodes, all of them run, and nothing moves.
+    pub(crate) fn are_settled(&self) -> bool {
+        let copies = self.map.copies as usize;
+        let least = self.count(|it| it.runs() && it.is_replica()).min(copies);
+        let runs = |id: &u64| self.count(|it| it.member.node_id == *id && it.runs()) > 0;
+        let is_placed = |it: &v1::Slice| {
+            (least..=copies).contains(&it.node_ids.len()) && it.node_ids.iter().all(runs)
+        };
+        self.count(Share::runs) > 0
+            && self.count(|it| it.state == State::Moving) == 0
+            && self.map.slices.iter().all(is_placed)
+    }
+
+    fn bytes(&self) -> u64 {
+        self.map.slices.iter().map(|it| it.bytes).sum()
+    }
+
+    pub(crate) fn line(&self) -> String {
+        let state = match (self.are_settled(), self.short().len()) {
+            (true, _) => "settled".to_owned(),
+            (false, 0) => "moving".to_owned(),
+            (false, short) => format!("{short} with fewer complete copies"),
+        };
+        let (count, size) = (self.map.slices.len(), figures::bytes(self.bytes()));
+        match self.map.copies {
+            // Their size is no longer measured.
+            0 => format!("copies all  {state}"),
+            copies => format!("{count} with {size}  copies {copies}  {state}"),
+        }
+    }
+
+    pub(crate) fn to_json(&self) -> Value {
+        json!({
+            "copies": (self.map.copies > 0).then_some(self.map.copies), "slices": self.map.slices.len(),
+            "bytes": self.bytes(), "map_lsn": self.map.lsn, "settled": self.are_settled(), "short": self.short().len(),
+            "materializers": self.shares.iter().map(Share::to_json).collect::<Vec<_>>(),
+        })
+    }
+}

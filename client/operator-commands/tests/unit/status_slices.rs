@@ -1,0 +1,69 @@
+//! Tests which reports of slices are a problem.
+use super::super::slices::Slices;
+use super::super::{Health, Seen, health};
+use super::{seen, whats};
+use dfs_wire::{Code, Refusal, v1};
+
+/// Returns a cluster with three materializers, which hold these of two slices. Node 0 is to store only the second.
+fn holding(held: [&[u32]; 3]) -> Seen {
+    let slices = [[1, 2], [0, 1]].map(|nodes| v1::Slice {
+        node_ids: nodes.to_vec(),
+        ..Default::default()
+    });
+    let mut seen = seen();
+    let first = seen.status.materializers.remove(0);
+    for (node_id, held) in (0..).zip(held) {
+        let (mut member, mut answer) = first.clone();
+        member.node_id = node_id;
+        let map = v1::SliceMap {
+            copies: 2,
+            slices: slices.to_vec(),
+            lsn: 9,
+        };
+        let report = v1::SliceReport {
+            map: Some(map),
+            held: held.to_vec(),
+            is_settled: true,
+        };
+        answer.as_mut().unwrap().slices = Some(Box::new(report));
+        seen.status.materializers.push((member, answer));
+    }
+    seen
+}
+
+fn kill(seen: &mut Seen, node: usize) {
+    let (member, answer) = &mut seen.status.materializers[node];
+    member.gone = true;
+    *answer = Err(Refusal::new(Code::Unavailable, "the node", "it is down"));
+}
+
+#[test]
+fn each_lost_holder_makes_the_health_worse() {
+    let mut seen = holding([&[1], &[0, 1], &[0]]);
+    assert!(Slices::of(&seen).unwrap().are_settled());
+    kill(&mut seen, 2);
+    assert!(whats(&seen).iter().any(|it| it.ends_with("store 1 slice")));
+    assert_eq!(health(&seen), Health::Degraded);
+    let slices = Slices::of(&seen).unwrap();
+    assert!(!slices.are_settled());
+    assert_eq!([0, 1, 2, 3].map(|id| slices.only_on(id)), [0, 1, 0, 0]);
+    kill(&mut seen, 1);
+    assert_eq!(health(&seen), Health::Unavailable);
+}
+
+#[test]
+fn a_move_and_a_merge_are_no_problem() {
+    for seen in [holding([&[0, 1], &[0, 1], &[]]), holding([&[1], &[1], &[]])] {
+        assert_eq!(health(&seen), Health::Healthy);
+        assert!(!Slices::of(&seen).unwrap().are_settled());
+    }
+}
+
+#[test]
+fn places_in_an_older_map_are_not_counted_as_missing() {
+    let mut seen = holding([&[1], &[0, 1], &[5]]);
+    let answer = seen.status.materializers[2].1.as_mut().unwrap();
+    answer.slices.as_mut().unwrap().map.as_mut().unwrap().lsn = 8;
+    let slices = Slices::of(&seen).unwrap();
+    assert!(slices.short().is_empty() && !slices.are_settled());
+}

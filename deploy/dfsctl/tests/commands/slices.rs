@@ -1,0 +1,83 @@
+//! Tests slices with three materializers in separate processes.
+use crate::host::{Host, problem};
+use crate::system::{assert_equal_trees, until};
+use serde_json::Value;
+
+const NAMES: [&str; 3] = ["one", "two", "three"];
+
+fn start(host: &mut Host, names: &[&str]) {
+    for name in names {
+        host.serve(name, "\"materializer\"");
+    }
+}
+
+fn is_healthy(status: &Value) -> bool {
+    status["health"] == "healthy" && status["materializers"][2].is_object()
+}
+
+fn read_all(host: &Host, into: &str) {
+    host.system.ok(["get", "/tree", into]);
+    assert_equal_trees(&host.system.path("tree"), &host.system.path(into));
+}
+
+fn divided() -> Host {
+    let mut host = Host::with("\"sequencer\"");
+    host.serve_with("units", "\"unit\"", "units = 3\n");
+    start(&mut host, &NAMES);
+    host.until("all processes run", is_healthy);
+    let system = &host.system;
+    std::fs::create_dir(system.path("tree")).expect("a directory");
+    for number in 0..120 {
+        system.write(&format!("tree/{number}"), format!("{number:500}"));
+    }
+    system.ok(["put", "tree", "/tree"]);
+    until("the spares are noted", || {
+        let notes = system.run(["shard", "copies", "2", "--dry-run"]).stderr;
+        notes.contains("config set shard_replicas 3").then_some(())
+    });
+    assert!(host.status().get("slices").is_none());
+    system.steps("config set shard_replicas 3; shard copies 2 --wait --deadline 1m");
+    until("each materializer has only a share", || {
+        let shown = system.json("shard copies --wait --deadline 1m");
+        let (all, shares) = (
+            shown["slices"].as_u64()?,
+            shown["materializers"].as_array()?,
+        );
+        let held = Vec::from_iter(shares.iter().filter_map(|it| it["complete"].as_u64()));
+        assert_eq!(held.iter().sum::<u64>(), 2 * all, "{shown}");
+        held.iter().all(|it| (1..all).contains(it)).then_some(())
+    });
+    host
+}
+
+#[test]
+fn slices_outlive_a_materializer_and_all_stores() {
+    let mut host = divided();
+    let status = host.system.ok(["status"]);
+    assert!(status.contains("copies 2  settled"), "{status}");
+
+    host.stop(&["two"]);
+    read_all(&host, "without-one");
+    let short = "fewer than 2 running materializers store";
+    host.until("the slices lack a copy", |it| {
+        it["health"] == "degraded" && problem(it, short).is_some()
+    });
+    assert!(host.advice(short).ends_with("dfsctl shard copies --wait"));
+    assert!(host.system.ok(["shard", "copies"]).contains("away"));
+    start(&mut host, &["two"]);
+    host.system.steps("shard copies --wait --deadline 1m");
+    host.until("it is back", is_healthy);
+
+    // The steps of "If digests differ" in the manual. The new stores begin with the snapshot.
+    host.system.steps("log snapshot; shard copies all");
+    host.stop(&NAMES);
+    for name in NAMES {
+        let store = host.system.path(&format!("{name}/materializer-1"));
+        std::fs::rename(store, host.system.path(&format!("{name}-old"))).expect("moved");
+    }
+    start(&mut host, &NAMES);
+    host.until("the stores are computed again", is_healthy);
+    host.system
+        .steps("shard copies --wait --deadline 1m; verify digest --refold");
+    read_all(&host, "computed-again");
+}
