@@ -311,7 +311,7 @@ pub const KEYS: &[Key] = &[
         unit: "materializers",
         default: "",
         example: "3",
-        what: "Number of materializers that each keep the whole tree. Used only when the cluster is created.",
+        what: "Number of materializers that keep the tree and can take over. Used only when the cluster is created.",
         why: "With two, the second takes over at once if the first fails. Later, change it with dfsctl config set shard_replicas.",
         get: |c| Some(i64::from(c.cluster.shard_replicas.unwrap_or(2)).into()),
     },
