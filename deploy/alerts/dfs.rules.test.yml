@@ -213,6 +213,19 @@ tests:
               runbook: deploy/runbook/DfsReplicaLag.md
   - interval: 1m
     input_series:
+      - series: 'dfs_materializer_slices_missing{node="5"}'
+        values: '0x4 3x40'
+    alert_rule_test:
+      - {eval_time: 20m, alertname: DfsSlicesMissing, exp_alerts: []}
+      - eval_time: 40m
+        alertname: DfsSlicesMissing
+        exp_alerts:
+          - exp_labels: {node: "5", severity: "warning"}
+            exp_annotations:
+              summary: 'materializer 5 lacks slices that it is to store'
+              runbook: deploy/runbook/DfsSlicesMissing.md
+  - interval: 1m
+    input_series:
       - series: 'dfs_materializer_halted{node="5"}'
         values: '0x4 1x20'
     alert_rule_test:

@@ -304,6 +304,14 @@ groups:
         annotations:
           summary: 'materializer {{ $labels.node }} is far behind the log'
           runbook: deploy/runbook/DfsReplicaLag.md
+      - alert: DfsSlicesMissing
+        expr: max by (node) (dfs_materializer_slices_missing) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'materializer {{ $labels.node }} lacks slices that it is to store'
+          runbook: deploy/runbook/DfsSlicesMissing.md
       - alert: DfsFoldHalted
         expr: max by (node) (dfs_materializer_halted) == 1
         labels:

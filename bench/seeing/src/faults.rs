@@ -51,7 +51,7 @@ pub const SCENARIOS: &[Scenario] = &[
         "DfsLogLastCopy", "DfsLogUnreadable", "DfsClockWrong", "DfsRepairPaused", "DfsJobStuck",
         "DfsJobPaused", "DfsScrubOverdue", "DfsPinBlocksWrites", "DfsPinLostChanges", "DfsPinNearBudget", "DfsPinLag",
         "DfsSnapshotsFillDisks", "DfsBackupBehind", "DfsBackupFails", "DfsBackupUnverified",
-        "DfsMountLostWrites", "DfsMountCutOff", "DfsMirrorBehind", "DfsStreamFails", "DfsKeysAtRisk",
+        "DfsMountLostWrites", "DfsMountCutOff", "DfsMirrorBehind", "DfsStreamFails", "DfsKeysAtRisk", "DfsSlicesMissing",
     ]),
     scenario(Fault::UnitPaused, "a unit stands still", &["DfsUnitAway", "DfsLogUnderReplicated"]),
     scenario(Fault::ReplicaPaused, "a materializer stands still", &["DfsReplicaLag"]),
@@ -99,6 +99,7 @@ pub const STAND_IN: (&[&str], &[(&str, f64)]) = (
     &[
         "dfs_materializer_halted{node=\"99\"} 1",
         "dfs_materializer_doubted{node=\"99\"} 1",
+        "dfs_materializer_slices_missing{node=\"99\"} 1",
         "dfs_sequencer_halted{voter=\"99\"} 1",
         "dfs_sequencer_stripes_last_copy{voter=\"99\"} 1",
         "dfs_sequencer_stripes_unreadable{voter=\"99\"} 1",

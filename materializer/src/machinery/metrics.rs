@@ -335,7 +335,7 @@ const NODE: &[&str] = &["node"];
 /// All metrics of a materializer.
 #[rustfmt::skip]
 pub const METRICS: &[Metric] = &[
-    Metric::of("dfs_materializer_requests_total", Counter, &["node", "kind", "outcome"], "Requests by kind and outcome."),
+    Metric::of("dfs_materializer_requests_total", Counter, &["node", "kind", "outcome"], "Requests by kind and outcome; those of the kind `slices` come from other materializers."),
     Metric::of("dfs_materializer_request_seconds", Histogram, &["node", "kind"], "Time from the arrival of a request to its answer."),
     Metric::of("dfs_materializer_read_seconds", Histogram, &["node", "consistency"], "Time from the arrival of a read to its answer, by consistency: linearizable, at_least, bounded, past."),
     Metric::of("dfs_materializer_role", Gauge, &["node", "role"], "1 for the present role: primary, replica, catching up."),
@@ -346,6 +346,8 @@ pub const METRICS: &[Metric] = &[
     Metric::of("dfs_materializer_shard_locks_total", Counter, NODE, "Folded records that lock shards for changes across them."),
     Metric::of("dfs_materializer_redirects_total", Counter, NODE, "Changes that were sent on to the primary of another shard."),
     Metric::of("dfs_materializer_leased_reads_total", Counter, NODE, "Reads that were answered under a lease, without asking the sequencer."),
+    Metric::of("dfs_materializer_slices", Gauge, NODE, "Slices that this materializer is to store; 0 in a cluster without slices."),
+    Metric::of("dfs_materializer_slices_missing", Gauge, NODE, "Slices that this materializer is to store, and does not have completely."),
     Metric::of("dfs_materializer_applied_lsn", Gauge, NODE, "The last LSN that was folded and is visible to readers."),
     Metric::of("dfs_materializer_durable_lsn", Gauge, NODE, "The last LSN whose result is on disk."),
     Metric::of("dfs_materializer_floor_lsn", Gauge, NODE, "The oldest LSN that can be read; 0: all can."),
@@ -464,10 +466,27 @@ fn describe_shards(status: &v1::MaterializerStatusAnswer, samples: &mut Samples)
     samples.level("dfs_materializer_leads_shard", u64::from(leads));
 }
 
+fn describe_slices(status: &v1::MaterializerStatusAnswer, samples: &mut Samples) {
+    let (mut assigned, mut missing) = (0, 0);
+    if let Some(report) = &status.slices
+        && let Some(map) = &report.map
+    {
+        for (place, slice) in (0..).zip(&map.slices) {
+            if map.copies == 0 || slice.node_ids.contains(&status.node_id) {
+                assigned += 1;
+                missing += u64::from(!report.held.contains(&place));
+            }
+        }
+    }
+    samples.level("dfs_materializer_slices", assigned);
+    samples.level("dfs_materializer_slices_missing", missing);
+}
+
 /// Adds the figures of a status.
 pub(crate) fn describe(status: &v1::MaterializerStatusAnswer, samples: &mut Samples) {
     describe_jobs(status, samples);
     describe_shards(status, samples);
+    describe_slices(status, samples);
     describe_pins(&status.pins, samples);
     describe_filling(&status.filling_pins, samples);
     describe_streams(&status.streams, samples);
