@@ -5,8 +5,9 @@
 
 costs:    Eight materializers lead 1, 2, 4 and 8 shards, while one client for each of eight directories makes entries.
           It prints the rate, the CPU of all materializers and of the busiest one, the requests and records for each entry,
-          and the memory. Requests and records must not grow by more than a tenth. The memory does not fall, because every
-          materializer has the whole state. `bench/load/compare.py` compares one shard with an older build.
+          the memory, and the size of each store on disk. Requests of clients and records must not grow by more than a
+          tenth. The entries are directories, which slices do not divide, so use `--slice-copies` with `--file-bytes`.
+          `bench/load/compare.py` compares one shard with an older build.
 split:    A shard with `--files` files is split and merged under load. No request may fail. It prints the longest time
           between two changes of one writer, from the log.
 released: The released build writes a cluster. This build opens it and splits it into eight shards. All earlier states must
@@ -14,6 +15,7 @@ released: The released build writes a cluster. This build opens it and splits it
           start servers.
 """
 import argparse
+import contextlib
 import json
 import os
 import pathlib
@@ -26,6 +28,8 @@ from cluster import DFSCTL, Cluster, Process, until
 from trees import checksum, make_tree, store_sample
 
 DIRECTORIES = [f"/d{number}" for number in range(8)]
+# The default of the setting `inline_bytes`.
+INLINE_BYTES = 16 * 1024
 
 
 class Creator:
@@ -41,6 +45,15 @@ class Creator:
 
     def end(self):
         assert self.child.wait() == 0, "a request has failed"
+
+
+class Uploader(Creator):
+    """One process that stores a local directory below a directory of the cluster."""
+
+    def __init__(self, cluster, directory, local):
+        command = [cluster.dfsctl, "put", "-q", local, f"{directory}/files"]
+        self.child = subprocess.Popen(command, env=cluster.environment, stdout=subprocess.DEVNULL)
+        cluster.loads.append(self)
 
 
 def cluster_of(dfsctl, work, materializers):
@@ -73,19 +86,46 @@ def memory_mib(process):
     return int(re.search(r"VmRSS:\s+(\d+)", status)[1]) / 1024
 
 
-def requests(cluster):
-    return sum(value for process in cluster.materializers for _, value in process.figures("dfs_materializer_requests_total"))
+def store_bytes(process):
+    """Returns the allocated bytes. They include the journal of the store, and deleted rows that are not compacted yet."""
+    total = 0
+    for directory, _, names in os.walk(process.directory / "materializer-1"):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):  # a compaction has just removed it
+                total += os.stat(os.path.join(directory, name)).st_blocks * 512
+    return total
 
 
-def cost(arguments, work, count):
-    """Returns the requests and the records for each entry."""
+def requests(cluster, for_slices=False):
+    """Counts the requests of clients, or those that materializers send each other."""
+    figures = [it for process in cluster.materializers for it in process.figures("dfs_materializer_requests_total")]
+    return sum(value for labels, value in figures if ('kind="slices"' in labels) == for_slices)
+
+
+def print_stores(arguments, cluster, fetches):
+    if arguments.slice_copies:
+        # The primary rests between measurements. Larger files may be stored outside of their entries.
+        inline = arguments.file_bytes if (arguments.file_bytes or 0) <= INLINE_BYTES else 1
+        least = 0.75 * arguments.creates * (inline or 0)
+        until("the slices are measured", lambda: cluster.json("shard", "copies")["bytes"] >= least, patience=600)
+        slices = cluster.json("shard", "copies", "--wait", "--deadline", "10m")
+        shares = " ".join(f"{it['bytes']:,}" for it in slices["materializers"])
+        print(f"  {slices['slices']} slices, {fetches:.2f} requests for slices for each entry; bytes of the shares: {shares}")
+    print("  bytes of the stores on disk:", *(f"{store_bytes(it):,}" for it in cluster.materializers))
+
+
+def cost(arguments, work, count, local):
+    """Returns the requests and the records for each entry. `local` has the files for each directory, or is None."""
     with cluster_of(arguments.dfsctl, work, len(DIRECTORIES)) as cluster:
         cluster.connect()
         cluster.run("mkdir", *DIRECTORIES)
         divide(cluster, DIRECTORIES[:: len(DIRECTORIES) // count][1:])
+        if arguments.slice_copies:
+            cluster.run("shard", "copies", arguments.slice_copies, "--wait", "--deadline", "2m")
+        fetched = requests(cluster, for_slices=True)
         cpu, asked, lsn = [cpu_seconds(it) for it in cluster.materializers], requests(cluster), last_lsn(cluster)
         begun, each = time.monotonic(), arguments.creates // len(DIRECTORIES)
-        for creator in [Creator(cluster, directory, each, 64) for directory in DIRECTORIES]:
+        for creator in [Uploader(cluster, it, local) if local else Creator(cluster, it, each, 64) for it in DIRECTORIES]:
             creator.end()
         seconds, made = time.monotonic() - begun, each * len(DIRECTORIES)
         used = [(cpu_seconds(it) - before) / made * 1e6 for it, before in zip(cluster.materializers, cpu)]
@@ -95,15 +135,21 @@ def cost(arguments, work, count):
             f"{max(used):.0f} µs of the busiest, {asked:.2f} requests, {records:.2f} records; "
             f"at most {max(map(memory_mib, cluster.materializers)):.0f} MiB"
         )
+        print_stores(arguments, cluster, (requests(cluster, for_slices=True) - fetched) / made)
         cluster.run("verify", "digest")
         return asked, records
 
 
 def costs(arguments, work):
-    found = []
+    found, local = [], None
+    if arguments.file_bytes is not None:
+        local = work / "files"
+        local.mkdir()
+        for number in range(arguments.creates // len(DIRECTORIES)):
+            (local / str(number)).write_bytes(os.urandom(arguments.file_bytes))
     for count in (1, 2, 4, 8):
         (work / str(count)).mkdir()
-        found.append(cost(arguments, work / str(count), count))
+        found.append(cost(arguments, work / str(count), count, local))
     for figures in zip(*found):
         assert max(figures) <= 1.1 * figures[0], f"more for each entry than with one shard: {figures}"
 
@@ -257,6 +303,8 @@ def main():
     parser.add_argument("--released", help="the dfsctl of a released build; without it, that part is left out")
     parser.add_argument("--only", choices=["costs", "split", "released"])
     parser.add_argument("--creates", type=int, default=200_000, help="the entries that are made for each figure")
+    parser.add_argument("--slice-copies", type=int, help="costs: the materializers that store each slice; default: no slices")
+    parser.add_argument("--file-bytes", type=int, help="costs: make files with this many random bytes, and not directories")
     parser.add_argument("--files", type=int, default=1_000_000, help="a multiple of 1000")
     parser.add_argument("--dir", help="the disk that stores everything while the script runs")
     arguments = parser.parse_args()

@@ -94,6 +94,9 @@ struct Arguments {
     /// Shards at the start. With several, the movers rename across them, while they are split, merged and moved
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=5))]
     shards: u64,
+    /// Materializers that store each slice of the entries; by default there are no slices
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=5))]
+    slice_copies: Option<u32>,
     /// Linearizable reads in flight besides the load, by clients that know one materializer each; default 0, for
     /// stale-reads 96
     #[arg(long, value_parser = clap::value_parser!(u64).range(0..=1_024))]
@@ -308,6 +311,7 @@ fn options(arguments: &Arguments, size: Size, dir: PathBuf) -> Options {
         movers: arguments.movers.unwrap_or(movers),
         renames: arguments.renames,
         shards: arguments.shards as usize,
+        slice_copies: arguments.slice_copies,
         every: arguments.every.map(Duration::from_secs_f64),
         errors: arguments.errors,
         patience: Duration::from_millis(arguments.patience_ms),

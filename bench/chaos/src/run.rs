@@ -52,6 +52,7 @@ pub(crate) struct Options {
     pub(crate) renames: Option<u32>,
     /// The number of shards at the start.
     pub(crate) shards: usize,
+    pub(crate) slice_copies: Option<u32>,
     pub(crate) every: Option<Duration>,
     /// The number of calls that must fail.
     pub(crate) errors: Option<u64>,
@@ -104,6 +105,9 @@ pub(crate) async fn run(stage: &Stage, options: &Options) -> Result<Report> {
     let settled = Box::pin(settle(&stage.env, &eye, &stage.cluster, Calm::Quiet)).await;
     settled.map_err(|ill| anyhow!("the cluster does not come up: {ill}"))?;
     Box::pin(sharding::divide(&stage.env, &eye, options.shards)).await?;
+    if let Some(copies) = options.slice_copies {
+        Box::pin(sharding::slice(&stage.env, &eye, copies)).await?;
+    }
     let mut ended = Box::pin(press(stage, options, &clients, &eye)).await?;
     let settled = Box::pin(settle(&stage.env, &eye, &stage.cluster, Calm::Quiet)).await;
     let mut wrong = ended.witness.wrong();
@@ -312,8 +316,11 @@ fn system(stage: &Stage, options: &Options) -> String {
         1 => String::new(),
         shards => format!(", shards {shards}"),
     };
+    let slices = options
+        .slice_copies
+        .map_or(String::new(), |it| format!(", copies of slices {it}"));
     format!(
-        "sequencers {sequencers}, units {units}, materializers {materializers}{shards}, {place}"
+        "sequencers {sequencers}, units {units}, materializers {materializers}{shards}{slices}, {place}"
     )
 }
 

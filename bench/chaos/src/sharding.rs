@@ -38,17 +38,30 @@ pub(crate) async fn divide(env: &Env, fs: &Fs, shards: usize) -> Result<()> {
     }
     let deadline = env.now() + DIVIDED_WITHIN;
     for path in FIRST_PATHS.iter().take(shards - 1) {
-        // The cluster may not have switched to the format yet.
-        while let Err(refusal) = fs.change_shards(Change::SplitAt(whole(path))).await {
-            if refusal.code() != Code::State || env.now() > deadline {
-                return Err(refusal).context("cannot split a shard");
-            }
-            env.sleep(LOOK_EVERY).await;
-        }
+        let split = first_change(env, fs, Change::SplitAt(whole(path))).await;
+        split.context("cannot split a shard")?;
     }
     while fs.shards().await?.value.primaries.len() < shards {
         if env.now() > deadline {
             bail!("not all of the {shards} shards get a primary");
+        }
+        env.sleep(LOOK_EVERY).await;
+    }
+    Ok(())
+}
+
+/// Sets the copies of slices. The cluster splits and moves them while the load fills the tree (FOLD-D6).
+pub(crate) async fn slice(env: &Env, fs: &Fs, copies: u32) -> Result<()> {
+    let set = first_change(env, fs, Change::SliceCopies(copies)).await;
+    set.context("cannot set the copies of slices")
+}
+
+/// Repeats a change, because a new cluster may not have switched to the format yet.
+async fn first_change(env: &Env, fs: &Fs, change: Change) -> Result<(), Refusal> {
+    let deadline = env.now() + DIVIDED_WITHIN;
+    while let Err(refusal) = fs.change_shards(change.clone()).await {
+        if refusal.code() != Code::State || env.now() > deadline {
+            return Err(refusal);
         }
         env.sleep(LOOK_EVERY).await;
     }
