@@ -26,6 +26,10 @@ const ASK_AGAIN: Duration = Duration::from_millis(5);
 
 const FORMAT_TICK: Duration = Duration::from_millis(100);
 const FORMAT_TICKS_MAX: usize = 600;
+/// If this variable is set, every test begins with one copy of each slice.
+const WITH_SLICES: &str = "DFS_SIM_SLICES";
+/// The primary looks at the slices once a second, so a map that stays for longer is final.
+const SETTLED_TICKS: usize = 25;
 
 /// Runs on the calling thread, from a seed. Each client is a process of its own.
 pub fn quiet<F, Fut>(seed: u64, doing: F) -> Fut::Output
@@ -65,7 +69,11 @@ where
         let Ok(clients) = <[Fs; CLIENTS.len()]>::try_from(clients) else {
             unreachable!("as many as there are names");
         };
-        doing(Processes { cluster, env }, clients).await
+        let processes = Processes { cluster, env };
+        if dfs_env::given::variable(WITH_SLICES).is_some() {
+            Box::pin(processes.slice(&clients[0], 1)).await;
+        }
+        doing(processes, clients).await
     })
 }
 
@@ -106,6 +114,30 @@ impl Processes {
             self.sleep(FORMAT_TICK).await;
         }
         panic!("the newest format is not switched on");
+    }
+
+    /// Sets the copies of slices, and waits until all materializers have exactly their shares.
+    pub async fn slice(&self, fs: &Fs, copies: u32) {
+        self.until_newest_format().await;
+        let change = v1::change_shards::Change::SliceCopies(copies);
+        fs.change_shards(change)
+            .await
+            .expect("the format has slices");
+        let mut ticks = 0;
+        for _ in 0..FORMAT_TICKS_MAX {
+            let reports = self.statuses().await.into_iter().flat_map(|it| it.slices);
+            let settled = reports.filter(|it| it.is_settled).count();
+            ticks = if settled == self.materializers().len() {
+                ticks + 1
+            } else {
+                0
+            };
+            if ticks == SETTLED_TICKS {
+                return;
+            }
+            self.sleep(FORMAT_TICK).await;
+        }
+        panic!("the slices do not settle: {:?}", self.statuses().await);
     }
 
     /// Restarts every materializer but the primary, with another retention in its configuration.

@@ -98,3 +98,40 @@ async fn in_turns<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     let thread = worker.thread.take().expect("only the end takes it");
     thread.join().unwrap_or_else(|panic| resume_unwind(panic))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Env, sync_channel, wait_for};
+    use crate::sim::SimWorld;
+    use std::time::Duration;
+
+    const MOMENT: Duration = Duration::from_millis(5);
+
+    async fn waits_and_is_given_up(env: Env) {
+        let own = env.clone();
+        let slept = move || wait_for(async move { own.sleep(MOMENT).await });
+        let begun = env.now();
+        assert_eq!(env.blocking_with_waits(slept).await, Some(()));
+        assert!(env.now() - begun >= MOMENT);
+        assert_eq!(env.blocking(|| wait_for(async {})).await, None);
+
+        let (tell, told) = sync_channel(1);
+        let never = move || tell.send([wait_for(std::future::pending()), wait_for(async {})]);
+        assert!(
+            env.timeout(MOMENT, env.blocking_with_waits(never))
+                .await
+                .is_err()
+        );
+        assert_eq!(told.recv(), Ok([None, None]));
+    }
+
+    #[tokio::test]
+    async fn blocking_work_waits_only_while_its_task_does() {
+        waits_and_is_given_up(Env::real()).await;
+    }
+
+    #[test]
+    fn simulated_work_waits_only_while_its_task_does() {
+        SimWorld::run(1, |world| waits_and_is_given_up(world.node("one")));
+    }
+}

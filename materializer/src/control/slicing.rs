@@ -97,7 +97,8 @@ pub(crate) fn assign(map: &mut v1::SliceMap, nodes: &[Node]) {
 
 fn set_copies(slice: &mut v1::Slice, copies: usize, shares: &mut Shares) {
     let share_of = |id: &u64| shares.get(id).copied().unwrap_or(u64::MAX);
-    let mut others: Vec<u64> = shares.keys().copied().collect();
+    // Of equal nodes the newest comes first, because the oldest is usually the primary.
+    let mut others: Vec<u64> = shares.keys().rev().copied().collect();
     others.retain(|id| !slice.node_ids.contains(id));
     others.sort_by_key(share_of);
     slice.node_ids.sort_by_key(share_of);

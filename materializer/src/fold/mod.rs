@@ -130,8 +130,8 @@ impl Folder {
         let batch = self.storing.change(change, self.base.stored())?;
         if !batch.is_empty() {
             self.view.commit(batch, self.stamp)?;
-            self.base = self.view.snapshot();
         }
+        self.base = self.view.snapshot();
         Ok(())
     }
 

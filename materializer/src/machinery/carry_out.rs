@@ -85,7 +85,7 @@ impl ShardLoop {
                 frees,
                 keeps_log,
             } => {
-                let folded = reading::whole(&hub, folded.part());
+                let folded = reading::patient(&hub, folded.part());
                 self.spawn(
                     "take snapshot",
                     snapshots::take(hub, folded, frees, keeps_log),

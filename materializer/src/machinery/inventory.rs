@@ -66,6 +66,7 @@ use tokio::time::Instant;
 
 use super::config::TURN;
 use super::hub::{RoleHub, StartUp};
+use crate::failure::is_slice_away;
 use checksums::Walk;
 use cluster_view::ClusterView;
 use comparisons::{Comparisons, Coverage, Passed};
@@ -461,7 +462,11 @@ impl Inventory {
         let Some(walk) = &mut self.checksums else {
             return Ok(false);
         };
-        let goes_on = walk.step(&self.hub, &mut self.comparisons).await?;
+        let goes_on = match walk.step(&self.hub, &mut self.comparisons).await {
+            // Repairs continue without the checksums.
+            Err(refusal) if is_slice_away(&refusal) => return Ok(false),
+            stepped => stepped?,
+        };
         if !goes_on {
             self.checksums = None;
             self.changes += 1;

@@ -16,7 +16,7 @@
 //!
 //! **Tasks beside the loop**
 //! - `reads.rs`, `views.rs`, `refold.rs`: reads; `status.rs`: the status, and the values of all metrics
-//! - `leased.rs`: finds the reads that have a lease
+//! - `leased.rs`: finds the reads that have a lease; `look_ups.rs`: fetches the entries for many reads together
 //! - `feed.rs`: reads the log for the change feed; `feed_stream.rs`: sends its pages in a stream
 //! - `watching.rs`: tells a cache what has changed; `pushed.rs`: what both streams share
 //! - `locks.rs`: tests locks of files, and waits for their end
@@ -89,6 +89,7 @@ mod lanes;
 mod leased;
 mod lineage;
 mod locks;
+mod look_ups;
 mod merging;
 mod metrics;
 mod notes;

@@ -7,7 +7,7 @@ use dfs_wire::{Code, Refusal, v1};
 use super::hub::Basis;
 use super::open::view_failed;
 use super::shard_loop::ShardLoop;
-use super::slices::{arranging, keeping, reading, serve};
+use super::slices::{arranging, ask, keeping, reading, serve};
 use crate::fold::PartChange;
 use crate::shard::Input;
 use crate::slices::joined;
@@ -32,6 +32,7 @@ impl ShardLoop {
             hub.env
                 .spawn("keep slices", keeping::run(hub.clone(), self.view.clone()));
             hub.env.spawn("arrange slices", arranging::run(hub.clone()));
+            hub.env.spawn("holdings", ask::keep_in_touch(hub.clone()));
         }
         hub.slices.changed.notify_waiters();
         Ok(())

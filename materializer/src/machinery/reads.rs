@@ -12,11 +12,13 @@ use dfs_wire::v1::mutate::Op as Change;
 use dfs_wire::v1::request::Op as Asked;
 use dfs_wire::v1::view::View as Wanted;
 use dfs_wire::{Code, Refusal, v1};
+use futures::future::OptionFuture;
 use tokio::time::Instant;
 
 use super::gathered::{Batch, Group, Read};
 use super::hub::RoleHub;
 use super::leased;
+use super::look_ups;
 use super::open::view_failed;
 use super::permitted;
 use super::records::record_at;
@@ -247,9 +249,14 @@ fn spawn_far(hub: &Arc<RoleHub>, seen: &Seen, reads: VecDeque<Read>) {
 
 /// Answers reads of one message on threads for blocking work.
 async fn serve_far(hub: Arc<RoleHub>, seen: Seen, mut reads: VecDeque<Read>) {
+    let is_joined = seen.snapshot.is_joined();
+    if is_joined {
+        reads = Box::pin(look_ups::serve(&hub, &seen, reads)).await;
+    }
     while let Some(first) = reads.front() {
         let wait = first.deadline.saturating_duration_since(hub.env.now());
-        if hub.env.timeout(wait, first.reply.drained()).await.is_err() {
+        let is_late = is_joined && wait.is_zero();
+        if is_late || hub.env.timeout(wait, first.reply.drained()).await.is_err() {
             let late = reads.pop_front();
             late.into_iter()
                 .for_each(|read| read.reply.refuse(too_late()));
@@ -257,6 +264,7 @@ async fn serve_far(hub: Arc<RoleHub>, seen: Seen, mut reads: VecDeque<Read>) {
         }
         let (own, seen) = (hub.clone(), seen.clone());
         let serve = move || dfs_env::keep_during(|| serve_some(&own, &seen, reads));
+        let _place = OptionFuture::from(is_joined.then(|| hub.slices.reads.acquire())).await;
         match hub.on_store(serve).await {
             Ok(left) => reads = left,
             Err(_) => return, // the dropped replies report an unknown outcome
@@ -268,7 +276,7 @@ async fn serve_far(hub: Arc<RoleHub>, seen: Seen, mut reads: VecDeque<Read>) {
 fn serve_some(hub: &Arc<RoleHub>, seen: &Seen, mut reads: VecDeque<Read>) -> VecDeque<Read> {
     while let Some(read) = reads.pop_front() {
         serve_one(hub, seen, read);
-        if reads.front().is_some_and(|next| !next.reply.is_drained()) {
+        if store_call::has_waited() || reads.front().is_some_and(|next| !next.reply.is_drained()) {
             break;
         }
     }
@@ -406,7 +414,7 @@ impl Read {
     }
 
     /// Returns whether the read needs only a few rows, which are often in memory.
-    fn may_be_cached(&self) -> bool {
+    pub(super) fn may_be_cached(&self) -> bool {
         match &self.asked {
             Asked::Stat(_) | Asked::Resolve(_) => true,
             Asked::List(request) => !request.with_content,
@@ -415,14 +423,14 @@ impl Read {
         }
     }
 
-    fn body(&self, hub: &RoleHub, seen: &Seen) -> Result<Body, Refusal> {
+    pub(super) fn body(&self, hub: &RoleHub, seen: &Seen) -> Result<Body, Refusal> {
         let user = self.reply.user.as_deref();
         permitted::body_of(hub, seen, user, &self.asked)
             .unwrap_or_else(|| body_of(hub, seen, &self.asked))
     }
 
     /// Returns whether the name now belongs to another entry, or to none, although the request also names the inode.
-    fn is_elsewhere(&self, found: &Result<Body, Refusal>) -> bool {
+    pub(super) fn is_elsewhere(&self, found: &Result<Body, Refusal>) -> bool {
         let Asked::Stat(request) = &self.asked else {
             let is_moved = found.as_ref().is_err_and(|it| it.code() == Code::Moved);
             return is_moved && matches!(self.asked, Asked::Objects(_));
@@ -437,7 +445,7 @@ impl Read {
         request.inode != 0 && !there
     }
 
-    fn answer(self, seen: &Seen, body: Result<Body, Refusal>) {
+    pub(super) fn answer(self, seen: &Seen, body: Result<Body, Refusal>) {
         let moment = seen.moment();
         match body {
             Ok(body) => self.reply.answer(moment.lsn, moment.log_time_us, body),

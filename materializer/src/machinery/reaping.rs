@@ -101,7 +101,12 @@ impl Reaper {
         if basis == self.done && !is_time {
             return Ok(());
         }
-        let entries = self.directories().await?;
+        let entries = self.directories().await;
+        let entries = match entries {
+            // A slice that is away must not keep the space of extents from being freed.
+            Err(Stop::Later(refusal)) if is_slice_away(&refusal) => Err(Stop::Later(refusal)),
+            entries => Ok(entries?),
+        };
         let ended = self.extents().await;
         // Units delete their copies also if the round ended early: the next one does not find these extents again.
         let extents = std::mem::take(&mut self.extents);
@@ -109,7 +114,7 @@ impl Reaper {
             .reports
             .reaped
             .fetch_add(extents, Ordering::Relaxed);
-        let awaits_sessions = ended?;
+        let (awaits_sessions, entries) = (ended?, entries?);
         if entries + extents > 0 {
             tracing::info!(entries, extents, "removed garbage from the state");
         }

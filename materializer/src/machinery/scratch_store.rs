@@ -7,6 +7,7 @@ use dfs_wire::{Code, Refusal};
 
 use super::hub::RoleHub;
 use super::open::VIEW_DIR;
+use crate::control::slicing;
 use crate::view::{LsmView, MemoryView, View};
 
 const DIR: &str = "refold";
@@ -46,8 +47,16 @@ async fn open_on_disk(hub: &RoleHub) -> Option<LsmView> {
     // The previous one may still be closing.
     let path = dir.join(DIR).join(hub.env.wall_us().to_string());
     let memory_bytes = hub.scratch.memory_bytes.get().copied();
+    let of_slices = hub
+        .slices
+        .map
+        .load()
+        .as_deref()
+        .map_or(0, slicing::total_bytes);
     let opening = move || {
         let memory_bytes = memory_bytes.or_else(dfs_env::memory::usable_bytes);
+        // It may get all slices, if it begins before their first map.
+        let memory_bytes = memory_bytes.map(|it| it.saturating_sub(of_slices * STORES_IN_MEMORY));
         uses_disk(&dir, memory_bytes).then(|| LsmView::temporary(&path))
     };
     hub.env.blocking(opening).await?.ok()
@@ -70,6 +79,11 @@ fn uses_disk(dir: &Path, memory_bytes: Option<u64>) -> bool {
     let free = dfs_env::space_of(dir).map_or(0, |space| space.beyond_headroom());
     memory_bytes.is_none_or(|bytes| bytes <= own * STORES_IN_MEMORY)
         && free > own * STORES + JOURNALS_BYTES
+}
+
+/// Returns whether the disk has space for a second copy of the role's store. Blocks on the disk.
+pub(super) fn fits_again(dir: &Path) -> bool {
+    dfs_env::space_of(dir).is_ok_and(|it| it.beyond_headroom() > bytes_below(&dir.join(VIEW_DIR)))
 }
 
 /// Ignores files that a compaction deletes at the same time.

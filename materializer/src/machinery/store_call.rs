@@ -34,6 +34,11 @@ pub(super) fn checked<T>(work: impl FnOnce() -> T) -> Result<T, ViewError> {
     failed.map_or(Ok(done), Err)
 }
 
+/// Returns whether this call has waited for another materializer.
+pub(super) fn has_waited() -> bool {
+    OF_CALL.with_borrow(|call| !call.waited.is_zero())
+}
+
 pub(super) fn interrupted() -> ViewError {
     ViewError::Elsewhere("the other materializers did not answer in time".to_owned())
 }

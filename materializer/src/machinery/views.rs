@@ -47,6 +47,15 @@ impl Seen {
         })
     }
 
+    /// Returns the same moment of another snapshot with the same LSN.
+    pub(crate) fn within(&self, snapshot: Snapshot) -> Seen {
+        let snapshot = Arc::new(snapshot);
+        Seen {
+            snapshot,
+            ..self.clone()
+        }
+    }
+
     /// Returns the newest state of the same snapshot.
     pub(crate) fn today(&self) -> Seen {
         Seen::head(self.snapshot.clone(), self.now_us)

@@ -146,6 +146,8 @@ pub(crate) struct Op<A> {
     pub(crate) was_void: bool,
     /// Its plan has met a file with several names (FOLD-L2).
     pub(crate) needs_all_shards: bool,
+    /// How often its plans have lacked entries (FOLD-D4).
+    pub(crate) fetches: u32,
     /// The sampled request that caused this op.
     pub(crate) trace: Option<TraceContext>,
 }
@@ -160,7 +162,7 @@ pub(crate) struct Requests<A> {
     queue: VecDeque<OpId>,
     /// FOLD-P1: requests that wait for a plan to be folded, by this plan.
     blocked: BTreeMap<PlanId, Vec<OpId>>,
-    /// FOLD-D4: requests that wait for entries, by their fetch. The first one has asked for it.
+    /// FOLD-D4: requests that wait for entries, by their fetch.
     fetching: BTreeMap<u64, Vec<OpId>>,
     /// A tick in flight is enough for all that need log time to advance.
     tick: Option<OpId>,
@@ -200,6 +202,7 @@ impl<A> Requests<A> {
             appended: false,
             was_void: false,
             needs_all_shards: false,
+            fetches: 0,
             trace: waiter.as_ref().and_then(|waiter| waiter.trace),
         };
         self.wait_in(&mut op, waiter);
@@ -313,11 +316,19 @@ impl<A> Requests<A> {
         found.map(|(fetch, _)| *fetch)
     }
 
-    /// The requests that waited for a fetch are planned next. Returns the one that has asked for it.
-    pub(crate) fn end_fetch(&mut self, fetch: u64) -> Option<OpId> {
-        let waiting = self.fetching.remove(&fetch)?;
+    /// The requests that waited for a fetch are planned next. Returns them.
+    pub(crate) fn end_fetch(&mut self, fetch: u64) -> Vec<OpId> {
+        let waiting = self.fetching.remove(&fetch).unwrap_or_default();
         waiting.iter().rev().for_each(|id| self.put_back(*id));
-        waiting.first().copied()
+        waiting
+    }
+
+    /// If this request waits for a fetch, it is planned next instead.
+    pub(crate) fn leave_fetch(&mut self, id: OpId) {
+        if let Some(waiting) = self.fetching.values_mut().find(|it| it.contains(&id)) {
+            waiting.retain(|other| *other != id);
+            self.put_back(id);
+        }
     }
 
     /// The term is over, so no request waits for a record any more.

@@ -1,6 +1,6 @@
 //! The entries that a primary has fetched for its plans. The fold keeps them up to date (FOLD-D4).
 use super::joined::Lender;
-use super::page::Wanted;
+use super::page::{ROWS_MAX, Wanted};
 use crate::state::{keys, slices};
 use crate::view::{KeySet, Keys, Keyspace, Layer, ViewError};
 use bytes::Bytes;
@@ -10,8 +10,12 @@ use std::collections::BTreeMap;
 
 /// Above this size, everything is forgotten.
 const BYTES_MAX: usize = 16 << 20;
-/// But not more often than this, so that a plan which needs more still gets all its rows together.
+/// But not within this time after a fetch for a large plan, which needs all its rows together.
 const KEPT_US: u64 = 2_000_000;
+/// That exception ends here. The largest plan reads 4,096 entries of up to 128 KiB (FOLD-M3).
+const BYTES_OF_LARGE_PLANS_MAX: usize = 768 << 20;
+/// A plan counts as large after this many fetches. A rename needs two.
+const FEW_FETCHES: u32 = 4;
 /// About the memory that a row or a range takes beside its bytes.
 const OVERHEAD_BYTES: usize = 160;
 
@@ -22,9 +26,12 @@ pub(crate) struct Fetch {
     pub(crate) wanted: Wanted,
 }
 
-/// Only the thread that plans uses this. It is shared with the states that plans read.
+/// One thread at a time uses this. It is shared with the states that read it.
 #[derive(Default)]
-pub(crate) struct Borrowed(Mutex<Cache>);
+pub(crate) struct Borrowed {
+    cache: Mutex<Cache>,
+    is_for_reads: bool,
+}
 
 #[derive(Default)]
 struct Cache {
@@ -35,7 +42,9 @@ struct Cache {
     next_id: u64,
     /// The writes since the fetches before this one are forgotten, so their answers are useless.
     first_id: u64,
-    emptied_us: u64,
+    /// A large plan has fetched rows since the last batch.
+    is_needed: bool,
+    kept_until_us: u64,
 }
 
 #[derive(Default)]
@@ -56,10 +65,32 @@ impl Cache {
 }
 
 impl Borrowed {
-    /// Returns the first rows that a plan has lacked since the last call. That plan must not be used.
-    pub(crate) fn take_missed(&self) -> Option<Fetch> {
-        let mut cache = self.0.lock();
-        let wanted = cache.missed.take()?;
+    /// Returns one for the reads of a single state. They use the entries of the own store as they are.
+    pub(crate) fn for_reads() -> Borrowed {
+        let (cache, is_for_reads) = (Mutex::default(), true);
+        Borrowed {
+            cache,
+            is_for_reads,
+        }
+    }
+
+    pub(crate) fn has_missed(&self) -> bool {
+        self.cache.lock().missed.is_some()
+    }
+
+    /// Returns the first rows that a plan has lacked since the last call. That plan must not be used. `earlier` counts the
+    /// fetches of its request: a large plan gets ever more of the following names too, such as the parts of an upload.
+    pub(crate) fn take_missed(&self, earlier: u32) -> Option<Fetch> {
+        let mut cache = self.cache.lock();
+        let mut wanted = cache.missed.take()?;
+        if earlier >= FEW_FETCHES {
+            let (_, end) = keys::names_from(0, keys::parent_of(&wanted.keys.start), &[]);
+            wanted.keys.end = wanted.keys.end.max(end.into());
+            wanted.rows_max = wanted
+                .rows_max
+                .max(earlier.saturating_mul(earlier).min(ROWS_MAX));
+            cache.is_needed = true;
+        }
         cache.watch(wanted.space, wanted.keys.clone());
         let id = cache.next_id;
         cache.next_id += 1;
@@ -68,7 +99,7 @@ impl Borrowed {
 
     /// Adds the fetched rows, except for those that the fold has changed since.
     pub(crate) fn add(&self, fetch: &Fetch, page: v1::RowsPage) {
-        let mut cache = self.0.lock();
+        let mut cache = self.cache.lock();
         if fetch.id < cache.first_id {
             return;
         }
@@ -86,11 +117,15 @@ impl Borrowed {
 
     /// Applies a batch of the fold, before plans see its state.
     pub(crate) fn follow(&self, batch: &Layer, now_us: u64) {
-        let cache = &mut *self.0.lock();
+        let cache = &mut *self.cache.lock();
         cache.missed = None;
-        if cache.bytes > BYTES_MAX && now_us >= cache.emptied_us + KEPT_US {
+        if std::mem::take(&mut cache.is_needed) {
+            cache.kept_until_us = now_us + KEPT_US;
+        }
+        let is_kept = now_us < cache.kept_until_us && cache.bytes <= BYTES_OF_LARGE_PLANS_MAX;
+        if cache.bytes > BYTES_MAX && !is_kept {
             (cache.spaces, cache.bytes) = Default::default();
-            (cache.first_id, cache.emptied_us) = (cache.next_id, now_us);
+            cache.first_id = cache.next_id;
         }
         for space in [Keyspace::Head, Keyspace::History] {
             let rows = &mut cache.spaces[space as usize];
@@ -109,7 +144,7 @@ impl Borrowed {
 
 impl Lender for Borrowed {
     fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError> {
-        let cache = &mut *self.0.lock();
+        let cache = &mut *self.cache.lock();
         let (rows, Keys { start, end }) = (&cache.spaces[wanted.space as usize], &wanted.keys);
         let Some(known) = rows.known.get(start) else {
             cache.missed.get_or_insert_with(|| wanted.clone());
@@ -132,13 +167,13 @@ impl Lender for Borrowed {
     }
 
     fn confirms(&self) -> bool {
-        true
+        !self.is_for_reads
     }
 
     /// So the files of a new directory need no fetches.
     fn note_empty(&self, directory: u64) {
         let (from, to) = keys::names_from(0, directory, &[]);
-        let (mut cache, keys) = (self.0.lock(), Bytes::from(from)..Bytes::from(to));
+        let (mut cache, keys) = (self.cache.lock(), Bytes::from(from)..Bytes::from(to));
         cache.watch(Keyspace::Head, keys.clone());
         cache.spaces[Keyspace::Head as usize].known.insert(keys);
     }

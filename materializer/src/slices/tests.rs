@@ -210,7 +210,7 @@ fn borrowed_entries_follow_the_fold_also_while_they_are_fetched() {
         fold_next(&mut folder, log.frames.len() / 2);
         for space in SPACES {
             while seen(&folder, space).is_err() {
-                let fetch = borrowed.take_missed().unwrap();
+                let fetch = borrowed.take_missed(0).unwrap();
                 fold_next(&mut folder, 3);
                 borrowed.add(&fetch, log.holder(usize::MAX).page(&fetch.wanted).unwrap());
             }

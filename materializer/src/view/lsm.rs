@@ -503,6 +503,28 @@ impl View for LsmView {
         self.commit(Layer::default(), stamp)?;
         self.persist()
     }
+
+    fn flush(&self) -> Result<(), ViewError> {
+        let one = self.make_room()?;
+        let before = self.newest.lock().clone();
+        // fjall does nothing for an empty memtable, so the stamp is written again.
+        let base = self.write(&before.base, Vec::new(), Some(before.stamp))?;
+        self.newest.lock().base = base;
+        drop((before, one));
+        for space in &self.store.spaces[..=Keyspace::History as usize] {
+            space
+                .rotate_memtable()
+                .map_err(|error| self.failed(&error))?;
+            let looks = (0..self.room_looks).take_while(|_| space.tree.sealed_memtable_count() > 0);
+            looks.for_each(|_| hold_thread(ROOM_EVERY));
+        }
+        Ok(())
+    }
+
+    fn compact(&self) -> Result<(), ViewError> {
+        let mut spaces = self.store.spaces[..=Keyspace::History as usize].iter();
+        spaces.try_for_each(|space| space.major_compact().map_err(|error| of(&error)))
+    }
 }
 
 impl LsmView {

@@ -229,6 +229,10 @@ impl Snapshot {
         Snapshot { stamp, rows, part }
     }
 
+    pub(crate) fn is_joined(&self) -> bool {
+        self.part.is_some()
+    }
+
     /// Returns the rows of a whole state that are in the own store.
     pub(crate) fn part(&self) -> Part {
         let part = self.part.as_deref().cloned();
@@ -297,6 +301,14 @@ pub trait View: Send + Sync {
     fn load(&self, rows: Vec<(Keyspace, Bytes, Bytes)>) -> Result<(), ViewError>;
     /// Completes the load. From now on, the store durably contains what was loaded.
     fn end_load(&self, stamp: Stamp) -> Result<(), ViewError>;
+    /// Writes the newest rows of head and history into tables, and deletes the tables that no snapshot reads any more.
+    fn flush(&self) -> Result<(), ViewError> {
+        Ok(())
+    }
+    /// Writes these tables again without the deleted rows. This may take minutes, and many writes meanwhile stall the store.
+    fn compact(&self) -> Result<(), ViewError> {
+        Ok(())
+    }
 }
 
 /// Returns the stamp that all keyspaces share. `found` contains the stamp of each keyspace.

@@ -18,6 +18,7 @@ mod seeds;
 mod semantics;
 mod settings;
 mod shards;
+mod slices;
 mod slow_parts;
 mod soak;
 mod space;

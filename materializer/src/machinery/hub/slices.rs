@@ -12,6 +12,8 @@ use crate::view::KeySet;
 
 /// The calls into the store for other materializers. They have their own limit, because all others may wait for such calls.
 const CALLS_MAX: usize = 8;
+/// The calls for reads of clients, which may wait for a silent materializer. They leave some calls for the role itself.
+const READS_MAX: usize = super::STORE_CALLS_MAX * 3 / 4;
 
 pub(crate) struct Slices {
     /// `None` if the entries were never divided.
@@ -22,6 +24,7 @@ pub(crate) struct Slices {
     /// The keys that other nodes have said they hold.
     pub(crate) heard: Mutex<BTreeMap<u64, KeySet>>,
     pub(crate) calls: Semaphore,
+    pub(crate) reads: Semaphore,
     /// The store may lack versions of the states before this LSN (FOLD-D7).
     pub(crate) swept_lsn: AtomicU64,
     /// The states that are read for a long time.
@@ -45,6 +48,7 @@ impl Default for Slices {
             peers: Peers::default(),
             heard: Mutex::default(),
             calls: Semaphore::new(CALLS_MAX),
+            reads: Semaphore::new(READS_MAX),
             swept_lsn: AtomicU64::new(0),
             reading: Mutex::default(),
             is_suspected: AtomicBool::new(false),

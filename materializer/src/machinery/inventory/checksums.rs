@@ -52,7 +52,7 @@ impl Walk {
         hub: &RoleHub,
         comparisons: &mut Comparisons,
     ) -> Result<bool, Refusal> {
-        let (newest, from) = (hub.published.newest()?, std::mem::take(&mut self.from));
+        let (newest, from) = (hub.published.newest()?, self.from.clone());
         let (shard, wanted) = (hub.shard, self.wanted.clone());
         let looked = hub.on_store(move || {
             let is_wanted = |id: &ExtentKey| wanted.contains(id);

@@ -2,6 +2,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dfs_wire::v1::slice_answer::Answer;
@@ -15,6 +16,12 @@ use crate::machinery::hub::RoleHub;
 use crate::slices::{Wanted, agree};
 use crate::state::slices;
 use crate::view::{KeySet, ViewError, all_keys};
+
+/// The others are asked this often what they store, so that one which was silent is used again.
+const EVERY: Duration = Duration::from_secs(2);
+/// Long work repeats a request for this time, in which a holder can restart, so that it does not begin again.
+const PATIENCE: Duration = Duration::from_secs(10);
+const AGAIN: Duration = Duration::from_millis(250);
 
 /// Says how likely a node is to answer with rows. The most likely one comes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -147,6 +154,28 @@ pub(crate) async fn confirmed(
     report_damage(hub).await;
     let why = format!("node/{one} and node/{other} have different entries, and check their stores");
     Err(ViewError::Elsewhere(why))
+}
+
+pub(super) async fn patiently<T, F: Future<Output = Result<T, ViewError>>>(
+    hub: &RoleHub,
+    ask: impl Fn() -> F,
+) -> Result<T, ViewError> {
+    let deadline = hub.env.now() + PATIENCE;
+    loop {
+        match ask().await {
+            Err(_) if hub.env.now() < deadline => {}
+            answer => return answer,
+        }
+        hub.env.sleep(AGAIN).await;
+    }
+}
+
+/// Runs until the role ends.
+pub(crate) async fn keep_in_touch(hub: Arc<RoleHub>) {
+    loop {
+        hub.env.sleep(EVERY).await;
+        holdings(&hub).await;
+    }
 }
 
 /// Lets all materializers compare their slices with the log.

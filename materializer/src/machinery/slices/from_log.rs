@@ -1,6 +1,7 @@
 //! Computes slices from a snapshot and the log, if no materializer has them or the own ones may be damaged (FOLD-D5, D8).
 use std::sync::Arc;
 
+use bytes::Bytes;
 use dfs_wire::{Code, Refusal, v1};
 
 use crate::fold::Folder;
@@ -9,7 +10,8 @@ use crate::machinery::open::view_failed;
 use crate::machinery::snapshots::load;
 use crate::machinery::{refold, scratch_store};
 use crate::slices::{ROWS_MAX, Wanted, agree, page};
-use crate::view::{KeySet, Keyspace, Part, ViewError};
+use crate::state::{row_sum, slices};
+use crate::view::{KeySet, Keyspace, Part, STAMP_KEY, ViewError};
 
 /// Returns a separate store that has these keys as they were at the LSN.
 pub(super) async fn compute(hub: &Arc<RoleHub>, keys: &KeySet, lsn: u64) -> Result<Part, Refusal> {
@@ -47,7 +49,7 @@ pub(super) async fn page_of(
         .expect("the store has these keys"))
 }
 
-/// Compares the entries of the own store with the log.
+/// Compares the own store with the log.
 ///
 /// # Errors
 /// CORRUPT if they differ.
@@ -56,6 +58,9 @@ pub(super) async fn check(hub: &Arc<RoleHub>) -> Result<(), Refusal> {
     let own = hub.published.newest()?.part();
     let lsn = own.rows.stamp.lsn;
     let computed = compute(hub, &own.held, lsn).await?;
+    if undivided_sum(hub, &own).await? != undivided_sum(hub, &computed).await? {
+        return Err(view_failed(ViewError::Damaged));
+    }
     for space in [Keyspace::Head, Keyspace::History] {
         for keys in own.held.iter().cloned() {
             let mut rest = Wanted {
@@ -72,4 +77,29 @@ pub(super) async fn check(hub: &Arc<RoleHub>) -> Result<(), Refusal> {
         }
     }
     Ok(())
+}
+
+/// Adds up the rows that every store has, as a snapshot does (FOLD-X4c).
+async fn undivided_sum(hub: &RoleHub, part: &Part) -> Result<u64, Refusal> {
+    let mut sum = 0u64;
+    for space in Keyspace::ALL.into_iter().filter(|it| row_sum::covers(*it)) {
+        let mut next = Some(Bytes::new());
+        while let Some(from) = next {
+            let state = part.rows.clone();
+            let step = move || {
+                for (seen, row) in (0..).zip(state.stored().scan(space, &from, STAMP_KEY)) {
+                    let (key, row) = row?;
+                    if seen == ROWS_MAX {
+                        return Ok((sum, Some(key)));
+                    }
+                    if !slices::is_divided(space, &key, &row)? {
+                        sum = sum.wrapping_add(row_sum::share(space, &key, &row));
+                    }
+                }
+                Ok((sum, None))
+            };
+            (sum, next) = hub.on_store(step).await?.map_err(view_failed)?;
+        }
+    }
+    Ok(sum)
 }

@@ -13,14 +13,17 @@ use crate::failure::stopped;
 use crate::fold::PartChange;
 use crate::machinery::hub::{Basis, Command, RoleHub};
 use crate::machinery::open::view_failed;
+use crate::machinery::scratch_store;
 use crate::slices::{ROWS_MAX, Wanted};
 use crate::state::slices;
 use crate::view::{KeySet, Keys, Keyspace, Part, Read, View, ViewError, all_keys};
 
 /// The pause between attempts while the store does not have exactly its share.
 const AGAIN: Duration = Duration::from_millis(250);
-/// Otherwise the others are asked this often what they store, so that one which was silent is used again.
+/// Otherwise it is checked this often whether the store is suspected, or can be compacted.
 const EVERY: Duration = Duration::from_secs(2);
+/// With fewer records in that time, the store would not compact itself soon, and a compaction stalls nothing.
+const QUIET_RECORDS: u64 = 200;
 /// After this many attempts without a holder, a slice is computed from the log.
 const ATTEMPTS: u32 = 8;
 /// The loop deletes this many rows at a time, which takes about a millisecond.
@@ -33,6 +36,8 @@ struct Keeper {
     littered: KeySet,
     /// The number of rounds in a row in which a missing slice could not be fetched.
     failures: u32,
+    /// The bytes of the entries that were deleted since the last compaction.
+    deleted_bytes: u64,
 }
 
 /// Runs until the role ends.
@@ -42,6 +47,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>, view: Arc<dyn View>) {
         view,
         littered: KeySet::from_iter([all_keys()]),
         failures: 0,
+        deleted_bytes: 0,
     };
     loop {
         let changed = hub.slices.changed.notified();
@@ -58,7 +64,15 @@ pub(crate) async fn run(hub: Arc<RoleHub>, view: Arc<dyn View>) {
             hub.slices.settled_lsn.store(map.lsn, Ordering::Relaxed);
         }
         let pause = if is_settled { EVERY } else { AGAIN };
-        let _ = hub.env.timeout(pause, changed).await; // both begin a round
+        let lsn = hub.published.applied_lsn();
+        let is_quiet = hub.env.timeout(pause, changed).await.is_err()
+            && hub.published.applied_lsn() < lsn + QUIET_RECORDS;
+        if is_settled
+            && is_quiet
+            && let Err(refusal) = keeper.free_space(&map).await
+        {
+            tracing::warn!(%refusal, "the space of deleted slices cannot be freed now");
+        }
     }
 }
 
@@ -81,6 +95,17 @@ impl Keeper {
 
     /// Returns whether the store has exactly its share afterwards.
     async fn round(&mut self, map: &v1::SliceMap) -> Result<bool, Refusal> {
+        let shared = &self.hub.slices;
+        if shared.is_suspected.load(Ordering::Relaxed) {
+            match from_log::check(&self.hub).await {
+                Err(damage) if damage.code() == Code::Corrupt => return Err(damage),
+                // If the check was not possible, the damage is reported again when it is met.
+                _ => shared.is_suspected.store(false, Ordering::Relaxed),
+            }
+        }
+        if shared.settled_lsn.load(Ordering::Relaxed) == map.lsn {
+            return Ok(true);
+        }
         let others = ask::holdings(&self.hub).await;
         let unneeded = stored_elsewhere(map, &others);
         let surplus: KeySet = self.part()?.held.intersection(&unneeded).collect();
@@ -98,11 +123,7 @@ impl Keeper {
         let lacking = slices::without(&share, &self.part()?.held);
         if !lacking.is_empty() && !is_behind {
             self.littered.extend(lacking.iter().cloned());
-            self.gain(lacking, &ask::held_by_none(&others)).await?;
-        }
-        if self.hub.slices.is_suspected.load(Ordering::Relaxed) {
-            from_log::check(&self.hub).await?;
-            self.hub.slices.is_suspected.store(false, Ordering::Relaxed);
+            self.gain(map, lacking, &ask::held_by_none(&others)).await?;
         }
         Ok(*self.part()?.held == share)
     }
@@ -123,12 +144,30 @@ impl Keeper {
         done.await.map_err(|_| stopped())?
     }
 
-    async fn gain(&mut self, lacking: KeySet, unheld: &KeySet) -> Result<(), Refusal> {
+    async fn gain(
+        &mut self,
+        map: &v1::SliceMap,
+        lacking: KeySet,
+        unheld: &KeySet,
+    ) -> Result<(), Refusal> {
         self.change(PartChange::Begin(lacking.clone()), Basis::Any)
             .await?;
-        for keys in slices::without(&lacking, unheld) {
-            if let Err(refusal) = self.fill(keys, None).await {
-                tracing::debug!(%refusal, "a slice cannot be fetched now");
+        let held_by_others = slices::without(&lacking, unheld);
+        'slices: for (keys, _) in slices::with_keys(map) {
+            for keys in &held_by_others & &KeySet::from_iter([keys]) {
+                if let Err(refusal) = self.fill(keys, None).await {
+                    tracing::debug!(%refusal, "a slice cannot be fetched now");
+                    break 'slices;
+                }
+                if self
+                    .hub
+                    .slices
+                    .map
+                    .load_full()
+                    .is_some_and(|it| it.lsn != map.lsn)
+                {
+                    return Ok(());
+                }
             }
         }
         let lost = slices::without(&lacking, &self.part()?.held);
@@ -160,21 +199,25 @@ impl Keeper {
                 if hub.store_full.load(Ordering::Relaxed) {
                     return Err(view_failed(ViewError::Full("no slice fits".to_owned())));
                 }
-                let wanted = Wanted {
+                let wanted = |lsn| Wanted {
                     space,
                     keys: rest.clone(),
-                    lsn: computed.map_or(hub.published.applied_lsn(), |it| it.rows.stamp.lsn),
+                    lsn,
                     rows_max: ROWS_MAX,
                 };
-                let page = match computed {
-                    Some(computed) => from_log::page_of(hub, computed, &wanted).await?,
-                    None => ask::confirmed(hub, &wanted).await.map_err(view_failed)?,
+                let of_others = || async {
+                    let lsn = hub.published.applied_lsn();
+                    Ok((lsn, ask::confirmed(hub, &wanted(lsn)).await?))
+                };
+                let (lsn, page) = match computed.map(|it| (it, it.rows.stamp.lsn)) {
+                    Some((part, lsn)) => (lsn, from_log::page_of(hub, part, &wanted(lsn)).await?),
+                    None => ask::patiently(hub, of_others).await.map_err(view_failed)?,
                 };
                 rest.start = page.end;
                 hub.slices
                     .swept_lsn
                     .fetch_max(page.swept_lsn, Ordering::SeqCst);
-                self.change(PartChange::Fill(space, page.rows), Basis::State(wanted.lsn))
+                self.change(PartChange::Fill(space, page.rows), Basis::State(lsn))
                     .await?;
             }
         }
@@ -189,6 +232,35 @@ impl Keeper {
             .on_store(move || view.persist())
             .await?
             .map_err(view_failed)
+    }
+
+    /// Compacts the store once it has deleted an eighth of its share. An idle store would never do that by itself.
+    async fn free_space(&mut self, map: &v1::SliceMap) -> Result<(), Refusal> {
+        let (env, node_id) = (self.hub.env.clone(), self.hub.owner.node_id);
+        let own = map
+            .slices
+            .iter()
+            .filter(|it| it.node_ids.contains(&node_id));
+        let is_due = self.deleted_bytes > own.map(|it| it.bytes).sum::<u64>() / 8;
+        let Some(dir) = self.hub.dir().filter(|_| is_due) else {
+            return Ok(());
+        };
+        if !env.blocking(move || scratch_store::fits_again(&dir)).await {
+            return Ok(());
+        }
+        self.deleted_bytes = 0;
+        // A flush drops only what no snapshot can read. So each is repeated after the loop has taken a new snapshot.
+        type Step = fn(&dyn View) -> Result<(), ViewError>;
+        let (flush, compact): (Step, Step) = (|view| view.flush(), |view| view.compact());
+        for step in [flush, flush, compact, flush, flush] {
+            let view = self.view.clone();
+            env.blocking(move || step(&*view))
+                .await
+                .map_err(view_failed)?;
+            self.change(PartChange::Begin(KeySet::new()), Basis::Any)
+                .await?;
+        }
+        Ok(())
     }
 
     async fn delete_litter(&mut self, share: &KeySet) -> Result<(), Refusal> {
@@ -206,6 +278,8 @@ impl Keeper {
                         .on_store(move || entries_in(part.rows.stored(), space, keys));
                     let (found, end) = found.await?.map_err(view_failed)?;
                     rest.start = end;
+                    let (found, bytes): (_, Vec<u64>) = found.into_iter().unzip();
+                    self.deleted_bytes += bytes.iter().sum::<u64>();
                     self.change(PartChange::Delete(space, found), Basis::Any)
                         .await?;
                 }
@@ -217,12 +291,12 @@ impl Keeper {
     }
 }
 
-/// Returns the keys of the first entries of files in a range, and where the search continues.
+/// Returns the keys and sizes of the first entries of files in a range, and where the search continues.
 fn entries_in(
     stored: &dyn Read,
     space: Keyspace,
     keys: Keys,
-) -> Result<(Vec<Bytes>, Bytes), ViewError> {
+) -> Result<(Vec<(Bytes, u64)>, Bytes), ViewError> {
     let mut found = Vec::new();
     for (seen, row) in stored.scan(space, &keys.start, &keys.end).enumerate() {
         let (key, row) = row?;
@@ -230,7 +304,7 @@ fn entries_in(
             return Ok((found, key));
         }
         if slices::is_divided(space, &key, &row)? {
-            found.push(key);
+            found.push((key, row.len() as u64));
         }
     }
     Ok((found, keys.end))

@@ -13,16 +13,33 @@ use crate::view::{Keys, Part, Snapshot, ViewError, all_keys};
 
 /// Returns the state that the tasks of the role read.
 pub(crate) fn whole(hub: &Arc<RoleHub>, part: Part) -> Snapshot {
+    with_others(hub, part, false)
+}
+
+/// Does the same for a snapshot, which would have to begin again after one failed request.
+pub(crate) fn patient(hub: &Arc<RoleHub>, part: Part) -> Snapshot {
+    with_others(hub, part, true)
+}
+
+fn with_others(hub: &Arc<RoleHub>, part: Part, is_patient: bool) -> Snapshot {
     if slices::covers(&part.held, &all_keys()) {
         return part.rows;
     }
     let (hub, last) = (Arc::downgrade(hub), Mutex::default());
-    joined(part, Arc::new(Others { hub, last }))
+    joined(
+        part,
+        Arc::new(Others {
+            hub,
+            is_patient,
+            last,
+        }),
+    )
 }
 
 /// The other stores, at the LSN of one state.
 struct Others {
     hub: Weak<RoleHub>,
+    is_patient: bool,
     /// The last page of head and of history. Walks through a tree begin a new scan for each entry.
     last: Mutex<[(Keys, Vec<v1::StoredRow>); 2]>,
 }
@@ -58,7 +75,13 @@ impl Lender for Others {
         }
         let hub = self.hub.upgrade().ok_or_else(store_call::interrupted)?;
         let (env, request) = (hub.env.clone(), wanted.request());
-        let page = store_call::fetch(env, async move { ask::page(&hub, &request).await })?;
+        let is_patient = self.is_patient;
+        let page = store_call::fetch(env, async move {
+            match is_patient {
+                true => ask::patiently(&hub, || ask::page(&hub, &request)).await,
+                false => ask::page(&hub, &request).await,
+            }
+        })?;
         let keys = wanted.keys.start.clone()..page.end.clone();
         self.last.lock()[wanted.space as usize] = (keys, page.rows.clone());
         Ok(page)

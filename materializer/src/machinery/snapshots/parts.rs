@@ -20,10 +20,10 @@ pub(super) async fn next_part(
     if let Err(error) = &part
         && error.wants_refold()
     {
-        if hub.slices.are_used() {
-            ask::report_damage(hub).await; // the row may have come from another store
+        match hub.slices.map.load_full().is_some_and(|map| map.copies > 0) {
+            true => ask::report_damage(hub).await, // the row may have come from another store
+            false => hub.fail_at_store(view_failed(error.clone())),
         }
-        hub.fail_at_store(view_failed(error.clone()));
     }
     if let Some(lacking) = encoder.unsummed.take() {
         let _ = hub.commands.send(Command::RowsSummed(lacking)).await; // the loop ended

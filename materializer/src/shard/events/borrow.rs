@@ -8,9 +8,15 @@ use dfs_wire::{Refusal, v1};
 impl<A> Shard<A> {
     /// Returns true if the last plan has lacked entries. The request is planned again when they are here.
     pub(super) fn waits_for_entries(&mut self, id: OpId) -> bool {
-        let Some(fetch) = self.borrowed.take_missed() else {
+        if !self.borrowed.has_missed() {
             return false;
+        }
+        let op = self.requests.get_mut(id);
+        let earlier = op.as_ref().map_or(0, |op| op.fetches);
+        let (Some(fetch), Some(op)) = (self.borrowed.take_missed(earlier), op) else {
+            return true;
         };
+        op.fetches += 1;
         self.requests.await_fetch(id, fetch.id);
         self.begin(Task::Fetch(fetch));
         true
@@ -29,11 +35,14 @@ impl<A> Shard<A> {
     }
 
     pub(crate) fn fetched(&mut self, fetch: &Fetch, outcome: Result<v1::RowsPage, Refusal>) {
-        let asker = self.requests.end_fetch(fetch.id);
-        match (outcome, asker) {
-            (Ok(page), _) => self.borrowed.add(fetch, page),
-            (Err(refusal), Some(asker)) => self.finish(asker, Err(refusal)),
-            (Err(_), None) => {}
+        let mut waiting = self.requests.end_fetch(fetch.id);
+        // An unlock only waits for the others.
+        waiting.retain(|id| Some(*id) != self.rounds.op);
+        match outcome {
+            Ok(page) => self.borrowed.add(fetch, page),
+            Err(why) => waiting
+                .into_iter()
+                .for_each(|id| self.finish(id, Err(why.clone()))),
         }
     }
 

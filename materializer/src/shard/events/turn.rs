@@ -16,6 +16,9 @@ impl<A> Shard<A> {
         let now_us = self.clocks.now_us;
         self.expire_requests();
         self.admit_early()?;
+        if let Some(unlock) = self.rounds.op {
+            self.requests.leave_fetch(unlock); // it checks again how long the shards have been locked
+        }
         self.records.is_held = false; // the window may have space a little after the fold
         let stalled = now_us.saturating_sub(self.turned_us) > STALL_US;
         // While the log makes no progress, the window fills, and renewals of leases wait behind it. Then a missing

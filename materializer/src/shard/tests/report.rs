@@ -54,6 +54,7 @@ fn task_of(task: &Task) -> String {
         Task::OpenLane(claim) => format!("open a lane: {claim:?}"),
         Task::OpenDigestLane => "open a lane for digests".to_owned(),
         Task::AskEnd { .. } => "ask for the end".to_owned(),
+        Task::Fetch(_) => "fetch entries".to_owned(),
         Task::Rest { us } => format!("rest for {us} µs"),
         Task::Probe(_) => "ask if the sequencer answers".to_owned(),
         Task::Refold { lsn, .. } => format!("fold again to {lsn}"),

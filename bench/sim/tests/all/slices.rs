@@ -1,0 +1,195 @@
+//! Materializers that store only some slices show one tree, also after one is lost or damaged (FOLD-D1 to D8).
+#![allow(clippy::unwrap_used, reason = "a test fails by it")]
+
+use bytes::Bytes;
+use dfs_fs::{Address, Code, Fs, Refusal, UndoFilter, UndoTarget, When, WriteOptions, source_of};
+use dfs_node::roles::view::{Keyspace, Read, View};
+use dfs_sim::{FIRST_SEED_WITH_SLICES, Options, Processes, quiet_with, run};
+use dfs_wire::v1;
+use futures::future::join_all;
+use std::time::Duration;
+
+/// This seed gives three materializers.
+const SEED: u64 = 28;
+const FILES: usize = 96;
+/// The entries of all files do not fit into one record.
+const BYTES: usize = 12_000;
+
+fn at(path: &str) -> Address {
+    Address::new(path).unwrap()
+}
+
+async fn put(fs: &Fs, file: usize, bytes: usize) -> Result<u64, Refusal> {
+    let (path, source) = (at(&format!("d/file-{file:03}")), source_of(vec![7; bytes]));
+    Ok(Box::pin(fs.write(&path, source, WriteOptions::default()))
+        .await?
+        .lsn)
+}
+
+/// Returns the last LSN.
+async fn put_all(fs: &Fs, bytes: usize) -> u64 {
+    let all = join_all((0..FILES).map(|file| put(fs, file, bytes))).await;
+    all.into_iter().map(Result::unwrap).max().unwrap()
+}
+
+async fn assert_sizes(fs: &Fs, when: When, bytes: usize) {
+    let listed = fs.list(&at("d"), when, b"", 0).await.unwrap().value;
+    let sizes: Vec<_> = listed.entries.iter().map(|it| it.size as usize).collect();
+    assert_eq!(sizes, [bytes; FILES]);
+}
+
+async fn divided(processes: &Processes, fs: &Fs, copies: u32) -> u64 {
+    fs.mkdir(&at("d"), None, true).await.unwrap();
+    let lsn = put_all(fs, BYTES).await;
+    processes.slice(fs, copies).await;
+    lsn
+}
+
+/// Returns the keys of the files that one store has.
+fn files_in(processes: &Processes, name: &str) -> Vec<Bytes> {
+    let state = processes.store(name).snapshot();
+    let keys = state
+        .scan(Keyspace::Head, &[], &[1])
+        .map(|it| it.unwrap().0);
+    keys.filter(|key| key[16..].starts_with(b"file-")).collect()
+}
+
+fn shares(processes: &Processes) -> Vec<usize> {
+    let all = processes.materializers().iter();
+    all.map(|name| files_in(processes, name).len()).collect()
+}
+
+async fn a_replica(processes: &Processes) -> &'static str {
+    let primary = processes.primary().await;
+    processes
+        .materializers()
+        .iter()
+        .find(|it| **it != primary)
+        .unwrap()
+}
+
+async fn assert_same_digests(processes: &Processes) {
+    processes.sleep(Duration::from_millis(550)).await;
+    let all = processes.statuses().await;
+    let digests: Vec<_> = all.iter().map(|it| (it.applied_lsn, it.digest)).collect();
+    assert_eq!(digests, [digests[0]; 3]);
+}
+
+#[test]
+fn seeds_with_slices_are_good() {
+    for seed in [1, 3, 22, 28, 30] {
+        if let Err(failure) = run(FIRST_SEED_WITH_SLICES + seed, &Options::default()) {
+            panic!("{failure}");
+        }
+    }
+}
+
+#[test]
+fn each_store_has_its_share_of_one_directory_and_the_history_moves_with_it() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        let first = divided(&processes, &fs, 1).await;
+        put_all(&fs, BYTES + 1).await;
+        for (copies, share) in [(1, FILES / 3), (2, FILES * 2 / 3), (0, FILES)] {
+            processes.slice(&fs, copies).await;
+            let shares = shares(&processes);
+            assert_eq!(shares.iter().sum::<usize>(), 3 * share);
+            assert!(
+                shares.iter().all(|it| it.abs_diff(share) <= FILES / 12),
+                "{shares:?}"
+            );
+            assert_sizes(&fs, When::Head, BYTES + 1).await;
+            assert_sizes(&fs, When::Lsn(first), BYTES).await;
+            fs.take_snapshot().await.unwrap();
+        }
+        assert_same_digests(&processes).await;
+    });
+}
+
+#[test]
+fn the_only_copy_of_a_slice_is_computed_again_and_a_new_store_takes_its_share() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        let first = divided(&processes, &fs, 1).await;
+        for bytes in [1, 2] {
+            fs.take_snapshot_and_trim().await.unwrap();
+            put_all(&fs, bytes).await;
+        }
+        let lost = a_replica(&processes).await;
+        processes.crash(lost);
+        assert_sizes(&fs, When::Head, 2).await;
+        assert_sizes(&fs, When::Lsn(first), BYTES).await;
+        processes.start(lost);
+        put_all(&fs, 3).await;
+        processes.slice(&fs, 1).await;
+        let shares = shares(&processes);
+        assert_eq!(shares.iter().sum::<usize>(), FILES);
+        assert!(shares.iter().all(|it| *it >= FILES / 4), "{shares:?}");
+        assert_sizes(&fs, When::Lsn(first), BYTES).await;
+        assert_same_digests(&processes).await;
+    });
+}
+
+#[test]
+fn with_two_copies_a_lost_materializer_delays_nobody_for_long() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs, 2).await;
+        let begun = fs.env().now();
+        processes.crash_primary().await;
+        put_all(&fs, 1).await;
+        assert_sizes(&fs, When::Head, 1).await;
+        assert!(fs.env().now() - begun < Duration::from_secs(5));
+    });
+}
+
+#[test]
+fn a_damaged_entry_reaches_no_record_and_no_snapshot() {
+    for copies in [2, 1] {
+        quiet_with(SEED, |processes, [fs, ..]| async move {
+            divided(&processes, &fs, copies).await;
+            let name = a_replica(&processes).await;
+            let store = processes.store(name);
+            store.flip(Keyspace::Head, &files_in(&processes, name)[0]);
+            if copies == 1 {
+                // The first attempt finds the damage.
+                let _ = fs.take_snapshot().await;
+                processes.slice(&fs, copies).await;
+            }
+            put_all(&fs, 1).await;
+            processes.slice(&fs, copies).await;
+            assert!(!std::sync::Arc::ptr_eq(&store, &processes.store(name)));
+            fs.take_snapshot().await.unwrap();
+            assert_same_digests(&processes).await;
+        });
+    }
+}
+
+#[test]
+fn records_for_many_entries_have_space_to_carry_them() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs, 1).await;
+        let entries_max = Some(FILES as u64);
+        let quota = v1::QuotaChange {
+            entries_max,
+            ..v1::QuotaChange::default()
+        };
+        let directory = at("d");
+        let (counted, _) = futures::join!(fs.set_quota(&directory, quota), put_all(&fs, 1));
+        counted.unwrap();
+        assert_eq!(put(&fs, FILES, 1).await.unwrap_err().code(), Code::NoSpace);
+
+        let operation = fs.new_operation();
+        put_all(&fs.with_operation(Some(&operation)), BYTES).await;
+        let mut undo = fs.undo(
+            &UndoTarget::Operation(operation.id()),
+            &UndoFilter::default(),
+        );
+        while Box::pin(undo.next_steps()).await.unwrap().is_some() {}
+        assert_sizes(&fs, When::Head, 1).await;
+
+        put_all(&fs, 16 << 10).await;
+        let removed = fs.remove(&directory, true).await.unwrap();
+        fs.forget_history(removed.lsn).await.unwrap();
+        processes.sleep(Duration::from_secs(10)).await;
+        assert_eq!(shares(&processes), [0; 3]);
+        assert_same_digests(&processes).await;
+    });
+}
