@@ -21,7 +21,7 @@ pub(crate) fn problems(seen: &Seen) -> Vec<Problem> {
         let act = advice(&slices, &unreadable, otherwise);
         found.push(Problem::of(what).act(act).stops(true));
     }
-    // While all materializers run, such slices cannot be told from those that were just merged.
+    // While all materializers run, such slices look the same as those that were just merged.
     if !short.is_empty() && slices.shares.iter().any(|it| it.state == State::Away) {
         let what = match (slices.possible_copies(), counted(&short)) {
             (1, short) => format!("no running materializer has finished loading {short}"),
