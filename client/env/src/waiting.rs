@@ -31,7 +31,6 @@ pub fn wait_for<T: Send + 'static>(future: impl Future<Output = T> + Send + 'sta
         let value = future.await;
         let _ = sender.send(value); // the receiver waits
     });
-    wake_kept();
     TO_TASK.with_borrow(|to_task| to_task.as_ref().map(|to_task| to_task(awaited)))?;
     result.recv().ok()
 }
@@ -59,7 +58,10 @@ impl Env {
         }
         // The work waits for one future at a time.
         let (sender, mut awaited) = tokio::sync::mpsc::channel(1);
-        let to_task = move |future| drop(sender.try_send(future));
+        let to_task = move |future| {
+            drop(sender.try_send(future));
+            wake_kept(); // the work may keep its wake-ups, and so also that of the task
+        };
         let mut done = pin!(self.blocking(move || working_for(Box::new(to_task), work)));
         loop {
             tokio::select! {
@@ -89,7 +91,11 @@ async fn in_turns<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     let ((sender, awaited), runtime) = (sync_channel(1), Handle::current());
     let thread = Some(std::thread::spawn(move || {
         let _clock = runtime.enter();
-        working_for(Box::new(move |future| drop(sender.send(future))), work)
+        let to_task = move |future| {
+            wake_kept(); // while the world still stands still
+            drop(sender.send(future));
+        };
+        working_for(Box::new(to_task), work)
     }));
     let mut worker = Worker { awaited, thread };
     while let Ok(future) = worker.awaited.recv() {
@@ -128,6 +134,17 @@ mod tests {
     #[tokio::test]
     async fn blocking_work_waits_only_while_its_task_does() {
         waits_and_is_given_up(Env::real()).await;
+    }
+
+    #[tokio::test]
+    async fn work_that_keeps_its_wake_ups_still_wakes_its_task() {
+        let (env, own) = (Env::real(), Env::real());
+        let work = || crate::keep_during(|| (0..100).filter_map(|_| wait_for(async {})).count());
+        let task = env.spawn("waits", async move { own.blocking_with_waits(work).await });
+        assert_eq!(
+            env.timeout(Duration::from_secs(20), task).await,
+            Ok(Ok(100))
+        );
     }
 
     #[test]

@@ -95,7 +95,7 @@ pub const SETTINGS: &[Setting] = &[
         most: crate::shards::SHARDS_MAX,
         default: 2,
         made_by: "cluster.shard_replicas",
-        what: "Number of materializers that each keep the whole tree.",
+        what: "Number of materializers that each keep the tree, or slices of it.",
         why: "With two, the second takes over at once if the first fails. With three, the cluster can tell which one has a wrong state.",
         get: |s| u64::from(s.replicas),
         set: |s, value| s.replicas = value as u32,

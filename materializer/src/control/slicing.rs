@@ -97,7 +97,7 @@ pub(crate) fn assign(map: &mut v1::SliceMap, nodes: &[Node]) {
 
 fn set_copies(slice: &mut v1::Slice, copies: usize, shares: &mut Shares) {
     let share_of = |id: &u64| shares.get(id).copied().unwrap_or(u64::MAX);
-    // Of equal nodes the newest comes first, because the oldest is usually the primary.
+    // The newest node comes first among equal ones, because the oldest is usually the primary.
     let mut others: Vec<u64> = shares.keys().rev().copied().collect();
     others.retain(|id| !slice.node_ids.contains(id));
     others.sort_by_key(share_of);

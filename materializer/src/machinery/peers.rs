@@ -1,4 +1,4 @@
-//! One stream of requests to each other materializer, which all tasks of the role share.
+//! Keeps one stream of requests to each other materializer, which all tasks of the role share.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 const BYTES_MAX: usize = 16 << 20;
 /// But not within this time after a fetch for a large plan, which needs all its rows together.
 const KEPT_US: u64 = 2_000_000;
-/// That exception ends here. The largest plan reads 4,096 entries of up to 128 KiB (FOLD-M3).
+/// The limit during that time. The largest plan reads 4,096 entries of up to 128 KiB (FOLD-M3).
 const BYTES_OF_LARGE_PLANS_MAX: usize = 768 << 20;
 /// A plan counts as large after this many fetches. A rename needs two.
 const FEW_FETCHES: u32 = 4;
@@ -26,7 +26,7 @@ pub(crate) struct Fetch {
     pub(crate) wanted: Wanted,
 }
 
-/// One thread at a time uses this. It is shared with the states that read it.
+/// Fetched entries, shared with the states that read them. Only one thread at a time uses them.
 #[derive(Default)]
 pub(crate) struct Borrowed {
     cache: Mutex<Cache>,

@@ -83,14 +83,24 @@ impl Joined {
         Ok((merged::scan(lent, own), page.end))
     }
 
-    /// Every store has the number of entries of each directory, which saves requests for new ones.
+    /// Every store has the own row of each directory, which shows whether it has entries or may have had some. This saves
+    /// requests. A plan also relies on it, because the directories that it makes get other inodes in each attempt.
     fn is_in_empty_directory(&self, wanted: &Wanted) -> Result<bool, ViewError> {
-        let directory = inode_of(&wanted.keys.start, &wanted.keys.end);
-        let Some(directory) = directory.filter(|_| wanted.space == Keyspace::Head) else {
+        let Some(directory) = inode_of(&wanted.keys.start, &wanted.keys.end) else {
             return Ok(false);
         };
         let key = keys::own(0, directory);
         let own = rows::current::<DirectoryValue>(self.stored(), Keyspace::Head, &key)?;
+        if wanted.space == Keyspace::History {
+            let (from, to) = keys::history_until(&key, u64::MAX);
+            let earlier = || {
+                self.stored()
+                    .scan(Keyspace::History, &from, &to)
+                    .next()
+                    .transpose()
+            };
+            return Ok(own.is_none() && earlier()?.is_none());
+        }
         let is_empty = own.is_none_or(|own| own.value.children == 0);
         if is_empty {
             self.lender.note_empty(directory);

@@ -305,7 +305,7 @@ pub trait View: Send + Sync {
     fn flush(&self) -> Result<(), ViewError> {
         Ok(())
     }
-    /// Writes these tables again without the deleted rows. This may take minutes, and many writes meanwhile stall the store.
+    /// Writes these tables again without the deleted rows. This may take minutes, and many writes in that time stall the store.
     fn compact(&self) -> Result<(), ViewError> {
         Ok(())
     }

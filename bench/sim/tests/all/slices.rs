@@ -193,3 +193,26 @@ fn records_for_many_entries_have_space_to_carry_them() {
         assert_same_digests(&processes).await;
     });
 }
+
+/// Each new attempt of a plan gives its directories other inodes, so it must not ask for their entries.
+#[test]
+fn a_branch_changes_inherited_files_and_makes_nested_directories() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs, 1).await;
+        fs.create_branch("trial", When::Head, false).await.unwrap();
+        put_all(&fs, 1).await;
+        let tree = fs.branch("trial").await.unwrap().tree;
+        let within = |path: String| Address::in_tree(tree, &path).unwrap();
+        fs.mkdir(&within("x/y/z".into()), None, true).await.unwrap();
+        for file in (0..FILES).step_by(4) {
+            let [from, to] = ["d", "x/y/z"].map(|it| within(format!("{it}/file-{file:03}")));
+            fs.rename(&from, &to, false).await.unwrap();
+            assert_eq!(
+                fs.stat(&to, When::Head).await.unwrap().value.size,
+                BYTES as u64
+            );
+        }
+        assert_sizes(&fs, When::Head, 1).await;
+        assert_same_digests(&processes).await;
+    });
+}

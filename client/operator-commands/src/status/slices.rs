@@ -1,7 +1,6 @@
 //! Joins the reports of all materializers about their slices (FOLD-D1). Pure.
 //!
-//! A report names only complete slices, by their places in its own map. So a report of an older map says nothing
-//! about the newest one, and a slice that was just merged can be readable although no report names it.
+//! A report names slices by their places in its own map. So a report of an older map says nothing about the newest one.
 use super::Seen;
 use dfs_cli::figures;
 use dfs_wire::{Code, Refusal, v1};
@@ -22,6 +21,7 @@ pub(crate) struct Share<'a> {
     pub(crate) bytes: u64,
     /// `None` if it is away, or has not folded the newest map.
     held: Option<&'a [u32]>,
+    partly_held: &'a [u32],
     /// It does not answer this command, but the sequencer hears it. So it may answer other materializers.
     is_out_of_reach: bool,
 }
@@ -67,6 +67,7 @@ impl<'a> Share<'a> {
             assigned,
             bytes: own.map(|(_, it)| it.bytes).sum(),
             held: report.map(|it| &it.held[..]),
+            partly_held: report.map_or(&[], |it| &it.partly_held[..]),
             is_out_of_reach: !member.gone && answer.is_err_and(|it| it.code() == Code::Unavailable),
         }
     }
@@ -131,10 +132,12 @@ impl<'a> Slices<'a> {
         self.places().filter(is_short).collect()
     }
 
-    /// Returns whether no running materializer has a slice. One that is to store it may have a part of it.
+    /// Returns whether no running materializer has any part of a slice.
     pub(crate) fn is_unreadable(&self, place: u32) -> bool {
         !self.shares.iter().any(|it| {
-            it.may_hold(place) || it.assigned.contains(&place) && (it.runs() || it.is_out_of_reach)
+            it.may_hold(place)
+                || it.partly_held.contains(&place)
+                || it.assigned.contains(&place) && it.is_out_of_reach
         })
     }
 

@@ -24,6 +24,7 @@ fn holding(held: [&[u32]; 3]) -> Seen {
             map: Some(map),
             held: held.to_vec(),
             is_settled: true,
+            partly_held: Vec::new(),
         };
         answer.as_mut().unwrap().slices = Some(Box::new(report));
         seen.status.materializers.push((member, answer));
@@ -53,7 +54,15 @@ fn each_lost_holder_makes_the_health_worse() {
 
 #[test]
 fn a_move_and_a_merge_are_no_problem() {
-    for seen in [holding([&[0, 1], &[0, 1], &[]]), holding([&[1], &[1], &[]])] {
+    let mut merged = holding([&[1], &[1], &[]]);
+    assert_eq!(
+        health(&merged),
+        Health::Unavailable,
+        "nobody has any part of the first slice"
+    );
+    let answer = merged.status.materializers[2].1.as_mut().unwrap();
+    answer.slices.as_mut().unwrap().partly_held = vec![0];
+    for seen in [holding([&[0, 1], &[0, 1], &[]]), merged] {
         assert_eq!(health(&seen), Health::Healthy);
         assert!(!Slices::of(&seen).unwrap().are_settled());
     }

@@ -148,7 +148,7 @@ impl Ruler {
             let request = v1::RowsRequest {
                 keys: Some(rest.clone()),
                 of_history: false,
-                lsn: hub.published.applied_lsn(),
+                lsn: 0,
                 rows_max: ROWS_MAX,
                 bytes_max: u32::try_from(step).unwrap_or(u32::MAX),
                 only_size: true,

@@ -38,7 +38,7 @@ fn running(members: &v1::Members) -> impl Iterator<Item = &v1::Member> {
     all.filter(|it| it.is_materializer() && !it.gone && !it.removed)
 }
 
-/// Returns all running materializers in the order in which they are asked for a key.
+/// Returns all running materializers with the most likely holder of a key first.
 fn candidates(hub: &RoleHub, key: &Bytes) -> Vec<(Chance, u64)> {
     let (map, own) = (
         hub.slices.map.load_full().unwrap_or_default(),

@@ -111,7 +111,7 @@ pub(super) async fn own(hub: &Arc<RoleHub>, asked: v1::RowsRequest) -> Result<An
 
 /// Blocks on the store.
 fn rows(hub: &RoleHub, part: &Part, asked: &v1::RowsRequest) -> Result<Answer, Refusal> {
-    let swept_lsn = check_versions(hub, asked.lsn)?;
+    let swept_lsn = check_versions(hub, if asked.only_size { u64::MAX } else { asked.lsn })?;
     let page = page(part, asked).map_err(view_failed)?;
     let page = page.map(|page| v1::RowsPage { swept_lsn, ..page });
     Ok(page.map_or_else(|| Answer::Holding(holding(hub, part)), Answer::Page))
@@ -143,12 +143,16 @@ pub(crate) fn report(hub: &RoleHub, newest: &Snapshot) -> Option<v1::SliceReport
         newest.part().held,
     );
     let places = (0..).zip(slices::with_keys(&map));
-    let held = places.filter(|(_, (keys, _))| slices::covers(&held, keys));
-    let held = held.map(|(place, _)| place).collect();
+    let stored = places.filter(|(_, (keys, _))| held.overlaps(keys));
+    let (whole, partly): (Vec<_>, _) =
+        stored.partition(|(_, (keys, _))| slices::covers(&held, keys));
+    let [held, partly_held] =
+        [whole, partly].map(|it| it.into_iter().map(|(place, _)| place).collect());
     map.slices.iter_mut().for_each(|it| it.first_key.clear());
     Some(v1::SliceReport {
         is_settled: hub.slices.settled_lsn.load(Ordering::Relaxed) == map.lsn,
         map: Some(map),
         held,
+        partly_held,
     })
 }
