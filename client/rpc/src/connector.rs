@@ -197,7 +197,7 @@ impl NodeConnector {
     /// # Errors
     /// If the process cannot be reached.
     pub async fn figures(&self, address: &str) -> Result<Arc<dyn Figures>, Refusal> {
-        let connection = self.connection(address).await?;
+        let connection = self.member(address).await?;
         Ok(Arc::new(RemoteFigures::new(connection)))
     }
 
@@ -206,7 +206,7 @@ impl NodeConnector {
     /// # Errors
     /// If the process cannot be reached.
     pub async fn encryption(&self, address: &str) -> Result<Arc<dyn Encryption>, Refusal> {
-        let connection = self.connection(address).await?;
+        let connection = self.member(address).await?;
         Ok(Arc::new(RemoteEncryption::new(connection)))
     }
 
@@ -216,7 +216,7 @@ impl NodeConnector {
         address: &str,
         request: v1::AuditRequest,
     ) -> Result<v1::AuditPage, Refusal> {
-        audit_page(&self.connection(address).await?, request).await
+        audit_page(&self.member(address).await?, request).await
     }
 
     /// Returns the spans that the process at this address has kept of a request.
@@ -227,7 +227,7 @@ impl NodeConnector {
                 left_out: ring::left_out(),
             });
         }
-        spans(&self.connection(address).await?, trace_id).await
+        spans(&self.member(address).await?, trace_id).await
     }
 
     /// Hands the spans that this process has of a request to one of the processes to which it is connected: the first
