@@ -166,11 +166,10 @@ mod tests {
     }
 
     fn arranged(copies: u32, nodes: &[Node]) -> v1::SliceMap {
-        let (slices, lsn) = (vec![v1::Slice::default()], 1);
         let mut map = v1::SliceMap {
             copies,
-            slices,
-            lsn,
+            slices: vec![v1::Slice::default()],
+            ..v1::SliceMap::default()
         };
         arrange(&mut map, 0..960, nodes);
         map

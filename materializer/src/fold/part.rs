@@ -10,8 +10,12 @@ use std::sync::Arc;
 /// A change of the part that a store has. It changes neither the state nor its digest.
 #[derive(Debug)]
 pub(crate) enum PartChange {
-    /// The fold also stores the writes to these keys from now on, and no longer those of an earlier such change.
+    /// Starts storing the writes to these keys, and cancels any unfinished fill.
     Begin(KeySet),
+    /// Only cancels such a fill.
+    Cancel,
+    /// Changes no row. As after any change, the fold takes a new snapshot of the store, and releases the old one.
+    Renew,
     /// Rows of these keys, from a state after the beginning.
     Fill(Keyspace, Vec<v1::StoredRow>),
     /// The store now has all rows of these keys.
@@ -98,9 +102,11 @@ impl Storing {
         let mut batch = Layer::default();
         match change {
             PartChange::Begin(keys) => self.written = self.held.union(&keys).collect(),
+            PartChange::Cancel => self.written = KeySet::clone(&self.held),
+            PartChange::Renew => {}
             PartChange::Fill(space, rows) => {
                 for row in rows {
-                    assert!(self.writes(&row.key), "FOLD-D5: a fill has a beginning");
+                    assert!(self.writes(&row.key), "FOLD-D5: `Begin` comes first");
                     if space == Keyspace::History || !is_superseded(stored, &row)? {
                         batch.set(space, &row.key, Some(row.value));
                     }
@@ -108,7 +114,7 @@ impl Storing {
             }
             PartChange::Complete(keys) => {
                 let is_begun = slices::covers(&self.written, &keys);
-                assert!(is_begun, "FOLD-D5: a fill has a beginning");
+                assert!(is_begun, "FOLD-D5: `Begin` comes first");
                 Arc::make_mut(&mut self.held).insert(keys);
                 self.is_whole = slices::covers(&self.held, &all_keys());
                 self.note(&mut batch);

@@ -37,6 +37,7 @@ pub(super) fn records() -> Vec<(&'static str, Kind)> {
             bytes: 5,
         }],
         lsn: 6,
+        first_lsn: 7,
     };
     vec![
         ("shards_set", Kind::ShardsSet(map)),

@@ -154,7 +154,7 @@ fn failed_at(path: &Path, error: ViewError) -> Refusal {
 
 fn refused(what: String, error: ViewError) -> Refusal {
     let (code, advice) = match &error {
-        ViewError::Elsewhere(_) => return store_failed(error),
+        ViewError::SliceAway(_) => return store_failed(error),
         ViewError::Disagree(_) | ViewError::Format(_) => (Code::Corrupt, ""),
         ViewError::Damaged => (
             Code::Corrupt,

@@ -128,7 +128,7 @@ async fn begin(hub: &Arc<RoleHub>, snapshot_max: u64) -> Result<(Folder, u64), R
     Ok((folder, begun_lsn.unwrap_or(0)))
 }
 
-/// A second fold stores the same slices as the first, so it needs no more space.
+/// A second fold that begins from a snapshot stores the same slices as the first.
 fn held(hub: &RoleHub) -> Result<Arc<KeySet>, Refusal> {
     Ok(hub.published.newest()?.part().held)
 }
@@ -151,17 +151,23 @@ pub(super) async fn load_into(
     loaded
 }
 
-pub(super) async fn fold_to(
+async fn fold_to(hub: &Arc<RoleHub>, folder: Folder, lsn: u64) -> Result<Folder, Refusal> {
+    fold_frames_to(hub, folder, lsn, lsn).await
+}
+
+/// Folds at least up to `least_lsn`, and at most up to `lsn`. It stops within a frame only at the latter.
+pub(super) async fn fold_frames_to(
     hub: &Arc<RoleHub>,
     mut folder: Folder,
+    least_lsn: u64,
     lsn: u64,
 ) -> Result<Folder, Refusal> {
     let begun = folder.stamp();
-    if begun.lsn == lsn {
+    if begun.lsn >= least_lsn {
         return Ok(folder);
     }
     let mut follower = hub.log.follow(begun.lsn + 1, Follow::default()).await?;
-    while folder.stamp().lsn < lsn {
+    while folder.stamp().lsn < least_lsn {
         let batch = next_batch(hub, &mut follower).await?;
         let folded = hub
             .env

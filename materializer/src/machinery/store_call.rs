@@ -40,7 +40,7 @@ pub(super) fn has_waited() -> bool {
 }
 
 pub(super) fn interrupted() -> ViewError {
-    ViewError::Elsewhere("the other materializers did not answer in time".to_owned())
+    ViewError::SliceAway("the other materializers did not answer in time".to_owned())
 }
 
 /// Blocks until the future has ended.

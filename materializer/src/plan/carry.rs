@@ -89,7 +89,27 @@ fn named(kind: &Kind) -> [Option<(u64, &Bytes)>; 2] {
             (m.first_parent, &m.first_name),
             Some((m.second_parent, &m.second_name)),
         ),
-        _ => return [None, None],
+        Kind::ParentTouched(_)
+        | Kind::DirectoriesCounted(_)
+        | Kind::DirectoryEnded(_)
+        | Kind::Held(_)
+        | Kind::LetGo(_)
+        | Kind::Locked(_)
+        | Kind::ContentReleased(_)
+        | Kind::ContentCopied(_)
+        | Kind::ExtentsMoved(_)
+        | Kind::ExtentsReaped(_)
+        | Kind::Undone(_)
+        | Kind::TotalsCounted(_)
+        | Kind::RulesSet(_)
+        | Kind::Reserved(_) => return [None, None],
+        other => {
+            assert!(
+                kinds::is_control(other),
+                "FOLD-D2: each kind for the tree is listed here"
+            );
+            return [None, None];
+        }
     };
     [Some(first), second]
 }

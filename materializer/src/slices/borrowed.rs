@@ -148,7 +148,7 @@ impl Lender for Borrowed {
         let (rows, Keys { start, end }) = (&cache.spaces[wanted.space as usize], &wanted.keys);
         let Some(known) = rows.known.get(start) else {
             cache.missed.get_or_insert_with(|| wanted.clone());
-            return Err(ViewError::Elsewhere(String::new()));
+            return Err(ViewError::SliceAway(String::new()));
         };
         let mut page = v1::RowsPage {
             end: end.min(&known.end).clone(),

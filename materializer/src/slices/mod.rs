@@ -3,6 +3,9 @@
 //! - `page.rs`: answers a request for rows from one store
 //! - `joined.rs`: shows the own rows and such pages as one whole state
 //! - `borrowed.rs`: keeps pages for plans, which must not wait
+//!
+//! A missing page is the error `ViewError::SliceAway`. Reads and plans may swallow errors, so the lender also notes it, and
+//! the caller asks there before it uses a result: [`Borrowed::take_missed`], or `machinery/store_call.rs` for reads that wait.
 mod borrowed;
 mod joined;
 mod page;

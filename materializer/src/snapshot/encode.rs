@@ -43,6 +43,11 @@ impl Encoder {
         }
     }
 
+    /// Returns whether some rows come from other stores.
+    pub(crate) fn is_joined(&self) -> bool {
+        self.snapshot.is_joined()
+    }
+
     /// Returns the next part of the stream, or `None` after the end. Reads the store.
     pub(crate) fn next(&mut self) -> Result<Option<Bytes>, ViewError> {
         match std::mem::replace(&mut self.next, Next::Done) {

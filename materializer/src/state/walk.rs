@@ -341,7 +341,7 @@ pub(crate) fn store_failed(error: ViewError) -> Refusal {
     );
     match error {
         ViewError::Full(_) => refusal.advice("Free some space on its disk"),
-        ViewError::Elsewhere(_) => refusal
+        ViewError::SliceAway(_) => refusal
             .naming("some entries of files cannot be read now")
             .because(v1::StateCause::SliceAway)
             .advice("Start the materializers that are away, or wait until others have computed their slices: dfsctl status"),

@@ -162,7 +162,7 @@ pub enum ViewError {
     InUse(String),
     /// The rows are in the store of another materializer, which does not return them now. This store stays usable.
     #[error("{0}")]
-    Elsewhere(String),
+    SliceAway(String),
 }
 
 impl ViewError {

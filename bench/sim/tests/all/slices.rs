@@ -7,6 +7,7 @@ use dfs_node::roles::view::{Keyspace, Read, View};
 use dfs_sim::{FIRST_SEED_WITH_SLICES, Options, Processes, quiet_with, run};
 use dfs_wire::v1;
 use futures::future::join_all;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// This seed gives three materializers.
@@ -132,6 +133,7 @@ fn the_only_copy_of_a_slice_is_computed_again_and_a_new_store_takes_its_share() 
 fn with_two_copies_a_lost_materializer_delays_nobody_for_long() {
     quiet_with(SEED, |processes, [fs, ..]| async move {
         divided(&processes, &fs, 2).await;
+        assert!(files_in(&processes, processes.primary().await).len() > FILES / 2);
         let begun = fs.env().now();
         processes.crash_primary().await;
         put_all(&fs, 1).await;
@@ -141,12 +143,13 @@ fn with_two_copies_a_lost_materializer_delays_nobody_for_long() {
 }
 
 #[test]
-fn a_damaged_entry_reaches_no_record_and_no_snapshot() {
+fn a_change_or_a_snapshot_finds_a_damaged_entry_and_only_its_store_is_replaced() {
     for copies in [2, 1] {
         quiet_with(SEED, |processes, [fs, ..]| async move {
             divided(&processes, &fs, copies).await;
             let name = a_replica(&processes).await;
-            let store = processes.store(name);
+            let primary = processes.primary().await;
+            let (store, healthy) = (processes.store(name), processes.store(primary));
             store.flip(Keyspace::Head, &files_in(&processes, name)[0]);
             if copies == 1 {
                 // The first attempt finds the damage.
@@ -155,7 +158,8 @@ fn a_damaged_entry_reaches_no_record_and_no_snapshot() {
             }
             put_all(&fs, 1).await;
             processes.slice(&fs, copies).await;
-            assert!(!std::sync::Arc::ptr_eq(&store, &processes.store(name)));
+            assert!(Arc::ptr_eq(&healthy, &processes.store(primary)));
+            assert!(!Arc::ptr_eq(&store, &processes.store(name)));
             fs.take_snapshot().await.unwrap();
             assert_same_digests(&processes).await;
         });

@@ -19,6 +19,7 @@ fn holding(held: [&[u32]; 3]) -> Seen {
             copies: 2,
             slices: slices.to_vec(),
             lsn: 9,
+            first_lsn: 1,
         };
         let report = v1::SliceReport {
             map: Some(map),

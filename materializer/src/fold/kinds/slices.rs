@@ -5,7 +5,9 @@ use crate::view::{Keyspace, ViewError};
 use dfs_wire::v1;
 
 pub(crate) fn set(stage: &mut Stage<'_>, map: &v1::SliceMap) -> Result<(), ViewError> {
+    let before = stage.value::<v1::SliceMap>(Keyspace::Control, KEY)?;
     let map = v1::SliceMap {
+        first_lsn: before.map_or(stage.lsn, |it| it.first_lsn),
         lsn: stage.lsn,
         ..map.clone()
     };

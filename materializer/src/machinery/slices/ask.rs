@@ -118,7 +118,7 @@ async fn first_page(
         }
     }
     let why = failed.unwrap_or_else(|| "no running materializer stores them".to_owned());
-    Err(ViewError::Elsewhere(why))
+    Err(ViewError::SliceAway(why))
 }
 
 pub(crate) async fn page(
@@ -139,7 +139,8 @@ pub(crate) async fn confirmed(
         candidates(hub, &wanted.keys.start).into_iter(),
     );
     let (one, page) = first_page(hub, &mut nodes, &request).await?;
-    if page.rows.is_empty() {
+    // Each new file would pay for a second request.
+    if page.rows.is_empty() && wanted.keys == slices::only(&wanted.keys.start) {
         return Ok(page);
     }
     let holders: Vec<_> = nodes
@@ -153,7 +154,7 @@ pub(crate) async fn confirmed(
     }
     report_damage(hub).await;
     let why = format!("node/{one} and node/{other} have different entries, and check their stores");
-    Err(ViewError::Elsewhere(why))
+    Err(ViewError::SliceAway(why))
 }
 
 pub(super) async fn patiently<T, F: Future<Output = Result<T, ViewError>>>(

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dfs_wire::{Code, Refusal, v1};
 
-use crate::fold::Folder;
+use crate::fold::{Folder, PartChange};
 use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
 use crate::machinery::snapshots::load;
 use crate::machinery::{refold, scratch_store};
 use crate::slices::{ROWS_MAX, Wanted, agree, page};
 use crate::state::{row_sum, slices};
-use crate::view::{KeySet, Keyspace, Part, STAMP_KEY, ViewError};
+use crate::view::{KeySet, Keyspace, Part, STAMP_KEY, ViewError, all_keys};
 
 /// Returns a separate store that has these keys as they were at the LSN.
 pub(super) async fn compute(hub: &Arc<RoleHub>, keys: &KeySet, lsn: u64) -> Result<Part, Refusal> {
@@ -19,12 +19,27 @@ pub(super) async fn compute(hub: &Arc<RoleHub>, keys: &KeySet, lsn: u64) -> Resu
         let _one = hub.refolds.acquire().await;
         let (view, history) = (scratch_store::open(hub).await, load::history(hub).await?);
         refold::load_into(hub, &view, &history, lsn, keys).await?;
-        let folder = Folder::new(view).map_err(view_failed)?;
-        let mut folder = refold::fold_to(hub, folder, lsn).await?;
-        let committed = hub
-            .env
-            .blocking(move || folder.commit().map(|_| folder.part()));
-        committed.await.map_err(view_failed)
+        let mut folder = Folder::new(view).map_err(view_failed)?;
+        let others: KeySet = keys.gaps(&all_keys()).collect();
+        // A snapshot from before the first map has given it all entries. From that map on, it needs no further ones.
+        let first_lsn = hub
+            .slices
+            .map
+            .load()
+            .as_ref()
+            .map_or(lsn, |map| map.first_lsn);
+        for until_lsn in [first_lsn.clamp(folder.stamp().lsn, lsn), lsn] {
+            folder = refold::fold_frames_to(hub, folder, until_lsn, lsn).await?;
+            let others = others.clone();
+            let committed = hub.env.blocking(move || {
+                folder.commit()?;
+                folder
+                    .change_part(PartChange::GiveUp(others))
+                    .map(|()| folder)
+            });
+            folder = committed.await.map_err(view_failed)?;
+        }
+        Ok(folder.part())
     };
     // Damage of a snapshot or of the separate store says nothing about the own store.
     computing.await.map_err(|refusal: Refusal| {

@@ -20,7 +20,7 @@ pub(super) async fn next_part(
     if let Err(error) = &part
         && error.wants_refold()
     {
-        match hub.slices.map.load_full().is_some_and(|map| map.copies > 0) {
+        match encoder.is_joined() {
             true => ask::report_damage(hub).await, // the row may have come from another store
             false => hub.fail_at_store(view_failed(error.clone())),
         }
