@@ -18,8 +18,8 @@ use crate::state::{self, slices};
 use crate::view::ViewError;
 
 const EVERY: Duration = Duration::from_secs(1);
-/// After a measurement, the next one waits for this many times as long.
-const REST: u32 = 10;
+/// After a measurement, the next one waits for this many times as long. Most of that time is spent in round trips.
+const REST: u32 = 2;
 /// The slices are measured again when the log has grown by this part of their size. So the cost follows the writes.
 const GROWN_PART: u64 = 8;
 /// A measurement finds about this many places for splits for each node.
@@ -123,10 +123,20 @@ async fn measure(hub: &Arc<RoleHub>, map: &v1::SliceMap, nodes: u64) -> Vec<Vec<
             first_key: slice.first_key.clone(),
             bytes: slice.bytes,
         };
-        let pieces = ruler.pieces(hub, slices::to_wire(&keys)).await;
-        all.push(pieces.unwrap_or_else(|_| vec![unchanged]));
+        // A long measurement must not delay the new nodes for a slice that has none.
+        let pieces = match has_lost_a_slice(map, &hub.members()) {
+            true => None,
+            false => ruler.pieces(hub, slices::to_wire(&keys)).await.ok(),
+        };
+        all.push(pieces.unwrap_or_else(|| vec![unchanged]));
     }
     all
+}
+
+fn has_lost_a_slice(map: &v1::SliceMap, members: &v1::Members) -> bool {
+    let runs = |id: &u64| ask::running(members).any(|it| it.node_id == *id);
+    let mut assigned = map.slices.iter().filter(|it| !it.node_ids.is_empty());
+    assigned.any(|it| !it.node_ids.iter().any(runs))
 }
 
 /// Chooses the size of the pieces. It grows during a measurement that finds more bytes than the last one.

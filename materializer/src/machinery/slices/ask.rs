@@ -33,7 +33,7 @@ enum Chance {
     Unlikely,
 }
 
-fn running(members: &v1::Members) -> impl Iterator<Item = &v1::Member> {
+pub(super) fn running(members: &v1::Members) -> impl Iterator<Item = &v1::Member> {
     let all = members.members.iter();
     all.filter(|it| it.is_materializer() && !it.gone && !it.removed)
 }
