@@ -1,8 +1,11 @@
 //! Decides where slices begin, and which materializers store them (FOLD-D6).
+mod racks;
+
 use crate::state::slices;
 use crate::view::Keyspace;
 use bytes::Bytes;
 use dfs_wire::v1;
+use racks::Racks;
 use std::collections::BTreeMap;
 
 /// With this many slices for each node, their shares differ by little.
@@ -22,9 +25,10 @@ pub(crate) struct Piece {
 }
 
 /// A replica that can store slices.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Node {
     pub(crate) id: u64,
+    pub(crate) rack: String,
     /// For how long it has been away, or unable to write.
     pub(crate) away_us: Option<u64>,
 }
@@ -69,7 +73,7 @@ fn split(slice: v1::Slice, pieces: &[Piece], aim: u64) -> Vec<v1::Slice> {
 /// The bytes that each running node is to store.
 type Shares = BTreeMap<u64, u64>;
 
-/// Gives each slice its number of nodes, and evens their shares out.
+/// Gives each slice its number of nodes, spreads them over the racks, and evens their shares out.
 pub(crate) fn assign(map: &mut v1::SliceMap, nodes: &[Node]) {
     let running = nodes.iter().filter(|it| it.away_us.is_none());
     let mut shares: Shares = running.map(|it| (it.id, 0)).collect();
@@ -89,7 +93,13 @@ pub(crate) fn assign(map: &mut v1::SliceMap, nodes: &[Node]) {
     for slice in &mut map.slices {
         set_copies(slice, map.copies as usize, &mut shares);
     }
-    while move_one(&mut map.slices, &mut shares).is_some() {}
+    let racks = Racks::of(nodes, &shares);
+    for slice in &mut map.slices {
+        while let Some((from, to)) = racks.spreading(slice, &shares) {
+            hand_over(slice, from, to, &mut shares);
+        }
+    }
+    while move_one(&mut map.slices, &mut shares, &racks).is_some() {}
     map.slices
         .iter_mut()
         .for_each(|it| it.node_ids.sort_unstable());
@@ -111,20 +121,29 @@ fn set_copies(slice: &mut v1::Slice, copies: usize, shares: &mut Shares) {
     }
 }
 
-/// Moves a slice from the fullest node to the emptiest one, unless that one would become the fuller.
-fn move_one(slices: &mut [v1::Slice], shares: &mut Shares) -> Option<()> {
-    let (&from, &most) = shares.iter().max_by_key(|(_, share)| **share)?;
-    let (&to, &least) = shares.iter().min_by_key(|(_, share)| **share)?;
-    let fitting = slices.iter_mut().filter(|it| {
-        (1..=(most - least) / 2).contains(&it.bytes)
-            && it.node_ids.contains(&from)
-            && !it.node_ids.contains(&to)
-    });
-    let slice = fitting.max_by_key(|it| it.bytes)?;
+/// Moves a slice from a full node to an empty one, unless that one would become the fuller.
+fn move_one(slices: &mut [v1::Slice], shares: &mut Shares, racks: &Racks<'_>) -> Option<()> {
+    racks
+        .uneven_pairs(shares)
+        .into_iter()
+        .find_map(|(from, to)| {
+            let (most, least) = (shares[&from], shares[&to]);
+            let fitting = slices.iter_mut().filter(|it| {
+                (1..=(most - least) / 2).contains(&it.bytes)
+                    && it.node_ids.contains(&from)
+                    && !it.node_ids.contains(&to)
+                    && (racks.is_overfull(most) || racks.stays_spread(it, from, to))
+            });
+            hand_over(fitting.max_by_key(|it| it.bytes)?, from, to, shares);
+            Some(())
+        })
+}
+
+fn hand_over(slice: &mut v1::Slice, from: u64, to: u64, shares: &mut Shares) {
     slice.node_ids.retain(|id| *id != from);
     slice.node_ids.push(to);
-    shares.extend([(from, most - slice.bytes), (to, least + slice.bytes)]);
-    Some(())
+    shares.entry(from).and_modify(|share| *share -= slice.bytes);
+    shares.entry(to).and_modify(|share| *share += slice.bytes);
 }
 
 /// Returns false if two maps differ only by a few percent of their sizes.
@@ -144,8 +163,18 @@ mod tests {
     use crate::state::{keys, slices};
     use dfs_wire::v1;
 
-    fn running(count: u64) -> Vec<Node> {
-        (1..=count).map(|id| Node { id, away_us: None }).collect()
+    fn running(count: usize) -> Vec<Node> {
+        in_racks(&"a".repeat(count))
+    }
+
+    /// Each letter is the rack of a node.
+    fn in_racks(racks: &str) -> Vec<Node> {
+        let node = |(id, rack): (u64, char)| Node {
+            id,
+            rack: rack.into(),
+            away_us: None,
+        };
+        (1..).zip(racks.chars()).map(node).collect()
     }
 
     /// Arranges one directory that has these names of 100 bytes each.
@@ -196,6 +225,31 @@ mod tests {
                     .all(|id| *id == 4 || old.node_ids.contains(id))
             );
         }
+    }
+
+    #[test]
+    fn copies_move_to_different_racks_and_then_stay() {
+        for racks in ["aabb", "abab", "aab", "aabbcc", "aaabbb", "aaabb"] {
+            let (nodes, mut map) = (in_racks(racks), arranged(2, &running(racks.len())));
+            (0..4).for_each(|_| assign(&mut map, &nodes));
+            for slice in &map.slices {
+                let [one, other] = [0, 1].map(|it| &nodes[slice.node_ids[it] as usize - 1].rack);
+                assert_ne!(one, other, "{racks}");
+            }
+            assert!(share(&map, 1).abs_diff(share(&map, 2)) < 8_000, "{racks}");
+            let settled = map.clone();
+            assign(&mut map, &nodes);
+            assert_eq!(map, settled, "{racks}");
+        }
+    }
+
+    #[test]
+    fn the_only_node_of_a_rack_does_not_store_the_whole_tree() {
+        let nodes = in_racks("baaaaaaa");
+        assert_eq!(share(&arranged(2, &nodes), 1), 36_000);
+        let mut grown = arranged(2, &nodes[..2]);
+        arrange(&mut grown, 0..960, &nodes);
+        assert_eq!(share(&grown, 1), 48_000);
     }
 
     #[test]

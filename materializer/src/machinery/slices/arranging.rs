@@ -103,7 +103,8 @@ impl Arranger {
             };
             if replicas.contains(&id) && !member.removed {
                 let away_us = away.map(|it| it.as_micros() as u64);
-                nodes.push(Node { id, away_us });
+                let rack = member.rack.clone();
+                nodes.push(Node { id, rack, away_us });
             }
         }
         nodes

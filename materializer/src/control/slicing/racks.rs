@@ -1,0 +1,71 @@
+//! Keeps the copies of a slice in different racks, as far as the shares stay similar (FOLD-D6).
+use super::{Node, Shares};
+use dfs_wire::v1;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+pub(super) struct Racks<'a> {
+    of_node: BTreeMap<u64, &'a str>,
+    average_share: u64,
+}
+
+impl<'a> Racks<'a> {
+    pub(super) fn of(nodes: &'a [Node], shares: &Shares) -> Racks<'a> {
+        Racks {
+            of_node: nodes.iter().map(|it| (it.id, &it.rack[..])).collect(),
+            average_share: shares
+                .values()
+                .sum::<u64>()
+                .div_ceil(shares.len().max(1) as u64),
+        }
+    }
+
+    /// Counts the copies of a slice in the rack of a node.
+    fn copies_near(&self, slice: &v1::Slice, node: u64) -> usize {
+        let racks = slice.node_ids.iter().map(|id| self.of_node[id]);
+        racks.filter(|rack| *rack == self.of_node[&node]).count()
+    }
+
+    /// Returns a move that brings a slice into a further rack. The last node gives it up, because that one is the fullest, or
+    /// does not have it yet. Without the limit, the only node of a rack would store the whole tree.
+    pub(super) fn spreading(&self, slice: &v1::Slice, shares: &Shares) -> Option<(u64, u64)> {
+        let from = slice
+            .node_ids
+            .iter()
+            .rfind(|id| self.copies_near(slice, **id) > 1)?;
+        let elsewhere = shares
+            .iter()
+            .filter(|(id, _)| self.copies_near(slice, **id) == 0);
+        let (to, share) = elsewhere.min_by_key(|(_, share)| **share)?;
+        (share + slice.bytes <= self.average_share * 3 / 2).then_some((*from, *to))
+    }
+
+    /// Such a node gives slices to any rack. The limit is above that of `spreading`, so no slice moves back and forth.
+    pub(super) fn is_overfull(&self, share: u64) -> bool {
+        share > 2 * self.average_share
+    }
+
+    /// Returns whether a slice is in as many racks after a move as before.
+    pub(super) fn stays_spread(&self, slice: &v1::Slice, from: u64, to: u64) -> bool {
+        self.of_node[&from] == self.of_node[&to]
+            || self.copies_near(slice, from) > 1
+            || self.copies_near(slice, to) == 0
+    }
+
+    /// Pairs the fullest node of each rack with the emptiest one of each, the largest difference first.
+    pub(super) fn uneven_pairs(&self, shares: &Shares) -> Vec<(u64, u64)> {
+        let mut rising = Vec::from_iter(shares.keys().copied());
+        rising.sort_by_key(|id| shares[id]);
+        let (mut fullest, mut emptiest) = (BTreeMap::new(), BTreeMap::new());
+        for id in rising {
+            fullest.insert(self.of_node[&id], id);
+            emptiest.entry(self.of_node[&id]).or_insert(id);
+        }
+        let all = fullest
+            .values()
+            .flat_map(|from| emptiest.values().map(|to| (*from, *to)));
+        let mut pairs = Vec::from_iter(all.filter(|(from, to)| shares[from] > shares[to]));
+        pairs.sort_by_cached_key(|(from, to)| Reverse(shares[from] - shares[to]));
+        pairs
+    }
+}
