@@ -10,7 +10,7 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::json::put_bytes;
 use dfs_cli::output::{Column, Item};
 use dfs_cli::quote;
-use dfs_fs::{Address, Code, Fs, When};
+use dfs_fs::{Address, Code, Committed, Fs, Refusal, When};
 use dfs_wire::v1::change_shards::Change;
 use dfs_wire::{CONTROL_SHARD, v1};
 use serde_json::json;
@@ -133,14 +133,18 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         return Box::pin(copies::run(call, args)).await;
     }
     let fs = call.connections.cluster().await?.fs;
-    // This also finds a materializer that is too old for shards.
-    let seen = fs.shards().await?;
     let change = match args {
         Args::Copies(_) => {
             unreachable!("it is handled above, because it must work without a primary")
         }
-        Args::List => return list(call, &seen.value, seen.lsn),
-        Args::Get { shard } => return get(call, &seen.value, seen.lsn, &shard),
+        Args::List => {
+            let seen = fs.shards().await?;
+            return list(call, &seen.value, seen.lsn);
+        }
+        Args::Get { shard } => {
+            let seen = fs.shards().await?;
+            return get(call, &seen.value, seen.lsn, &shard);
+        }
         Args::Split { path } => Change::SplitAt(unescape(&path).into()),
         Args::Merge { shard } => Change::Merge(shard),
         Args::Move { shard, node } => Change::MoveTo(v1::MoveShard {
@@ -149,14 +153,17 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         }),
         Args::Auto { per_s } => Change::SplitPerS(per_s),
         Args::Lease { path, remove } => match path {
-            None => return list_leases(call, &seen.value, seen.lsn),
+            None => {
+                let seen = fs.shards().await?;
+                return list_leases(call, &seen.value, seen.lsn);
+            }
             Some(path) if remove => Change::RemoveLease(unescape(&path).into()),
             Some(path) => Change::AddLease(unescape(&path).into()),
         },
     };
     let dry_run = call.options.dry_run;
     let fs = fs.with_dry_run(dry_run);
-    let done = fs.change_shards(change.clone()).await?;
+    let done = send(&fs, change.clone()).await?;
     let (shard, lsn) = (done.entries, done.lsn);
     let noted = Box::pin(notes(&fs, &change)).await;
     let words = match change {
@@ -183,6 +190,14 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         call.messages.note(&note);
     }
     Ok(())
+}
+
+async fn send(fs: &Fs, change: Change) -> Result<Committed, Refusal> {
+    // The list finds a materializer that is too old for shards. But its denial would name a role that is too low for the change.
+    match fs.shards().await {
+        Err(refusal) if refusal.code() != Code::Denied => Err(refusal),
+        _ => fs.change_shards(change).await,
+    }
 }
 
 /// Returns what a user may not expect of a change. An operator who may not read its path gets no notes.

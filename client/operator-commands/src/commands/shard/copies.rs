@@ -1,7 +1,7 @@
 //! `dfsctl shard copies`: shows and sets how many materializers store each slice of the entries.
 use crate::following::{Late, Look, Pace, follow};
 use crate::status::gather::{Seen, gather};
-use crate::status::slices::{Share, Slices};
+use crate::status::slices::{Share, Slices, State};
 use crate::status::spares;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
@@ -25,7 +25,7 @@ pub struct Args {
     /// The number of materializers that store each slice, or `all`; without it, the slices are shown
     #[arg(value_name = "N|all", value_parser = number)]
     copies: Option<u32>,
-    /// Wait until each materializer has exactly its share
+    /// Wait until each running materializer has exactly its share
     #[arg(long)]
     wait: bool,
     /// With --wait: the longest time to wait, such as 10m or 24h
@@ -62,10 +62,8 @@ pub(super) async fn run(call: &Call, args: &Args) -> Outcome {
         return show(call, &seen);
     };
     let (fs, dry_run) = (call.connections.cluster().await?.fs, call.options.dry_run);
-    // This finds a materializer that is too old for shards.
-    fs.shards().await?;
     let fs = fs.with_dry_run(dry_run);
-    let lsn = fs.change_shards(Change::SliceCopies(copies)).await?.lsn;
+    let lsn = super::send(&fs, Change::SliceCopies(copies)).await?.lsn;
     let line = match dry_run {
         true => format!("would have {}", done(copies)),
         false => format!("{}  lsn {lsn}", done(copies)),
@@ -146,7 +144,15 @@ async fn wait(call: &Call, args: &Args, lsn: u64) -> Outcome<Seen> {
         };
         Ok(awaited.map_or(Look::Ended(seen), |line| Look::GoesOn(vec![line])))
     };
-    follow(call, pace, late, step).await
+    let seen = follow(call, pace, late, step).await?;
+    let shares = Slices::of(&seen).map(|it| it.shares).unwrap_or_default();
+    for away in shares.iter().filter(|it| it.state == State::Away) {
+        let node = away.member.node_id;
+        call.messages.note(&format!(
+            "materializer/{node} is away; slices may move again when it returns"
+        ));
+    }
+    Ok(seen)
 }
 
 fn show(call: &Call, seen: &Seen) -> Outcome {

@@ -141,7 +141,8 @@ async fn check_source_silent(call: &Call, own: &Cluster, name: &str) -> Outcome 
             Source::Answers => (
                 Exit::State,
                 "its source still answers, so two clusters would accept changes",
-                "Run dfsctl repl demote on the source first. If that cannot work, stop its clients, and add --force",
+                "First run this on the source, with a sequencer of the mirror: dfsctl repl demote NAME --peer HOST:PORT. \
+                 If that cannot work, stop its clients, and add --force",
             ),
             Source::Unknown(cause) => {
                 let why = format!("{CANNOT_TELL}: {}", quote::one_line(&cause));
