@@ -126,7 +126,7 @@ async fn ask_end(hub: Arc<RoleHub>, round: u64) {
 }
 
 async fn fetch(hub: Arc<RoleHub>, fetch: Fetch) {
-    let outcome = ask::confirmed(&hub, &fetch.wanted)
+    let outcome = ask::all_confirmed(&hub, &fetch.wanted)
         .await
         .map_err(view_failed);
     let _ = hub.commands.send(Command::Fetched(fetch, outcome)).await; // the loop ended

@@ -29,19 +29,19 @@ pub(super) async fn serve(
     let mut lacking = Vec::new();
     for (read, fetch) in pass.run(look_ups).await {
         match fetch {
-            Some(fetch) => lacking.push((read, fetch.wanted.request(), fetch)),
+            Some(fetch) => lacking.push((read, fetch)),
             None => rest.push_back(read),
         }
     }
     let pages: Vec<_> = lacking
         .iter()
-        .map(|(_, request, _)| ask::page(hub, request))
+        .map(|(_, fetch)| ask::pages(hub, &fetch.wanted))
         .collect();
     let (pages, mut ready) = (join_all(pages).await, VecDeque::new());
-    for ((read, _, fetch), page) in lacking.into_iter().zip(pages) {
-        match page {
-            Ok(page) => {
-                pass.borrowed.add(&fetch, page);
+    for ((read, fetch), pages) in lacking.into_iter().zip(pages) {
+        match pages {
+            Ok(pages) => {
+                pass.borrowed.add(&fetch, pages);
                 ready.push_back(read);
             }
             Err(error) => read.answer(seen, Err(view_failed(error))),

@@ -6,6 +6,7 @@ use crate::permit::Who;
 use crate::permit::tests::commands::{change, gate, user};
 use crate::plan::Unplanned;
 use crate::read::{At, list};
+use crate::slices::counted::round_trips;
 use dfs_wire::objects::{self, ObjectDone};
 use dfs_wire::v1::change_object::Change;
 use dfs_wire::v1::mutate::Op;
@@ -448,4 +449,17 @@ fn an_older_format_has_no_objects() {
     };
     rig.alone.act(make("/b")).unwrap();
     assert_eq!(rig.change(putting("k", "1")), Err(Code::State));
+}
+
+#[test]
+fn a_listing_of_many_small_directories_reads_ahead_in_other_stores() {
+    let mut rig = Rig::new();
+    for day in 100..250 {
+        rig.put(&format!("{day}/part"), "text");
+    }
+    let (page, trips) = round_trips(rig.alone.snapshot(), |it| {
+        rig.ask_at(At::head(it), "", all_objects())
+    });
+    assert!(page.unwrap().objects.len() >= 100);
+    assert!(trips <= 16, "{trips}");
 }

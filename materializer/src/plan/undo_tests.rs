@@ -1,6 +1,7 @@
 //! Tests undo and restore with a real fold (FOLD-U1 to U9).
 mod objects;
 mod settled;
+mod sliced;
 
 use super::pins_tests::create;
 use super::quota_tests::quota;

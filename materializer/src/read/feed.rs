@@ -11,6 +11,7 @@ pub(super) mod route;
 mod tests;
 
 use super::{At, check_floor, moment_of, voids};
+use crate::slices::read_each;
 use crate::state::ROOT_INODE;
 use crate::state::content::is_in_extents;
 use crate::state::values::EntryValue;
@@ -22,6 +23,7 @@ use dfs_wire::v1::FeedAction;
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
 use route::{Places, Route, Sides};
+use std::borrow::Cow;
 
 /// The most events in a page, so that a consumer can note its progress often.
 const EVENTS_MAX: usize = 1024;
@@ -40,6 +42,19 @@ pub(crate) struct Logged {
     pub(crate) lsn: u64,
     pub(crate) log_time_us: u64,
     pub(crate) record: v1::Record,
+}
+
+/// A change with its place in the log.
+struct Found<'a> {
+    logged: &'a Logged,
+    index: u32,
+    change: Change<'a>,
+}
+
+impl Found<'_> {
+    fn id(&self) -> (u64, u32) {
+        (self.logged.lsn, self.index)
+    }
 }
 
 /// The permissions of a user who follows the feed.
@@ -157,42 +172,39 @@ impl FeedQuery {
         end_lsn: u64,
         sight: Option<&impl FeedSight>,
     ) -> Result<v1::FeedPage, Refusal> {
-        let (mut events, mut bytes, mut names) = (Vec::new(), 0, 0);
-        let mut next = match end_lsn > self.from.lsn {
-            true => (end_lsn, 0),
-            false => (self.from.lsn, self.from.index),
-        };
-        let (mut places, mut has_passed_changes) = (Places::default(), false);
-        'records: for logged in records.iter().filter(|it| it.record.tree() == self.tree) {
-            let (lsn, record) = (logged.lsn, &logged.record);
-            for (index, change) in (0u32..).zip(changes::of(record)) {
-                if (lsn, index) < (self.from.lsn, self.from.index) {
-                    continue;
-                }
-                if events.len() == self.limit || bytes >= PAGE_BYTES_MAX || names >= NAMES_MAX {
-                    next = (lsn, index);
-                    break 'records;
-                }
-                let at = At::unchecked(snapshot, lsn); // the cursor is not below the floor
-                let sides = Sides {
-                    before: Route::to(at, change.before, &mut places)?,
-                    after: Route::to(at, change.after, &mut places)?,
-                };
-                names += sides.routes().map(|it| it.names.len()).sum::<usize>();
-                let Some(mut event) = self.event(at, &change, sides, sight)? else {
-                    has_passed_changes = true;
-                    continue;
-                };
-                (event.index, event.log_time_us) = (index, logged.log_time_us);
-                event.user.clone_from(&record.actor);
-                event.is_verified = record.verified.is_some();
-                event.operation = record.operation;
-                event.origin = details::origin(record);
-                event.details = self.with_details.then(|| details::of(record, &change));
-                bytes += event.encoded_len();
-                events.push(event);
+        let (mut events, mut bytes, mut has_passed_changes) = (Vec::new(), 0, false);
+        let mut rest = self.changes_in(records);
+        let mut all = read_each(
+            snapshot,
+            with_routes(snapshot, &mut rest),
+            |state, (it, sides)| {
+                let sides = sides.as_ref().map_err(Refusal::clone)?;
+                self.event(
+                    At::unchecked(state, it.logged.lsn),
+                    &it.change,
+                    sides,
+                    sight,
+                )
+            },
+        );
+        let unused = loop {
+            let Some(((found, _), event)) = all.next() else {
+                break None;
+            };
+            if events.len() == self.limit || bytes >= PAGE_BYTES_MAX {
+                break Some(found);
             }
-        }
+            let event = event?.map(|event| self.completed(event, &found));
+            has_passed_changes |= event.is_none();
+            bytes += event.as_ref().map_or(0, Message::encoded_len);
+            events.extend(event);
+        };
+        drop(all);
+        let next = match unused.or_else(|| rest.next()) {
+            Some(found) => found.id(),
+            None if end_lsn > self.from.lsn => (end_lsn, 0),
+            None => (self.from.lsn, self.from.index),
+        };
         let mut next = v1::FeedCursor {
             lsn: next.0,
             index: next.1,
@@ -206,27 +218,56 @@ impl FeedQuery {
         })
     }
 
+    /// Returns the changes of the tree from the cursor on.
+    fn changes_in<'a>(&self, records: &'a [Logged]) -> impl Iterator<Item = Found<'a>> {
+        let of_tree = records.iter().filter(|it| it.record.tree() == self.tree);
+        let all = of_tree.flat_map(|logged| {
+            let changes = (0..).zip(changes::of(&logged.record));
+            changes.map(move |(index, change)| Found {
+                logged,
+                index,
+                change,
+            })
+        });
+        all.skip_while(|it| it.id() < (self.from.lsn, self.from.index))
+    }
+
+    /// Adds the fields that come from the record.
+    fn completed(&self, mut event: v1::FeedEvent, found: &Found<'_>) -> v1::FeedEvent {
+        let record = &found.logged.record;
+        (event.index, event.log_time_us) = (found.index, found.logged.log_time_us);
+        event.user.clone_from(&record.actor);
+        event.is_verified = record.verified.is_some();
+        event.operation = record.operation;
+        event.origin = details::origin(record);
+        event.details = self
+            .with_details
+            .then(|| details::of(record, &found.change));
+        event
+    }
+
     /// Returns `None` if the change is outside of the filter, or if no listing would show it.
     fn event(
         &self,
         at: At<'_>,
         change: &Change<'_>,
-        mut sides: Sides,
+        sides: &Sides,
         sight: Option<&impl FeedSight>,
     ) -> Result<Option<v1::FeedEvent>, Refusal> {
-        let is_selected = self.selects(change, &sides)
+        let is_selected = self.selects(change, sides)
             || (self.with_linked_files && changes_linked_file(at, change)?);
         if !is_selected {
             return Ok(None);
         }
-        let mut spot = change.after;
+        let (mut spot, mut sides) = (change.after, Cow::Borrowed(sides));
         if let Some(sight) = sight {
-            sides = Sides {
-                before: self.visible(at, sides.before, sight)?,
-                after: self.visible(at, sides.after, sight)?,
+            let sides = sides.to_mut();
+            *sides = Sides {
+                before: self.visible(at, sides.before.take(), sight)?,
+                after: self.visible(at, sides.after.take(), sight)?,
             };
             // The filter is applied again, because a match of a hidden path would reveal this path.
-            if sides.is_empty() || !self.selects(change, &sides) {
+            if sides.is_empty() || !self.selects(change, sides) {
                 return Ok(None);
             }
             if change.action == FeedAction::Exchange && sides.after.is_none() {
@@ -303,6 +344,21 @@ impl FeedQuery {
         // A change without any path may be about a file within the filter.
         sides.is_empty() || sides.routes().any(matches)
     }
+}
+
+/// Takes changes and finds their paths, until these have [`NAMES_MAX`] names.
+fn with_routes<'a>(
+    snapshot: &Snapshot,
+    mut all: impl Iterator<Item = Found<'a>>,
+) -> impl Iterator<Item = (Found<'a>, Result<Sides, Refusal>)> {
+    let (mut places, mut names) = (Places::default(), 0);
+    std::iter::from_fn(move || {
+        let found = (names < NAMES_MAX).then(|| all.next())??;
+        let at = At::unchecked(snapshot, found.logged.lsn); // the cursor is not below the floor
+        let sides = Sides::of(at, &found.change, &mut places);
+        names += sides.as_ref().map_or(0, Sides::names);
+        Some((found, sides))
+    })
 }
 
 /// Returns whether the change may also show under other names of its file.

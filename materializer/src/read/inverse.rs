@@ -4,6 +4,7 @@ use super::feed::changes::{self, Change, Spot};
 use super::undo::{Window, left_entries};
 use super::version::{Name, Version, directory_at};
 use super::{At, Logged};
+use crate::slices::read_each;
 use crate::state::values::EntryValue;
 use crate::view::Snapshot;
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use dfs_wire::v1::FeedAction;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
 use std::ops::Range;
+use std::rc::Rc;
 
 /// No further step is read after this many bytes of versions, so that the record has less than its limit.
 const WEIGHT_MAX: usize = 256 << 10;
@@ -92,42 +94,61 @@ pub(crate) fn undo_steps(
     window: &Window,
     ids: &[v1::UndoStepId],
 ) -> Result<Vec<UndoStep>, Refusal> {
+    let of_records = ids.chunk_by(|one, other| one.lsn == other.lsn);
+    let reached = of_records.take_while(|ids| ids[0].lsn >= window.first_lsn);
+    let all = reached.flat_map(|ids| {
+        let record = Rc::new(record_at(snapshot, window, ids[0].lsn));
+        ids.iter().map(move |id| (id, record.clone()))
+    });
+    let read = read_each(snapshot, all, |state, (id, record)| {
+        let (logged, changes) = (**record).as_ref().map_err(Refusal::clone)?;
+        let change = changes.get(id.index as usize);
+        let change =
+            change.ok_or_else(|| refuse(id.lsn, Code::Invalid, "it has no such change"))?;
+        let mut step = step_of(state, logged, change)?;
+        if replaces_forgotten(state, logged, changes, &step.inverse)? {
+            step.inverse = Inverse::Forgotten;
+        }
+        Ok(step)
+    });
     let (mut steps, mut weight) = (Vec::new(), 0);
-    for ids in ids.chunk_by(|one, other| one.lsn == other.lsn) {
-        let lsn = ids[0].lsn;
-        if lsn < window.first_lsn {
-            break;
-        }
-        let refuse = |code: Code, why: &str| {
-            Refusal::new(code, format!("cannot undo the record at LSN {lsn}"), why)
+    for (_, step) in read {
+        let step = step?;
+        // The version after the change counts too, because the record releases it.
+        weight += match &step.inverse {
+            Inverse::Remove { made, .. } => made.weight(),
+            Inverse::Revert { old, new, .. } => old.weight() + new.weight(),
+            other => other.old().map_or(0, Version::weight),
         };
-        if !window.can_undo(snapshot, lsn)? {
-            let refusal = refuse(Code::Trimmed, "the state before it can no longer be read");
-            return Err(refusal.advice("Run the command again, to see what is left"));
-        }
-        let found = window.records.binary_search_by_key(&lsn, |it| it.lsn);
-        let logged = &window.records[found.map_err(|_| refuse(Code::Invalid, "it is void"))?];
-        let changes = changes::of(&logged.record);
-        for id in ids {
-            if weight >= WEIGHT_MAX {
-                return Ok(steps);
-            }
-            let change = changes.get(id.index as usize);
-            let change = change.ok_or_else(|| refuse(Code::Invalid, "it has no such change"))?;
-            let mut step = step_of(snapshot, logged, change)?;
-            if replaces_forgotten(snapshot, logged, &changes, &step.inverse)? {
-                step.inverse = Inverse::Forgotten;
-            }
-            // The version after the change counts too, because the record releases it.
-            weight += match &step.inverse {
-                Inverse::Remove { made, .. } => made.weight(),
-                Inverse::Revert { old, new, .. } => old.weight() + new.weight(),
-                other => other.old().map_or(0, Version::weight),
-            };
-            steps.push(step);
+        steps.push(step);
+        if weight >= WEIGHT_MAX {
+            break;
         }
     }
     Ok(steps)
+}
+
+fn refuse(lsn: u64, code: Code, why: &str) -> Refusal {
+    Refusal::new(code, format!("cannot undo the record at LSN {lsn}"), why)
+}
+
+/// Returns a record that can be undone, with its changes.
+fn record_at<'a>(
+    snapshot: &Snapshot,
+    window: &'a Window,
+    lsn: u64,
+) -> Result<(&'a Logged, Vec<Change<'a>>), Refusal> {
+    if !window.can_undo(snapshot, lsn)? {
+        let refusal = refuse(
+            lsn,
+            Code::Trimmed,
+            "the state before it can no longer be read",
+        );
+        return Err(refusal.advice("Run the command again, to see what is left"));
+    }
+    let found = window.records.binary_search_by_key(&lsn, |it| it.lsn);
+    let logged = &window.records[found.map_err(|_| refuse(lsn, Code::Invalid, "it is void"))?];
+    Ok((logged, changes::of(&logged.record)))
 }
 
 /// Returns whether the inverse would remove a file whose predecessor cannot come back, as after a put of S3 where history is off.

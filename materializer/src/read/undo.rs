@@ -167,11 +167,8 @@ impl UndoQuery {
                     continue;
                 };
                 let at = At::lsn(snapshot, seen_lsn)?;
-                let sides = Sides {
-                    before: Route::to(at, change.before, &mut places)?,
-                    after: Route::to(at, change.after, &mut places)?,
-                };
-                names += sides.routes().map(|it| it.names.len()).sum::<usize>();
+                let sides = Sides::of(at, change, &mut places)?;
+                names += sides.names();
                 let Some(mut step) = self.step(at, logged, change, &sides)? else {
                     continue;
                 };

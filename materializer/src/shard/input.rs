@@ -62,7 +62,7 @@ pub(crate) enum Input<A> {
         answers: bool,
     },
     /// The answer to a [`super::Task::Fetch`].
-    Fetched(Fetch, Result<v1::RowsPage, Refusal>),
+    Fetched(Fetch, Result<Vec<v1::RowsPage>, Refusal>),
     /// The time of a [`super::Task::Rest`] is over.
     Rested,
     /// The lane for digests. `None` if no lane was available.

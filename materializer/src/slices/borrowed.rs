@@ -1,8 +1,7 @@
 //! The entries that a primary has fetched for its plans. The fold keeps them up to date (FOLD-D4).
-use super::joined::Lender;
-use super::page::{ROWS_MAX, Wanted};
+use super::page::ROWS_MAX;
 use crate::state::{keys, slices};
-use crate::view::{KeySet, Keys, Keyspace, Layer, ViewError};
+use crate::view::{KeySet, Keys, Keyspace, Layer, Lender, ViewError, Wanted};
 use bytes::Bytes;
 use dfs_wire::v1;
 use parking_lot::Mutex;
@@ -16,6 +15,8 @@ const KEPT_US: u64 = 2_000_000;
 const BYTES_OF_LARGE_PLANS_MAX: usize = 768 << 20;
 /// A plan counts as large after this many fetches. A rename needs two.
 const FEW_FETCHES: u32 = 4;
+/// The most ranges of one fetch. Further ones are missed again in the next attempt.
+const RANGES_MAX: usize = 256;
 /// About the memory that a row or a range takes beside its bytes.
 const OVERHEAD_BYTES: usize = 160;
 
@@ -23,7 +24,7 @@ const OVERHEAD_BYTES: usize = 160;
 #[derive(Clone, Debug)]
 pub(crate) struct Fetch {
     pub(crate) id: u64,
-    pub(crate) wanted: Wanted,
+    pub(crate) wanted: Vec<Wanted>,
 }
 
 /// Fetched entries, shared with the states that read them. Only one thread at a time uses them.
@@ -38,7 +39,9 @@ struct Cache {
     /// Head and history.
     spaces: [Rows; 2],
     bytes: usize,
-    missed: Option<Wanted>,
+    missed: Vec<Wanted>,
+    /// Also counts repeated misses.
+    misses: u64,
     next_id: u64,
     /// The writes since the fetches before this one are forgotten, so their answers are useless.
     first_id: u64,
@@ -58,6 +61,18 @@ struct Rows {
 }
 
 impl Cache {
+    fn add(&mut self, wanted: &Wanted, page: &v1::RowsPage) {
+        self.bytes += page.bytes as usize + page.rows.len() * OVERHEAD_BYTES;
+        let rows = &mut self.spaces[wanted.space as usize];
+        // A part of a message would keep the whole buffer of its connection in memory.
+        let own = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
+        for row in &page.rows {
+            let value = || Some(own(&row.value));
+            rows.by_key.entry(own(&row.key)).or_insert_with(value);
+        }
+        rows.known.insert(wanted.keys.start.clone()..own(&page.end));
+    }
+
     fn watch(&mut self, space: Keyspace, keys: Keys) {
         self.bytes += keys.start.len() + keys.end.len() + OVERHEAD_BYTES;
         self.spaces[space as usize].watched.insert(keys);
@@ -75,50 +90,53 @@ impl Borrowed {
     }
 
     pub(crate) fn has_missed(&self) -> bool {
-        self.cache.lock().missed.is_some()
+        !self.cache.lock().missed.is_empty()
     }
 
-    /// Returns the first rows that a plan has lacked since the last call. That plan must not be used. `earlier` counts the
+    /// Returns the result of a read, unless it has lacked rows.
+    pub(crate) fn enough_for<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
+        let before = self.cache.lock().misses;
+        let result = read();
+        (self.cache.lock().misses == before).then_some(result)
+    }
+
+    /// Returns the rows that a plan has lacked since the last call. That plan must not be used. `earlier` counts the
     /// fetches of its request: a large plan gets ever more of the following names too, such as the parts of an upload.
     pub(crate) fn take_missed(&self, earlier: u32) -> Option<Fetch> {
         let mut cache = self.cache.lock();
-        let mut wanted = cache.missed.take()?;
+        let mut all = std::mem::take(&mut cache.missed);
+        let wanted = all.first_mut()?;
         if earlier >= FEW_FETCHES {
             let (_, end) = keys::names_from(0, keys::parent_of(&wanted.keys.start), &[]);
-            wanted.keys.end = wanted.keys.end.max(end.into());
+            wanted.keys.end = Bytes::from(end).max(wanted.keys.end.clone());
             wanted.rows_max = wanted
                 .rows_max
                 .max(earlier.saturating_mul(earlier).min(ROWS_MAX));
             cache.is_needed = true;
         }
-        cache.watch(wanted.space, wanted.keys.clone());
+        for wanted in all.iter().filter(|_| !self.is_for_reads) {
+            cache.watch(wanted.space, wanted.keys.clone());
+        }
         let id = cache.next_id;
         cache.next_id += 1;
-        Some(Fetch { id, wanted })
+        Some(Fetch { id, wanted: all })
     }
 
     /// Adds the fetched rows, except for those that the fold has changed since.
-    pub(crate) fn add(&self, fetch: &Fetch, page: v1::RowsPage) {
+    pub(crate) fn add(&self, fetch: &Fetch, pages: Vec<v1::RowsPage>) {
         let mut cache = self.cache.lock();
         if fetch.id < cache.first_id {
             return;
         }
-        cache.bytes += page.bytes as usize + page.rows.len() * OVERHEAD_BYTES;
-        let rows = &mut cache.spaces[fetch.wanted.space as usize];
-        // A part of a message would keep the whole buffer of its connection in memory.
-        let own = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
-        for row in &page.rows {
-            let value = || Some(own(&row.value));
-            rows.by_key.entry(own(&row.key)).or_insert_with(value);
+        for (wanted, page) in fetch.wanted.iter().zip(pages) {
+            cache.add(wanted, &page);
         }
-        rows.known
-            .insert(fetch.wanted.keys.start.clone()..own(&page.end));
     }
 
     /// Applies a batch of the fold, before plans see its state.
     pub(crate) fn follow(&self, batch: &Layer, now_us: u64) {
         let cache = &mut *self.cache.lock();
-        cache.missed = None;
+        cache.missed.clear();
         if std::mem::take(&mut cache.is_needed) {
             cache.kept_until_us = now_us + KEPT_US;
         }
@@ -147,7 +165,10 @@ impl Lender for Borrowed {
         let cache = &mut *self.cache.lock();
         let (rows, Keys { start, end }) = (&cache.spaces[wanted.space as usize], &wanted.keys);
         let Some(known) = rows.known.get(start) else {
-            cache.missed.get_or_insert_with(|| wanted.clone());
+            cache.misses += 1;
+            if cache.missed.len() < RANGES_MAX && !cache.missed.contains(wanted) {
+                cache.missed.push(wanted.clone());
+            }
             return Err(ViewError::SliceAway(String::new()));
         };
         let mut page = v1::RowsPage {

@@ -1,41 +1,24 @@
 //! Joins the rows of one store with those of others, so that reads and plans need not know about slices (FOLD-D3).
-use super::page::{ROWS_MAX, Wanted};
+use super::page::ROWS_MAX;
 use crate::state::values::DirectoryValue;
 use crate::state::{keys, rows, slices};
 use crate::view::{
-    FirstRows, Keys, Keyspace, Part, Read, Scan, Snapshot, ViewError, all_keys, merged,
+    Divided, FirstRows, Keys, Keyspace, Lender, Part, Read, Scan, Snapshot, ViewError, Wanted,
+    all_keys, merged,
 };
 use bytes::Bytes;
-use dfs_wire::v1;
 use std::sync::Arc;
 
 /// Most directories fit into the first page of a scan. Each further page is `GROWTH` times as long.
 const FIRST_ENTRIES: u32 = 64;
-/// Most scans of history look for one version.
+/// Most scans of the versions of a name need one of them, or also the one before it.
 const FIRST_VERSIONS: u32 = 2;
 const GROWTH: u32 = 16;
 
-/// Gives a state the entries that its store lacks.
-pub(crate) trait Lender: Send + Sync {
-    /// Returns a page that ends after the first key.
-    fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError>;
-    /// Returns true if the entries of the own store must also come from here (FOLD-D8).
-    fn confirms(&self) -> bool {
-        false
-    }
-    /// Hears that a directory has no entries.
-    fn note_empty(&self, _directory: u64) {}
-}
-
 /// Returns the whole state.
 pub(crate) fn joined(part: Part, lender: Arc<dyn Lender>) -> Snapshot {
-    let part = Arc::new(part);
-    Snapshot::around(part.clone(), Arc::new(Joined { part, lender }))
-}
-
-struct Joined {
-    part: Arc<Part>,
-    lender: Arc<dyn Lender>,
+    let divided = Arc::new(Divided { part, lender });
+    Snapshot::around(divided.clone(), divided)
 }
 
 /// Returns the inode if all keys of a range begin with the same one.
@@ -54,7 +37,14 @@ fn may_be_divided(space: Keyspace, from: &[u8], to: &[u8]) -> bool {
         && !inode_of(from, to).is_some_and(has_no_names)
 }
 
-impl Joined {
+/// Returns the LSN if a range has the versions of one key from that LSN backwards.
+fn newest_lsn_of(space: Keyspace, range: &Keys) -> Option<u64> {
+    let (key, lsn) = keys::split_history(&range.start).filter(|_| space == Keyspace::History)?;
+    let (from, to) = keys::history_until(key, lsn);
+    (from == range.start && to == range.end).then_some(lsn)
+}
+
+impl Divided {
     fn stored(&self) -> &dyn Read {
         self.part.rows.stored()
     }
@@ -77,10 +67,27 @@ impl Joined {
         if self.is_in_empty_directory(wanted)? {
             return own(end);
         }
+        if let Some(after) = self.after_directory(wanted)? {
+            return own(&after);
+        }
         let page = self.lender.page(wanted)?;
         let lent = page.rows.into_iter().map(|row| (row.key, Some(row.value)));
         let own = self.stored().scan(space, start, &page.end);
         Ok((merged::scan(lent, own), page.end))
+    }
+
+    /// If a name was a directory at an LSN, no other store has a later version up to that LSN. So paths of the past need no
+    /// requests. Returns the key after that version.
+    fn after_directory(&self, wanted: &Wanted) -> Result<Option<Bytes>, ViewError> {
+        let (space, Keys { start, end }) = (wanted.space, &wanted.keys);
+        if let Some(lsn) = newest_lsn_of(space, &wanted.keys)
+            && let Some((key, row)) = self.stored().scan(space, start, end).next().transpose()?
+            && rows::until(&row)? > lsn
+            && !slices::is_divided(space, &key, &row)?
+        {
+            return Ok(Some([&key[..], &[0]].concat().into()));
+        }
+        Ok(None)
     }
 
     /// Every store has the own row of each directory, which shows whether it has entries or may have had some. This saves
@@ -115,17 +122,14 @@ impl Joined {
     fn wanted(&self, space: Keyspace, keys: Keys) -> Wanted {
         Wanted {
             space,
+            rows_max: newest_lsn_of(space, &keys).map_or(FIRST_ENTRIES, |_| FIRST_VERSIONS),
             keys,
             lsn: self.part.rows.stamp.lsn,
-            rows_max: match space {
-                Keyspace::History => FIRST_VERSIONS,
-                _ => FIRST_ENTRIES,
-            },
         }
     }
 }
 
-impl Read for Joined {
+impl Read for Divided {
     fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
         let own = self.stored().get(space, key)?;
         let is_enough = match &own {

@@ -3,18 +3,26 @@
 //! - `page.rs`: answers a request for rows from one store
 //! - `joined.rs`: shows the own rows and such pages as one whole state
 //! - `borrowed.rs`: keeps pages for plans, which must not wait
+//! - `recent.rs`: keeps pages for reads, and reads ahead
+//! - `together.rs`: lets many small reads share their round trips
 //!
 //! A missing page is the error `ViewError::SliceAway`. Reads and plans may swallow errors, so the lender also notes it, and
 //! the caller asks there before it uses a result: [`Borrowed::take_missed`], or `machinery/store_call.rs` for reads that wait.
 mod borrowed;
 mod joined;
 mod page;
+mod recent;
+mod together;
 
+#[cfg(test)]
+pub(crate) mod counted;
 #[cfg(test)]
 pub(crate) mod shadow;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use borrowed::{Borrowed, Fetch};
-pub(crate) use joined::{Lender, joined};
-pub(crate) use page::{ROWS_MAX, Wanted, agree, page};
+pub(crate) use joined::joined;
+pub(crate) use page::{ROWS_MAX, agree, page};
+pub(crate) use recent::RecentPages;
+pub(crate) use together::read_each;

@@ -1,7 +1,7 @@
 //! Reads the entries of a slice as they were at the LSN of another materializer (FOLD-D3).
 use crate::state::rows::{self, Versioned};
 use crate::state::{keys, slices};
-use crate::view::{Keys, Keyspace, Part, Read, ViewError};
+use crate::view::{Keys, Keyspace, Part, Read, ViewError, Wanted};
 use bytes::Bytes;
 use dfs_wire::v1;
 use std::collections::BTreeMap;
@@ -10,15 +10,6 @@ use std::collections::BTreeMap;
 pub(crate) const ROWS_MAX: u32 = 4096;
 /// A page ends with the row that reaches this size, so that other answers on its stream do not wait long.
 const BYTES_MAX: u32 = 1 << 20;
-
-/// The first rows of a range in the state of one LSN.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Wanted {
-    pub(crate) space: Keyspace,
-    pub(crate) keys: Keys,
-    pub(crate) lsn: u64,
-    pub(crate) rows_max: u32,
-}
 
 impl Wanted {
     pub(crate) fn request(&self) -> v1::RowsRequest {

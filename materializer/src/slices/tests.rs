@@ -1,11 +1,13 @@
 //! Stores with some slices, and pages of a store that is ahead of them, show exactly the rows of a whole store.
 use super::shadow::{Shadow, without};
-use super::{Borrowed, Lender, Wanted, joined, page};
+use super::{Borrowed, RecentPages, joined, page};
 use crate::alone::{Alone, inline, make, op, path, put};
 use crate::fold::{FoldFrame, Folder, PartChange};
 use crate::plan::{PlanId, Planning, Unplanned, carry};
 use crate::state::{keys, slices};
-use crate::view::{KeySet, Keyspace, Part, Read, STAMP_KEY, Snapshot, ViewError, all_keys};
+use crate::view::{
+    KeySet, Keyspace, Lender, Part, Read, STAMP_KEY, Snapshot, ViewError, Wanted, all_keys,
+};
 use bytes::Bytes;
 use dfs_wire::format::FORMAT;
 use dfs_wire::v1;
@@ -105,7 +107,9 @@ fn a_part_and_the_pages_of_a_later_state_are_the_whole_state() {
         let mut folder = without(KeySet::from_iter(lacking));
         for (place, (frame, whole)) in log.frames.iter().zip(&log.states).enumerate() {
             fold(&mut folder, frame);
-            let state = joined(folder.part(), Arc::new(log.holder(place + place % 3 * 10)));
+            let holder = || log.holder(place + place % 3 * 10);
+            let state = joined(folder.part(), Arc::new(holder()));
+            let cached = joined(folder.part(), Arc::new(RecentPages::of(holder())));
             for space in SPACES {
                 assert_eq!(rows(&state, space), rows(whole, space));
             }
@@ -120,6 +124,11 @@ fn a_part_and_the_pages_of_a_later_state_are_the_whole_state() {
                     )
                 };
                 assert_eq!(around(&state), around(whole));
+                assert_eq!(around(&cached), around(whole));
+                let (from, to) = keys::history_until(&key, whole.stamp.lsn * 2 / 3);
+                let versions =
+                    |it: &Snapshot| Vec::from_iter(it.scan(Keyspace::History, &from, &to));
+                assert_eq!(versions(&cached), versions(whole));
             }
         }
     });
@@ -212,7 +221,7 @@ fn borrowed_entries_follow_the_fold_also_while_they_are_fetched() {
             while seen(&folder, space).is_err() {
                 let fetch = borrowed.take_missed(0).unwrap();
                 fold_next(&mut folder, 3);
-                borrowed.add(&fetch, log.holder(usize::MAX).page(&fetch.wanted).unwrap());
+                borrowed.add(&fetch, log.holder(usize::MAX).pages(&fetch.wanted).unwrap());
             }
         }
         fold_next(&mut folder, usize::MAX);

@@ -24,7 +24,7 @@ pub(crate) use in_memory::InMemory;
 pub use layer::{Layer, Layered};
 pub use lsm::LsmView;
 pub use memory::MemoryView;
-pub(crate) use part::{KeySet, Keys, Part, all_keys};
+pub(crate) use part::{Divided, KeySet, Keys, Lender, Part, Wanted, all_keys};
 
 use crate::state::inherited;
 use bytes::Bytes;
@@ -214,28 +214,40 @@ pub struct Snapshot {
     pub stamp: Stamp,
     rows: Arc<dyn Read + Send + Sync>,
     /// Present if some of the rows come from other stores.
-    part: Option<Arc<Part>>,
+    divided: Option<Arc<Divided>>,
 }
 
 impl Snapshot {
     pub(crate) fn new(stamp: Stamp, rows: Arc<dyn Read + Send + Sync>) -> Snapshot {
-        let part = None;
-        Snapshot { stamp, rows, part }
+        let divided = None;
+        Snapshot {
+            stamp,
+            rows,
+            divided,
+        }
     }
 
     /// Returns the state whose `rows` add those of other stores to a part.
-    pub(crate) fn around(part: Arc<Part>, rows: Arc<dyn Read + Send + Sync>) -> Snapshot {
-        let (stamp, part) = (part.rows.stamp, Some(part));
-        Snapshot { stamp, rows, part }
+    pub(crate) fn around(divided: Arc<Divided>, rows: Arc<dyn Read + Send + Sync>) -> Snapshot {
+        let (stamp, divided) = (divided.part.rows.stamp, Some(divided));
+        Snapshot {
+            stamp,
+            rows,
+            divided,
+        }
     }
 
     pub(crate) fn is_joined(&self) -> bool {
-        self.part.is_some()
+        self.divided.is_some()
+    }
+
+    pub(crate) fn lender(&self) -> Option<&dyn Lender> {
+        self.divided.as_ref().map(|it| &*it.lender)
     }
 
     /// Returns the rows of a whole state that are in the own store.
     pub(crate) fn part(&self) -> Part {
-        let part = self.part.as_deref().cloned();
+        let part = self.divided.as_ref().map(|it| it.part.clone());
         part.unwrap_or_else(|| Part::whole(self.clone()))
     }
 

@@ -1,6 +1,7 @@
-//! The part of a state that one store has (FOLD-D1).
-use super::Snapshot;
+//! The part of a state that one store has (FOLD-D1), and the source of the rest.
+use super::{Keyspace, Snapshot, ViewError};
 use bytes::Bytes;
+use dfs_wire::v1;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -26,4 +27,35 @@ impl Part {
         let held = Arc::new(KeySet::from_iter([all_keys()]));
         Part { rows, held }
     }
+}
+
+/// The first rows of a range in the state of one LSN.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Wanted {
+    pub(crate) space: Keyspace,
+    pub(crate) keys: Keys,
+    pub(crate) lsn: u64,
+    pub(crate) rows_max: u32,
+}
+
+/// Gives a state the entries that its store lacks.
+pub(crate) trait Lender: Send + Sync {
+    /// Returns a page that ends after the first key.
+    fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError>;
+    /// Returns one page for each range, with a single round trip if it can.
+    fn pages(&self, all: &[Wanted]) -> Result<Vec<v1::RowsPage>, ViewError> {
+        all.iter().map(|wanted| self.page(wanted)).collect()
+    }
+    /// Returns true if the entries of the own store must also come from here (FOLD-D8).
+    fn confirms(&self) -> bool {
+        false
+    }
+    /// Hears that a directory has no entries.
+    fn note_empty(&self, _directory: u64) {}
+}
+
+/// The two sources of a whole state. `slices/joined.rs` reads them.
+pub(crate) struct Divided {
+    pub(crate) part: Part,
+    pub(crate) lender: Arc<dyn Lender>,
 }

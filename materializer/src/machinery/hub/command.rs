@@ -36,7 +36,7 @@ pub(crate) enum Command {
     /// the snapshot.
     StartOver(Refusal),
     /// The entries that a plan has lacked (FOLD-D4).
-    Fetched(Fetch, Result<v1::RowsPage, Refusal>),
+    Fetched(Fetch, Result<Vec<v1::RowsPage>, Refusal>),
     /// Changes which entries the store has, unless the basis is outdated (FOLD-D5).
     ChangePart {
         change: PartChange,

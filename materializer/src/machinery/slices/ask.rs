@@ -8,14 +8,14 @@ use bytes::Bytes;
 use dfs_wire::v1::slice_answer::Answer;
 use dfs_wire::v1::slice_request::Wanted as Asked;
 use dfs_wire::{Code, Refusal, v1};
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 
 use super::serve;
 use crate::failure::stopped;
 use crate::machinery::hub::RoleHub;
-use crate::slices::{Wanted, agree};
+use crate::slices::agree;
 use crate::state::slices;
-use crate::view::{KeySet, ViewError, all_keys};
+use crate::view::{KeySet, ViewError, Wanted, all_keys};
 
 /// The others are asked this often what they store, so that one which was silent is used again.
 const EVERY: Duration = Duration::from_secs(2);
@@ -129,8 +129,25 @@ pub(crate) async fn page(
     Ok(first_page(hub, nodes.into_iter(), request).await?.1)
 }
 
+/// Asks for all pages at once. The requests for one node share their messages.
+pub(crate) async fn pages(
+    hub: &Arc<RoleHub>,
+    all: &[Wanted],
+) -> Result<Vec<v1::RowsPage>, ViewError> {
+    let requests: Vec<_> = all.iter().map(Wanted::request).collect();
+    try_join_all(requests.iter().map(|request| page(hub, request))).await
+}
+
+/// Does the same for a plan.
+pub(crate) async fn all_confirmed(
+    hub: &Arc<RoleHub>,
+    all: &[Wanted],
+) -> Result<Vec<v1::RowsPage>, ViewError> {
+    try_join_all(all.iter().map(|wanted| confirmed(hub, wanted))).await
+}
+
 /// FOLD-D8: returns rows for a record or for the own store. If a second node has them, both must be equal.
-pub(crate) async fn confirmed(
+pub(super) async fn confirmed(
     hub: &Arc<RoleHub>,
     wanted: &Wanted,
 ) -> Result<v1::RowsPage, ViewError> {

@@ -8,9 +8,9 @@ use super::{ask, from_log};
 use crate::fold::PartChange;
 use crate::machinery::hub::Basis;
 use crate::machinery::open::view_failed;
-use crate::slices::{ROWS_MAX, Wanted};
+use crate::slices::ROWS_MAX;
 use crate::state::slices;
-use crate::view::{KeySet, Keys, Keyspace, Part, ViewError};
+use crate::view::{KeySet, Keys, Keyspace, Part, ViewError, Wanted};
 
 /// After this many attempts without a holder, a slice is computed from the log.
 const ATTEMPTS: u32 = 8;

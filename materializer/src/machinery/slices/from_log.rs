@@ -9,9 +9,9 @@ use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
 use crate::machinery::snapshots::load;
 use crate::machinery::{refold, scratch_store};
-use crate::slices::{ROWS_MAX, Wanted, agree, page};
+use crate::slices::{ROWS_MAX, agree, page};
 use crate::state::{row_sum, slices};
-use crate::view::{KeySet, Keyspace, Part, STAMP_KEY, ViewError, all_keys};
+use crate::view::{KeySet, Keyspace, Part, STAMP_KEY, ViewError, Wanted, all_keys};
 
 /// Returns a separate store that has these keys as they were at the LSN.
 pub(super) async fn compute(hub: &Arc<RoleHub>, keys: &KeySet, lsn: u64) -> Result<Part, Refusal> {

@@ -2,14 +2,13 @@
 use std::sync::{Arc, Weak};
 
 use dfs_wire::v1;
-use parking_lot::Mutex;
 
 use super::ask;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::store_call;
-use crate::slices::{Lender, Wanted, joined};
+use crate::slices::{RecentPages, joined};
 use crate::state::slices;
-use crate::view::{Keys, Part, Snapshot, ViewError, all_keys};
+use crate::view::{Lender, Part, Snapshot, ViewError, Wanted, all_keys};
 
 /// Returns the state that the tasks of the role read.
 pub(crate) fn whole(hub: &Arc<RoleHub>, part: Part) -> Snapshot {
@@ -25,65 +24,29 @@ fn with_others(hub: &Arc<RoleHub>, part: Part, is_patient: bool) -> Snapshot {
     if slices::covers(&part.held, &all_keys()) {
         return part.rows;
     }
-    let (hub, last) = (Arc::downgrade(hub), Mutex::default());
-    joined(
-        part,
-        Arc::new(Others {
-            hub,
-            is_patient,
-            last,
-        }),
-    )
+    let hub = Arc::downgrade(hub);
+    joined(part, Arc::new(RecentPages::of(Others { hub, is_patient })))
 }
 
-/// The other stores, at the LSN of one state.
+/// The stores of the other materializers.
 struct Others {
     hub: Weak<RoleHub>,
     is_patient: bool,
-    /// The last page of head and of history. Walks through a tree begin a new scan for each entry.
-    last: Mutex<[(Keys, Vec<v1::StoredRow>); 2]>,
-}
-
-impl Others {
-    fn in_last_page(&self, wanted: &Wanted) -> Option<v1::RowsPage> {
-        let last = self.last.lock();
-        let (keys, rows) = &last[wanted.space as usize];
-        if !keys.contains(&wanted.keys.start) {
-            return None;
-        }
-        let rest = &rows[rows.partition_point(|row| row.key < wanted.keys.start)..];
-        let beyond = rest.get(wanted.rows_max as usize);
-        let end = beyond
-            .map_or(&keys.end, |row| &row.key)
-            .min(&wanted.keys.end);
-        Some(v1::RowsPage {
-            rows: rest
-                .iter()
-                .take_while(|row| row.key < end)
-                .cloned()
-                .collect(),
-            end: end.clone(),
-            ..v1::RowsPage::default()
-        })
-    }
 }
 
 impl Lender for Others {
     fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError> {
-        if let Some(page) = self.in_last_page(wanted) {
-            return Ok(page);
-        }
+        Ok(self.pages(std::slice::from_ref(wanted))?.remove(0))
+    }
+
+    fn pages(&self, all: &[Wanted]) -> Result<Vec<v1::RowsPage>, ViewError> {
         let hub = self.hub.upgrade().ok_or_else(store_call::interrupted)?;
-        let (env, request) = (hub.env.clone(), wanted.request());
-        let is_patient = self.is_patient;
-        let page = store_call::fetch(env, async move {
+        let (all, is_patient) = (all.to_vec(), self.is_patient);
+        store_call::fetch(hub.env.clone(), async move {
             match is_patient {
-                true => ask::patiently(&hub, || ask::page(&hub, &request)).await,
-                false => ask::page(&hub, &request).await,
+                true => ask::patiently(&hub, || ask::pages(&hub, &all)).await,
+                false => ask::pages(&hub, &all).await,
             }
-        })?;
-        let keys = wanted.keys.start.clone()..page.end.clone();
-        self.last.lock()[wanted.space as usize] = (keys, page.rows.clone());
-        Ok(page)
+        })
     }
 }

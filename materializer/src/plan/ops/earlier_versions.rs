@@ -63,9 +63,12 @@ pub(crate) fn plan_undo(plan: &mut Plan<'_>, steps: &[UndoStep]) -> Result<Plann
     check_cluster(plan, WHAT)?;
     let (mut batch, mut first, mut count) = (Batch::default(), None, 0);
     let (carries, mut bytes) = (carry::is_due(plan.planning)?, 0);
-    for step in steps {
+    for (place, step) in steps.iter().enumerate() {
         if !batch.admits(step) || bytes >= carry::BATCH_BYTES {
             break;
+        }
+        if carries {
+            borrow_entries(plan, &steps[place..])?;
         }
         let mut inverting = Inverting {
             plan: &mut *plan,
@@ -98,6 +101,19 @@ pub(crate) fn plan_undo(plan: &mut Plan<'_>, steps: &[UndoStep]) -> Result<Plann
         ..v1::Done::default()
     };
     plan.finish_as(WHAT, draft)
+}
+
+/// FOLD-D4: if the first step lacks an entry, the same fetch also brings those of the following steps.
+fn borrow_entries(plan: &Plan<'_>, steps: &[UndoStep]) -> Result<(), ViewError> {
+    /// Even the largest entries of this many steps fit into the memory for borrowed entries.
+    const STEPS_AHEAD: usize = 96;
+    let look_up = |at: &Name| {
+        let key = keys::entry(at.tree, at.parent, &at.name);
+        plan.planning.folded.get(Keyspace::Head, &key).map(drop)
+    };
+    let names = |count| steps.iter().take(count).flat_map(|it| it.inverse.names());
+    let first = names(1).try_for_each(look_up);
+    first.inspect_err(|_| names(STEPS_AHEAD).for_each(|at| drop(look_up(at))))
 }
 
 fn check_cluster(plan: &Plan<'_>, what: &str) -> Result<(), Unplanned> {

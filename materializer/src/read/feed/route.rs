@@ -1,5 +1,5 @@
 //! Finds the whole path of a name at the LSN of its event (FOLD-R6).
-use super::changes::Spot;
+use super::changes::{Change, Spot};
 use crate::read::At;
 use crate::state::ROOT_INODE;
 use crate::state::rows::Row;
@@ -31,6 +31,7 @@ impl Places {
 }
 
 /// The way from the root to an entry. It is empty for the root itself.
+#[derive(Clone)]
 pub(crate) struct Route {
     pub(crate) tree: u64,
     pub(crate) names: Vec<Bytes>,
@@ -124,12 +125,28 @@ impl Route {
 }
 
 /// The paths of an entry before and after a change.
+#[derive(Clone)]
 pub(crate) struct Sides {
     pub(crate) before: Option<Route>,
     pub(crate) after: Option<Route>,
 }
 
 impl Sides {
+    pub(crate) fn of(
+        at: At<'_>,
+        change: &Change<'_>,
+        places: &mut Places,
+    ) -> Result<Sides, Refusal> {
+        Ok(Sides {
+            before: Route::to(at, change.before, places)?,
+            after: Route::to(at, change.after, places)?,
+        })
+    }
+
+    pub(crate) fn names(&self) -> usize {
+        self.routes().map(|it| it.names.len()).sum()
+    }
+
     pub(crate) fn routes(&self) -> impl Iterator<Item = &Route> {
         self.before.iter().chain(&self.after)
     }

@@ -5,10 +5,12 @@ use crate::permit::tests::commands::{change, gate, user};
 use crate::permit::{self, Who};
 use crate::plan::control::floor_moved;
 use crate::read::At;
+use crate::slices::counted::round_trips;
 use dfs_rpc::access::Gate;
 use dfs_rpc::caller::Caller;
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::{Code, Refusal, format, v1};
+use std::cell::Cell;
 
 /// A materializer with the records that it has folded.
 struct Rig {
@@ -19,6 +21,8 @@ struct Rig {
     reader: &'static str,
     /// The LSN at which reading begins.
     from_lsn: u64,
+    /// The round trips that the last page would take without any slice.
+    trips: Cell<usize>,
 }
 
 impl Rig {
@@ -28,6 +32,7 @@ impl Rig {
         Rig {
             from_lsn: alone.next_lsn,
             records: Vec::new(),
+            trips: Cell::new(0),
             reader: "root",
             alone,
             gate,
@@ -80,7 +85,11 @@ impl Rig {
         let end_lsn = query.range(snapshot)?.end_lsn;
         let place = |lsn: u64| self.records.partition_point(|it| it.lsn < lsn);
         let records = &self.records[place(from.lsn)..place(end_lsn)];
-        query.page(snapshot, records, end_lsn, who.as_ref())
+        let (page, trips) = round_trips(snapshot, |it| {
+            query.page(it, records, end_lsn, who.as_ref())
+        });
+        self.trips.set(trips);
+        page
     }
 
     /// Reads all pages.
@@ -320,4 +329,35 @@ fn a_change_by_inode_is_only_for_administrators() {
     assert!(rig.lines("/").is_empty());
     rig.reader = "root";
     assert_eq!(rig.lines("/other"), ["Write >"]);
+}
+
+#[test]
+fn the_events_of_a_page_share_their_round_trips_to_other_stores() {
+    let mut rig = Rig::new();
+    rig.run("mkdir-p /d/e");
+    for name in (0..100).map(|it| it * 37 % 100) {
+        rig.run(&format!(
+            "put /d/e/{name}, put /d/e/{name}, mv /d/e/{name} /d/{name}"
+        ));
+    }
+    rig.run("mv /d /moved");
+    for reader in ["root", "alice"] {
+        rig.reader = reader;
+        assert_eq!(rig.page("/", rig.start(), 0).unwrap().events.len(), 303);
+        assert!(rig.trips.get() <= 20, "{reader}: {:?}", rig.trips);
+    }
+}
+
+#[test]
+fn an_event_below_many_renamed_directories_asks_for_each_only_a_few_times() {
+    let (mut rig, depth) = (Rig::new(), 20);
+    rig.run(&format!("mkdir-p {}", "/d".repeat(depth)));
+    rig.skip();
+    (0..8).for_each(|name| rig.run(&format!("put {}/{name}", "/d".repeat(depth))));
+    for above in (0..depth).rev().map(|it| "/d".repeat(it)) {
+        rig.run(&format!("mv {above}/d {above}/e"));
+    }
+    rig.reader = "alice";
+    assert_eq!(rig.page("/", rig.start(), 7).unwrap().events.len(), 7);
+    assert!(rig.trips.get() <= 2 * depth, "{:?}", rig.trips);
 }

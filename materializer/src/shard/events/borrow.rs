@@ -34,12 +34,12 @@ impl<A> Shard<A> {
         true
     }
 
-    pub(crate) fn fetched(&mut self, fetch: &Fetch, outcome: Result<v1::RowsPage, Refusal>) {
+    pub(crate) fn fetched(&mut self, fetch: &Fetch, outcome: Result<Vec<v1::RowsPage>, Refusal>) {
         let mut waiting = self.requests.end_fetch(fetch.id);
         // An unlock only waits for the others.
         waiting.retain(|id| Some(*id) != self.rounds.op);
         match outcome {
-            Ok(page) => self.borrowed.add(fetch, page),
+            Ok(pages) => self.borrowed.add(fetch, pages),
             Err(why) => waiting
                 .into_iter()
                 .for_each(|id| self.finish(id, Err(why.clone()))),
@@ -69,7 +69,7 @@ impl<A> Shard<A> {
                 self.hold(id);
             }
             Err(Unplanned::Blocked(ticket)) => self.requests.block(id, ticket),
-            Err(Unplanned::Refused(refusal)) => self.refuse_now_or_later(id, refusal),
+            Err(Unplanned::Refused(refusal)) => self.refuse(id, refusal),
         }
         false
     }

@@ -121,7 +121,8 @@ impl<A> Shard<A> {
         if let Some(Work::Control(Duty::MoveFloor(_))) = work
             && let Err(refusal) = self.check_deletion()
         {
-            return self.refuse(id, refusal);
+            self.refuse(id, refusal);
+            return Ok(());
         }
         let step = self.planned(id, |op, primary, context| match &op.work {
             Work::Control(Duty::Expire(session)) => Some(Step::EndSession(*session)),
@@ -213,16 +214,16 @@ impl<A> Shard<A> {
     }
 
     /// A person confirms that the clocks are right. Then all time that has passed by the clocks counts (FOLD-C3).
-    pub(super) fn confirm_time(&mut self, id: OpId) -> Result<(), Failure> {
+    pub(super) fn confirm_time(&mut self, id: OpId) {
         if self.external.expiry.held_us < HELD_FROM_US {
             let why = "all time that has passed already counts for the retention";
-            return self.refuse(id, Refusal::new(Code::State, "the clocks", why));
+            self.refuse(id, Refusal::new(Code::State, "the clocks", why));
+            return;
         }
         let own_us = self.clocks.wall_us;
         let planned = self.planned(id, |_, _, context| control::expiry_noted(context, own_us));
         if let Some(planned) = planned {
             self.append_privileged(id, planned);
         }
-        Ok(())
     }
 }

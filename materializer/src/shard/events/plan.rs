@@ -45,47 +45,33 @@ impl<A> Shard<A> {
             return Ok(());
         }
         if let Some(refusal) = self.blocked_by_pin(&op.work) {
-            return self.refuse(id, refusal);
+            self.refuse(id, refusal);
+            return Ok(());
         }
         match &op.work {
             Work::Mutate { .. } => self.plan_mutation(id, &reach),
-            Work::OpenSession(_) => self.open_session(id),
-            Work::Place(_) => self.place(id),
-            Work::KeepSession(session) => {
-                self.keep_session(id, *session);
-                Ok(())
-            }
-            Work::CloseSession(session) => self.end_session(id, *session),
+            Work::OpenSession(_) => self.open_session(id)?,
+            Work::Place(_) => self.place(id)?,
+            Work::KeepSession(session) => self.keep_session(id, *session),
+            Work::CloseSession(session) => self.end_session(id, *session)?,
             Work::ConfirmTime => self.confirm_time(id),
-            Work::Control(_) => self.do_duty(id),
-            Work::ReleaseContent => self.release_content(id),
-            Work::Reap(_) => self.reap(id),
-            Work::Pin(_) => {
-                self.do_pin_duty(id);
-                Ok(())
-            }
-            Work::Shards(duty) => {
-                let duty = duty.clone();
-                self.do_shard_duty(id, &duty);
-                Ok(())
-            }
-            Work::Slices(_) => {
-                self.arrange_slices(id);
-                Ok(())
-            }
-            Work::Move(_) | Work::Merge(_) => self.record_stored(id),
-            Work::TakeSnapshot(asked) => {
-                let keeps_log = asked.keeps_log;
-                self.wants_snapshot(id, keeps_log)
-            }
-            Work::SnapshotTaken(..) => self.plan_snapshot_taken(id),
+            Work::Control(_) => self.do_duty(id)?,
+            Work::ReleaseContent => self.release_content(id)?,
+            Work::Reap(_) => self.reap(id)?,
+            Work::Pin(_) => self.do_pin_duty(id),
+            Work::Shards(duty) => self.do_shard_duty(id, &duty.clone()),
+            Work::Slices(_) => self.arrange_slices(id),
+            Work::Move(_) | Work::Merge(_) => self.record_stored(id)?,
+            Work::TakeSnapshot(asked) => self.wants_snapshot(id, asked.keeps_log)?,
+            Work::SnapshotTaken(..) => self.plan_snapshot_taken(id)?,
         }
+        Ok(())
     }
 
-    fn plan_mutation(&mut self, id: OpId, reach: &Reach) -> Result<(), Failure> {
+    fn plan_mutation(&mut self, id: OpId, reach: &Reach) {
         let (NodeRole::Primary(primary), Some(op)) = (&mut self.node_role, self.requests.get(id))
         else {
-            return Ok(());
+            return;
         };
         let Work::Mutate {
             request,
@@ -93,7 +79,7 @@ impl<A> Shard<A> {
             slot,
         } = &op.work
         else {
-            return Ok(());
+            return;
         };
         if let Err(refusal) = sharding::check_move(request, &self.external.members) {
             return self.refuse(id, refusal);
@@ -126,27 +112,22 @@ impl<A> Shard<A> {
             primary.ids = ids;
         }
         if self.waits_for_entries(id) || self.plans_again_with_all(id) {
-            return Ok(());
+            return;
         }
         if let Ok(planned) = &planned
             && self.plan_waits_for_read_leases(id, reach, planned)
         {
-            return Ok(());
+            return;
         }
         let wanted = Wanted {
             is_asked_only,
             is_awaited,
             is_privileged,
         };
-        self.use_plan(id, planned, wanted)
+        self.use_plan(id, planned, wanted);
     }
 
-    fn use_plan(
-        &mut self,
-        id: OpId,
-        planned: Result<Planned, Unplanned>,
-        wanted: Wanted,
-    ) -> Result<(), Failure> {
+    fn use_plan(&mut self, id: OpId, planned: Result<Planned, Unplanned>, wanted: Wanted) {
         let Wanted {
             is_asked_only,
             is_awaited,
@@ -159,22 +140,14 @@ impl<A> Shard<A> {
                     Some(no_room) => self.refuse_by_term(id, no_room),
                     None => self.answer_later(id, Ok(Body::Done(planned.done))),
                 }
-                Ok(())
             }
             // The next attempt continues where this one ends.
-            Ok(planned) if planned.prepares && !is_awaited => {
-                self.finish(id, Err(too_late(false)));
-                Ok(())
-            }
+            Ok(planned) if planned.prepares && !is_awaited => self.finish(id, Err(too_late(false))),
             Ok(planned) => {
                 let pending_answer = answer_after(&planned);
                 self.append(id, planned, pending_answer, is_privileged);
-                Ok(())
             }
-            Err(Unplanned::Blocked(ticket)) => {
-                self.requests.block(id, ticket);
-                Ok(())
-            }
+            Err(Unplanned::Blocked(ticket)) => self.requests.block(id, ticket),
             Err(Unplanned::Refused(refusal)) => self.refuse(id, refusal),
         }
     }

@@ -1,5 +1,4 @@
 //! A refusal is sent when it is certainly true (FOLD-P3), or it becomes the result of its slot (FOLD-S3).
-use crate::failure::Failure;
 use crate::plan::{self, Planned};
 use crate::shard::records::PendingAnswer;
 use crate::shard::requests::{Answered, OpId};
@@ -11,12 +10,7 @@ impl<A> Shard<A> {
     /// FOLD-S3: if the attempt is not the first, the refusal is recorded in the slot. All other refusals are answered
     /// like reads. This also applies to all refusals of a new client, because it has no slot before its session is
     /// open.
-    pub(super) fn refuse(&mut self, id: OpId, refusal: Refusal) -> Result<(), Failure> {
-        self.refuse_now_or_later(id, refusal);
-        Ok(())
-    }
-
-    pub(super) fn refuse_now_or_later(&mut self, id: OpId, refusal: Refusal) {
+    pub(super) fn refuse(&mut self, id: OpId, refusal: Refusal) {
         match self.record_of_refusal(id, &refusal) {
             Some(planned) => self.append(id, planned, PendingAnswer::Refusal(refusal), true),
             None if self.leads_any_shard() && self.requests.get(id).is_some() => {

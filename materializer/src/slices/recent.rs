@@ -1,0 +1,98 @@
+//! Keeps the last pages of one state, and reads ahead for a reader that moves through the keys in their order (FOLD-D3).
+use crate::view::{Keys, Lender, ViewError, Wanted, all_keys};
+use bytes::Bytes;
+use dfs_wire::v1;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+
+/// The limits for each keyspace. They are enough for two full pages, or for the entries of many requests at a time.
+const PAGES_MAX: usize = 128;
+const BYTES_MAX: u64 = 3 << 20;
+/// Random keys seldom rise this many times in a row.
+const RISES_MIN: u32 = 5;
+/// A reader that skips most rows pays for them, so they take about as long as a round trip.
+const ROWS_AHEAD: u32 = 64;
+
+/// Saves requests to another lender.
+pub(crate) struct RecentPages<L> {
+    others: L,
+    /// Head and history.
+    spaces: [Mutex<Pages>; 2],
+}
+
+#[derive(Default)]
+struct Pages {
+    /// Each with its first key, the newest first.
+    kept: VecDeque<(Bytes, v1::RowsPage)>,
+    bytes: u64,
+    /// How many requests in a row have begun behind the one before.
+    rises: u32,
+}
+
+impl<L> RecentPages<L> {
+    pub(crate) fn of(others: L) -> RecentPages<L> {
+        let spaces = Default::default();
+        RecentPages { others, spaces }
+    }
+}
+
+impl Pages {
+    fn with(&self, key: &Bytes) -> Option<&v1::RowsPage> {
+        let mut all = self.kept.iter();
+        let (_, page) = all.find(|(first, page)| (first..&page.end).contains(&key))?;
+        Some(page)
+    }
+
+    fn widened(&mut self, mut wanted: Wanted) -> Wanted {
+        self.rises = match self.kept.front() {
+            Some((last, _)) if *last < wanted.keys.start => self.rises.saturating_add(1),
+            _ => 0,
+        };
+        if self.rises >= RISES_MIN {
+            wanted.keys.end = all_keys().end;
+            wanted.rows_max = wanted.rows_max.max(ROWS_AHEAD);
+        }
+        wanted
+    }
+
+    fn keep(&mut self, first: Bytes, page: v1::RowsPage) {
+        self.bytes += page.bytes;
+        self.kept.push_front((first, page));
+        while (self.kept.len() > PAGES_MAX || self.bytes > BYTES_MAX)
+            && let Some((_, oldest)) = self.kept.pop_back()
+        {
+            self.bytes -= oldest.bytes;
+        }
+    }
+}
+
+/// Returns the wanted rows of a page that has the first key.
+fn part_of(page: &v1::RowsPage, wanted: &Wanted) -> v1::RowsPage {
+    let Keys { start, end } = &wanted.keys;
+    let rest = &page.rows[page.rows.partition_point(|row| row.key < start)..];
+    let beyond = rest.get(wanted.rows_max as usize);
+    let end = beyond.map_or(&page.end, |row| &row.key).min(end);
+    v1::RowsPage {
+        rows: rest[..rest.partition_point(|row| row.key < end)].to_vec(),
+        end: end.clone(),
+        ..v1::RowsPage::default()
+    }
+}
+
+impl<L: Lender> Lender for RecentPages<L> {
+    fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError> {
+        let pages = &self.spaces[wanted.space as usize];
+        if let Some(page) = pages.lock().with(&wanted.keys.start) {
+            return Ok(part_of(page, wanted));
+        }
+        let asked = pages.lock().widened(wanted.clone());
+        let page = self.others.page(&asked)?;
+        let part = part_of(&page, wanted);
+        pages.lock().keep(asked.keys.start, page);
+        Ok(part)
+    }
+
+    fn pages(&self, all: &[Wanted]) -> Result<Vec<v1::RowsPage>, ViewError> {
+        self.others.pages(all)
+    }
+}

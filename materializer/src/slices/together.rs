@@ -1,0 +1,57 @@
+//! Lets many small reads of one state share their round trips to other stores (FOLD-D3).
+use super::{Borrowed, joined};
+use crate::state::walk::store_failed;
+use crate::view::Snapshot;
+use dfs_wire::Refusal;
+use std::sync::Arc;
+
+/// Each group of reads is twice as large as the last one, so a caller that stops early has wasted little.
+const FIRST_GROUP: usize = 8;
+/// Limits the fetched entries in memory.
+const GROUP_MAX: usize = 256;
+/// A read begins again in each round. One that needs more rounds, such as that of a deep path, waits for its own fetches.
+const ROUNDS_MAX: usize = 12;
+
+/// Returns each item with the result of its read, in order. With slices, items are taken ahead of their use, and may be read
+/// several times.
+pub(crate) fn read_each<I, T>(
+    snapshot: &Snapshot,
+    items: impl Iterator<Item = I>,
+    read: impl Fn(&Snapshot, &I) -> Result<T, Refusal>,
+) -> impl Iterator<Item = (I, Result<T, Refusal>)> {
+    let (mut items, mut size) = (items.fuse(), FIRST_GROUP);
+    let mut ready = Vec::new().into_iter();
+    std::iter::from_fn(move || {
+        if snapshot.is_joined() && ready.len() == 0 {
+            let mut group: Vec<_> = items.by_ref().take(size).map(|it| (it, None)).collect();
+            read_group(snapshot, &mut group, &read);
+            (ready, size) = (group.into_iter(), (2 * size).min(GROUP_MAX));
+        }
+        let (item, result) = ready.next().or_else(|| Some((items.next()?, None)))?;
+        let result = result.unwrap_or_else(|| read(snapshot, &item));
+        Some((item, result))
+    })
+}
+
+fn read_group<I, T>(
+    snapshot: &Snapshot,
+    group: &mut [(I, Option<Result<T, Refusal>>)],
+    read: impl Fn(&Snapshot, &I) -> Result<T, Refusal>,
+) {
+    let borrowed = Arc::new(Borrowed::for_reads());
+    let fetched = joined(snapshot.part(), borrowed.clone());
+    for _ in 0..ROUNDS_MAX {
+        for (item, result) in group.iter_mut().filter(|(_, it)| it.is_none()) {
+            *result = borrowed.enough_for(|| read(&fetched, item));
+        }
+        let (Some(fetch), Some(others)) = (borrowed.take_missed(0), snapshot.lender()) else {
+            return;
+        };
+        match others.pages(&fetch.wanted).map_err(store_failed) {
+            Ok(pages) => borrowed.add(&fetch, pages),
+            Err(refusal) => group.iter_mut().for_each(|(_, result)| {
+                result.get_or_insert_with(|| Err(refusal.clone()));
+            }),
+        }
+    }
+}
