@@ -37,10 +37,19 @@ pub(crate) fn total_bytes(map: &v1::SliceMap) -> u64 {
     map.slices.iter().map(|it| it.bytes).sum()
 }
 
+/// Returns the size that slices should have.
+pub(crate) fn aim(total_bytes: u64, nodes: usize) -> u64 {
+    (total_bytes / (SLICES_PER_NODE * (nodes as u64).clamp(1, NODES_COUNTED_MAX))).max(1)
+}
+
+pub(crate) fn is_too_large(bytes: u64, aim: u64) -> bool {
+    bytes > 2 * aim
+}
+
 /// Splits the slices that have grown, and merges small neighbours. `pieces` has those of each slice.
 pub(crate) fn resize(map: &mut v1::SliceMap, pieces: &[Vec<Piece>], nodes: usize) {
     let total: u64 = pieces.iter().flatten().map(|it| it.bytes).sum();
-    let aim = (total / (SLICES_PER_NODE * (nodes as u64).clamp(1, NODES_COUNTED_MAX))).max(1);
+    let aim = aim(total, nodes);
     let before = std::mem::take(&mut map.slices).into_iter().zip(pieces);
     for slice in before.flat_map(|(slice, pieces)| split(slice, pieces, aim)) {
         match map.slices.last_mut() {
@@ -57,7 +66,7 @@ pub(crate) fn resize(map: &mut v1::SliceMap, pieces: &[Vec<Piece>], nodes: usize
 
 /// The parts keep the nodes of the slice, so a split moves nothing by itself.
 fn split(slice: v1::Slice, pieces: &[Piece], aim: u64) -> Vec<v1::Slice> {
-    let is_large = pieces.iter().map(|it| it.bytes).sum::<u64>() > 2 * aim;
+    let is_large = is_too_large(pieces.iter().map(|it| it.bytes).sum(), aim);
     let (mut parts, mut part) = (Vec::new(), v1::Slice { bytes: 0, ..slice });
     for piece in pieces {
         if is_large && part.bytes >= aim && slices::is_entry(Keyspace::Head, &piece.first_key) {
@@ -90,10 +99,10 @@ pub(crate) fn assign(map: &mut v1::SliceMap, nodes: &[Node]) {
             shares.entry(*id).and_modify(|share| *share += slice.bytes);
         }
     }
+    let racks = Racks::of(nodes);
     for slice in &mut map.slices {
-        set_copies(slice, map.copies as usize, &mut shares);
+        set_copies(slice, map.copies as usize, &mut shares, &racks);
     }
-    let racks = Racks::of(nodes, &shares);
     for slice in &mut map.slices {
         while let Some((from, to)) = racks.spreading(slice, &shares) {
             hand_over(slice, from, to, &mut shares);
@@ -105,13 +114,15 @@ pub(crate) fn assign(map: &mut v1::SliceMap, nodes: &[Node]) {
         .for_each(|it| it.node_ids.sort_unstable());
 }
 
-fn set_copies(slice: &mut v1::Slice, copies: usize, shares: &mut Shares) {
+fn set_copies(slice: &mut v1::Slice, copies: usize, shares: &mut Shares, racks: &Racks<'_>) {
     let share_of = |id: &u64| shares.get(id).copied().unwrap_or(u64::MAX);
     // The newest node comes first among equal ones, because the oldest is usually the primary.
     let mut others: Vec<u64> = shares.keys().rev().copied().collect();
     others.retain(|id| !slice.node_ids.contains(id));
     others.sort_by_key(share_of);
     slice.node_ids.sort_by_key(share_of);
+    let running = slice.node_ids.partition_point(|id| shares.contains_key(id));
+    racks.put_distinct_first(&mut slice.node_ids[..running]);
     for id in slice.node_ids.split_off(copies.min(slice.node_ids.len())) {
         shares.entry(id).and_modify(|share| *share -= slice.bytes);
     }
@@ -128,11 +139,12 @@ fn move_one(slices: &mut [v1::Slice], shares: &mut Shares, racks: &Racks<'_>) ->
         .into_iter()
         .find_map(|(from, to)| {
             let (most, least) = (shares[&from], shares[&to]);
+            let is_overfull = racks::is_overfull(most, shares);
             let fitting = slices.iter_mut().filter(|it| {
                 (1..=(most - least) / 2).contains(&it.bytes)
                     && it.node_ids.contains(&from)
                     && !it.node_ids.contains(&to)
-                    && (racks.is_overfull(most) || racks.stays_spread(it, from, to))
+                    && (is_overfull || racks.stays_spread(it, from, to))
             });
             hand_over(fitting.max_by_key(|it| it.bytes)?, from, to, shares);
             Some(())
@@ -231,7 +243,7 @@ mod tests {
     fn copies_move_to_different_racks_and_then_stay() {
         for racks in ["aabb", "abab", "aab", "aabbcc", "aaabbb", "aaabb"] {
             let (nodes, mut map) = (in_racks(racks), arranged(2, &running(racks.len())));
-            (0..4).for_each(|_| assign(&mut map, &nodes));
+            assign(&mut map, &nodes);
             for slice in &map.slices {
                 let [one, other] = [0, 1].map(|it| &nodes[slice.node_ids[it] as usize - 1].rack);
                 assert_ne!(one, other, "{racks}");
@@ -244,12 +256,31 @@ mod tests {
     }
 
     #[test]
+    fn fewer_copies_keep_both_racks_and_a_rack_that_is_away_keeps_its_slices() {
+        let mut nodes = in_racks("aabb");
+        let mut map = arranged(3, &nodes);
+        map.copies = 2;
+        assign(&mut map, &nodes);
+        assert!(
+            map.slices
+                .iter()
+                .all(|it| matches!(it.node_ids[..], [1 | 2, 3 | 4]))
+        );
+        let before = map.clone();
+        nodes[2..]
+            .iter_mut()
+            .for_each(|it| it.away_us = Some(AWAY_US - 1));
+        assign(&mut map, &nodes);
+        assert_eq!(map, before);
+    }
+
+    #[test]
     fn the_only_node_of_a_rack_does_not_store_the_whole_tree() {
         let nodes = in_racks("baaaaaaa");
         assert_eq!(share(&arranged(2, &nodes), 1), 36_000);
         let mut grown = arranged(2, &nodes[..2]);
         arrange(&mut grown, 0..960, &nodes);
-        assert_eq!(share(&grown, 1), 48_000);
+        assert_eq!(share(&grown, 1), 42_000);
     }
 
     #[test]

@@ -108,7 +108,8 @@ impl Storing {
                 for row in rows {
                     assert!(self.writes(&row.key), "FOLD-D5: `Begin` comes first");
                     if space == Keyspace::History || !is_superseded(stored, &row)? {
-                        batch.set(space, &row.key, Some(row.value));
+                        // A cache would otherwise keep the whole message in memory.
+                        batch.set(space, &row.key, Some(Bytes::copy_from_slice(&row.value)));
                     }
                 }
             }

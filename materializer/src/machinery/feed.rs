@@ -47,7 +47,7 @@ pub(super) async fn page(
     let lineage = lineage::of(hub, &snapshot).await?;
     check_lineage(&lineage, request.from.unwrap_or_default())?;
     let (own, caller, request) = (snapshot.clone(), user.cloned(), request.clone());
-    let checked = hub.on_store(move || {
+    let checked = hub.read_entries(move || {
         let who = caller.as_ref().and_then(Who::of);
         let query = FeedQuery::new(&own, &request, who.as_ref())?;
         let range = query.range(&own)?;
@@ -56,7 +56,7 @@ pub(super) async fn page(
     let (query, range) = checked.await??;
     let fetched = records_in(hub, from_lsn..range.end_lsn, &range.voids).await;
     let (fetched, caller) = (fetched.map_err(advised)?, user.cloned());
-    let made = hub.on_store(move || {
+    let made = hub.read_entries(move || {
         let who = caller.as_ref().and_then(Who::of);
         query.page(&snapshot, &fetched.records, fetched.end_lsn, who.as_ref())
     });

@@ -21,7 +21,7 @@ pub(super) async fn page(
 ) -> Result<v1::PathHistory, Refusal> {
     let ends = hub.env.now() + PAGE_TIME_MAX;
     let (state, caller, request) = (seen.clone(), user.cloned(), request.clone());
-    let begun = hub.on_store(move || {
+    let begun = hub.read_entries(move || {
         let who = caller.as_ref().and_then(Who::of);
         let mut history = History::begin(state.at()?, &who, &request)?;
         let changed = history.step(&state.snapshot, &who)?;
@@ -39,7 +39,7 @@ pub(super) async fn page(
         };
         let is_late = hub.env.now() >= ends;
         let (snapshot, caller) = (seen.snapshot.clone(), user.cloned());
-        let stepped = hub.on_store(move || {
+        let stepped = hub.read_entries(move || {
             let who = caller.as_ref().and_then(Who::of);
             history.describe(&snapshot, &who, &changed, record.as_ref())?;
             let changed = match is_late {

@@ -38,6 +38,14 @@ impl ShardLoop {
         Ok(())
     }
 
+    /// Uses the writes of the open batch, before those for other stores are left out.
+    pub(super) fn follow_batch(&self, before_lsn: u64, now_us: u64) -> Result<(), Refusal> {
+        let batch = self.folder.batch();
+        self.shard.borrowed.follow(batch, now_us);
+        let counted = self.hub.slices.sizes.lock().follow(batch, before_lsn);
+        counted.map_err(view_failed)
+    }
+
     pub(super) fn publish(&self) {
         self.hub
             .published

@@ -12,7 +12,6 @@ use dfs_wire::v1::mutate::Op as Change;
 use dfs_wire::v1::request::Op as Asked;
 use dfs_wire::v1::view::View as Wanted;
 use dfs_wire::{Code, Refusal, v1};
-use futures::future::OptionFuture;
 use tokio::time::Instant;
 
 use super::gathered::{Batch, Group, Read};
@@ -264,8 +263,7 @@ async fn serve_far(hub: Arc<RoleHub>, seen: Seen, mut reads: VecDeque<Read>) {
         }
         let (own, seen) = (hub.clone(), seen.clone());
         let serve = move || dfs_env::keep_during(|| serve_some(&own, &seen, reads));
-        let _place = OptionFuture::from(is_joined.then(|| hub.slices.reads.acquire())).await;
-        match hub.on_store(serve).await {
+        match hub.read_entries(serve).await {
             Ok(left) => reads = left,
             Err(_) => return, // the dropped replies report an unknown outcome
         }
@@ -491,7 +489,7 @@ fn body_of(hub: &RoleHub, seen: &Seen, asked: &Asked) -> Result<Body, Refusal> {
             .map(|space| Body::Space(Box::new(space)))
             .map_err(view_failed),
         Asked::References(request) => {
-            read::references(&*seen.snapshot, request).map(Body::References)
+            read::references(&seen.snapshot, request).map(Body::References)
         }
         Asked::Search(request) => {
             super::search::page(hub, seen.at()?, request).map(|found| Body::Found(Box::new(found)))
@@ -632,7 +630,7 @@ async fn source_of(
     if caller.restricted().is_some() {
         Box::pin(permitted::check_source(hub, &seen, caller, &from)).await?;
     }
-    let read = hub.on_store(move || CopySource::read(seen.at()?, &from));
+    let read = hub.read_entries(move || CopySource::read(seen.at()?, &from));
     read.await?
 }
 

@@ -11,6 +11,9 @@ use crate::view::ViewError;
 /// The fetches of a call end after this time in all, well before its store would count as hung.
 const WAITS_MAX: Duration = Duration::from_secs(20);
 
+/// A page ends after this time, so that it is answered however distant the other stores are.
+const LONG: Duration = Duration::from_secs(1);
+
 #[derive(Default)]
 struct Fetches {
     waited: Duration,
@@ -37,6 +40,18 @@ pub(super) fn checked<T>(work: impl FnOnce() -> T) -> Result<T, ViewError> {
 /// Returns whether this call has waited for another materializer.
 pub(super) fn has_waited() -> bool {
     OF_CALL.with_borrow(|call| !call.waited.is_zero())
+}
+
+pub(super) fn has_waited_long() -> bool {
+    OF_CALL.with_borrow(|call| call.waited >= LONG)
+}
+
+/// Makes a fetch whose failure does not fail the call.
+pub(super) fn optional<T>(fetch: impl FnOnce() -> T) -> T {
+    let before = OF_CALL.with_borrow(|call| call.failed.clone());
+    let fetched = fetch();
+    OF_CALL.with_borrow_mut(|call| call.failed = before);
+    fetched
 }
 
 pub(super) fn interrupted() -> ViewError {

@@ -76,6 +76,19 @@ impl RoleHub {
         Ok(*done.downcast().expect("it is the result of `work`"))
     }
 
+    /// Does the same for a client's read of entries. With slices it may wait for long, so it leaves some calls for the role itself.
+    pub(crate) async fn read_entries<T, F>(&self, work: F) -> Result<T, Refusal>
+    where
+        F: FnOnce() -> T + Send + 'static,
+        T: Send + 'static,
+    {
+        let _place = match self.slices.are_used() {
+            true => self.slices.reads.acquire().await.ok(),
+            false => None,
+        };
+        self.on_store(work).await
+    }
+
     /// This is not generic, so the program has its code only once.
     async fn call_store(&self, work: Box<dyn FnOnce() -> Done + Send>) -> Result<Done, Refusal> {
         let place = self.calls.clone().acquire_owned().await;

@@ -19,6 +19,8 @@ const PAUSE: Duration = Duration::from_millis(2);
 
 /// Reads of clients end within this time, or are repeated with a newer state.
 const SHORT_READS: Duration = Duration::from_secs(10);
+/// A materializer that runs and does not answer may still be reading. But one that has halted must not keep versions for ever.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// The floor, and the pinned LSNs below it. While these do not change, there is nothing new to delete.
 #[derive(Default, PartialEq)]
@@ -82,12 +84,19 @@ async fn sweep(hub: &RoleHub, view: &Arc<dyn View>, swept: &mut Basis) -> Result
 /// FOLD-D7: waits while any materializer may read a state before this LSN, and so need versions from this store.
 async fn await_readers(hub: &RoleHub, lsn: u64) {
     hub.env.sleep(SHORT_READS).await;
+    let mut last_needed = hub.env.now();
     loop {
-        let others = ask::holdings(hub).await.into_values();
+        let others = ask::holdings(hub).await;
         let mut reading = others
+            .values()
             .map(|it| it.reading_lsn)
             .chain([hub.slices.reading_lsn()]);
-        if !reading.any(|it| (1..lsn).contains(&it)) {
+        let has_answered = |id| id == hub.owner.node_id || others.contains_key(&id);
+        if reading.any(|it| (1..lsn).contains(&it)) {
+            last_needed = hub.env.now();
+        } else if ask::running(&hub.members()).all(|it| has_answered(it.node_id))
+            || hub.env.now() - last_needed >= SILENCE_MAX
+        {
             return;
         }
         hub.env.sleep(EVERY).await;

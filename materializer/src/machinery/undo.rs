@@ -34,7 +34,7 @@ pub(super) async fn page(
         newest(hub, &snapshot, lsns.clone()).await
     };
     let (window, caller) = (read.await, user.cloned());
-    let made = hub.on_store(move || {
+    let made = hub.read_entries(move || {
         let window = match window {
             Err(it) if it.code() == Code::Trimmed => return Err(query.trimmed(&snapshot)?),
             window => window?,
@@ -96,7 +96,7 @@ pub(super) async fn steps(
     let snapshot = hub.published.at_least(first).await?;
     let lsns = last.max((first + 1).saturating_sub(UNDO_RECORDS_MAX))..first + 1;
     let (window, caller) = (newest(hub, &snapshot, lsns).await?, caller.clone());
-    let read = hub.on_store(move || Earlier::of_undo(&snapshot, &window, &op, &caller));
+    let read = hub.read_entries(move || Earlier::of_undo(&snapshot, &window, &op, &caller));
     read.await?
 }
 
@@ -112,7 +112,7 @@ pub(super) async fn restored(
         Box::pin(permitted::check_source(hub, &seen, caller, &op.source())).await?;
     }
     let caller = caller.clone();
-    let read = hub.on_store(move || Earlier::of_restore(seen.at()?, &op, &caller));
+    let read = hub.read_entries(move || Earlier::of_restore(seen.at()?, &op, &caller));
     read.await?
 }
 
@@ -125,6 +125,6 @@ pub(super) async fn merged(
     let view = Some(Wanted::AtLsn(op.lsn));
     let seen = hub.seen(&v1::View { view }, deadline).await?;
     let caller = caller.clone();
-    let read = hub.on_store(move || Earlier::of_merge(seen.at()?, &op, &caller));
+    let read = hub.read_entries(move || Earlier::of_merge(seen.at()?, &op, &caller));
     read.await?
 }

@@ -134,9 +134,10 @@ impl<'a> Lister<'_, 'a> {
                 break;
             };
             steps += 1;
+            let is_long = steps > STEPS_MAX || self.bucket.state.snapshot.has_waited_long();
             match waiting {
                 _ if position.key >= end => break,
-                _ if steps > STEPS_MAX && position > begun && position >= self.floor => {
+                _ if is_long && position > begun && position >= self.floor => {
                     self.end_before(position);
                 }
                 Waiting::Rest(directory, rows) => self.read_next(directory, rows, position)?,

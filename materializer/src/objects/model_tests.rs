@@ -1,6 +1,8 @@
 //! Compares objects with a map from keys to versions, for keys that are paths and for keys that are not.
 use super::names::{self, Area, Ending, HiddenPath};
 use super::tests::Rig;
+use crate::read::At;
+use crate::slices::counted::distant;
 use dfs_wire::objects::{self, ENABLED, SUSPENDED};
 use dfs_wire::v1::object_request::Wanted;
 use dfs_wire::v1::{self, ObjectSet};
@@ -72,8 +74,16 @@ impl Model {
     }
 }
 
-/// Lists with one line in each page, so that every position is also a beginning.
+/// Also checks the pages that end early, because other stores are slow.
 fn listed(rig: &Rig, set: ObjectSet, prefix: &str, delimiter: &str) -> Vec<String> {
+    let list = |state| listed_in(rig, At::head(state), set, prefix, delimiter);
+    let (lines, late) = (list(rig.alone.snapshot()), distant(rig.alone.snapshot()));
+    assert_eq!(list(&late), lines);
+    lines
+}
+
+/// Lists with one line in each page, so that every position is also a beginning.
+fn listed_in(rig: &Rig, at: At<'_>, set: ObjectSet, prefix: &str, delimiter: &str) -> Vec<String> {
     let (mut lines, mut from) = (Vec::<String>::new(), None);
     loop {
         let asked = v1::ListObjects {
@@ -82,7 +92,7 @@ fn listed(rig: &Rig, set: ObjectSet, prefix: &str, delimiter: &str) -> Vec<Strin
             from,
             limit: 1,
         };
-        let page = rig.ask(prefix, Wanted::List(asked)).unwrap();
+        let page = rig.ask_at(at, prefix, Wanted::List(asked)).unwrap();
         // A gateway goes on behind the last prefix that its client has seen. Every second page does so here.
         let last = page
             .prefixes

@@ -87,7 +87,12 @@ impl Rig {
         self.alone.act(Op::SetXattr(set)).unwrap();
     }
 
-    fn ask_at(&self, at: At<'_>, key: &str, wanted: Wanted) -> Result<v1::ObjectPage, Code> {
+    pub(super) fn ask_at(
+        &self,
+        at: At<'_>,
+        key: &str,
+        wanted: Wanted,
+    ) -> Result<v1::ObjectPage, Code> {
         let request = v1::ObjectRequest {
             bucket: path("/b"),
             key: key.to_owned(),

@@ -43,18 +43,21 @@ pub(crate) fn entries<'a>(
     planning: Planning<'_>,
     kinds: impl Iterator<Item = &'a Kind>,
 ) -> Result<v1::CarriedEntries, Unplanned> {
-    let mut by_key = BTreeMap::new();
+    let (mut by_key, mut first_error) = (BTreeMap::new(), Ok(()));
     for kind in kinds {
         if let Kind::TotalsCounted(count) = kind {
             by_key.extend(counted(planning, *count)?);
         }
         for (parent, name) in named(kind).into_iter().flatten() {
             let key = keys::entry(kind.branch(), parent, name);
-            if let Some(row) = before(planning, kind.branch(), &key)? {
-                by_key.insert(Bytes::from(key), row);
+            match before(planning, kind.branch(), &key) {
+                Ok(row) => by_key.extend(row.map(|row| (key.into(), row))),
+                // One fetch then brings all missing entries (FOLD-D4).
+                Err(error) => first_error = first_error.and(Err(error)),
             }
         }
     }
+    first_error?;
     let entry = |(key, row): (Bytes, Row<Bytes>)| v1::CarriedEntry {
         parent: keys::parent_of(&key),
         name: key.slice_ref(keys::name_of(&key)),

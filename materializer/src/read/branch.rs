@@ -66,7 +66,7 @@ pub(crate) fn branch_changes(
         bytes += change.as_ref().map_or(0, Message::encoded_len);
         page.changes.extend(change);
         from = [&key[..], keys::FIRST_NAME].concat();
-        if bytes + comparing.extents >= PAGE_BYTES_MAX {
+        if bytes + comparing.extents >= PAGE_BYTES_MAX || at.snapshot.has_waited_long() {
             break;
         }
     }

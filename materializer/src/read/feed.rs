@@ -173,37 +173,26 @@ impl FeedQuery {
         sight: Option<&impl FeedSight>,
     ) -> Result<v1::FeedPage, Refusal> {
         let (mut events, mut bytes, mut has_passed_changes) = (Vec::new(), 0, false);
-        let mut rest = self.changes_in(records);
-        let mut all = read_each(
-            snapshot,
-            with_routes(snapshot, &mut rest),
-            |state, (it, sides)| {
-                let sides = sides.as_ref().map_err(Refusal::clone)?;
-                self.event(
-                    At::unchecked(state, it.logged.lsn),
-                    &it.change,
-                    sides,
-                    sight,
-                )
-            },
-        );
-        let unused = loop {
-            let Some(((found, _), event)) = all.next() else {
-                break None;
-            };
-            if events.len() == self.limit || bytes >= PAGE_BYTES_MAX {
-                break Some(found);
-            }
+        let mut unread = (self.from.lsn, self.from.index);
+        let routed = with_routes(snapshot, self.changes_from(records, unread));
+        let all = read_each(snapshot, routed, |state, (it, sides)| {
+            let (at, sides) = (At::unchecked(state, it.logged.lsn), sides.as_ref());
+            self.event(at, &it.change, sides.map_err(Refusal::clone)?, sight)
+        });
+        for ((found, _), event) in all {
             let event = event?.map(|event| self.completed(event, &found));
             has_passed_changes |= event.is_none();
             bytes += event.as_ref().map_or(0, Message::encoded_len);
             events.extend(event);
-        };
-        drop(all);
-        let next = match unused.or_else(|| rest.next()) {
+            unread = (found.logged.lsn, found.index + 1);
+            if events.len() == self.limit || bytes >= PAGE_BYTES_MAX || snapshot.has_waited_long() {
+                break;
+            }
+        }
+        let next = match self.changes_from(records, unread).next() {
             Some(found) => found.id(),
             None if end_lsn > self.from.lsn => (end_lsn, 0),
-            None => (self.from.lsn, self.from.index),
+            None => unread,
         };
         let mut next = v1::FeedCursor {
             lsn: next.0,
@@ -218,9 +207,14 @@ impl FeedQuery {
         })
     }
 
-    /// Returns the changes of the tree from the cursor on.
-    fn changes_in<'a>(&self, records: &'a [Logged]) -> impl Iterator<Item = Found<'a>> {
-        let of_tree = records.iter().filter(|it| it.record.tree() == self.tree);
+    /// Returns the changes of the tree from this id on.
+    fn changes_from<'a>(
+        &self,
+        records: &'a [Logged],
+        first: (u64, u32),
+    ) -> impl Iterator<Item = Found<'a>> {
+        let rest = &records[records.partition_point(|it| it.lsn < first.0)..];
+        let of_tree = rest.iter().filter(|it| it.record.tree() == self.tree);
         let all = of_tree.flat_map(|logged| {
             let changes = (0..).zip(changes::of(&logged.record));
             changes.map(move |(index, change)| Found {
@@ -229,7 +223,7 @@ impl FeedQuery {
                 change,
             })
         });
-        all.skip_while(|it| it.id() < (self.from.lsn, self.from.index))
+        all.skip_while(move |it| it.id() < first)
     }
 
     /// Adds the fields that come from the record.

@@ -6,7 +6,7 @@ use crate::state::rows::{self, Row};
 use crate::state::values::{ChunkValue, EntryValue, HoldValue, PlaceValue};
 use crate::state::walk::store_failed;
 use crate::state::{Kept, content, held};
-use crate::view::{Keyspace, Read, ViewError};
+use crate::view::{Keyspace, Read, Snapshot, ViewError};
 use bytes::Bytes;
 use dfs_wire::limits::NAME_BYTES_MAX;
 use dfs_wire::v1::lookup::Rows;
@@ -27,7 +27,7 @@ struct Range {
 }
 
 pub(crate) fn references(
-    read: &dyn Read,
+    read: &Snapshot,
     request: &v1::ReferencesRequest,
 ) -> Result<v1::References, Refusal> {
     let invalid = |why| Refusal::new(Code::Invalid, "the request is not valid", why);
@@ -82,7 +82,7 @@ fn ranges(tree: u64, rows: &Rows, name: &[u8]) -> Vec<Range> {
 }
 
 fn page(
-    read: &dyn Read,
+    read: &Snapshot,
     request: &v1::ReferencesRequest,
     lookups: &[Vec<Range>],
     work_max: usize,
@@ -123,7 +123,7 @@ fn page(
         }
         answer.done += 1;
         work += ranges.len();
-        if work >= work_max {
+        if work >= work_max || read.has_waited_long() {
             break;
         }
     }

@@ -183,7 +183,8 @@ impl Search<'_> {
     }
 
     fn is_full(&self) -> bool {
-        self.work >= WORK_MAX || self.bytes >= FILES_BYTES_MAX
+        let is_late = self.work > 0 && self.at.snapshot.has_waited_long();
+        is_late || self.work >= WORK_MAX || self.bytes >= FILES_BYTES_MAX
     }
 
     /// Returns the path of an entry of the current directory, below the searched path.
@@ -261,6 +262,7 @@ impl Search<'_> {
 mod tests {
     use super::{At, ExtentKey, Sought, StoredIn, search};
     use crate::alone::{Alone, inline, make, path, put};
+    use crate::slices::counted::distant;
     use dfs_wire::format::{FIRST_FORMAT, FORMAT};
     use dfs_wire::limits::PART_EXTENTS;
     use dfs_wire::v1::mutate::Op;
@@ -329,6 +331,8 @@ mod tests {
             let (files, pages) = found(alone.head(), "", &sought);
             assert_eq!(files, "a/b/c/f:1 a/b/g:1 a/h:1");
             assert!(pages > 2, "{pages}");
+            let (late, more_pages) = found(At::head(&distant(alone.snapshot())), "", &sought);
+            assert!(late == files && more_pages > pages);
             assert_eq!(found(alone.head(), "a/b", &sought).0, "c/f:1 g:1");
             assert_eq!(found(alone.head(), "a/h", &sought).0, ":1");
             assert_eq!(found(alone.head(), "", &StoredIn(&[999])).0, "");

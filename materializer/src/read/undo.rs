@@ -142,7 +142,7 @@ impl UndoQuery {
     ) -> Result<v1::UndoPage, Refusal> {
         let (mut page, mut bytes, mut names) = (v1::UndoPage::default(), 0, 0);
         let (mut next, mut places) = ((window.first_lsn, 0), Places::default());
-        let records = window.records.iter().rev();
+        let (records, mut has_begun) = (window.records.iter().rev(), false);
         'records: for logged in records.filter(|it| self.selects_record(&it.record)) {
             if !branches::exists(snapshot, logged.record.tree()).map_err(store_failed)? {
                 continue;
@@ -154,10 +154,14 @@ impl UndoQuery {
                 if (lsn, index) >= self.before || !self.selects_kind(change) {
                     continue;
                 }
-                if bytes >= PAGE_BYTES_MAX || names >= NAMES_MAX {
+                if bytes >= PAGE_BYTES_MAX
+                    || names >= NAMES_MAX
+                    || has_begun && snapshot.has_waited_long()
+                {
                     next = (lsn, index + 1);
                     break 'records;
                 }
+                has_begun = true;
                 let kept_lsn = match can_undo {
                     true => before_collection(snapshot, lsn, change)?,
                     false => last_pinned(snapshot, lsn, change).map_err(store_failed)?,

@@ -48,6 +48,8 @@ struct Cache {
     /// A large plan has fetched rows since the last batch.
     is_needed: bool,
     kept_until_us: u64,
+    /// The time of the last batch.
+    now_us: u64,
 }
 
 #[derive(Default)]
@@ -61,6 +63,17 @@ struct Rows {
 }
 
 impl Cache {
+    fn forget_if_full(&mut self) {
+        let limit = match self.is_needed || self.now_us < self.kept_until_us {
+            true => BYTES_OF_LARGE_PLANS_MAX,
+            false => BYTES_MAX,
+        };
+        if self.bytes > limit {
+            (self.spaces, self.bytes) = Default::default();
+            self.first_id = self.next_id;
+        }
+    }
+
     fn add(&mut self, wanted: &Wanted, page: &v1::RowsPage) {
         self.bytes += page.bytes as usize + page.rows.len() * OVERHEAD_BYTES;
         let rows = &mut self.spaces[wanted.space as usize];
@@ -89,6 +102,10 @@ impl Borrowed {
         }
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.cache.lock().bytes
+    }
+
     pub(crate) fn has_missed(&self) -> bool {
         !self.cache.lock().missed.is_empty()
     }
@@ -114,8 +131,11 @@ impl Borrowed {
                 .max(earlier.saturating_mul(earlier).min(ROWS_MAX));
             cache.is_needed = true;
         }
-        for wanted in all.iter().filter(|_| !self.is_for_reads) {
-            cache.watch(wanted.space, wanted.keys.clone());
+        if !self.is_for_reads {
+            // Dry runs and refusals fetch rows, although no batch follows.
+            cache.forget_if_full();
+            all.iter()
+                .for_each(|it| cache.watch(it.space, it.keys.clone()));
         }
         let id = cache.next_id;
         cache.next_id += 1;
@@ -137,14 +157,11 @@ impl Borrowed {
     pub(crate) fn follow(&self, batch: &Layer, now_us: u64) {
         let cache = &mut *self.cache.lock();
         cache.missed.clear();
+        cache.now_us = now_us;
         if std::mem::take(&mut cache.is_needed) {
             cache.kept_until_us = now_us + KEPT_US;
         }
-        let is_kept = now_us < cache.kept_until_us && cache.bytes <= BYTES_OF_LARGE_PLANS_MAX;
-        if cache.bytes > BYTES_MAX && !is_kept {
-            (cache.spaces, cache.bytes) = Default::default();
-            cache.first_id = cache.next_id;
-        }
+        cache.forget_if_full();
         for space in [Keyspace::Head, Keyspace::History] {
             let rows = &mut cache.spaces[space as usize];
             if rows.watched.is_empty() {

@@ -53,3 +53,25 @@ pub(crate) fn round_trips<T: PartialEq + Debug>(
     assert_eq!(read(&joined(bare(whole), Arc::new(others))), result);
     (result, trips.load(Ordering::Relaxed))
 }
+
+/// Another store that is slow, and with which every fetch for several reads fails.
+struct Distant(Part);
+
+impl Lender for Distant {
+    fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError> {
+        Ok(page(&self.0, &wanted.request())?.unwrap())
+    }
+
+    fn pages(&self, _: &[Wanted]) -> Result<Vec<v1::RowsPage>, ViewError> {
+        Err(ViewError::SliceAway("it is silent".to_owned()))
+    }
+
+    fn has_waited_long(&self) -> bool {
+        true
+    }
+}
+
+/// Returns a state in which every page ends as early as it may.
+pub(crate) fn distant(whole: &Snapshot) -> Snapshot {
+    joined(bare(whole), Arc::new(Distant(whole.part())))
+}

@@ -5,6 +5,7 @@
 //! - `borrowed.rs`: keeps pages for plans, which must not wait
 //! - `recent.rs`: keeps pages for reads, and reads ahead
 //! - `together.rs`: lets many small reads share their round trips
+//! - `sizes.rs`: counts the bytes of the slices
 //!
 //! A missing page is the error `ViewError::SliceAway`. Reads and plans may swallow errors, so the lender also notes it, and
 //! the caller asks there before it uses a result: [`Borrowed::take_missed`], or `machinery/store_call.rs` for reads that wait.
@@ -12,6 +13,7 @@ mod borrowed;
 mod joined;
 mod page;
 mod recent;
+mod sizes;
 mod together;
 
 #[cfg(test)]
@@ -25,4 +27,5 @@ pub(crate) use borrowed::{Borrowed, Fetch};
 pub(crate) use joined::joined;
 pub(crate) use page::{ROWS_MAX, agree, page};
 pub(crate) use recent::RecentPages;
+pub(crate) use sizes::Sizes;
 pub(crate) use together::read_each;

@@ -10,7 +10,7 @@ const PAGES_MAX: usize = 128;
 const BYTES_MAX: u64 = 3 << 20;
 /// Random keys seldom rise this many times in a row.
 const RISES_MIN: u32 = 5;
-/// A reader that skips most rows pays for them, so they take about as long as a round trip.
+/// Reading this many extra rows costs about one round trip.
 const ROWS_AHEAD: u32 = 64;
 
 /// Saves requests to another lender.
@@ -25,8 +25,10 @@ struct Pages {
     /// Each with its first key, the newest first.
     kept: VecDeque<(Bytes, v1::RowsPage)>,
     bytes: u64,
-    /// How many requests in a row have begun behind the one before.
+    /// The number of consecutive requests with ascending keys.
     rises: u32,
+    /// The keys that the last request has read ahead, until one of them is used.
+    unused: Option<Keys>,
 }
 
 impl<L> RecentPages<L> {
@@ -37,18 +39,23 @@ impl<L> RecentPages<L> {
 }
 
 impl Pages {
-    fn with(&self, key: &Bytes) -> Option<&v1::RowsPage> {
+    fn with(&mut self, key: &Bytes) -> Option<&v1::RowsPage> {
         let mut all = self.kept.iter();
         let (_, page) = all.find(|(first, page)| (first..&page.end).contains(&key))?;
+        self.unused.take_if(|keys| keys.contains(key));
         Some(page)
     }
 
     fn widened(&mut self, mut wanted: Wanted) -> Wanted {
+        let has_helped = self.unused.take().is_none();
         self.rises = match self.kept.front() {
-            Some((last, _)) if *last < wanted.keys.start => self.rises.saturating_add(1),
+            Some((last, _)) if has_helped && *last < wanted.keys.start => {
+                self.rises.saturating_add(1)
+            }
             _ => 0,
         };
         if self.rises >= RISES_MIN {
+            self.unused = Some(wanted.keys.end..all_keys().end);
             wanted.keys.end = all_keys().end;
             wanted.rows_max = wanted.rows_max.max(ROWS_AHEAD);
         }
@@ -94,5 +101,9 @@ impl<L: Lender> Lender for RecentPages<L> {
 
     fn pages(&self, all: &[Wanted]) -> Result<Vec<v1::RowsPage>, ViewError> {
         self.others.pages(all)
+    }
+
+    fn has_waited_long(&self) -> bool {
+        self.others.has_waited_long()
     }
 }

@@ -1,6 +1,7 @@
 //! Stores with some slices, and pages of a store that is ahead of them, show exactly the rows of a whole store.
+use super::counted::bare;
 use super::shadow::{Shadow, without};
-use super::{Borrowed, RecentPages, joined, page};
+use super::{Borrowed, RecentPages, Sizes, joined, page};
 use crate::alone::{Alone, inline, make, op, path, put};
 use crate::fold::{FoldFrame, Folder, PartChange};
 use crate::plan::{PlanId, Planning, Unplanned, carry};
@@ -232,6 +233,61 @@ fn borrowed_entries_follow_the_fold_also_while_they_are_fetched() {
             );
         }
     });
+}
+
+#[test]
+fn a_fold_without_slices_counts_the_sizes_that_a_holder_measures() {
+    for_random_logs(|log| {
+        let slice = |first_key| v1::Slice {
+            first_key,
+            ..v1::Slice::default()
+        };
+        let map = v1::SliceMap {
+            slices: vec![slice(Bytes::new()), slice(keys::entry(0, 1, b"a").into())],
+            ..v1::SliceMap::default()
+        };
+        let (mut folder, mut sizes) = (without(everything()), Sizes::default());
+        assert_eq!(sizes.divide(&map), [None; 2]);
+        map.slices
+            .iter()
+            .for_each(|it| sizes.set(it.first_key.clone(), 0));
+        for (frames, states) in log.frames.chunks(5).zip(log.states.chunks(5)) {
+            let before_lsn = folder.stamp().lsn;
+            frames.iter().for_each(|it| drop(folder.fold(it).unwrap()));
+            sizes.follow(folder.batch(), before_lsn).unwrap();
+            folder.commit().unwrap();
+            let measured = slices::with_keys(&map).map(|(keys, _)| {
+                let asked = v1::RowsRequest {
+                    keys: Some(slices::to_wire(&keys)),
+                    rows_max: 100,
+                    only_size: true,
+                    ..v1::RowsRequest::default()
+                };
+                Some(page(&states.last()?.part(), &asked).unwrap()?.bytes)
+            });
+            assert_eq!(sizes.divide(&map), Vec::from_iter(measured));
+        }
+    });
+}
+
+#[test]
+fn a_record_for_many_entries_asks_for_all_of_them_at_once() {
+    let (mut alone, names) = (Alone::in_format(FORMAT), ["a", "b", "c"]);
+    let removals = names.map(|name| {
+        alone.act(put(name, inline(b"text"))).unwrap();
+        v1::mutation::Kind::Removed(v1::Removed {
+            parent: 1,
+            name: name.into(),
+            ..v1::Removed::default()
+        })
+    });
+    let borrowed = Arc::new(Borrowed::default());
+    let (overlay, folded) = (
+        &alone.overlay,
+        &joined(bare(alone.snapshot()), borrowed.clone()),
+    );
+    assert!(carry::entries(Planning { overlay, folded }, removals.iter()).is_err());
+    assert_eq!(borrowed.take_missed(0).unwrap().wanted.len(), names.len());
 }
 
 #[test]

@@ -1,14 +1,14 @@
 //! Lets many small reads of one state share their round trips to other stores (FOLD-D3).
 use super::{Borrowed, joined};
-use crate::state::walk::store_failed;
 use crate::view::Snapshot;
 use dfs_wire::Refusal;
 use std::sync::Arc;
 
 /// Each group of reads is twice as large as the last one, so a caller that stops early has wasted little.
 const FIRST_GROUP: usize = 8;
-/// Limits the fetched entries in memory.
 const GROUP_MAX: usize = 256;
+/// A group is smaller if the last one shows that it would fetch more than this.
+const GROUP_BYTES: usize = 4 << 20;
 /// A read begins again in each round. One that needs more rounds, such as that of a deep path, waits for its own fetches.
 const ROUNDS_MAX: usize = 12;
 
@@ -24,8 +24,8 @@ pub(crate) fn read_each<I, T>(
     std::iter::from_fn(move || {
         if snapshot.is_joined() && ready.len() == 0 {
             let mut group: Vec<_> = items.by_ref().take(size).map(|it| (it, None)).collect();
-            read_group(snapshot, &mut group, &read);
-            (ready, size) = (group.into_iter(), (2 * size).min(GROUP_MAX));
+            let fitting = size * GROUP_BYTES / read_group(snapshot, &mut group, &read).max(1);
+            (ready, size) = (group.into_iter(), fitting.clamp(1, GROUP_MAX.min(2 * size)));
         }
         let (item, result) = ready.next().or_else(|| Some((items.next()?, None)))?;
         let result = result.unwrap_or_else(|| read(snapshot, &item));
@@ -33,11 +33,12 @@ pub(crate) fn read_each<I, T>(
     })
 }
 
+/// Returns the fetched bytes. After a failed fetch, the remaining items get no result, because the caller may stop before them.
 fn read_group<I, T>(
     snapshot: &Snapshot,
     group: &mut [(I, Option<Result<T, Refusal>>)],
     read: impl Fn(&Snapshot, &I) -> Result<T, Refusal>,
-) {
+) -> usize {
     let borrowed = Arc::new(Borrowed::for_reads());
     let fetched = joined(snapshot.part(), borrowed.clone());
     for _ in 0..ROUNDS_MAX {
@@ -45,13 +46,12 @@ fn read_group<I, T>(
             *result = borrowed.enough_for(|| read(&fetched, item));
         }
         let (Some(fetch), Some(others)) = (borrowed.take_missed(0), snapshot.lender()) else {
-            return;
+            break;
         };
-        match others.pages(&fetch.wanted).map_err(store_failed) {
-            Ok(pages) => borrowed.add(&fetch, pages),
-            Err(refusal) => group.iter_mut().for_each(|(_, result)| {
-                result.get_or_insert_with(|| Err(refusal.clone()));
-            }),
-        }
+        let Ok(pages) = others.pages(&fetch.wanted) else {
+            break;
+        };
+        borrowed.add(&fetch, pages);
     }
+    borrowed.bytes()
 }

@@ -72,10 +72,9 @@ impl JobFiles {
         read: &dyn Read,
         mut visit: impl FnMut(&Below, Part) -> Result<(), ViewError>,
     ) -> Result<bool, ViewError> {
-        self.refresh(read)?;
-        let mut seen = 0;
+        let (mut seen, mut left_over) = (0, self.files.len());
         while seen < ROWS_PER_STEP {
-            let Some((file, offset)) = self.files.pop() else {
+            let Some((mut file, offset)) = self.files.pop() else {
                 let below = self.below.as_mut();
                 let entries = below.map(|below| below.next(read, ENTRIES)).transpose()?;
                 let entries = entries.unwrap_or_default();
@@ -89,6 +88,10 @@ impl JobFiles {
                 }
                 continue;
             };
+            if self.files.len() < left_over {
+                left_over = self.files.len();
+                self.refresh(read, &mut file)?;
+            }
             let extents = PART_EXTENTS as usize;
             let wanted = content::Wanted { offset, extents };
             let part = content::part(read, self.tree, &file.value, None, wanted)?;
@@ -107,15 +110,13 @@ impl JobFiles {
         Ok(false)
     }
 
-    /// Reads the files that are left from the last step again, because their chunk rows may have changed since. Those that
-    /// were renamed stay as they were seen.
-    fn refresh(&mut self, read: &dyn Read) -> Result<(), ViewError> {
-        for (file, _) in &mut self.files {
-            let key = keys::entry(self.tree, file.parent, &file.name);
-            let entry = rows::current::<EntryValue>(read, Keyspace::Head, &key)?;
-            if let Some(entry) = entry.filter(|entry| entry.value.inode == file.value.inode) {
-                file.value = with_shared(read, self.tree, entry.value)?;
-            }
+    /// Reads a file that is left from an earlier step again, because its chunk rows may have changed since. One that was
+    /// renamed stays as it was seen.
+    fn refresh(&self, read: &dyn Read, file: &mut Below) -> Result<(), ViewError> {
+        let key = keys::entry(self.tree, file.parent, &file.name);
+        let entry = rows::current::<EntryValue>(read, Keyspace::Head, &key)?;
+        if let Some(entry) = entry.filter(|entry| entry.value.inode == file.value.inode) {
+            file.value = with_shared(read, self.tree, entry.value)?;
         }
         Ok(())
     }

@@ -245,6 +245,11 @@ impl Snapshot {
         self.divided.as_ref().map(|it| &*it.lender)
     }
 
+    /// Returns true if other stores have delayed this read for so long that its page should end (FOLD-D3).
+    pub(crate) fn has_waited_long(&self) -> bool {
+        self.lender().is_some_and(Lender::has_waited_long)
+    }
+
     /// Returns the rows of a whole state that are in the own store.
     pub(crate) fn part(&self) -> Part {
         let part = self.divided.as_ref().map(|it| it.part.clone());

@@ -42,15 +42,19 @@ pub(crate) struct Wanted {
 pub(crate) trait Lender: Send + Sync {
     /// Returns a page that ends after the first key.
     fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError>;
-    /// Returns one page for each range, with a single round trip if it can.
+    /// Returns one page for each range, with a single round trip if it can. A read may continue after a failure of this.
     fn pages(&self, all: &[Wanted]) -> Result<Vec<v1::RowsPage>, ViewError> {
         all.iter().map(|wanted| self.page(wanted)).collect()
+    }
+    /// See [`Snapshot::has_waited_long`].
+    fn has_waited_long(&self) -> bool {
+        false
     }
     /// Returns true if the entries of the own store must also come from here (FOLD-D8).
     fn confirms(&self) -> bool {
         false
     }
-    /// Hears that a directory has no entries.
+    /// Records that a directory is empty.
     fn note_empty(&self, _directory: u64) {}
 }
 

@@ -2,21 +2,29 @@
 use super::{Node, Shares};
 use dfs_wire::v1;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) struct Racks<'a> {
     of_node: BTreeMap<u64, &'a str>,
-    average_share: u64,
+}
+
+fn average(shares: &Shares) -> u64 {
+    shares
+        .values()
+        .sum::<u64>()
+        .div_ceil(shares.len().max(1) as u64)
+}
+
+/// Returns whether a node is full enough to give slices to any rack. The limit is above that of `spreading`, so no slice
+/// moves back and forth.
+pub(super) fn is_overfull(share: u64, shares: &Shares) -> bool {
+    share > average(shares) * 7 / 4
 }
 
 impl<'a> Racks<'a> {
-    pub(super) fn of(nodes: &'a [Node], shares: &Shares) -> Racks<'a> {
+    pub(super) fn of(nodes: &'a [Node]) -> Racks<'a> {
         Racks {
             of_node: nodes.iter().map(|it| (it.id, &it.rack[..])).collect(),
-            average_share: shares
-                .values()
-                .sum::<u64>()
-                .div_ceil(shares.len().max(1) as u64),
         }
     }
 
@@ -37,12 +45,15 @@ impl<'a> Racks<'a> {
             .iter()
             .filter(|(id, _)| self.copies_near(slice, **id) == 0);
         let (to, share) = elsewhere.min_by_key(|(_, share)| **share)?;
-        (share + slice.bytes <= self.average_share * 3 / 2).then_some((*from, *to))
+        (share + slice.bytes <= average(shares) * 3 / 2).then_some((*from, *to))
     }
 
-    /// Such a node gives slices to any rack. The limit is above that of `spreading`, so no slice moves back and forth.
-    pub(super) fn is_overfull(&self, share: u64) -> bool {
-        share > 2 * self.average_share
+    /// Moves the further nodes of each rack to the end, where nodes are dropped first.
+    pub(super) fn put_distinct_first(&self, nodes: &mut [u64]) {
+        let mut seen = BTreeSet::new();
+        let (first, further): (Vec<u64>, _) =
+            nodes.iter().partition(|id| seen.insert(self.of_node[id]));
+        nodes.copy_from_slice(&[first, further].concat());
     }
 
     /// Returns whether a slice is in as many racks after a move as before.

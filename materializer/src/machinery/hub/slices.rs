@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::machinery::peers::Peers;
+use crate::slices::Sizes;
 use crate::view::KeySet;
 
 /// The calls into the store for other materializers. They have their own limit, because all others may wait for such calls.
@@ -21,6 +22,7 @@ pub(crate) struct Slices {
     /// Notifies all that wait when there is a new map.
     pub(crate) changed: Notify,
     pub(crate) peers: Peers,
+    pub(crate) sizes: Mutex<Sizes>,
     /// The keys that other nodes have said they hold.
     pub(crate) heard: Mutex<BTreeMap<u64, KeySet>>,
     pub(crate) calls: Semaphore,
@@ -46,6 +48,7 @@ impl Default for Slices {
             map: ArcSwapOption::empty(),
             changed: Notify::new(),
             peers: Peers::default(),
+            sizes: Mutex::default(),
             heard: Mutex::default(),
             calls: Semaphore::new(CALLS_MAX),
             reads: Semaphore::new(READS_MAX),

@@ -13,15 +13,13 @@ use crate::machinery::hub::RoleHub;
 use crate::machinery::inventory::is_control_primary;
 use crate::machinery::open::view_failed;
 use crate::shard::Work;
-use crate::slices::ROWS_MAX;
+use crate::slices::{ROWS_MAX, Sizes};
 use crate::state::{self, slices};
 use crate::view::ViewError;
 
 const EVERY: Duration = Duration::from_secs(1);
 /// After a measurement, the next one waits for this many times as long. Most of that time is spent in round trips.
 const REST: u32 = 2;
-/// The slices are measured again when the log has grown by this part of their size. So the cost follows the writes.
-const GROWN_PART: u64 = 8;
 /// A measurement finds about this many places for splits for each node.
 const PIECES_PER_NODE: u64 = 32;
 /// A record that is not folded within this time is tried again in the next round.
@@ -35,7 +33,8 @@ struct Arranger {
 }
 
 struct Measured {
-    log_bytes: u64,
+    /// The counted sizes with which it began.
+    sizes: Vec<Option<u64>>,
     nodes: usize,
     rests_until: Instant,
 }
@@ -51,7 +50,10 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
                     arranger.measured = None;
                 }
             }
-            _ => arranger = Arranger::default(),
+            _ => {
+                arranger = Arranger::default();
+                *hub.slices.sizes.lock() = Sizes::default();
+            }
         }
         hub.env.sleep(EVERY).await;
     }
@@ -60,25 +62,21 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
 impl Arranger {
     async fn round(&mut self, hub: &Arc<RoleHub>, map: &v1::SliceMap) -> Result<(), Refusal> {
         let newest = hub.published.newest()?;
-        let read = move || {
-            Ok((
-                state::replicas(&*newest, CONTROL_SHARD)?,
-                state::log_bytes(&*newest)?,
-            ))
-        };
-        let (replicas, log_bytes) = hub.on_store(read).await?.map_err(view_failed)?;
+        let read = move || state::replicas(&*newest, CONTROL_SHARD);
+        let replicas = hub.on_store(read).await?.map_err(view_failed)?;
+        let sizes = hub.slices.sizes.lock().divide(map);
         let (mut new, begun, nodes) = (map.clone(), hub.env.now(), replicas.len());
         let is_unassigned = map.slices.iter().all(|it| it.node_ids.is_empty());
         let is_due = self.measured.as_ref().is_none_or(|last| {
-            let has_grown = log_bytes - last.log_bytes > slicing::total_bytes(map) / GROWN_PART;
-            begun >= last.rests_until && (has_grown || last.nodes != nodes)
+            let has_changed = sizes != last.sizes || sizes.contains(&None);
+            begun >= last.rests_until && (has_changed || last.nodes != nodes)
         });
         if is_due || is_unassigned {
-            let pieces = measure(hub, map, nodes as u64).await;
+            let pieces = measure(hub, map, &sizes, nodes).await;
             slicing::resize(&mut new, &pieces, nodes);
             let rests_until = hub.env.now() + (hub.env.now() - begun) * REST;
             self.measured = Some(Measured {
-                log_bytes,
+                sizes,
                 nodes,
                 rests_until,
             });
@@ -111,27 +109,50 @@ impl Arranger {
     }
 }
 
-/// Returns the pieces of each slice. One that cannot be read now keeps its size.
-async fn measure(hub: &Arc<RoleHub>, map: &v1::SliceMap, nodes: u64) -> Vec<Vec<Piece>> {
+/// Returns the pieces of each slice. Only slices that are too large or have no counted size are read, as far as they can be.
+async fn measure(
+    hub: &Arc<RoleHub>,
+    map: &v1::SliceMap,
+    sizes: &[Option<u64>],
+    nodes: usize,
+) -> Vec<Vec<Piece>> {
+    let whole = map.slices.iter().zip(sizes).map(|(slice, size)| Piece {
+        first_key: slice.first_key.clone(),
+        bytes: size.unwrap_or(slice.bytes),
+    });
+    let mut all = Vec::from_iter(whole.map(|piece| vec![piece]));
     let mut ruler = Ruler {
-        expected: slicing::total_bytes(map),
+        expected: all.iter().flatten().map(|it| it.bytes).sum(),
         found: 0,
-        pieces: PIECES_PER_NODE * nodes.max(1),
+        pieces: PIECES_PER_NODE * nodes.max(1) as u64,
     };
-    let mut all = Vec::new();
-    for (keys, slice) in slices::with_keys(map) {
-        let unchanged = Piece {
-            first_key: slice.first_key.clone(),
-            bytes: slice.bytes,
-        };
+    let aim = slicing::aim(ruler.expected, nodes);
+    for (place, (keys, _)) in slices::with_keys(map).enumerate() {
         // A long measurement must not delay the new nodes for a slice that has none.
-        let pieces = match has_lost_a_slice(map, &hub.members()) {
-            true => None,
-            false => ruler.pieces(hub, slices::to_wire(&keys)).await.ok(),
-        };
-        all.push(pieces.unwrap_or_else(|| vec![unchanged]));
+        if sizes[place].is_none_or(|bytes| slicing::is_too_large(bytes, aim))
+            && !has_lost_a_slice(map, &hub.members())
+            && let Ok(mut pieces) = ruler.pieces(hub, slices::to_wire(&keys)).await
+        {
+            let mut counted = hub.slices.sizes.lock();
+            // The measurement may have missed writes, and the count has not.
+            if let Some(bytes) = counted.of(keys).filter(|it| Some(*it) != sizes[place]) {
+                scale(&mut pieces, bytes);
+            }
+            pieces
+                .iter()
+                .for_each(|it| counted.set(it.first_key.clone(), it.bytes));
+            all[place] = pieces;
+        }
     }
     all
+}
+
+fn scale(pieces: &mut [Piece], total: u64) {
+    let measured: u64 = pieces.iter().map(|it| it.bytes).sum();
+    for piece in pieces {
+        piece.bytes =
+            (u128::from(piece.bytes) * u128::from(total) / u128::from(measured.max(1))) as u64;
+    }
 }
 
 fn has_lost_a_slice(map: &v1::SliceMap, members: &v1::Members) -> bool {

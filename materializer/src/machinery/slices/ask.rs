@@ -33,7 +33,7 @@ enum Chance {
     Unlikely,
 }
 
-pub(super) fn running(members: &v1::Members) -> impl Iterator<Item = &v1::Member> {
+pub(crate) fn running(members: &v1::Members) -> impl Iterator<Item = &v1::Member> {
     let all = members.members.iter();
     all.filter(|it| it.is_materializer() && !it.gone && !it.removed)
 }
@@ -138,12 +138,19 @@ pub(crate) async fn pages(
     try_join_all(requests.iter().map(|request| page(hub, request))).await
 }
 
-/// Does the same for a plan.
+/// Returns confirmed pages up to the first range that fails. A plan certainly needs only the first one.
 pub(crate) async fn all_confirmed(
     hub: &Arc<RoleHub>,
     all: &[Wanted],
 ) -> Result<Vec<v1::RowsPage>, ViewError> {
-    try_join_all(all.iter().map(|wanted| confirmed(hub, wanted))).await
+    let mut pages = join_all(all.iter().map(|wanted| confirmed(hub, wanted)))
+        .await
+        .into_iter();
+    let first = pages.next().transpose()?;
+    Ok(first
+        .into_iter()
+        .chain(pages.map_while(Result::ok))
+        .collect())
 }
 
 /// FOLD-D8: returns rows for a record or for the own store. If a second node has them, both must be equal.

@@ -36,10 +36,20 @@ struct Others {
 
 impl Lender for Others {
     fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError> {
-        Ok(self.pages(std::slice::from_ref(wanted))?.remove(0))
+        Ok(self.fetch(std::slice::from_ref(wanted))?.remove(0))
     }
 
     fn pages(&self, all: &[Wanted]) -> Result<Vec<v1::RowsPage>, ViewError> {
+        store_call::optional(|| self.fetch(all))
+    }
+
+    fn has_waited_long(&self) -> bool {
+        store_call::has_waited_long()
+    }
+}
+
+impl Others {
+    fn fetch(&self, all: &[Wanted]) -> Result<Vec<v1::RowsPage>, ViewError> {
         let hub = self.hub.upgrade().ok_or_else(store_call::interrupted)?;
         let (all, is_patient) = (all.to_vec(), self.is_patient);
         store_call::fetch(hub.env.clone(), async move {

@@ -5,7 +5,7 @@ use crate::permit::tests::commands::{change, gate, user};
 use crate::permit::{self, Who};
 use crate::plan::control::floor_moved;
 use crate::read::At;
-use crate::slices::counted::round_trips;
+use crate::slices::counted::{distant, round_trips};
 use dfs_rpc::access::Gate;
 use dfs_rpc::caller::Caller;
 use dfs_wire::v1::mutate::Op;
@@ -89,6 +89,14 @@ impl Rig {
             query.page(it, records, end_lsn, who.as_ref())
         });
         self.trips.set(trips);
+        let late = query.page(&distant(snapshot), records, end_lsn, who.as_ref())?;
+        let rest = late.next.map(|it| (it.lsn, it.index)).unwrap();
+        let passed = page
+            .iter()
+            .flat_map(|it| &it.events)
+            .filter(|it| (it.lsn, it.index) < rest);
+        assert!(passed.eq(&late.events) && late.events.len() <= 1);
+        assert!(rest > (from.lsn, from.index) || end_lsn == from.lsn);
         page
     }
 
