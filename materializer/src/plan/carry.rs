@@ -52,7 +52,7 @@ pub(crate) fn entries<'a>(
             let key = keys::entry(kind.branch(), parent, name);
             match before(planning, kind.branch(), &key) {
                 Ok(row) => by_key.extend(row.map(|row| (key.into(), row))),
-                // One fetch then brings all missing entries (FOLD-D4).
+                // The loop continues, so that all missing entries are fetched together (FOLD-D4).
                 Err(error) => first_error = first_error.and(Err(error)),
             }
         }

@@ -30,6 +30,8 @@ struct Filling {
     bytes: usize,
     rows_max: usize,
     bytes_max: usize,
+    /// The end of a measured page may become that of a slice, which must be the key of an entry.
+    ends_at_entry: bool,
 }
 
 /// Returns `None` if the store lacks the first key. It must have folded the LSN, and have all versions of that state.
@@ -48,6 +50,7 @@ pub(crate) fn page(
         bytes: 0,
         rows_max: asked.rows_max.clamp(1, ROWS_MAX) as usize,
         bytes_max: bytes_max.unwrap_or(BYTES_MAX) as usize,
+        ends_at_entry: asked.only_size,
     };
     let (stored, lsn) = (part.rows.stored(), asked.lsn);
     let is_past = part.rows.stamp.lsn > lsn && !asked.only_size;
@@ -108,8 +111,8 @@ impl Filling {
     ) -> Result<(), ViewError> {
         for (seen, row) in (0..).zip(stored.scan(space, &self.keys.start, &self.keys.end)) {
             let (key, row) = row?;
-            if seen == ROWS_MAX || self.rows.len() >= self.rows_max || self.bytes >= self.bytes_max
-            {
+            let is_full = self.rows.len() >= self.rows_max || self.bytes >= self.bytes_max;
+            if seen == ROWS_MAX || is_full && (!self.ends_at_entry || keys::is_entry(&key)) {
                 self.end_at(key);
                 break;
             }

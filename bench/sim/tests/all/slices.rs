@@ -107,6 +107,29 @@ fn each_store_has_its_share_of_one_directory_and_the_history_moves_with_it() {
 }
 
 #[test]
+fn a_growing_tree_with_one_file_in_each_directory_is_divided() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        processes.slice(&fs, 1).await;
+        for number in 0..FILES {
+            fs.mkdir(&at(&number.to_string()), None, false)
+                .await
+                .unwrap();
+            let (path, source) = (at(&format!("{number}/file-0")), source_of("text"));
+            Box::pin(fs.write(&path, source, WriteOptions::default()))
+                .await
+                .unwrap();
+        }
+        processes.sleep(Duration::from_secs(5)).await;
+        processes.slice(&fs, 1).await;
+        let shares = shares(&processes);
+        assert!(
+            shares.iter().all(|it| (FILES / 4..FILES / 2).contains(it)),
+            "{shares:?}"
+        );
+    });
+}
+
+#[test]
 fn the_only_copy_of_a_slice_is_computed_again_and_a_new_store_takes_its_share() {
     quiet_with(SEED, |processes, [fs, ..]| async move {
         let first = divided(&processes, &fs, 1).await;
