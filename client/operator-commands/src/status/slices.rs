@@ -5,6 +5,7 @@ use super::Seen;
 use dfs_cli::figures;
 use dfs_wire::{Code, Refusal, v1};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 /// The newest map, and the share of each materializer.
 pub(crate) struct Slices<'a> {
@@ -94,6 +95,7 @@ impl<'a> Share<'a> {
         json!({
             "node_id": self.member.node_id, "address": self.member.address, "slices": self.assigned.len(),
             "bytes": self.bytes, "complete": self.complete(), "state": self.state.word(),
+            "rack": self.member.rack,
         })
     }
 }
@@ -141,6 +143,24 @@ impl<'a> Slices<'a> {
         })
     }
 
+    /// Counts the slices whose copies all share a rack, although the replicas are in several.
+    pub(crate) fn in_one_rack(&self) -> usize {
+        let replicas = || {
+            self.shares
+                .iter()
+                .filter(|it| it.is_replica())
+                .map(|it| it.member)
+        };
+        if BTreeSet::from_iter(replicas().map(|it| &it.rack)).len() < 2 {
+            return 0;
+        }
+        let shares_rack = |slice: &&v1::Slice| {
+            let holders = replicas().filter(|it| slice.node_ids.contains(&it.node_id));
+            slice.node_ids.len() > 1 && BTreeSet::from_iter(holders.map(|it| &it.rack)).len() == 1
+        };
+        self.map.slices.iter().filter(shares_rack).count()
+    }
+
     /// Counts the slices of a node that no other running materializer has.
     pub(crate) fn only_on(&self, node_id: u64) -> usize {
         let is_alone = |place: &u32| {
@@ -180,11 +200,15 @@ impl<'a> Slices<'a> {
             (false, 0) => "moving".to_owned(),
             (false, short) => format!("{short} with fewer complete copies"),
         };
+        let racks = match self.in_one_rack() {
+            0 => String::new(),
+            slices => format!("  {slices} in only one rack"),
+        };
         let (count, size) = (self.map.slices.len(), figures::bytes(self.bytes()));
         match self.map.copies {
             // Their size is no longer measured.
             0 => format!("copies all  {state}"),
-            copies => format!("{count} with {size}  copies {copies}  {state}"),
+            copies => format!("{count} with {size}  copies {copies}  {state}{racks}"),
         }
     }
 
@@ -192,6 +216,7 @@ impl<'a> Slices<'a> {
         json!({
             "copies": (self.map.copies > 0).then_some(self.map.copies), "slices": self.map.slices.len(),
             "bytes": self.bytes(), "map_lsn": self.map.lsn, "settled": self.are_settled(), "short": self.short().len(),
+            "in_one_rack": self.in_one_rack(),
             "materializers": self.shares.iter().map(Share::to_json).collect::<Vec<_>>(),
         })
     }

@@ -77,3 +77,14 @@ fn places_in_an_older_map_are_not_counted_as_missing() {
     let slices = Slices::of(&seen).unwrap();
     assert!(slices.short().is_empty() && !slices.are_settled());
 }
+
+#[test]
+fn copies_in_one_rack_are_counted_if_there_is_another_rack() {
+    let mut seen = holding([&[1], &[0, 1], &[0]]);
+    for (racks, count) in [("aaa", 0), ("aab", 1), ("aba", 0)] {
+        for ((member, _), rack) in seen.status.materializers.iter_mut().zip(racks.chars()) {
+            member.rack = rack.into();
+        }
+        assert_eq!(Slices::of(&seen).unwrap().in_one_rack(), count, "{racks}");
+    }
+}

@@ -68,6 +68,17 @@ fn slices_outlive_a_materializer_and_all_stores() {
     host.system.steps("shard copies --wait --deadline 1m");
     host.until("it is back", is_healthy);
 
+    let node = &host.system.json("shard copies")["materializers"][0]["node_id"];
+    host.system
+        .steps(&format!("rack set --new node/{node} east"));
+    let spread = host.system.json("shard copies --wait --deadline 1m");
+    let alone = &spread["materializers"][0];
+    assert_eq!(alone["rack"], "east");
+    assert_eq!(
+        alone["complete"], spread["slices"],
+        "each slice has a copy there"
+    );
+
     // The steps of "If digests differ" in the manual. The new stores begin with the snapshot.
     host.system.steps("log snapshot; shard copies all");
     host.stop(&NAMES);

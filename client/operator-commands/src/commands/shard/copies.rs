@@ -6,19 +6,22 @@ use crate::status::spares;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_cli::figures;
 use dfs_cli::output::{Column, aligned_text};
+use dfs_cli::{figures, quote};
 use dfs_wire::v1::change_shards::Change;
 use serde_json::json;
 use std::time::Duration;
 
-const COLUMNS: [Column; 5] = [
+const COLUMNS: [Column; 6] = [
     Column::text("MATERIALIZER"),
     Column::figure("SLICES"),
     Column::figure("SIZE"),
     Column::figure("COMPLETE"),
     Column::text("STATE"),
+    Column::text("RACK"),
 ];
+/// After a change of racks, the primary needs about a second to choose other nodes.
+const SPREAD_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args, Debug)]
 pub struct Args {
@@ -127,7 +130,14 @@ async fn wait(call: &Call, args: &Args, lsn: u64) -> Outcome<Seen> {
     let late = Late {
         within: args.deadline,
         what: "the slices are not settled yet".to_owned(),
-        advice: "They continue to move; dfsctl shard copies shows each materializer",
+        advice: "dfsctl shard copies shows which materializers are moving slices, and which are away",
+    };
+    let (mut fewest, mut since) = (usize::MAX, call.env.now());
+    let mut may_spread = |in_one_rack: usize| {
+        if in_one_rack < fewest {
+            (fewest, since) = (in_one_rack, call.env.now());
+        }
+        in_one_rack > 0 && call.env.now() < since + SPREAD_WITHIN
     };
     let step = async || {
         let seen = match look(call).await {
@@ -136,7 +146,9 @@ async fn wait(call: &Call, args: &Args, lsn: u64) -> Outcome<Seen> {
         };
         let is_asked = |copies| args.copies.is_none_or(|asked| asked == copies);
         let awaited = match Slices::of(&seen) {
-            Some(it) if !it.are_settled() => Some(format!("slices {}", it.line())),
+            Some(it) if !it.are_settled() || may_spread(it.in_one_rack()) => {
+                Some(format!("slices {}", it.line()))
+            }
             Some(it) if is_asked(it.map.copies) || it.map.lsn > lsn => None,
             // A materializer that catches up may not have reached the first map.
             None if is_asked(0) && (seen.primary().is_some() || seen.members().is_mirror) => None,
@@ -145,14 +157,24 @@ async fn wait(call: &Call, args: &Args, lsn: u64) -> Outcome<Seen> {
         Ok(awaited.map_or(Look::Ended(seen), |line| Look::GoesOn(vec![line])))
     };
     let seen = follow(call, pace, late, step).await?;
-    let shares = Slices::of(&seen).map(|it| it.shares).unwrap_or_default();
-    for away in shares.iter().filter(|it| it.state == State::Away) {
-        let node = away.member.node_id;
-        call.messages.note(&format!(
-            "materializer/{node} is away; slices may move again when it returns"
-        ));
+    for note in Slices::of(&seen).iter().flat_map(cautions) {
+        call.messages.note(&note);
     }
     Ok(seen)
+}
+
+/// Returns what an operator may not expect of settled slices.
+fn cautions(slices: &Slices<'_>) -> Vec<String> {
+    let away = slices.shares.iter().filter(|it| it.state == State::Away);
+    let away = away
+        .map(|it| it.member.node_id)
+        .map(|id| format!("materializer/{id} is away; slices may move again when it returns"));
+    let in_one_rack = slices.in_one_rack() as u64;
+    let unspread = (in_one_rack > 0).then(|| {
+        let count = figures::count(in_one_rack, "slice has", "slices have");
+        format!("{count} all copies in one rack; to change this, add replicas to the smaller racks")
+    });
+    away.chain(unspread).collect()
 }
 
 fn show(call: &Call, seen: &Seen) -> Outcome {
@@ -160,13 +182,16 @@ fn show(call: &Call, seen: &Seen) -> Outcome {
     let Some(slices) = Slices::of(seen) else {
         let fields = json!({
             "copies": null, "slices": 0, "bytes": 0, "map_lsn": 0, "settled": true, "short": 0, "materializers": [],
+            "in_one_rack": 0,
         });
         let text = "copies all: there are no slices, and every materializer stores all entries";
         return call.output.data("Slices", lsn, fields, b"all", text);
     };
     let copies = slices.map.copies;
+    let has_racks = slices.shares.iter().any(|it| !it.member.rack.is_empty());
+    let columns = &COLUMNS[..COLUMNS.len() - usize::from(!has_racks)];
     let row = |it: &Share<'_>| {
-        vec![
+        let mut cells = vec![
             format!("materializer/{}", it.member.node_id),
             it.assigned.len().to_string(),
             match copies {
@@ -175,9 +200,11 @@ fn show(call: &Call, seen: &Seen) -> Outcome {
             },
             it.complete().map_or("-".to_owned(), |it| it.to_string()),
             it.state.word().to_owned(),
-        ]
+        ];
+        cells.extend(has_racks.then(|| quote::shown(it.member.rack.as_bytes())));
+        cells
     };
-    let table = aligned_text(&COLUMNS, slices.shares.iter().map(row).collect());
+    let table = aligned_text(columns, slices.shares.iter().map(row).collect());
     let text = format!("slices  {}\n\n{table}", slices.line());
     call.output.data(
         "Slices",
