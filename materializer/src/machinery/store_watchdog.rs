@@ -82,11 +82,15 @@ impl RoleHub {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        let _place = match self.slices.are_used() {
-            true => self.slices.reads.acquire().await.ok(),
+        let place = match self.slices.are_used() {
+            true => self.slices.reads.clone().acquire_owned().await.ok(),
             false => None,
         };
-        self.on_store(work).await
+        self.on_store(move || {
+            let _until_done = place;
+            work()
+        })
+        .await
     }
 
     /// This is not generic, so the program has its code only once.

@@ -44,6 +44,18 @@ pub(crate) struct Logged {
     pub(crate) record: v1::Record,
 }
 
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+struct EventId {
+    lsn: u64,
+    index: u32,
+}
+
+impl EventId {
+    fn new(lsn: u64, index: u32) -> EventId {
+        EventId { lsn, index }
+    }
+}
+
 /// A change with its place in the log.
 struct Found<'a> {
     logged: &'a Logged,
@@ -52,8 +64,8 @@ struct Found<'a> {
 }
 
 impl Found<'_> {
-    fn id(&self) -> (u64, u32) {
-        (self.logged.lsn, self.index)
+    fn id(&self) -> EventId {
+        EventId::new(self.logged.lsn, self.index)
     }
 }
 
@@ -173,7 +185,7 @@ impl FeedQuery {
         sight: Option<&impl FeedSight>,
     ) -> Result<v1::FeedPage, Refusal> {
         let (mut events, mut bytes, mut has_passed_changes) = (Vec::new(), 0, false);
-        let mut unread = (self.from.lsn, self.from.index);
+        let mut unread = EventId::new(self.from.lsn, self.from.index);
         let routed = with_routes(snapshot, self.changes_from(records, unread));
         let all = read_each(snapshot, routed, |state, (it, sides)| {
             let (at, sides) = (At::unchecked(state, it.logged.lsn), sides.as_ref());
@@ -184,19 +196,19 @@ impl FeedQuery {
             has_passed_changes |= event.is_none();
             bytes += event.as_ref().map_or(0, Message::encoded_len);
             events.extend(event);
-            unread = (found.logged.lsn, found.index + 1);
-            if events.len() == self.limit || bytes >= PAGE_BYTES_MAX || snapshot.has_waited_long() {
+            unread = EventId::new(found.logged.lsn, found.index + 1);
+            if events.len() == self.limit || bytes >= PAGE_BYTES_MAX {
                 break;
             }
         }
         let next = match self.changes_from(records, unread).next() {
             Some(found) => found.id(),
-            None if end_lsn > self.from.lsn => (end_lsn, 0),
+            None if end_lsn > self.from.lsn => EventId::new(end_lsn, 0),
             None => unread,
         };
         let mut next = v1::FeedCursor {
-            lsn: next.0,
-            index: next.1,
+            lsn: next.lsn,
+            index: next.index,
             ..v1::FeedCursor::default()
         };
         next.log_time_us = moment_of(snapshot, last_seen(next))?.log_time_us;
@@ -211,9 +223,9 @@ impl FeedQuery {
     fn changes_from<'a>(
         &self,
         records: &'a [Logged],
-        first: (u64, u32),
+        first: EventId,
     ) -> impl Iterator<Item = Found<'a>> {
-        let rest = &records[records.partition_point(|it| it.lsn < first.0)..];
+        let rest = &records[records.partition_point(|it| it.lsn < first.lsn)..];
         let of_tree = rest.iter().filter(|it| it.record.tree() == self.tree);
         let all = of_tree.flat_map(|logged| {
             let changes = (0..).zip(changes::of(&logged.record));

@@ -121,7 +121,7 @@ pub(crate) fn undo_steps(
             other => other.old().map_or(0, Version::weight),
         };
         steps.push(step);
-        if weight >= WEIGHT_MAX || snapshot.has_waited_long() {
+        if weight >= WEIGHT_MAX {
             break;
         }
     }

@@ -99,6 +99,7 @@ fn page(
         sizes: Sizes::new(read)?,
     };
     let (mut cursor, mut work) = (request.cursor.split_first(), 0);
+    let is_full = |work| work >= work_max || work > 0 && read.has_waited_long();
     for ranges in lookups {
         let (first, key) = cursor.take().unwrap_or((&0, &[][..]));
         for (number, range) in (0u8..).zip(ranges).skip(usize::from(*first)) {
@@ -109,7 +110,7 @@ fn page(
             }
             for row in read.scan(range.space, from, &range.to) {
                 let (key, row) = row?;
-                if work >= work_max {
+                if is_full(work) {
                     answer.cursor = [&[number][..], &key[..]].concat().into();
                     return Ok(answer);
                 }
@@ -123,7 +124,7 @@ fn page(
         }
         answer.done += 1;
         work += ranges.len();
-        if work >= work_max || read.has_waited_long() {
+        if is_full(work) {
             break;
         }
     }

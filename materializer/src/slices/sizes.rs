@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// Counts nothing until it gets a map.
 #[derive(Default)]
 pub(crate) struct Sizes {
-    /// The bytes of the current entries from each key to the next one. `None`: they were never measured.
+    /// The bytes of the current entries from each key to the next one. `None`: they have to be measured.
     from_key: BTreeMap<Bytes, Option<u64>>,
 }
 
@@ -20,7 +20,7 @@ impl Sizes {
         self.from_key.values().copied().collect()
     }
 
-    pub(crate) fn of(&self, keys: Keys) -> Option<u64> {
+    fn of(&self, keys: Keys) -> Option<u64> {
         let is_bound = |key: &Bytes| self.from_key.contains_key(key) || *key == all_keys().end;
         if !is_bound(&keys.start) || !is_bound(&keys.end) {
             return None;
@@ -28,9 +28,11 @@ impl Sizes {
         self.from_key.range(keys).map(|(_, bytes)| *bytes).sum()
     }
 
-    /// Takes the result for one piece of a slice.
-    pub(crate) fn set(&mut self, first_key: Bytes, bytes: u64) {
-        self.from_key.insert(first_key, Some(bytes));
+    /// Takes the size of the next page of a slice, so that later writes to it count. The rest of the slice is unknown until its
+    /// pages follow. So is all of it if `bytes` is `None`.
+    pub(crate) fn set(&mut self, keys: Keys, bytes: Option<u64>) {
+        self.from_key.insert(keys.start, bytes);
+        self.from_key.entry(keys.end).or_insert(None);
     }
 
     /// Adds the entries that a batch writes, and subtracts those of the state at `before_lsn` that it ends.

@@ -248,9 +248,13 @@ fn a_fold_without_slices_counts_the_sizes_that_a_holder_measures() {
         };
         let (mut folder, mut sizes) = (without(everything()), Sizes::default());
         assert_eq!(sizes.divide(&map), [None; 2]);
-        map.slices
-            .iter()
-            .for_each(|it| sizes.set(it.first_key.clone(), 0));
+        sizes.set(Bytes::new()..keys::entry(0, 1, b"0").into(), Some(0));
+        assert_eq!(
+            sizes.divide(&map),
+            [None; 2],
+            "a page is not the whole slice"
+        );
+        slices::with_keys(&map).for_each(|(keys, _)| sizes.set(keys, Some(0)));
         for (frames, states) in log.frames.chunks(5).zip(log.states.chunks(5)) {
             let before_lsn = folder.stamp().lsn;
             frames.iter().for_each(|it| drop(folder.fold(it).unwrap()));

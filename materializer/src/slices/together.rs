@@ -13,15 +13,20 @@ const GROUP_BYTES: usize = 4 << 20;
 const ROUNDS_MAX: usize = 12;
 
 /// Returns each item with the result of its read, in order. With slices, items are taken ahead of their use, and may be read
-/// several times.
+/// several times. If the fetches have taken long, it ends before the next one, but not before the first item.
 pub(crate) fn read_each<I, T>(
     snapshot: &Snapshot,
     items: impl Iterator<Item = I>,
     read: impl Fn(&Snapshot, &I) -> Result<T, Refusal>,
 ) -> impl Iterator<Item = (I, Result<T, Refusal>)> {
     let (mut items, mut size) = (items.fuse(), FIRST_GROUP);
-    let mut ready = Vec::new().into_iter();
+    let (mut ready, mut has_begun) = (Vec::new().into_iter(), false);
     std::iter::from_fn(move || {
+        let is_read = matches!(ready.as_slice(), [(_, Some(_)), ..]);
+        if has_begun && !is_read && snapshot.has_waited_long() {
+            return None;
+        }
+        has_begun = true;
         if snapshot.is_joined() && ready.len() == 0 {
             let mut group: Vec<_> = items.by_ref().take(size).map(|it| (it, None)).collect();
             let fitting = size * GROUP_BYTES / read_group(snapshot, &mut group, &read).max(1);

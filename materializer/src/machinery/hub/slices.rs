@@ -1,5 +1,6 @@
 //! The facts about slices that the tasks of a role share.
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use arc_swap::ArcSwapOption;
@@ -26,7 +27,7 @@ pub(crate) struct Slices {
     /// The keys that other nodes have said they hold.
     pub(crate) heard: Mutex<BTreeMap<u64, KeySet>>,
     pub(crate) calls: Semaphore,
-    pub(crate) reads: Semaphore,
+    pub(crate) reads: Arc<Semaphore>,
     /// The store may lack versions of the states before this LSN (FOLD-D7).
     pub(crate) swept_lsn: AtomicU64,
     /// The states that are read for a long time.
@@ -51,7 +52,7 @@ impl Default for Slices {
             sizes: Mutex::default(),
             heard: Mutex::default(),
             calls: Semaphore::new(CALLS_MAX),
-            reads: Semaphore::new(READS_MAX),
+            reads: Arc::new(Semaphore::new(READS_MAX)),
             swept_lsn: AtomicU64::new(0),
             reading: Mutex::default(),
             is_suspected: AtomicBool::new(false),

@@ -131,28 +131,12 @@ async fn measure(
         // A long measurement must not delay the new nodes for a slice that has none.
         if sizes[place].is_none_or(|bytes| slicing::is_too_large(bytes, aim))
             && !has_lost_a_slice(map, &hub.members())
-            && let Ok(mut pieces) = ruler.pieces(hub, slices::to_wire(&keys)).await
+            && let Ok(pieces) = ruler.pieces(hub, slices::to_wire(&keys)).await
         {
-            let mut counted = hub.slices.sizes.lock();
-            // The measurement may have missed writes, and the count has not.
-            if let Some(bytes) = counted.of(keys).filter(|it| Some(*it) != sizes[place]) {
-                scale(&mut pieces, bytes);
-            }
-            pieces
-                .iter()
-                .for_each(|it| counted.set(it.first_key.clone(), it.bytes));
             all[place] = pieces;
         }
     }
     all
-}
-
-fn scale(pieces: &mut [Piece], total: u64) {
-    let measured: u64 = pieces.iter().map(|it| it.bytes).sum();
-    for piece in pieces {
-        piece.bytes =
-            (u128::from(piece.bytes) * u128::from(total) / u128::from(measured.max(1))) as u64;
-    }
 }
 
 fn has_lost_a_slice(map: &v1::SliceMap, members: &v1::Members) -> bool {
@@ -175,18 +159,21 @@ impl Ruler {
         mut rest: v1::KeyRange,
     ) -> Result<Vec<Piece>, ViewError> {
         let mut pieces: Vec<Piece> = Vec::new();
+        let note = |keys, bytes| hub.slices.sizes.lock().set(keys, bytes);
+        note(rest.first.clone()..rest.end.clone(), None);
         while rest.first < rest.end {
             let step = (self.expected.max(self.found) / self.pieces).max(1);
             let request = v1::RowsRequest {
                 keys: Some(rest.clone()),
                 of_history: false,
-                lsn: 0,
+                lsn: hub.published.applied_lsn(),
                 rows_max: ROWS_MAX,
                 bytes_max: u32::try_from(step).unwrap_or(u32::MAX),
                 only_size: true,
             };
             let v1::RowsPage { end, bytes, .. } = ask::page(hub, &request).await?;
             let first_key = std::mem::replace(&mut rest.first, Bytes::copy_from_slice(&end));
+            note(first_key.clone()..rest.first.clone(), Some(bytes));
             self.found += bytes;
             match pieces.last_mut() {
                 Some(last) if last.bytes < step / 2 => last.bytes += bytes,

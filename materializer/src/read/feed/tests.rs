@@ -95,7 +95,7 @@ impl Rig {
             .iter()
             .flat_map(|it| &it.events)
             .filter(|it| (it.lsn, it.index) < rest);
-        assert!(passed.eq(&late.events) && late.events.len() <= 1);
+        assert!(passed.eq(&late.events) && late.events.len() <= 8);
         assert!(rest > (from.lsn, from.index) || end_lsn == from.lsn);
         page
     }
