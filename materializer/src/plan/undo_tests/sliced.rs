@@ -14,7 +14,7 @@ fn an_undo_of_many_writes_needs_few_round_trips() {
     let puts = String::from_iter((0..80).map(|it| format!("put /{},", it * 37 % 80)));
     let mut rig = Rig::new(&puts);
     let change = Some(v1::change_shards::Change::SliceCopies(1));
-    rig.act(Op::ChangeShards(v1::ChangeShards { change }.into()))
+    rig.act(Op::ChangeShards(v1::ChangeShards { change }))
         .unwrap();
     let lsns = rig.run(&puts);
     let (steps, window) = (rig.steps(lsns.clone()), rig.window(lsns));
