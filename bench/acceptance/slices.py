@@ -14,8 +14,8 @@ import random
 import tempfile
 import time
 
-from cluster import DFSCTL, Cluster, until
-from shards import last_lsn, requests
+from cluster import DFSCTL, until
+from shards import cluster_of, last_lsn, requests
 
 SMALL_DIRECTORY = 20
 
@@ -75,7 +75,7 @@ def use_tree(timed, work, paths):
 def measure(arguments, work, paths, copies):
     with (
         tempfile.TemporaryDirectory(dir=work) as own,
-        Cluster(arguments.dfsctl, own, 1, (1, 1), arguments.materializers, file_copies=1) as cluster,
+        cluster_of(arguments.dfsctl, own, arguments.materializers) as cluster,
     ):
         cluster.connect()
         until("the data format allows slices", lambda: cluster.call("shard", "copies", "all").returncode == 0)
