@@ -32,6 +32,7 @@ use arguments::Command;
 use dfs_cli::output::Output;
 use dfs_cli::{Call, Exit};
 use dfs_env::Env;
+use dfs_wire::roles::RoleName;
 use logging::Lines;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -104,7 +105,7 @@ fn runtime(command: &Command) -> std::io::Result<Runtime> {
         false => Builder::new_current_thread(),
     };
     if let Command::Serve(args) = command
-        && args.is_only_sequencer()
+        && args.is_only(RoleName::Sequencer)
     {
         builder.worker_threads(1);
     }
