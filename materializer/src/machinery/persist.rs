@@ -82,6 +82,15 @@ pub(crate) async fn persist(hub: &RoleHub, view: &Arc<dyn View>) -> Result<(), d
 }
 
 impl RoleHub {
+    /// A role that a full disk has ended is opened again and again, and must not look healthy in between.
+    pub(crate) async fn note_first_space(&self, disk: Option<&dyn Disk>) {
+        if let Some(disk) = disk
+            && let Ok(space) = disk.space().await
+        {
+            self.note_space(space);
+        }
+    }
+
     /// FOLD-P0: notes the free space of the disk.
     pub(crate) fn note_space(&self, space: Space) {
         let is_full = space.beyond_headroom() == 0;

@@ -135,6 +135,7 @@ impl MaterializerRole {
         let (at, state) = (hub.clone(), view.clone());
         let opened = hub.on_store(move || ShardLoop::open(at, state, own, inputs));
         let shard = opened.await??;
+        hub.note_first_space(disk.as_deref()).await;
         env.spawn_thread("shard", run(hub.clone(), view.clone(), shard));
         spawn_tasks(&hub, &view, disk);
         Ok(Arc::new(MaterializerRole {

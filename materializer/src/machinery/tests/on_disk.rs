@@ -54,6 +54,17 @@ pub(super) fn config(node_id: u64, incarnation: u64, store: Store) -> Materializ
     }
 }
 
+#[tokio::test]
+async fn the_first_status_knows_the_disk() {
+    let (log, dir) = (MemoryLog::new(Env::real()), tempfile::tempdir().unwrap());
+    let node = start_with(&log, config(1, 1, Store::Directory(dir.path().into()))).await;
+    assert_eq!(
+        node.role.hub().standing().disk,
+        dfs_env::space_of(dir.path()).unwrap().disk
+    );
+    node.role.stop().await;
+}
+
 /// The loop wakes the task that sends its records only after it has planned all of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_that_arrive_together_share_frames() {
