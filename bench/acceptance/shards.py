@@ -20,6 +20,7 @@ import json
 import os
 import pathlib
 import re
+import statistics
 import subprocess
 import tempfile
 import time
@@ -86,11 +87,11 @@ def memory_mib(process):
     return int(re.search(r"VmRSS:\s+(\d+)", status)[1]) / 1024
 
 
-def store_bytes(process):
-    """Returns the allocated bytes. They include the journal of the store, and deleted rows that are not compacted yet."""
+def store_bytes(process, below=""):
+    """Returns the allocated bytes. They include deleted rows that are not compacted yet, and without `below` the journal."""
     total = 0
     for directory, _, names in os.walk(process.directory / "materializer-1"):
-        for name in names:
+        for name in names if below in directory else []:
             with contextlib.suppress(FileNotFoundError):  # a compaction has just removed it
                 total += os.stat(os.path.join(directory, name)).st_blocks * 512
     return total
@@ -130,10 +131,11 @@ def cost(arguments, work, count, local):
         seconds, made = time.monotonic() - begun, each * len(DIRECTORIES)
         used = [(cpu_seconds(it) - before) / made * 1e6 for it, before in zip(cluster.materializers, cpu)]
         asked, records = (requests(cluster) - asked) / made, (last_lsn(cluster) - lsn) / made
+        memory = [memory_mib(it) for it in cluster.materializers]
         print(
             f"{count} shards: {made / seconds:,.0f} entries/s; for each {sum(used):.0f} µs of all materializers, "
             f"{max(used):.0f} µs of the busiest, {asked:.2f} requests, {records:.2f} records; "
-            f"at most {max(map(memory_mib, cluster.materializers)):.0f} MiB"
+            f"memory: median {statistics.median(memory):.0f} MiB, at most {max(memory):.0f} MiB"
         )
         print_stores(arguments, cluster, (requests(cluster, for_slices=True) - fetched) / made)
         cluster.run("verify", "digest")

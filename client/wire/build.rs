@@ -88,6 +88,7 @@ fn builder() -> tonic_prost_build::Builder {
         .boxed(".dfs.v1.Request.op.slices")
         .boxed(".dfs.v1.Answer.body.slices")
         .boxed(".dfs.v1.MaterializerStatusAnswer.slices")
+        .boxed(".dfs.v1.MaterializerStatusAnswer.buckets")
         .boxed(".dfs.v1.Answer.body.redirect")
         .boxed(".dfs.v1.Request.op.undo_list")
         .boxed(".dfs.v1.Answer.body.found")

@@ -305,7 +305,7 @@ groups:
           summary: 'materializer {{ $labels.node }} is far behind the log'
           runbook: deploy/runbook/DfsReplicaLag.md
       - alert: DfsSlicesMissing
-        expr: max by (node) (dfs_materializer_slices_missing) > 0
+        expr: max by (node) (dfs_materializer_slices_missing) > 0 or max by (node) (dfs_materializer_buckets_missing) > 0
         for: 30m
         labels:
           severity: warning

@@ -289,6 +289,7 @@ impl Alone {
         self.folder.commit().unwrap();
         if self.frames.len() < 100 || self.frames.len().is_power_of_two() {
             crate::state::row_sum::assert_right(self.snapshot());
+            self.shadow.compare_holds(self.snapshot());
         }
         self.settings = crate::state::settings(self.folder.snapshot()).unwrap();
         for done in folded

@@ -30,3 +30,11 @@ pub(crate) fn stopped() -> Refusal {
 pub(crate) fn is_slice_away(refusal: &Refusal) -> bool {
     refusal.state_cause() == v1::StateCause::SliceAway
 }
+
+/// Returns `None` if the work has lacked rows of another materializer, and can be repeated later.
+pub(crate) fn unless_away<T>(result: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
+    match result {
+        Err(refusal) if is_slice_away(&refusal) => Ok(None),
+        result => result.map(Some),
+    }
+}

@@ -8,6 +8,7 @@
 //! - `objects`: the keys of buckets as entries, for plans and reads
 //! - `permit`: decides what a verified user may do, for plans and reads
 //! - `slices`: shows the entries of several stores as one state, for plans and reads
+//! - `buckets`: folds and serves the parts of a divided block map
 //! - `snapshot`: converts a complete state to bytes and back (SNAPSHOT.md)
 //! - `shard`: the rules for a replica and for the primary of a shard, which turn an input into actions
 //! - `control`: the decisions for the whole cluster, which the shard that contains CONTROL makes
@@ -24,6 +25,7 @@
 mod access;
 #[cfg(test)]
 mod alone;
+mod buckets;
 mod control;
 mod failure;
 pub mod fold;

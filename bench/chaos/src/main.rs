@@ -97,6 +97,9 @@ struct Arguments {
     /// Materializers that store each slice of the entries; by default there are no slices
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=5))]
     slice_copies: Option<u32>,
+    /// Materializers that store each bucket of the block map; by default it is not divided
+    #[arg(long, value_parser = clap::value_parser!(u32).range(2..=5))]
+    bucket_copies: Option<u32>,
     /// Linearizable reads in flight besides the load, by clients that know one materializer each; default 0, for
     /// stale-reads 96
     #[arg(long, value_parser = clap::value_parser!(u64).range(0..=1_024))]
@@ -312,6 +315,7 @@ fn options(arguments: &Arguments, size: Size, dir: PathBuf) -> Options {
         renames: arguments.renames,
         shards: arguments.shards as usize,
         slice_copies: arguments.slice_copies,
+        bucket_copies: arguments.bucket_copies,
         every: arguments.every.map(Duration::from_secs_f64),
         errors: arguments.errors,
         patience: Duration::from_millis(arguments.patience_ms),

@@ -53,6 +53,7 @@ pub(crate) struct Options {
     /// The number of shards at the start.
     pub(crate) shards: usize,
     pub(crate) slice_copies: Option<u32>,
+    pub(crate) bucket_copies: Option<u32>,
     pub(crate) every: Option<Duration>,
     /// The number of calls that must fail.
     pub(crate) errors: Option<u64>,
@@ -105,9 +106,7 @@ pub(crate) async fn run(stage: &Stage, options: &Options) -> Result<Report> {
     let settled = Box::pin(settle(&stage.env, &eye, &stage.cluster, Calm::Quiet)).await;
     settled.map_err(|ill| anyhow!("the cluster does not come up: {ill}"))?;
     Box::pin(sharding::divide(&stage.env, &eye, options.shards)).await?;
-    if let Some(copies) = options.slice_copies {
-        Box::pin(sharding::slice(&stage.env, &eye, copies)).await?;
-    }
+    Box::pin(sharding::set_copies(&stage.env, &eye, options)).await?;
     let mut ended = Box::pin(press(stage, options, &clients, &eye)).await?;
     let settled = Box::pin(settle(&stage.env, &eye, &stage.cluster, Calm::Quiet)).await;
     let mut wrong = ended.witness.wrong();
@@ -319,8 +318,11 @@ fn system(stage: &Stage, options: &Options) -> String {
     let slices = options
         .slice_copies
         .map_or(String::new(), |it| format!(", copies of slices {it}"));
+    let buckets = options
+        .bucket_copies
+        .map_or(String::new(), |it| format!(", copies of buckets {it}"));
     format!(
-        "sequencers {sequencers}, units {units}, materializers {materializers}{shards}{slices}, {place}"
+        "sequencers {sequencers}, units {units}, materializers {materializers}{shards}{slices}{buckets}, {place}"
     )
 }
 

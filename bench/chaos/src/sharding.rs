@@ -50,10 +50,18 @@ pub(crate) async fn divide(env: &Env, fs: &Fs, shards: usize) -> Result<()> {
     Ok(())
 }
 
-/// Sets the copies of slices. The cluster splits and moves them while the load fills the tree (FOLD-D6).
-pub(crate) async fn slice(env: &Env, fs: &Fs, copies: u32) -> Result<()> {
-    let set = first_change(env, fs, Change::SliceCopies(copies)).await;
-    set.context("cannot set the copies of slices")
+/// Sets the copies of slices and buckets. The cluster moves them while the load fills the tree (FOLD-D6, FOLD-H4).
+pub(crate) async fn set_copies(env: &Env, fs: &Fs, options: &Options) -> Result<()> {
+    let changes = [
+        options.slice_copies.map(Change::SliceCopies),
+        options.bucket_copies.map(Change::BucketCopies),
+    ];
+    for change in changes.into_iter().flatten() {
+        first_change(env, fs, change)
+            .await
+            .context("cannot set the copies")?;
+    }
+    Ok(())
 }
 
 /// Repeats a change, because a new cluster may not have switched to the format yet.

@@ -28,6 +28,8 @@ const FORMAT_TICK: Duration = Duration::from_millis(100);
 const FORMAT_TICKS_MAX: usize = 600;
 /// If this variable is set, every test begins with one copy of each slice.
 const WITH_SLICES: &str = "DFS_SIM_SLICES";
+/// The same for two copies of each bucket of the block map.
+const WITH_BUCKETS: &str = "DFS_SIM_BUCKETS";
 /// The primary looks at the slices once a second, so a map that stays for longer is final.
 const SETTLED_TICKS: usize = 25;
 
@@ -73,6 +75,9 @@ where
         if dfs_env::given::variable(WITH_SLICES).is_some() {
             Box::pin(processes.slice(&clients[0], 1)).await;
         }
+        if dfs_env::given::variable(WITH_BUCKETS).is_some() {
+            Box::pin(processes.divide_block_map(&clients[0], 2)).await;
+        }
         doing(processes, clients).await
     })
 }
@@ -93,6 +98,14 @@ impl Processes {
             }
         }
         statuses
+    }
+
+    /// Returns a further client, which has its own session.
+    pub async fn client(&self) -> Fs {
+        let connector = self.cluster.outsider(&self.env, "visitor");
+        Fs::connect(self.env.clone(), connector, FsConfig::default())
+            .await
+            .expect("the cluster runs")
     }
 
     /// From now on, the messages of only this client take so much longer in each direction.
@@ -118,15 +131,31 @@ impl Processes {
 
     /// Sets the copies of slices, and waits until all materializers have exactly their shares.
     pub async fn slice(&self, fs: &Fs, copies: u32) {
+        self.divide(fs, v1::change_shards::Change::SliceCopies(copies))
+            .await;
+    }
+
+    /// Does the same for the buckets of the block map.
+    pub async fn divide_block_map(&self, fs: &Fs, copies: u32) {
+        self.divide(fs, v1::change_shards::Change::BucketCopies(copies))
+            .await;
+    }
+
+    async fn divide(&self, fs: &Fs, change: v1::change_shards::Change) {
         self.until_newest_format().await;
-        let change = v1::change_shards::Change::SliceCopies(copies);
         fs.change_shards(change)
             .await
-            .expect("the format has slices");
+            .expect("the format allows it");
         let mut ticks = 0;
         for _ in 0..FORMAT_TICKS_MAX {
-            let reports = self.statuses().await.into_iter().flat_map(|it| it.slices);
-            let settled = reports.filter(|it| it.is_settled).count();
+            let reports = self
+                .statuses()
+                .await
+                .into_iter()
+                .map(|it| Vec::from_iter(it.slices.into_iter().chain(it.buckets)));
+            let settled = reports
+                .filter(|all| !all.is_empty() && all.iter().all(|it| it.is_settled))
+                .count();
             ticks = if settled == self.materializers().len() {
                 ticks + 1
             } else {

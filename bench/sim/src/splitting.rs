@@ -1,4 +1,4 @@
-//! Splits, merges and moves shards while the clients of a seed work (FOLD-L7), and moves slices (FOLD-D5).
+//! Splits, merges and moves shards while the clients of a seed work (FOLD-L7), and moves slices and buckets (FOLD-D5, FOLD-H4).
 use crate::alarms;
 use crate::cluster::Cluster;
 use dfs_env::sim::SimWorld;
@@ -12,6 +12,8 @@ use std::time::Duration;
 pub const FIRST_SEED_WITH_SHARDS: u64 = 168_000_000;
 /// Seeds from this one on also have slices, and again the same faults.
 pub const FIRST_SEED_WITH_SLICES: u64 = 2 * FIRST_SEED_WITH_SHARDS;
+/// Seeds from this one on also divide the block map.
+pub const FIRST_SEED_WITH_BUCKETS: u64 = 3 * FIRST_SEED_WITH_SHARDS;
 /// The clients use these names. A shard that begins at `/a` or `/b/b` divides the root or a directory.
 const PATHS: [&str; 6] = ["a", "a/b", "b", "b/b", "b/c/b", "c"];
 const CHANGES: u32 = 8;
@@ -63,11 +65,18 @@ async fn split_once(cluster: &Cluster, env: &Env) -> Result<Fs, Refusal> {
             .below(cluster.materializers().len() as u64 - 1);
         fs.change_shards(Change::SliceCopies(copies as u32)).await?;
     }
+    if has_buckets(cluster.network.world()) {
+        fs.change_shards(Change::BucketCopies(2)).await?;
+    }
     Ok(fs)
 }
 
 pub(crate) fn has_slices(world: &SimWorld) -> bool {
     world.seed() >= FIRST_SEED_WITH_SLICES
+}
+
+pub(crate) fn has_buckets(world: &SimWorld) -> bool {
+    world.seed() >= FIRST_SEED_WITH_BUCKETS
 }
 
 async fn change_now_and_then(fs: Fs, world: SimWorld) {
@@ -90,6 +99,7 @@ async fn change(fs: &Fs, world: &SimWorld) -> Result<(), Refusal> {
     let any = |count: usize| world.below(count as u64) as usize;
     let (one, other) = (&shards[any(shards.len())], &shards[any(shards.len())]);
     let change = match world.below(3) {
+        _ if has_buckets(world) && any(3) == 0 => Change::BucketCopies([0, 2, 2, 3][any(4)]),
         _ if has_slices(world) && any(3) == 0 => Change::SliceCopies([0, 1, 1, 1, 2, 2][any(6)]),
         0 if one.id != 0 && shards.len() > 2 => Change::Merge(one.id),
         1 if one.id != 0 && other.node_id != 0 => Change::MoveTo(v1::MoveShard {

@@ -217,7 +217,7 @@ pub(crate) fn rows_are_equal(cluster: &Cluster) -> Result<(), String> {
             continue;
         };
         let state = view.snapshot();
-        for space in [Keyspace::Head, Keyspace::Slots] {
+        for space in [Keyspace::Head, Keyspace::Slots, Keyspace::Blocks] {
             let rows: Result<Vec<_>, _> = state.scan(space, &[], &ABOVE_ALL_KEYS).collect();
             let rows = rows.map_err(|e| format!("the rows of {name}: {e}"))?;
             let (lsn, other, known) = first
@@ -233,9 +233,14 @@ pub(crate) fn rows_are_equal(cluster: &Cluster) -> Result<(), String> {
 
 type Rows = [(Bytes, Bytes)];
 
-/// With slices, only the entries that both stores have are compared. The model judges whether one is missing.
+/// With slices or buckets, only the rows that both stores have are compared. The model judges whether one is missing.
 fn are_alike(cluster: &Cluster, space: Keyspace, one: &Rows, other: &Rows) -> bool {
-    if space != Keyspace::Head || !splitting::has_slices(cluster.network.world()) {
+    let is_divided = match space {
+        Keyspace::Head => splitting::has_slices(cluster.network.world()),
+        Keyspace::Blocks => splitting::has_buckets(cluster.network.world()),
+        _ => false,
+    };
+    if !is_divided {
         return one == other;
     }
     one.iter().all(|row| {

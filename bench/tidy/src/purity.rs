@@ -14,6 +14,7 @@ const ROOMS: &[&str] = &[
     "deploy/mirror/src/placement",
     "log-units/src/unit",
     "materializer/src/access",
+    "materializer/src/buckets",
     "materializer/src/control",
     "materializer/src/fold",
     "materializer/src/machinery/inventory/cluster_view",

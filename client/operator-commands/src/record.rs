@@ -31,10 +31,7 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::GroupOpened(m) => group_opened(&m.group.clone().unwrap_or_default()),
         Kind::GroupClosed(m) => format!("GroupClosed {}", m.group),
         Kind::GroupFrozen(m) => format!("GroupFrozen {} in generation {}", m.group, m.generation),
-        Kind::UnitsChosen(m) => {
-            let why = if m.balances { ", on emptier disks" } else { "" };
-            format!("UnitsChosen {:?} for group {}{why}", m.unit_ids, m.group)
-        }
+        Kind::UnitsChosen(m) => units_chosen(m),
         Kind::UnitsChanged(m) => format!("UnitsChanged {:?} in group {}", m.unit_ids, m.group),
         Kind::DigestTaken(m) => digest_taken(m),
         Kind::Checkpoint(m) => checkpoint(m),
@@ -63,6 +60,7 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::ContentCopied(m) => format!("ContentCopied to {}", m.content_id),
         Kind::ExtentsMoved(m) => extents_moved(m),
         Kind::ExtentsReaped(m) => extents_reaped(m),
+        Kind::ReapingEnded(m) => reaping_ended(m),
         Kind::DirectoryEnded(m) => format!("DirectoryEnded {}", m.inode),
         Kind::ConversionBegun(m) => conversion_begun(m),
         Kind::ConversionEnded(m) => conversion_ended(*m),
@@ -79,7 +77,13 @@ pub(crate) fn line(mutation: &v1::Mutation) -> String {
         Kind::ShardsUnlocked(m) => format!("ShardsUnlocked {:?}", m.ids),
         Kind::ShardLoad(m) => shards::load(m),
         Kind::SlicesSet(m) => shards::slices(m),
+        Kind::BucketsSet(m) => shards::buckets(m),
     }
+}
+
+fn units_chosen(m: &v1::UnitsChosen) -> String {
+    let why = if m.balances { ", on emptier disks" } else { "" };
+    format!("UnitsChosen {:?} for group {}{why}", m.unit_ids, m.group)
 }
 
 fn removed(m: &v1::Removed) -> String {
@@ -230,6 +234,14 @@ fn extents_reaped(reaped: &v1::ExtentsReaped) -> String {
     format!("ExtentsReaped: {extents} extents, if nothing needs them")
 }
 
+fn reaping_ended(ended: &v1::ReapingEnded) -> String {
+    let extents: u64 = ended.extents.iter().map(|run| u64::from(run.extents)).sum();
+    format!(
+        "ReapingEnded: lsn {} has removed {extents} extents",
+        ended.reaped_lsn
+    )
+}
+
 /// Returns the same with raw numbers: `{"kind": "Made", …}`.
 pub(crate) fn json(mutation: &v1::Mutation) -> Value {
     let mut fields = match &mutation.kind {
@@ -303,6 +315,8 @@ fn kind_name(kind: &Kind) -> &'static str {
         Kind::ShardsUnlocked(_) => "ShardsUnlocked",
         Kind::ShardLoad(_) => "ShardLoad",
         Kind::SlicesSet(_) => "SlicesSet",
+        Kind::BucketsSet(_) => "BucketsSet",
+        Kind::ReapingEnded(_) => "ReapingEnded",
     }
 }
 

@@ -88,8 +88,8 @@ pub(crate) fn to_text(seen: &Seen, wide: bool) -> String {
     history::to_text(&mut text, &seen.status, &problems::log::unreadable(seen));
     mirror::to_text(&mut text, &seen.status);
     shards::to_text(&mut text, shards::all(seen));
-    if let Some(slices) = slices::Slices::of(seen) {
-        let _ = writeln!(text, "slices        {}", slices.line());
+    for slices in slices::Slices::all(seen) {
+        let _ = writeln!(text, "{:14}{}", slices.of.title(), slices.line());
     }
     let capacity = members::Capacity::of(seen);
     let _ = writeln!(text, "capacity      {}", capacity.line());

@@ -22,7 +22,8 @@
 //! | 13 | the thirteenth release | the forms in the second list below |
 //! | 14 | the fourteenth release | the forms in the third list below |
 //! | 15 | the fifteenth release | witnessed runs in the files of log units (LOG-U12) |
-//! | 16 | not released | slices: `SlicesSet`, `CarriedEntries`, `SnapshotList.has_slices`; stores that lack entries (FOLD-D1) |
+//! | 16 | the sixteenth release | slices: `SlicesSet`, `CarriedEntries`, `SnapshotList.has_slices`; stores that lack entries (FOLD-D1) |
+//! | 17 | not released | buckets of the block map: `BucketsSet`, `ReapingEnded`; stores that lack holds (FOLD-H1) |
 //!
 //! Format 12 has added:
 //! - `Content.patches` and references to them, `Spliced.keeps_bytes`, `Locked`; `Refusal.state_cause` in slots
@@ -49,7 +50,9 @@
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
-pub const FORMAT: u32 = 16;
+pub const FORMAT: u32 = 17;
+/// The first format in which a materializer can store only a part of the block map (FOLD-H1).
+pub const BUCKETS: u32 = 17;
 /// The first format in which a materializer can store only some entries (FOLD-D1).
 pub const SLICES: u32 = 16;
 /// The first format in which log units note the LSNs of other stripes (LOG-U12).

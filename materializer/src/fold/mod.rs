@@ -25,6 +25,7 @@ pub use halt::Halt;
 pub(crate) use part::PartChange;
 pub(crate) use stage::{PROVISIONAL_LSN, Stage};
 
+use crate::buckets::StoredBuckets;
 use crate::fold::order::FrameOrder;
 use crate::fold::part::Storing;
 use crate::state::{self, row_sum::RowSum};
@@ -82,6 +83,7 @@ pub struct Folder {
     digest_every: u64,
     /// As in [`Stage`].
     has_totals: bool,
+    has_buckets: bool,
     row_sum: RowSum,
     storing: Storing,
     records: usize,
@@ -99,7 +101,8 @@ impl Folder {
         let has_totals = state::totals::are_used(&base)?;
         Ok(Folder {
             row_sum: RowSum::of(&base)?,
-            storing: Storing::of(state::slices::held(&base)?),
+            storing: Storing::of(&base)?,
+            has_buckets: state::buckets::are_used(&base)?,
             view,
             base,
             layer: Layer::default(),
@@ -118,13 +121,22 @@ impl Folder {
         self.stamp
     }
 
-    /// Returns the rows after the last commit, and which slices they include.
+    /// Returns the rows after the last commit, and which slices and buckets they include.
     pub(crate) fn part(&self) -> Part {
         let (rows, held) = (self.base.clone(), self.storing.held.clone());
-        Part { rows, held }
+        let buckets = self.buckets().held.clone();
+        Part {
+            rows,
+            held,
+            buckets,
+        }
     }
 
-    /// Changes which entries the store has. This must not be called within a batch.
+    pub(crate) fn buckets(&self) -> &StoredBuckets {
+        &self.storing.buckets
+    }
+
+    /// Changes which rows the store has. This must not be called within a batch.
     pub(crate) fn change_part(&mut self, change: PartChange) -> Result<(), ViewError> {
         assert!(!self.is_dirty(), "a part changes between batches");
         let batch = self.storing.change(change, self.base.stored())?;
@@ -140,7 +152,7 @@ impl Folder {
         &self.layer
     }
 
-    /// Returns the state after the last commit. It lacks the slices that the store does not have.
+    /// Returns the state after the last commit. It lacks the slices and buckets that the store does not have.
     pub fn snapshot(&self) -> &Snapshot {
         &self.base
     }
@@ -248,18 +260,21 @@ impl Folder {
             digest,
         );
         stage.changed = self.changed.as_mut();
-        stage.has_totals = self.has_totals;
+        (stage.has_totals, stage.has_buckets) = (self.has_totals, self.has_buckets);
         if let Some(Decoded { record, .. }) = record {
             report(&stage, record, folded)?;
             kinds::apply(&mut stage, record)?;
-            self.has_totals = stage.has_totals;
+            (self.has_totals, self.has_buckets) = (stage.has_totals, stage.has_buckets);
             self.row_sum.add(stage.summed);
             if kinds::is_genesis(record) {
                 self.digest_every = state::digest_every(&stage.read())?;
             }
         }
         time::keep_digest(&mut stage, self.digest_every);
-        Ok(())
+        let changes = stage.for_buckets;
+        self.storing
+            .buckets
+            .fold(&mut self.layer, under, lsn, changes)
     }
 
     /// Begins to note the inodes and names that the next batch changes. Does nothing within a batch.
@@ -301,6 +316,7 @@ impl Folder {
                 .commit(std::mem::take(&mut self.layer), self.stamp)?;
             self.base = self.view.snapshot();
             self.records = 0;
+            self.storing.buckets.end_batch();
         }
         Ok(self.base.clone())
     }

@@ -1,5 +1,6 @@
 //! Lets a store fold all records although it has only some slices (FOLD-D2), and gain or lose slices (FOLD-D5).
 use super::Halt;
+use crate::buckets::{BucketMove, StoredBuckets};
 use crate::state::{keys, rows, slices};
 use crate::view::{KeySet, Keys, Keyspace, Layer, Read, ViewError, all_keys};
 use bytes::Bytes;
@@ -23,24 +24,28 @@ pub(crate) enum PartChange {
     GiveUp(KeySet),
     /// Deletes those of these rows that belong to other stores.
     Delete(Keyspace, Vec<Bytes>),
+    Buckets(BucketMove),
 }
 
-/// The keys whose entries a fold stores.
+/// The entries and holds that a fold stores.
 pub(super) struct Storing {
-    /// The store has all their entries.
+    /// The store has all entries of these keys.
     pub(super) held: Arc<KeySet>,
     /// These, and the keys that are being filled.
     written: KeySet,
     pub(super) is_whole: bool,
+    pub(super) buckets: StoredBuckets,
 }
 
 impl Storing {
-    pub(super) fn of(held: KeySet) -> Storing {
-        Storing {
+    pub(super) fn of(stored: &dyn Read) -> Result<Storing, ViewError> {
+        let held = slices::held(stored)?;
+        Ok(Storing {
             is_whole: slices::covers(&held, &all_keys()),
             written: held.clone(),
             held: Arc::new(held),
-        }
+            buckets: StoredBuckets::of(stored)?,
+        })
     }
 
     /// Returns the rows that a record has with it, as far as the store may lack them.
@@ -104,6 +109,7 @@ impl Storing {
             PartChange::Begin(keys) => self.written = self.held.union(&keys).collect(),
             PartChange::Cancel => self.written = KeySet::clone(&self.held),
             PartChange::Renew => {}
+            PartChange::Buckets(step) => batch = self.buckets.step(step, stored)?,
             PartChange::Fill(space, rows) => {
                 for row in rows {
                     assert!(self.writes(&row.key), "FOLD-D5: `Begin` comes first");
@@ -117,11 +123,11 @@ impl Storing {
                 let is_begun = slices::covers(&self.written, &keys);
                 assert!(is_begun, "FOLD-D5: `Begin` comes first");
                 Arc::make_mut(&mut self.held).insert(keys);
-                self.is_whole = slices::covers(&self.held, &all_keys());
                 self.note(&mut batch);
             }
             PartChange::GiveUp(keys) => {
-                *self = Storing::of(slices::without(&self.held, &keys));
+                self.written = slices::without(&self.held, &keys);
+                self.held = Arc::new(self.written.clone());
                 self.note(&mut batch);
             }
             PartChange::Delete(space, keys) => {
@@ -138,7 +144,8 @@ impl Storing {
         Ok(batch)
     }
 
-    fn note(&self, batch: &mut Layer) {
+    fn note(&mut self, batch: &mut Layer) {
+        self.is_whole = slices::covers(&self.held, &all_keys());
         let row = Some(slices::held_row(&self.held));
         batch.set(Keyspace::Control, slices::HELD_KEY, row);
     }

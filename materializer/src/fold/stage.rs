@@ -3,6 +3,7 @@
 use super::changed::{self, Changed};
 use super::effect;
 use super::kinds::{Difference, Releasing, before_row};
+use crate::buckets::BucketChange;
 use crate::state::inherited::{Inheriting, branch_of};
 use crate::state::rows::{self, Row, Versioned};
 use crate::state::values::CountsValue;
@@ -32,6 +33,10 @@ pub(crate) struct Stage<'a> {
     pub(crate) is_in_branch: bool,
     /// A directory has had totals. Until then, no row is read for them (FOLD-Q1).
     pub(crate) has_totals: bool,
+    /// The block map is divided, so the fold must not read holds (FOLD-H2).
+    pub(super) has_buckets: bool,
+    /// The changes of holds that it leaves to their buckets.
+    pub(super) for_buckets: Vec<BucketChange>,
     /// Only in an overlay: the changes of rows with sums, by their keys.
     pub(crate) differences: Vec<(Vec<u8>, Difference)>,
     /// The change of the sum of the rows by this record (FOLD-X4c).
@@ -64,6 +69,8 @@ impl<'a> Stage<'a> {
             releasing: Releasing::Kept,
             is_in_branch: false,
             has_totals: false,
+            has_buckets: false,
+            for_buckets: Vec::new(),
             differences: Vec::new(),
             summed: 0,
             fetched: None,
@@ -117,8 +124,7 @@ impl<'a> Stage<'a> {
                 Some(_) => self.read().stored.get(space, key)?, // an inherited row is not replaced
                 None => self.fetch(space, key)?,
             };
-            let share = |row: Option<&[u8]>| row.map_or(0, |it| row_sum::share(space, key, it));
-            let change = share(new.as_deref()).wrapping_sub(share(old.as_deref()));
+            let change = row_sum::difference(space, key, old.as_deref(), new.as_deref());
             self.summed = self.summed.wrapping_add(change);
         }
         self.write(space, key, new);
@@ -242,7 +248,13 @@ impl<'a> Stage<'a> {
         self.write(Keyspace::Head, key, None);
     }
 
-    fn effect(&mut self, space: Keyspace, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
+    pub(super) fn effect(
+        &mut self,
+        space: Keyspace,
+        key: &[u8],
+        old: Option<&[u8]>,
+        new: Option<&[u8]>,
+    ) {
         if !self.is_overlay() {
             *self.digest = effect::after(*self.digest, self.lsn, space, key, old, new);
         }

@@ -1,4 +1,4 @@
-//! Samples of the records of format 14 for shards, and of format 16 for slices.
+//! Samples of the records of format 14 for shards, of format 16 for slices, and of format 17 for buckets.
 use dfs_wire::v1;
 use dfs_wire::v1::mutation::Kind;
 
@@ -39,12 +39,22 @@ pub(super) fn records() -> Vec<(&'static str, Kind)> {
         lsn: 6,
         first_lsn: 7,
     };
+    let ended = v1::ReapingEnded {
+        reaped_lsn: 1,
+        extents: vec![v1::ExtentRun {
+            session: 2,
+            first_counter: 3,
+            extents: 4,
+        }],
+    };
     vec![
         ("shards_set", Kind::ShardsSet(map)),
         ("shards_locked", Kind::ShardsLocked(named.clone())),
         ("shards_unlocked", Kind::ShardsUnlocked(named)),
         ("shard_load", Kind::ShardLoad(load)),
         ("shards_leased", Kind::ShardsSet(leased)),
-        ("slices_set", Kind::SlicesSet(slices)),
+        ("slices_set", Kind::SlicesSet(slices.clone())),
+        ("buckets_set", Kind::BucketsSet(slices)),
+        ("reaping_ended", Kind::ReapingEnded(ended)),
     ]
 }

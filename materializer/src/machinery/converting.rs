@@ -302,7 +302,7 @@ impl Converting {
         let moved = Move {
             from_group: from.group,
             to_group: to.group,
-            extents: runs(copied.iter().map(|extent| extent.id)),
+            extents: state::runs_of(copied.iter().map(|extent| extent.id)),
         };
         let recorded = self.ask(Work::Move(moved)).await;
         // A record whose answer is late may take effect, too.
@@ -464,25 +464,6 @@ fn lacking_copy(
         }),
         ..v1::LackingExtent::default()
     }
-}
-
-/// Joins successive extents of a session. The ids are in order.
-fn runs(ids: impl Iterator<Item = ExtentKey>) -> Vec<v1::ExtentRun> {
-    let mut runs: Vec<v1::ExtentRun> = Vec::new();
-    for (session, counter) in ids {
-        let is_next = |run: &&mut v1::ExtentRun| {
-            (run.session, run.first_counter + u64::from(run.extents)) == (session, counter)
-        };
-        match runs.last_mut().filter(is_next) {
-            Some(run) => run.extents += 1,
-            None => runs.push(v1::ExtentRun {
-                session,
-                first_counter: counter,
-                extents: 1,
-            }),
-        }
-    }
-    runs
 }
 
 fn refuse(why: impl Into<String>) -> Refusal {

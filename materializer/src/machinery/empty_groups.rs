@@ -12,6 +12,7 @@ use dfs_wire::{Refusal, v1};
 use super::hub::{EmptyGroups, RoleHub};
 use super::open::view_failed;
 use crate::control::placing::Units;
+use crate::failure::is_slice_away;
 use crate::state::{self, GroupsInUse};
 
 /// Alerts wait for minutes, so counting this often is enough.
@@ -32,6 +33,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
         match count(&hub).await {
             Ok(Some(counted)) => hub.reports.empty_groups.store(Arc::new(counted)),
             Ok(None) => {} // the role is ending, or its state is in doubt
+            Err(refusal) if is_slice_away(&refusal) => {}
             Err(refusal) => return hub.fail_at_store(refusal),
         }
         let took = hub.env.now().saturating_duration_since(begun);

@@ -214,7 +214,9 @@ impl Inventory {
 
     /// Runs until another node is the primary.
     async fn serve(&mut self) -> Result<(), Refusal> {
+        let damages = self.hub.slices.damages.load(Ordering::Relaxed);
         while is_control_primary(&self.hub) {
+            self.check_sources(damages)?;
             let members = self.hub.members();
             self.changes += self.listening.turn(&mut self.comparisons, &members);
             self.take_changes().await?;
@@ -252,6 +254,21 @@ impl Inventory {
             self.hub.env.sleep(pause).await;
         }
         Ok(())
+    }
+
+    /// FOLD-H6: refuses after a new report of damage, because the comparisons may be based on that store.
+    fn check_sources(&self, damages: u64) -> Result<(), Refusal> {
+        let shared = &self.hub.slices;
+        match shared.damages.load(Ordering::Relaxed) == damages
+            || shared.buckets.map.load().is_none()
+        {
+            true => Ok(()),
+            false => Err(Refusal::new(
+                Code::Unavailable,
+                "the block map",
+                "one of its stores may be damaged",
+            )),
+        }
     }
 
     /// Follows the settings, asks the units from time to time, and lets their answers decide which groups move.

@@ -348,6 +348,8 @@ pub const METRICS: &[Metric] = &[
     Metric::of("dfs_materializer_leased_reads_total", Counter, NODE, "Reads that were answered under a lease, without asking the sequencer."),
     Metric::of("dfs_materializer_slices", Gauge, NODE, "Slices that this materializer is to store; 0 in a cluster without slices."),
     Metric::of("dfs_materializer_slices_missing", Gauge, NODE, "Slices that this materializer is to store, and does not have completely."),
+    Metric::of("dfs_materializer_buckets", Gauge, NODE, "Buckets of the block map that this materializer is to store; 0 if it was never divided."),
+    Metric::of("dfs_materializer_buckets_missing", Gauge, NODE, "Buckets of the block map that this materializer is to store, and does not have."),
     Metric::of("dfs_materializer_applied_lsn", Gauge, NODE, "The last LSN that was folded and is visible to readers."),
     Metric::of("dfs_materializer_durable_lsn", Gauge, NODE, "The last LSN whose result is on disk."),
     Metric::of("dfs_materializer_floor_lsn", Gauge, NODE, "The oldest LSN that can be read; 0: all can."),
@@ -466,20 +468,29 @@ fn describe_shards(status: &v1::MaterializerStatusAnswer, samples: &mut Samples)
     samples.level("dfs_materializer_leads_shard", u64::from(leads));
 }
 
-fn describe_slices(status: &v1::MaterializerStatusAnswer, samples: &mut Samples) {
+/// Counts the slices or buckets that a node is to store, and those of them that it lacks.
+fn count_share(report: Option<&v1::SliceReport>, node_id: u64) -> (u64, u64) {
     let (mut assigned, mut missing) = (0, 0);
-    if let Some(report) = &status.slices
+    if let Some(report) = report
         && let Some(map) = &report.map
     {
         for (place, slice) in (0..).zip(&map.slices) {
-            if map.copies == 0 || slice.node_ids.contains(&status.node_id) {
+            if map.copies == 0 || slice.node_ids.contains(&node_id) {
                 assigned += 1;
                 missing += u64::from(!report.held.contains(&place));
             }
         }
     }
+    (assigned, missing)
+}
+
+fn describe_slices(status: &v1::MaterializerStatusAnswer, samples: &mut Samples) {
+    let (assigned, missing) = count_share(status.slices.as_deref(), status.node_id);
     samples.level("dfs_materializer_slices", assigned);
     samples.level("dfs_materializer_slices_missing", missing);
+    let (assigned, missing) = count_share(status.buckets.as_deref(), status.node_id);
+    samples.level("dfs_materializer_buckets", assigned);
+    samples.level("dfs_materializer_buckets_missing", missing);
 }
 
 /// Adds the figures of a status.

@@ -28,7 +28,7 @@
 //!   deletes rows below the floor
 //! - `snapshots.rs`: stores the state as extents on the log units; the primary takes snapshots, and a replica without a
 //!   state loads them
-//! - `slices.rs`: reads, serves and moves the entries that only some materializers store
+//! - `slices.rs`: reads, serves and moves the entries and holds that only some materializers store
 //! - `inventory.rs`: compares what units have with what they should have, and lets them fetch what is missing;
 //!   `empty_groups.rs`: finds the groups that are empty and have units away; `converting.rs`: gives files another redundancy
 //! - `merging.rs`: merges short extents; `file_jobs.rs`: what conversions and merges share; `own_extents.rs`: stores and loads

@@ -497,7 +497,7 @@ fn body_of(hub: &RoleHub, seen: &Seen, asked: &Asked) -> Result<Body, Refusal> {
         Asked::BranchChanges(request) => {
             read::branch_changes(seen.at()?, request).map(Body::BranchChanges)
         }
-        Asked::Known(request) => read::known(&*seen.snapshot, request).map(Body::Known),
+        Asked::Known(request) => read::known(&seen.snapshot, request).map(Body::Known),
         Asked::Groups(request) => groups(hub, seen, &request.groups).map(Body::Placement),
         Asked::Shards(_) => sharding::list(&*seen.snapshot, &hub.members())
             .map(|list| Body::Shards(Box::new(list)))

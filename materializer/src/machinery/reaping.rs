@@ -14,8 +14,11 @@ use tokio::time::Instant;
 use super::hub::RoleHub;
 use super::inventory::is_control_primary;
 use super::open::view_failed;
+use super::slices::reading;
 use crate::failure::is_slice_away;
-use crate::plan::reap::{ENTRIES_PER_RECORD, EXTENTS_PER_RECORD, Reaping, of_entries, of_extents};
+use crate::plan::reap::{
+    ENTRIES_PER_RECORD, EXTENTS_PER_RECORD, Reaping, next_end, of_entries, of_extents,
+};
 use crate::shard::Work;
 use crate::state::detached::{self, Descent, Directory};
 use crate::state::{self, REAPED};
@@ -148,6 +151,7 @@ impl Reaper {
     /// Removes extents. Returns whether some wait for the end of their session.
     async fn extents(&mut self) -> Result<bool, Stop> {
         let (mut from, mut awaits_sessions) = (Some((0, 0)), false);
+        self.end_reapings().await?;
         while let Some(first) = from {
             // The planner decides whether replaced snapshots are included.
             let found = self.look(move |read| state::garbage(read, first, ROWS_PER_STEP));
@@ -157,12 +161,26 @@ impl Reaper {
                     self.reap(reaping).await?;
                 }
                 self.extents += garbage.len() as u64;
+                self.end_reapings().await?;
             }
             awaits_sessions |= found.awaits_sessions;
             from = found.next;
             self.hub.env.sleep(PAUSE).await;
         }
         Ok(awaits_sessions)
+    }
+
+    /// FOLD-H5: records which extents have left their buckets, also for the records of an earlier primary.
+    async fn end_reapings(&self) -> Result<(), Stop> {
+        loop {
+            let hub = self.hub.clone();
+            let next =
+                self.look(move |state| next_end(&reading::with_confirmed_holds(&hub, state)?));
+            match next.await? {
+                Some(ended) => self.reap(ended).await?,
+                None => return Ok(()),
+            }
+        }
     }
 
     /// Removes entries below removed directories, and returns how many.

@@ -15,7 +15,7 @@ use crate::fold::{Folder, Halt};
 use crate::replay::up_to;
 use crate::state;
 use crate::state::values::AgreedValue;
-use crate::view::{KeySet, View};
+use crate::view::{Share, View};
 
 pub(crate) async fn answer(hub: Arc<RoleHub>, lsn: u64, reply: Reply) {
     match digest_at(&hub, lsn).await {
@@ -99,7 +99,7 @@ async fn refold(hub: &Arc<RoleHub>, lsn: u64) -> Result<(u64, u64), Refusal> {
         {
             let view = scratch_store::open(hub).await;
             let history = load::history(hub).await?;
-            let Ok(Some(_)) = load_into(hub, &view, &history, lsn, &*held(hub)?).await else {
+            let Ok(Some(_)) = load_into(hub, &view, &history, lsn, &held(hub)?).await else {
                 return Err(refusal);
             };
             fold_to(hub, Folder::new(view).map_err(view_failed)?, lsn).await
@@ -122,15 +122,15 @@ async fn begin(hub: &Arc<RoleHub>, snapshot_max: u64) -> Result<(Folder, u64), R
     let history = load::history(hub).await?;
     let mut begun_lsn = None;
     if history.trim_lsn > 1 {
-        begun_lsn = load_into(hub, &view, &history, snapshot_max, &*held(hub)?).await?;
+        begun_lsn = load_into(hub, &view, &history, snapshot_max, &held(hub)?).await?;
     }
     let folder = Folder::new(view).map_err(view_failed)?;
     Ok((folder, begun_lsn.unwrap_or(0)))
 }
 
-/// A second fold that begins from a snapshot stores the same slices as the first.
-fn held(hub: &RoleHub) -> Result<Arc<KeySet>, Refusal> {
-    Ok(hub.published.newest()?.part().held)
+/// A second fold that begins from a snapshot stores the same slices and buckets as the first.
+fn held(hub: &RoleHub) -> Result<Share, Refusal> {
+    Ok(hub.published.newest()?.part().share())
 }
 
 /// Loads a snapshot. A store that has failed a write refuses to sync, which tells its errors from those of the units.
@@ -139,11 +139,11 @@ pub(super) async fn load_into(
     view: &Arc<dyn View>,
     history: &v1::HistoryAnswer,
     lsn_max: u64,
-    keys: &KeySet,
+    share: &Share,
 ) -> Result<Option<u64>, Refusal> {
-    let keys = Some(keys);
+    let share = Some(share);
     let (loaded, view) = (
-        load::newest(hub, load::Target { view, keys }, history, lsn_max).await,
+        load::newest(hub, load::Target { view, share }, history, lsn_max).await,
         view.clone(),
     );
     let has_failed = loaded.is_err() && hub.env.blocking(move || view.persist()).await.is_err();

@@ -415,7 +415,7 @@ impl ShardLoop {
             return Ok(());
         }
         let (began, before) = (self.hub.env.now(), self.folder.snapshot().stamp.lsn);
-        self.follow_batch(before, self.hub.us_at(began))?;
+        self.follow_batch(self.hub.us_at(began))?;
         let newest = self.folder.commit().map_err(view_failed)?;
         let control = self.frames.iter().flat_map(|it| &it.folded.control);
         if control.clone().next().is_some() {

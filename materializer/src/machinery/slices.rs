@@ -1,17 +1,22 @@
-//! The tasks of a materializer that stores only some slices of the entries (FOLD-D rules).
+//! The tasks of a materializer that stores only some slices of the entries, or some buckets of the block map (FOLD-D, FOLD-H rules).
 //!
-//! - `serve.rs`: answers other materializers; `ask.rs`: finds one that has the rows; `reading.rs`: lets reads wait for it
-//! - `keeping.rs`: gives the store its share, by `filling.rs` and `deleting.rs`; `own_store.rs`: how these change it
-//! - `from_log.rs`: computes the slices that nobody has, and checks the own ones
-//! - `arranging.rs`: measures the slices on the primary, and changes the map
+//! - `serve.rs`: answers other materializers; `holdings.rs`: asks them what they store
+//! - `ask.rs`: fetches entries; `ask_buckets.rs`: fetches holds; `reading.rs`: lets reads wait for both
+//! - `keeping.rs`: gives the store its slices, by `filling.rs` and `deleting.rs`; `own_buckets.rs`: gives it its buckets;
+//!   `own_store.rs`: how these change it
+//! - `from_log.rs`: computes the rows that nobody has, and checks the own ones
+//! - `arranging.rs`: measures the slices on the primary, and changes both maps
 //!
 //! `hub/slices.rs` has what they share, and `peers.rs` their streams.
 pub(super) mod arranging;
 pub(super) mod ask;
+pub(super) mod ask_buckets;
 mod deleting;
 mod filling;
 mod from_log;
+pub(super) mod holdings;
 pub(super) mod keeping;
+mod own_buckets;
 mod own_store;
 pub(super) mod reading;
 pub(super) mod serve;

@@ -2,6 +2,7 @@
 //! registers them, and a replica without a state loads them (FOLD-X2, SNAPSHOT.md).
 pub(crate) mod beyond;
 pub(crate) mod load;
+mod own_rows;
 mod parts;
 mod reserve;
 mod take;

@@ -89,6 +89,7 @@ impl RoleHub {
             answer.filling_pins = Vec::clone(&self.reports.filling_pins.load());
             answer.shards = sharding::for_status(&*newest, &self.members()).map_err(view_failed)?;
             answer.slices = super::slices::serve::report(self, &newest).map(Box::new);
+            answer.buckets = super::slices::serve::bucket_report(self, &newest).map(Box::new);
             answer.begun_lsn = self.begun_lsn();
             answer.digests_told = state::digests_told(&*newest, self.shard).map_err(view_failed)?;
         }

@@ -7,7 +7,7 @@ use dfs_wire::Refusal;
 
 use super::hub::RoleHub;
 use super::open::view_failed;
-use super::slices::ask;
+use super::slices::holdings;
 use crate::state::Kept;
 use crate::state::swept::Sweep;
 use crate::view::{View, ViewError};
@@ -86,7 +86,7 @@ async fn await_readers(hub: &RoleHub, lsn: u64) {
     hub.env.sleep(SHORT_READS).await;
     let mut last_needed = hub.env.now();
     loop {
-        let others = ask::holdings(hub).await;
+        let others = holdings::of_all(hub).await;
         let mut reading = others
             .values()
             .map(|it| it.reading_lsn)
@@ -94,7 +94,7 @@ async fn await_readers(hub: &RoleHub, lsn: u64) {
         let has_answered = |id| id == hub.owner.node_id || others.contains_key(&id);
         if reading.any(|it| (1..lsn).contains(&it)) {
             last_needed = hub.env.now();
-        } else if ask::running(&hub.members()).all(|it| has_answered(it.node_id))
+        } else if holdings::running(&hub.members()).all(|it| has_answered(it.node_id))
             || hub.env.now() - last_needed >= SILENCE_MAX
         {
             return;

@@ -224,6 +224,15 @@ impl Run {
             );
             assert!(named(model).is_subset(&stored), "tree {tree}");
         }
+        let read = self.rig.alone.snapshot();
+        for hold in
+            crate::state::branches::listed_in(read, &crate::state::buckets::all_rows()).unwrap()
+        {
+            assert!(
+                read.get(Keyspace::Blocks, &hold).unwrap().is_some(),
+                "a reaped hold is still listed"
+            );
+        }
     }
 
     fn check_that_all_is_collected(&mut self) {
@@ -261,7 +270,10 @@ fn every_tree_reads_like_a_plain_copy_and_deleted_branches_leave_nothing() {
             names: BTreeMap::new(),
             states: BTreeMap::new(),
         };
-        for _ in 0..160 {
+        for step in 0..160 {
+            if seed % 2 == 1 && step == 5 * seed {
+                run.rig.divide_block_map();
+            }
             run.step();
         }
         run.check();

@@ -102,6 +102,7 @@ fn named(kind: &Kind) -> [Option<(u64, &Bytes)>; 2] {
         | Kind::ContentCopied(_)
         | Kind::ExtentsMoved(_)
         | Kind::ExtentsReaped(_)
+        | Kind::ReapingEnded(_)
         | Kind::Undone(_)
         | Kind::TotalsCounted(_)
         | Kind::RulesSet(_)

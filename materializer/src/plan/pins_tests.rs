@@ -22,9 +22,9 @@ use dfs_wire::{Code, Refusal, v1};
 const LENGTH: u32 = 10;
 
 /// A shard, with the work that its machinery would do.
-pub(super) struct Rig {
-    pub(super) alone: Alone,
-    pub(super) extents: u64,
+pub(crate) struct Rig {
+    pub(crate) alone: Alone,
+    pub(crate) extents: u64,
     sessions: u8,
 }
 
@@ -56,11 +56,11 @@ fn to(lsn: u64) -> v1::MovePin {
     v1::MovePin { lsn, position }
 }
 
-pub(super) fn unpin(pin: &str) -> Op {
+pub(crate) fn unpin(pin: &str) -> Op {
     pin_op(pin, Change::Remove(true))
 }
 
-pub(super) fn remove(at: &str) -> Op {
+pub(crate) fn remove(at: &str) -> Op {
     let (path, recursive) = (path(at), true);
     Op::Remove(v1::Remove { path, recursive })
 }
@@ -74,7 +74,7 @@ fn history(at: &str, value: &'static str) -> Op {
     })
 }
 
-pub(super) fn copy(from: &str, to: &str) -> Op {
+pub(crate) fn copy(from: &str, to: &str) -> Op {
     Op::Copy(v1::Copy {
         from: path(from),
         to: path(to),
@@ -91,8 +91,12 @@ fn refusal(unplanned: Unplanned) -> Refusal {
 }
 
 impl Rig {
-    pub(super) fn new() -> Rig {
-        let mut alone = Alone::in_format(FORMAT);
+    pub(crate) fn new() -> Rig {
+        Rig::in_format(FORMAT)
+    }
+
+    pub(crate) fn in_format(format: u32) -> Rig {
+        let mut alone = Alone::in_format(format);
         while alone.release() {}
         Rig {
             alone,
@@ -101,8 +105,13 @@ impl Rig {
         }
     }
 
-    pub(super) fn act(&mut self, request: Op) -> u64 {
+    pub(crate) fn act(&mut self, request: Op) -> u64 {
         self.alone.act(request).unwrap()
+    }
+
+    pub(crate) fn divide_block_map(&mut self) -> u64 {
+        let change = Some(v1::change_shards::Change::BucketCopies(2));
+        self.act(Op::ChangeShards(v1::ChangeShards { change }))
     }
 
     pub(super) fn refused(&mut self, request: Op) -> Code {
@@ -110,12 +119,12 @@ impl Rig {
     }
 
     /// Returns whether the record took effect.
-    pub(super) fn apply(&mut self, planned: Planned) -> bool {
+    pub(crate) fn apply(&mut self, planned: Planned) -> bool {
         self.alone.fly(planned);
         self.alone.land_all().iter().all(|it| it.void.is_none())
     }
 
-    pub(super) fn last(&self) -> u64 {
+    pub(crate) fn last(&self) -> u64 {
         self.alone.snapshot().stamp.lsn
     }
 
@@ -131,7 +140,7 @@ impl Rig {
         put(at, content)
     }
 
-    pub(super) fn write(&mut self, at: &str, extents: u64) -> u64 {
+    pub(crate) fn write(&mut self, at: &str, extents: u64) -> u64 {
         let request = self.file(at, extents);
         self.act(request)
     }
@@ -154,7 +163,7 @@ impl Rig {
             .unwrap()
     }
 
-    pub(super) fn move_floor(&mut self, lsn: u64) {
+    pub(crate) fn move_floor(&mut self, lsn: u64) {
         self.apply(control::floor_moved(&self.alone.context(), lsn));
     }
 
@@ -162,13 +171,13 @@ impl Rig {
         state::floor(self.alone.snapshot()).unwrap()
     }
 
-    fn reap(&mut self, reaping: &Reaping) {
+    pub(crate) fn reap(&mut self, reaping: &Reaping) {
         let planned = reap::reap(reaping, true, &self.alone.overlay, &self.alone.context());
         self.apply(planned.unwrap());
     }
 
     /// Ends the session, reaps and sweeps. Large contents are neither copied nor released.
-    pub(super) fn collect(&mut self) {
+    pub(crate) fn collect(&mut self) {
         let ended = vec![self.alone.session];
         self.apply(control::end_sessions(&self.alone.context(), ended));
         self.sessions += 1;
@@ -188,6 +197,9 @@ impl Rig {
         for reaping in of_extents(&found.garbage) {
             self.reap(&reaping);
         }
+        while let Some(ended) = reap::next_end(self.alone.snapshot()).unwrap() {
+            self.reap(&ended);
+        }
         let mut sweep = Sweep::new(Kept::of(self.alone.snapshot()).unwrap());
         while let Some(gone) = sweep.step(self.alone.snapshot()).unwrap() {
             self.alone.view.forget(gone).unwrap();
@@ -196,13 +208,13 @@ impl Rig {
         self.apply(control::tick(&self.alone.context()));
     }
 
-    pub(super) fn forget_all(&mut self) {
+    pub(crate) fn forget_all(&mut self) {
         self.move_floor(self.last());
         self.collect();
     }
 
     /// Returns the counters of the extents in the block map.
-    pub(super) fn stored(&self) -> Vec<u64> {
+    pub(crate) fn stored(&self) -> Vec<u64> {
         let (extents, _) = state::extents(self.alone.snapshot(), (0, 0), usize::MAX).unwrap();
         extents.iter().map(|extent| extent.id.1).collect()
     }

@@ -1,12 +1,13 @@
 //! Plans the records that remove garbage from the state (FOLD-B3, FOLD-B5).
 use super::draft::{RecordDraft, buckets, planned, record, term_guard};
 use super::{Context, Overlay, PlanId, Planned, Planning, Unplanned, carry};
+use crate::slices::read_all;
 use crate::state::detached::{Below, Directory, is_due};
 use crate::state::keys::{self, letter};
 use crate::state::values::PlaceValue;
 use crate::state::walk::Names;
 use crate::state::{self, Garbage, ROOT_INODE, rows};
-use crate::view::Keyspace;
+use crate::view::{Keyspace, Read, Snapshot, ViewError};
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, Tag, v1};
 use prost::Message;
@@ -23,6 +24,8 @@ pub(crate) const ENTRIES_PER_RECORD: usize = 64;
 pub(crate) enum Reaping {
     /// The fold decides again for each extent.
     Extents(Vec<v1::ExtentRun>),
+    /// Ends such a record, if the block map is divided (FOLD-H5).
+    Ended(v1::ReapingEnded),
     /// Entries below a removed directory. Each follows everything below it.
     Entries(u64, Vec<Below>),
     /// A removed directory that is empty now.
@@ -31,16 +34,39 @@ pub(crate) enum Reaping {
 
 /// Divides garbage into records. Successive extents of a session form one run.
 pub(crate) fn of_extents(garbage: &[Garbage]) -> Vec<Reaping> {
-    let records = garbage.chunks(EXTENTS_PER_RECORD).map(|extents| {
-        let is_next = |a: &Garbage, b: &Garbage| (a.id.0, a.id.1 + 1) == b.id;
-        let runs = extents.chunk_by(is_next).map(|run| v1::ExtentRun {
-            session: run[0].id.0,
-            first_counter: run[0].id.1,
-            extents: run.len() as u32,
-        });
-        Reaping::Extents(runs.collect())
-    });
+    let records = garbage
+        .chunks(EXTENTS_PER_RECORD)
+        .map(|extents| Reaping::Extents(state::runs_of(extents.iter().map(|it| it.id))));
     records.collect()
+}
+
+/// FOLD-H5: returns the record that ends the oldest open reaping, if there is one.
+pub(crate) fn next_end(read: &Snapshot) -> Result<Option<Reaping>, ViewError> {
+    let Some((reaped_lsn, reaped)) = state::buckets::open_reaping(read)? else {
+        return Ok(None);
+    };
+    let gone = read_all(read, &reaped.extents, without_holds)?;
+    let extents = state::runs_of(gone.into_iter().flatten().collect::<BTreeSet<_>>());
+    Ok(Some(Reaping::Ended(v1::ReapingEnded {
+        reaped_lsn,
+        extents,
+    })))
+}
+
+/// Returns the extents of a run that have no hold, and can get none.
+fn without_holds(
+    read: &Snapshot,
+    run: &v1::ExtentRun,
+) -> Result<BTreeSet<state::ExtentKey>, ViewError> {
+    if state::session(read, run.session)?.is_some() {
+        return Ok(BTreeSet::new());
+    }
+    let (mut gone, holds) = (BTreeSet::from_iter(state::ids_in(run)), keys::holds(run));
+    for row in read.scan(Keyspace::Blocks, &holds.start, &holds.end) {
+        let held = keys::held_extent(&row?.0).unwrap_or_default();
+        gone.remove(&(held.session, held.counter));
+    }
+    Ok(gone)
 }
 
 /// Divides entries into records, each of which has space to carry its entries (FOLD-D2).
@@ -61,7 +87,7 @@ pub(crate) fn of_entries(tree: u64, entries: Vec<Below>) -> Vec<Reaping> {
 /// FOLD-U6: refuses if an undo has connected the directory again since its entries were found.
 pub(crate) fn check_due(planning: Planning<'_>, reaping: &Reaping) -> Result<(), Unplanned> {
     let (tree, directories): (u64, Vec<u64>) = match reaping {
-        Reaping::Extents(_) => return Ok(()),
+        Reaping::Extents(_) | Reaping::Ended(_) => return Ok(()),
         Reaping::Entries(tree, entries) => (*tree, entries.iter().map(|it| it.parent).collect()),
         Reaping::Directory(directory) => (directory.tree, vec![directory.inode]),
     };
@@ -94,7 +120,18 @@ pub(crate) fn reap(
     context: &Context<'_>,
 ) -> Result<Planned, Unplanned> {
     match reaping {
-        Reaping::Extents(runs) => Ok(reap_extents(runs.clone(), with_snapshots, context)),
+        Reaping::Extents(runs) => {
+            let reaped = v1::ExtentsReaped {
+                extents: runs.clone(),
+                with_snapshots,
+            };
+            Ok(for_runs(runs, Kind::ExtentsReaped(reaped), context))
+        }
+        Reaping::Ended(ended) => Ok(for_runs(
+            &ended.extents,
+            Kind::ReapingEnded(ended.clone()),
+            context,
+        )),
         Reaping::Entries(tree, entries) => match locked(*tree, entries, overlay) {
             Some(ticket) => Err(Unplanned::Blocked(ticket)),
             None => Ok(remove_entries(*tree, entries, context)?),
@@ -108,18 +145,10 @@ pub(crate) fn reap(
     }
 }
 
-fn reap_extents(
-    extents: Vec<v1::ExtentRun>,
-    with_snapshots: bool,
-    context: &Context<'_>,
-) -> Planned {
+fn for_runs(extents: &[v1::ExtentRun], kind: Kind, context: &Context<'_>) -> Planned {
     let ids = extents.iter().map(|run| Tag::blocks(run.session));
     let tags: BTreeSet<Tag> = ids.chain([Tag::shard(context.shard)]).collect();
-    let reaped = Kind::ExtentsReaped(v1::ExtentsReaped {
-        extents,
-        with_snapshots,
-    });
-    let record = record(vec![reaped], context.caller.name(), None);
+    let record = record(vec![kind], context.caller.name(), None);
     planned(
         record,
         tags.into_iter().collect(),

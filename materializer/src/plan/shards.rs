@@ -1,6 +1,7 @@
 //! Plans the records about shards: their ranges and nodes (FOLD-L7), their locks (FOLD-L3) and their terms (FOLD-L6).
 use super::control::fact;
 use super::draft::{planned, record};
+use super::slices::MapOf;
 use super::{Context, Planned, Planning, Unplanned};
 use crate::control::placing::require_format;
 use crate::state::walk::{self, Operation};
@@ -34,7 +35,8 @@ pub(super) fn what(change: &Change) -> String {
         Change::SplitPerS(_) => "cannot change when shards are split".to_owned(),
         Change::AddLease(_) => "cannot add a lease".to_owned(),
         Change::RemoveLease(_) => "cannot remove a lease".to_owned(),
-        Change::SliceCopies(_) => super::slices::WHAT.to_owned(),
+        Change::SliceCopies(_) => MapOf::Slices.what().to_owned(),
+        Change::BucketCopies(_) => MapOf::Buckets.what().to_owned(),
     }
 }
 
@@ -70,7 +72,7 @@ pub(super) fn changed(
             map.split_per_s = *per_s;
             CONTROL_SHARD
         }
-        Change::SliceCopies(_) => CONTROL_SHARD, // slices have a map of their own
+        Change::SliceCopies(_) | Change::BucketCopies(_) => CONTROL_SHARD, // they have maps of their own
         Change::AddLease(path) => {
             add_lease(&mut map, what, path)?;
             CONTROL_SHARD

@@ -82,7 +82,10 @@ fn page(
     let (from, to) = keys::names_from(tree, inode, &after);
     for item in at.scan(&from, &to) {
         let (key, row) = item.map_err(store_failed)?;
-        if listing.entries.len() >= limit as usize || content_bytes >= CONTENT_BYTES_MAX {
+        let is_slow =
+            request.with_content && !listing.entries.is_empty() && at.snapshot.has_waited_long();
+        if listing.entries.len() >= limit as usize || content_bytes >= CONTENT_BYTES_MAX || is_slow
+        {
             listing.more = true;
             break;
         }

@@ -231,7 +231,7 @@ impl Layout {
         kinds.extend(more);
         if !of_snapshots.is_empty() {
             kinds.push(Kind::ExtentsReaped(v1::ExtentsReaped {
-                extents: runs(of_snapshots),
+                extents: crate::state::runs_of(of_snapshots.iter().copied()),
                 with_snapshots: true,
             }));
         }
@@ -296,17 +296,6 @@ fn rounded(disk_bytes: u64) -> u64 {
     let disk_bytes = disk_bytes.max(1);
     let shift = disk_bytes.ilog2().saturating_sub(3);
     (disk_bytes >> shift) << shift
-}
-
-fn runs(extents: &BTreeSet<ExtentKey>) -> Vec<v1::ExtentRun> {
-    let ids: Vec<ExtentKey> = extents.iter().copied().collect();
-    let runs = ids.chunk_by(|a, b| (a.0, a.1 + 1) == *b);
-    let runs = runs.map(|run| v1::ExtentRun {
-        session: run[0].0,
-        first_counter: run[0].1,
-        extents: run.len() as u32,
-    });
-    runs.collect()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use crate::control::Duty;
 use crate::plan::moves::Move;
 use crate::plan::pins::PinDuty;
 use crate::plan::reap::Reaping;
+use crate::plan::slices::MapOf;
 use crate::plan::{Earlier, Merged, PlanId};
 use crate::view::Snapshot;
 use dfs_rpc::caller::Caller;
@@ -41,8 +42,8 @@ pub(crate) enum Work {
     /// Applies the policy of a pin, or carries out a schedule.
     Pin(PinDuty),
     Shards(ShardDuty),
-    /// Records another map of slices.
-    Slices(v1::SliceMap),
+    /// Records another map of slices or of buckets.
+    Slices(MapOf, v1::SliceMap),
     /// Records that extents are in another group now.
     Move(Move),
     /// Replaces short extents of a file by the one that has their bytes now.
@@ -92,7 +93,7 @@ impl Work {
             | Work::Reap(_)
             | Work::Pin(_)
             | Work::Shards(_)
-            | Work::Slices(_)
+            | Work::Slices(..)
             | Work::Move(_)
             | Work::Merge(_) => true,
         }

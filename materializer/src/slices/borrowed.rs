@@ -1,11 +1,12 @@
-//! The entries that a primary has fetched for its plans. The fold keeps them up to date (FOLD-D4).
-use super::page::ROWS_MAX;
-use crate::state::{keys, slices};
-use crate::view::{KeySet, Keys, Keyspace, Layer, Lender, ViewError, Wanted};
+//! The rows that a primary has fetched for its plans. The fold updates its entries (FOLD-D4), and drops changed holds (FOLD-H3).
+use crate::buckets::BucketChange;
+use crate::state::{buckets, keys, slices};
+use crate::view::{KeySet, Keys, Keyspace, Layer, Lender, ROWS_MAX, ViewError, Wanted};
 use bytes::Bytes;
 use dfs_wire::v1;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Above this size, everything is forgotten.
 const BYTES_MAX: usize = 16 << 20;
@@ -17,6 +18,8 @@ const BYTES_OF_LARGE_PLANS_MAX: usize = 768 << 20;
 const FEW_FETCHES: u32 = 4;
 /// The most ranges of one fetch. Further ones are missed again in the next attempt.
 const RANGES_MAX: usize = 256;
+/// Enough for two holds on each extent of a run.
+const HOLDS_AHEAD: u32 = 512;
 /// About the memory that a row or a range takes beside its bytes.
 const OVERHEAD_BYTES: usize = 160;
 
@@ -27,7 +30,7 @@ pub(crate) struct Fetch {
     pub(crate) wanted: Vec<Wanted>,
 }
 
-/// Fetched entries, shared with the states that read them. Only one thread at a time uses them.
+/// Fetched rows, shared with the states that read them. Only one thread at a time uses them.
 #[derive(Default)]
 pub(crate) struct Borrowed {
     cache: Mutex<Cache>,
@@ -36,8 +39,7 @@ pub(crate) struct Borrowed {
 
 #[derive(Default)]
 struct Cache {
-    /// Head and history.
-    spaces: [Rows; 2],
+    spaces: [Rows; Keyspace::ALL.len()],
     bytes: usize,
     missed: Vec<Wanted>,
     /// Also counts repeated misses.
@@ -60,6 +62,17 @@ struct Rows {
     known: KeySet,
     /// These, and the keys that were requested. Their writes are noted.
     watched: KeySet,
+    /// The watched holds that have changed, with the LSNs of these batches.
+    changed: rangemap::RangeMap<Bytes, u64>,
+}
+
+impl Rows {
+    fn forget(&mut self, keys: Keys) {
+        while let Some((key, _)) = self.by_key.range(keys.clone()).next() {
+            self.by_key.remove(&key.clone());
+        }
+        self.known.remove(keys);
+    }
 }
 
 impl Cache {
@@ -84,6 +97,41 @@ impl Cache {
             rows.by_key.entry(own(&row.key)).or_insert_with(value);
         }
         rows.known.insert(wanted.keys.start.clone()..own(&page.end));
+        let later = rows
+            .changed
+            .overlapping(&wanted.keys)
+            .filter(|(_, lsn)| **lsn > wanted.lsn);
+        for keys in Vec::from_iter(later.map(|(keys, _)| keys.clone())) {
+            rows.forget(keys);
+        }
+    }
+
+    /// Holds are fetched with the rest of their run if a second one of it is missed, or if `is_eager`.
+    fn miss(&mut self, mut wanted: Wanted, is_eager: bool) {
+        self.misses += 1;
+        if self.missed.contains(&wanted) {
+            return;
+        }
+        if wanted.space == Keyspace::Blocks {
+            let is_near = |it: &Wanted| {
+                it.space == wanted.space
+                    && buckets::of_range(&it.keys.start, &wanted.keys.start).is_some()
+            };
+            let near = self
+                .missed
+                .iter()
+                .position(is_near)
+                .map(|place| self.missed.remove(place));
+            if near.is_some() || is_eager {
+                let Keys { start, end } = wanted.keys;
+                let end = end.max(buckets::end_of_run(&start).into());
+                wanted.keys = near.map_or(start.clone(), |it| it.keys.start.min(start))..end;
+                wanted.rows_max = wanted.rows_max.max(HOLDS_AHEAD);
+            }
+        }
+        if self.missed.len() < RANGES_MAX {
+            self.missed.push(wanted);
+        }
     }
 
     fn watch(&mut self, space: Keyspace, keys: Keys) {
@@ -123,13 +171,13 @@ impl Borrowed {
         let mut cache = self.cache.lock();
         let mut all = std::mem::take(&mut cache.missed);
         let wanted = all.first_mut()?;
-        if earlier >= FEW_FETCHES {
+        cache.is_needed |= earlier >= FEW_FETCHES;
+        if earlier >= FEW_FETCHES && wanted.space != Keyspace::Blocks {
             let (_, end) = keys::names_from(0, keys::parent_of(&wanted.keys.start), &[]);
             wanted.keys.end = Bytes::from(end).max(wanted.keys.end.clone());
             wanted.rows_max = wanted
                 .rows_max
                 .max(earlier.saturating_mul(earlier).min(ROWS_MAX));
-            cache.is_needed = true;
         }
         if !self.is_for_reads {
             // Dry runs and refusals fetch rows, although no batch follows.
@@ -175,6 +223,33 @@ impl Borrowed {
             }
         }
     }
+
+    /// Does the same for the changes of holds in the batch that ends with this LSN.
+    pub(crate) fn follow_holds(&self, changes: &[BucketChange], lsn: u64) {
+        let cache = &mut *self.cache.lock();
+        let rows = &mut cache.spaces[Keyspace::Blocks as usize];
+        if rows.watched.is_empty() {
+            return;
+        }
+        for keys in changes.iter().map(BucketChange::keys) {
+            if rows.watched.overlaps(&keys) {
+                if !rows.changed.contains_key(&keys.start) {
+                    cache.bytes += 2 * OVERHEAD_BYTES;
+                }
+                rows.changed.insert(keys.clone(), lsn);
+                rows.forget(keys);
+            }
+        }
+    }
+}
+
+/// Lends to the plans of a cluster in which only the block map is divided, so entries need no confirmation.
+pub(crate) struct OnlyHolds(pub(crate) Arc<Borrowed>);
+
+impl Lender for OnlyHolds {
+    fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError> {
+        self.0.page(wanted)
+    }
 }
 
 impl Lender for Borrowed {
@@ -182,10 +257,8 @@ impl Lender for Borrowed {
         let cache = &mut *self.cache.lock();
         let (rows, Keys { start, end }) = (&cache.spaces[wanted.space as usize], &wanted.keys);
         let Some(known) = rows.known.get(start) else {
-            cache.misses += 1;
-            if cache.missed.len() < RANGES_MAX && !cache.missed.contains(wanted) {
-                cache.missed.push(wanted.clone());
-            }
+            // A plan stops at its first miss.
+            cache.miss(wanted.clone(), !self.is_for_reads);
             return Err(ViewError::SliceAway(String::new()));
         };
         let mut page = v1::RowsPage {

@@ -1,11 +1,19 @@
-//! A state whose entries of files are all in another store. Tests compare its answers, and count its round trips.
+//! A state whose entries of files and holds are all in another store. Tests compare its answers, and count its round trips.
 use super::{RecentPages, joined, page};
-use crate::state::slices;
+use crate::state::{buckets, slices};
 use crate::view::{Keyspace, Layer, Lender, Part, Read, STAMP_KEY, Snapshot, ViewError, Wanted};
 use dfs_wire::v1;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// Answers from a whole store.
+pub(crate) fn answer(whole: &Part, wanted: &Wanted) -> Result<v1::RowsPage, ViewError> {
+    match wanted.space {
+        Keyspace::Blocks => crate::buckets::page(whole, wanted, &whole.buckets),
+        _ => Ok(page(whole, &wanted.request())?.unwrap()),
+    }
+}
 
 struct Counted {
     whole: Part,
@@ -19,24 +27,26 @@ impl Lender for Counted {
 
     fn pages(&self, all: &[Wanted]) -> Result<Vec<v1::RowsPage>, ViewError> {
         self.trips.fetch_add(1, Ordering::Relaxed);
-        all.iter()
-            .map(|it| Ok(page(&self.whole, &it.request())?.unwrap()))
-            .collect()
+        all.iter().map(|it| answer(&self.whole, it)).collect()
     }
 }
 
 /// Returns the rows that every store has.
 pub(crate) fn bare(whole: &Snapshot) -> Part {
     let mut removed = Layer::default();
-    for space in [Keyspace::Head, Keyspace::History] {
+    for space in Keyspace::DIVIDED {
         for (key, row) in whole.scan(space, &[], STAMP_KEY).map(Result::unwrap) {
-            if slices::is_divided(space, &key, &row).unwrap() {
+            if buckets::is_divided(space, &key) || slices::is_divided(space, &key, &row).unwrap() {
                 removed.set(space, &key, None);
             }
         }
     }
     let (rows, held) = (whole.clone().with(removed, whole.stamp), Arc::default());
-    Part { rows, held }
+    Part {
+        rows,
+        held,
+        buckets: Arc::default(),
+    }
 }
 
 /// Asserts that a read has the same result without any slice. Returns the result, and the round trips that it takes there.
@@ -59,7 +69,7 @@ struct Distant(Part);
 
 impl Lender for Distant {
     fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError> {
-        Ok(page(&self.0, &wanted.request())?.unwrap())
+        answer(&self.0, wanted)
     }
 
     fn pages(&self, _: &[Wanted]) -> Result<Vec<v1::RowsPage>, ViewError> {
@@ -73,5 +83,8 @@ impl Lender for Distant {
 
 /// Returns a state in which every page ends as early as it may.
 pub(crate) fn distant(whole: &Snapshot) -> Snapshot {
-    joined(bare(whole), Arc::new(Distant(whole.part())))
+    joined(
+        bare(whole),
+        Arc::new(RecentPages::of(Distant(whole.part()))),
+    )
 }

@@ -1,10 +1,9 @@
-//! Joins the rows of one store with those of others, so that reads and plans need not know about slices (FOLD-D3).
-use super::page::ROWS_MAX;
+//! Joins the rows of one store with those of others, so that reads and plans need not know about the division (FOLD-D3, FOLD-H3).
 use crate::state::values::DirectoryValue;
-use crate::state::{keys, rows, slices};
+use crate::state::{buckets, keys, rows, slices};
 use crate::view::{
-    Divided, FirstRows, Keys, Keyspace, Lender, Part, Read, Scan, Snapshot, ViewError, Wanted,
-    all_keys, merged,
+    Divided, FirstRows, Keys, Keyspace, Lender, Part, ROWS_MAX, Read, Scan, Snapshot, ViewError,
+    Wanted, all_keys, merged,
 };
 use bytes::Bytes;
 use std::sync::Arc;
@@ -17,8 +16,7 @@ const GROWTH: u32 = 16;
 
 /// Returns the whole state.
 pub(crate) fn joined(part: Part, lender: Arc<dyn Lender>) -> Snapshot {
-    let divided = Arc::new(Divided { part, lender });
-    Snapshot::around(divided.clone(), divided)
+    Snapshot::around(Divided { part, lender })
 }
 
 /// Returns the inode if all keys of a range begin with the same one.
@@ -49,12 +47,38 @@ impl Divided {
         self.part.rows.stored()
     }
 
+    /// Returns true if the own store is enough for a whole range.
+    fn has_all(&self, space: Keyspace, from: &[u8], to: &[u8]) -> bool {
+        if buckets::is_divided(space, from) {
+            let bucket = buckets::of_range(from, to);
+            return self.part.has_all_buckets()
+                || bucket.is_some_and(|it| self.part.buckets.contains(&it));
+        }
+        !may_be_divided(space, from, to) || !self.lender.confirms() && self.part.has_all_entries()
+    }
+
+    fn lacks_bucket(&self, space: Keyspace, key: &[u8]) -> bool {
+        buckets::is_divided(space, key) && !self.part.buckets.contains(&buckets::of_key(key))
+    }
+
+    fn lent(&self, wanted: &Wanted) -> Result<Option<Bytes>, ViewError> {
+        let mut lent = self.lender.page(wanted)?.rows.into_iter();
+        Ok(lent
+            .find(|row| row.key == wanted.keys.start)
+            .map(|row| row.value))
+    }
+
     /// Returns the rows from the beginning of a range on that one source has, and the key at which they end.
     fn stretch(&self, wanted: &Wanted) -> Result<(Scan<'_>, Bytes), ViewError> {
         let (space, Keys { start, end }) = (wanted.space, &wanted.keys);
         let own = |end: &Bytes| Ok((self.stored().scan(space, start, end), end.clone()));
-        if !may_be_divided(space, start, end) {
+        if self.has_all(space, start, end) {
             return own(end);
+        }
+        if space == Keyspace::Blocks {
+            let page = self.lender.page(wanted)?;
+            let lent = page.rows.into_iter().map(|row| Ok((row.key, row.value)));
+            return Ok((Box::new(lent), page.end));
         }
         if let Some(held) = self
             .part
@@ -131,6 +155,9 @@ impl Divided {
 
 impl Read for Divided {
     fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
+        if self.lacks_bucket(space, key) {
+            return self.lent(&self.wanted(space, slices::only(key)));
+        }
         let own = self.stored().get(space, key)?;
         let is_enough = match &own {
             Some(row) => !self.lender.confirms() || !slices::is_divided(space, key, row)?,
@@ -143,17 +170,19 @@ impl Read for Divided {
         if self.is_in_empty_directory(&wanted)? {
             return Ok(own);
         }
-        let mut lent = self.lender.page(&wanted)?.rows.into_iter();
-        Ok(lent.find(|row| row.key == key).map(|row| row.value))
+        self.lent(&wanted)
     }
 
     fn get_remembered(&self, space: Keyspace, key: &[u8]) -> Option<Option<Bytes>> {
-        let own = self.stored().get_remembered(space, key)?;
+        let own = self
+            .stored()
+            .get_remembered(space, key)
+            .filter(|_| !self.lacks_bucket(space, key))?;
         (own.is_some() || !slices::is_entry(space, key) || self.holds(key)).then_some(own)
     }
 
     fn scan<'a>(&'a self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a> {
-        if !may_be_divided(space, from, to) {
+        if self.has_all(space, from, to) {
             return self.stored().scan(space, from, to);
         }
         let keys = Bytes::copy_from_slice(from)..Bytes::copy_from_slice(to);
@@ -179,7 +208,8 @@ impl Read for Divided {
         to: &[u8],
     ) -> Option<FirstRows<'a>> {
         let keys = Bytes::copy_from_slice(from)..Bytes::copy_from_slice(to);
-        let is_own = !may_be_divided(space, from, to) || slices::covers(&self.part.held, &keys);
+        let is_own = self.has_all(space, from, to)
+            || space != Keyspace::Blocks && slices::covers(&self.part.held, &keys);
         is_own.then(|| self.stored().scan_remembered(space, from, to))?
     }
 
@@ -189,11 +219,11 @@ impl Read for Divided {
         from: &[u8],
         to: &[u8],
     ) -> Result<Option<(Bytes, Bytes)>, ViewError> {
-        match may_be_divided(space, from, to) {
-            true => self
+        match self.has_all(space, from, to) {
+            false => self
                 .scan(space, from, to)
                 .try_fold(None, |_, row| row.map(Some)),
-            false => self.stored().last(space, from, to),
+            true => self.stored().last(space, from, to),
         }
     }
 }

@@ -23,9 +23,9 @@ pub(crate) mod shadow;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use borrowed::{Borrowed, Fetch};
+pub(crate) use borrowed::{Borrowed, Fetch, OnlyHolds};
 pub(crate) use joined::joined;
-pub(crate) use page::{ROWS_MAX, agree, page};
+pub(crate) use page::{agree, page};
 pub(crate) use recent::RecentPages;
 pub(crate) use sizes::Sizes;
-pub(crate) use together::read_each;
+pub(crate) use together::{read_all, read_each};

@@ -1,13 +1,11 @@
 //! Reads the entries of a slice as they were at the LSN of another materializer (FOLD-D3).
 use crate::state::rows::{self, Versioned};
 use crate::state::{keys, slices};
-use crate::view::{Keys, Keyspace, Part, Read, ViewError, Wanted};
+use crate::view::{Keys, Keyspace, Part, ROWS_MAX, Read, ViewError, Wanted};
 use bytes::Bytes;
 use dfs_wire::v1;
 use std::collections::BTreeMap;
 
-/// A page reads at most this many rows of each keyspace, which takes a few milliseconds.
-pub(crate) const ROWS_MAX: u32 = 4096;
 /// A page ends with the row that reaches this size, so that other answers on its stream do not wait long.
 const BYTES_MAX: u32 = 1 << 20;
 
@@ -77,6 +75,7 @@ pub(crate) fn page(
         end: page.keys.end,
         bytes: page.bytes as u64,
         swept_lsn: lsn,
+        buckets: Bytes::new(),
     }))
 }
 

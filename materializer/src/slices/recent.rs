@@ -1,5 +1,6 @@
 //! Keeps the last pages of one state, and reads ahead for a reader that moves through the keys in their order (FOLD-D3).
-use crate::view::{Keys, Lender, ViewError, Wanted, all_keys};
+use crate::state::buckets;
+use crate::view::{Keys, Keyspace, Lender, ViewError, Wanted, all_keys};
 use bytes::Bytes;
 use dfs_wire::v1;
 use parking_lot::Mutex;
@@ -12,12 +13,13 @@ const BYTES_MAX: u64 = 3 << 20;
 const RISES_MIN: u32 = 5;
 /// Reading this many extra rows costs about one round trip.
 const ROWS_AHEAD: u32 = 64;
+/// Reading ahead grows up to 1,024 holds, which take about 50 kB.
+const DOUBLINGS_MAX: u32 = 4;
 
 /// Saves requests to another lender.
 pub(crate) struct RecentPages<L> {
     others: L,
-    /// Head and history.
-    spaces: [Mutex<Pages>; 2],
+    spaces: [Mutex<Pages>; Keyspace::ALL.len()],
 }
 
 #[derive(Default)]
@@ -55,9 +57,17 @@ impl Pages {
             _ => 0,
         };
         if self.rises >= RISES_MIN {
-            self.unused = Some(wanted.keys.end..all_keys().end);
-            wanted.keys.end = all_keys().end;
-            wanted.rows_max = wanted.rows_max.max(ROWS_AHEAD);
+            let (end, rows) = match wanted.space {
+                // Holds are small, and those of a large file follow each other.
+                Keyspace::Blocks => (
+                    buckets::all_rows().end,
+                    ROWS_AHEAD << (self.rises - RISES_MIN).min(DOUBLINGS_MAX),
+                ),
+                _ => (all_keys().end, ROWS_AHEAD),
+            };
+            self.unused = Some(wanted.keys.end..end.clone());
+            wanted.keys.end = end;
+            wanted.rows_max = wanted.rows_max.max(rows);
         }
         wanted
     }
@@ -93,7 +103,15 @@ impl<L: Lender> Lender for RecentPages<L> {
             return Ok(part_of(page, wanted));
         }
         let asked = pages.lock().widened(wanted.clone());
-        let page = self.others.page(&asked)?;
+        let page = match asked.space == Keyspace::Blocks && asked != *wanted {
+            // The following holds may be in a bucket that is away.
+            true => self
+                .others
+                .pages(std::slice::from_ref(&asked))
+                .map(|mut all| all.remove(0))
+                .or_else(|_| self.others.page(wanted))?,
+            false => self.others.page(&asked)?,
+        };
         let part = part_of(&page, wanted);
         pages.lock().keep(asked.keys.start, page);
         Ok(part)

@@ -1,8 +1,10 @@
-//! Judges FOLD-D2 in all tests of plans: a store without any slice must fold their records to the same state.
+//! Judges FOLD-D2 and FOLD-H2 in all tests of plans: a store without any slice or bucket must fold their records to the same state.
+use crate::buckets::BucketMove;
 use crate::fold::{FoldFrame, Folder, PartChange};
 use crate::plan::{Overlay, Planning, carry};
+use crate::state::keys::HOLDS_END;
 use crate::state::row_sum::RowSum;
-use crate::view::{KeySet, MemoryView, all_keys};
+use crate::view::{ALL_BUCKETS, Buckets, KeySet, Keyspace, MemoryView, Read, Snapshot, all_keys};
 use bytes::Bytes;
 use dfs_wire::frame::FrameDraft;
 use dfs_wire::v1;
@@ -28,9 +30,14 @@ pub(super) fn without(keys: KeySet) -> Folder {
 
 impl Shadow {
     pub(crate) fn new() -> Shadow {
+        let mut bare = without(KeySet::from_iter([all_keys()]));
+        bare.change_part(PartChange::Buckets(BucketMove::GiveUp(Buckets::clone(
+            &ALL_BUCKETS,
+        ))))
+        .unwrap();
         Shadow {
             whole: without(KeySet::new()),
-            bare: without(KeySet::from_iter([all_keys()])),
+            bare,
             forgets: false,
         }
     }
@@ -44,8 +51,20 @@ impl Shadow {
         records.map(|record| self.fold_one(frame, record)).collect()
     }
 
+    /// Asserts that the buckets have the same holds as a block map that was never divided.
+    pub(crate) fn compare_holds(&self, undivided: &Snapshot) {
+        let holds = |state: &Snapshot| Vec::from_iter(state.scan(Keyspace::Blocks, &[], HOLDS_END));
+        if undivided.stamp.lsn == self.whole.stamp().lsn {
+            assert_eq!(holds(self.whole.snapshot()), holds(undivided));
+        }
+    }
+
     fn fold_one(&mut self, frame: &FoldFrame, record: Bytes) -> FoldFrame {
-        let record = v1::Record::decode(record).unwrap();
+        let mut record = v1::Record::decode(record).unwrap();
+        if frame.first_lsn == 1 {
+            let kind = Some(v1::mutation::Kind::BucketsSet(v1::SliceMap::default()));
+            record.mutations.push(v1::Mutation { kind });
+        }
         let planning = Planning {
             overlay: &Overlay::default(),
             folded: self.whole.snapshot(),

@@ -1,6 +1,6 @@
 //! Lets many small reads of one state share their round trips to other stores (FOLD-D3).
 use super::{Borrowed, joined};
-use crate::view::Snapshot;
+use crate::view::{Snapshot, ViewError};
 use dfs_wire::Refusal;
 use std::sync::Arc;
 
@@ -38,11 +38,30 @@ pub(crate) fn read_each<I, T>(
     })
 }
 
+/// Does the same for items that are all needed, and that read only a few holds each.
+pub(crate) fn read_all<I, T>(
+    snapshot: &Snapshot,
+    items: &[I],
+    read: impl Fn(&Snapshot, &I) -> Result<T, ViewError>,
+) -> Result<Vec<T>, ViewError> {
+    let mut found = Vec::with_capacity(items.len());
+    for some in items.chunks(GROUP_MAX) {
+        let mut group = Vec::from_iter(some.iter().map(|it| (it, None)));
+        if snapshot.is_joined() {
+            read_group(snapshot, &mut group, |state, item| read(state, item));
+        }
+        for (item, result) in group {
+            found.push(result.unwrap_or_else(|| read(snapshot, item))?);
+        }
+    }
+    Ok(found)
+}
+
 /// Returns the fetched bytes. After a failed fetch, the remaining items get no result, because the caller may stop before them.
 fn read_group<I, T>(
     snapshot: &Snapshot,
-    group: &mut [(I, Option<Result<T, Refusal>>)],
-    read: impl Fn(&Snapshot, &I) -> Result<T, Refusal>,
+    group: &mut [(I, Option<T>)],
+    read: impl Fn(&Snapshot, &I) -> T,
 ) -> usize {
     let borrowed = Arc::new(Borrowed::for_reads());
     let fetched = joined(snapshot.part(), borrowed.clone());

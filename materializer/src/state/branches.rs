@@ -7,7 +7,7 @@
 use super::keys::{self, letter};
 use super::rows::value_of;
 use super::value;
-use crate::view::{Keyspace, Read, ViewError};
+use crate::view::{Keys, Keyspace, Read, ViewError};
 use bytes::Bytes;
 use prost::Message;
 
@@ -69,4 +69,17 @@ pub(crate) fn next_holds(read: &dyn Read, tree: u64) -> Result<Vec<Bytes>, ViewE
     let rows = read.scan(Keyspace::Control, &from, &to);
     let holds = rows.map(|row| Ok(row?.0.slice(from.len()..)));
     holds.take(CLEARED_AT_ONCE).collect()
+}
+
+/// Returns the holds in a range that any branch lists.
+pub(crate) fn listed_in(read: &dyn Read, holds: &Keys) -> Result<Vec<Bytes>, ViewError> {
+    let (mut found, (from, to)) = (Vec::new(), keys::all(letter::BRANCH));
+    for branch in read.scan(Keyspace::Control, &from, &to) {
+        let list = keys::control(letter::BRANCH_HOLD, &[keys::last_number(&branch?.0)]);
+        let [from, to] = [&holds.start, &holds.end].map(|hold| [&list[..], hold].concat());
+        for row in read.scan(Keyspace::Control, &from, &to) {
+            found.push(row?.0.slice(list.len()..));
+        }
+    }
+    Ok(found)
 }

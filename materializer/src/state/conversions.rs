@@ -53,7 +53,8 @@ pub(crate) struct Convertible {
     pub(crate) users: Option<usize>,
 }
 
-/// Leaves out the extents that would lose redundancy, and that more files use than during the search.
+/// Leaves out the extents that would lose redundancy, and that more files use than during the search. Also leaves
+/// out those that were reaped since, because a move would give them a group again (FOLD-H2).
 pub(crate) fn without_new_users(
     read: &dyn Read,
     extents: Vec<Convertible>,
@@ -63,6 +64,7 @@ pub(crate) fn without_new_users(
     for extent in extents {
         match extent.users {
             Some(before) if users.of(extent.id)?.len() > before => {}
+            _ if self::extent(read, extent.id)?.is_none() => {}
             _ => left.push(extent),
         }
     }

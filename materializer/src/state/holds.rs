@@ -6,11 +6,47 @@ use super::garbage::REAPED;
 use super::keys::{self, HOLDS_END};
 use super::rows::value_of;
 use super::values::HoldValue;
-use crate::view::{Keyspace, Read, ViewError};
+use crate::view::{Keyspace, Read, Scan, ViewError};
+use dfs_wire::v1;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The session and the counter in the id of an extent, in the order of the block map.
 pub(crate) type ExtentKey = (u64, u64);
+
+/// Joins successive extents of a session.
+pub(crate) fn runs_of(ids: impl IntoIterator<Item = ExtentKey>) -> Vec<v1::ExtentRun> {
+    let mut runs: Vec<v1::ExtentRun> = Vec::new();
+    for (session, counter) in ids {
+        let is_next = |run: &&mut v1::ExtentRun| {
+            run.session == session
+                && run.first_counter.checked_add(run.extents.into()) == Some(counter)
+        };
+        match runs.last_mut().filter(is_next) {
+            Some(run) => run.extents += 1,
+            None => runs.push(run_of((session, counter))),
+        }
+    }
+    runs
+}
+
+fn run_of(id: ExtentKey) -> v1::ExtentRun {
+    v1::ExtentRun {
+        session: id.0,
+        first_counter: id.1,
+        extents: 1,
+    }
+}
+
+pub(crate) fn ids_in(run: &v1::ExtentRun) -> impl Iterator<Item = ExtentKey> {
+    let counters = (run.first_counter..=u64::MAX).take(run.extents as usize);
+    counters.map(|counter| (run.session, counter))
+}
+
+/// Returns the holds on one extent. They are all in one bucket.
+pub(super) fn holds_on(read: &dyn Read, id: ExtentKey) -> Scan<'_> {
+    let keys = keys::holds(&run_of(id));
+    read.scan(Keyspace::Blocks, &keys.start, &keys.end)
+}
 
 /// An extent that the block map names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,13 +67,20 @@ pub(crate) fn extents(
     from: ExtentKey,
     rows: usize,
 ) -> Result<(Vec<Extent>, Option<ExtentKey>), ViewError> {
+    let from = [from.0.to_be_bytes(), from.1.to_be_bytes()].concat();
+    extents_in(read, read.scan(Keyspace::Blocks, &from, HOLDS_END), rows)
+}
+
+fn extents_in(
+    read: &dyn Read,
+    scan: Scan<'_>,
+    rows: usize,
+) -> Result<(Vec<Extent>, Option<ExtentKey>), ViewError> {
     let kept = Kept::of(read)?;
     // The sequencer names a snapshot for a while after another has replaced it, and it may be the only whole one.
     let are_reaped = format(read)? >= REAPED;
-    let from = [from.0.to_be_bytes(), from.1.to_be_bytes()].concat();
     let mut found: Vec<Extent> = Vec::new();
     let mut groups = ExtentGroups::new(read);
-    let scan = read.scan(Keyspace::Blocks, &from, HOLDS_END);
     for (count, row) in scan.enumerate() {
         let (key, row) = row?;
         let id = id_of(&key)?;
@@ -65,8 +108,7 @@ pub(crate) fn extents(
 
 /// Returns `None` if no folded record has ever referred to the extent.
 pub(crate) fn extent(read: &dyn Read, id: ExtentKey) -> Result<Option<Extent>, ViewError> {
-    let (found, _) = extents(read, id, 1)?;
-    Ok(found.first().filter(|extent| extent.id == id).copied())
+    Ok(extents_in(read, holds_on(read, id), 1)?.0.pop())
 }
 
 /// Returns the group from a hold of an older format, which names the group in which the extent was stored.
@@ -112,13 +154,9 @@ impl Reference {
 /// Finds the strongest reference to an extent.
 pub(crate) fn reference(read: &dyn Read, id: ExtentKey) -> Result<Reference, ViewError> {
     let kept = Kept::of(read)?;
-    let from = [id.0.to_be_bytes(), id.1.to_be_bytes()].concat();
     let mut found = Reference::None;
-    for row in read.scan(Keyspace::Blocks, &from, HOLDS_END) {
+    for row in holds_on(read, id) {
         let (key, row) = row?;
-        if id_of(&key)? != id {
-            break;
-        }
         found = found.max(Reference::of(&key, &value_of(row)?, &kept));
     }
     Ok(found)
@@ -126,11 +164,10 @@ pub(crate) fn reference(read: &dyn Read, id: ExtentKey) -> Result<Reference, Vie
 
 /// Returns whether more than one current file refers to an extent. The branch with the newest fork may have inherited one.
 pub(super) fn is_shared(read: &dyn Read, id: ExtentKey, fork_lsn: u64) -> Result<bool, ViewError> {
-    let from = [id.0.to_be_bytes(), id.1.to_be_bytes()].concat();
     let mut files = 0;
-    for row in read.scan(Keyspace::Blocks, &from, HOLDS_END) {
-        let (key, row) = row?;
-        if id_of(&key)? != id || files > 1 {
+    for row in holds_on(read, id) {
+        let (_, row) = row?;
+        if files > 1 {
             break;
         }
         let hold = value_of::<HoldValue>(row)?;

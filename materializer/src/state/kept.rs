@@ -1,11 +1,11 @@
 //! Decides which part of the past is kept: by the floor, by pins, and by directories without history (FOLD-K2, K3, K8).
 use super::control::{floor, snapshots, value};
-use super::holds::id_of;
-use super::keys::{self, HOLDS_END, letter};
+use super::holds::holds_on;
+use super::keys::letter;
 use super::rows::value_of;
 use super::values::{FloorValue, HistoryOffValue, HoldValue};
 use super::{copying, pins};
-use crate::view::{Keyspace, Read, ViewError};
+use crate::view::{Read, ViewError};
 use dfs_wire::{CONTROL_SHARD, v1};
 use std::ops::Range;
 
@@ -75,12 +75,8 @@ impl Kept {
 
     /// Returns whether any hold on an extent is needed.
     pub(crate) fn has_extent(&self, read: &dyn Read, id: v1::ExtentId) -> Result<bool, ViewError> {
-        for row in read.scan(Keyspace::Blocks, &keys::hold(&id, 0, 0), HOLDS_END) {
-            let (key, row) = row?;
-            if id_of(&key)? != (id.session, id.counter) {
-                break;
-            }
-            if self.needs(&value_of::<HoldValue>(row)?) {
+        for row in holds_on(read, (id.session, id.counter)) {
+            if self.needs(&value_of::<HoldValue>(row?.1)?) {
                 return Ok(true);
             }
         }

@@ -10,11 +10,12 @@
 //! | slots | session, shard, slot | last result |
 //! | blocks | session and counter of an extent, tree, inode | hold |
 //! | blocks | session and counter of an extent, 2^64 − 1, shard | hold of a snapshot |
+//! | blocks | 2^64 − 512 + bucket | the checksum of a bucket (FOLD-H6) |
 //! | blocks | 2^64 − 1, session, counter / 256 | the groups that contain extents; no session has that number |
 //! | control | a letter, then as below | |
-use crate::view::REMEMBERED;
+use crate::view::{Keys, REMEMBERED};
 use dfs_wire::CONTROL_SHARD;
-use dfs_wire::v1::ExtentId;
+use dfs_wire::v1::{ExtentId, ExtentRun};
 use std::borrow::Cow;
 
 /// Comes before every name of an entry.
@@ -77,8 +78,10 @@ pub(crate) mod letter {
     pub(crate) const CHECKPOINT_KEYS: u8 = b'Z';
 }
 
-/// Holds are below this key of blocks, and the groups of extents are above it.
-pub(crate) const HOLDS_END: &[u8] = &REMEMBERED;
+/// Holds are below this key of blocks. The checksums of the buckets follow.
+pub(crate) const HOLDS_END: &[u8] = &[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xfe];
+/// The rows of buckets are below this key of blocks, and the groups of extents are above it.
+pub(crate) const BUCKETS_END: &[u8] = &REMEMBERED;
 
 /// The number of extents whose groups are in one row.
 pub(crate) const EXTENTS_PER_GROUPS_ROW: u64 = 256;
@@ -227,6 +230,16 @@ pub(crate) fn slots(session: u64) -> (Vec<u8>, Vec<u8>) {
 
 pub(crate) fn hold(extent: &ExtentId, tree: u64, inode: u64) -> Vec<u8> {
     join(&[], &[extent.session, extent.counter, tree, inode], &[])
+}
+
+/// Returns the range of all holds on a run of extents.
+pub(crate) fn holds(run: &ExtentRun) -> Keys {
+    let last = run
+        .first_counter
+        .saturating_add(run.extents.saturating_sub(1).into());
+    let beyond: &[u8] = if run.extents == 0 { &[] } else { &[0xff; 17] };
+    let key = |counter, rest| join(&[], &[run.session, counter], rest).min(HOLDS_END.to_vec());
+    key(run.first_counter, &[]).into()..key(last, beyond).into()
 }
 
 /// Returns the extent that a hold refers to.

@@ -14,6 +14,7 @@ mod short_extents;
 
 pub(crate) mod access;
 pub(crate) mod branches;
+pub(crate) mod buckets;
 pub(crate) mod checkpoints;
 pub(crate) mod content;
 pub(crate) mod copying;
@@ -50,7 +51,8 @@ pub(crate) use conversions::{
 };
 pub(crate) use garbage::{Garbage, REAPED, garbage, garbage_in};
 pub(crate) use holds::{
-    Extent, ExtentKey, GroupsInUse, Reference, extent, extents, groups_in_use, reference,
+    Extent, ExtentKey, GroupsInUse, Reference, extent, extents, groups_in_use, ids_in, reference,
+    runs_of,
 };
 pub(crate) use job_files::JobFiles;
 pub(crate) use kept::{Kept, LogKept, history_off, is_readable, log_kept_from, retention_lsn};

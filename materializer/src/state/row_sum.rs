@@ -1,4 +1,5 @@
 //! The sum of the hashes of the stored rows. It shows damage that the fold has not read yet (FOLD-X4c).
+use super::buckets;
 use super::keys::letter;
 use crate::view::{Keyspace, Layer, Read, Snapshot, ViewError};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -21,9 +22,24 @@ pub(crate) fn covers(space: Keyspace) -> bool {
 /// Returns what a stored row adds to the sum.
 pub(crate) fn share(space: Keyspace, key: &[u8], value: &[u8]) -> u64 {
     match covers(space) {
+        // FOLD-H6: the sum of the fold lacks the changes that a bucket has counted itself.
+        true if space == Keyspace::Blocks && buckets::is_checksum(key) => {
+            buckets::checksum_in(value).wrapping_neg()
+        }
         true => xxh3_64_with_seed(value, xxh3_64_with_seed(key, space as u64)),
         false => 0,
     }
+}
+
+/// Returns what a write adds to the sum.
+pub(crate) fn difference(
+    space: Keyspace,
+    key: &[u8],
+    old: Option<&[u8]>,
+    new: Option<&[u8]>,
+) -> u64 {
+    let of = |row: Option<&[u8]>| row.map_or(0, |it| share(space, key, it));
+    of(new).wrapping_sub(of(old))
 }
 
 impl RowSum {

@@ -1,7 +1,7 @@
 //! Decides whether a conversion may lower the redundancy of an extent that several files use (FOLD-B13).
 use super::Kept;
-use super::holds::{ExtentKey, id_of};
-use super::keys::{self, HOLDS_END, letter};
+use super::holds::{ExtentKey, holds_on};
+use super::keys::{self, letter};
 use super::rows::value_of;
 use super::values::{CopyingValue, HoldValue};
 use crate::view::{Keyspace, Read, ViewError};
@@ -46,13 +46,9 @@ impl<'a> Users<'a> {
 
     /// Returns all files that use the extent, also in snapshots and branches. It may also return removed ones whose holds have not ended yet.
     pub(super) fn of(&self, id: ExtentKey) -> Result<BTreeSet<ContentKey>, ViewError> {
-        let from = [id.0.to_be_bytes(), id.1.to_be_bytes()].concat();
         let mut users = BTreeSet::new();
-        for row in self.read.scan(Keyspace::Blocks, &from, HOLDS_END) {
+        for row in holds_on(self.read, id) {
             let (key, row) = row?;
-            if id_of(&key)? != id {
-                break;
-            }
             let holder = content_of(&key);
             let hold = value_of::<HoldValue>(row)?;
             if hold.released == 0 || !self.kept.points_in(hold.made..hold.released).is_empty() {

@@ -342,9 +342,9 @@ pub(crate) fn store_failed(error: ViewError) -> Refusal {
     match error {
         ViewError::Full(_) => refusal.advice("Free some space on its disk"),
         ViewError::SliceAway(_) => refusal
-            .naming("some entries of files cannot be read now")
+            .naming("a part of the state cannot be read now")
             .because(v1::StateCause::SliceAway)
-            .advice("Start the materializers that are away, or wait until others have computed their slices: dfsctl status"),
+            .advice("Start the materializers that are away, or wait until others have computed their part: dfsctl status"),
         _ => refusal,
     }
 }

@@ -402,7 +402,13 @@ fn open_database(path: &Path, is_temporary: bool) -> Result<Database, ViewError>
 
 /// Distinguishes three cases: a damaged store, a disk that does not work now, and a process that lacks something.
 fn of(error: &fjall::Error) -> ViewError {
-    let text = error.to_string();
+    // fjall prints the names of its types, and the operating system has a sentence.
+    let first: &dyn std::error::Error = error;
+    let mut causes = std::iter::successors(Some(first), |it| it.source());
+    let text = causes
+        .find(|it| it.is::<std::io::Error>())
+        .unwrap_or(first)
+        .to_string();
     if matches!(error, fjall::Error::Poisoned | fjall::Error::Locked) {
         return ViewError::Failed(text);
     }
@@ -511,7 +517,7 @@ impl View for LsmView {
         let base = self.write(&before.base, Vec::new(), Some(before.stamp))?;
         self.newest.lock().base = base;
         drop((before, one));
-        for space in &self.store.spaces[..=Keyspace::History as usize] {
+        for space in Keyspace::DIVIDED.map(|it| &self.store.spaces[it as usize]) {
             space
                 .rotate_memtable()
                 .map_err(|error| self.failed(&error))?;
@@ -522,8 +528,10 @@ impl View for LsmView {
     }
 
     fn compact(&self) -> Result<(), ViewError> {
-        let mut spaces = self.store.spaces[..=Keyspace::History as usize].iter();
-        spaces.try_for_each(|space| space.major_compact().map_err(|error| of(&error)))
+        let spaces = Keyspace::DIVIDED.map(|it| &self.store.spaces[it as usize]);
+        spaces
+            .iter()
+            .try_for_each(|space| space.major_compact().map_err(|error| of(&error)))
     }
 }
 

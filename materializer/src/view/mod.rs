@@ -24,7 +24,9 @@ pub(crate) use in_memory::InMemory;
 pub use layer::{Layer, Layered};
 pub use lsm::LsmView;
 pub use memory::MemoryView;
-pub(crate) use part::{Divided, KeySet, Keys, Lender, Part, Wanted, all_keys};
+pub(crate) use part::{
+    ALL_BUCKETS, Buckets, Divided, KeySet, Keys, Lender, Part, ROWS_MAX, Share, Wanted, all_keys,
+};
 
 use crate::state::inherited;
 use bytes::Bytes;
@@ -57,6 +59,9 @@ impl Keyspace {
         Keyspace::Control,
         Keyspace::Blocks,
     ];
+
+    /// The keyspaces of which a store may have only a part.
+    pub(crate) const DIVIDED: [Keyspace; 3] = [Keyspace::Head, Keyspace::History, Keyspace::Blocks];
 
     /// Returns whether a row that was recently read or written is kept in memory. Those of head and blocks are in one
     /// cache, so no two of them may have the same key: see [`REMEMBERED`].
@@ -227,9 +232,10 @@ impl Snapshot {
         }
     }
 
-    /// Returns the state whose `rows` add those of other stores to a part.
-    pub(crate) fn around(divided: Arc<Divided>, rows: Arc<dyn Read + Send + Sync>) -> Snapshot {
-        let (stamp, divided) = (divided.part.rows.stamp, Some(divided));
+    /// Returns the state that adds the rows of other stores to a part.
+    pub(crate) fn around(divided: Divided) -> Snapshot {
+        let (stamp, rows) = (divided.part.rows.stamp, Arc::new(divided));
+        let divided = Some(rows.clone());
         Snapshot {
             stamp,
             rows,
@@ -318,7 +324,7 @@ pub trait View: Send + Sync {
     fn load(&self, rows: Vec<(Keyspace, Bytes, Bytes)>) -> Result<(), ViewError>;
     /// Completes the load. From now on, the store durably contains what was loaded.
     fn end_load(&self, stamp: Stamp) -> Result<(), ViewError>;
-    /// Writes the newest rows of head and history into tables, and deletes the tables that no snapshot reads any more.
+    /// Writes the newest rows of the divided keyspaces into tables, and deletes the tables that no snapshot reads any more.
     fn flush(&self) -> Result<(), ViewError> {
         Ok(())
     }

@@ -3,6 +3,7 @@
 mod away;
 mod balance;
 mod branches;
+mod buckets;
 mod clocks;
 mod compressed;
 mod contents;

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// This seed gives three materializers.
-const SEED: u64 = 28;
+pub(crate) const SEED: u64 = 28;
 const FILES: usize = 96;
 /// The entries of all files do not fit into one record.
 const BYTES: usize = 12_000;
 
-fn at(path: &str) -> Address {
+pub(crate) fn at(path: &str) -> Address {
     Address::new(path).unwrap()
 }
 
@@ -60,7 +60,7 @@ fn shares(processes: &Processes) -> Vec<usize> {
     all.map(|name| files_in(processes, name).len()).collect()
 }
 
-async fn a_replica(processes: &Processes) -> &'static str {
+pub(crate) async fn a_replica(processes: &Processes) -> &'static str {
     let primary = processes.primary().await;
     processes
         .materializers()
@@ -69,7 +69,7 @@ async fn a_replica(processes: &Processes) -> &'static str {
         .unwrap()
 }
 
-async fn assert_same_digests(processes: &Processes) {
+pub(crate) async fn assert_same_digests(processes: &Processes) {
     processes.sleep(Duration::from_millis(550)).await;
     let all = processes.statuses().await;
     let digests: Vec<_> = all.iter().map(|it| (it.applied_lsn, it.digest)).collect();
@@ -174,6 +174,8 @@ fn a_change_or_a_snapshot_finds_a_damaged_entry_and_only_its_store_is_replaced()
             let primary = processes.primary().await;
             let (store, healthy) = (processes.store(name), processes.store(primary));
             store.flip(Keyspace::Head, &files_in(&processes, name)[0]);
+            // Only the states after the next record have the damage.
+            fs.mkdir(&at("next"), None, false).await.unwrap();
             if copies == 1 {
                 // The first attempt finds the damage.
                 let _ = fs.take_snapshot().await;

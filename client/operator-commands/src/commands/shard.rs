@@ -91,13 +91,13 @@ pub enum Args {
         #[arg(long, requires = "path")]
         remove: bool,
     },
-    /// Show or set how many materializers store the entry of each file
+    /// Show or set how many materializers store each entry of a file, or each part of the block map
     ///
     /// With a number, the entries of files are divided into slices, and each materializer stores only its share of them.
     /// Reads and changes may then need a further round trip. Each change of a file also repeats its earlier entry in the
     /// log, even after a return to `all`. See deploy/docs/slices.md.
     #[command(
-        after_help = "Examples:\n  dfsctl shard copies\n  dfsctl shard copies 2 --wait\n  dfsctl shard copies all"
+        after_help = "Examples:\n  dfsctl shard copies\n  dfsctl shard copies 2 --wait\n  dfsctl shard copies all\n  dfsctl shard copies --block-map 3"
     )]
     Copies(copies::Args),
 }
@@ -137,14 +137,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         Args::Copies(_) => {
             unreachable!("it is handled above, because it must work without a primary")
         }
-        Args::List => {
-            let seen = fs.shards().await?;
-            return list(call, &seen.value, seen.lsn);
-        }
-        Args::Get { shard } => {
-            let seen = fs.shards().await?;
-            return get(call, &seen.value, seen.lsn, &shard);
-        }
+        Args::List => return list(call, &fs).await,
+        Args::Get { shard } => return get(call, &fs, &shard).await,
         Args::Split { path } => Change::SplitAt(unescape(&path).into()),
         Args::Merge { shard } => Change::Merge(shard),
         Args::Move { shard, node } => Change::MoveTo(v1::MoveShard {
@@ -153,10 +147,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         }),
         Args::Auto { per_s } => Change::SplitPerS(per_s),
         Args::Lease { path, remove } => match path {
-            None => {
-                let seen = fs.shards().await?;
-                return list_leases(call, &seen.value, seen.lsn);
-            }
+            None => return list_leases(call, &fs).await,
             Some(path) if remove => Change::RemoveLease(unescape(&path).into()),
             Some(path) => Change::AddLease(unescape(&path).into()),
         },
@@ -172,7 +163,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         Change::MoveTo(to) => format!("moved shard {shard} to node/{}", to.node_id),
         Change::AddLease(path) => format!("leased {}", quote::shown(&path)),
         Change::RemoveLease(path) => format!("removed the lease of {}", quote::shown(&path)),
-        Change::SliceCopies(copies) => copies::done(copies),
+        Change::SliceCopies(_) | Change::BucketCopies(_) => {
+            unreachable!("`copies::run` sends these")
+        }
         Change::SplitPerS(0) => "turned automatic splits off".to_owned(),
         Change::SplitPerS(per_s) => {
             format!("turned automatic splits on, from {per_s} changes per second")
@@ -235,7 +228,9 @@ async fn divided_quota(fs: &Fs, path: &[u8]) -> Option<String> {
     ))
 }
 
-fn list(call: &Call, all: &v1::ShardList, lsn: u64) -> Outcome {
+async fn list(call: &Call, fs: &Fs) -> Outcome {
+    let seen = fs.shards().await?;
+    let (all, lsn) = (&seen.value, seen.lsn);
     let map = all.map.clone().unwrap_or_default();
     let mut list = call.output.list("ShardList", COLUMNS.to_vec());
     for place in 0..map.shards.len() {
@@ -244,7 +239,9 @@ fn list(call: &Call, all: &v1::ShardList, lsn: u64) -> Outcome {
     list.end(lsn, false)
 }
 
-fn list_leases(call: &Call, all: &v1::ShardList, lsn: u64) -> Outcome {
+async fn list_leases(call: &Call, fs: &Fs) -> Outcome {
+    let seen = fs.shards().await?;
+    let (all, lsn) = (&seen.value, seen.lsn);
     let columns = vec![Column::text("PATH"), Column::text("STATE")];
     let mut list = call.output.list("LeaseList", columns);
     for lease in all.map.iter().flat_map(|map| &map.read_leases) {
@@ -257,7 +254,9 @@ fn list_leases(call: &Call, all: &v1::ShardList, lsn: u64) -> Outcome {
     list.end(lsn, false)
 }
 
-fn get(call: &Call, all: &v1::ShardList, lsn: u64, typed: &OsStr) -> Outcome {
+async fn get(call: &Call, fs: &Fs, typed: &OsStr) -> Outcome {
+    let seen = fs.shards().await?;
+    let (all, lsn) = (&seen.value, seen.lsn);
     let named = typed.to_string_lossy();
     let map = all.map.clone().unwrap_or_else(v1::ShardMap::undivided);
     let place = match named.starts_with('/') {

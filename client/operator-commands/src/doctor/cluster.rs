@@ -21,8 +21,9 @@ pub(super) fn findings(
     findings.extend(clocks::findings(seen, processes));
     findings.extend(lags(seen));
     // Their problems are findings of `health`.
-    let slices = Slices::of(seen).filter(|_| problems::slices::problems(seen).is_empty());
-    findings.extend(slices.map(|it| Finding::new("slices", "cluster", Verdict::Ok, it.line(), "")));
+    let slices = Slices::all(seen).filter(|it| problems::slices::of(it).is_empty());
+    findings
+        .extend(slices.map(|it| Finding::new(it.of.key(), "cluster", Verdict::Ok, it.line(), "")));
     findings
 }
 

@@ -41,6 +41,13 @@ pub(super) fn slices(map: &v1::SliceMap) -> String {
     }
 }
 
+pub(super) fn buckets(map: &v1::SliceMap) -> String {
+    match map.copies {
+        0 => "BucketsSet: all materializers store the whole block map".to_owned(),
+        copies => format!("BucketsSet: copies {copies}"),
+    }
+}
+
 fn path(from_root: &[u8]) -> String {
     quote::shown(&[&b"/"[..], from_root].concat())
 }

@@ -53,8 +53,8 @@ pub(crate) fn to_json(seen: &Seen) -> Value {
     if let all @ [_, ..] = shards::all(seen) {
         fields["shards"] = shards::to_json(all);
     }
-    if let Some(slices) = Slices::of(seen) {
-        fields["slices"] = slices.to_json();
+    for slices in Slices::all(seen) {
+        fields[slices.of.key()] = slices.to_json();
     }
     fields
 }

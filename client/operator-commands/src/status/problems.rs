@@ -12,7 +12,7 @@
 //! - `pins.rs`: pins that lag, or exceed their budgets; snapshots that fill the disks; streams that fail
 //! - `room.rs`: too few members, or full ones
 //! - `sequencers.rs`: a missing leader, and voters that are away
-//! - `slices.rs`: slices with too few running materializers
+//! - `slices.rs`: slices and buckets with too few running materializers
 //! - `starting.rs`: roles that will serve soon
 mod awaited;
 mod backups;
@@ -30,7 +30,7 @@ mod sequencers;
 pub(crate) mod slices;
 mod starting;
 
-use super::slices::Slices;
+use super::slices::{Divided, Slices};
 use super::{Seen, drains};
 use dfs_cli::figures;
 use dfs_wire::roles::RoleName;
@@ -624,7 +624,7 @@ fn differing_replicas(seen: &Seen) -> Option<Problem> {
         listed.join(", ")
     );
     // FOLD-D8: a second fold of only some slices can repeat the wrong digest.
-    let act = match Slices::of(seen) {
+    let act = match Slices::of(seen, Divided::Entries) {
         Some(_) => {
             "if this remains, compute all stores again: see \"If digests differ\" in deploy/docs/slices.md"
         }

@@ -1,4 +1,4 @@
-//! Joins the reports of all materializers about their slices (FOLD-D1). Pure.
+//! Joins the reports of all materializers about their slices (FOLD-D1), or about their buckets (FOLD-H1). Pure.
 //!
 //! A report names slices by their places in its own map. So a report of an older map says nothing about the newest one.
 use super::Seen;
@@ -7,8 +7,72 @@ use dfs_wire::{Code, Refusal, v1};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
+/// The rows that a map divides. The buckets of the block map are reported as its slices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Divided {
+    Entries,
+    BlockMap,
+}
+
+impl Divided {
+    fn report(self, answer: &v1::MaterializerStatusAnswer) -> Option<&v1::SliceReport> {
+        match self {
+            Divided::Entries => answer.slices.as_deref(),
+            Divided::BlockMap => answer.buckets.as_deref(),
+        }
+    }
+
+    /// Returns the name of its line in the status.
+    pub(crate) fn title(self) -> &'static str {
+        match self {
+            Divided::Entries => "slices",
+            Divided::BlockMap => "block map",
+        }
+    }
+
+    /// Returns its name for scripts.
+    pub(crate) fn key(self) -> &'static str {
+        match self {
+            Divided::Entries => "slices",
+            Divided::BlockMap => "block_map",
+        }
+    }
+
+    pub(crate) fn parts(self) -> &'static str {
+        match self {
+            Divided::Entries => "slices",
+            Divided::BlockMap => "buckets",
+        }
+    }
+
+    pub(crate) fn counted(self, count: usize) -> String {
+        match self {
+            Divided::Entries => figures::count(count as u64, "slice", "slices"),
+            Divided::BlockMap => {
+                figures::count(count as u64, "bucket", "buckets") + " of the block map"
+            }
+        }
+    }
+
+    /// Only slices are measured.
+    pub(crate) fn with_bytes(self, mut fields: Value, bytes: u64) -> Value {
+        if self == Divided::Entries {
+            fields["bytes"] = bytes.into();
+        }
+        fields
+    }
+
+    pub(crate) fn command(self) -> &'static str {
+        match self {
+            Divided::Entries => "dfsctl shard copies",
+            Divided::BlockMap => "dfsctl shard copies --block-map",
+        }
+    }
+}
+
 /// The newest map, and the share of each materializer.
 pub(crate) struct Slices<'a> {
+    pub(crate) of: Divided,
     pub(crate) map: &'a v1::SliceMap,
     pub(crate) shares: Vec<Share<'a>>,
 }
@@ -47,6 +111,7 @@ impl State {
 
 impl<'a> Share<'a> {
     fn of(
+        of: Divided,
         map: &v1::SliceMap,
         member: &'a v1::Member,
         answer: Result<&'a v1::MaterializerStatusAnswer, &Refusal>,
@@ -55,7 +120,7 @@ impl<'a> Share<'a> {
         let own = places.filter(|(_, it)| map.copies == 0 || it.node_ids.contains(&member.node_id));
         let assigned: Vec<u32> = own.clone().map(|(place, _)| place).collect();
         let serving = (answer.ok()).filter(|it| it.halted.is_empty() && it.doubt.is_empty());
-        let report = serving.and_then(|it| it.slices.as_deref());
+        let report = serving.and_then(|it| of.report(it));
         let report = report.filter(|it| it.map.as_ref().is_some_and(|it| it.lsn == map.lsn));
         let state = match (serving, report) {
             (None, _) => State::Away,
@@ -91,25 +156,32 @@ impl<'a> Share<'a> {
         !self.member.replica_of.is_empty() || !self.assigned.is_empty()
     }
 
-    fn to_json(&self) -> Value {
-        json!({
-            "node_id": self.member.node_id, "address": self.member.address, "slices": self.assigned.len(),
-            "bytes": self.bytes, "complete": self.complete(), "state": self.state.word(),
+    fn to_json(&self, of: Divided) -> Value {
+        let fields = json!({
+            "node_id": self.member.node_id, "address": self.member.address, of.parts(): self.assigned.len(),
+            "complete": self.complete(), "state": self.state.word(),
             "rack": self.member.rack,
-        })
+        });
+        of.with_bytes(fields, self.bytes)
     }
 }
 
 impl<'a> Slices<'a> {
+    pub(crate) fn all(seen: &'a Seen) -> impl Iterator<Item = Slices<'a>> {
+        [Divided::Entries, Divided::BlockMap]
+            .into_iter()
+            .filter_map(|of| Slices::of(seen, of))
+    }
+
     /// Returns `None` if no materializer reports a map.
-    pub(crate) fn of(seen: &'a Seen) -> Option<Slices<'a>> {
+    pub(crate) fn of(seen: &'a Seen, of: Divided) -> Option<Slices<'a>> {
         let all = seen.status.materializers.iter();
-        let reports = (all.clone()).filter_map(|(_, it)| it.as_ref().ok()?.slices.as_deref());
+        let reports = (all.clone()).filter_map(|(_, it)| of.report(it.as_ref().ok()?));
         let maps = reports.filter_map(|it| it.map.as_ref());
         let map = maps.max_by_key(|it| it.lsn)?;
-        let shares = all.map(|(member, answer)| Share::of(map, member, answer.as_ref()));
+        let shares = all.map(|(member, answer)| Share::of(of, map, member, answer.as_ref()));
         let shares = shares.collect();
-        Some(Slices { map, shares })
+        Some(Slices { of, map, shares })
     }
 
     /// Returns the places of the slices for which nodes are chosen. With `all` copies there are none.
@@ -208,16 +280,20 @@ impl<'a> Slices<'a> {
         match self.map.copies {
             // Their size is no longer measured.
             0 => format!("copies all  {state}"),
+            copies if self.of == Divided::BlockMap => {
+                format!("{count} buckets  copies {copies}  {state}{racks}")
+            }
             copies => format!("{count} with {size}  copies {copies}  {state}{racks}"),
         }
     }
 
     pub(crate) fn to_json(&self) -> Value {
-        json!({
-            "copies": (self.map.copies > 0).then_some(self.map.copies), "slices": self.map.slices.len(),
-            "bytes": self.bytes(), "map_lsn": self.map.lsn, "settled": self.are_settled(), "short": self.short().len(),
+        let fields = json!({
+            "copies": (self.map.copies > 0).then_some(self.map.copies), self.of.parts(): self.map.slices.len(),
+            "map_lsn": self.map.lsn, "settled": self.are_settled(), "short": self.short().len(),
             "in_one_rack": self.in_one_rack(),
-            "materializers": self.shares.iter().map(Share::to_json).collect::<Vec<_>>(),
-        })
+            "materializers": self.shares.iter().map(|it| it.to_json(self.of)).collect::<Vec<_>>(),
+        });
+        self.of.with_bytes(fields, self.bytes())
     }
 }

@@ -1,5 +1,5 @@
 //! Tests which reports of slices are a problem.
-use super::super::slices::Slices;
+use super::super::slices::{Divided, Slices};
 use super::super::{Health, Seen, health};
 use super::{seen, whats};
 use dfs_wire::{Code, Refusal, v1};
@@ -33,6 +33,10 @@ fn holding(held: [&[u32]; 3]) -> Seen {
     seen
 }
 
+fn entries(seen: &Seen) -> Slices<'_> {
+    Slices::of(seen, Divided::Entries).unwrap()
+}
+
 fn kill(seen: &mut Seen, node: usize) {
     let (member, answer) = &mut seen.status.materializers[node];
     member.gone = true;
@@ -42,11 +46,11 @@ fn kill(seen: &mut Seen, node: usize) {
 #[test]
 fn each_lost_holder_makes_the_health_worse() {
     let mut seen = holding([&[1], &[0, 1], &[0]]);
-    assert!(Slices::of(&seen).unwrap().are_settled());
+    assert!(entries(&seen).are_settled());
     kill(&mut seen, 2);
     assert!(whats(&seen).iter().any(|it| it.ends_with("store 1 slice")));
     assert_eq!(health(&seen), Health::Degraded);
-    let slices = Slices::of(&seen).unwrap();
+    let slices = entries(&seen);
     assert!(!slices.are_settled());
     assert_eq!([0, 1, 2, 3].map(|id| slices.only_on(id)), [0, 1, 0, 0]);
     kill(&mut seen, 1);
@@ -65,7 +69,7 @@ fn a_move_and_a_merge_are_no_problem() {
     answer.slices.as_mut().unwrap().partly_held = vec![0];
     for seen in [holding([&[0, 1], &[0, 1], &[]]), merged] {
         assert_eq!(health(&seen), Health::Healthy);
-        assert!(!Slices::of(&seen).unwrap().are_settled());
+        assert!(!entries(&seen).are_settled());
     }
 }
 
@@ -74,7 +78,7 @@ fn places_in_an_older_map_are_not_counted_as_missing() {
     let mut seen = holding([&[1], &[0, 1], &[5]]);
     let answer = seen.status.materializers[2].1.as_mut().unwrap();
     answer.slices.as_mut().unwrap().map.as_mut().unwrap().lsn = 8;
-    let slices = Slices::of(&seen).unwrap();
+    let slices = entries(&seen);
     assert!(slices.short().is_empty() && !slices.are_settled());
 }
 
@@ -85,6 +89,27 @@ fn copies_in_one_rack_are_counted_if_there_is_another_rack() {
         for ((member, _), rack) in seen.status.materializers.iter_mut().zip(racks.chars()) {
             member.rack = rack.into();
         }
-        assert_eq!(Slices::of(&seen).unwrap().in_one_rack(), count, "{racks}");
+        assert_eq!(entries(&seen).in_one_rack(), count, "{racks}");
     }
+}
+
+#[test]
+fn a_bucket_without_a_holder_stops_repairs_but_not_the_files() {
+    let mut seen = holding([&[1], &[0, 1], &[0]]);
+    for answer in seen
+        .status
+        .materializers
+        .iter_mut()
+        .flat_map(|it| &mut it.1)
+    {
+        answer.buckets = answer.slices.take();
+    }
+    kill(&mut seen, 1);
+    kill(&mut seen, 2);
+    assert!(
+        whats(&seen)
+            .iter()
+            .any(|it| it.contains("stores 1 bucket of the block map: repairs"))
+    );
+    assert_eq!(health(&seen), Health::Degraded);
 }

@@ -1,4 +1,4 @@
-//! Tests slices with three materializers in separate processes.
+//! Tests slices, and buckets of the block map, with three materializers in separate processes.
 use crate::host::{Host, problem};
 use crate::system::{assert_equal_trees, until};
 use serde_json::Value;
@@ -30,6 +30,7 @@ fn divided() -> Host {
     for number in 0..120 {
         system.write(&format!("tree/{number}"), format!("{number:500}"));
     }
+    system.write("tree/large", "x".repeat(200_000));
     system.ok(["put", "tree", "/tree"]);
     until("the spares are noted", || {
         let notes = system.run(["shard", "copies", "2", "--dry-run"]).stderr;
@@ -47,7 +48,26 @@ fn divided() -> Host {
         assert_eq!(held.iter().sum::<u64>(), 2 * all, "{shown}");
         held.iter().all(|it| (1..all).contains(it)).then_some(())
     });
+    divide_block_map(&host);
     host
+}
+
+fn divide_block_map(host: &Host) {
+    let refused = host
+        .system
+        .run(["shard", "copies", "--block-map", "1"])
+        .stderr;
+    assert!(refused.contains("at least 2 copies"), "{refused}");
+    assert!(host.status().get("block_map").is_none());
+    host.system
+        .steps("shard copies --block-map 2 --wait --deadline 1m");
+    let shown = host.system.json("shard copies --block-map");
+    for share in shown["materializers"].as_array().expect("a list") {
+        assert!(
+            matches!(share["complete"].as_u64(), Some(170 | 171)),
+            "{shown}"
+        );
+    }
 }
 
 #[test]
@@ -63,6 +83,10 @@ fn slices_outlive_a_materializer_and_all_stores() {
         it["health"] == "degraded" && problem(it, short).is_some()
     });
     assert!(host.advice(short).ends_with("dfsctl shard copies --wait"));
+    assert!(
+        host.advice("buckets of the block map")
+            .ends_with("dfsctl shard copies --block-map --wait")
+    );
     assert!(host.system.ok(["shard", "copies"]).contains("away"));
     start(&mut host, &["two"]);
     host.system.steps("shard copies --wait --deadline 1m");
@@ -89,6 +113,6 @@ fn slices_outlive_a_materializer_and_all_stores() {
     start(&mut host, &NAMES);
     host.until("the stores are computed again", is_healthy);
     host.system
-        .steps("shard copies --wait --deadline 1m; verify digest --refold");
+        .steps("shard copies --wait --deadline 1m; shard copies --block-map --wait --deadline 1m; verify digest --refold");
     read_all(&host, "computed-again");
 }

@@ -1,10 +1,10 @@
 //! Begins and ends a branch together with its pin. `BranchCleared` then removes its rows (FOLD-J1, FOLD-J3).
-use super::pins;
+use super::{holds, pins};
+use crate::buckets::HoldChange;
 use crate::fold::Stage;
 use crate::state::branches::{self, BranchValue, CLEARED_AT_ONCE};
 use crate::state::keys::{self, letter};
 use crate::state::rows::Versioned;
-use crate::state::values::HoldValue;
 use crate::state::{self, inherited};
 use crate::view::{Keyspace, Read, ViewError};
 use bytes::Bytes;
@@ -92,29 +92,7 @@ fn first_keys(
     rows.map(|row| Ok(row?.0)).collect()
 }
 
-/// The hold then covers no LSN, so no snapshot keeps its extent. It still waits for the floor, like that of a removed file.
 fn end_hold(stage: &mut Stage<'_>, key: &[u8]) -> Result<(), ViewError> {
-    if let Some(hold) = stage.value::<HoldValue>(Keyspace::Blocks, key)? {
-        let released = match hold.released {
-            0 => stage.lsn,
-            released => released,
-        };
-        let ended = HoldValue {
-            made: released,
-            released,
-            further: 0,
-            ..hold
-        };
-        stage.put(Keyspace::Blocks, key, Some(&ended))?;
-    }
-    unlist(stage, key)
-}
-
-/// Lists a new hold, if it belongs to a branch.
-pub(super) fn list(stage: &mut Stage<'_>, hold: &[u8]) -> Result<(), ViewError> {
-    branches::listed(hold).map_or(Ok(()), |key| stage.put(Keyspace::Control, &key, Some(&())))
-}
-
-pub(super) fn unlist(stage: &mut Stage<'_>, hold: &[u8]) -> Result<(), ViewError> {
-    branches::listed(hold).map_or(Ok(()), |key| stage.put::<()>(Keyspace::Control, &key, None))
+    holds::apply(stage, key, HoldChange::End)?;
+    holds::unlist(stage, key)
 }

@@ -42,7 +42,10 @@ pub(crate) fn moved(stage: &mut Stage<'_>, moved: &v1::ExtentsMoved) -> Result<(
     }
     let mut named = Named::new();
     for run in &moved.extents {
-        held_in(&stage.read(), run, &mut named)?;
+        match stage.has_buckets {
+            true => all_in(run, moved.from_group, &mut named),
+            false => held_in(&stage.read(), run, &mut named)?,
+        }
     }
     let to = GroupAt {
         group: moved.to_group,
@@ -81,6 +84,20 @@ pub(super) fn forget(
         stage.put(Keyspace::Blocks, &key, row.as_ref())?;
     }
     Ok(())
+}
+
+/// FOLD-H2: if only its holds name the group of an extent, it has never moved, so it is where the plan has found it.
+fn all_in(run: &v1::ExtentRun, group: u64, named: &mut Named) {
+    for (session, counter) in state::ids_in(run) {
+        name(
+            named,
+            v1::ExtentId { session, counter },
+            GroupAt {
+                group,
+                generation: 0,
+            },
+        );
+    }
 }
 
 /// Finds the extents of a run that files refer to, or have referred to. Extents of snapshots are not moved.

@@ -1,10 +1,11 @@
 //! The holds of a file on its extents. An inode has one hold on each extent. The hold is valid in
 //! [made, released) (FOLD-B3).
-use super::{branches, history_off};
+use super::history_off;
+use crate::buckets::{BucketChange, HoldChange};
 use crate::fold::Stage;
 use crate::state::content::SPLICED;
 use crate::state::values::HoldValue;
-use crate::state::{self, keys};
+use crate::state::{self, branches, keys};
 use crate::view::{Keyspace, ViewError};
 use dfs_wire::v1;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,12 +43,12 @@ pub(crate) fn set(
     for extent in stored(after) {
         let key = holder.key(extent);
         if !held.contains(&key) && !wanted.contains(&key) {
-            take(stage, &key, extent, 0, stage.lsn)?;
+            apply(stage, &key, HoldChange::Take(new(extent, stage.lsn)))?;
         }
         wanted.insert(key);
     }
     for key in held.difference(&wanted) {
-        release(stage, key)?;
+        apply(stage, key, HoldChange::Release)?;
     }
     let repeats = held.len() < stored(before).count() || wanted.len() < stored(after).count();
     if repeats && state::format(&stage.read())? >= SPLICED {
@@ -67,12 +68,7 @@ fn count_all(
         *places.entry(holder.key(extent)).or_default() += 1;
     }
     for (key, places) in places {
-        let further = places - 1;
-        let hold = of(stage, &key)?.filter(|hold| hold.further != further);
-        if let Some(hold) = hold {
-            let counted = HoldValue { further, ..hold };
-            stage.put(Keyspace::Blocks, &key, Some(&counted))?;
-        }
+        apply(stage, &key, HoldChange::Count(places - 1))?;
     }
     Ok(())
 }
@@ -111,18 +107,7 @@ pub(crate) fn change_since(
         }
     }
     for (key, (more, extent)) in places.iter().filter(|(_, (more, _))| *more != 0) {
-        let living = of(stage, key)?.filter(|hold| hold.released == 0);
-        let known = living.map_or(0, |hold| 1 + i64::from(hold.further));
-        #[cfg(test)]
-        let known = match crate::mutants::on(crate::mutants::Mutant::PlacesUncounted) {
-            true => known.min(1),
-            false => known,
-        };
-        match u32::try_from(known + more - 1) {
-            Ok(further) => take(stage, key, extent, further, since)?,
-            Err(_) if known > 0 => release(stage, key)?,
-            Err(_) => {}
-        }
+        apply(stage, key, HoldChange::Add(new(extent, since), *more))?;
     }
     Ok(())
 }
@@ -145,45 +130,64 @@ fn differing<'a>(
     (before, after)
 }
 
-fn take(
-    stage: &mut Stage<'_>,
-    key: &[u8],
-    extent: &v1::ExtentRef,
-    further: u32,
-    since: u64,
-) -> Result<(), ViewError> {
-    // The extent was held before and released. One longer hold covers the same time as two, and never lets bytes be
-    // deleted too early.
-    let before = of(stage, key)?;
-    if before.is_none() {
-        branches::list(stage, key)?;
-    }
-    let made = before.map_or(since, |hold| hold.made.min(since));
-    let hold = HoldValue {
+/// Returns a hold that begins at this LSN.
+pub(super) fn new(extent: &v1::ExtentRef, made: u64) -> HoldValue {
+    HoldValue {
         group: extent.group,
         generation: extent.generation,
         stored_length: extent.stored_length,
         made,
-        released: 0,
-        further,
-        is_forgotten: false,
+        ..HoldValue::default()
+    }
+}
+
+pub(super) fn apply(
+    stage: &mut Stage<'_>,
+    key: &[u8],
+    change: HoldChange,
+) -> Result<(), ViewError> {
+    if stage.has_buckets {
+        return leave_to_bucket(stage, key, change);
+    }
+    let before: Option<HoldValue> = stage.value(Keyspace::Blocks, key)?;
+    if before.is_none() && change.may_begin() {
+        list(stage, key)?;
+    }
+    let Some(mut hold) = change.after(before, stage.lsn) else {
+        return Ok(());
     };
+    if change.has_released(&hold) {
+        hold.is_forgotten = history_off::forgets(stage)?;
+    }
     stage.put(Keyspace::Blocks, key, Some(&hold))
 }
 
-fn release(stage: &mut Stage<'_>, key: &[u8]) -> Result<(), ViewError> {
-    let Some(hold) = of(stage, key)? else {
-        return Ok(());
-    };
-    let released = HoldValue {
-        released: stage.lsn,
-        further: 0,
-        is_forgotten: history_off::forgets(stage)?,
-        ..hold
-    };
-    stage.put(Keyspace::Blocks, key, Some(&released))
+/// FOLD-H2: the other rows are written whenever the change may need that, because the hold itself is not known.
+fn leave_to_bucket(stage: &mut Stage<'_>, key: &[u8], change: HoldChange) -> Result<(), ViewError> {
+    if change.may_begin() {
+        list(stage, key)?;
+    }
+    let is_forgotten = change.may_release() && history_off::forgets(stage)?;
+    stage.effect(
+        Keyspace::Blocks,
+        key,
+        None,
+        Some(&change.encode(is_forgotten)),
+    );
+    let key = key.to_vec();
+    stage.for_buckets.push(BucketChange::Hold {
+        key,
+        change,
+        is_forgotten,
+    });
+    Ok(())
 }
 
-fn of(stage: &mut Stage<'_>, key: &[u8]) -> Result<Option<HoldValue>, ViewError> {
-    stage.value(Keyspace::Blocks, key)
+/// Lists a new hold, if it belongs to a branch.
+fn list(stage: &mut Stage<'_>, hold: &[u8]) -> Result<(), ViewError> {
+    branches::listed(hold).map_or(Ok(()), |key| stage.put(Keyspace::Control, &key, Some(&())))
+}
+
+pub(super) fn unlist(stage: &mut Stage<'_>, hold: &[u8]) -> Result<(), ViewError> {
+    branches::listed(hold).map_or(Ok(()), |key| stage.put::<()>(Keyspace::Control, &key, None))
 }

@@ -105,6 +105,7 @@ fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError>
         Kind::UnitsChanged(m) => group_units::changed(stage, m),
         Kind::ExtentsMoved(m) => extent_groups::moved(stage, m),
         Kind::ExtentsReaped(m) => extents_reaped::apply(stage, m),
+        Kind::ReapingEnded(m) => extents_reaped::ended(stage, m),
         Kind::DirectoryEnded(m) => directory_ended::apply(stage, *m),
         Kind::ConversionBegun(m) => conversions::begun(stage, m),
         Kind::ConversionEnded(m) => conversions::ended(stage, *m),
@@ -143,6 +144,7 @@ fn one(stage: &mut Stage<'_>, kind: &Kind, actor: &str) -> Result<(), ViewError>
         Kind::Reserved(m) => rules::reserve(stage, *m),
         Kind::ShardsSet(m) => shards::set(stage, m),
         Kind::SlicesSet(m) => slices::set(stage, m),
+        Kind::BucketsSet(m) => slices::set_buckets(stage, m),
         Kind::ShardsLocked(m) => shards::locked(stage, m),
         Kind::ShardsUnlocked(m) => shards::unlocked(stage, m),
     }
@@ -184,6 +186,7 @@ pub(crate) fn is_control(kind: &Kind) -> bool {
         | Kind::ShardsUnlocked(_)
         | Kind::ShardLoad(_)
         | Kind::SlicesSet(_)
+        | Kind::BucketsSet(_)
         | Kind::FormatRaised(_) => true,
         Kind::Made(_)
         | Kind::Removed(_)
@@ -200,6 +203,7 @@ pub(crate) fn is_control(kind: &Kind) -> bool {
         | Kind::ContentCopied(_)
         | Kind::ExtentsMoved(_)
         | Kind::ExtentsReaped(_)
+        | Kind::ReapingEnded(_)
         | Kind::DirectoryEnded(_)
         | Kind::AttrSet(_)
         | Kind::XattrSet(_)

@@ -1,8 +1,9 @@
 //! `SnapshotTaken`: the extents of a snapshot are kept until there are two newer snapshots (FOLD-X2).
+use super::holds;
+use crate::buckets::HoldChange;
 use crate::fold::Stage;
 use crate::state::keys::{self, letter};
 use crate::state::snapshots;
-use crate::state::values::HoldValue;
 use crate::view::{Keyspace, ViewError};
 use dfs_wire::v1;
 
@@ -20,16 +21,8 @@ pub(crate) fn apply(stage: &mut Stage<'_>, taken: &v1::SnapshotTaken) -> Result<
     let key = keys::control(letter::SNAPSHOT, &[taken.shard, taken.lsn]);
     stage.put(Keyspace::Control, &key, Some(taken))?;
     for extent in &taken.extents {
-        let hold = HoldValue {
-            group: extent.group,
-            generation: extent.generation,
-            stored_length: extent.stored_length,
-            made: stage.lsn,
-            released: 0,
-            further: 0,
-            is_forgotten: false,
-        };
-        put(stage, taken.shard, extent, &hold)?;
+        let hold = holds::new(extent, stage.lsn);
+        holds::apply(stage, &hold_of(taken, extent), HoldChange::Set(hold))?;
     }
     for old in known.iter().rev().skip(KEPT - 1) {
         release(stage, old)?;
@@ -41,21 +34,11 @@ pub(super) fn release(stage: &mut Stage<'_>, old: &v1::SnapshotTaken) -> Result<
     let key = keys::control(letter::SNAPSHOT, &[old.shard, old.lsn]);
     stage.put::<()>(Keyspace::Control, &key, None)?;
     for extent in &old.extents {
-        let key = keys::snapshot_hold(&extent.extent.unwrap_or_default(), old.shard);
-        if let Some(hold) = stage.value::<HoldValue>(Keyspace::Blocks, &key)? {
-            let released = stage.lsn;
-            put(stage, old.shard, extent, &HoldValue { released, ..hold })?;
-        }
+        holds::apply(stage, &hold_of(old, extent), HoldChange::Release)?;
     }
     Ok(())
 }
 
-fn put(
-    stage: &mut Stage<'_>,
-    shard: u64,
-    extent: &v1::ExtentRef,
-    hold: &HoldValue,
-) -> Result<(), ViewError> {
-    let key = keys::snapshot_hold(&extent.extent.unwrap_or_default(), shard);
-    stage.put(Keyspace::Blocks, &key, Some(hold))
+fn hold_of(taken: &v1::SnapshotTaken, extent: &v1::ExtentRef) -> Vec<u8> {
+    keys::snapshot_hold(&extent.extent.unwrap_or_default(), taken.shard)
 }

@@ -37,11 +37,11 @@ pub(crate) enum Command {
     StartOver(Refusal),
     /// The entries that a plan has lacked (FOLD-D4).
     Fetched(Fetch, Result<Vec<v1::RowsPage>, Refusal>),
-    /// Changes which entries the store has, unless the basis is outdated (FOLD-D5).
+    /// Changes which rows the store has, unless the basis is outdated (FOLD-D5, FOLD-H4). The answer is the folded LSN.
     ChangePart {
         change: PartChange,
         basis: Basis,
-        tell: oneshot::Sender<Result<(), Refusal>>,
+        tell: oneshot::Sender<Result<u64, Refusal>>,
     },
     Stop,
 }
@@ -51,6 +51,8 @@ pub(crate) enum Basis {
     Any,
     /// The map of slices with this LSN is the current one.
     Map(u64),
+    /// The same for the map of buckets.
+    BucketMap(u64),
     /// The store has all versions that were replaced after this LSN.
     State(u64),
 }

@@ -1,16 +1,17 @@
-//! The facts about slices that the tasks of a role share.
+//! The facts about slices and buckets that the tasks of a role share.
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwapOption;
 use dfs_wire::v1;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
+use crate::buckets::Past;
 use crate::machinery::peers::Peers;
 use crate::slices::Sizes;
-use crate::view::KeySet;
+use crate::view::Share;
 
 /// The calls into the store for other materializers. They have their own limit, because all others may wait for such calls.
 const CALLS_MAX: usize = 8;
@@ -24,8 +25,8 @@ pub(crate) struct Slices {
     pub(crate) changed: Notify,
     pub(crate) peers: Peers,
     pub(crate) sizes: Mutex<Sizes>,
-    /// The keys that other nodes have said they hold.
-    pub(crate) heard: Mutex<BTreeMap<u64, KeySet>>,
+    /// The rows that other nodes have said they hold.
+    pub(crate) heard: Mutex<BTreeMap<u64, Share>>,
     pub(crate) calls: Semaphore,
     pub(crate) reads: Arc<Semaphore>,
     /// The store may lack versions of the states before this LSN (FOLD-D7).
@@ -33,8 +34,22 @@ pub(crate) struct Slices {
     /// The states that are read for a long time.
     reading: Mutex<Vec<u64>>,
     pub(crate) is_suspected: AtomicBool,
+    /// Counts the reports of damage in any store.
+    pub(crate) damages: AtomicU64,
     /// The LSN of the map for which the store has exactly its share.
     pub(crate) settled_lsn: AtomicU64,
+    pub(crate) buckets: BucketFacts,
+}
+
+#[derive(Default)]
+pub(crate) struct BucketFacts {
+    /// `None` if the block map was never divided.
+    pub(crate) map: ArcSwapOption<v1::SliceMap>,
+    /// The LSN of the map for which the store has exactly its share.
+    pub(crate) settled_lsn: AtomicU64,
+    pub(crate) past: Past,
+    /// No further difference between holders is reported before this time.
+    pub(crate) reports_again_us: AtomicU64,
 }
 
 /// Keeps all materializers from deleting the versions of a state.
@@ -56,19 +71,31 @@ impl Default for Slices {
             swept_lsn: AtomicU64::new(0),
             reading: Mutex::default(),
             is_suspected: AtomicBool::new(false),
+            damages: AtomicU64::new(0),
             settled_lsn: AtomicU64::new(0),
+            buckets: BucketFacts::default(),
         }
     }
 }
 
 impl Slices {
+    /// Returns whether the store may lack any rows.
     pub(crate) fn are_used(&self) -> bool {
-        self.map.load().is_some()
+        self.map.load().is_some() || self.buckets.map.load().is_some()
+    }
+
+    pub(crate) fn suspect(&self) {
+        self.is_suspected.store(true, Ordering::Relaxed);
+        self.damages.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn read_for_long(&self, lsn: u64) -> LongRead<'_> {
         self.reading.lock().push(lsn);
         LongRead { slices: self, lsn }
+    }
+
+    pub(crate) fn reading_lsns(&self) -> Vec<u64> {
+        self.reading.lock().clone()
     }
 
     /// Returns 0 if there is no long read.

@@ -1,6 +1,7 @@
 //! Asks the other replicas whether they need copies, before a unit deletes them (FOLD-B10, FOLD-B11).
 //!
 //! If one store has lost a row, digests do not show this, and all copies of the extent would look like garbage.
+//! With buckets, all replicas may read a row from the same store. So its holders are compared first (FOLD-H6).
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,8 @@ use futures::StreamExt;
 use super::unneeded::Batch;
 use crate::machinery::agreement::{Replicas, replicas};
 use crate::machinery::hub::RoleHub;
+use crate::machinery::open::view_failed;
+use crate::machinery::slices::reading;
 use crate::read;
 use crate::state::ExtentKey;
 
@@ -25,7 +28,7 @@ const ANSWER_WAIT: Duration = Duration::from_secs(5);
 /// # Errors
 /// If a replica knows an extent that this one does not know, or if a replica that is there does not answer.
 pub(super) async fn confirm(
-    hub: &RoleHub,
+    hub: &Arc<RoleHub>,
     connector: &Arc<dyn Connector>,
     unit: &v1::UnitRef,
     batch: &Batch,
@@ -40,9 +43,12 @@ pub(super) async fn confirm(
         with_groups: false,
     };
     let mut kept = Vec::new();
-    if batch.left.is_some() {
-        let (newest, request) = (hub.published.newest()?, request.clone());
-        let known = hub.on_store(move || read::known(&*newest, &request));
+    if batch.left.is_some() || hub.slices.buckets.map.load().is_some() {
+        let (own, newest, request) = (hub.clone(), hub.published.newest()?, request.clone());
+        let known = hub.on_store(move || {
+            let confirmed = reading::with_confirmed_holds(&own, &newest).map_err(view_failed)?;
+            read::known(&confirmed, &request)
+        });
         let known = known.await??;
         kept.extend(known.extents.iter().map(|id| (id.session, id.counter)));
     }
@@ -61,7 +67,7 @@ pub(super) async fn confirm(
         let mut known = known.map(|id| (id.session, id.counter));
         if batch.left.is_some() {
             kept.extend(known);
-        } else if let Some((session, counter)) = known.next() {
+        } else if let Some((session, counter)) = known.find(|id| !kept.contains(id)) {
             let node = other.node_id;
             let why = format!(
                 "the replica on node {node} knows extent {session}/{counter}, and this one does not: one of their stores \

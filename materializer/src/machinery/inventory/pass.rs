@@ -15,8 +15,11 @@ use super::copies::{Copy, Lack, add};
 use super::feed::{Asked, Feed, Taken};
 use super::groups::Groups;
 use super::unneeded::Unneeded;
+use crate::failure::unless_away;
+use crate::machinery::config::TURN;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
+use crate::machinery::slices::reading;
 use crate::state::{self, Extent, ExtentKey};
 use crate::view::{Read, Snapshot, ViewError};
 
@@ -105,7 +108,7 @@ pub(super) struct Outcome {
 
 /// The result of one step.
 pub(super) enum Step {
-    /// At least one unit has not reported the whole section yet.
+    /// At least one unit has not reported the whole section yet, or a bucket of the block map is away.
     Waits,
     GoesOn,
     Ended(Outcome),
@@ -147,12 +150,16 @@ impl Pass {
 
     pub(super) async fn step(
         &mut self,
-        hub: &RoleHub,
+        hub: &Arc<RoleHub>,
         feeds: &mut BTreeMap<u64, Feed>,
     ) -> Result<Step, Refusal> {
         let stretch = match self.stretch.take() {
-            Some(stretch) => stretch,
-            None => next_stretch(hub, self.from).await?,
+            None => unless_away(next_stretch(hub, self.from).await)?,
+            begun => begun,
+        };
+        let Some(stretch) = stretch else {
+            hub.env.sleep(TURN).await;
+            return Ok(Step::Waits);
         };
         let is_late = hub.env.now() > stretch.since + SILENCE_MAX;
         let mut waits = false;
@@ -209,11 +216,11 @@ impl Pass {
     }
 }
 
-async fn next_stretch(hub: &RoleHub, from: ExtentKey) -> Result<Stretch, Refusal> {
-    let newest = hub.published.newest()?;
+async fn next_stretch(hub: &Arc<RoleHub>, from: ExtentKey) -> Result<Stretch, Refusal> {
+    let newest = reading::with_compared_holds(hub, &*hub.published.newest()?);
     let looked = hub.on_store(move || {
-        let (extents, end) = state::extents(&*newest, from, ROWS_PER_STEP)?;
-        Ok((extents, end, groups(&*newest)?))
+        let (extents, end) = state::extents(&newest, from, ROWS_PER_STEP)?;
+        Ok((extents, end, groups(&newest)?))
     });
     let (extents, end, groups) = looked.await?.map_err(view_failed)?;
     Ok(Stretch {
@@ -231,7 +238,7 @@ pub(super) fn groups(read: &dyn Read) -> Result<Groups, ViewError> {
 impl Found {
     async fn compare(
         &mut self,
-        hub: &RoleHub,
+        hub: &Arc<RoleHub>,
         unit: u64,
         stretch: &Stretch,
         since: Asked,
@@ -288,16 +295,43 @@ struct Sorted {
     left_behind: Vec<Copy>,
     /// The extents have not moved to the groups of these copies.
     unused: Vec<Copy>,
-    /// The log did not answer, so nothing is known about these copies.
+    /// The log or a bucket did not answer, so nothing is known about these copies.
     unjudged: Vec<Copy>,
     /// The LSN of the state that was used.
     judged_lsn: u64,
 }
 
+/// The place of one copy in [`Sorted`].
+enum Fate {
+    Stays,
+    Uncommitted,
+    Ended,
+    LeftBehind { lies_in: u64 },
+    Unused,
+}
+
+impl Fate {
+    fn of_unclaimed(state: &Snapshot, copy: Copy) -> Result<Fate, ViewError> {
+        Ok(match state::extent(state, copy.id)? {
+            Some(_) => Fate::Stays,
+            None if state::session(state, copy.id.0)?.is_some() => Fate::Uncommitted,
+            None => Fate::Ended,
+        })
+    }
+
+    fn of_misplaced(state: &Snapshot, unit: u64, copy: Copy) -> Result<Fate, ViewError> {
+        Ok(match state::left_behind(state, unit, &copy.into())? {
+            Some(lies_in) => Fate::LeftBehind { lies_in },
+            None if state::awaits_freezing(state, &copy.into())? => Fate::Unused,
+            None => Fate::Stays,
+        })
+    }
+}
+
 /// Sorts copies that the block map does not know, and copies that it expects elsewhere. Uses a state that contains
 /// everything up to an `End` that was requested after the report (FOLD-S4).
 async fn sort(
-    hub: &RoleHub,
+    hub: &Arc<RoleHub>,
     unit: u64,
     unclaimed: Vec<Copy>,
     misplaced: Vec<Copy>,
@@ -306,37 +340,45 @@ async fn sort(
     if unclaimed.is_empty() && misplaced.is_empty() {
         return Ok(sorted);
     }
-    let Some(newest) = up_to_date(hub).await else {
-        sorted.open_groups = unclaimed.iter().map(|copy| copy.group).collect();
-        sorted.unjudged = [unclaimed, misplaced].concat();
+    if let Some(newest) = up_to_date(hub).await
+        && let Some(sorted) = unless_away(sort_at(hub, newest, unit, &unclaimed, &misplaced).await)?
+    {
         return Ok(sorted);
-    };
-    let looked = hub.on_store(move || {
-        sorted.largest_session = state::counts(&*newest)?.largest_id;
-        sorted.judged_lsn = newest.stamp.lsn;
-        for copy in unclaimed {
-            if state::extent(&*newest, copy.id)?.is_some() {
-                continue;
-            }
-            match state::session(&*newest, copy.id.0)? {
-                Some(_) => drop(sorted.open_groups.insert(copy.group)),
-                None => sorted.ended.push(copy),
-            }
+    }
+    sorted.open_groups = unclaimed.iter().map(|copy| copy.group).collect();
+    sorted.unjudged = [unclaimed, misplaced].concat();
+    Ok(sorted)
+}
+
+async fn sort_at(
+    hub: &RoleHub,
+    newest: Arc<Snapshot>,
+    unit: u64,
+    unclaimed: &[Copy],
+    misplaced: &[Copy],
+) -> Result<Sorted, Refusal> {
+    let mut sorted = Sorted::default();
+    let (state, judged_lsn) = (newest.clone(), newest.stamp.lsn);
+    let looked = hub.on_store(move || Ok((state::counts(&*state)?, state::format(&*state)?)));
+    let (counts, format) = looked.await?.map_err(view_failed)?;
+    (sorted.largest_session, sorted.judged_lsn) = (counts.largest_id, judged_lsn);
+    let mut fates = hub
+        .look_up_each(&newest, unclaimed, Fate::of_unclaimed)
+        .await?;
+    if format >= state::LEFT_BEHIND {
+        let fate = move |state: &Snapshot, copy| Fate::of_misplaced(state, unit, copy);
+        fates.extend(hub.look_up_each(&newest, misplaced, fate).await?);
+    }
+    for (copy, fate) in fates {
+        match fate {
+            Fate::Stays => {}
+            Fate::Uncommitted => drop(sorted.open_groups.insert(copy.group)),
+            Fate::Ended => sorted.ended.push(copy),
+            Fate::LeftBehind { lies_in } => sorted.left_behind.push(Copy { lies_in, ..copy }),
+            Fate::Unused => sorted.unused.push(copy),
         }
-        if state::format(&*newest)? >= state::LEFT_BEHIND {
-            for copy in misplaced {
-                match state::left_behind(&*newest, unit, &copy.into())? {
-                    Some(lies_in) => sorted.left_behind.push(Copy { lies_in, ..copy }),
-                    None if state::awaits_freezing(&*newest, &copy.into())? => {
-                        sorted.unused.push(copy);
-                    }
-                    None => {}
-                }
-            }
-        }
-        Ok(sorted)
-    });
-    looked.await?.map_err(view_failed)
+    }
+    Ok(sorted)
 }
 
 /// Waits for a state that contains everything up to the current end of the log. Returns `None` if the log does not
@@ -351,7 +393,7 @@ pub(super) async fn up_to_date(hub: &RoleHub) -> Option<Arc<Snapshot>> {
 
 /// Applies the changes that a unit has reported. Of several changes of one copy, the last one counts.
 pub(super) async fn apply(
-    hub: &RoleHub,
+    hub: &Arc<RoleHub>,
     unit: u64,
     result: &mut Comparison,
     changed: Vec<Copy>,
@@ -376,33 +418,30 @@ pub(super) async fn apply(
     if worse.is_empty() {
         return Ok(());
     }
-    let newest = hub.published.newest()?;
-    let looked = hub.on_store(move || {
-        let groups = groups(&*newest)?;
-        let mut lacks = Vec::new();
-        for copy in worse {
-            let extent = state::extent(&*newest, copy.id)?;
-            let Some(extent) = extent.filter(|extent| extent.is_needed) else {
-                continue;
+    // A failure ends all comparisons, because they would count these copies as intact.
+    let newest = reading::newest_compared(hub)?;
+    let extents = hub
+        .look_up_each(&newest, &worse, |state, copy| state::extent(state, copy.id))
+        .await?;
+    let groups = hub
+        .on_store(move || groups(&*newest))
+        .await?
+        .map_err(view_failed)?;
+    for (copy, extent) in extents {
+        if let Some(extent) = extent.filter(|extent| extent.is_needed)
+            && let Some(expected) = groups.expected(&extent, unit)
+            && copy.belongs(&extent, expected)
+        {
+            let lack = Lack {
+                group: extent.group,
+                copy: expected,
+                made: extent.made,
+                crc32c: 0,
+                is_damaged: copy.state == v1::ExtentState::Damaged,
+                read_again: None,
             };
-            let expected = groups.expected(&extent, unit);
-            let lack = expected.filter(|expected| copy.belongs(&extent, *expected));
-            lacks.extend(lack.map(|expected| {
-                let lack = Lack {
-                    group: extent.group,
-                    copy: expected,
-                    made: extent.made,
-                    crc32c: 0,
-                    is_damaged: copy.state == v1::ExtentState::Damaged,
-                    read_again: None,
-                };
-                (copy.id, lack)
-            }));
+            result.lack(copy.id, lack);
         }
-        Ok(lacks)
-    });
-    for (id, lack) in looked.await?.map_err(view_failed)? {
-        result.lack(id, lack);
     }
     Ok(())
 }

@@ -16,11 +16,12 @@ use super::last_copies::{Judgement, LastCopies};
 use super::mending::Mending;
 use super::pass;
 use super::repairing::{self, Held};
+use crate::failure::unless_away;
 use crate::machinery::config::TURN;
 use crate::machinery::hub::{InventoryReport, RoleHub};
 use crate::machinery::open::view_failed;
+use crate::machinery::slices::reading;
 use crate::state::{self, ExtentKey, Reference};
-use crate::view::ViewError;
 
 /// The minimum time between two publications. After each, there is also a pause of `REST` times as long as the
 /// publication took.
@@ -124,7 +125,14 @@ impl Publishing {
             report.last_copies_index = 0; // units that are about to report may have them too
         }
         let mut is_judged = false;
-        if !is_awaited && let Some((judgement, held)) = self.judge(comparisons, members).await? {
+        let judged = match is_awaited {
+            true => Some(None),
+            false => unless_away(self.judge(comparisons, members).await)?,
+        };
+        if judged.is_none() {
+            report.last_copies_index = 0; // files are written while a bucket is away
+        }
+        if let Some((judgement, held)) = judged.flatten() {
             cluster.held = held;
             report.last_copies_index = match judgement.doubted.is_empty() {
                 true => members.raft_index,
@@ -140,12 +148,16 @@ impl Publishing {
             unit.paused = Kind::DrainUnit.is_paused(&settings);
         }
         self.hub.reports.inventory.store(Arc::new(report));
-        let now_after = self.hub.env.now();
-        let took = now_after.saturating_duration_since(now);
-        let rest = if is_judged { EVERY } else { TURN };
-        let again = now_after + rest.max(took * REST);
-        self.report = Some((again, is_judged.then_some(basis)));
+        self.rest(now, is_judged.then_some(basis));
         Ok(())
+    }
+
+    /// Sets the time of the next turn. `judged` is the basis of this one, if it has judged the last copies.
+    fn rest(&mut self, begun: Instant, judged: Option<Basis>) {
+        let now = self.hub.env.now();
+        let least = if judged.is_some() { EVERY } else { TURN };
+        let took = now.saturating_duration_since(begun);
+        self.report = Some((now + least.max(took * REST), judged));
     }
 
     async fn read_groups(&self) -> Result<(Groups, v1::Settings), Refusal> {
@@ -163,13 +175,12 @@ impl Publishing {
         if extents.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let newest = self.hub.published.newest()?;
-        let looked = self.hub.on_store(move || {
-            let found = extents.into_iter();
-            let found = found.map(|id| Ok((id, state::reference(&*newest, id)?)));
-            found.collect::<Result<BTreeMap<_, _>, ViewError>>()
-        });
-        looked.await?.map_err(view_failed)
+        let newest = reading::newest_compared(&self.hub)?;
+        let extents = Vec::from_iter(extents);
+        let found = self
+            .hub
+            .look_up_each(&newest, &extents, |state, id| state::reference(state, id));
+        Ok(found.await?.into_iter().collect())
     }
 
     /// Judges last copies, based on a state that contains everything that was acknowledged before this call. Returns
@@ -182,6 +193,8 @@ impl Publishing {
         let Some(newest) = pass::up_to_date(&self.hub).await else {
             return Ok(None);
         };
+        let _state = self.hub.slices.read_for_long(newest.stamp.lsn);
+        let newest = Arc::new(reading::with_compared_holds(&self.hub, &newest));
         let (read, shard) = (newest.clone(), self.hub.shard);
         let looked = self.hub.on_store(move || {
             let snapshots = state::snapshots(&*read, shard)?;

@@ -1,4 +1,4 @@
-//! Measures the slices on the primary of the cluster, and records a better map (FOLD-D6).
+//! Measures the slices on the primary of the cluster, and records better maps of slices and of buckets (FOLD-D6, FOLD-H4).
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,15 +7,16 @@ use bytes::Bytes;
 use dfs_wire::{CONTROL_SHARD, Refusal, v1};
 use tokio::time::Instant;
 
-use super::ask;
+use super::{ask, holdings};
 use crate::control::slicing::{self, Node, Piece};
+use crate::machinery::agreement::replicas;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::inventory::is_control_primary;
-use crate::machinery::open::view_failed;
+use crate::plan::slices::MapOf;
 use crate::shard::Work;
-use crate::slices::{ROWS_MAX, Sizes};
-use crate::state::{self, slices};
-use crate::view::ViewError;
+use crate::slices::Sizes;
+use crate::state::slices;
+use crate::view::{ROWS_MAX, ViewError};
 
 const EVERY: Duration = Duration::from_secs(1);
 /// After a measurement, the next one waits for this many times as long. Most of that time is spent in round trips.
@@ -59,11 +60,35 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
     }
 }
 
+/// Does the same for the buckets. They have equal sizes, so nothing is measured.
+pub(crate) async fn run_for_buckets(hub: Arc<RoleHub>) {
+    let mut arranger = Arranger::default();
+    loop {
+        match hub.slices.buckets.map.load_full() {
+            Some(map) if map.copies > 0 && is_control_primary(&hub) => {
+                if let Err(refusal) = arranger.place_buckets(&hub, &map).await {
+                    tracing::debug!(%refusal, "arranging the buckets was put off");
+                }
+            }
+            _ => arranger = Arranger::default(),
+        }
+        hub.env.sleep(EVERY).await;
+    }
+}
+
 impl Arranger {
+    async fn place_buckets(&mut self, hub: &RoleHub, map: &v1::SliceMap) -> Result<(), Refusal> {
+        let (mut new, replicas) = (map.clone(), replicas(hub, &hub.members()).await?.set);
+        slicing::assign(&mut new, &self.nodes(hub, &replicas));
+        if new != *map {
+            hub.ask_loop(Work::Slices(MapOf::Buckets, new), hub.env.now() + ASK_MAX)
+                .await?;
+        }
+        Ok(())
+    }
+
     async fn round(&mut self, hub: &Arc<RoleHub>, map: &v1::SliceMap) -> Result<(), Refusal> {
-        let newest = hub.published.newest()?;
-        let read = move || state::replicas(&*newest, CONTROL_SHARD);
-        let replicas = hub.on_store(read).await?.map_err(view_failed)?;
+        let replicas = replicas(hub, &hub.members()).await?.set;
         let sizes = hub.slices.sizes.lock().divide(map);
         let (mut new, begun, nodes) = (map.clone(), hub.env.now(), replicas.len());
         let is_unassigned = map.slices.iter().all(|it| it.node_ids.is_empty());
@@ -83,7 +108,7 @@ impl Arranger {
         }
         slicing::assign(&mut new, &self.nodes(hub, &replicas));
         if slicing::is_worth_a_record(map, &new) {
-            hub.ask_loop(Work::Slices(new), hub.env.now() + ASK_MAX)
+            hub.ask_loop(Work::Slices(MapOf::Slices, new), hub.env.now() + ASK_MAX)
                 .await?;
         }
         Ok(())
@@ -140,7 +165,7 @@ async fn measure(
 }
 
 fn has_lost_a_slice(map: &v1::SliceMap, members: &v1::Members) -> bool {
-    let runs = |id: &u64| ask::running(members).any(|it| it.node_id == *id);
+    let runs = |id: &u64| holdings::running(members).any(|it| it.node_id == *id);
     let mut assigned = map.slices.iter().filter(|it| !it.node_ids.is_empty());
     assigned.any(|it| !it.node_ids.iter().any(runs))
 }
@@ -170,6 +195,7 @@ impl Ruler {
                 rows_max: ROWS_MAX,
                 bytes_max: u32::try_from(step).unwrap_or(u32::MAX),
                 only_size: true,
+                buckets: Bytes::new(),
             };
             let v1::RowsPage { end, bytes, .. } = ask::page(hub, &request).await?;
             let first_key = std::mem::replace(&mut rest.first, Bytes::copy_from_slice(&end));

@@ -6,9 +6,8 @@ use super::own_store::OwnStore;
 use crate::fold::PartChange;
 use crate::machinery::hub::Basis;
 use crate::machinery::open::view_failed;
-use crate::machinery::scratch_store;
 use crate::state::slices;
-use crate::view::{KeySet, Keys, Keyspace, Read, View, ViewError, all_keys};
+use crate::view::{KeySet, Keys, Keyspace, Read, ViewError, all_keys};
 
 /// The loop deletes this many rows at a time, which takes about a millisecond.
 const DELETED_AT_ONCE: usize = 512;
@@ -33,28 +32,14 @@ impl Deleter {
 
     /// Compacts the store once it has deleted an eighth of its share. An idle store would never do that by itself.
     pub(super) async fn free_space(&mut self, map: &v1::SliceMap) -> Result<(), Refusal> {
-        let (env, node_id) = (self.store.hub.env.clone(), self.store.hub.owner.node_id);
+        let node_id = self.store.hub.owner.node_id;
         let own = map
             .slices
             .iter()
             .filter(|it| it.node_ids.contains(&node_id));
         let is_due = self.deleted_bytes > own.map(|it| it.bytes).sum::<u64>() / 8;
-        let Some(dir) = self.store.hub.dir().filter(|_| is_due) else {
-            return Ok(());
-        };
-        if !env.blocking(move || scratch_store::fits_again(&dir)).await {
-            return Ok(());
-        }
-        self.deleted_bytes = 0;
-        // A flush drops only what no snapshot can read. So each is repeated after the loop has taken a new snapshot.
-        type Step = fn(&dyn View) -> Result<(), ViewError>;
-        let (flush, compact): (Step, Step) = (|view| view.flush(), |view| view.compact());
-        for step in [flush, flush, compact, flush, flush] {
-            let view = self.store.view.clone();
-            env.blocking(move || step(&*view))
-                .await
-                .map_err(view_failed)?;
-            self.store.change(PartChange::Renew, Basis::Any).await?;
+        if is_due && self.store.compact().await? {
+            self.deleted_bytes = 0;
         }
         Ok(())
     }
@@ -67,10 +52,11 @@ impl Deleter {
                 let mut rest = keys.clone();
                 while !rest.is_empty() {
                     let (part, keys) = (self.store.part()?, rest.clone());
-                    let found = self
-                        .store
-                        .hub
-                        .on_store(move || entries_in(part.rows.stored(), space, keys));
+                    let found = self.store.hub.on_store(move || {
+                        rows_in(part.rows.stored(), space, keys, |key, row| {
+                            slices::is_divided(space, key, row)
+                        })
+                    });
                     let (found, end) = found.await?.map_err(view_failed)?;
                     rest.start = end;
                     let (found, bytes): (_, Vec<u64>) = found.into_iter().unzip();
@@ -87,11 +73,12 @@ impl Deleter {
     }
 }
 
-/// Returns the keys and sizes of the first entries of files in a range, and where the search continues.
-fn entries_in(
+/// Returns the keys and sizes of the first unneeded rows in a range, and where the search continues.
+pub(super) fn rows_in(
     stored: &dyn Read,
     space: Keyspace,
     keys: Keys,
+    is_unneeded: impl Fn(&Bytes, &Bytes) -> Result<bool, ViewError>,
 ) -> Result<(Vec<(Bytes, u64)>, Bytes), ViewError> {
     let mut found = Vec::new();
     for (seen, row) in stored.scan(space, &keys.start, &keys.end).enumerate() {
@@ -99,7 +86,7 @@ fn entries_in(
         if seen == DELETED_AT_ONCE {
             return Ok((found, key));
         }
-        if slices::is_divided(space, &key, &row)? {
+        if is_unneeded(&key, &row)? {
             found.push((key, row.len() as u64));
         }
     }

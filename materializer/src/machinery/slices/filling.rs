@@ -4,13 +4,12 @@ use std::sync::atomic::Ordering;
 use dfs_wire::{Refusal, v1};
 
 use super::own_store::OwnStore;
-use super::{ask, from_log};
+use super::{ask, from_log, holdings};
 use crate::fold::PartChange;
 use crate::machinery::hub::Basis;
 use crate::machinery::open::view_failed;
-use crate::slices::ROWS_MAX;
 use crate::state::slices;
-use crate::view::{KeySet, Keys, Keyspace, Part, ViewError, Wanted};
+use crate::view::{KeySet, Keys, Keyspace, Part, ROWS_MAX, Share, ViewError, Wanted};
 
 /// After this many attempts without a holder, a slice is computed from the log.
 const ATTEMPTS: u32 = 8;
@@ -43,7 +42,7 @@ impl Filler {
             for keys in &lacking & &unheld.gaps(&keys).collect() {
                 if let Err(refusal) = self.fill(keys, None).await {
                     tracing::info!(%refusal, "a slice cannot be fetched now");
-                    unheld = ask::held_by_none(&ask::holdings(&self.store.hub).await);
+                    unheld = holdings::held_by_none(&holdings::of_all(&self.store.hub).await);
                 }
                 if self
                     .store
@@ -70,7 +69,13 @@ impl Filler {
         tracing::warn!("no other materializer returns some slices; computing them from the log");
         let lsn = self.store.hub.published.applied_lsn();
         let _versions = self.store.hub.slices.read_for_long(lsn);
-        let computed = from_log::compute(&self.store.hub, &lost, lsn).await?;
+        let share = Share {
+            keys: lost.clone(),
+            ..Share::default()
+        };
+        let computed = from_log::compute(&self.store.hub, &share, lsn)
+            .await?
+            .part();
         for keys in lost {
             self.fill(keys, Some(&computed)).await?;
         }

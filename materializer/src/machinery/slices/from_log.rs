@@ -1,55 +1,90 @@
-//! Computes slices from a snapshot and the log, if no materializer has them or the own ones may be damaged (FOLD-D5, D8).
+//! Computes slices and buckets from a snapshot and the log, if others lack them or the own may be damaged (FOLD-D5, D8, H4).
 use std::sync::Arc;
 
 use bytes::Bytes;
 use dfs_wire::{Code, Refusal, v1};
 
+use crate::buckets::BucketMove;
 use crate::fold::{Folder, PartChange};
 use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
 use crate::machinery::snapshots::load;
 use crate::machinery::{refold, scratch_store};
-use crate::slices::{ROWS_MAX, agree, page};
-use crate::state::{row_sum, slices};
-use crate::view::{KeySet, Keyspace, Part, STAMP_KEY, ViewError, Wanted, all_keys};
+use crate::slices::{agree, page};
+use crate::state::{buckets, row_sum, slices};
+use crate::view::{
+    ALL_BUCKETS, Keyspace, Part, ROWS_MAX, STAMP_KEY, Share, ViewError, Wanted, all_keys,
+};
 
-/// Returns a separate store that has these keys as they were at the LSN.
-pub(super) async fn compute(hub: &Arc<RoleHub>, keys: &KeySet, lsn: u64) -> Result<Part, Refusal> {
+/// Returns a fold into a separate store, which has this share as it was at the LSN.
+pub(super) async fn compute(
+    hub: &Arc<RoleHub>,
+    share: &Share,
+    lsn: u64,
+) -> Result<Folder, Refusal> {
     let computing = async {
         let _one = hub.refolds.acquire().await;
         let (view, history) = (scratch_store::open(hub).await, load::history(hub).await?);
-        refold::load_into(hub, &view, &history, lsn, keys).await?;
+        refold::load_into(hub, &view, &history, lsn, share).await?;
         let mut folder = Folder::new(view).map_err(view_failed)?;
-        let others: KeySet = keys.gaps(&all_keys()).collect();
-        // A snapshot from before the first map has given it all entries. From that map on, it needs no further ones.
-        let first_lsn = hub
-            .slices
-            .map
-            .load()
-            .as_ref()
-            .map_or(lsn, |map| map.first_lsn);
-        for until_lsn in [first_lsn.clamp(folder.stamp().lsn, lsn), lsn] {
-            folder = refold::fold_frames_to(hub, folder, until_lsn, lsn).await?;
-            let others = others.clone();
-            let committed = hub.env.blocking(move || {
-                folder.commit()?;
-                folder
-                    .change_part(PartChange::GiveUp(others))
-                    .map(|()| folder)
-            });
-            folder = committed.await.map_err(view_failed)?;
+        // A snapshot from before a first map has given it all rows. From that map on, it needs no further ones.
+        let first_lsn = |map: Option<Arc<v1::SliceMap>>| map.map_or(u64::MAX, |it| it.first_lsn);
+        let mut steps = [
+            (
+                first_lsn(hub.slices.map.load_full()),
+                PartChange::GiveUp(share.keys.gaps(&all_keys()).collect()),
+            ),
+            (
+                first_lsn(hub.slices.buckets.map.load_full()),
+                PartChange::Buckets(BucketMove::GiveUp(&**ALL_BUCKETS - &share.buckets)),
+            ),
+            (lsn, PartChange::Renew),
+        ];
+        steps.sort_by_key(|(at_lsn, _)| *at_lsn);
+        for (at_lsn, change) in steps.into_iter().filter(|(at_lsn, _)| *at_lsn <= lsn) {
+            folder = refold::fold_frames_to(hub, folder, at_lsn, lsn).await?;
+            folder = committed(hub, folder, change).await?;
         }
-        Ok(folder.part())
+        Ok(folder)
     };
-    // Damage of a snapshot or of the separate store says nothing about the own store.
-    computing.await.map_err(|refusal: Refusal| {
-        tracing::warn!(%refusal, "slices cannot be computed from the log now");
-        Refusal::new(
-            Code::Unavailable,
-            "cannot compute slices",
-            refusal.to_string(),
-        )
-    })
+    computing.await.map_err(put_off)
+}
+
+/// Continues such a fold up to a later LSN.
+pub(super) async fn continued(
+    hub: &Arc<RoleHub>,
+    folder: Folder,
+    lsn: u64,
+) -> Result<Folder, Refusal> {
+    let _one = hub.refolds.acquire().await;
+    let folded = refold::fold_frames_to(hub, folder, lsn, lsn)
+        .await
+        .map_err(put_off)?;
+    committed(hub, folded, PartChange::Renew)
+        .await
+        .map_err(put_off)
+}
+
+async fn committed(
+    hub: &RoleHub,
+    mut folder: Folder,
+    change: PartChange,
+) -> Result<Folder, Refusal> {
+    let committed = hub.env.blocking(move || {
+        folder.commit()?;
+        folder.change_part(change).map(|()| folder)
+    });
+    committed.await.map_err(view_failed)
+}
+
+/// Damage of a snapshot or of the separate store says nothing about the own store.
+fn put_off(refusal: Refusal) -> Refusal {
+    tracing::warn!(%refusal, "a part of the state cannot be computed from the log now");
+    Refusal::new(
+        Code::Unavailable,
+        "cannot compute a part of the state",
+        refusal.to_string(),
+    )
 }
 
 pub(super) async fn page_of(
@@ -57,11 +92,12 @@ pub(super) async fn page_of(
     part: &Part,
     wanted: &Wanted,
 ) -> Result<v1::RowsPage, Refusal> {
-    let (part, request) = (part.clone(), wanted.request());
-    let page = hub.on_store(move || page(&part, &request)).await?;
-    Ok(page
-        .map_err(view_failed)?
-        .expect("the store has these keys"))
+    let (part, wanted) = (part.clone(), wanted.clone());
+    let read = move || match wanted.space {
+        Keyspace::Blocks => crate::buckets::page(&part, &wanted, &part.buckets),
+        _ => Ok(page(&part, &wanted.request())?.expect("the store has these keys")),
+    };
+    hub.on_store(read).await?.map_err(view_failed)
 }
 
 /// Compares the own store with the log.
@@ -69,26 +105,28 @@ pub(super) async fn page_of(
 /// # Errors
 /// CORRUPT if they differ.
 pub(super) async fn check(hub: &Arc<RoleHub>) -> Result<(), Refusal> {
-    tracing::warn!("a materializer has met a damaged entry; comparing the own slices with the log");
+    tracing::warn!("a materializer has met a damaged row; comparing the own store with the log");
     let own = hub.published.newest()?.part();
     let lsn = own.rows.stamp.lsn;
-    let computed = compute(hub, &own.held, lsn).await?;
+    let computed = compute(hub, &own.share(), lsn).await?.part();
     if undivided_sum(hub, &own).await? != undivided_sum(hub, &computed).await? {
         return Err(view_failed(ViewError::Damaged));
     }
-    for space in [Keyspace::Head, Keyspace::History] {
-        for keys in own.held.iter().cloned() {
-            let mut rest = Wanted {
-                space,
-                keys,
-                lsn,
-                rows_max: ROWS_MAX,
-            };
-            while !rest.keys.is_empty() {
-                let stored = page_of(hub, &own, &rest).await?;
-                let equal = agree(space, stored, page_of(hub, &computed, &rest).await?);
-                rest.keys.start = equal.ok_or_else(|| view_failed(ViewError::Damaged))?.end;
-            }
+    let entries = own
+        .held
+        .iter()
+        .flat_map(|keys| [Keyspace::Head, Keyspace::History].map(|space| (space, keys.clone())));
+    for (space, keys) in Vec::from_iter(entries.chain([(Keyspace::Blocks, buckets::all_rows())])) {
+        let mut rest = Wanted {
+            space,
+            keys,
+            lsn,
+            rows_max: ROWS_MAX,
+        };
+        while !rest.keys.is_empty() {
+            let stored = page_of(hub, &own, &rest).await?;
+            let equal = agree(space, stored, page_of(hub, &computed, &rest).await?);
+            rest.keys.start = equal.ok_or_else(|| view_failed(ViewError::Damaged))?.end;
         }
     }
     Ok(())
@@ -107,7 +145,8 @@ async fn undivided_sum(hub: &RoleHub, part: &Part) -> Result<u64, Refusal> {
                     if seen == ROWS_MAX {
                         return Ok((sum, Some(key)));
                     }
-                    if !slices::is_divided(space, &key, &row)? {
+                    if !slices::is_divided(space, &key, &row)? && !buckets::is_divided(space, &key)
+                    {
                         sum = sum.wrapping_add(row_sum::share(space, &key, &row));
                     }
                 }

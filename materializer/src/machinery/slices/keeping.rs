@@ -1,15 +1,17 @@
 //! Fetches the slices that the map gives to this node, and deletes the others once their nodes have them (FOLD-D5).
+//! The same task lets `own_buckets.rs` do that for the block map, so only one of them folds the log again at a time.
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use dfs_wire::{Code, Refusal, v1};
 
 use super::deleting::Deleter;
 use super::filling::Filler;
+use super::own_buckets::OwnBuckets;
 use super::own_store::OwnStore;
-use super::{ask, from_log};
+use super::{from_log, holdings};
 use crate::fold::PartChange;
 use crate::machinery::hub::{Basis, RoleHub};
 use crate::state::slices;
@@ -26,6 +28,7 @@ struct Keeper {
     store: OwnStore,
     filler: Filler,
     deleter: Deleter,
+    buckets: OwnBuckets,
 }
 
 /// Runs until the role ends.
@@ -37,31 +40,26 @@ pub(crate) async fn run(hub: Arc<RoleHub>, view: Arc<dyn View>) {
     let mut keeper = Keeper {
         filler: Filler::new(store.clone()),
         deleter: Deleter::new(store.clone()),
+        buckets: OwnBuckets::new(store.clone()),
         store,
     };
     loop {
         let changed = hub.slices.changed.notified();
         let map = hub.slices.map.load_full().unwrap_or_default();
-        let is_settled = match Box::pin(keeper.round(&map)).await {
+        let is_settled = match Box::pin(keeper.both_rounds(&map)).await {
             Ok(is_settled) => is_settled,
-            Err(refusal) if refusal.code() == Code::Corrupt => return hub.fail_at_store(refusal),
-            Err(refusal) => {
-                tracing::debug!(%refusal, "moving slices was put off");
-                false
-            }
+            Err(damage) => return hub.fail_at_store(damage),
         };
-        if is_settled {
-            hub.slices.settled_lsn.store(map.lsn, Ordering::Relaxed);
-        }
         let pause = if is_settled { EVERY } else { AGAIN };
         let lsn = hub.published.applied_lsn();
         let is_quiet = hub.env.timeout(pause, changed).await.is_err()
             && hub.published.applied_lsn() < lsn + QUIET_RECORDS;
         if is_settled
             && is_quiet
-            && let Err(refusal) = keeper.deleter.free_space(&map).await
+            && !hub.slices.buckets.past.keeps_states()
+            && let Err(refusal) = keeper.free_space(&map).await
         {
-            tracing::warn!(%refusal, "the space of deleted slices cannot be freed now");
+            tracing::warn!(%refusal, "the space of deleted rows cannot be freed now");
         }
     }
 }
@@ -78,7 +76,39 @@ fn stored_elsewhere(map: &v1::SliceMap, others: &BTreeMap<u64, v1::Holding>) -> 
     stored.map(|(keys, _)| keys).collect()
 }
 
+/// Notes a map for which the store has its share. Only damage of the store stays an error.
+fn note_round(
+    round: Result<bool, Refusal>,
+    map: &v1::SliceMap,
+    settled_lsn: &AtomicU64,
+) -> Result<bool, Refusal> {
+    match round {
+        Ok(true) => settled_lsn.store(map.lsn, Ordering::Relaxed),
+        Err(refusal) if refusal.code() != Code::Corrupt => {
+            tracing::debug!(%refusal, "moving rows between stores was put off");
+            return Ok(false);
+        }
+        _ => {}
+    }
+    round
+}
+
 impl Keeper {
+    async fn both_rounds(&mut self, map: &v1::SliceMap) -> Result<bool, Refusal> {
+        let hub = self.store.hub.clone();
+        let has_slices = note_round(self.round(map).await, map, &hub.slices.settled_lsn)?;
+        let facts = &hub.slices.buckets;
+        let map = facts.map.load_full().unwrap_or_default();
+        let has_buckets = facts.settled_lsn.load(Ordering::Relaxed) == map.lsn
+            || note_round(self.buckets.round(&map).await, &map, &facts.settled_lsn)?;
+        Ok(has_slices && has_buckets)
+    }
+
+    async fn free_space(&mut self, map: &v1::SliceMap) -> Result<(), Refusal> {
+        self.deleter.free_space(map).await?;
+        self.buckets.free_space().await
+    }
+
     /// Returns whether the store has exactly its share afterwards.
     async fn round(&mut self, map: &v1::SliceMap) -> Result<bool, Refusal> {
         let shared = &self.store.hub.slices;
@@ -92,7 +122,7 @@ impl Keeper {
         if shared.settled_lsn.load(Ordering::Relaxed) == map.lsn {
             return Ok(true);
         }
-        let others = ask::holdings(&self.store.hub).await;
+        let others = holdings::of_all(&self.store.hub).await;
         let unneeded = stored_elsewhere(map, &others);
         let surplus: KeySet = self.store.part()?.held.intersection(&unneeded).collect();
         if !surplus.is_empty() {
@@ -111,7 +141,7 @@ impl Keeper {
         if !lacking.is_empty() && !is_behind {
             self.deleter.littered.extend(lacking.iter().cloned());
             self.filler
-                .gain(map, lacking, ask::held_by_none(&others))
+                .gain(map, lacking, holdings::held_by_none(&others))
                 .await?;
         }
         Ok(*self.store.part()?.held == share)

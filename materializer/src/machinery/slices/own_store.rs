@@ -1,4 +1,4 @@
-//! The store of this node, as the tasks that move slices use it.
+//! The store of this node, as the tasks that move slices and buckets use it.
 use std::sync::Arc;
 
 use dfs_wire::Refusal;
@@ -8,7 +8,8 @@ use crate::failure::stopped;
 use crate::fold::PartChange;
 use crate::machinery::hub::{Basis, Command, RoleHub};
 use crate::machinery::open::view_failed;
-use crate::view::{Part, View};
+use crate::machinery::scratch_store;
+use crate::view::{Part, View, ViewError};
 
 #[derive(Clone)]
 pub(super) struct OwnStore {
@@ -21,8 +22,8 @@ impl OwnStore {
         Ok(self.hub.published.newest()?.part())
     }
 
-    /// Lets the loop change the store between two batches.
-    pub(super) async fn change(&self, change: PartChange, basis: Basis) -> Result<(), Refusal> {
+    /// Lets the loop change the store between two batches. Returns the LSN that it has folded then.
+    pub(super) async fn change(&self, change: PartChange, basis: Basis) -> Result<u64, Refusal> {
         let (tell, done) = oneshot::channel();
         let command = Command::ChangePart {
             change,
@@ -35,6 +36,27 @@ impl OwnStore {
             .await
             .map_err(|_| stopped())?;
         done.await.map_err(|_| stopped())?
+    }
+
+    /// Frees the space of deleted rows. Returns false if the disk lacks the space for that.
+    pub(super) async fn compact(&self) -> Result<bool, Refusal> {
+        let (env, Some(dir)) = (&self.hub.env, self.hub.dir()) else {
+            return Ok(false);
+        };
+        if !env.blocking(move || scratch_store::fits_again(&dir)).await {
+            return Ok(false);
+        }
+        // A flush drops only what no snapshot can read. So each is repeated after the loop has taken a new snapshot.
+        type Step = fn(&dyn View) -> Result<(), ViewError>;
+        let (flush, compact): (Step, Step) = (|view| view.flush(), |view| view.compact());
+        for step in [flush, flush, compact, flush, flush] {
+            let view = self.view.clone();
+            env.blocking(move || step(&*view))
+                .await
+                .map_err(view_failed)?;
+            self.change(PartChange::Renew, Basis::Any).await?;
+        }
+        Ok(true)
     }
 
     /// The regular sync would wait for the next record.

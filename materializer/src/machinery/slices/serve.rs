@@ -1,4 +1,4 @@
-//! Answers the requests of other materializers from the own store (FOLD-D3).
+//! Answers the requests of other materializers from the own store (FOLD-D3, FOLD-H3).
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,8 +12,8 @@ use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
 use crate::machinery::streams::{Body, Reply};
 use crate::slices::page;
-use crate::state::slices;
-use crate::view::{InMemory, Part, Snapshot};
+use crate::state::{buckets, slices};
+use crate::view::{InMemory, Keyspace, Part, Snapshot, Wanted};
 
 /// A node that needs longer to fold an LSN refuses, so that another one is asked.
 const BEHIND_MAX: Duration = Duration::from_secs(1);
@@ -33,14 +33,22 @@ async fn serve(hub: Arc<RoleHub>, all: Vec<(v1::SliceRequest, Reply)>) {
         match request.wanted {
             Some(Asked::Rows(rows)) => questions.push_back((rows, reply)),
             Some(Asked::Holding(asked)) => {
-                let suspected = &hub.slices.is_suspected;
-                suspected.fetch_or(asked.suspects_damage, Ordering::Relaxed);
-                // The map is read first, so the ranges are at least as new.
+                if asked.suspects_damage {
+                    hub.slices.suspect();
+                }
+                // The maps are read first, so the ranges are at least as new.
                 let map = hub.slices.map.load().as_deref().cloned();
+                let bucket_map = hub.slices.buckets.map.load().as_deref().cloned();
                 let own = hub.published.newest().map(|it| holding(&hub, &it.part()));
                 send(
                     reply,
-                    own.map(|own| Answer::Holding(v1::Holding { map, ..own })),
+                    own.map(|own| {
+                        Answer::Holding(v1::Holding {
+                            map,
+                            bucket_map,
+                            ..own
+                        })
+                    }),
                 );
             }
             None => {
@@ -97,24 +105,54 @@ async fn folded(hub: &RoleHub, lsn: u64) -> Result<Part, Refusal> {
 /// Answers a request of this node in the same way.
 pub(super) async fn own(hub: &Arc<RoleHub>, asked: v1::RowsRequest) -> Result<Answer, Refusal> {
     let part = folded(hub, asked.lsn).await?;
-    let in_memory = InMemory::of(&Arc::new(part.rows.clone()));
-    let near = Part {
-        rows: Snapshot::clone(&in_memory.snapshot),
-        held: part.held.clone(),
-    };
-    if let Some(answer) = in_memory.enough_for(|| rows(hub, &near, &asked)) {
+    if asked.buckets.is_empty()
+        && let Some(answer) = rows_in_memory(hub, &part, &asked)
+    {
         return answer;
     }
     let (own, _place) = (hub.clone(), hub.slices.calls.acquire().await);
     hub.env.blocking(move || rows(&own, &part, &asked)).await
 }
 
+fn rows_in_memory(
+    hub: &RoleHub,
+    part: &Part,
+    asked: &v1::RowsRequest,
+) -> Option<Result<Answer, Refusal>> {
+    let in_memory = InMemory::of(&Arc::new(part.rows.clone()));
+    let near = Part {
+        rows: Snapshot::clone(&in_memory.snapshot),
+        ..part.clone()
+    };
+    in_memory.enough_for(|| rows(hub, &near, asked))
+}
+
 /// Blocks on the store.
 fn rows(hub: &RoleHub, part: &Part, asked: &v1::RowsRequest) -> Result<Answer, Refusal> {
+    if !asked.buckets.is_empty() {
+        return holds(hub, part, asked).map(Answer::Page);
+    }
     let swept_lsn = check_versions(hub, if asked.only_size { u64::MAX } else { asked.lsn })?;
     let page = page(part, asked).map_err(view_failed)?;
     let page = page.map(|page| v1::RowsPage { swept_lsn, ..page });
     Ok(page.map_or_else(|| Answer::Holding(holding(hub, part)), Answer::Page))
+}
+
+fn holds(hub: &RoleHub, part: &Part, asked: &v1::RowsRequest) -> Result<v1::RowsPage, Refusal> {
+    let v1::KeyRange { first, end } = asked.keys.clone().unwrap_or_default();
+    let wanted = Wanted {
+        space: Keyspace::Blocks,
+        keys: first..end,
+        lsn: asked.lsn,
+        rows_max: asked.rows_max,
+    };
+    let of = buckets::decode(&asked.buckets);
+    let then = hub
+        .slices
+        .buckets
+        .past
+        .at(part, asked.lsn, &wanted.keys, &of);
+    crate::buckets::page(&then, &wanted, &of).map_err(view_failed)
 }
 
 /// FOLD-D7: refuses if a state that was taken before this call may lack versions of that LSN. Returns the oldest
@@ -133,6 +171,9 @@ fn holding(hub: &RoleHub, part: &Part) -> v1::Holding {
         held: part.held.iter().map(slices::to_wire).collect(),
         map: None,
         reading_lsn: hub.slices.reading_lsn(),
+        buckets: buckets::encode(&part.buckets),
+        bucket_map: None,
+        reading_lsns: hub.slices.reading_lsns(),
     }
 }
 
@@ -154,5 +195,21 @@ pub(crate) fn report(hub: &RoleHub, newest: &Snapshot) -> Option<v1::SliceReport
         map: Some(map),
         held,
         partly_held,
+    })
+}
+
+/// Does the same for the buckets.
+pub(crate) fn bucket_report(hub: &RoleHub, newest: &Snapshot) -> Option<v1::SliceReport> {
+    let map = hub.slices.buckets.map.load().as_deref()?.clone();
+    Some(v1::SliceReport {
+        is_settled: hub.slices.buckets.settled_lsn.load(Ordering::Relaxed) == map.lsn,
+        map: Some(map),
+        held: newest
+            .part()
+            .buckets
+            .iter()
+            .map(|it| u32::from(*it))
+            .collect(),
+        partly_held: Vec::new(),
     })
 }

@@ -2,18 +2,16 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
 
+use super::own_rows::OwnRows;
 use crate::machinery::config::TURN;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
 use crate::machinery::own_extents::{self, Listed};
-use crate::machinery::slices::ask;
 use crate::snapshot::{Decoder, Piece, damaged, list_of, location_of};
-use crate::state::slices;
-use crate::view::{KeySet, Keyspace, Stamp, View, ViewError};
+use crate::view::{Share, Stamp, View, ViewError};
 
 /// Work that blocks on the disk.
 type OnView = Box<dyn FnOnce(&dyn View) -> Result<(), ViewError> + Send>;
@@ -22,8 +20,8 @@ type OnView = Box<dyn FnOnce(&dyn View) -> Result<(), ViewError> + Send>;
 #[derive(Clone, Copy)]
 pub(crate) struct Target<'a> {
     pub(crate) view: &'a Arc<dyn View>,
-    /// The entries that it needs of a snapshot with slices. `None`: the other materializers are asked (FOLD-D5).
-    pub(crate) keys: Option<&'a KeySet>,
+    /// The slices and buckets that it needs. `None`: the other materializers are asked (FOLD-D5).
+    pub(crate) share: Option<&'a Share>,
 }
 
 /// Fills `view` if it is empty.
@@ -47,7 +45,7 @@ pub(crate) async fn bootstrap(hub: &Arc<RoleHub>, view: &Arc<dyn View>) -> Resul
     }
     let suspect = hub.suspect();
     let lsn_max = suspect.map_or(u64::MAX, |suspect| suspect.snapshot_max());
-    let target = Target { view, keys: None };
+    let target = Target { view, share: None };
     let loaded = match newest(hub, target, &history, lsn_max).await {
         // FOLD-X4b: if this snapshot contains the same mistake, the majority of the replicas decides.
         Err(_) if suspect.is_some_and(|suspect| suspect.by_majority) => {
@@ -119,25 +117,6 @@ pub(crate) async fn history(hub: &RoleHub) -> Result<v1::HistoryAnswer, Refusal>
     }
 }
 
-type Rows = Vec<(Keyspace, Bytes, Bytes)>;
-
-/// Leaves out the entries of other slices.
-fn only_of(keys: Option<&KeySet>, rows: Rows) -> Result<Rows, ViewError> {
-    let Some(keys) = keys else { return Ok(rows) };
-    let mut own = Vec::new();
-    for (space, key, row) in rows {
-        if keys.contains(&key) || !slices::is_divided(space, &key, &row)? {
-            // A row would keep its whole chunk in memory.
-            own.push((
-                space,
-                Bytes::copy_from_slice(&key),
-                Bytes::copy_from_slice(&row),
-            ));
-        }
-    }
-    Ok(own)
-}
-
 /// Reads a complete snapshot without storing it, to find out whether a state may be given up for it.
 pub(super) async fn check(hub: &Arc<RoleHub>, row: &v1::SnapshotRow) -> Result<(), Refusal> {
     read(hub, None, row).await
@@ -151,10 +130,7 @@ async fn read(
 ) -> Result<(), Refusal> {
     let list = list(hub, row).await?;
     let view = target.map(|it| it.view);
-    let keys = match target.filter(|_| list.has_slices).map(|it| it.keys) {
-        Some(None) => Some(ask::first_share(hub).await),
-        keys => keys.flatten().cloned(),
-    };
+    let mut own = OwnRows::new(target.and_then(|it| it.share.cloned()), list.has_slices);
     let placer = Listed {
         hub: hub.clone(),
         groups: list.groups,
@@ -183,8 +159,9 @@ async fn read(
                         return Err(damaged(row, "its state is not the one that was registered"));
                     }
                 }
+                Piece::Rows(_) if view.is_none() => {}
                 Piece::Rows(rows) => {
-                    let rows = only_of(keys.as_ref(), rows).map_err(view_failed)?;
+                    let rows = own.of(hub, rows).await.map_err(view_failed)?;
                     on_view(Box::new(|view| view.load(rows))).await?;
                 }
                 Piece::End => {}
@@ -192,14 +169,7 @@ async fn read(
         }
     }
     decoder.finish().map_err(|e| damaged(row, e.to_string()))?;
-    if let Some(keys) = &keys {
-        let note = (
-            Keyspace::Control,
-            slices::HELD_KEY.into(),
-            slices::held_row(keys),
-        );
-        on_view(Box::new(|view| view.load(vec![note]))).await?;
-    }
+    on_view(Box::new(move |view| view.load(own.notes()))).await?;
     on_view(Box::new(move |view| view.end_load(stamp))).await
 }
 

@@ -4,7 +4,7 @@ use dfs_wire::Refusal;
 
 use crate::machinery::hub::{Command, RoleHub};
 use crate::machinery::open::view_failed;
-use crate::machinery::slices::ask;
+use crate::machinery::slices::holdings;
 use crate::snapshot::Encoder;
 
 /// Returns the next part of the snapshot. Reads the store, and ends the role if it is damaged.
@@ -21,7 +21,7 @@ pub(super) async fn next_part(
         && error.wants_refold()
     {
         match encoder.is_joined() {
-            true => ask::report_damage(hub).await, // the row may have come from another store
+            true => holdings::report_damage(hub).await, // the row may have come from another store
             false => hub.fail_at_store(view_failed(error.clone())),
         }
     }

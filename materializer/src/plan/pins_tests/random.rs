@@ -201,7 +201,10 @@ fn every_pinned_lsn_reads_as_it_did_and_nothing_is_left_afterwards() {
         };
         run.rig.act(make("a/b"));
         run.rig.act(make("c/d"));
-        for _ in 0..120 {
+        for step in 0..120 {
+            if seed % 2 == 1 && step == 5 * seed {
+                run.rig.divide_block_map();
+            }
             run.step();
         }
         below_floor += run.check();

@@ -79,14 +79,10 @@ impl<A> Shard<A> {
         let folded = &self.folded.clone();
         let planned = self.planned(id, |op, primary, context| {
             let overlay = &primary.overlay;
-            let Work::Slices(map) = &op.work else {
+            let Work::Slices(of, map) = &op.work else {
                 return None;
             };
-            Some(crate::plan::slices::arrange(
-                Planning { overlay, folded },
-                map,
-                context,
-            ))
+            Some(of.arrange(Planning { overlay, folded }, map, context))
         });
         match planned.flatten() {
             // A full store may need this record to give slices away (FOLD-T5).

@@ -60,7 +60,7 @@ impl<A> Shard<A> {
             Work::Reap(_) => self.reap(id)?,
             Work::Pin(_) => self.do_pin_duty(id),
             Work::Shards(duty) => self.do_shard_duty(id, &duty.clone()),
-            Work::Slices(_) => self.arrange_slices(id),
+            Work::Slices(..) => self.arrange_slices(id),
             Work::Move(_) | Work::Merge(_) => self.record_stored(id)?,
             Work::TakeSnapshot(asked) => self.wants_snapshot(id, asked.keeps_log)?,
             Work::SnapshotTaken(..) => self.plan_snapshot_taken(id)?,

@@ -29,7 +29,7 @@ pub(super) fn of(mutation: &v1::Mutation, record: &v1::Record) -> Option<Change>
         Kind::RulesSet(_) => "set rules",
         Kind::ShardsSet(_) => "shards",
         // The primary also sets the map, whenever it moves a slice.
-        Kind::SlicesSet(_) if record.slot.is_some() => "shards",
+        Kind::SlicesSet(_) | Kind::BucketsSet(_) if record.slot.is_some() => "shards",
         Kind::PinRemoved(_) => "unpin",
         Kind::ConversionEnded(ended) if ended.is_cancelled => "cancel",
         // Every write of a whole file sets its time.

@@ -7,12 +7,11 @@ use super::refusals;
 use super::row::{Row, State, rows};
 use crate::status::gather::{gather, patiently};
 use crate::status::problems::groups::alone_without;
-use crate::status::slices::Slices;
+use crate::status::slices::{Divided, Slices};
 use dfs_cli::ask;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_cli::figures;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::leading::Dial;
 use dfs_rpc::roles::Sequencer;
@@ -60,7 +59,10 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         true => would_be_lost(&group, &row.name).await,
         false => v1::Loss::default(),
     };
-    if let Some(note) = Box::pin(last_slices(&group, &row.name)).await {
+    for note in Box::pin(last_slices(&group, &row.name))
+        .await
+        .unwrap_or_default()
+    {
         call.messages.note(&note);
     }
     if call.options.dry_run {
@@ -252,20 +254,28 @@ async fn left_alone(group: &Group<'_>, unit: u64) -> String {
     }
 }
 
-/// Warns of slices that only this materializer stores. They are not lost, because the log has them (FOLD-D5).
-async fn last_slices(group: &Group<'_>, name: &Named) -> Option<String> {
+/// Warns of slices and buckets that only this materializer stores. They are not lost, because the log has them (FOLD-D5).
+async fn last_slices(group: &Group<'_>, name: &Named) -> Option<Vec<String>> {
     let (Named::Materializer(id) | Named::Node(id)) = *name else {
         return None;
     };
     let seen = gather(&group.call.env, &group.connector).await.ok()?;
-    let alone = Slices::of(&seen)?.only_on(id) as u64;
-    let slices = figures::count(alone, "slice", "slices");
-    (alone > 0).then(|| {
-        format!(
-            "no other running materializer stores {slices} of {name}; without it, the files there are unavailable until \
-             their entries are computed from the log; keep its directory until this ends: dfsctl shard copies --wait"
-        )
-    })
+    let note = |slices: Slices<'_>| {
+        let alone = slices
+            .of
+            .counted(Some(slices.only_on(id)).filter(|it| *it > 0)?);
+        let effect = match slices.of {
+            Divided::Entries => {
+                "the files there are unavailable until their entries are computed from the log"
+            }
+            Divided::BlockMap => "repairs wait until the buckets are computed from the log",
+        };
+        let command = slices.of.command();
+        Some(format!(
+            "no running materializer but {name} stores {alone}; without it, {effect}; keep its directory until this ends: {command} --wait"
+        ))
+    };
+    Some(Slices::all(&seen).filter_map(note).collect())
 }
 
 /// Says how to find the files of the extents that would be lost. A refusal of the sequencer says this in its advice.

@@ -1,7 +1,7 @@
-//! `dfsctl shard copies`: shows and sets how many materializers store each slice of the entries.
+//! `dfsctl shard copies`: shows and sets how many materializers store each slice of the entries, or each bucket of the block map.
 use crate::following::{Late, Look, Pace, follow};
 use crate::status::gather::{Seen, gather};
-use crate::status::slices::{Share, Slices, State};
+use crate::status::slices::{Divided, Share, Slices, State};
 use crate::status::spares;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
@@ -12,28 +12,32 @@ use dfs_wire::v1::change_shards::Change;
 use serde_json::json;
 use std::time::Duration;
 
-const COLUMNS: [Column; 6] = [
-    Column::text("MATERIALIZER"),
-    Column::figure("SLICES"),
-    Column::figure("SIZE"),
-    Column::figure("COMPLETE"),
-    Column::text("STATE"),
-    Column::text("RACK"),
-];
 /// After a change of racks, the primary needs about a second to choose other nodes.
 const SPREAD_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args, Debug)]
 pub struct Args {
-    /// The number of materializers that store each slice, or `all`; without it, the slices are shown
+    /// The number of materializers that store each part, or `all`; without it, their shares are shown
     #[arg(value_name = "N|all", value_parser = number)]
     copies: Option<u32>,
+    /// Show or divide the block map instead, which says which files use each extent; it needs at least 2 copies; see deploy/docs/block-map.md
+    #[arg(long)]
+    block_map: bool,
     /// Wait until each running materializer has exactly its share
     #[arg(long)]
     wait: bool,
     /// With --wait: the longest time to wait, such as 10m or 24h
     #[arg(long, value_name = "D", default_value = "24h", value_parser = dfs_cli::options::parse_timeout)]
     deadline: Duration,
+}
+
+impl Args {
+    fn divided(&self) -> Divided {
+        match self.block_map {
+            true => Divided::BlockMap,
+            false => Divided::Entries,
+        }
+    }
 }
 
 /// The protocol writes `all` as 0.
@@ -52,34 +56,39 @@ fn word(copies: u32) -> String {
     }
 }
 
-pub(super) fn done(copies: u32) -> String {
-    format!("set the copies of slices to {}", word(copies))
-}
-
 pub(super) async fn run(call: &Call, args: &Args) -> Outcome {
     let Some(copies) = args.copies else {
         let seen = match args.wait {
             true => wait(call, args, 0).await?,
             false => look(call).await?,
         };
-        return show(call, &seen);
+        return show(call, &seen, args.divided());
     };
     let (fs, dry_run) = (call.connections.cluster().await?.fs, call.options.dry_run);
     let fs = fs.with_dry_run(dry_run);
-    let lsn = super::send(&fs, Change::SliceCopies(copies)).await?.lsn;
+    let (change, kind, what) = match args.divided() {
+        Divided::Entries => (Change::SliceCopies(copies), "SliceChange", "slices"),
+        Divided::BlockMap => (
+            Change::BucketCopies(copies),
+            "BlockMapChange",
+            "the block map",
+        ),
+    };
+    let lsn = super::send(&fs, change).await?.lsn;
+    let done = format!("set the copies of {what} to {}", word(copies));
     let line = match dry_run {
-        true => format!("would have {}", done(copies)),
-        false => format!("{}  lsn {lsn}", done(copies)),
+        true => format!("would have {done}"),
+        false => format!("{done}  lsn {lsn}"),
     };
     let fields =
         json!({ "copies": (copies > 0).then_some(copies), "lsn": lsn, "dry_run": dry_run });
     call.output
-        .result("SliceChange", lsn, fields, word(copies).as_bytes(), &line)?;
+        .result(kind, lsn, fields, word(copies).as_bytes(), &line)?;
     // The change is made, so the command does not fail because of its notes.
     if copies > 0
         && let Ok(seen) = look(call).await
     {
-        notes(&seen, copies).for_each(|note| call.messages.note(&note));
+        notes(&seen, args.divided(), copies).for_each(|note| call.messages.note(&note));
     }
     if args.wait && !dry_run {
         wait(call, args, lsn).await?;
@@ -87,9 +96,9 @@ pub(super) async fn run(call: &Call, args: &Args) -> Outcome {
     Ok(())
 }
 
-fn notes(seen: &Seen, copies: u32) -> impl Iterator<Item = String> {
+fn notes(seen: &Seen, of: Divided, copies: u32) -> impl Iterator<Item = String> {
     let (all, spares) = (seen.status.materializers.len(), spares::all(seen).len());
-    let replicas = (all - spares) as u64;
+    let (replicas, parts) = ((all - spares) as u64, of.parts());
     let single = (copies == 1).then(|| {
         "with one copy, the files of a materializer that fails are unavailable until it returns, or until their \
          entries are computed from the log"
@@ -102,10 +111,13 @@ fn notes(seen: &Seen, copies: u32) -> impl Iterator<Item = String> {
     let outside = (spares > 0).then(|| {
         let spares = figures::count(spares as u64, "materializer is", "materializers are");
         format!(
-            "{spares} outside the replica set, and will store no slices; to change this: dfsctl config set shard_replicas {all}"
+            "{spares} outside the replica set, and will store no {parts}; to change this: dfsctl config set shard_replicas {all}"
         )
     });
-    [single, undivided, outside].into_iter().flatten()
+    let why = "with two copies, no extent is deleted while a materializer is away, and its buckets are replaced from the log";
+    let pair = (of == Divided::BlockMap && copies == 2 && replicas > 2)
+        .then(|| format!("{why}; three copies avoid both"));
+    [single, pair, undivided, outside].into_iter().flatten()
 }
 
 /// Fails if no materializer has a state, because that would look like a cluster without slices.
@@ -115,7 +127,7 @@ async fn look(call: &Call) -> Outcome<Seen> {
     if answers.any(|(_, it)| it.as_ref().is_ok_and(|it| it.applied_lsn > 0)) {
         return Ok(seen);
     }
-    let (what, why) = ("cannot show the slices", "no materializer reports them");
+    let (what, why) = ("cannot show the copies", "no materializer reports them");
     let advice = "dfsctl status shows what the materializers need";
     Err(Failure::new(Exit::Unavailable, what, why, advice))
 }
@@ -129,8 +141,15 @@ async fn wait(call: &Call, args: &Args, lsn: u64) -> Outcome<Seen> {
     };
     let late = Late {
         within: args.deadline,
-        what: "the slices are not settled yet".to_owned(),
-        advice: "dfsctl shard copies shows which materializers are moving slices, and which are away",
+        what: format!("the {} are not settled yet", args.divided().parts()),
+        advice: match args.divided() {
+            Divided::Entries => {
+                "dfsctl shard copies shows which materializers are moving slices, and which are away"
+            }
+            Divided::BlockMap => {
+                "dfsctl shard copies --block-map shows which materializers are moving buckets, and which are away"
+            }
+        },
     };
     let (mut fewest, mut since) = (usize::MAX, call.env.now());
     let mut may_spread = |in_one_rack: usize| {
@@ -145,19 +164,19 @@ async fn wait(call: &Call, args: &Args, lsn: u64) -> Outcome<Seen> {
             seen => seen?,
         };
         let is_asked = |copies| args.copies.is_none_or(|asked| asked == copies);
-        let awaited = match Slices::of(&seen) {
+        let awaited = match Slices::of(&seen, args.divided()) {
             Some(it) if !it.are_settled() || may_spread(it.in_one_rack()) => {
-                Some(format!("slices {}", it.line()))
+                Some(format!("{} {}", it.of.title(), it.line()))
             }
             Some(it) if is_asked(it.map.copies) || it.map.lsn > lsn => None,
             // A materializer that catches up may not have reached the first map.
             None if is_asked(0) && (seen.primary().is_some() || seen.members().is_mirror) => None,
-            _ => Some("the primary has not reported its slices".to_owned()),
+            _ => Some("the primary has not reported its share".to_owned()),
         };
         Ok(awaited.map_or(Look::Ended(seen), |line| Look::GoesOn(vec![line])))
     };
     let seen = follow(call, pace, late, step).await?;
-    for note in Slices::of(&seen).iter().flat_map(cautions) {
+    for note in Slices::of(&seen, args.divided()).iter().flat_map(cautions) {
         call.messages.note(&note);
     }
     Ok(seen)
@@ -166,51 +185,85 @@ async fn wait(call: &Call, args: &Args, lsn: u64) -> Outcome<Seen> {
 /// Returns what an operator may not expect of settled slices.
 fn cautions(slices: &Slices<'_>) -> Vec<String> {
     let away = slices.shares.iter().filter(|it| it.state == State::Away);
-    let away = away
-        .map(|it| it.member.node_id)
-        .map(|id| format!("materializer/{id} is away; slices may move again when it returns"));
-    let in_one_rack = slices.in_one_rack() as u64;
+    let away = away.map(|it| it.member.node_id).map(|id| {
+        format!(
+            "materializer/{id} is away; {} may move again when it returns",
+            slices.of.parts()
+        )
+    });
+    let in_one_rack = slices.in_one_rack();
     let unspread = (in_one_rack > 0).then(|| {
-        let count = figures::count(in_one_rack, "slice has", "slices have");
-        format!("{count} all copies in one rack; to change this, add replicas to the smaller racks")
+        let count = slices.of.counted(in_one_rack);
+        let have = if in_one_rack == 1 { "has" } else { "have" };
+        format!("{count} {have} all copies in one rack; to change this, add replicas to the smaller racks")
     });
     away.chain(unspread).collect()
 }
 
-fn show(call: &Call, seen: &Seen) -> Outcome {
+fn show(call: &Call, seen: &Seen, of: Divided) -> Outcome {
     let lsn = seen.last_lsn();
-    let Some(slices) = Slices::of(seen) else {
-        let fields = json!({
-            "copies": null, "slices": 0, "bytes": 0, "map_lsn": 0, "settled": true, "short": 0, "materializers": [],
-            "in_one_rack": 0,
-        });
-        let text = "copies all: there are no slices, and every materializer stores all entries";
-        return call.output.data("Slices", lsn, fields, b"all", text);
+    let (kind, undivided) = match of {
+        Divided::Entries => (
+            "Slices",
+            "there are no slices, and every materializer stores all entries",
+        ),
+        Divided::BlockMap => ("BlockMap", "every materializer stores the whole block map"),
     };
-    let copies = slices.map.copies;
+    let Some(slices) = Slices::of(seen, of) else {
+        let fields = json!({
+            "copies": null, of.parts(): 0, "map_lsn": 0, "settled": true, "short": 0, "materializers": [], "in_one_rack": 0,
+        });
+        return call.output.data(
+            kind,
+            lsn,
+            of.with_bytes(fields, 0),
+            b"all",
+            &format!("copies all: {undivided}"),
+        );
+    };
+    let text = format!("{}  {}\n\n{}", of.title(), slices.line(), table(&slices));
+    call.output.data(
+        kind,
+        lsn,
+        slices.to_json(),
+        word(slices.map.copies).as_bytes(),
+        &text,
+    )
+}
+
+fn table(slices: &Slices<'_>) -> String {
     let has_racks = slices.shares.iter().any(|it| !it.member.rack.is_empty());
-    let columns = &COLUMNS[..COLUMNS.len() - usize::from(!has_racks)];
+    let has_entries = slices.of == Divided::Entries;
+    let columns = [
+        Some(Column::text("MATERIALIZER")),
+        Some(Column::figure(if has_entries {
+            "SLICES"
+        } else {
+            "BUCKETS"
+        })),
+        has_entries.then_some(Column::figure("SIZE")),
+        Some(Column::figure("COMPLETE")),
+        Some(Column::text("STATE")),
+        has_racks.then_some(Column::text("RACK")),
+    ];
     let row = |it: &Share<'_>| {
-        let mut cells = vec![
+        let cells = [
             format!("materializer/{}", it.member.node_id),
             it.assigned.len().to_string(),
-            match copies {
+            match slices.map.copies {
                 0 => "-".to_owned(),
                 _ => figures::bytes(it.bytes),
             },
             it.complete().map_or("-".to_owned(), |it| it.to_string()),
             it.state.word().to_owned(),
+            quote::shown(it.member.rack.as_bytes()),
         ];
-        cells.extend(has_racks.then(|| quote::shown(it.member.rack.as_bytes())));
-        cells
+        let shown = cells
+            .into_iter()
+            .zip(&columns)
+            .filter(|(_, column)| column.is_some());
+        shown.map(|(cell, _)| cell).collect()
     };
-    let table = aligned_text(columns, slices.shares.iter().map(row).collect());
-    let text = format!("slices  {}\n\n{table}", slices.line());
-    call.output.data(
-        "Slices",
-        lsn,
-        slices.to_json(),
-        word(copies).as_bytes(),
-        &text,
-    )
+    let rows = slices.shares.iter().map(row).collect();
+    aligned_text(&Vec::from_iter(columns.into_iter().flatten()), rows)
 }

@@ -1,34 +1,44 @@
-//! Finds slices that too few running materializers store (FOLD-D5, FOLD-D6).
+//! Finds slices and buckets that too few running materializers store (FOLD-D5, FOLD-D6, FOLD-H4).
 use super::Problem;
 use crate::status::Seen;
-use crate::status::slices::{Slices, State};
-use dfs_cli::figures;
+use crate::status::slices::{Divided, Slices, State};
 
 pub(crate) fn problems(seen: &Seen) -> Vec<Problem> {
-    let Some(slices) = Slices::of(seen) else {
-        return Vec::new();
-    };
+    Slices::all(seen).flat_map(|it| of(&it)).collect()
+}
+
+pub(crate) fn of(slices: &Slices<'_>) -> Vec<Problem> {
     let (unreadable, short): (Vec<u32>, Vec<u32>) =
         (slices.short().into_iter()).partition(|place| slices.is_unreadable(*place));
-    let counted = |places: &[u32]| figures::count(places.len() as u64, "slice", "slices");
+    let counted = |places: &[u32]| slices.of.counted(places.len());
+    let (parts, has_files) = (slices.of.parts(), slices.of == Divided::Entries);
     let mut found = Vec::new();
     if !unreadable.is_empty() {
+        let effect = match has_files {
+            true => "the files there cannot be read or changed",
+            false => "repairs, deletions of extents and snapshots of the state wait",
+        };
         let what = format!(
-            "no running materializer stores {}: the files there cannot be read or changed",
+            "no running materializer stores {}: {effect}",
             counted(&unreadable)
         );
-        let otherwise = "the primary lets other replicas compute the slices from the log";
-        let act = advice(&slices, &unreadable, otherwise);
-        found.push(Problem::of(what).act(act).stops(true));
+        let otherwise =
+            &format!("the primary lets other replicas compute the {parts} from the log");
+        let act = advice(slices, &unreadable, otherwise);
+        found.push(Problem::of(what).act(act).stops(has_files));
     }
     // While all materializers run, such slices look the same as those that were just merged.
     if !short.is_empty() && slices.shares.iter().any(|it| it.state == State::Away) {
         let what = match (slices.possible_copies(), counted(&short)) {
             (1, short) => format!("no running materializer has finished loading {short}"),
+            (2, short) if !has_files => {
+                format!("only one running materializer stores {short}: garbage is not deleted")
+            }
             (copies, short) => format!("fewer than {copies} running materializers store {short}"),
         };
-        let otherwise = "other replicas, if there are any, get the slices after 5 minutes";
-        found.push(Problem::of(what).act(advice(&slices, &short, otherwise)));
+        let otherwise =
+            &format!("other replicas, if there are any, get the {parts} after 5 minutes");
+        found.push(Problem::of(what).act(advice(slices, &short, otherwise)));
     }
     found
 }
@@ -41,7 +51,8 @@ fn advice(slices: &Slices<'_>, places: &[u32], otherwise: &str) -> String {
     match Vec::from_iter(names).join(", ").as_str() {
         "" => String::new(),
         names => format!(
-            "start or repair {names}; otherwise {otherwise}; to follow this: dfsctl shard copies --wait"
+            "start or repair {names}; otherwise {otherwise}; to follow this: {} --wait",
+            slices.of.command()
         ),
     }
 }

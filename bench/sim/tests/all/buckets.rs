@@ -1,0 +1,218 @@
+//! A divided block map keeps what files need and frees the rest, also after a store is lost or damaged (FOLD-H1 to H6).
+#![allow(clippy::unwrap_used, reason = "a test fails by it")]
+
+use crate::slices::{SEED, a_replica, assert_same_digests, at};
+use bytes::Bytes;
+use dfs_fs::{Fs, WriteOptions, source_of};
+use dfs_node::roles::view::{Keyspace, Read, View};
+use dfs_sim::{FIRST_SEED_WITH_BUCKETS, Options, Processes, quiet_with, run};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+const FILES: usize = 24;
+/// Sessions end within this time, and their garbage is deleted.
+const COLLECTED: Duration = Duration::from_secs(25);
+
+/// Each file has one extent and its own session, so they are in different buckets.
+async fn put(processes: &Processes, file: usize) {
+    let (fs, path) = (processes.client().await, at(&file.to_string()));
+    Box::pin(fs.write(&path, source_of(vec![7; 70_000]), WriteOptions::default()))
+        .await
+        .unwrap();
+    fs.close().await.unwrap();
+}
+
+async fn divided(processes: &Processes, fs: &Fs) {
+    for file in 0..FILES {
+        if file == FILES / 2 {
+            processes.divide_block_map(fs, 2).await;
+        }
+        put(processes, file).await;
+    }
+    assert_same_digests(processes).await;
+}
+
+/// Returns the keys of the holds of files in one store.
+fn holds_in(processes: &Processes, name: &str) -> Vec<Bytes> {
+    let state = processes.store(name).snapshot();
+    let keys = state
+        .scan(Keyspace::Blocks, &[], &[0xff])
+        .map(|it| it.unwrap().0);
+    keys.filter(|key| key[16..24] == [0; 8]).collect()
+}
+
+fn assert_copies(processes: &Processes, copies: usize, files: usize) {
+    let shares = Vec::from_iter(
+        processes
+            .materializers()
+            .iter()
+            .map(|it| holds_in(processes, it)),
+    );
+    assert_eq!(shares.concat().len(), copies * files);
+    assert_eq!(BTreeSet::from_iter(shares.concat()).len(), files);
+    assert!(copies == 3 || shares.iter().all(|it| it.len() < files));
+}
+
+async fn remove_half(processes: &Processes, fs: &Fs) {
+    for file in (0..FILES).step_by(2) {
+        let removed = fs.remove(&at(&file.to_string()), false).await.unwrap();
+        fs.forget_history(removed.lsn).await.unwrap();
+    }
+    processes.sleep(COLLECTED).await;
+}
+
+async fn assert_whole(processes: &Processes, fs: &Fs) {
+    for file in 0..FILES {
+        assert_eq!(processes.lacking(fs, &file.to_string()).await, None);
+    }
+}
+
+async fn assert_other_half(processes: &Processes, fs: &Fs) {
+    for file in (1..FILES).step_by(2) {
+        assert_eq!(processes.lacking(fs, &file.to_string()).await, None);
+    }
+    assert_eq!(processes.deleted().len(), FILES / 2);
+}
+
+/// Returns the store, which has then lost all holds of files.
+fn lose_holds(processes: &Processes, name: &str) -> Arc<impl View + use<>> {
+    let (store, holds) = (processes.store(name), holds_in(processes, name).into_iter());
+    store
+        .forget(holds.map(|key| (Keyspace::Blocks, key)).collect())
+        .unwrap();
+    store
+}
+
+fn is_replaced(processes: &Processes, name: &str, store: &Arc<impl View>) -> bool {
+    !std::ptr::addr_eq(Arc::as_ptr(store), Arc::as_ptr(&processes.store(name)))
+}
+
+#[test]
+fn seeds_with_buckets_are_good() {
+    for seed in [3, 28, 30] {
+        if let Err(failure) = run(FIRST_SEED_WITH_BUCKETS + seed, &Options::default()) {
+            panic!("{failure}");
+        }
+    }
+}
+
+#[test]
+fn each_store_has_its_share_and_units_are_repaired_and_freed() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs).await;
+        for copies in [3, 2] {
+            processes.divide_block_map(&fs, copies).await;
+            assert_copies(&processes, copies as usize, FILES);
+            fs.take_snapshot().await.unwrap();
+        }
+        processes.lose_extents(0);
+        remove_half(&processes, &fs).await;
+        assert_copies(&processes, 2, FILES / 2);
+        assert_other_half(&processes, &fs).await;
+        assert_same_digests(&processes).await;
+    });
+}
+
+#[test]
+fn deletions_wait_for_a_second_holder_which_loads_its_share_from_a_snapshot() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs).await;
+        let lost = processes.primary().await;
+        processes.crash(lost);
+        remove_half(&processes, &fs).await;
+        fs.take_snapshot().await.unwrap();
+        assert!(processes.deleted().is_empty());
+        processes.start(lost);
+        processes.sleep(COLLECTED).await;
+        assert_copies(&processes, 2, FILES / 2);
+        assert_other_half(&processes, &fs).await;
+    });
+}
+
+#[test]
+fn a_store_that_has_lost_holds_destroys_no_file_and_is_replaced() {
+    for is_primary in [true, false] {
+        quiet_with(SEED, |processes, [fs, ..]| async move {
+            divided(&processes, &fs).await;
+            let mut names = [a_replica(&processes).await, processes.primary().await];
+            names.rotate_left(is_primary.into());
+            let (damaged, healthy) = (lose_holds(&processes, names[0]), processes.store(names[1]));
+            remove_half(&processes, &fs).await;
+            processes.sleep(2 * COLLECTED).await;
+            assert!(is_replaced(&processes, names[0], &damaged));
+            assert!(!is_replaced(&processes, names[1], &healthy));
+            assert_copies(&processes, 2, FILES / 2);
+            assert_other_half(&processes, &fs).await;
+        });
+    }
+}
+
+/// The new list of the unit lacks these extents, so only the other holder of their buckets shows that they are needed.
+#[test]
+fn a_repair_does_not_rely_on_one_holder() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs).await;
+        lose_holds(&processes, processes.primary().await);
+        processes.lose_extents(0);
+        processes.sleep(COLLECTED).await;
+        assert_whole(&processes, &fs).await;
+    });
+}
+
+#[test]
+fn a_snapshot_finds_lost_holds() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs).await;
+        let name = processes.primary().await;
+        let damaged = lose_holds(&processes, name);
+        let _ = fs.take_snapshot().await; // the first attempt finds the damage
+        processes.divide_block_map(&fs, 2).await;
+        assert!(is_replaced(&processes, name, &damaged));
+        fs.take_snapshot().await.unwrap();
+    });
+}
+
+#[test]
+fn a_bucket_with_one_holder_is_computed_from_the_log_and_not_copied() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs).await;
+        let primary = processes.primary().await;
+        let others = Vec::from_iter(
+            processes
+                .materializers()
+                .iter()
+                .filter(|it| **it != primary),
+        );
+        processes.crash(others[0]);
+        lose_holds(&processes, others[1]);
+        fs.change_shards(dfs_wire::v1::change_shards::Change::BucketCopies(0))
+            .await
+            .unwrap();
+        for file in FILES..2 * FILES {
+            put(&processes, file).await;
+            processes.sleep(Duration::from_millis(800)).await;
+        }
+        assert_eq!(holds_in(&processes, primary).len(), 2 * FILES);
+    });
+}
+
+#[test]
+fn files_are_served_while_buckets_are_away_and_are_repaired_afterwards() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs).await;
+        let (primary, begun) = (processes.primary().await, fs.env().now());
+        processes
+            .materializers()
+            .iter()
+            .filter(|it| **it != primary)
+            .for_each(|it| processes.crash(it));
+        put(&processes, FILES).await;
+        assert_whole(&processes, &fs).await;
+        assert!(fs.env().now() - begun < Duration::from_secs(10));
+        processes.lose_extents(0);
+        processes.sleep(2 * COLLECTED).await;
+        assert_whole(&processes, &fs).await;
+        assert!(processes.deleted().is_empty());
+    });
+}

@@ -1,0 +1,223 @@
+//! Fetches holds from the materializers that store their buckets, and compares the answers (FOLD-H3, FOLD-H6).
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use dfs_wire::v1;
+use dfs_wire::v1::slice_answer::Answer;
+use dfs_wire::v1::slice_request::Wanted as Asked;
+use futures::future::join_all;
+
+use super::{holdings, serve};
+use crate::buckets::join;
+use crate::machinery::hub::RoleHub;
+use crate::state::{buckets, keys};
+use crate::view::{Buckets, Keyspace, ViewError, Wanted};
+
+/// The number of stores that must agree, so that a damaged one cannot decide alone.
+pub(super) const CONFIRMING: usize = 2;
+/// The rows that each store returns for a range with several buckets. Together they fill a usual step of a search.
+const ROWS_OF_EACH: u32 = 1024;
+/// A difference makes all materializers fold the log again, so it is neither looked for nor reported more often.
+const COMPARED_EVERY: Duration = Duration::from_secs(60);
+
+/// The stores from which each bucket is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sources {
+    Any,
+    /// All that are known to hold it, and at least this many.
+    All(usize),
+}
+
+/// Returns the first rows of some buckets in a range.
+pub(super) async fn page(
+    hub: &Arc<RoleHub>,
+    wanted: &Wanted,
+    of: &Buckets,
+    sources: Sources,
+) -> Result<v1::RowsPage, ViewError> {
+    let (of, rows_max) = match buckets::of_range(&wanted.keys.start, &wanted.keys.end) {
+        Some(bucket) => (&Buckets::from([bucket]), wanted.rows_max),
+        None => (of, wanted.rows_max.min(ROWS_OF_EACH)),
+    };
+    let mut answers = Answers {
+        hub,
+        request: v1::RowsRequest {
+            rows_max,
+            ..wanted.request()
+        },
+        least: match sources {
+            Sources::Any => 1,
+            Sources::All(least) => least,
+        },
+        asked: BTreeMap::new(),
+        pages: Vec::new(),
+        failure: None,
+    };
+    let nodes = nodes(hub);
+    answers.ask(likely_holders(hub, &nodes, of, sources)).await;
+    // Buckets may have moved since their holders were last asked.
+    let lacking = answers.lacking(of);
+    answers
+        .ask(nodes.iter().map(|id| (*id, lacking.clone())).collect())
+        .await;
+    if !answers.lacking(of).is_empty() {
+        let why = "too few running materializers store a bucket of the block map";
+        let why = answers
+            .failure
+            .map_or(why.to_owned(), |it| format!("{why}; {it}"));
+        return Err(ViewError::SliceAway(why));
+    }
+    match join(answers.pages) {
+        Ok(page) => Ok(page),
+        Err(bucket) => {
+            report_difference(hub, bucket).await;
+            let why = "materializers have different block maps, and check their stores";
+            Err(ViewError::SliceAway(why.to_owned()))
+        }
+    }
+}
+
+async fn report_difference(hub: &RoleHub, bucket: u8) {
+    let (now_us, next_us) = (
+        hub.us_at(hub.env.now()),
+        &hub.slices.buckets.reports_again_us,
+    );
+    if now_us >= next_us.load(Ordering::Relaxed) {
+        next_us.store(
+            now_us + COMPARED_EVERY.as_micros() as u64,
+            Ordering::Relaxed,
+        );
+        tracing::error!(
+            bucket,
+            "materializers have different rows in a bucket of the block map"
+        );
+        holdings::report_damage(hub).await;
+    }
+}
+
+/// Compares the checksums of the own buckets with those of their other holders, until the role ends.
+pub(crate) async fn compare(hub: Arc<RoleHub>) {
+    loop {
+        hub.env.sleep(COMPARED_EVERY).await;
+        let own = hub.published.newest().map(|it| it.part());
+        if let Ok(own) = own
+            && hub.slices.buckets.map.load().is_some()
+        {
+            let wanted = Wanted {
+                space: Keyspace::Blocks,
+                keys: keys::HOLDS_END.into()..keys::BUCKETS_END.into(),
+                lsn: own.rows.stamp.lsn,
+                rows_max: ROWS_OF_EACH,
+            };
+            let _ = page(&hub, &wanted, &own.buckets, Sources::All(0)).await; // it reports a difference itself
+        }
+    }
+}
+
+/// Returns this node, and then the running ones after it, which spreads the requests.
+fn nodes(hub: &RoleHub) -> Vec<u64> {
+    let own = hub.owner.node_id;
+    let mut all = Vec::from_iter(
+        holdings::running(&hub.members())
+            .map(|it| it.node_id)
+            .chain([own]),
+    );
+    all.sort_by_key(|id| id.wrapping_sub(own));
+    all.dedup();
+    all
+}
+
+fn likely_holders(
+    hub: &RoleHub,
+    nodes: &[u64],
+    of: &Buckets,
+    sources: Sources,
+) -> Vec<(u64, Buckets)> {
+    let own = hub
+        .published
+        .newest()
+        .map(|it| it.part().buckets)
+        .unwrap_or_default();
+    let map = hub.slices.buckets.map.load_full().unwrap_or_default();
+    let (heard, mut rest) = (hub.slices.heard.lock(), of.clone());
+    let of_node = |id: &u64| {
+        let held = match heard.get(id) {
+            _ if *id == hub.owner.node_id => &rest & &own,
+            Some(share) => &rest & &share.buckets,
+            None => &rest & &buckets::share(&map, *id),
+        };
+        if sources == Sources::Any {
+            rest = &rest - &held;
+        }
+        (*id, held)
+    };
+    nodes.iter().map(of_node).collect()
+}
+
+/// The answers of several stores to one request.
+struct Answers<'a> {
+    hub: &'a Arc<RoleHub>,
+    request: v1::RowsRequest,
+    least: usize,
+    /// No node is asked twice for a bucket, so none counts twice.
+    asked: BTreeMap<u64, Buckets>,
+    pages: Vec<v1::RowsPage>,
+    failure: Option<String>,
+}
+
+impl Answers<'_> {
+    fn lacking(&self, of: &Buckets) -> Buckets {
+        let stores = |bucket: &u8| {
+            self.pages
+                .iter()
+                .filter(|it| it.buckets.contains(bucket))
+                .count()
+        };
+        of.iter()
+            .copied()
+            .filter(|it| stores(it) < self.least)
+            .collect()
+    }
+
+    async fn ask(&mut self, all: Vec<(u64, Buckets)>) {
+        let mut requests = Vec::new();
+        for (node_id, mut wanted) in all {
+            let asked = self.asked.entry(node_id).or_default();
+            wanted.retain(|bucket| asked.insert(*bucket));
+            if !wanted.is_empty() {
+                let request = v1::RowsRequest {
+                    buckets: buckets::encode(&wanted),
+                    ..self.request.clone()
+                };
+                requests.push(ask_one(self.hub, node_id, request));
+            }
+        }
+        for answer in join_all(requests).await {
+            match answer {
+                Ok(page) => self.pages.push(page),
+                Err(why) => self.failure = Some(why),
+            }
+        }
+    }
+}
+
+async fn ask_one(
+    hub: &Arc<RoleHub>,
+    node_id: u64,
+    request: v1::RowsRequest,
+) -> Result<v1::RowsPage, String> {
+    let keys = request.keys.clone().unwrap_or_default();
+    let answer = match node_id == hub.owner.node_id {
+        true => serve::own(hub, request).await,
+        false => holdings::ask(hub, node_id, Asked::Rows(request)).await,
+    };
+    match answer {
+        Ok(Answer::Page(page)) if keys.first < page.end && page.end <= keys.end => Ok(page),
+        Ok(_) => Err(format!(
+            "node/{node_id}: its answer does not fit the request"
+        )),
+        Err(refusal) => Err(format!("node/{node_id}: {}", refusal.get().why)),
+    }
+}

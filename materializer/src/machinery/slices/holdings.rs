@@ -1,0 +1,134 @@
+//! Sends requests to the other materializers, and remembers which slices and buckets they store.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dfs_wire::v1::slice_answer::Answer;
+use dfs_wire::v1::slice_request::Wanted as Asked;
+use dfs_wire::{Code, Refusal, v1};
+use futures::future::join_all;
+
+use crate::failure::stopped;
+use crate::machinery::hub::RoleHub;
+use crate::state::{buckets, slices};
+use crate::view::{ALL_BUCKETS, Buckets, KeySet, Share, all_keys};
+
+/// The others are asked this often what they store, so that one which was silent is used again.
+const EVERY: Duration = Duration::from_secs(2);
+
+pub(crate) fn running(members: &v1::Members) -> impl Iterator<Item = &v1::Member> {
+    let all = members.members.iter();
+    all.filter(|it| it.is_materializer() && !it.gone && !it.removed)
+}
+
+pub(super) async fn ask(hub: &RoleHub, node_id: u64, wanted: Asked) -> Result<Answer, Refusal> {
+    let members = hub.members();
+    let member = members.members.iter().find(|it| it.node_id == node_id);
+    let (Some(member), Some(connector)) = (member, &hub.units) else {
+        return Err(stopped());
+    };
+    let request = v1::SliceRequest {
+        wanted: Some(wanted),
+    };
+    let asked = hub
+        .slices
+        .peers
+        .ask(&hub.env, connector, &member.address, request);
+    let invalid = || Refusal::new(Code::Invalid, &member.address, "its answer is empty");
+    let answer = asked.await.and_then(|it| it.answer.ok_or_else(invalid));
+    let held = match &answer {
+        Ok(Answer::Page(_)) => return answer,
+        Ok(Answer::Holding(holding)) => Share {
+            keys: slices::held_in(holding),
+            buckets: buckets::decode(&holding.buckets),
+        },
+        Err(_) => Share::default(),
+    };
+    hub.slices.heard.lock().insert(node_id, held);
+    answer
+}
+
+/// Runs until the role ends. Also keeps the states of buckets that long reads need (FOLD-H3).
+pub(crate) async fn keep_in_touch(hub: Arc<RoleHub>) {
+    loop {
+        hub.env.sleep(EVERY).await;
+        let of_others = of_all(&hub)
+            .await
+            .into_values()
+            .flat_map(|it| it.reading_lsns);
+        if hub.slices.buckets.map.load().is_some()
+            && let Ok(newest) = hub.published.newest()
+        {
+            let (lsns, now_us) = (
+                of_others.chain(hub.slices.reading_lsns()),
+                hub.us_at(hub.env.now()),
+            );
+            let own = hub.clone();
+            hub.env
+                .blocking(move || own.slices.buckets.past.keep(&newest.part(), lsns, now_us))
+                .await;
+        }
+    }
+}
+
+/// Lets all materializers compare their stores with the log.
+pub(crate) async fn report_damage(hub: &RoleHub) {
+    hub.slices.suspect();
+    let suspects_damage = true;
+    ask_all(hub, v1::HoldingRequest { suspects_damage }).await;
+}
+
+/// Returns what the other materializers store, as far as they answer.
+pub(crate) async fn of_all(hub: &RoleHub) -> BTreeMap<u64, v1::Holding> {
+    ask_all(hub, v1::HoldingRequest::default()).await
+}
+
+async fn ask_all(hub: &RoleHub, request: v1::HoldingRequest) -> BTreeMap<u64, v1::Holding> {
+    let mut others: Vec<u64> = running(&hub.members()).map(|it| it.node_id).collect();
+    others.retain(|id| *id != hub.owner.node_id);
+    let of = |node_id| async move {
+        match ask(hub, node_id, Asked::Holding(request)).await {
+            Ok(Answer::Holding(holding)) => Some((node_id, holding)),
+            _ => None,
+        }
+    };
+    join_all(others.into_iter().map(of))
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// Returns the keys that none of these stores has.
+pub(super) fn held_by_none(holdings: &BTreeMap<u64, v1::Holding>) -> KeySet {
+    let held: KeySet = holdings.values().flat_map(slices::held_in).collect();
+    held.gaps(&all_keys()).collect()
+}
+
+/// Returns the rows that a new store takes from a snapshot: its share, and all that no other materializer has.
+pub(crate) async fn first_share(hub: &RoleHub) -> Share {
+    let (holdings, node_id) = (of_all(hub).await, hub.owner.node_id);
+    let held: Buckets = holdings
+        .values()
+        .flat_map(|it| it.buckets.clone())
+        .collect();
+    let mut share = Share {
+        keys: held_by_none(&holdings),
+        buckets: &**ALL_BUCKETS - &held,
+    };
+    if let Some(newest) = holdings
+        .values()
+        .flat_map(|it| &it.map)
+        .max_by_key(|it| it.lsn)
+    {
+        share.keys.extend(slices::share(newest, node_id));
+    }
+    if let Some(newest) = holdings
+        .values()
+        .flat_map(|it| &it.bucket_map)
+        .max_by_key(|it| it.lsn)
+    {
+        share.buckets.extend(buckets::share(newest, node_id));
+    }
+    share
+}
