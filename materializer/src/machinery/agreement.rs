@@ -142,21 +142,27 @@ impl Round {
     /// state was built from.
     fn is_agreed(&self, node_id: u64, begun_lsn: u64, replicas: &Replicas) -> bool {
         let digest = self.digest;
-        let agrees = |other: &v1::Member| {
-            let report = self.report.get(&other.node_id);
+        let agrees = |other: u64| {
+            let report = self.report.get(&other);
             report.is_some_and(|report| report.digest == digest)
+        };
+        // FOLD-X4b: the same reports in the log would make every replica a witness, but an idle log never gets them.
+        let mut others = replicas.set.iter().filter(|id| **id != node_id);
+        let agreed_lsn = match others.all(|id| agrees(*id)) {
+            true => self.lsn.max(replicas.agreed_lsn),
+            false => replicas.agreed_lsn,
         };
         let own = Held {
             node_id,
             digest,
             begun_lsn,
         };
-        let judged = verdict(own, &self.report, &replicas.set, replicas.agreed_lsn);
+        let judged = verdict(own, &self.report, &replicas.set, agreed_lsn);
         judged
             == Verdict::Right {
                 differing: Vec::new(),
             }
-            && replicas.there.iter().all(agrees)
+            && replicas.there.iter().all(|it| agrees(it.node_id))
     }
 }
 
@@ -212,9 +218,12 @@ mod tests {
     }
 
     #[test]
-    fn who_was_begun_from_a_later_snapshot_is_no_witness() {
-        let two = replicas(&[1, 2], &[2]);
-        assert!(is_agreed(&[(2, 7, 64)], &two));
-        assert!(!is_agreed(&[(2, 7, 65)], &two));
+    fn who_was_begun_from_a_later_snapshot_is_no_witness_until_all_agree() {
+        let one_away = replicas(&[1, 2, 3], &[2]);
+        assert!(is_agreed(&[(2, 7, 64)], &one_away));
+        assert!(!is_agreed(&[(2, 7, 65)], &one_away));
+        let all = replicas(&[1, 2, 3], &[2, 3]);
+        assert!(is_agreed(&[(2, 7, 65), (3, 7, 65)], &all));
+        assert!(!is_agreed(&[(2, 7, 65), (3, 8, 65)], &all));
     }
 }
