@@ -25,7 +25,7 @@ use crate::state::{self, REAPED};
 use crate::view::{Read, Snapshot, ViewError};
 
 const EVERY: Duration = Duration::from_secs(1);
-/// After a round, the search pauses for this many times as long as the round took.
+/// After a round, the search pauses for this many times as long as it took. Removing what it has found does not count.
 const REST: u32 = 20;
 /// Extents whose session was still open are checked again after this time.
 const SESSIONS_AGAIN: Duration = Duration::from_secs(10);
@@ -54,6 +54,8 @@ struct Reaper {
     again: Option<Instant>,
     /// The number of extents that have left the state in this round.
     extents: u64,
+    /// The time that the searches of this round have taken.
+    searched: Duration,
 }
 
 /// Why a round ends early.
@@ -70,11 +72,11 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
         done: Basis::default(),
         again: None,
         extents: 0,
+        searched: Duration::ZERO,
     };
     let mut rest = EVERY;
     loop {
         hub.env.sleep(rest).await;
-        let begun = hub.env.now();
         let ended = reaper.turn().await;
         hub.reports.is_reaping.store(false, Ordering::Relaxed);
         match ended {
@@ -84,8 +86,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
             }
             Err(Stop::StoreFailed(refusal)) => return hub.fail_at_store(refusal),
         }
-        let took = hub.env.now().saturating_duration_since(begun);
-        rest = EVERY.max(took * REST);
+        rest = EVERY.max(std::mem::take(&mut reaper.searched) * REST);
     }
 }
 
@@ -140,6 +141,17 @@ impl Reaper {
         looked.map_err(|error| Stop::StoreFailed(view_failed(error)))
     }
 
+    /// Does the same for a step through rows that may have no garbage.
+    async fn search<T: Send + 'static>(
+        &mut self,
+        look: impl FnOnce(&Snapshot) -> Result<T, ViewError> + Send + 'static,
+    ) -> Result<T, Stop> {
+        let begun = self.hub.env.now();
+        let found = self.look(look).await;
+        self.searched += self.hub.env.now() - begun;
+        found
+    }
+
     /// Sends the record to the shard, and waits until it is folded.
     async fn reap(&self, reaping: Reaping) -> Result<(), Stop> {
         self.hub.reports.is_reaping.store(true, Ordering::Relaxed);
@@ -154,7 +166,7 @@ impl Reaper {
         self.end_reapings().await?;
         while let Some(first) = from {
             // The planner decides whether replaced snapshots are included.
-            let found = self.look(move |read| state::garbage(read, first, ROWS_PER_STEP));
+            let found = self.search(move |read| state::garbage(read, first, ROWS_PER_STEP));
             let found = found.await?;
             for garbage in found.garbage.chunks(EXTENTS_PER_RECORD) {
                 for reaping in of_extents(garbage) {
@@ -184,10 +196,10 @@ impl Reaper {
     }
 
     /// Removes entries below removed directories, and returns how many.
-    async fn directories(&self) -> Result<u64, Stop> {
+    async fn directories(&mut self) -> Result<u64, Stop> {
         let (mut from, mut removed) = (Some(Vec::new()), 0);
         while let Some(first) = from {
-            let found = self.look(move |read| detached::detached(read, &first, ROWS_PER_STEP));
+            let found = self.search(move |read| detached::detached(read, &first, ROWS_PER_STEP));
             let (directories, next) = found.await?;
             for directory in directories {
                 removed += self.empty(directory).await?;
