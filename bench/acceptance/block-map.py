@@ -85,10 +85,11 @@ def measure(arguments, work, copies):
 def collect(cluster, needed):
     def is_freed():
         cluster.run("gc", "run", "--keep", "0s", "--yes")
+        time.sleep(2)
         return copies_on_units(cluster) < needed + SPARE_COPIES
 
     cluster.run("rm", "-r", "-y", "/small", "/clones")
-    until("the units have deleted the small files", is_freed, 600)
+    until("the units have deleted the small files", is_freed, 300)
 
 
 def main():

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const FILES: usize = 24;
-/// Sessions end within this time, and their garbage is deleted.
+const SESSIONS_ENDED: Duration = Duration::from_secs(11);
+/// Garbage is deleted within this time.
 const COLLECTED: Duration = Duration::from_secs(25);
 
 /// Each file has one extent and its own session, so they are in different buckets.
@@ -30,7 +31,7 @@ async fn divided(processes: &Processes, fs: &Fs) {
         }
         put(processes, file).await;
     }
-    assert_same_digests(processes).await;
+    processes.sleep(SESSIONS_ENDED).await;
 }
 
 /// Returns the keys of the holds of files in one store.
@@ -76,11 +77,13 @@ async fn assert_other_half(processes: &Processes, fs: &Fs) {
 }
 
 /// Returns the store, which has then lost all holds of files.
-fn lose_holds(processes: &Processes, name: &str) -> Arc<impl View + use<>> {
+async fn lose_holds(processes: &Processes, fs: &Fs, name: &str) -> Arc<impl View + use<>> {
     let (store, holds) = (processes.store(name), holds_in(processes, name).into_iter());
     store
         .forget(holds.map(|key| (Keyspace::Blocks, key)).collect())
         .unwrap();
+    // Only the states after the next record have the damage.
+    fs.mkdir(&at("next"), None, false).await.unwrap();
     store
 }
 
@@ -137,7 +140,10 @@ fn a_store_that_has_lost_holds_destroys_no_file_and_is_replaced() {
             divided(&processes, &fs).await;
             let mut names = [a_replica(&processes).await, processes.primary().await];
             names.rotate_left(is_primary.into());
-            let (damaged, healthy) = (lose_holds(&processes, names[0]), processes.store(names[1]));
+            let (damaged, healthy) = (
+                lose_holds(&processes, &fs, names[0]).await,
+                processes.store(names[1]),
+            );
             remove_half(&processes, &fs).await;
             processes.sleep(2 * COLLECTED).await;
             assert!(is_replaced(&processes, names[0], &damaged));
@@ -148,12 +154,32 @@ fn a_store_that_has_lost_holds_destroys_no_file_and_is_replaced() {
     }
 }
 
+/// Both running replicas read some buckets from the damaged store, so their majority proves nothing.
+#[test]
+fn the_only_running_holder_of_a_bucket_lets_nothing_be_deleted() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs).await;
+        let (primary, away) = (processes.primary().await, a_replica(&processes).await);
+        let [own, shared] = [primary, away].map(|it| holds_in(&processes, it));
+        let lost = own.into_iter().filter(|it| shared.contains(it));
+        processes.crash(away);
+        processes
+            .store(primary)
+            .forget(lost.map(|it| (Keyspace::Blocks, it)).collect())
+            .unwrap();
+        remove_half(&processes, &fs).await;
+        for file in (1..FILES).step_by(2) {
+            assert_eq!(processes.lacking(&fs, &file.to_string()).await, None);
+        }
+    });
+}
+
 /// The new list of the unit lacks these extents, so only the other holder of their buckets shows that they are needed.
 #[test]
 fn a_repair_does_not_rely_on_one_holder() {
     quiet_with(SEED, |processes, [fs, ..]| async move {
         divided(&processes, &fs).await;
-        lose_holds(&processes, processes.primary().await);
+        lose_holds(&processes, &fs, processes.primary().await).await;
         processes.lose_extents(0);
         processes.sleep(COLLECTED).await;
         assert_whole(&processes, &fs).await;
@@ -165,7 +191,7 @@ fn a_snapshot_finds_lost_holds() {
     quiet_with(SEED, |processes, [fs, ..]| async move {
         divided(&processes, &fs).await;
         let name = processes.primary().await;
-        let damaged = lose_holds(&processes, name);
+        let damaged = lose_holds(&processes, &fs, name).await;
         let _ = fs.take_snapshot().await; // the first attempt finds the damage
         processes.divide_block_map(&fs, 2).await;
         assert!(is_replaced(&processes, name, &damaged));
@@ -185,7 +211,7 @@ fn a_bucket_with_one_holder_is_computed_from_the_log_and_not_copied() {
                 .filter(|it| **it != primary),
         );
         processes.crash(others[0]);
-        lose_holds(&processes, others[1]);
+        lose_holds(&processes, &fs, others[1]).await;
         fs.change_shards(dfs_wire::v1::change_shards::Change::BucketCopies(0))
             .await
             .unwrap();

@@ -276,6 +276,13 @@ impl<'a> Slices<'a> {
             0 => String::new(),
             slices => format!("  {slices} in only one rack"),
         };
+        let state = match self.possible_copies() {
+            fewer if fewer < self.map.copies as usize => format!(
+                "{state}  only {}",
+                figures::count(fewer as u64, "replica", "replicas")
+            ),
+            _ => state,
+        };
         let (count, size) = (self.map.slices.len(), figures::bytes(self.bytes()));
         match self.map.copies {
             // Their size is no longer measured.

@@ -113,3 +113,11 @@ fn a_bucket_without_a_holder_stops_repairs_but_not_the_files() {
     );
     assert_eq!(health(&seen), Health::Degraded);
 }
+
+#[test]
+fn the_line_says_if_there_are_fewer_replicas_than_copies() {
+    let mut seen = holding([&[1], &[0, 1], &[0]]);
+    assert!(entries(&seen).line().ends_with("settled"));
+    seen.status.materializers.truncate(1);
+    assert!(entries(&seen).line().ends_with("only 1 replica"));
+}
