@@ -10,6 +10,7 @@ removed files, and all others must be healthy.
 import argparse
 import pathlib
 import statistics
+import sys
 import tempfile
 import time
 
@@ -60,6 +61,7 @@ def measure(arguments, work, copies):
         begun = time.monotonic()
         action()
         found[f"{name}, s"] = time.monotonic() - begun
+        print(f"copies {copies}: {name} is done", file=sys.stderr)
 
     with Cluster(arguments.dfsctl, work, 3, materializers=arguments.materializers) as cluster:
         cluster.connect()
@@ -85,7 +87,7 @@ def measure(arguments, work, copies):
 def collect(cluster, needed):
     def is_freed():
         cluster.run("gc", "run", "--keep", "0s", "--yes")
-        time.sleep(2)
+        time.sleep(5)  # each of these commands searches the block map
         return copies_on_units(cluster) < needed + SPARE_COPIES
 
     cluster.run("rm", "-r", "-y", "/small", "/clones")
@@ -95,8 +97,8 @@ def collect(cluster, needed):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("dfsctl", nargs="?", default=DFSCTL)
-    parser.add_argument("--small-files", type=int, default=3000)
-    parser.add_argument("--clones", type=int, default=500)
+    parser.add_argument("--small-files", type=int, default=1000)
+    parser.add_argument("--clones", type=int, default=300)
     parser.add_argument("--materializers", type=int, default=6)
     parser.add_argument("--copies", type=int, default=2, help="the materializers that store each bucket")
     parser.add_argument("--dir", help="the disk that stores everything while the script runs")

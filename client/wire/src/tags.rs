@@ -8,7 +8,7 @@ pub struct Tag(pub u64);
 /// settings, floor, replicas and format of the whole cluster.
 pub const CONTROL_SHARD: u64 = 0;
 
-/// The number of hash buckets of the block map (FOLD-B2). All extents of a session are in one bucket.
+/// The number of tags for the block map (FOLD-B2). All extents of a session have one tag. FOLD-H1 divides the stores.
 pub const BLOCK_BUCKETS: u64 = 256;
 
 impl Tag {

@@ -16,7 +16,7 @@ use crate::machinery::open::view_failed;
 use crate::state::buckets;
 use crate::view::{Buckets, Keyspace, ROWS_MAX, Share, ViewError, Wanted};
 
-/// Their changes wait in memory during the copy, and a failure loses all of it. But each copy lets the holders read all their holds.
+/// More buckets would queue more changes. Fewer would make the holders read their whole block maps more often.
 const COPIED_AT_ONCE: usize = 32;
 /// Fewer deleted rows take less than a megabyte, which is not worth a compaction.
 const COMPACTED_FROM: usize = 1 << 14;
