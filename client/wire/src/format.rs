@@ -23,7 +23,7 @@
 //! | 14 | the fourteenth release | the forms in the third list below |
 //! | 15 | the fifteenth release | witnessed runs in the files of log units (LOG-U12) |
 //! | 16 | the sixteenth release | slices: `SlicesSet`, `CarriedEntries`, `SnapshotList.has_slices`; stores that lack entries (FOLD-D1) |
-//! | 17 | not released | buckets of the block map: `BucketsSet`, `ReapingEnded`; stores that lack holds (FOLD-H1) |
+//! | 17 | the seventeenth release | buckets of the block map: `BucketsSet`, `ReapingEnded`; stores that lack holds (FOLD-H1) |
 //!
 //! Format 12 has added:
 //! - `Content.patches` and references to them, `Spliced.keeps_bytes`, `Locked`; `Refusal.state_cause` in slots
