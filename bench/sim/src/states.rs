@@ -56,7 +56,7 @@ impl Cluster {
             let untouched = damaged.is_untouched();
             for view in newest.values() {
                 if untouched && damaged.is_in(view) {
-                    view.flip(Keyspace::Slots, &damaged.key);
+                    view.flip_at(Keyspace::Slots, &damaged.key, attempt_in);
                 }
             }
             !untouched
@@ -110,7 +110,15 @@ impl Patience {
     }
 }
 
-/// Damages the result in a slot of an open session. No reader sees it, and the next mutation replaces it.
+/// Finds the number of the attempt in the row of a slot. It is the second field, and the first one is a number too.
+fn attempt_in(row: &[u8]) -> Option<usize> {
+    const KEY_OF_ATTEMPT: u8 = 2 << 3;
+    let key = 2 + row.get(1..)?.iter().position(|byte| *byte < 0x80)?;
+    (*row.get(key)? == KEY_OF_ATTEMPT).then_some(key + 1)
+}
+
+/// Damages the attempt in a slot of an open session, which the next mutation replaces. A damaged result would reach a
+/// retry, because rows that are only read are not checked (FOLD.md).
 pub(crate) async fn damage(cluster: &Cluster, env: &Env) {
     alarms::expect(&["digests differ"]);
     let world = cluster.network.world();
@@ -122,7 +130,7 @@ pub(crate) async fn damage(cluster: &Cluster, env: &Env) {
         let view = cluster.states.newest.lock().get(name).cloned();
         let nth = world.below(64) as usize;
         if let Some(view) = view
-            && let Some((key, rotten)) = view.rot(Keyspace::Slots, nth)
+            && let Some((key, rotten)) = view.rot_at(Keyspace::Slots, nth, attempt_in)
         {
             match is_met(env, &view).await {
                 Some(true) => {
@@ -138,7 +146,7 @@ pub(crate) async fn damage(cluster: &Cluster, env: &Env) {
                 }
                 Some(false) => {}
                 None => {
-                    view.flip(Keyspace::Slots, &key);
+                    view.flip_at(Keyspace::Slots, &key, attempt_in);
                     return;
                 }
             }

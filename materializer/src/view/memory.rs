@@ -39,6 +39,11 @@ impl MemoryView {
     /// Flips a bit in the last byte of a row, as bad memory does. The row is number `nth` modulo the number of rows.
     /// The fold sees the damage after its next commit. Returns the damaged row, or `None` if there is no row.
     pub fn rot(&self, space: Keyspace, nth: usize) -> Option<(Bytes, Bytes)> {
+        self.rot_at(space, nth, last_byte)
+    }
+
+    /// Does the same with another byte of the row.
+    pub fn rot_at(&self, space: Keyspace, nth: usize, place: Place) -> Option<(Bytes, Bytes)> {
         let rows = &mut self.rows.lock().spaces[space as usize];
         // If the last byte is 0, it is the length of an empty field. A changed length would make the row unreadable,
         // which is a different fault.
@@ -46,7 +51,7 @@ impl MemoryView {
         let is_row = |row: &(&Bytes, &Bytes)| row.0.as_ref() != STAMP_KEY && says(row.1);
         let count = rows.iter().filter(is_row).count();
         let (key, value) = rows.iter().filter(is_row).nth(nth % count.max(1))?;
-        let (key, rotten) = (key.clone(), flipped(value)?);
+        let (key, rotten) = (key.clone(), flipped(value, place)?);
         rows.insert(key.clone(), rotten.clone());
         *self.rotten.lock() = Some(Rotten {
             space,
@@ -64,16 +69,28 @@ impl MemoryView {
 
     /// Flips the same bit again in the row with this key, if there is one.
     pub fn flip(&self, space: Keyspace, key: &Bytes) {
+        self.flip_at(space, key, last_byte);
+    }
+
+    /// Takes back the damage of [`MemoryView::rot_at`].
+    pub fn flip_at(&self, space: Keyspace, key: &Bytes, place: Place) {
         let rows = &mut self.rows.lock().spaces[space as usize];
-        if let Some(row) = rows.get(key).and_then(flipped) {
+        if let Some(row) = rows.get(key).and_then(|row| flipped(row, place)) {
             rows.insert(key.clone(), row);
         }
     }
 }
 
-fn flipped(row: &Bytes) -> Option<Bytes> {
+/// Chooses the byte of a row that is damaged.
+type Place = fn(&[u8]) -> Option<usize>;
+
+fn last_byte(row: &[u8]) -> Option<usize> {
+    row.len().checked_sub(1)
+}
+
+fn flipped(row: &Bytes, place: Place) -> Option<Bytes> {
     let mut bytes = row.to_vec();
-    *bytes.last_mut()? ^= 1;
+    *bytes.get_mut(place(row)?)? ^= 1;
     Some(Bytes::from(bytes))
 }
 

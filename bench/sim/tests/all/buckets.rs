@@ -93,7 +93,7 @@ fn is_replaced(processes: &Processes, name: &str, store: &Arc<impl View>) -> boo
 
 #[test]
 fn seeds_with_buckets_are_good() {
-    for seed in [3, 28, 30] {
+    for seed in [3, 28, 30, 1121] {
         if let Err(failure) = run(FIRST_SEED_WITH_BUCKETS + seed, &Options::default()) {
             panic!("{failure}");
         }
