@@ -17,7 +17,7 @@ pub(super) struct Deleter {
     /// The store may have entries of these keys that it does not need.
     pub(super) littered: KeySet,
     /// The bytes of the entries that were deleted since the last compaction.
-    deleted_bytes: u64,
+    pub(super) deleted_bytes: u64,
 }
 
 impl Deleter {
@@ -30,18 +30,14 @@ impl Deleter {
         }
     }
 
-    /// Compacts the store once it has deleted an eighth of its share. An idle store would never do that by itself.
-    pub(super) async fn free_space(&mut self, map: &v1::SliceMap) -> Result<(), Refusal> {
+    /// Returns true once an eighth of the share was deleted.
+    pub(super) fn needs_compaction(&self, map: &v1::SliceMap) -> bool {
         let node_id = self.store.hub.owner.node_id;
         let own = map
             .slices
             .iter()
             .filter(|it| it.node_ids.contains(&node_id));
-        let is_due = self.deleted_bytes > own.map(|it| it.bytes).sum::<u64>() / 8;
-        if is_due && self.store.compact().await? {
-            self.deleted_bytes = 0;
-        }
-        Ok(())
+        self.deleted_bytes > own.map(|it| it.bytes).sum::<u64>() / 8
     }
 
     pub(super) async fn delete_litter(&mut self, share: &KeySet) -> Result<(), Refusal> {

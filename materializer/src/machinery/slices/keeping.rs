@@ -104,9 +104,14 @@ impl Keeper {
         Ok(has_slices && has_buckets)
     }
 
+    /// An idle store would never compact itself. A compaction that fails is not repeated, because it may take minutes.
     async fn free_space(&mut self, map: &v1::SliceMap) -> Result<(), Refusal> {
-        self.deleter.free_space(map).await?;
-        self.buckets.free_space().await
+        let is_due = self.deleter.needs_compaction(map) || self.buckets.needs_compaction();
+        if !is_due || !self.store.can_compact().await {
+            return Ok(());
+        }
+        (self.deleter.deleted_bytes, self.buckets.deleted) = (0, 0);
+        self.store.compact().await
     }
 
     /// Returns whether the store has exactly its share afterwards.

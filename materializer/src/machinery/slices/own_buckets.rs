@@ -26,7 +26,7 @@ pub(super) struct OwnBuckets {
     /// The store may have rows of buckets that it does not hold.
     is_littered: bool,
     /// The rows that were deleted since the last compaction.
-    deleted: usize,
+    pub(super) deleted: usize,
     /// Since this time, no missing bucket was copied.
     stuck_since: Option<Instant>,
 }
@@ -198,10 +198,7 @@ impl OwnBuckets {
         self.store.persist().await
     }
 
-    pub(super) async fn free_space(&mut self) -> Result<(), Refusal> {
-        if self.deleted >= COMPACTED_FROM && self.store.compact().await? {
-            self.deleted = 0;
-        }
-        Ok(())
+    pub(super) fn needs_compaction(&self) -> bool {
+        self.deleted >= COMPACTED_FROM
     }
 }

@@ -38,14 +38,20 @@ impl OwnStore {
         done.await.map_err(|_| stopped())?
     }
 
-    /// Frees the space of deleted rows. Returns false if the disk lacks the space for that.
-    pub(super) async fn compact(&self) -> Result<bool, Refusal> {
-        let (env, Some(dir)) = (&self.hub.env, self.hub.dir()) else {
-            return Ok(false);
+    /// Returns whether the disk has space for a compaction.
+    pub(super) async fn can_compact(&self) -> bool {
+        let Some(dir) = self.hub.dir() else {
+            return false;
         };
-        if !env.blocking(move || scratch_store::fits_again(&dir)).await {
-            return Ok(false);
-        }
+        self.hub
+            .env
+            .blocking(move || scratch_store::fits_again(&dir))
+            .await
+    }
+
+    /// Frees the space of deleted rows.
+    pub(super) async fn compact(&self) -> Result<(), Refusal> {
+        let env = &self.hub.env;
         // A flush drops only what no snapshot can read. So each is repeated after the loop has taken a new snapshot.
         type Step = fn(&dyn View) -> Result<(), ViewError>;
         let (flush, compact): (Step, Step) = (|view| view.flush(), |view| view.compact());
@@ -56,7 +62,7 @@ impl OwnStore {
                 .map_err(view_failed)?;
             self.change(PartChange::Renew, Basis::Any).await?;
         }
-        Ok(true)
+        Ok(())
     }
 
     /// The regular sync would wait for the next record.
