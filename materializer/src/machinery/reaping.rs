@@ -27,6 +27,8 @@ use crate::view::{Read, Snapshot, ViewError};
 const EVERY: Duration = Duration::from_secs(1);
 /// After a round, the search pauses for this many times as long as it took. Removing what it has found does not count.
 const REST: u32 = 20;
+/// A longer step of a search has mostly waited, for example for a silent holder of buckets. Only this much of it counts.
+const STEP_MAX: Duration = Duration::from_millis(250);
 /// Extents whose session was still open are checked again after this time.
 const SESSIONS_AGAIN: Duration = Duration::from_secs(10);
 /// The number of rows that are read between two pauses. This takes a few milliseconds.
@@ -147,9 +149,9 @@ impl Reaper {
         look: impl FnOnce(&Snapshot) -> Result<T, ViewError> + Send + 'static,
     ) -> Result<T, Stop> {
         let begun = self.hub.env.now();
-        let found = self.look(look).await;
-        self.searched += self.hub.env.now() - begun;
-        found
+        let found = self.look(look).await?;
+        self.searched += STEP_MAX.min(self.hub.env.now() - begun);
+        Ok(found)
     }
 
     /// Sends the record to the shard, and waits until it is folded.
@@ -184,15 +186,16 @@ impl Reaper {
 
     /// FOLD-H5: records which extents have left their buckets, also for the records of an earlier primary.
     async fn end_reapings(&self) -> Result<(), Stop> {
-        loop {
+        while self.hub.slices.buckets.map.load().is_some() {
             let hub = self.hub.clone();
             let next =
                 self.look(move |state| next_end(&reading::with_confirmed_holds(&hub, state)?));
             match next.await? {
                 Some(ended) => self.reap(ended).await?,
-                None => return Ok(()),
+                None => break,
             }
         }
+        Ok(())
     }
 
     /// Removes entries below removed directories, and returns how many.
