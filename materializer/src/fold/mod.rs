@@ -308,7 +308,7 @@ impl Folder {
     pub fn commit(&mut self) -> Result<Snapshot, ViewError> {
         if self.is_dirty() {
             self.row_sum.write(&mut self.layer, self.stamp.lsn);
-            if !self.storing.is_whole {
+            if !self.storing.has_all_entries {
                 self.storing
                     .leave_out(&mut self.layer, self.base.stored())?;
             }

@@ -33,7 +33,7 @@ pub(super) struct Storing {
     pub(super) held: Arc<KeySet>,
     /// These, and the keys that are being filled.
     written: KeySet,
-    pub(super) is_whole: bool,
+    pub(super) has_all_entries: bool,
     pub(super) buckets: StoredBuckets,
 }
 
@@ -41,7 +41,7 @@ impl Storing {
     pub(super) fn of(stored: &dyn Read) -> Result<Storing, ViewError> {
         let held = slices::held(stored)?;
         Ok(Storing {
-            is_whole: slices::covers(&held, &all_keys()),
+            has_all_entries: slices::covers(&held, &all_keys()),
             written: held.clone(),
             held: Arc::new(held),
             buckets: StoredBuckets::of(stored)?,
@@ -50,7 +50,7 @@ impl Storing {
 
     /// Returns the rows that a record has with it, as far as the store may lack them.
     pub(super) fn carried(&self, lsn: u64, record: &Bytes) -> Result<Option<Box<Layer>>, Halt> {
-        if self.is_whole {
+        if self.has_all_entries {
             return Ok(None);
         }
         let carried =
@@ -145,7 +145,7 @@ impl Storing {
     }
 
     fn note(&mut self, batch: &mut Layer) {
-        self.is_whole = slices::covers(&self.held, &all_keys());
+        self.has_all_entries = slices::covers(&self.held, &all_keys());
         let row = Some(slices::held_row(&self.held));
         batch.set(Keyspace::Control, slices::HELD_KEY, row);
     }

@@ -66,7 +66,7 @@ use tokio::time::Instant;
 
 use super::config::TURN;
 use super::hub::{RoleHub, StartUp};
-use crate::failure::is_slice_away;
+use crate::failure::unless_away;
 use checksums::Walk;
 use cluster_view::ClusterView;
 use comparisons::{Comparisons, Coverage, Passed};
@@ -479,10 +479,8 @@ impl Inventory {
         let Some(walk) = &mut self.checksums else {
             return Ok(false);
         };
-        let goes_on = match walk.step(&self.hub, &mut self.comparisons).await {
-            // Repairs continue without the checksums.
-            Err(refusal) if is_slice_away(&refusal) => return Ok(false),
-            stepped => stepped?,
+        let Some(goes_on) = unless_away(walk.step(&self.hub, &mut self.comparisons).await)? else {
+            return Ok(false); // repairs continue without the checksums
         };
         if !goes_on {
             self.checksums = None;

@@ -124,15 +124,15 @@ impl Publishing {
         if is_awaited && !report.last_copies.is_empty() {
             report.last_copies_index = 0; // units that are about to report may have them too
         }
-        let mut is_judged = false;
-        let judged = match is_awaited {
-            true => Some(None),
-            false => unless_away(self.judge(comparisons, members).await)?,
-        };
-        if judged.is_none() {
-            report.last_copies_index = 0; // files are written while a bucket is away
+        let mut judged = None;
+        if !is_awaited {
+            match unless_away(self.judge(comparisons, members).await)? {
+                Some(found) => judged = found,
+                None => report.last_copies_index = 0, // files are written while a bucket is away
+            }
         }
-        if let Some((judgement, held)) = judged.flatten() {
+        let is_judged = judged.is_some();
+        if let Some((judgement, held)) = judged {
             cluster.held = held;
             report.last_copies_index = match judgement.doubted.is_empty() {
                 true => members.raft_index,
@@ -140,7 +140,6 @@ impl Publishing {
             };
             report.last_copies = judgement.last_copies;
             self.doubted = judgement.doubted;
-            is_judged = true;
         }
         report.leaving = repairing::leaving(comparisons, &cluster.groups, &cluster.held, members);
         repairing::no_more_than(&before.leaving, &mut report.leaving);

@@ -4,13 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dfs_wire::v1;
-use dfs_wire::v1::slice_answer::Answer;
-use dfs_wire::v1::slice_request::Wanted as Asked;
 use futures::future::{join_all, try_join_all};
 
 use super::ask_buckets::{self, Sources};
-use super::holdings::{ask, report_damage, running};
-use super::serve;
+use super::holdings::{page_of, report_damage, running};
 use crate::machinery::hub::RoleHub;
 use crate::slices::agree;
 use crate::state::slices;
@@ -69,20 +66,12 @@ async fn first_page(
     nodes: impl Iterator<Item = (Chance, u64)>,
     request: &v1::RowsRequest,
 ) -> Result<(u64, v1::RowsPage), ViewError> {
-    let (keys, mut failed) = (request.keys.clone().unwrap_or_default(), None);
-    for (chance, node_id) in nodes {
-        let answer = match chance {
-            Chance::OwnStore => serve::own(hub, request.clone()).await,
-            _ => ask(hub, node_id, Asked::Rows(request.clone())).await,
-        };
-        match answer {
-            Ok(Answer::Page(page)) if keys.first < page.end && page.end <= keys.end => {
-                return Ok((node_id, page));
-            }
-            Ok(_) => {}
-            Err(refusal) => {
-                failed.get_or_insert_with(|| format!("node/{node_id}: {}", refusal.get().why));
-            }
+    let mut failed = None;
+    for (_, node_id) in nodes {
+        match page_of(hub, node_id, request.clone()).await {
+            Ok(Some(page)) => return Ok((node_id, page)),
+            Ok(None) => {}
+            Err(why) => _ = failed.get_or_insert(why),
         }
     }
     let why = failed.unwrap_or_else(|| "no running materializer stores them".to_owned());

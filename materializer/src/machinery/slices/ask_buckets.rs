@@ -5,11 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dfs_wire::v1;
-use dfs_wire::v1::slice_answer::Answer;
-use dfs_wire::v1::slice_request::Wanted as Asked;
 use futures::future::join_all;
 
-use super::{holdings, serve};
+use super::holdings;
 use crate::buckets::join;
 use crate::machinery::hub::RoleHub;
 use crate::state::{buckets, keys};
@@ -191,33 +189,14 @@ impl Answers<'_> {
                     buckets: buckets::encode(&wanted),
                     ..self.request.clone()
                 };
-                requests.push(ask_one(self.hub, node_id, request));
+                requests.push(holdings::page_of(self.hub, node_id, request));
             }
         }
         for answer in join_all(requests).await {
             match answer {
-                Ok(page) => self.pages.push(page),
+                Ok(page) => self.pages.extend(page),
                 Err(why) => self.failure = Some(why),
             }
         }
-    }
-}
-
-async fn ask_one(
-    hub: &Arc<RoleHub>,
-    node_id: u64,
-    request: v1::RowsRequest,
-) -> Result<v1::RowsPage, String> {
-    let keys = request.keys.clone().unwrap_or_default();
-    let answer = match node_id == hub.owner.node_id {
-        true => serve::own(hub, request).await,
-        false => holdings::ask(hub, node_id, Asked::Rows(request)).await,
-    };
-    match answer {
-        Ok(Answer::Page(page)) if keys.first < page.end && page.end <= keys.end => Ok(page),
-        Ok(_) => Err(format!(
-            "node/{node_id}: its answer does not fit the request"
-        )),
-        Err(refusal) => Err(format!("node/{node_id}: {}", refusal.get().why)),
     }
 }

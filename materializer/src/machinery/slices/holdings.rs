@@ -8,6 +8,7 @@ use dfs_wire::v1::slice_request::Wanted as Asked;
 use dfs_wire::{Code, Refusal, v1};
 use futures::future::join_all;
 
+use super::serve;
 use crate::failure::stopped;
 use crate::machinery::hub::RoleHub;
 use crate::state::{buckets, slices};
@@ -21,7 +22,25 @@ pub(crate) fn running(members: &v1::Members) -> impl Iterator<Item = &v1::Member
     all.filter(|it| it.is_materializer() && !it.gone && !it.removed)
 }
 
-pub(super) async fn ask(hub: &RoleHub, node_id: u64, wanted: Asked) -> Result<Answer, Refusal> {
+/// Asks one node, which may be this one. Returns `None` if it lacks the rows. An error names the node.
+pub(super) async fn page_of(
+    hub: &Arc<RoleHub>,
+    node_id: u64,
+    request: v1::RowsRequest,
+) -> Result<Option<v1::RowsPage>, String> {
+    let keys = request.keys.clone().unwrap_or_default();
+    let answer = match node_id == hub.owner.node_id {
+        true => serve::own(hub, request).await,
+        false => ask(hub, node_id, Asked::Rows(request)).await,
+    };
+    match answer {
+        Ok(Answer::Page(page)) if keys.first < page.end && page.end <= keys.end => Ok(Some(page)),
+        Ok(_) => Ok(None),
+        Err(refusal) => Err(format!("node/{node_id}: {}", refusal.get().why)),
+    }
+}
+
+async fn ask(hub: &RoleHub, node_id: u64, wanted: Asked) -> Result<Answer, Refusal> {
     let members = hub.members();
     let member = members.members.iter().find(|it| it.node_id == node_id);
     let (Some(member), Some(connector)) = (member, &hub.units) else {
