@@ -17,6 +17,7 @@ const RECORDS_MAX: u64 = 200;
 pub(crate) struct Shadow {
     whole: Folder,
     bare: Folder,
+    has_buckets: bool,
     /// The broken build: records carry nothing.
     pub(super) forgets: bool,
 }
@@ -30,14 +31,24 @@ pub(super) fn without(keys: KeySet) -> Folder {
 
 impl Shadow {
     pub(crate) fn new() -> Shadow {
-        let mut bare = without(KeySet::from_iter([all_keys()]));
-        bare.change_part(PartChange::Buckets(BucketMove::GiveUp(Buckets::clone(
-            &ALL_BUCKETS,
-        ))))
-        .unwrap();
+        let mut shadow = Shadow {
+            has_buckets: true,
+            ..Shadow::without_buckets()
+        };
+        let give_up = BucketMove::GiveUp(Buckets::clone(&ALL_BUCKETS));
+        shadow
+            .bare
+            .change_part(PartChange::Buckets(give_up))
+            .unwrap();
+        shadow
+    }
+
+    /// Returns one whose block map stays undivided.
+    pub(super) fn without_buckets() -> Shadow {
         Shadow {
             whole: without(KeySet::new()),
-            bare,
+            bare: without(KeySet::from_iter([all_keys()])),
+            has_buckets: false,
             forgets: false,
         }
     }
@@ -61,7 +72,7 @@ impl Shadow {
 
     fn fold_one(&mut self, frame: &FoldFrame, record: Bytes) -> FoldFrame {
         let mut record = v1::Record::decode(record).unwrap();
-        if frame.first_lsn == 1 {
+        if frame.first_lsn == 1 && self.has_buckets {
             let kind = Some(v1::mutation::Kind::BucketsSet(v1::SliceMap::default()));
             record.mutations.push(v1::Mutation { kind });
         }

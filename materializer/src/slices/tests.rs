@@ -60,7 +60,7 @@ fn for_random_logs(test: impl Fn(&Log)) {
     };
     let seeded = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
     let judged = TestRunner::new_with_rng(config, seeded).run(&vec(changes(), 60), |all| {
-        let (mut alone, mut shadow) = (Alone::in_format(FORMAT), Shadow::new());
+        let (mut alone, mut shadow) = (Alone::in_format(FORMAT), Shadow::without_buckets());
         for change in [make("d/e")].into_iter().chain(all) {
             let _ = alone.act(change); // some are refused
         }

@@ -3,7 +3,7 @@
 
 use crate::slices::{SEED, a_replica, assert_same_digests, at};
 use bytes::Bytes;
-use dfs_fs::{Fs, WriteOptions, source_of};
+use dfs_fs::{Fs, When, WriteOptions, source_of};
 use dfs_node::roles::view::{Keyspace, Read, View};
 use dfs_sim::{FIRST_SEED_WITH_BUCKETS, Options, Processes, quiet_with, run};
 use std::collections::BTreeSet;
@@ -63,16 +63,19 @@ async fn remove_half(processes: &Processes, fs: &Fs) {
     processes.sleep(COLLECTED).await;
 }
 
-async fn assert_whole(processes: &Processes, fs: &Fs) {
-    for file in 0..FILES {
-        assert_eq!(processes.lacking(fs, &file.to_string()).await, None);
+async fn assert_stored(processes: &Processes, fs: &Fs, files: impl Iterator<Item = usize>) {
+    for path in files.map(|it| it.to_string()) {
+        // `lacking` ignores a file that it cannot find.
+        assert_eq!(
+            fs.locate(&at(&path), When::Head).await.unwrap().value.len(),
+            1
+        );
+        assert_eq!(processes.lacking(fs, &path).await, None);
     }
 }
 
 async fn assert_other_half(processes: &Processes, fs: &Fs) {
-    for file in (1..FILES).step_by(2) {
-        assert_eq!(processes.lacking(fs, &file.to_string()).await, None);
-    }
+    assert_stored(processes, fs, (1..FILES).step_by(2)).await;
     assert_eq!(processes.deleted().len(), FILES / 2);
 }
 
@@ -168,9 +171,7 @@ fn the_only_running_holder_of_a_bucket_lets_nothing_be_deleted() {
             .forget(lost.map(|it| (Keyspace::Blocks, it)).collect())
             .unwrap();
         remove_half(&processes, &fs).await;
-        for file in (1..FILES).step_by(2) {
-            assert_eq!(processes.lacking(&fs, &file.to_string()).await, None);
-        }
+        assert_stored(&processes, &fs, (1..FILES).step_by(2)).await;
     });
 }
 
@@ -182,7 +183,7 @@ fn a_repair_does_not_rely_on_one_holder() {
         lose_holds(&processes, &fs, processes.primary().await).await;
         processes.lose_extents(0);
         processes.sleep(COLLECTED).await;
-        assert_whole(&processes, &fs).await;
+        assert_stored(&processes, &fs, 0..FILES).await;
     });
 }
 
@@ -234,11 +235,11 @@ fn files_are_served_while_buckets_are_away_and_are_repaired_afterwards() {
             .filter(|it| **it != primary)
             .for_each(|it| processes.crash(it));
         put(&processes, FILES).await;
-        assert_whole(&processes, &fs).await;
+        assert_stored(&processes, &fs, 0..FILES).await;
         assert!(fs.env().now() - begun < Duration::from_secs(10));
         processes.lose_extents(0);
         processes.sleep(2 * COLLECTED).await;
-        assert_whole(&processes, &fs).await;
+        assert_stored(&processes, &fs, 0..FILES).await;
         assert!(processes.deleted().is_empty());
     });
 }
