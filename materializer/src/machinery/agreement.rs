@@ -9,12 +9,16 @@ use dfs_wire::{Refusal, v1};
 
 use super::hub::RoleHub;
 use super::open::view_failed;
+use crate::control::Duty;
+use crate::shard::Work;
 use crate::shard::votes::{Held, Verdict, Vote, verdict};
 use crate::state::{self, REAPED};
 use crate::view::{Read, ViewError};
 
 /// A replica that has not answered within this time counts as one that does not agree.
 const ANSWER_WAIT: Duration = Duration::from_millis(500);
+/// A tick that takes longer ends the attempt to reach the next digest.
+const TICK_WAIT: Duration = Duration::from_secs(10);
 
 /// The replicas whose digests count.
 pub(crate) struct Replicas {
@@ -25,6 +29,14 @@ pub(crate) struct Replicas {
     /// The last LSN at which all replicas reported the same digest. If a replica began from a later snapshot, its
     /// digest confirms nothing.
     agreed_lsn: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Agreement {
+    /// The last LSN at which the replicas are known to agree. It is 0 if there is none, or if the format deletes nothing.
+    pub(crate) lsn: u64,
+    /// Another replica has a different digest at the newest LSN, and none is in doubt yet.
+    pub(crate) has_new_difference: bool,
 }
 
 /// The digest of this replica at an LSN, and the digests that other replicas reported for the same LSN.
@@ -54,16 +66,13 @@ pub(crate) async fn replicas(hub: &RoleHub, members: &v1::Members) -> Result<Rep
     })
 }
 
-/// Returns the last LSN at which the replicas are known to agree, or 0 if there is none or if the format in force
-/// deletes nothing.
-///
 /// Every few thousand records, each replica appends its digest to the log. On an idle cluster, all replicas have folded
 /// the same LSN, and this function requests their digests directly. If the set has only one replica, it decides alone.
-pub(crate) async fn agreed_lsn(
+pub(crate) async fn find(
     hub: &RoleHub,
     connector: &Arc<dyn Connector>,
     members: &v1::Members,
-) -> Result<u64, Refusal> {
+) -> Result<Agreement, Refusal> {
     let newest = hub.published.newest()?;
     let (stamp, shard) = (newest.stamp, hub.shard);
     let looked = hub.on_store(move || {
@@ -72,11 +81,14 @@ pub(crate) async fn agreed_lsn(
     });
     let (deletes, rounds) = looked.await?.map_err(view_failed)?;
     if !deletes {
-        return Ok(0);
+        return Ok(Agreement::default());
     }
     let replicas = replicas(hub, members).await?;
     if replicas.set == [hub.owner.node_id] {
-        return Ok(stamp.lsn);
+        return Ok(Agreement {
+            lsn: stamp.lsn,
+            has_new_difference: false,
+        });
     }
     let asked = replicas.there.iter().map(|other| async {
         let status = async { connector.materializer(&other.address).await?.status().await };
@@ -86,7 +98,7 @@ pub(crate) async fn agreed_lsn(
     let answers = futures::future::join_all(asked).await;
     let answers: BTreeMap<u64, _> = answers.into_iter().flatten().collect();
     if answers.values().any(|status| !status.doubt.is_empty()) {
-        return Ok(0);
+        return Ok(Agreement::default());
     }
     let same = answers.into_iter();
     let same = same.filter(|(_, status)| status.applied_lsn == stamp.lsn);
@@ -104,9 +116,36 @@ pub(crate) async fn agreed_lsn(
         report: report.collect(),
     };
     let (node_id, begun_lsn) = (hub.owner.node_id, hub.begun_lsn());
+    let has_new_difference = now.report.values().any(|it| it.digest != now.digest);
     let agreed = [now].into_iter().chain(rounds);
     let agreed = agreed.filter(|round| round.is_agreed(node_id, begun_lsn, &replicas));
-    Ok(agreed.map(|round| round.lsn).max().unwrap_or(0))
+    let lsn = agreed.map(|round| round.lsn).max().unwrap_or(0);
+    Ok(Agreement {
+        lsn,
+        has_new_difference,
+    })
+}
+
+/// FOLD-X4b: appends ticks up to the next LSN at which all replicas report their digests. An idle log would never reach it.
+pub(crate) async fn reach_next_digest(hub: Arc<RoleHub>) {
+    let ticking = async {
+        let newest = hub.published.newest()?;
+        let mut lsn = newest.stamp.lsn;
+        tracing::error!(
+            lsn,
+            "digests differ: the replicas will now find out which of them is wrong"
+        );
+        let every = hub.on_store(move || state::digest_every(&*newest)).await?;
+        let next = lsn.next_multiple_of(every.map_err(view_failed)?);
+        while lsn < next {
+            let deadline = hub.env.now() + TICK_WAIT;
+            lsn = hub.ask_loop(Work::Control(Duty::Tick), deadline).await?.lsn;
+        }
+        Ok::<_, Refusal>(())
+    };
+    if let Err(refusal) = ticking.await {
+        tracing::info!(%refusal, "the comparison of the digests was put off");
+    }
 }
 
 /// Collects the digests from the log for each LSN at which this replica still knows its own digest.

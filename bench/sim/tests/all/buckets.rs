@@ -243,3 +243,29 @@ fn files_are_served_while_buckets_are_away_and_are_repaired_afterwards() {
         assert!(processes.deleted().is_empty());
     });
 }
+
+/// FOLD-B10. The block map is not divided here.
+#[test]
+fn a_difference_that_blocks_deletions_is_settled_on_an_idle_log() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        put(&processes, 0).await;
+        processes.sleep(SESSIONS_ENDED).await;
+        let name = a_replica(&processes).await;
+        let store = processes.store(name);
+        store.flip(Keyspace::Blocks, &holds_in(&processes, name)[0]);
+        // Digests are compared after each 16 records, and the removal takes fewer.
+        for directory in 0.. {
+            let made = fs.mkdir(&at(&format!("d{directory}")), None, false).await;
+            if directory > 16 && made.unwrap().lsn % 16 < 5 {
+                break;
+            }
+        }
+        let removed = fs.remove(&at("0"), false).await.unwrap();
+        fs.forget_history(removed.lsn).await.unwrap();
+        processes.sleep(COLLECTED).await;
+        assert!(is_replaced(&processes, name, &store));
+        assert!(processes.deleted().is_empty());
+        processes.sleep(2 * COLLECTED).await;
+        assert_eq!(processes.deleted().len(), 1);
+    });
+}

@@ -41,6 +41,8 @@ const COPIES_PER_REQUEST: usize = EXTENTS_MAX;
 const UNITS_MAX: usize = 4;
 /// How often the primary checks whether the replicas agree.
 const AGREE_EVERY: Duration = Duration::from_secs(1);
+/// After a difference, the replicas get this time to find the wrong store.
+const AFTER_DIFFERENCE: Duration = Duration::from_secs(60);
 /// The wait after a request that failed.
 const AGAIN: Duration = Duration::from_secs(10);
 
@@ -81,6 +83,20 @@ impl Deleting {
         }
     }
 
+    async fn agree(&mut self, members: &v1::Members) -> Result<(), Refusal> {
+        self.agree_again = self.env.now() + AGREE_EVERY;
+        let found = agreement::find(&self.hub, &self.connector, members).await?;
+        self.agreed_lsn = found.lsn.max(self.agreed_lsn);
+        if found.has_new_difference {
+            self.agree_again = self.env.now() + AFTER_DIFFERENCE;
+            self.env.spawn(
+                "reach a digest",
+                agreement::reach_next_digest(self.hub.clone()),
+            );
+        }
+        Ok(())
+    }
+
     /// Handles requests that have ended, and sends requests to units that have copies to delete. `is_summed` is true if
     /// `comparisons` list all units whose bytes differ from the checksums in the records. Before that, a copy that was left
     /// behind could be the only one with the correct bytes.
@@ -106,9 +122,7 @@ impl Deleting {
             return Ok(());
         }
         if self.agreed_lsn < judged_lsn && now >= self.agree_again {
-            self.agree_again = now + AGREE_EVERY;
-            let agreed = agreement::agreed_lsn(&self.hub, &self.connector, members).await?;
-            self.agreed_lsn = agreed.max(self.agreed_lsn);
+            self.agree(members).await?;
         }
         if self.hub.published.doubt().is_some() {
             self.agreed_lsn = 0;
