@@ -4,6 +4,7 @@ mod report;
 use crate::commands::log_confirm::HELD_FROM_US;
 use crate::status::gather::gather;
 use crate::status::problems::clocks::span;
+use crate::status::slices::{Divided, Slices};
 use clap::Subcommand;
 use dfs_cli::ask;
 use dfs_cli::calendar;
@@ -47,7 +48,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         Some(keep) => oldest_kept(call, &cluster, keep).await?,
         None => None,
     };
-    let fs = cluster.fs;
+    let fs = &cluster.fs;
     let floor_lsn = until.map_or(0, |until| until.lsn);
     let Seen {
         lsn, value: sums, ..
@@ -59,9 +60,15 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         );
     }
     if let Some(until) = until {
-        super::pin::note_in_the_way(call, &fs, until.lsn).await?;
+        super::pin::note_in_the_way(call, fs, until.lsn).await?;
     }
     let copies = fs.unneeded_copies().await?;
+    if sums.unused_bytes() > 0
+        || copies.as_ref().is_some_and(|it| it.garbage_bytes > 0)
+        || keep.is_some()
+    {
+        Box::pin(note_if_unconfirmed(call, &cluster)).await;
+    }
     let would = call.options.dry_run;
     if let Some(until) = until.filter(|_| !would) {
         let since = calendar::format(until.log_time_us);
@@ -97,6 +104,19 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     fields["dry_run"] = would.into();
     let text = report.text(call.output.is_wide());
     call.output.data("Garbage", lsn, fields, b"", &text)
+}
+
+/// Says so if deletions wait for a second holder of buckets (FOLD-H6).
+async fn note_if_unconfirmed(call: &Call, cluster: &Cluster) {
+    if let Ok(seen) = gather(&call.env, &cluster.connector).await
+        && let Some(count @ 1..) = Slices::of(&seen, Divided::BlockMap).map(|it| it.unconfirmed())
+    {
+        let buckets = Divided::BlockMap.counted(count);
+        call.messages.note(&format!(
+            "note: garbage may not be freed until a second running materializer stores {buckets}\n  do: see which one is away: \
+             dfsctl shard copies --block-map"
+        ));
+    }
 }
 
 /// Says so if `--keep` has deleted no history, or has freed no space.

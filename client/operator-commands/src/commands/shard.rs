@@ -97,7 +97,7 @@ pub enum Args {
     /// Reads and changes may then need a further round trip. Each change of a file also repeats its earlier entry in the
     /// log, even after a return to `all`. See deploy/docs/slices.md.
     #[command(
-        after_help = "Examples:\n  dfsctl shard copies\n  dfsctl shard copies 2 --wait\n  dfsctl shard copies all"
+        after_help = "Examples:\n  dfsctl shard copies\n  dfsctl shard copies 2 --wait\n  dfsctl shard copies all\n  dfsctl shard copies --block-map 3"
     )]
     Copies(copies::Args),
 }

@@ -194,9 +194,13 @@ impl<'a> Slices<'a> {
         self.shares.iter().filter(|it| is_so(it)).count()
     }
 
+    pub(crate) fn replicas(&self) -> usize {
+        self.count(Share::is_replica)
+    }
+
     /// Returns the copies, as far as there are replicas.
     pub(crate) fn possible_copies(&self) -> usize {
-        self.count(Share::is_replica).min(self.map.copies as usize)
+        self.replicas().min(self.map.copies as usize)
     }
 
     /// Returns the slices that too few running materializers have completely.
@@ -233,20 +237,24 @@ impl<'a> Slices<'a> {
         self.map.slices.iter().filter(shares_rack).count()
     }
 
-    /// Counts the slices of a node that no other running materializer has.
-    pub(crate) fn only_on(&self, node_id: u64) -> usize {
-        let is_alone = |place: &u32| {
-            self.shares
-                .iter()
-                .all(|it| match it.member.node_id == node_id {
-                    true => it.held.unwrap_or(&it.assigned).contains(place),
-                    false => !it.may_hold(*place),
-                })
+    /// Counts the slices of a node that exactly this many other running materializers have.
+    pub(crate) fn shared_with(&self, node_id: u64, others: usize) -> usize {
+        let Some(own) = self.shares.iter().find(|it| it.member.node_id == node_id) else {
+            return 0;
         };
-        match self.count(|it| it.member.node_id == node_id) {
-            0 => 0,
-            _ => self.places().filter(is_alone).count(),
-        }
+        let holders = |place| self.count(|it| it.member.node_id != node_id && it.may_hold(place));
+        let stored = self
+            .places()
+            .filter(|it| own.held.unwrap_or(&own.assigned).contains(it));
+        stored.filter(|place| holders(*place) == others).count()
+    }
+
+    /// Counts the buckets that have too few running holders to confirm a deletion (FOLD-H6).
+    pub(crate) fn unconfirmed(&self) -> usize {
+        let short = self.short().into_iter();
+        short
+            .filter(|place| self.count(|it| it.may_hold(*place)) < 2)
+            .count()
     }
 
     /// Returns whether each slice has its nodes, all of them run, and nothing moves.

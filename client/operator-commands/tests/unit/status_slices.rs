@@ -52,7 +52,14 @@ fn each_lost_holder_makes_the_health_worse() {
     assert_eq!(health(&seen), Health::Degraded);
     let slices = entries(&seen);
     assert!(!slices.are_settled());
-    assert_eq!([0, 1, 2, 3].map(|id| slices.only_on(id)), [0, 1, 0, 0]);
+    assert_eq!(
+        [0, 1, 2, 3].map(|id| slices.shared_with(id, 0)),
+        [0, 1, 0, 0]
+    );
+    assert_eq!(
+        [0, 1, 2, 3].map(|id| slices.shared_with(id, 1)),
+        [1, 1, 1, 0]
+    );
     kill(&mut seen, 1);
     assert_eq!(health(&seen), Health::Unavailable);
 }

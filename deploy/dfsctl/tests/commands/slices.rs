@@ -88,11 +88,24 @@ fn slices_outlive_a_materializer_and_all_stores() {
             .ends_with("dfsctl shard copies --block-map --wait")
     );
     assert!(host.system.ok(["shard", "copies"]).contains("away"));
+    let notes = host
+        .system
+        .run(["gc", "run", "--keep", "0s", "--dry-run"])
+        .stderr;
+    assert!(
+        notes.contains("until a second running materializer"),
+        "{notes}"
+    );
     start(&mut host, &["two"]);
     host.system.steps("shard copies --wait --deadline 1m");
     host.until("it is back", is_healthy);
 
     let node = &host.system.json("shard copies")["materializers"][0]["node_id"];
+    let notes = host
+        .system
+        .run(["node", "remove", "--dry-run", &format!("node/{node}")])
+        .stderr;
+    assert!(notes.contains("garbage is not deleted until"), "{notes}");
     host.system
         .steps(&format!("rack set --new node/{node} east"));
     let spread = host.system.json("shard copies --wait --deadline 1m");

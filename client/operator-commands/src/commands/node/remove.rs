@@ -254,7 +254,7 @@ async fn left_alone(group: &Group<'_>, unit: u64) -> String {
     }
 }
 
-/// Warns of slices and buckets that only this materializer stores. They are not lost, because the log has them (FOLD-D5).
+/// Warns of slices and buckets that too few other materializers store. They are not lost, because the log has them (FOLD-D5).
 async fn last_slices(group: &Group<'_>, name: &Named) -> Option<Vec<String>> {
     let (Named::Materializer(id) | Named::Node(id)) = *name else {
         return None;
@@ -263,7 +263,7 @@ async fn last_slices(group: &Group<'_>, name: &Named) -> Option<Vec<String>> {
     let note = |slices: Slices<'_>| {
         let alone = slices
             .of
-            .counted(Some(slices.only_on(id)).filter(|it| *it > 0)?);
+            .counted(Some(slices.shared_with(id, 0)).filter(|it| *it > 0)?);
         let effect = match slices.of {
             Divided::Entries => {
                 "the files there are unavailable until their entries are computed from the log"
@@ -275,7 +275,21 @@ async fn last_slices(group: &Group<'_>, name: &Named) -> Option<Vec<String>> {
             "no running materializer but {name} stores {alone}; without it, {effect}; keep its directory until this ends: {command} --wait"
         ))
     };
-    Some(Slices::all(&seen).filter_map(note).collect())
+    // The only replica of a cluster decides alone.
+    let buckets = Slices::of(&seen, Divided::BlockMap).filter(|it| it.replicas() > 2);
+    let unconfirmed = buckets.map(|it| it.shared_with(id, 1)).filter(|it| *it > 0);
+    let unconfirmed = unconfirmed.map(|count| {
+        let buckets = Divided::BlockMap.counted(count);
+        format!(
+            "without {name}, only one running materializer stores {buckets}; garbage is not deleted until second copies are computed from the log"
+        )
+    });
+    Some(
+        Slices::all(&seen)
+            .filter_map(note)
+            .chain(unconfirmed)
+            .collect(),
+    )
 }
 
 /// Says how to find the files of the extents that would be lost. A refusal of the sequencer says this in its advice.

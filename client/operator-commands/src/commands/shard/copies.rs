@@ -45,7 +45,7 @@ fn number(text: &str) -> Result<u32, &'static str> {
     match (text, text.parse()) {
         ("all", _) => Ok(0),
         (_, Ok(copies @ 1..)) => Ok(copies),
-        _ => Err("write a whole number of at least 1, or `all`"),
+        _ => Err("write a whole number of at least 1 (with --block-map at least 2), or `all`"),
     }
 }
 
