@@ -40,6 +40,7 @@ mod restore_entry;
 pub mod roles;
 pub mod settings;
 pub mod shards;
+mod slices;
 pub mod tags;
 
 pub use refusal::{Code, Refusal, Subject};

@@ -7,7 +7,7 @@ use dfs_wire::{Code, Refusal, v1};
 use super::hub::Basis;
 use super::open::view_failed;
 use super::shard_loop::ShardLoop;
-use super::slices::{arranging, ask_buckets, holdings, keeping, reading, serve};
+use super::slices::{arranging, ask_buckets, holdings, keeping, reading, serve, verifying};
 use crate::fold::PartChange;
 use crate::shard::Input;
 use crate::slices::{OnlyHolds, joined};
@@ -44,6 +44,7 @@ impl ShardLoop {
                 .spawn("arrange buckets", arranging::run_for_buckets(hub.clone()));
             hub.env
                 .spawn("compare buckets", ask_buckets::compare(hub.clone()));
+            hub.env.spawn("compare slices", verifying::run(hub.clone()));
         }
         hub.slices.changed.notify_waiters();
         Ok(())

@@ -44,6 +44,7 @@ use super::reaping;
 use super::requester::Arrival;
 use super::shard_loop::{Inputs, ShardLoop};
 use super::slices;
+use super::slices::verifying;
 use super::snapshots;
 use super::store_watchdog;
 use super::streams::{Incoming, Reply, Stream};
@@ -395,6 +396,12 @@ async fn take_in(
                 } else {
                     arrivals.push(arrival);
                 }
+            }
+            Some(Asked::Slices(asked)) if asked.is_for_digests() => {
+                hub.env.spawn(
+                    "verify slices",
+                    verifying::answer(hub.clone(), reply, deadline),
+                );
             }
             Some(Asked::Slices(asked)) => of_peers.push((*asked, reply)),
             Some(Asked::Access(asked)) => {

@@ -6,6 +6,7 @@
 //!   `own_store.rs`: how these change it
 //! - `from_log.rs`: computes the rows that nobody has, and checks the own ones
 //! - `arranging.rs`: measures the slices on the primary, and changes both maps
+//! - `verifying.rs`: compares the copies of each slice
 //!
 //! `hub/slices.rs` has what they share, and `peers.rs` their streams.
 pub(super) mod arranging;
@@ -20,3 +21,4 @@ mod own_buckets;
 mod own_store;
 pub(super) mod reading;
 pub(super) mod serve;
+pub(super) mod verifying;

@@ -34,6 +34,7 @@ pub(crate) fn check_role(caller: &Caller, asked: &Asked) -> Result<(), Refusal> 
         Asked::SignLog(_) => (Operate, "make a checkpoint"),
         Asked::Digest(digest) if digest.at_lsn == 0 => (Observe, "read a digest"),
         Asked::Digest(_) => (Operate, "fold the log again"),
+        Asked::Slices(asked) if asked.is_for_digests() => (Operate, "compare the slices"),
         Asked::TakeSnapshot(_) => (Operate, "take a snapshot"),
         Asked::ConfirmTime(_) => (Operate, "confirm the time"),
         Asked::ForgetHistory(_) => (Operate, "delete history"),

@@ -5,11 +5,12 @@
 //! - `borrowed.rs`: keeps pages for plans, which must not wait
 //! - `recent.rs`: keeps pages for reads, and reads ahead
 //! - `together.rs`: lets many small reads share their round trips
-//! - `sizes.rs`: counts the bytes of the slices
+//! - `sizes.rs`: counts the bytes of the slices; `digest.rs`: computes their digests
 //!
 //! A missing page is the error `ViewError::SliceAway`. Reads and plans may swallow errors, so the lender also notes it, and
 //! the caller asks there before it uses a result: [`Borrowed::take_missed`], or `machinery/store_call.rs` for reads that wait.
 mod borrowed;
+pub(crate) mod digest;
 mod joined;
 mod page;
 mod recent;

@@ -68,15 +68,19 @@ pub(crate) fn page(
         page.scan(stored, Keyspace::Head, |_| Ok(true))?;
     }
     let rows = page.rows.into_iter().filter(|_| !asked.only_size);
-    Ok(Some(v1::RowsPage {
+    let mut page = v1::RowsPage {
         rows: rows
             .map(|(key, value)| v1::StoredRow { key, value })
             .collect(),
         end: page.keys.end,
         bytes: page.bytes as u64,
         swept_lsn: lsn,
-        buckets: Bytes::new(),
-    }))
+        ..v1::RowsPage::default()
+    };
+    if asked.only_digest {
+        super::digest::shorten(&mut page);
+    }
+    Ok(Some(page))
 }
 
 fn version_at(stored: &dyn Read, key: &[u8], lsn: u64) -> Result<Option<Bytes>, ViewError> {

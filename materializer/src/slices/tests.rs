@@ -101,6 +101,36 @@ fn everything() -> KeySet {
 }
 
 #[test]
+fn a_digest_depends_neither_on_later_changes_nor_on_pages_nor_on_the_build() {
+    for_random_logs(|log| {
+        for (place, state) in log.states.iter().enumerate() {
+            let digest_on = |holder: Holder, rows_max, only_digest| {
+                let (mut total, mut rest) = (v1::EntriesDigest::default(), all_keys());
+                while !rest.is_empty() {
+                    let (keys, lsn) = (Some(crate::state::slices::to_wire(&rest)), state.stamp.lsn);
+                    let asked = v1::RowsRequest {
+                        keys,
+                        lsn,
+                        rows_max,
+                        only_digest,
+                        ..Default::default()
+                    };
+                    let page = page(&holder.0, &asked).unwrap().unwrap();
+                    assert!(page.rows.is_empty() || !only_digest);
+                    super::digest::add_page(&mut total, &page);
+                    rest.start = page.end;
+                }
+                total
+            };
+            assert_eq!(
+                digest_on(log.holder(place), 1000, false),
+                digest_on(log.holder(place + 9), 2, true)
+            );
+        }
+    });
+}
+
+#[test]
 fn a_part_and_the_pages_of_a_later_state_are_the_whole_state() {
     for_random_logs(|log| {
         let key = |name: &str| Bytes::from(keys::entry(0, 1, name.as_bytes()));

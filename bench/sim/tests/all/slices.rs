@@ -191,6 +191,43 @@ fn a_change_or_a_snapshot_finds_a_damaged_entry_and_only_its_store_is_replaced()
     }
 }
 
+/// Returns the number of slices whose two copies differ.
+async fn differing(fs: &Fs) -> usize {
+    let slices = fs.slice_digests().await.unwrap().slices;
+    assert!(slices.iter().all(|it| it.copies.len() == 2), "{slices:?}");
+    let most = |it: &v1::SliceCopies| it.copies.iter().map(|it| it.digest.unwrap().entries).max();
+    assert_eq!(slices.iter().filter_map(most).sum::<u64>(), FILES as u64);
+    slices.iter().filter(|it| it.differ()).count()
+}
+
+#[test]
+fn digests_find_a_damaged_or_lost_entry_that_nobody_changes() {
+    for is_requested in [true, false] {
+        quiet_with(SEED, |processes, [fs, ..]| async move {
+            divided(&processes, &fs, 2).await;
+            let (found, _) = futures::join!(differing(&fs), put_all(&fs, BYTES));
+            assert_eq!(found, 0, "writes are no difference");
+            let (name, primary) = (a_replica(&processes).await, processes.primary().await);
+            let (store, healthy) = (processes.store(name), processes.store(primary));
+            let key = files_in(&processes, name).remove(0);
+            match is_requested {
+                true => store.flip(Keyspace::Head, &key),
+                false => store.forget(vec![(Keyspace::Head, key)]).unwrap(),
+            }
+            fs.mkdir(&at("next"), None, false).await.unwrap();
+            match is_requested {
+                true => assert_eq!(differing(&fs).await, 1),
+                false => processes.sleep(Duration::from_secs(60)).await,
+            }
+            processes.sleep(Duration::from_secs(5)).await;
+            processes.slice(&fs, 2).await;
+            assert!(Arc::ptr_eq(&healthy, &processes.store(primary)));
+            assert!(!Arc::ptr_eq(&store, &processes.store(name)));
+            assert_eq!(differing(&fs).await, 0);
+        });
+    }
+}
+
 #[test]
 fn records_for_many_entries_have_space_to_carry_them() {
     quiet_with(SEED, |processes, [fs, ..]| async move {

@@ -32,4 +32,19 @@ impl Fs {
             _ => Err(crate::ops::unexpected_answer("a digest")),
         }
     }
+
+    /// Returns the digest of each slice on each of its running holders (FOLD-D9). They read all their entries for this, so
+    /// choose a time-out to match.
+    pub async fn slice_digests(&self) -> Result<v1::SliceDigests, Refusal> {
+        let wanted = Some(v1::slice_request::Wanted::Digests(
+            v1::SliceDigestsRequest {},
+        ));
+        let op = Op::Slices(Box::new(v1::SliceRequest { wanted }));
+        if let Some(Body::Slices(body)) = self.shared.dialog.read_patiently(op).await?.body
+            && let Some(v1::slice_answer::Answer::Digests(digests)) = body.answer
+        {
+            return Ok(digests);
+        }
+        Err(crate::ops::unexpected_answer("the digests of slices"))
+    }
 }

@@ -22,7 +22,7 @@ const ASK_EVERY: Duration = Duration::from_millis(200);
     after_help = "unreadable: a part of the file has too few copies or shards that can be read now. degraded: the file \
         can be read, but lacks copies or shards. INTACT and MAY LOSE are those of its worst extent. A file with several \
         names is listed under each. Snapshots and branches are checked only if the address names them. Slices \
-        are not checked; `dfsctl status` does that.
+        are not checked; `dfsctl status` and `dfsctl verify slices` do that.
 
 The command uses what the log units have reported, and reads no contents of files; `dfsctl scrub --wait` does that. \
         Files whose log units have not reported yet are counted as unknown. A shard that a slow unit has missed during an \

@@ -1,4 +1,6 @@
-//! `dfsctl verify digest`: shows a digest of everything that a replica has folded.
+//! `dfsctl verify digest`: shows a digest of everything that a replica has folded. `verify/slices.rs` has the other subcommand.
+mod slices;
+
 use clap::Subcommand;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
@@ -24,10 +26,28 @@ Examples:
         #[arg(long)]
         refold: bool,
     },
+    /// Check that all copies of each slice have the same entries
+    #[command(
+        after_help = "Each materializer reads the current entries of its slices, so a large tree needs a longer --timeout. \
+        Earlier versions and the block map are not read. If copies differ, the damaged store is computed again from the log.
+
+Exit code 0: all copies are equal, or there are no slices. 9: some could not be compared. 13: some differ.
+
+Examples:
+  dfsctl verify slices
+  dfsctl verify slices -o wide         also lists the digests of equal copies"
+    )]
+    Slices,
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
-    let Args::Digest { refold } = args;
+    match args {
+        Args::Digest { refold } => digest(call, refold).await,
+        Args::Slices => slices::run(call).await,
+    }
+}
+
+async fn digest(call: &Call, refold: bool) -> Outcome {
     let fs = call.connections.cluster().await?.fs;
     let at = lsn(call, &fs).await?;
     let digest = fs.digest(at).await?;

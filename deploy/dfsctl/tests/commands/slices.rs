@@ -75,9 +75,14 @@ fn slices_outlive_a_materializer_and_all_stores() {
     let mut host = divided();
     let status = host.system.ok(["status"]);
     assert!(status.contains("copies 2  settled"), "{status}");
+    until("all copies are equal", || {
+        (host.system.run(["verify", "slices", "-o", "name"]).stdout == b"equal\n").then_some(())
+    });
 
     host.stop(&["two"]);
     read_all(&host, "without-one");
+    let verified = String::from_utf8(host.system.run(["verify", "slices"]).stdout).unwrap();
+    assert!(verified.contains("incomplete"), "{verified}");
     let short = "fewer than 2 running materializers store";
     host.until("the slices lack a copy", |it| {
         it["health"] == "degraded" && problem(it, short).is_some()

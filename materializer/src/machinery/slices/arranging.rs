@@ -190,12 +190,11 @@ impl Ruler {
             let step = (self.expected.max(self.found) / self.pieces).max(1);
             let request = v1::RowsRequest {
                 keys: Some(rest.clone()),
-                of_history: false,
                 lsn: hub.published.applied_lsn(),
                 rows_max: ROWS_MAX,
                 bytes_max: u32::try_from(step).unwrap_or(u32::MAX),
                 only_size: true,
-                buckets: Bytes::new(),
+                ..v1::RowsRequest::default()
             };
             let v1::RowsPage { end, bytes, .. } = ask::page(hub, &request).await?;
             let first_key = std::mem::replace(&mut rest.first, Bytes::copy_from_slice(&end));

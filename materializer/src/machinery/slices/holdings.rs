@@ -56,7 +56,7 @@ async fn ask(hub: &RoleHub, node_id: u64, wanted: Asked) -> Result<Answer, Refus
     let invalid = || Refusal::new(Code::Invalid, &member.address, "its answer is empty");
     let answer = asked.await.and_then(|it| it.answer.ok_or_else(invalid));
     let held = match &answer {
-        Ok(Answer::Page(_)) => return answer,
+        Ok(Answer::Page(_) | Answer::Digests(_)) => return answer,
         Ok(Answer::Holding(holding)) => Share {
             keys: slices::held_in(holding),
             buckets: buckets::decode(&holding.buckets),

@@ -51,7 +51,7 @@ async fn serve(hub: Arc<RoleHub>, all: Vec<(v1::SliceRequest, Reply)>) {
                     }),
                 );
             }
-            None => {
+            Some(Asked::Digests(_)) | None => {
                 let why = "this build does not know the question";
                 reply.refuse(Refusal::new(Code::Invalid, "a request for slices", why));
             }

@@ -1,0 +1,137 @@
+//! Compares the copies of each slice by their digests, regularly and on request (FOLD-D9).
+use std::sync::Arc;
+use std::time::Duration;
+
+use dfs_wire::v1::slice_answer::Answer;
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
+use futures::future::join_all;
+use tokio::time::Instant;
+
+use super::holdings;
+use crate::machinery::hub::RoleHub;
+use crate::machinery::inventory::is_control_primary;
+use crate::machinery::open::view_failed;
+use crate::machinery::streams::{Body, Reply};
+use crate::slices::digest;
+use crate::state::{self, slices};
+use crate::view::{Keys, ROWS_MAX};
+
+const EVERY: Duration = Duration::from_secs(60);
+/// After a comparison, the next one waits for this many times as long.
+const REST: u32 = 200;
+/// But a comparison that was stalled must not delay the next one for weeks.
+const REST_MAX: Duration = Duration::from_hours(24);
+
+/// Runs until the role ends.
+pub(crate) async fn run(hub: Arc<RoleHub>) {
+    let mut rest = EVERY;
+    loop {
+        hub.env.sleep(rest).await;
+        let begun = hub.env.now();
+        if is_control_primary(&hub)
+            && hub.slices.map.load_full().is_some_and(|it| it.copies > 1)
+            && let Err(refusal) = compare(&hub).await
+        {
+            tracing::debug!(%refusal, "comparing the slices was put off");
+        }
+        rest = ((hub.env.now() - begun) * REST).clamp(EVERY, REST_MAX);
+    }
+}
+
+/// Answers the request of an operator, unless the client stops waiting before.
+pub(crate) async fn answer(hub: Arc<RoleHub>, reply: Reply, deadline: Instant) {
+    let left = deadline.saturating_duration_since(hub.env.now());
+    match hub.env.timeout(left, compare(&hub)).await {
+        Ok(Ok(digests)) => {
+            let (lsn, answer) = (digests.lsn, Some(Answer::Digests(digests)));
+            reply.answer(lsn, 0, Body::Slices(Box::new(v1::SliceAnswer { answer })));
+        }
+        Ok(Err(refusal)) => reply.refuse(refusal),
+        Err(_) => reply.refuse(Refusal::new(
+            Code::TimedOut,
+            "cannot compare the slices",
+            "it takes longer than the timeout",
+        )),
+    }
+}
+
+/// Also lets all materializers check their stores if there is a difference.
+async fn compare(hub: &Arc<RoleHub>) -> Result<v1::SliceDigests, Refusal> {
+    let newest = hub
+        .published
+        .at_least(hub.end().await?.next_lsn - 1)
+        .await?;
+    let mut found = v1::SliceDigests {
+        lsn: newest.stamp.lsn,
+        slices: Vec::new(),
+    };
+    let _versions = hub.slices.read_for_long(found.lsn);
+    let read = move || {
+        Ok((
+            slices::map(&*newest)?,
+            state::replicas(&*newest, CONTROL_SHARD)?,
+        ))
+    };
+    let (Some(map), replicas) = hub.on_store(read).await?.map_err(view_failed)? else {
+        return Ok(found);
+    };
+    // A silent node would delay each slice.
+    let mut nodes = Vec::from_iter(
+        holdings::of_all(hub)
+            .await
+            .into_keys()
+            .chain([hub.owner.node_id]),
+    );
+    nodes.sort_unstable();
+    for (keys, slice) in slices::with_keys(&map) {
+        let asked = nodes
+            .iter()
+            .map(|id| copy_on(hub, *id, keys.clone(), found.lsn));
+        let copies = Vec::from_iter(join_all(asked).await.into_iter().flatten());
+        let mut missing_node_ids = if map.copies == 0 {
+            &replicas
+        } else {
+            &slice.node_ids
+        }
+        .clone();
+        missing_node_ids.retain(|id| copies.iter().all(|it| it.node_id != *id));
+        let copies = v1::SliceCopies {
+            copies,
+            missing_node_ids,
+        };
+        found.slices.push(copies);
+    }
+    if let Some(slice) = found.slices.iter().position(v1::SliceCopies::differ) {
+        tracing::error!(
+            slice,
+            lsn = found.lsn,
+            "materializers have different entries in a slice"
+        );
+        holdings::report_damage(hub).await;
+    }
+    Ok(found)
+}
+
+/// Returns `None` if the node lacks some of the keys, or does not answer.
+async fn copy_on(
+    hub: &Arc<RoleHub>,
+    node_id: u64,
+    mut rest: Keys,
+    lsn: u64,
+) -> Option<v1::SliceCopy> {
+    let mut total = v1::EntriesDigest::default();
+    while !rest.is_empty() {
+        let request = v1::RowsRequest {
+            keys: Some(slices::to_wire(&rest)),
+            lsn,
+            rows_max: ROWS_MAX,
+            only_digest: true,
+            ..v1::RowsRequest::default()
+        };
+        let page = holdings::page_of(hub, node_id, request).await.ok()??;
+        digest::add_page(&mut total, &page);
+        rest.start = page.end;
+    }
+    let digest = Some(total);
+    Some(v1::SliceCopy { node_id, digest })
+}
