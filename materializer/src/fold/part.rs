@@ -90,7 +90,7 @@ impl Storing {
                 };
                 if !is_foreign || self.writes(&key) {
                     batch.set_owned(space, key, row);
-                } else if space == Keyspace::Head && stored.get(space, &key)?.is_some() {
+                } else if space == Keyspace::Head && get_once(stored, space, &key)?.is_some() {
                     batch.set_owned(space, key, None);
                 }
             }
@@ -133,7 +133,7 @@ impl Storing {
             PartChange::Delete(space, keys) => {
                 for key in keys.iter().filter(|key| !self.writes(key)) {
                     // A directory may have taken the name since it was found.
-                    if let Some(row) = stored.get(space, key)?
+                    if let Some(row) = get_once(stored, space, key)?
                         && slices::is_divided(space, key, &row)?
                     {
                         batch.set(space, key, None);
@@ -149,6 +149,13 @@ impl Storing {
         let row = Some(slices::held_row(&self.held));
         batch.set(Keyspace::Control, slices::HELD_KEY, row);
     }
+}
+
+/// Reads a key of another store. Such keys would otherwise displace the own rows from the cache.
+fn get_once(stored: &dyn Read, space: Keyspace, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
+    let row = stored.get(space, key)?;
+    stored.evict(space, key);
+    Ok(row)
 }
 
 /// Returns whether the fold has replaced or removed a fetched row in the meantime.

@@ -369,3 +369,27 @@ fn the_judge_catches_records_that_carry_nothing() {
     }
     alone.frames.iter().for_each(|it| drop(shadow.fold(it)));
 }
+
+#[test]
+fn the_cache_of_a_store_keeps_no_keys_of_other_stores() {
+    let (mut alone, mut shadow) = (Alone::in_format(FORMAT), Shadow::without_buckets());
+    for name in ["a", "z"] {
+        alone.act(put(name, inline(b"1"))).unwrap();
+    }
+    let key = |name: &str| Bytes::from(keys::entry(0, 1, name.as_bytes()));
+    let dir = tempfile::tempdir().unwrap();
+    let view = crate::view::LsmView::open(&dir.path().join("view")).unwrap();
+    let mut folder = Folder::new(Arc::new(view)).unwrap();
+    let others = KeySet::from_iter([key("m")..all_keys().end]);
+    folder.change_part(PartChange::GiveUp(others)).unwrap();
+    for frame in alone.frames.iter().flat_map(|it| shadow.fold(it)) {
+        fold(&mut folder, &frame);
+    }
+    let is_cached = |name| {
+        folder
+            .snapshot()
+            .get_remembered(Keyspace::Head, &key(name))
+            .is_some()
+    };
+    assert_eq!(["a", "z"].map(is_cached), [true, false]);
+}

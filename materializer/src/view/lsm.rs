@@ -583,6 +583,10 @@ impl Read for Version {
         is_kept.then(get).flatten()
     }
 
+    fn evict(&self, space: Keyspace, key: &[u8]) {
+        self.base.store.remembered.evict(space, key);
+    }
+
     fn scan<'a>(&'a self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a> {
         if from >= to {
             return Box::new(std::iter::empty());

@@ -198,6 +198,8 @@ pub trait Read {
     fn get_remembered(&self, _: Keyspace, _: &[u8]) -> Option<Option<Bytes>> {
         None
     }
+    /// Says that a row will not be read again soon, so it need not stay in memory.
+    fn evict(&self, _: Keyspace, _: &[u8]) {}
     /// Returns the rows with `from` ≤ key < `to`.
     fn scan<'a>(&'a self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a>;
     /// Returns the first rows of `scan` without waiting for a disk. Returns `None` if only `scan` can find them.

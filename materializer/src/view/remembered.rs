@@ -104,6 +104,10 @@ impl Remembered {
         }
     }
 
+    pub(super) fn evict(&self, space: Keyspace, key: &[u8]) {
+        self.rows(space).remove(key);
+    }
+
     /// Returns the first rows of [`from`, `to`) in `version`. Returns `None` if they are not remembered.
     pub(super) fn scan(&self, from: &[u8], to: &[u8], version: u64) -> Option<FirstRows<'static>> {
         let page = self.page(from, to, version)?;
