@@ -7,6 +7,7 @@ costs:    Eight materializers lead 1, 2, 4 and 8 shards, while one client for ea
           It prints the rate, the CPU of all materializers and of the busiest one, the requests and records for each entry,
           the memory, and the size of each store on disk. Requests of clients and records must not grow by more than a
           tenth. The entries are directories, which slices do not divide, so use `--slice-copies` with `--file-bytes`.
+          With `--grow`, the cluster has only as many materializers as shards, so their shares of the slices shrink.
           `bench/load/compare.py` compares one shard with an older build.
 split:    A shard with `--files` files is split and merged under load. No request may fail. It prints the longest time
           between two changes of one writer, from the log.
@@ -31,6 +32,8 @@ from trees import checksum, make_tree, store_sample
 DIRECTORIES = [f"/d{number}" for number in range(8)]
 # The default of the setting `inline_bytes`.
 INLINE_BYTES = 16 * 1024
+# In this time, an idle materializer frees the space of slices that it has given up, and returns unused memory.
+REST_SECONDS = 15
 
 
 class Creator:
@@ -83,8 +86,9 @@ def cpu_seconds(process):
 
 
 def memory_mib(process):
+    """Leaves out the program, which all processes share, and the files that the kernel caches."""
     status = pathlib.Path(f"/proc/{process.child.pid}/status").read_text()
-    return int(re.search(r"VmRSS:\s+(\d+)", status)[1]) / 1024
+    return int(re.search(r"RssAnon:\s+(\d+)", status)[1]) / 1024
 
 
 def store_bytes(process, below=""):
@@ -112,12 +116,19 @@ def print_stores(arguments, cluster, fetches):
         slices = cluster.json("shard", "copies", "--wait", "--deadline", "10m")
         shares = " ".join(f"{it['bytes']:,}" for it in slices["materializers"])
         print(f"  {slices['slices']} slices, {fetches:.2f} requests for slices for each entry; bytes of the shares: {shares}")
-    print("  bytes of the stores on disk:", *(f"{store_bytes(it):,}" for it in cluster.materializers))
+    time.sleep(REST_SECONDS)
+    print("  MiB of memory at rest:", *(f"{memory_mib(it):.0f}" for it in cluster.materializers))
+    print("  MiB of the stores on disk:", *(store_bytes(it) >> 20 for it in cluster.materializers))
+    if (arguments.slice_copies or 0) > 1 and len(cluster.materializers) > 1:
+        begun = time.monotonic()
+        verified = cluster.call("verify", "slices", "-o", "name", "--timeout", "1h", text=True).stdout.strip()
+        assert verified in ("equal", "incomplete"), verified  # slices may move again
+        print(f"  verify slices: {verified} after {time.monotonic() - begun:.2f} s")
 
 
 def cost(arguments, work, count, local):
     """Returns the requests and the records for each entry. `local` has the files for each directory, or is None."""
-    with cluster_of(arguments.dfsctl, work, len(DIRECTORIES)) as cluster:
+    with cluster_of(arguments.dfsctl, work, count if arguments.grow else len(DIRECTORIES)) as cluster:
         cluster.connect()
         cluster.run("mkdir", *DIRECTORIES)
         divide(cluster, DIRECTORIES[:: len(DIRECTORIES) // count][1:])
@@ -306,6 +317,7 @@ def main():
     parser.add_argument("--only", choices=["costs", "split", "released"])
     parser.add_argument("--creates", type=int, default=200_000, help="the entries that are made for each figure")
     parser.add_argument("--slice-copies", type=int, help="costs: the materializers that store each slice; default: no slices")
+    parser.add_argument("--grow", action="store_true", help="costs: start one materializer for each shard, and not always eight")
     parser.add_argument("--file-bytes", type=int, help="costs: make files with this many random bytes, and not directories")
     parser.add_argument("--files", type=int, default=1_000_000, help="a multiple of 1000")
     parser.add_argument("--dir", help="the disk that stores everything while the script runs")
