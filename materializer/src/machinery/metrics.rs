@@ -363,7 +363,7 @@ pub const METRICS: &[Metric] = &[
     Metric::of("dfs_materializer_void_frames_total", Counter, NODE, "Frames without effect, because a guard failed."),
     Metric::of("dfs_materializer_folded_bytes_total", Counter, NODE, "Bytes of folded frames."),
     Metric::of("dfs_materializer_digests_checked_total", Counter, NODE, "Digests of other replicas that were compared with that of this one."),
-    Metric::of("dfs_materializer_digests_differ_total", Counter, NODE, "Digests of other replicas that differed from that of this one."),
+    Metric::of("dfs_materializer_digests_differ_total", Counter, NODE, "Digests of other replicas that differed from that of this one, and differences between copies of slices or buckets."),
     Metric::of("dfs_materializer_queue_depth", Gauge, &["node", "queue"], "Length of a queue: unanswered requests, batches for the main loop, orders to its helpers, requests that are not planned yet, or records that are not folded yet."),
     Metric::of("dfs_materializer_queue_bound", Gauge, &["node", "queue"], "Largest length of a queue; callers wait while it is full."),
     Metric::of("dfs_materializer_sessions", Gauge, NODE, "Open sessions of clients."),

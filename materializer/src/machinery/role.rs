@@ -44,7 +44,6 @@ use super::reaping;
 use super::requester::Arrival;
 use super::shard_loop::{Inputs, ShardLoop};
 use super::slices;
-use super::slices::verifying;
 use super::snapshots;
 use super::store_watchdog;
 use super::streams::{Incoming, Reply, Stream};
@@ -398,10 +397,7 @@ async fn take_in(
                 }
             }
             Some(Asked::Slices(asked)) if asked.is_for_digests() => {
-                hub.env.spawn(
-                    "verify slices",
-                    verifying::answer(hub.clone(), reply, deadline),
-                );
+                slices::verifying::begin(hub, stream.clone(), reply);
             }
             Some(Asked::Slices(asked)) => of_peers.push((*asked, reply)),
             Some(Asked::Access(asked)) => {

@@ -6,13 +6,14 @@
 //!   `own_store.rs`: how these change it
 //! - `from_log.rs`: computes the rows that nobody has, and checks the own ones
 //! - `arranging.rs`: measures the slices on the primary, and changes both maps
-//! - `verifying.rs`: compares the copies of each slice
+//! - `verifying.rs`: compares the copies of each slice; `differences.rs`: reports copies that differ
 //!
 //! `hub/slices.rs` has what they share, and `peers.rs` their streams.
 pub(super) mod arranging;
 pub(super) mod ask;
 pub(super) mod ask_buckets;
 mod deleting;
+mod differences;
 mod filling;
 mod from_log;
 pub(super) mod holdings;

@@ -111,9 +111,9 @@ impl Stream {
 
     /// Notes that nobody receives answers any more.
     pub(crate) fn leave(&self) {
-        self.left.store(true, Ordering::Relaxed);
+        self.left.store(true, Ordering::SeqCst);
         self.room.close(); // ends waits in `admit`, because nobody takes the answers that they need
-        self.left_told.notify_one();
+        self.left_told.notify_waiters();
         let mut state = self.state.lock();
         (state.bytes, state.answers, state.sizes) = (0, Vec::new(), Vec::new());
         drop(state);
@@ -137,7 +137,10 @@ impl Stream {
     }
 
     pub(crate) async fn left(&self) {
-        self.left_told.notified().await;
+        let told = self.left_told.notified();
+        if !self.left.load(Ordering::SeqCst) {
+            told.await;
+        }
     }
 
     fn answer(&self, counted: Counted, mut answer: v1::Answer) {

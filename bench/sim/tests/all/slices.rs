@@ -1,4 +1,4 @@
-//! Materializers that store only some slices show one tree, also after one is lost or damaged (FOLD-D1 to D8).
+//! Materializers that store only some slices show one tree, also after one is lost or damaged (FOLD-D1 to D9).
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
 use bytes::Bytes;
@@ -226,6 +226,25 @@ fn digests_find_a_damaged_or_lost_entry_that_nobody_changes() {
             assert_eq!(differing(&fs).await, 0);
         });
     }
+}
+
+#[test]
+fn a_holder_that_cannot_decode_an_entry_for_its_digest_is_replaced() {
+    /// This byte of a row names its format.
+    const FORMAT_BYTE: usize = 0;
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs, 2).await;
+        let name = a_replica(&processes).await;
+        let store = processes.store(name);
+        store.flip_at(Keyspace::Head, &files_in(&processes, name)[0], |_| {
+            Some(FORMAT_BYTE)
+        });
+        fs.mkdir(&at("next"), None, false).await.unwrap();
+        let slices = fs.slice_digests().await.unwrap().slices;
+        assert_eq!(slices.iter().flat_map(|it| &it.missing_node_ids).count(), 1);
+        processes.sleep(Duration::from_secs(5)).await;
+        assert!(!Arc::ptr_eq(&store, &processes.store(name)));
+    });
 }
 
 #[test]

@@ -2,11 +2,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use dfs_wire::v1;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
+use tokio::time::Instant;
 
 use crate::buckets::Past;
 use crate::machinery::peers::Peers;
@@ -36,6 +38,10 @@ pub(crate) struct Slices {
     pub(crate) is_suspected: AtomicBool,
     /// Counts the reports of damage in any store.
     pub(crate) damages: AtomicU64,
+    /// When a difference between copies was last reported, and the pause before the next report.
+    pub(crate) last_difference: Mutex<Option<(Instant, Duration)>>,
+    /// Locked while this node compares the copies of all slices.
+    pub(crate) comparing: tokio::sync::Mutex<()>,
     /// The LSN of the map for which the store has exactly its share.
     pub(crate) settled_lsn: AtomicU64,
     pub(crate) buckets: BucketFacts,
@@ -48,8 +54,6 @@ pub(crate) struct BucketFacts {
     /// The LSN of the map for which the store has exactly its share.
     pub(crate) settled_lsn: AtomicU64,
     pub(crate) past: Past,
-    /// No further difference between holders is reported before this time.
-    pub(crate) reports_again_us: AtomicU64,
 }
 
 /// Keeps all materializers from deleting the versions of a state.
@@ -72,6 +76,8 @@ impl Default for Slices {
             reading: Mutex::default(),
             is_suspected: AtomicBool::new(false),
             damages: AtomicU64::new(0),
+            last_difference: Mutex::default(),
+            comparing: tokio::sync::Mutex::default(),
             settled_lsn: AtomicU64::new(0),
             buckets: BucketFacts::default(),
         }

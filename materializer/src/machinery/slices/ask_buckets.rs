@@ -1,13 +1,12 @@
 //! Fetches holds from the materializers that store their buckets, and compares the answers (FOLD-H3, FOLD-H6).
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dfs_wire::v1;
 use futures::future::join_all;
 
-use super::holdings;
+use super::{differences, holdings};
 use crate::buckets::join;
 use crate::machinery::hub::RoleHub;
 use crate::state::{buckets, keys};
@@ -17,7 +16,7 @@ use crate::view::{Buckets, Keyspace, ViewError, Wanted};
 pub(super) const CONFIRMING: usize = 2;
 /// The rows that each store returns for a range with several buckets. Together they fill a usual step of a search.
 const ROWS_OF_EACH: u32 = 1024;
-/// A difference makes all materializers fold the log again, so it is neither looked for nor reported more often.
+/// A difference makes all materializers fold the log again, so it is not looked for more often.
 const COMPARED_EVERY: Duration = Duration::from_secs(60);
 
 /// The stores from which each bucket is read.
@@ -70,28 +69,10 @@ pub(super) async fn page(
     match join(answers.pages) {
         Ok(page) => Ok(page),
         Err(bucket) => {
-            report_difference(hub, bucket).await;
+            differences::report(hub, &format!("bucket {bucket} of the block map")).await;
             let why = "materializers have different block maps, and check their stores";
             Err(ViewError::SliceAway(why.to_owned()))
         }
-    }
-}
-
-async fn report_difference(hub: &RoleHub, bucket: u8) {
-    let (now_us, next_us) = (
-        hub.us_at(hub.env.now()),
-        &hub.slices.buckets.reports_again_us,
-    );
-    if now_us >= next_us.load(Ordering::Relaxed) {
-        next_us.store(
-            now_us + COMPARED_EVERY.as_micros() as u64,
-            Ordering::Relaxed,
-        );
-        tracing::error!(
-            bucket,
-            "materializers have different rows in a bucket of the block map"
-        );
-        holdings::report_damage(hub).await;
     }
 }
 

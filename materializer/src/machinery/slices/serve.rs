@@ -13,7 +13,7 @@ use crate::machinery::open::view_failed;
 use crate::machinery::streams::{Body, Reply};
 use crate::slices::page;
 use crate::state::{buckets, slices};
-use crate::view::{InMemory, Keyspace, Part, Snapshot, Wanted};
+use crate::view::{InMemory, Keyspace, Part, Snapshot, ViewError, Wanted};
 
 /// A node that needs longer to fold an LSN refuses, so that another one is asked.
 const BEHIND_MAX: Duration = Duration::from_secs(1);
@@ -106,6 +106,7 @@ async fn folded(hub: &RoleHub, lsn: u64) -> Result<Part, Refusal> {
 pub(super) async fn own(hub: &Arc<RoleHub>, asked: v1::RowsRequest) -> Result<Answer, Refusal> {
     let part = folded(hub, asked.lsn).await?;
     if asked.buckets.is_empty()
+        && !asked.only_digest
         && let Some(answer) = rows_in_memory(hub, &part, &asked)
     {
         return answer;
@@ -133,7 +134,12 @@ fn rows(hub: &RoleHub, part: &Part, asked: &v1::RowsRequest) -> Result<Answer, R
         return holds(hub, part, asked).map(Answer::Page);
     }
     let swept_lsn = check_versions(hub, if asked.only_size { u64::MAX } else { asked.lsn })?;
-    let page = page(part, asked).map_err(view_failed)?;
+    let page = page(part, asked);
+    // The node that asks would take an unreadable entry for a holder that is away.
+    if asked.only_digest && page.as_ref().is_err_and(ViewError::wants_refold) {
+        hub.slices.suspect();
+    }
+    let page = page.map_err(view_failed)?;
     let page = page.map(|page| v1::RowsPage { swept_lsn, ..page });
     Ok(page.map_or_else(|| Answer::Holding(holding(hub, part)), Answer::Page))
 }

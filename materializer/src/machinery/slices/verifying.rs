@@ -5,13 +5,12 @@ use std::time::Duration;
 use dfs_wire::v1::slice_answer::Answer;
 use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use futures::future::join_all;
-use tokio::time::Instant;
 
-use super::holdings;
+use super::{differences, holdings};
 use crate::machinery::hub::RoleHub;
 use crate::machinery::inventory::is_control_primary;
 use crate::machinery::open::view_failed;
-use crate::machinery::streams::{Body, Reply};
+use crate::machinery::streams::{Body, Reply, Stream};
 use crate::slices::digest;
 use crate::state::{self, slices};
 use crate::view::{Keys, ROWS_MAX};
@@ -38,25 +37,34 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
     }
 }
 
-/// Answers the request of an operator, unless the client stops waiting before.
-pub(crate) async fn answer(hub: Arc<RoleHub>, reply: Reply, deadline: Instant) {
-    let left = deadline.saturating_duration_since(hub.env.now());
-    match hub.env.timeout(left, compare(&hub)).await {
-        Ok(Ok(digests)) => {
-            let (lsn, answer) = (digests.lsn, Some(Answer::Digests(digests)));
-            reply.answer(lsn, 0, Body::Slices(Box::new(v1::SliceAnswer { answer })));
+/// Answers the request of an operator. This may take longer than any deadline, so it runs until the client leaves.
+pub(crate) fn begin(hub: &Arc<RoleHub>, stream: Arc<Stream>, reply: Reply) {
+    let own = hub.clone();
+    hub.env.spawn("verify slices", async move {
+        let compared = tokio::select! {
+            biased;
+            () = stream.left() => return,
+            compared = compare(&own) => compared,
+        };
+        match compared {
+            Ok(digests) => {
+                let (lsn, answer) = (digests.lsn, Some(Answer::Digests(digests)));
+                reply.answer(lsn, 0, Body::Slices(Box::new(v1::SliceAnswer { answer })));
+            }
+            Err(refusal) => reply.refuse(refusal),
         }
-        Ok(Err(refusal)) => reply.refuse(refusal),
-        Err(_) => reply.refuse(Refusal::new(
-            Code::TimedOut,
-            "cannot compare the slices",
-            "it takes longer than the timeout",
-        )),
-    }
+    });
 }
 
-/// Also lets all materializers check their stores if there is a difference.
+/// Also reports each difference at once.
 async fn compare(hub: &Arc<RoleHub>) -> Result<v1::SliceDigests, Refusal> {
+    let Ok(_one) = hub.slices.comparing.try_lock() else {
+        return Err(Refusal::new(
+            Code::Busy,
+            "cannot compare the slices",
+            "another comparison is running",
+        ));
+    };
     let newest = hub
         .published
         .at_least(hub.end().await?.next_lsn - 1)
@@ -99,15 +107,10 @@ async fn compare(hub: &Arc<RoleHub>) -> Result<v1::SliceDigests, Refusal> {
             copies,
             missing_node_ids,
         };
+        if copies.differ() {
+            differences::report(hub, &format!("slice {}", found.slices.len())).await;
+        }
         found.slices.push(copies);
-    }
-    if let Some(slice) = found.slices.iter().position(v1::SliceCopies::differ) {
-        tracing::error!(
-            slice,
-            lsn = found.lsn,
-            "materializers have different entries in a slice"
-        );
-        holdings::report_damage(hub).await;
     }
     Ok(found)
 }
@@ -128,7 +131,11 @@ async fn copy_on(
             only_digest: true,
             ..v1::RowsRequest::default()
         };
-        let page = holdings::page_of(hub, node_id, request).await.ok()??;
+        // One late answer should not waste all earlier pages.
+        let page = match holdings::page_of(hub, node_id, request.clone()).await {
+            Ok(page) => page?,
+            Err(_) => holdings::page_of(hub, node_id, request).await.ok()??,
+        };
         digest::add_page(&mut total, &page);
         rest.start = page.end;
     }
