@@ -17,6 +17,8 @@ use crate::view::{Read, ViewError};
 
 /// A replica that has not answered within this time counts as one that does not agree.
 const ANSWER_WAIT: Duration = Duration::from_millis(500);
+/// A cluster can be created with billions of records between its digests. This many ticks take some minutes.
+const TICKS_MAX: u64 = 1 << 16;
 /// A tick that takes longer ends the attempt to reach the next digest.
 const TICK_WAIT: Duration = Duration::from_secs(10);
 
@@ -131,12 +133,17 @@ pub(crate) async fn reach_next_digest(hub: Arc<RoleHub>) {
     let ticking = async {
         let newest = hub.published.newest()?;
         let mut lsn = newest.stamp.lsn;
-        tracing::error!(
-            lsn,
-            "digests differ: the replicas will now find out which of them is wrong"
-        );
         let every = hub.on_store(move || state::digest_every(&*newest)).await?;
         let next = lsn.next_multiple_of(every.map_err(view_failed)?);
+        hub.metrics.compared(false);
+        tracing::error!(
+            lsn,
+            next_digest_lsn = next,
+            "digests differ: nothing is deleted until the replicas have compared their next digests"
+        );
+        if next - lsn > TICKS_MAX {
+            return Ok(());
+        }
         while lsn < next {
             let deadline = hub.env.now() + TICK_WAIT;
             lsn = hub.ask_loop(Work::Control(Duty::Tick), deadline).await?.lsn;

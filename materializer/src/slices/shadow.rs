@@ -43,7 +43,7 @@ impl Shadow {
         shadow
     }
 
-    /// Returns one whose block map stays undivided.
+    /// Returns a shadow with an undivided block map.
     pub(super) fn without_buckets() -> Shadow {
         Shadow {
             whole: without(KeySet::new()),

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dfs_env::Env;
+use dfs_env::{Env, Task};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::Connector;
 use dfs_wire::jobs::keeps_garbage;
@@ -65,6 +65,7 @@ pub(super) struct Deleting {
     /// Replicas agree on the state at this LSN.
     agreed_lsn: u64,
     agree_again: Instant,
+    ticking: Option<Task<()>>,
     /// How many times copies were deleted.
     pub(super) changes: u64,
 }
@@ -79,6 +80,7 @@ impl Deleting {
             ended: mpsc::channel(UNITS_MAX),
             agreed_lsn: 0,
             agree_again: hub.env.now(),
+            ticking: None,
             changes: 0,
         }
     }
@@ -87,12 +89,10 @@ impl Deleting {
         self.agree_again = self.env.now() + AGREE_EVERY;
         let found = agreement::find(&self.hub, &self.connector, members).await?;
         self.agreed_lsn = found.lsn.max(self.agreed_lsn);
-        if found.has_new_difference {
+        if found.has_new_difference && self.ticking.as_ref().is_none_or(Task::is_finished) {
             self.agree_again = self.env.now() + AFTER_DIFFERENCE;
-            self.env.spawn(
-                "reach a digest",
-                agreement::reach_next_digest(self.hub.clone()),
-            );
+            let ticks = agreement::reach_next_digest(self.hub.clone());
+            self.ticking = Some(self.env.spawn("reach a digest", ticks));
         }
         Ok(())
     }

@@ -59,7 +59,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>, view: Arc<dyn View>) {
             && !hub.slices.buckets.past.keeps_states()
             && let Err(refusal) = keeper.free_space(&map).await
         {
-            tracing::warn!(%refusal, "the space of deleted rows cannot be freed now");
+            tracing::warn!(%refusal, "a compaction has failed; deleted rows keep their space until later ones");
         }
     }
 }
