@@ -45,6 +45,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The time for an interrupted command to remove the unfinished local files that it has written.
 const TAKEN_BACK_WITHIN: Duration = Duration::from_secs(1);
+/// Threads for blocking work take turns. With tokio's 10 s, the few calls of an idle server would keep all threads of a
+/// burst alive, and their memory.
+const IDLE_THREAD_KEPT: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
     let arguments = match arguments::parse(std::env::args_os().collect()) {
@@ -109,7 +112,10 @@ fn runtime(command: &Command) -> std::io::Result<Runtime> {
     {
         builder.worker_threads(1);
     }
-    builder.enable_all().build()
+    builder
+        .thread_keep_alive(IDLE_THREAD_KEPT)
+        .enable_all()
+        .build()
 }
 
 async fn run(arguments: arguments::Arguments) -> Exit {
