@@ -63,12 +63,10 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         super::pin::note_in_the_way(call, fs, until.lsn).await?;
     }
     let copies = fs.unneeded_copies().await?;
-    if sums.unused_bytes() > 0
-        || copies.as_ref().is_some_and(|it| it.garbage_bytes > 0)
-        || keep.is_some()
-    {
-        Box::pin(note_if_unconfirmed(call, &cluster)).await;
-    }
+    let has_work = keep.is_some()
+        || sums.unused_bytes() > 0
+        || copies.as_ref().is_some_and(|it| it.garbage_bytes > 0);
+    let awaits_holder = has_work && Box::pin(note_if_unconfirmed(call, &cluster)).await;
     let would = call.options.dry_run;
     if let Some(until) = until.filter(|_| !would) {
         let since = calendar::format(until.log_time_us);
@@ -94,6 +92,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         space: sums,
         copies,
         kept,
+        awaits_holder,
         is_dry_run: would,
     };
     let mut fields = report.fields();
@@ -101,22 +100,27 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         .map(|until| calendar::format(until.log_time_us))
         .into();
     fields["kept_until"] = kept.map(GarbageKept::until).into();
+    fields["awaits_holder"] = awaits_holder.into();
     fields["dry_run"] = would.into();
     let text = report.text(call.output.is_wide());
     call.output.data("Garbage", lsn, fields, b"", &text)
 }
 
-/// Says so if deletions wait for a second holder of buckets (FOLD-H6).
-async fn note_if_unconfirmed(call: &Call, cluster: &Cluster) {
-    if let Ok(seen) = gather(&call.env, &cluster.connector).await
-        && let Some(count @ 1..) = Slices::of(&seen, Divided::BlockMap).map(|it| it.unconfirmed())
-    {
+/// Returns whether deletions wait for a second holder of buckets (FOLD-H6), and says so.
+async fn note_if_unconfirmed(call: &Call, cluster: &Cluster) -> bool {
+    let seen = gather(&call.env, &cluster.connector).await.ok();
+    let buckets = seen
+        .as_ref()
+        .and_then(|it| Slices::of(it, Divided::BlockMap));
+    let count = buckets.map_or(0, |it| it.unconfirmed());
+    if count > 0 {
         let buckets = Divided::BlockMap.counted(count);
         call.messages.note(&format!(
-            "note: garbage may not be freed until a second running materializer stores {buckets}\n  do: see which one is away: \
+            "note: deletions wait until a second running materializer stores {buckets}\n  do: see which one is away: \
              dfsctl shard copies --block-map"
         ));
     }
+    count > 0
 }
 
 /// Says so if `--keep` has deleted no history, or has freed no space.

@@ -29,9 +29,11 @@ Examples:
     /// Check that all copies of each slice have the same entries
     #[command(
         after_help = "Each materializer reads the current entries of its slices, so a large tree needs a longer --timeout. \
-        Earlier versions and the block map are not read. If copies differ, the damaged store is computed again from the log.
+        Earlier versions and the block map are not read. If copies differ, the damaged store is computed again from the log, \
+        also with --dry-run.
 
-Exit code 0: all copies are equal, or there are no slices. 9: some could not be compared. 13: some differ.
+Exit code 0: all copies are equal, or there are no slices. 9: some could not be compared. 11: the cluster is a mirror, or \
+        a materializer with an older build has answered. 13: some differ.
 
 Examples:
   dfsctl verify slices

@@ -96,13 +96,12 @@ async fn compare(hub: &Arc<RoleHub>) -> Result<v1::SliceDigests, Refusal> {
             .iter()
             .map(|id| copy_on(hub, *id, keys.clone(), found.lsn));
         let copies = Vec::from_iter(join_all(asked).await.into_iter().flatten());
-        let mut missing_node_ids = if map.copies == 0 {
+        let named = if map.copies == 0 {
             &replicas
         } else {
             &slice.node_ids
-        }
-        .clone();
-        missing_node_ids.retain(|id| copies.iter().all(|it| it.node_id != *id));
+        };
+        let missing_node_ids = missing(named, &nodes, &copies);
         let copies = v1::SliceCopies {
             copies,
             missing_node_ids,
@@ -113,6 +112,18 @@ async fn compare(hub: &Arc<RoleHub>) -> Result<v1::SliceDigests, Refusal> {
         found.slices.push(copies);
     }
     Ok(found)
+}
+
+/// Returns the named nodes without a digest. During a move, the copies of the former holders count for running ones.
+fn missing(named: &[u64], running: &[u64], copies: &[v1::SliceCopy]) -> Vec<u64> {
+    let are_enough = copies.len() >= named.len();
+    let lacking = named
+        .iter()
+        .copied()
+        .filter(|id| copies.iter().all(|it| it.node_id != *id));
+    lacking
+        .filter(|id| !are_enough || !running.contains(id))
+        .collect()
 }
 
 /// Returns `None` if the node lacks some of the keys, or does not answer.
@@ -131,7 +142,7 @@ async fn copy_on(
             only_digest: true,
             ..v1::RowsRequest::default()
         };
-        // One late answer should not waste all earlier pages.
+        // A failed request is repeated once, because giving up wastes all earlier pages.
         let page = match holdings::page_of(hub, node_id, request.clone()).await {
             Ok(page) => page?,
             Err(_) => holdings::page_of(hub, node_id, request).await.ok()??,
@@ -141,4 +152,20 @@ async fn copy_on(
     }
     let digest = Some(total);
     Some(v1::SliceCopy { node_id, digest })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_move_leaves_no_copy_missing() {
+        let copies = [1, 2].map(|node_id| v1::SliceCopy {
+            node_id,
+            digest: None,
+        });
+        assert_eq!(missing(&[2, 3], &[1, 2, 3], &copies), [0u64; 0]);
+        assert_eq!(missing(&[2, 3], &[1, 2], &copies), [3]);
+        assert_eq!(missing(&[1, 2, 3], &[1, 2, 3], &copies), [3]);
+    }
 }

@@ -11,6 +11,8 @@ pub(super) struct Report {
     /// `None`: the primary does not know them.
     pub(super) copies: Option<v1::UnneededCopies>,
     pub(super) kept: Option<GarbageKept>,
+    /// Too few materializers can confirm deletions (FOLD-H6).
+    pub(super) awaits_holder: bool,
     pub(super) is_dry_run: bool,
 }
 
@@ -83,6 +85,9 @@ impl Report {
         }
         let fate = match (self.kept, self.is_dry_run) {
             (Some(kept), _) => format!("nothing needs it, but it is kept until {}", kept.until()),
+            (None, _) if self.awaits_holder => {
+                "nothing needs it, but a second materializer must confirm that".into()
+            }
             (None, true) => "nothing needs it, and it would be freed".into(),
             (None, false) => "nothing needs it, and it is being freed".into(),
         };
@@ -226,6 +231,7 @@ mod tests {
                 is_searching: false,
             }),
             kept: None,
+            awaits_holder: false,
             is_dry_run: true,
         };
         let text = report.text(true);

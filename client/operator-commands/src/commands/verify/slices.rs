@@ -7,6 +7,7 @@ use dfs_cli::moment::Moment;
 use dfs_cli::output::{Column, aligned_text};
 use dfs_wire::{Code, Refusal, v1};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 const CANNOT: &str = "cannot compare the slices";
 
@@ -72,6 +73,9 @@ fn explained(refusal: Refusal) -> Failure {
             "a materializer runs an older build",
             "Upgrade all materializers",
         ),
+        Code::Unavailable | Code::TimedOut => refusal
+            .advice("If dfsctl status says healthy, try again with a longer --timeout")
+            .into(),
         _ => refusal.into(),
     }
 }
@@ -102,7 +106,7 @@ fn outcome(slices: &[v1::SliceCopies]) -> Outcome {
             Exit::Partial,
             format!("cannot compare all copies of {some}"),
             "materializers are away, behind, or moving slices",
-            "Run this command again after: dfsctl shard copies --wait",
+            "Start the materializers that dfsctl status reports as away. Then run dfsctl shard copies --wait, and this command again",
         ),
         Verdict::Different => Failure::new(
             Exit::Violation,
@@ -118,10 +122,9 @@ fn summary(slices: &[v1::SliceCopies], lsn: u64) -> String {
         return "there are no slices, and every materializer stores all entries".to_owned();
     }
     let all = figures::count(slices.len() as u64, "slice", "slices");
-    format!(
-        "equal copies: {} of {all}  lsn {lsn}",
-        count(slices, Verdict::Equal)
-    )
+    let verdicts = BTreeSet::from_iter(slices.iter().map(Verdict::of)).into_iter();
+    let counts = Vec::from_iter(verdicts.map(|it| format!("{} {}", count(slices, it), it.word())));
+    format!("{all}: {}  lsn {lsn}", counts.join(", "))
 }
 
 /// Has a row for each copy. Is empty if no slice needs to be shown.
@@ -195,5 +198,7 @@ mod tests {
             assert_eq!(exit(unproven), Some(Exit::Partial));
         }
         assert_eq!(exit(slice(&[7, 7, 8], &[4])), Some(Exit::Violation));
+        let mixed = [slice(&[7], &[]), slice(&[5, 5], &[])];
+        assert_eq!(summary(&mixed, 9), "2 slices: 1 equal, 1 single  lsn 9");
     }
 }
