@@ -112,6 +112,10 @@ const ADVICE: &[(&str, Tried)] = &[
     ("top", Looks),
     ("user", By("users")),
     ("verify digest", Looks),
+    (
+        "verify slices",
+        By("slices_outlive_a_materializer_and_all_stores"),
+    ),
     ("whoami", Looks),
     ("xattr list", Looks),
 ];

@@ -104,6 +104,7 @@ fn slices_outlive_a_materializer_and_all_stores() {
     start(&mut host, &["two"]);
     host.system.steps("shard copies --wait --deadline 1m");
     host.until("it is back", is_healthy);
+    host.system.ok(["verify", "slices"]);
 
     let node = &host.system.json("shard copies")["materializers"][0]["node_id"];
     let notes = host
