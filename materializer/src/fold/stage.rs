@@ -7,7 +7,7 @@ use crate::buckets::BucketChange;
 use crate::state::inherited::{Inheriting, branch_of};
 use crate::state::rows::{self, Row, Versioned};
 use crate::state::values::CountsValue;
-use crate::state::{self, counts, keys, row_sum};
+use crate::state::{keys, row_sum};
 use crate::view::{Keyspace, Layer, Layered, Read, ViewError};
 use bytes::Bytes;
 use dfs_wire::CONTROL_SHARD;
@@ -119,7 +119,11 @@ impl<'a> Stage<'a> {
         key: &[u8],
         new: Option<Bytes>,
     ) -> Result<(), ViewError> {
-        if !self.is_overlay() && row_sum::covers(space) {
+        debug_assert!(
+            row_sum::covers(space, key),
+            "FOLD-X4c: the sum lacks {key:?}"
+        );
+        if !self.is_overlay() {
             let old = match branch_of(space, key) {
                 Some(_) => self.read().stored.get(space, key)?, // an inherited row is not replaced
                 None => self.fetch(space, key)?,
@@ -237,6 +241,7 @@ impl<'a> Stage<'a> {
 
     /// Writes a row that follows from other rows, and so is not an effect.
     pub(crate) fn put_derived<V: Message>(&mut self, key: &[u8], value: &V) {
+        debug_assert!(!row_sum::covers(Keyspace::Control, key));
         let value = Bytes::from(value.encode_to_vec());
         self.write(Keyspace::Control, key, Some(value));
     }
@@ -278,33 +283,28 @@ impl<'a> Stage<'a> {
         if self.is_overlay() {
             return Ok(());
         }
-        let CountsValue {
-            largest_id,
-            entries: before,
-        } = counts(&self.read())?;
         let entries = if self.is_in_branch { 0 } else { entries };
-        let largest_id = match shard_of_id(id) {
-            CONTROL_SHARD => largest_id.max(id),
+        match shard_of_id(id) {
+            CONTROL_SHARD => self.count_in(CONTROL_SHARD, id, entries),
             shard => {
-                self.count_id_of(shard, id)?;
-                largest_id
+                self.count_in(shard, id, 0)?;
+                self.count_in(CONTROL_SHARD, 0, entries)
             }
-        };
-        let counted = CountsValue {
-            largest_id,
-            entries: before.saturating_add_signed(entries),
-        };
-        self.put_derived(&keys::counts(CONTROL_SHARD), &counted);
-        Ok(())
+        }
     }
 
-    /// Notes an id of a shard without CONTROL.
-    fn count_id_of(&mut self, shard: u64, id: u64) -> Result<(), ViewError> {
+    /// The counters follow from other rows, so this is no effect.
+    fn count_in(&mut self, shard: u64, id: u64, entries: i64) -> Result<(), ViewError> {
+        let key = keys::counts(shard);
+        let before: CountsValue = self.value(Keyspace::Control, &key)?.unwrap_or_default();
         let counted = CountsValue {
-            largest_id: state::largest_id(&self.read(), shard)?.max(id),
-            entries: 0,
+            largest_id: before.largest_id.max(id),
+            entries: before.entries.saturating_add_signed(entries),
         };
-        self.put_derived(&keys::counts(shard), &counted);
-        Ok(())
+        self.replace(
+            Keyspace::Control,
+            &key,
+            Some(counted.encode_to_vec().into()),
+        )
     }
 }

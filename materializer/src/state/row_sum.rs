@@ -1,10 +1,18 @@
 //! The sum of the hashes of the stored rows. It shows damage that the fold has not read yet (FOLD-X4c).
 use super::buckets;
-use super::keys::letter;
+use super::keys::{self, letter};
 use crate::view::{Keyspace, Layer, Read, Snapshot, ViewError};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const KEY: [u8; 1] = [letter::ROW_SUM];
+/// The rows of CONTROL in the sum: those that the digest covers, and the counters of ids. Another list needs another
+/// value than [`WHOLE`].
+const LETTERS: &[u8] = b"AcCDefFgGhHiIklmMnNOpPqQrRsStuUwWxXyYzZ";
+
+/// The last byte of the row says what the sum includes. Each build takes an unknown value for this one.
+const PARTIAL: u8 = 0;
+const WITHOUT_CONTROL: u8 = 1;
+const WHOLE: u8 = 2;
 
 /// The sum that the fold keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,14 +22,29 @@ pub(crate) struct RowSum {
     is_whole: bool,
 }
 
-/// Only the fold changes these keyspaces. The others are also swept.
-pub(crate) fn covers(space: Keyspace) -> bool {
-    matches!(space, Keyspace::Head | Keyspace::Slots | Keyspace::Blocks)
+/// The sum has only rows that nothing but the fold changes.
+pub(crate) fn covers(space: Keyspace, key: &[u8]) -> bool {
+    match space {
+        Keyspace::Head | Keyspace::Slots | Keyspace::Blocks => true,
+        Keyspace::Control => key.first().is_some_and(|it| LETTERS.contains(it)),
+        Keyspace::History => false,
+    }
+}
+
+fn of_control(state: &Snapshot) -> Result<u64, ViewError> {
+    let mut sum = 0u64;
+    for (from, to) in LETTERS.iter().copied().map(keys::all) {
+        for row in state.scan(Keyspace::Control, &from, &to) {
+            let (key, value) = row?;
+            sum = sum.wrapping_add(share(Keyspace::Control, &key, &value));
+        }
+    }
+    Ok(sum)
 }
 
 /// Returns what a stored row adds to the sum.
 pub(crate) fn share(space: Keyspace, key: &[u8], value: &[u8]) -> u64 {
-    match covers(space) {
+    match covers(space, key) {
         // FOLD-H6: the sum of the fold lacks the changes that a bucket has counted itself.
         true if space == Keyspace::Blocks && buckets::is_checksum(key) => {
             buckets::checksum_in(value).wrapping_neg()
@@ -46,10 +69,16 @@ impl RowSum {
     pub(crate) fn of(state: &Snapshot) -> Result<RowSum, ViewError> {
         let row = state.get(Keyspace::Control, &KEY)?.unwrap_or_default();
         Ok(match row.as_chunks::<8>() {
-            ([lsn, sum], [is_whole]) if u64::from_le_bytes(*lsn) == state.stamp.lsn => RowSum {
-                sum: u64::from_le_bytes(*sum),
-                is_whole: *is_whole == 1,
-            },
+            ([lsn, sum], &[includes]) if u64::from_le_bytes(*lsn) == state.stamp.lsn => {
+                let mut found = RowSum {
+                    sum: u64::from_le_bytes(*sum),
+                    is_whole: includes == WHOLE,
+                };
+                if includes == WITHOUT_CONTROL {
+                    found.complete(of_control(state)?);
+                }
+                found
+            }
             _ => RowSum {
                 sum: 0,
                 is_whole: state.stamp.lsn == 0,
@@ -60,7 +89,7 @@ impl RowSum {
     /// The LSN shows later whether an older build has continued the fold.
     pub(crate) fn write(self, layer: &mut Layer, lsn: u64) {
         let mut row = [lsn.to_le_bytes(), self.sum.to_le_bytes()].concat();
-        row.push(self.is_whole.into());
+        row.push(if self.is_whole { WHOLE } else { PARTIAL });
         layer.set(Keyspace::Control, &KEY, Some(row.into()));
     }
 
@@ -112,6 +141,12 @@ mod tests {
         alone.frames
     }
 
+    fn folded() -> Arc<MemoryView> {
+        let view = Arc::new(MemoryView::new());
+        refold(view.clone(), &frames(), |_| true).unwrap();
+        view
+    }
+
     fn take_snapshot(view: &MemoryView) -> Result<Option<u64>, ViewError> {
         let mut encoder = Encoder::new(view.snapshot(), 0);
         while encoder.next()?.is_some() {}
@@ -120,17 +155,48 @@ mod tests {
 
     #[test]
     fn a_snapshot_with_a_changed_or_missing_row_has_no_end() {
-        let space = Keyspace::Head;
-        for nth in 0..4 {
-            let view = Arc::new(MemoryView::new());
-            refold(view.clone(), &frames(), |_| true).unwrap();
-            let (key, _) = view.rot(space, nth).unwrap();
+        let all = crate::view::dump(folded().snapshot().stored()).into_iter();
+        let letters = [
+            letter::CLUSTER,
+            letter::COUNTS,
+            letter::SESSION,
+            letter::TERM,
+        ];
+        let chosen = Vec::from_iter(all.filter(|(space, key, row)| match space {
+            Keyspace::Control => letters.contains(&key[0]) && !row.is_empty(),
+            _ => *space == Keyspace::Head && key != crate::view::STAMP_KEY,
+        }));
+        assert!(chosen.len() >= 8);
+        for (space, key, _) in chosen {
+            let view = folded();
+            view.flip(space, &key);
             assert_eq!(take_snapshot(&view), Err(ViewError::Damaged));
             view.flip(space, &key);
             assert_eq!(take_snapshot(&view), Ok(None));
             view.forget(vec![(space, key)]).unwrap();
             assert_eq!(take_snapshot(&view), Err(ViewError::Damaged));
         }
+    }
+
+    #[test]
+    fn a_sum_without_control_still_finds_damage_from_before_the_upgrade() {
+        let view = folded();
+        let (state, mut layer) = (view.snapshot(), Layer::default());
+        let sum = RowSum::of(&state)
+            .unwrap()
+            .sum
+            .wrapping_sub(of_control(&state).unwrap());
+        let row = [
+            &state.stamp.lsn.to_le_bytes()[..],
+            &sum.to_le_bytes(),
+            &[WITHOUT_CONTROL],
+        ]
+        .concat();
+        layer.set(Keyspace::Control, &KEY, Some(row.into()));
+        view.commit(layer, state.stamp).unwrap();
+        assert_eq!(take_snapshot(&view), Ok(None));
+        view.rot(Keyspace::Head, 0).unwrap();
+        assert_eq!(take_snapshot(&view), Err(ViewError::Damaged));
     }
 
     /// An older build writes no sum, or leaves an outdated one.

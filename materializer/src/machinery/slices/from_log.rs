@@ -135,7 +135,10 @@ pub(super) async fn check(hub: &Arc<RoleHub>) -> Result<(), Refusal> {
 /// Adds up the rows that every store has, as a snapshot does (FOLD-X4c).
 async fn undivided_sum(hub: &RoleHub, part: &Part) -> Result<u64, Refusal> {
     let mut sum = 0u64;
-    for space in Keyspace::ALL.into_iter().filter(|it| row_sum::covers(*it)) {
+    for space in Keyspace::ALL
+        .into_iter()
+        .filter(|it| *it != Keyspace::History)
+    {
         let mut next = Some(Bytes::new());
         while let Some(from) = next {
             let state = part.rows.clone();
