@@ -21,6 +21,8 @@ const ANSWER_WAIT: Duration = Duration::from_millis(500);
 const TICKS_MAX: u64 = 1 << 16;
 /// A tick that takes longer ends the attempt to reach the next digest.
 const TICK_WAIT: Duration = Duration::from_secs(10);
+/// After the ticks, the replicas get this time to find the wrong store.
+const AFTER_TICKS: Duration = Duration::from_secs(60);
 
 /// The replicas whose digests count.
 pub(crate) struct Replicas {
@@ -30,15 +32,15 @@ pub(crate) struct Replicas {
     pub(crate) there: Vec<v1::Member>,
     /// The last LSN at which all replicas reported the same digest. If a replica began from a later snapshot, its
     /// digest confirms nothing.
-    agreed_lsn: u64,
+    pub(crate) agreed_lsn: u64,
 }
 
 #[derive(Default)]
 pub(crate) struct Agreement {
     /// The last LSN at which the replicas are known to agree. It is 0 if there is none, or if the format deletes nothing.
     pub(crate) lsn: u64,
-    /// Another replica has a different digest at the newest LSN, and none is in doubt yet.
-    pub(crate) has_new_difference: bool,
+    /// Newer states cannot be agreed on, because replicas are away, differ or are in doubt.
+    pub(crate) is_blocked: bool,
 }
 
 /// The digest of this replica at an LSN, and the digests that other replicas reported for the same LSN.
@@ -71,7 +73,7 @@ pub(crate) async fn replicas(hub: &RoleHub, members: &v1::Members) -> Result<Rep
 /// Every few thousand records, each replica appends its digest to the log. On an idle cluster, all replicas have folded
 /// the same LSN, and this function requests their digests directly. If the set has only one replica, it decides alone.
 pub(crate) async fn find(
-    hub: &RoleHub,
+    hub: &Arc<RoleHub>,
     connector: &Arc<dyn Connector>,
     members: &v1::Members,
 ) -> Result<Agreement, Refusal> {
@@ -89,7 +91,7 @@ pub(crate) async fn find(
     if replicas.set == [hub.owner.node_id] {
         return Ok(Agreement {
             lsn: stamp.lsn,
-            has_new_difference: false,
+            is_blocked: false,
         });
     }
     let asked = replicas.there.iter().map(|other| async {
@@ -100,7 +102,10 @@ pub(crate) async fn find(
     let answers = futures::future::join_all(asked).await;
     let answers: BTreeMap<u64, _> = answers.into_iter().flatten().collect();
     if answers.values().any(|status| !status.doubt.is_empty()) {
-        return Ok(Agreement::default());
+        return Ok(Agreement {
+            lsn: 0,
+            is_blocked: true,
+        });
     }
     let same = answers.into_iter();
     let same = same.filter(|(_, status)| status.applied_lsn == stamp.lsn);
@@ -118,18 +123,34 @@ pub(crate) async fn find(
         report: report.collect(),
     };
     let (node_id, begun_lsn) = (hub.owner.node_id, hub.begun_lsn());
-    let has_new_difference = now.report.values().any(|it| it.digest != now.digest);
+    let differs = now.report.values().any(|it| it.digest != now.digest);
+    if differs {
+        settle_difference(hub);
+    }
     let agreed = [now].into_iter().chain(rounds);
     let agreed = agreed.filter(|round| round.is_agreed(node_id, begun_lsn, &replicas));
     let lsn = agreed.map(|round| round.lsn).max().unwrap_or(0);
     Ok(Agreement {
         lsn,
-        has_new_difference,
+        is_blocked: differs || 2 * (1 + replicas.there.len()) <= replicas.set.len(),
     })
 }
 
+/// Lets the replicas find the wrong store, unless they are doing so.
+pub(crate) fn settle_difference(hub: &Arc<RoleHub>) {
+    let Ok(one) = hub.settling.clone().try_lock_owned() else {
+        return;
+    };
+    let own = hub.clone();
+    hub.env.spawn("reach a digest", async move {
+        reach_next_digest(&own).await;
+        own.env.sleep(AFTER_TICKS).await;
+        drop(one);
+    });
+}
+
 /// FOLD-X4b: appends ticks up to the next LSN at which all replicas report their digests. An idle log would never reach it.
-pub(crate) async fn reach_next_digest(hub: Arc<RoleHub>) {
+async fn reach_next_digest(hub: &RoleHub) {
     let ticking = async {
         let newest = hub.published.newest()?;
         let mut lsn = newest.stamp.lsn;

@@ -3,10 +3,12 @@
 //! Every task uses it, so it uses none of their files: what one task tells another is defined here.
 //!
 //! - `command.rs`: what tasks tell the shard loop; `loop_progress.rs`: whether the loop works
+//! - `recent_digests.rs`: the digests with which those of other replicas are compared
 //! - `reports.rs`: what tasks find out for each other, for the status and for the keep-alive
 //! - `slices.rs`: the map of slices, and what the other materializers store
 mod command;
 mod loop_progress;
+mod recent_digests;
 mod reports;
 mod slices;
 
@@ -66,6 +68,9 @@ pub(crate) struct RoleHub {
     pub(crate) units: Option<Arc<dyn Connector>>,
     pub(crate) gate: Option<Gate>,
     pub(crate) published: Published,
+    pub(crate) digests: recent_digests::RecentDigests,
+    /// Locked while the replicas look for the wrong store after a difference of digests.
+    pub(crate) settling: Arc<tokio::sync::Mutex<()>>,
     pub(crate) gathered: Gathered,
     /// The map with the leases for reads. It is never older than the published state.
     pub(crate) shard_map: ArcSwap<v1::ShardMap>,
@@ -163,6 +168,8 @@ impl RoleHub {
             units: opening.units,
             gate: opening.gate,
             published: Published::default(),
+            digests: recent_digests::RecentDigests::default(),
+            settling: Arc::default(),
             gathered: Gathered::default(),
             shard_map: ArcSwap::default(),
             slices: slices::Slices::default(),

@@ -370,6 +370,8 @@ impl Inventory {
             conversions: &conversions,
             merges: &self.hub.reports.merging.load(),
             is_reaping,
+            is_collection_blocked: self.deleting.is_blocked
+                || self.hub.reports.is_reaping_blocked.load(Ordering::Relaxed),
         };
         let jobs = self.jobs.look(now_us, &seen);
         self.hub.reports.jobs.store(Arc::new(Some(jobs)));

@@ -81,6 +81,10 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
         hub.env.sleep(rest).await;
         let ended = reaper.turn().await;
         hub.reports.is_reaping.store(false, Ordering::Relaxed);
+        let is_blocked = matches!(&ended, Err(Stop::Later(refusal)) if is_slice_away(refusal));
+        hub.reports
+            .is_reaping_blocked
+            .store(is_blocked, Ordering::Relaxed);
         match ended {
             Ok(()) => {}
             Err(Stop::Later(refusal)) => {

@@ -399,6 +399,7 @@ impl ShardLoop {
                 self.folder.note_changes();
             }
             let folded = self.folder.fold(&frame).map_err(|halt| halted(&halt))?;
+            self.hub.digests.add(self.folder.stamp());
             self.frames.push(Landed { own, bytes, folded });
             if self.folder.is_full() {
                 self.commit()?;

@@ -6,6 +6,7 @@ mod own_rows;
 mod parts;
 mod reserve;
 mod take;
+mod witnesses;
 
 use std::sync::Arc;
 

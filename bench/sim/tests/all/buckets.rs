@@ -90,8 +90,28 @@ async fn lose_holds(processes: &Processes, fs: &Fs, name: &str) -> Arc<impl View
     store
 }
 
-fn is_replaced(processes: &Processes, name: &str, store: &Arc<impl View>) -> bool {
+pub(crate) fn is_replaced(processes: &Processes, name: &str, store: &Arc<impl View>) -> bool {
     !std::ptr::addr_eq(Arc::as_ptr(store), Arc::as_ptr(&processes.store(name)))
+}
+
+/// Digests are compared after each 16 records. Afterwards, at least ten records fit before the next comparison.
+pub(crate) async fn pass_a_digest(fs: &Fs) {
+    for directory in 0.. {
+        let made = fs.mkdir(&at(&format!("d{directory}")), None, false).await;
+        if directory > 16 && made.unwrap().lsn % 16 < 5 {
+            break;
+        }
+    }
+}
+
+async fn collection_waits(processes: &Processes) -> bool {
+    let mut jobs = processes
+        .statuses()
+        .await
+        .into_iter()
+        .flat_map(|it| it.jobs)
+        .flat_map(|it| it.jobs);
+    jobs.any(|it| it.name == "collect" && it.waits_for.contains("materializers"))
 }
 
 #[test]
@@ -129,8 +149,10 @@ fn deletions_wait_for_a_second_holder_which_loads_its_share_from_a_snapshot() {
         remove_half(&processes, &fs).await;
         fs.take_snapshot().await.unwrap();
         assert!(processes.deleted().is_empty());
+        assert!(collection_waits(&processes).await);
         processes.start(lost);
         processes.sleep(COLLECTED).await;
+        assert!(!collection_waits(&processes).await);
         assert_copies(&processes, 2, FILES / 2);
         assert_other_half(&processes, &fs).await;
     });
@@ -253,19 +275,35 @@ fn a_difference_that_blocks_deletions_is_settled_on_an_idle_log() {
         let name = a_replica(&processes).await;
         let store = processes.store(name);
         store.flip(Keyspace::Blocks, &holds_in(&processes, name)[0]);
-        // Digests are compared after each 16 records, and the removal takes fewer.
-        for directory in 0.. {
-            let made = fs.mkdir(&at(&format!("d{directory}")), None, false).await;
-            if directory > 16 && made.unwrap().lsn % 16 < 5 {
-                break;
-            }
-        }
+        pass_a_digest(&fs).await;
         let removed = fs.remove(&at("0"), false).await.unwrap();
         fs.forget_history(removed.lsn).await.unwrap();
         processes.sleep(COLLECTED).await;
         assert!(is_replaced(&processes, name, &store));
-        assert!(processes.deleted().is_empty());
-        processes.sleep(2 * COLLECTED).await;
         assert_eq!(processes.deleted().len(), 1);
+    });
+}
+
+/// FOLD-B10. The block map is not divided here either.
+#[test]
+fn the_collection_says_that_it_waits_for_a_majority() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        put(&processes, 0).await;
+        processes.sleep(SESSIONS_ENDED).await;
+        let primary = processes.primary().await;
+        let others = || {
+            processes
+                .materializers()
+                .iter()
+                .filter(|it| **it != primary)
+        };
+        others().for_each(|it| processes.crash(it));
+        let removed = fs.remove(&at("0"), false).await.unwrap();
+        fs.forget_history(removed.lsn).await.unwrap();
+        processes.sleep(COLLECTED).await;
+        assert!(collection_waits(&processes).await && processes.deleted().is_empty());
+        others().for_each(|it| processes.start(it));
+        processes.sleep(COLLECTED).await;
+        assert!(!collection_waits(&processes).await && processes.deleted().len() == 1);
     });
 }

@@ -27,6 +27,7 @@ mod space_sums;
 mod stored;
 mod streams;
 mod watches;
+mod wrong_snapshots;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

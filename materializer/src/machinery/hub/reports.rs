@@ -33,6 +33,8 @@ pub(crate) struct Reports {
     pub(crate) unneeded_copies: ArcSwap<Option<v1::UnneededCopies>>,
     /// Garbage is being removed from the state.
     pub(crate) is_reaping: AtomicBool,
+    /// The last attempt has lacked rows of other materializers.
+    pub(crate) is_reaping_blocked: AtomicBool,
     /// The bytes of files that range pins keep, by `KIND/NAME`. Only the primary measures them.
     pub(crate) pinned_bytes: ArcSwap<BTreeMap<String, u64>>,
     /// The shares of point pins while they fill the disks, the largest first. Only the primary measures them.

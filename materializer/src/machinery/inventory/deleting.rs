@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dfs_env::{Env, Task};
+use dfs_env::Env;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::Connector;
 use dfs_wire::jobs::keeps_garbage;
@@ -28,6 +28,7 @@ use super::confirming::confirm;
 use super::copies::Copy;
 use super::groups::Groups;
 use super::unneeded::{Batch, Left};
+use crate::failure::is_slice_away;
 use crate::machinery::agreement;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
@@ -41,8 +42,6 @@ const COPIES_PER_REQUEST: usize = EXTENTS_MAX;
 const UNITS_MAX: usize = 4;
 /// How often the primary checks whether the replicas agree.
 const AGREE_EVERY: Duration = Duration::from_secs(1);
-/// After a difference, the replicas get this time to find the wrong store.
-const AFTER_DIFFERENCE: Duration = Duration::from_secs(60);
 /// The wait after a request that failed.
 const AGAIN: Duration = Duration::from_secs(10);
 
@@ -65,7 +64,8 @@ pub(super) struct Deleting {
     /// Replicas agree on the state at this LSN.
     agreed_lsn: u64,
     agree_again: Instant,
-    ticking: Option<Task<()>>,
+    /// Copies wait for replicas or for holders of buckets.
+    pub(super) is_blocked: bool,
     /// How many times copies were deleted.
     pub(super) changes: u64,
 }
@@ -80,7 +80,7 @@ impl Deleting {
             ended: mpsc::channel(UNITS_MAX),
             agreed_lsn: 0,
             agree_again: hub.env.now(),
-            ticking: None,
+            is_blocked: false,
             changes: 0,
         }
     }
@@ -89,11 +89,7 @@ impl Deleting {
         self.agree_again = self.env.now() + AGREE_EVERY;
         let found = agreement::find(&self.hub, &self.connector, members).await?;
         self.agreed_lsn = found.lsn.max(self.agreed_lsn);
-        if found.has_new_difference && self.ticking.as_ref().is_none_or(Task::is_finished) {
-            self.agree_again = self.env.now() + AFTER_DIFFERENCE;
-            let ticks = agreement::reach_next_digest(self.hub.clone());
-            self.ticking = Some(self.env.spawn("reach a digest", ticks));
-        }
+        self.is_blocked = found.is_blocked;
         Ok(())
     }
 
@@ -115,6 +111,7 @@ impl Deleting {
         let unneeded = unneeded.flat_map(|it| [&it.garbage, &it.left_behind]);
         let unneeded = unneeded.filter(|it| !it.is_empty());
         let Some(judged_lsn) = unneeded.map(|it| it.judged_lsn).max() else {
+            self.is_blocked = false;
             return Ok(());
         };
         let newest = self.hub.published.newest()?;
@@ -171,6 +168,7 @@ impl Deleting {
         }) = self.ended.1.try_recv()
         {
             self.asked.remove(&unit);
+            self.is_blocked = outcome.as_ref().is_err_and(is_slice_away);
             if let Some(compared) = comparisons.units.get_mut(&unit) {
                 compared.left_behind.postpone(&kept); // a new list shows them again if they are needed no more
             }

@@ -42,6 +42,8 @@ pub(super) struct Seen<'a> {
     pub(super) merges: &'a BTreeMap<u64, ConversionProgress>,
     /// Entries and extents are being removed from the state, or units are to list the copies that they have left.
     pub(super) is_reaping: bool,
+    /// Garbage waits for other materializers (FOLD-B10, FOLD-H6).
+    pub(super) is_collection_blocked: bool,
 }
 
 /// The remaining work of a job.
@@ -179,11 +181,14 @@ fn collect(seen: &Seen<'_>) -> Option<Left> {
         .sum();
     let waits_for = if seen.settings.safe_mode {
         SAFE_MODE
+    } else if seen.is_collection_blocked {
+        "materializers that are away or differ"
     } else {
         ""
     };
     let waits_for = waits_for.into();
-    (bytes > 0 || seen.is_reaping).then_some(Left { bytes, waits_for })
+    (bytes > 0 || seen.is_reaping || seen.is_collection_blocked)
+        .then_some(Left { bytes, waits_for })
 }
 
 /// How far a job has come.
@@ -344,6 +349,7 @@ mod tests {
             conversions: &BTreeMap::new(),
             merges: &BTreeMap::new(),
             is_reaping: false,
+            is_collection_blocked: false,
         });
         let work = work.iter();
         let work = work.map(|(name, left)| (name.to_string(), left.bytes, left.waits_for.as_str()));

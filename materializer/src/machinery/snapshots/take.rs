@@ -8,7 +8,7 @@ use dfs_wire::{Refusal, v1};
 use prost::Message;
 
 use super::parts::next_part;
-use super::reserve;
+use super::{reserve, witnesses};
 use crate::machinery::checkpoints;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
@@ -27,6 +27,7 @@ pub(super) async fn take(
     keeps_log: bool,
 ) -> Result<v1::SnapshotMade, Refusal> {
     let _versions = hub.slices.read_for_long(snapshot.stamp.lsn);
+    witnesses::check(hub, snapshot.stamp.lsn).await?;
     if let Some(frees) = frees {
         reserve::check(hub, snapshot.clone(), frees).await?;
     }
