@@ -301,3 +301,23 @@ fn a_branch_changes_inherited_files_and_makes_nested_directories() {
         assert_same_digests(&processes).await;
     });
 }
+
+#[test]
+fn earlier_damage_does_not_delay_the_next_repair() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs, 2).await;
+        for round in 0..3 {
+            let name = a_replica(&processes).await;
+            processes
+                .store(name)
+                .flip(Keyspace::Head, &files_in(&processes, name)[0]);
+            fs.mkdir(&at(&format!("next-{round}")), None, false)
+                .await
+                .unwrap();
+            assert_eq!(differing(&fs).await, 1);
+            processes.sleep(Duration::from_secs(11)).await;
+            processes.slice(&fs, 2).await;
+            assert_eq!(differing(&fs).await, 0);
+        }
+    });
+}

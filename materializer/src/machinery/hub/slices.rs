@@ -2,7 +2,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use dfs_wire::v1;
@@ -38,8 +37,8 @@ pub(crate) struct Slices {
     pub(crate) is_suspected: AtomicBool,
     /// Counts the reports of damage in any store.
     pub(crate) damages: AtomicU64,
-    /// When a difference between copies was last reported, and the pause before the next report.
-    pub(crate) last_difference: Mutex<Option<(Instant, Duration)>>,
+    /// When a difference between copies was last reported.
+    pub(crate) last_difference: Mutex<Option<Instant>>,
     /// Locked while this node compares the copies of all slices.
     pub(crate) comparing: tokio::sync::Mutex<()>,
     /// The LSN of the map for which the store has exactly its share.

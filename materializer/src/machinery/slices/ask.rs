@@ -7,7 +7,8 @@ use dfs_wire::v1;
 use futures::future::{join_all, try_join_all};
 
 use super::ask_buckets::{self, Sources};
-use super::holdings::{page_of, report_damage, running};
+use super::differences;
+use super::holdings::{page_of, running};
 use crate::machinery::hub::RoleHub;
 use crate::slices::agree;
 use crate::state::slices;
@@ -153,7 +154,7 @@ pub(super) async fn confirmed(
     if let Some(page) = agree(wanted.space, page, second) {
         return Ok(page);
     }
-    report_damage(hub).await;
+    differences::report(hub, &format!("entries of node/{one} and node/{other}")).await;
     let why = format!("node/{one} and node/{other} have different entries, and check their stores");
     Err(ViewError::SliceAway(why))
 }

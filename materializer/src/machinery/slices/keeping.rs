@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use dfs_wire::{Code, Refusal, v1};
+use tokio::time::Instant;
 
 use super::deleting::Deleter;
 use super::filling::Filler;
@@ -23,12 +24,16 @@ const AGAIN: Duration = Duration::from_millis(250);
 const EVERY: Duration = Duration::from_secs(2);
 /// With fewer records in that time, the store would not compact itself soon, and a compaction stalls nothing.
 const QUIET_RECORDS: u64 = 200;
+/// After a comparison with the log, the next one waits for this many times as long, because reports may never end.
+const CHECK_REST: u32 = 4;
+const CHECK_REST_MAX: Duration = Duration::from_hours(1);
 
 struct Keeper {
     store: OwnStore,
     filler: Filler,
     deleter: Deleter,
     buckets: OwnBuckets,
+    next_check: Instant,
 }
 
 /// Runs until the role ends.
@@ -41,6 +46,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>, view: Arc<dyn View>) {
         filler: Filler::new(store.clone()),
         deleter: Deleter::new(store.clone()),
         buckets: OwnBuckets::new(store.clone()),
+        next_check: hub.env.now(),
         store,
     };
     loop {
@@ -114,17 +120,27 @@ impl Keeper {
         self.store.compact().await
     }
 
+    /// FOLD-D8: fails if the store differs from the log.
+    async fn check_if_suspected(&mut self) -> Result<(), Refusal> {
+        let hub = &self.store.hub;
+        let begun = hub.env.now();
+        if begun < self.next_check || !hub.slices.is_suspected.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        match from_log::check(hub).await {
+            Err(damage) if damage.code() == Code::Corrupt => return Err(damage),
+            // If the check was not possible, the damage is reported again when it is met.
+            _ => hub.slices.is_suspected.store(false, Ordering::Relaxed),
+        }
+        let now = hub.env.now();
+        self.next_check = now + CHECK_REST_MAX.min((now - begun) * CHECK_REST);
+        Ok(())
+    }
+
     /// Returns whether the store has exactly its share afterwards.
     async fn round(&mut self, map: &v1::SliceMap) -> Result<bool, Refusal> {
-        let shared = &self.store.hub.slices;
-        if shared.is_suspected.load(Ordering::Relaxed) {
-            match from_log::check(&self.store.hub).await {
-                Err(damage) if damage.code() == Code::Corrupt => return Err(damage),
-                // If the check was not possible, the damage is reported again when it is met.
-                _ => shared.is_suspected.store(false, Ordering::Relaxed),
-            }
-        }
-        if shared.settled_lsn.load(Ordering::Relaxed) == map.lsn {
+        self.check_if_suspected().await?;
+        if self.store.hub.slices.settled_lsn.load(Ordering::Relaxed) == map.lsn {
             return Ok(true);
         }
         let others = holdings::of_all(&self.store.hub).await;

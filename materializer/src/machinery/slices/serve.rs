@@ -136,7 +136,7 @@ fn rows(hub: &RoleHub, part: &Part, asked: &v1::RowsRequest) -> Result<Answer, R
     let swept_lsn = check_versions(hub, if asked.only_size { u64::MAX } else { asked.lsn })?;
     let page = page(part, asked);
     // The node that asks would take an unreadable entry for a holder that is away.
-    if asked.only_digest && page.as_ref().is_err_and(ViewError::wants_refold) {
+    if page.as_ref().is_err_and(ViewError::wants_refold) {
         hub.slices.suspect();
     }
     let page = page.map_err(view_failed)?;

@@ -111,7 +111,7 @@ fn outcome(slices: &[v1::SliceCopies]) -> Outcome {
         Verdict::Different => Failure::new(
             Exit::Violation,
             format!("the copies of {some} differ"),
-            "a store is damaged; all materializers now compare their stores with the log, and the damaged one begins again",
+            "a store is damaged; all materializers compare their stores with the log, and the damaged one begins again",
             "Keep all materializers running, and run this command again in some minutes",
         ),
     })
