@@ -32,7 +32,7 @@ from trees import checksum, make_tree, store_sample
 DIRECTORIES = [f"/d{number}" for number in range(8)]
 # The default of the setting `inline_bytes`.
 INLINE_BYTES = 16 * 1024
-# In this time, an idle materializer frees the space of slices that it has given up, and returns unused memory.
+# In this time, an idle materializer frees the space of slices that it has given up.
 REST_SECONDS = 15
 
 

@@ -2,7 +2,7 @@
 mod report;
 
 use crate::commands::log_confirm::HELD_FROM_US;
-use crate::status::gather::gather;
+use crate::status::gather::{self, gather};
 use crate::status::problems::clocks::span;
 use crate::status::slices::{Divided, Slices};
 use clap::Subcommand;
@@ -16,6 +16,9 @@ use dfs_cli::remote::Cluster;
 use dfs_fs::{Code, Moment, Refusal, Seen, When};
 use dfs_wire::jobs::GarbageKept;
 use report::Report;
+
+/// The members are asked at most once, because a silent one delays the answer.
+type Status = tokio::sync::OnceCell<gather::Seen>;
 
 #[derive(Subcommand, Debug)]
 pub enum Args {
@@ -44,8 +47,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     if let Some(kept) = kept.filter(|_| keep.is_some()) {
         return Err(kept.refusal().into());
     }
+    let status = Status::new();
     let until = match keep {
-        Some(keep) => oldest_kept(call, &cluster, keep).await?,
+        Some(keep) => Box::pin(oldest_kept(call, &cluster, &status, keep)).await?,
         None => None,
     };
     let fs = &cluster.fs;
@@ -66,7 +70,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let has_work = keep.is_some()
         || sums.unused_bytes() > 0
         || copies.as_ref().is_some_and(|it| it.garbage_bytes > 0);
-    let awaits_holder = has_work && Box::pin(note_if_unconfirmed(call, &cluster)).await;
+    let awaits_holder = has_work && Box::pin(note_if_unconfirmed(call, &cluster, &status)).await;
     let would = call.options.dry_run;
     if let Some(until) = until.filter(|_| !would) {
         let since = calendar::format(until.log_time_us);
@@ -107,17 +111,17 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 }
 
 /// Returns whether deletions wait for a second holder of buckets (FOLD-H6), and says so.
-async fn note_if_unconfirmed(call: &Call, cluster: &Cluster) -> bool {
-    let seen = gather(&call.env, &cluster.connector).await.ok();
-    let buckets = seen
-        .as_ref()
-        .and_then(|it| Slices::of(it, Divided::BlockMap));
+async fn note_if_unconfirmed(call: &Call, cluster: &Cluster, status: &Status) -> bool {
+    let seen = status
+        .get_or_try_init(|| gather(&call.env, &cluster.connector))
+        .await
+        .ok();
+    let buckets = seen.and_then(|it| Slices::of(it, Divided::BlockMap));
     let count = buckets.map_or(0, |it| it.unconfirmed());
     if count > 0 {
         let buckets = Divided::BlockMap.counted(count);
         call.messages.note(&format!(
-            "note: deletions wait until a second running materializer stores {buckets}\n  do: see which one is away: \
-             dfsctl shard copies --block-map"
+            "note: deletions wait until a second running materializer stores {buckets}\n  do: see which one is away: {}", Divided::BlockMap.command()
         ));
     }
     count > 0
@@ -142,13 +146,18 @@ fn note_if_in_vain(call: &Call, until: Option<Moment>, unused_bytes: u64) {
 ///
 /// The clocks may have been wrong, and then log time is ahead of real time. So ages count as for the retention: by the
 /// expiry time, which no jump of a clock moves. What may be younger than `keep_us` is kept.
-async fn oldest_kept(call: &Call, cluster: &Cluster, keep_us: u64) -> Outcome<Option<Moment>> {
+async fn oldest_kept(
+    call: &Call,
+    cluster: &Cluster,
+    status: &Status,
+    keep_us: u64,
+) -> Outcome<Option<Moment>> {
     let fs = &cluster.fs;
     let head = fs.resolve(When::Head).await?;
     if keep_us == 0 {
         return Ok(Some(head).filter(|moment| moment.lsn > 1));
     }
-    let Expiry { now_us, held_us } = expiry(call, cluster).await?;
+    let Expiry { now_us, held_us } = expiry(call, cluster, status).await?;
     if held_us >= HELD_FROM_US {
         let held = span(held_us);
         call.messages.note(&format!(
@@ -176,8 +185,10 @@ struct Expiry {
 }
 
 /// Returns the earliest expiry time of all materializers, and how far the clocks are ahead of it.
-async fn expiry(call: &Call, cluster: &Cluster) -> Outcome<Expiry> {
-    let seen = gather(&call.env, &cluster.connector).await?;
+async fn expiry(call: &Call, cluster: &Cluster, status: &Status) -> Outcome<Expiry> {
+    let seen = status
+        .get_or_try_init(|| gather(&call.env, &cluster.connector))
+        .await?;
     let answers = seen.status.materializers.iter();
     let answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
     let known = answers.filter(|answer| answer.expiry_us > 0);

@@ -282,7 +282,7 @@ async fn last_slices(group: &Group<'_>, name: &Named) -> Option<Vec<String>> {
         let buckets = Divided::BlockMap.counted(count);
         format!(
             "without {name}, only one running materializer stores {buckets}; garbage is not deleted until second copies \
-             are computed from the log; to follow this: dfsctl shard copies --block-map --wait"
+             are computed from the log; to follow this: {} --wait", Divided::BlockMap.command()
         )
     });
     Some(
