@@ -190,3 +190,25 @@ fn the_consumer_in_python_handles_each_event_once() {
     assert_eq!(consume(), (2, String::new()));
     assert_eq!(stored(), foreign);
 }
+
+#[test]
+fn the_log_time_tells_new_events_from_those_that_a_cluster_has_lost() {
+    let system = System::up();
+    let history = || {
+        system.exchange_disks();
+        let from = system.json("stat /")["lsn"].clone();
+        system.ok(["mkdir", "/a", "/b", "/c", "/d", "/e", "/f", "/g", "/h"]);
+        let events = system.ok(["feed", "tail", &format!("/@{from}"), "-o", "jsonl"]);
+        Vec::from_iter(
+            events
+                .lines()
+                .map(|line| serde_json::from_str::<Value>(line).expect("JSON")),
+        )
+    };
+    let (lost, new) = (history(), history());
+    let repeats = |field: &str| {
+        new.iter()
+            .any(|it| lost.iter().any(|old| old[field] == it[field]))
+    };
+    assert!(repeats("id") && !repeats("log_time_us"));
+}
