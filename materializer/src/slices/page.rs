@@ -8,6 +8,11 @@ use std::collections::BTreeMap;
 
 /// A page ends with the row that reaches this size, so that other answers on its stream do not wait long.
 const BYTES_MAX: u32 = 1 << 20;
+/// Limits the sizes of following pages in one answer. Each round trip may wait for a busy fold.
+const FOLLOWING_MAX: usize = 128;
+/// No further page is measured after this many bytes or rows, which take some tens of milliseconds.
+const MEASURED_BYTES_MAX: u64 = 16 << 20;
+const MEASURED_ROWS_MAX: u32 = 8 * ROWS_MAX;
 
 impl Wanted {
     pub(crate) fn request(&self) -> v1::RowsRequest {
@@ -30,12 +35,42 @@ struct Filling {
     bytes_max: usize,
     /// The end of a measured page may become that of a slice, which must be the key of an entry.
     ends_at_entry: bool,
+    /// The rows that were read, also those of directories.
+    scanned: u32,
 }
 
 /// Returns `None` if the store lacks the first key. It must have folded the LSN, and have all versions of that state.
 pub(crate) fn page(
     part: &Part,
     asked: &v1::RowsRequest,
+) -> Result<Option<v1::RowsPage>, ViewError> {
+    let mut scanned = 0;
+    let Some(mut first) = one_page(part, asked, &mut scanned)? else {
+        return Ok(None);
+    };
+    if asked.only_size && asked.with_following {
+        let (mut next, mut measured) = (asked.clone(), first.bytes);
+        while first.following.len() < FOLLOWING_MAX
+            && measured < MEASURED_BYTES_MAX
+            && scanned < MEASURED_ROWS_MAX
+        {
+            let from = first.following.last().map_or(&first.end, |it| &it.end);
+            next.keys.get_or_insert_default().first = from.clone();
+            let Some(v1::RowsPage { end, bytes, .. }) = one_page(part, &next, &mut scanned)? else {
+                break;
+            };
+            measured += bytes;
+            first.following.push(v1::PageSize { end, bytes });
+        }
+    }
+    Ok(Some(first))
+}
+
+/// Adds the number of rows that it reads to `scanned`.
+fn one_page(
+    part: &Part,
+    asked: &v1::RowsRequest,
+    scanned: &mut u32,
 ) -> Result<Option<v1::RowsPage>, ViewError> {
     let v1::KeyRange { first, end } = asked.keys.clone().unwrap_or_default();
     let Some(held) = part.held.get(&first).filter(|_| first < end) else {
@@ -49,6 +84,7 @@ pub(crate) fn page(
         rows_max: asked.rows_max.clamp(1, ROWS_MAX) as usize,
         bytes_max: bytes_max.unwrap_or(BYTES_MAX) as usize,
         ends_at_entry: asked.only_size,
+        scanned: 0,
     };
     let (stored, lsn) = (part.rows.stored(), asked.lsn);
     let is_past = part.rows.stamp.lsn > lsn && !asked.only_size;
@@ -67,6 +103,7 @@ pub(crate) fn page(
     } else {
         page.scan(stored, Keyspace::Head, |_| Ok(true))?;
     }
+    *scanned += page.scanned;
     let rows = page.rows.into_iter().filter(|_| !asked.only_size);
     let mut page = v1::RowsPage {
         rows: rows
@@ -112,13 +149,15 @@ impl Filling {
         space: Keyspace,
         existed: impl Fn(&Bytes) -> Result<bool, ViewError>,
     ) -> Result<(), ViewError> {
-        for (seen, row) in (0..).zip(stored.scan(space, &self.keys.start, &self.keys.end)) {
+        for row in stored.scan(space, &self.keys.start, &self.keys.end) {
             let (key, row) = row?;
             let is_full = self.rows.len() >= self.rows_max || self.bytes >= self.bytes_max;
-            if seen == ROWS_MAX || is_full && (!self.ends_at_entry || keys::is_entry(&key)) {
+            if self.scanned == ROWS_MAX || is_full && (!self.ends_at_entry || keys::is_entry(&key))
+            {
                 self.end_at(key);
                 break;
             }
+            self.scanned += 1;
             let row = existed(&row)?.then_some(row);
             self.add(space, key, row)?;
         }

@@ -19,7 +19,7 @@ use crate::state::slices;
 use crate::view::{ROWS_MAX, ViewError};
 
 const EVERY: Duration = Duration::from_secs(1);
-/// After a measurement, the next one waits for this many times as long. Most of that time is spent in round trips.
+/// After a measurement, the next one waits for this many times as long.
 const REST: u32 = 2;
 /// A measurement finds about this many places for splits for each node.
 const PIECES_PER_NODE: u64 = 32;
@@ -194,15 +194,25 @@ impl Ruler {
                 rows_max: ROWS_MAX,
                 bytes_max: u32::try_from(step).unwrap_or(u32::MAX),
                 only_size: true,
+                with_following: true,
                 ..v1::RowsRequest::default()
             };
-            let v1::RowsPage { end, bytes, .. } = ask::page(hub, &request).await?;
-            let first_key = std::mem::replace(&mut rest.first, Bytes::copy_from_slice(&end));
-            note(first_key.clone()..rest.first.clone(), Some(bytes));
-            self.found += bytes;
-            match pieces.last_mut() {
-                Some(last) if last.bytes < step / 2 => last.bytes += bytes,
-                _ => pieces.push(Piece { first_key, bytes }),
+            let v1::RowsPage {
+                end,
+                bytes,
+                following,
+                ..
+            } = ask::page(hub, &request).await?;
+            for v1::PageSize { end, bytes } in
+                std::iter::once(v1::PageSize { end, bytes }).chain(following)
+            {
+                let first_key = std::mem::replace(&mut rest.first, Bytes::copy_from_slice(&end));
+                note(first_key.clone()..rest.first.clone(), Some(bytes));
+                self.found += bytes;
+                match pieces.last_mut() {
+                    Some(last) if last.bytes < step / 2 => last.bytes += bytes,
+                    _ => pieces.push(Piece { first_key, bytes }),
+                }
             }
         }
         Ok(pieces)
