@@ -5,7 +5,7 @@
 //! - `keeping.rs`: gives the store its slices, by `filling.rs` and `deleting.rs`; `own_buckets.rs`: gives it its buckets;
 //!   `own_store.rs`: how these change it
 //! - `from_log.rs`: computes the rows that nobody has, and checks the own ones
-//! - `arranging.rs`: measures the slices on the primary, and changes both maps
+//! - `arranging.rs`: measures the slices on the primary, and changes both maps; `report.rs`: describes them for the status
 //! - `verifying.rs`: compares the copies of each slice; `differences.rs`: reports copies that differ
 //!
 //! `hub/slices.rs` has what they share, and `peers.rs` their streams.
@@ -21,5 +21,6 @@ pub(super) mod keeping;
 mod own_buckets;
 mod own_store;
 pub(super) mod reading;
+pub(super) mod report;
 pub(super) mod serve;
 pub(super) mod verifying;

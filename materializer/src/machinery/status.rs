@@ -88,8 +88,7 @@ impl RoleHub {
             super::pins::add_file_bytes(&self.reports.pinned_bytes.load(), &mut answer.pins);
             answer.filling_pins = Vec::clone(&self.reports.filling_pins.load());
             answer.shards = sharding::for_status(&*newest, &self.members()).map_err(view_failed)?;
-            answer.slices = super::slices::serve::report(self, &newest).map(Box::new);
-            answer.buckets = super::slices::serve::bucket_report(self, &newest).map(Box::new);
+            super::slices::report::tell(self, &newest, &mut answer).map_err(view_failed)?;
             answer.begun_lsn = self.begun_lsn();
             answer.digests_told = state::digests_told(&*newest, self.shard).map_err(view_failed)?;
         }

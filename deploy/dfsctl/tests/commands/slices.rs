@@ -135,3 +135,21 @@ fn slices_outlive_a_materializer_and_all_stores() {
         .steps("shard copies --wait --deadline 1m; shard copies --block-map --wait --deadline 1m; verify digest --refold");
     read_all(&host, "computed-again");
 }
+
+#[test]
+fn the_wait_includes_a_change_of_the_replica_set() {
+    let host = divided();
+    for (replicas, flag) in [(1, ""), (3, " --block-map"), (2, " --block-map"), (3, "")] {
+        host.system
+            .steps(&format!("config set shard_replicas {replicas}"));
+        let shown = host
+            .system
+            .json(&format!("shard copies --wait --deadline 1m{flag}"));
+        let shares = shown["materializers"].as_array().expect("a list").iter();
+        assert_eq!(
+            shares.filter(|it| it["complete"] != 0).count(),
+            replicas,
+            "{shown}"
+        );
+    }
+}

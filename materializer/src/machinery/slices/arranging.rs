@@ -8,6 +8,7 @@ use dfs_wire::{CONTROL_SHARD, Refusal, v1};
 use tokio::time::Instant;
 
 use super::{ask, holdings};
+use crate::control::replicas::next_change;
 use crate::control::slicing::{self, Node, Piece};
 use crate::machinery::agreement::replicas;
 use crate::machinery::hub::RoleHub;
@@ -15,8 +16,8 @@ use crate::machinery::inventory::is_control_primary;
 use crate::plan::slices::MapOf;
 use crate::shard::Work;
 use crate::slices::Sizes;
-use crate::state::slices;
-use crate::view::{ROWS_MAX, ViewError};
+use crate::state::{self, slices};
+use crate::view::{ROWS_MAX, Snapshot, ViewError};
 
 const EVERY: Duration = Duration::from_secs(1);
 /// After a measurement, the next one waits for this many times as long.
@@ -74,6 +75,21 @@ pub(crate) async fn run_for_buckets(hub: Arc<RoleHub>) {
         }
         hub.env.sleep(EVERY).await;
     }
+}
+
+/// Returns whether this primary is about to change the replica set, or the nodes in the map. Blocks on the store.
+pub(super) fn has_plans(
+    hub: &RoleHub,
+    newest: &Snapshot,
+    map: &v1::SliceMap,
+) -> Result<bool, ViewError> {
+    if map.copies == 0 || !is_control_primary(hub) {
+        return Ok(false);
+    }
+    let (mut new, set) = (map.clone(), state::replicas(newest, CONTROL_SHARD)?);
+    slicing::assign(&mut new, &Arranger::default().nodes(hub, &set));
+    let wanted = state::settings(newest)?.replicas as usize;
+    Ok(new != *map || next_change(&set, wanted, hub.owner.node_id, &hub.members()).is_some())
 }
 
 impl Arranger {
