@@ -141,6 +141,7 @@ impl Connections {
             return Ok(false);
         }
         let path = profile::path()?;
+        let _lock = profile::lock(&path);
         let mut profiles = Profiles::load(&path)?;
         let name = self.profile_in_use().map(str::to_owned);
         let Some(name) = name.or_else(|| profiles.current.clone()) else {

@@ -147,6 +147,23 @@ impl Profiles {
     }
 }
 
+/// Keeps other commands from changing the file until the result is dropped. Call it before the file is loaded.
+/// Returns `None` if the directory is read-only or has no locks.
+#[must_use]
+pub fn lock(path: &Path) -> Option<fs::File> {
+    fs::create_dir_all(path.parent()?).ok()?;
+    // The file itself is replaced by each change.
+    let mut name = path.as_os_str().to_owned();
+    name.push(".lock");
+    let file = fs::File::options()
+        .append(true)
+        .create(true)
+        .mode(0o600)
+        .open(name)
+        .ok()?;
+    file.lock().ok().map(|()| file)
+}
+
 /// Returns whether a profile with this name is stored.
 pub fn exists(name: &str) -> Outcome<bool> {
     // With `--sequencers`, there may be no place for profiles at all.
@@ -173,6 +190,7 @@ pub fn check_name(name: &str) -> Outcome {
 /// Writes a profile, and selects it if `select` is set or none is in use. Returns true if it is in use now.
 pub fn remember(name: &str, profile: Profile, select: bool) -> Outcome<bool> {
     let path = path()?;
+    let _lock = lock(&path);
     let before = Profiles::load(&path)?;
     let mut profiles = before.clone();
     profiles.put(name, profile);

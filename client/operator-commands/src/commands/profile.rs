@@ -122,16 +122,24 @@ fn list(call: &Call) -> Outcome {
     list.end(0, false)
 }
 
-fn select(call: &Call, name: &str) -> Outcome {
+/// Loads the profiles for a change. A dry run creates no file, so it takes no lock.
+fn locked(call: &Call) -> Outcome<(Profiles, Option<std::fs::File>)> {
     let path = profile::path()?;
-    let mut profiles = Profiles::load(&path)?;
+    let lock = (!call.options.dry_run)
+        .then(|| profile::lock(&path))
+        .flatten();
+    Ok((Profiles::load(&path)?, lock))
+}
+
+fn select(call: &Call, name: &str) -> Outcome {
+    let (mut profiles, _lock) = locked(call)?;
     profiles.get(name)?;
     profiles.current = Some(name.to_string());
     keep(call, &profiles, name, format!("profile {name} is in use"))
 }
 
 fn add(call: &Call, name: String, profile: Profile) -> Outcome {
-    let mut profiles = Profiles::load(&profile::path()?)?;
+    let (mut profiles, _lock) = locked(call)?;
     profiles.put(&name, profile);
     profiles.current.get_or_insert_with(|| name.clone());
     keep(call, &profiles, &name, format!("profile {name} is saved"))
@@ -139,7 +147,7 @@ fn add(call: &Call, name: String, profile: Profile) -> Outcome {
 
 /// Removes a profile, and prints the command that restores it.
 fn remove(call: &Call, name: &str) -> Outcome {
-    let mut profiles = Profiles::load(&profile::path()?)?;
+    let (mut profiles, _lock) = locked(call)?;
     let Profile {
         sequencers,
         cluster_id,

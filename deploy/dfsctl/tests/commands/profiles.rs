@@ -363,3 +363,22 @@ fn assert_flags_have_priority_over_variables(system: &System, other: &str) {
         );
     }
 }
+
+#[test]
+fn profiles_that_are_added_at_the_same_time_are_all_kept() {
+    let system = System::up();
+    let address = crate::nodes::first(&system);
+    let add = |number| {
+        system
+            .command(["profile", "add", "-q", &format!("p{number}"), &address])
+            .spawn()
+            .expect("started")
+    };
+    for mut child in Vec::from_iter((0..16).map(add)) {
+        assert!(child.wait().expect("ended").success());
+    }
+    assert_eq!(
+        system.ok(["profile", "list", "-o", "name"]).lines().count(),
+        17
+    );
+}
