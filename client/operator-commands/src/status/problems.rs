@@ -30,6 +30,7 @@ mod sequencers;
 pub(crate) mod slices;
 mod starting;
 
+use super::gather::is_replaced;
 use super::slices::{Divided, Slices};
 use super::{Seen, drains};
 use dfs_cli::figures;
@@ -526,10 +527,6 @@ fn successor(seen: &Seen) -> String {
 }
 
 /// Another process has its address by now.
-fn is_replaced(reply: &Result<v1::MaterializerStatusAnswer, Refusal>) -> bool {
-    reply.as_ref().is_err_and(|it| it.code() == Code::Absent)
-}
-
 /// Returns the problem that keeps one materializer from answering. An empty data directory helps only if its own
 /// state is wrong.
 fn unwell(
@@ -541,10 +538,7 @@ fn unwell(
     let replace = replace(seen, id);
     let (what, act) = match reply {
         Err(refusal) if is_replaced(reply) => (
-            format!(
-                "materializer of node {id} was replaced: {}",
-                refusal.get().why
-            ),
+            format!("materializer of node {id} is gone: {}", refusal.get().why),
             format!("remove it from the cluster: dfsctl node remove materializer/{id}"),
         ),
         Err(_) if disks::failing("", "", reply).is_some() => {

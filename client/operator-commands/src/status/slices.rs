@@ -2,6 +2,7 @@
 //!
 //! A report names slices by their places in its own map. So a report of an older map says nothing about the newest one.
 use super::Seen;
+use super::gather::is_replaced;
 use dfs_cli::figures;
 use dfs_wire::{Code, Refusal, v1};
 use serde_json::{Value, json};
@@ -89,6 +90,8 @@ pub(crate) struct Share<'a> {
     partly_held: &'a [u32],
     /// It does not answer this command, but the sequencer hears it. So it may answer other materializers.
     is_out_of_reach: bool,
+    /// Another node has its address, so it cannot be started again.
+    pub(crate) is_replaced: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,8 +117,9 @@ impl<'a> Share<'a> {
         of: Divided,
         map: &v1::SliceMap,
         member: &'a v1::Member,
-        answer: Result<&'a v1::MaterializerStatusAnswer, &Refusal>,
+        reply: &'a Result<v1::MaterializerStatusAnswer, Refusal>,
     ) -> Share<'a> {
+        let answer = reply.as_ref();
         let places = (0..).zip(&map.slices);
         let own = places.filter(|(_, it)| map.copies == 0 || it.node_ids.contains(&member.node_id));
         let assigned: Vec<u32> = own.clone().map(|(place, _)| place).collect();
@@ -134,6 +138,7 @@ impl<'a> Share<'a> {
             bytes: own.map(|(_, it)| it.bytes).sum(),
             held: report.map(|it| &it.held[..]),
             partly_held: report.map_or(&[], |it| &it.partly_held[..]),
+            is_replaced: is_replaced(reply),
             is_out_of_reach: !member.gone && answer.is_err_and(|it| it.code() == Code::Unavailable),
         }
     }
@@ -179,7 +184,7 @@ impl<'a> Slices<'a> {
         let reports = (all.clone()).filter_map(|(_, it)| of.report(it.as_ref().ok()?));
         let maps = reports.filter_map(|it| it.map.as_ref());
         let map = maps.max_by_key(|it| it.lsn)?;
-        let shares = all.map(|(member, answer)| Share::of(of, map, member, answer.as_ref()));
+        let shares = all.map(|(member, answer)| Share::of(of, map, member, answer));
         let shares = shares.collect();
         Some(Slices { of, map, shares })
     }

@@ -1,5 +1,6 @@
 //! Finds the materializers outside the replica set. They answer reads, but do not take over (FOLD-T0). Pure.
 use super::Seen;
+use super::gather::is_replaced;
 use dfs_wire::v1;
 
 /// A materializer that is about to join is no spare, so there must be more of them than the setting allows.
@@ -22,7 +23,13 @@ pub(super) fn line(seen: &Seen) -> Option<String> {
         Vec::from_iter(names).join(", "),
         seen.status.materializers.len(),
     );
-    (!names.is_empty()).then(|| match seen.primary() {
+    // The removal of a replaced node makes room for a spare.
+    let has_replaced = seen
+        .status
+        .materializers
+        .iter()
+        .any(|(_, it)| is_replaced(it));
+    (!names.is_empty()).then(|| match seen.primary().filter(|_| !has_replaced) {
         Some(_) => format!("spare: {names}; to let a spare take over or lead a shard: dfsctl config set shard_replicas {count}"),
         None => format!("spare: {names}"),
     })

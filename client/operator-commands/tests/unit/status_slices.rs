@@ -128,3 +128,14 @@ fn the_line_says_if_there_are_fewer_replicas_than_copies() {
     seen.status.materializers.truncate(1);
     assert!(entries(&seen).line().ends_with("only 1 replica"));
 }
+
+#[test]
+fn nobody_is_advised_to_start_a_replaced_holder() {
+    let mut seen = holding([&[1], &[0, 1], &[0]]);
+    let advises = |seen: &Seen, advice| super::super::to_json(seen).to_string().contains(advice);
+    kill(&mut seen, 2);
+    assert!(advises(&seen, "start or repair"));
+    seen.status.materializers[2].1 =
+        Err(Refusal::new(Code::Absent, "node 2", "it has been replaced"));
+    assert!(!advises(&seen, "start or repair") && advises(&seen, "node remove materializer/2"));
+}

@@ -46,7 +46,7 @@ impl ClusterJobs {
                 ),
                 _ => (
                     Exit::Unavailable,
-                    "no materializer is the primary, or the log units have not reported to it yet",
+                    "no materializer is the primary, or it has not compared the log units with the block map yet",
                     "Try again in a moment, or look at dfsctl status",
                 ),
             };

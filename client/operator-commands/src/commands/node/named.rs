@@ -54,21 +54,34 @@ impl fmt::Display for Named {
 
 /// Parses the number of a sequencer, with or without its role.
 pub(super) fn sequencer(text: &str) -> Result<u64, String> {
-    let number = text.strip_prefix("sequencer/").unwrap_or(text);
-    let number = number.parse().ok().filter(|number| *number > 0);
-    number.ok_or_else(|| "write its number, as in sequencer/2".into())
+    number_of("sequencer", 2, text)
 }
 
 /// Parses the number of a log unit, with or without its role.
 pub(in crate::commands) fn unit(text: &str) -> Result<u64, String> {
-    let number = text.strip_prefix("unit/").unwrap_or(text);
+    number_of("unit", 3, text)
+}
+
+fn number_of(role: &str, example: u64, text: &str) -> Result<u64, String> {
+    let (named, number) = text.split_once('/').unwrap_or((role, text));
+    if named != role {
+        // The same number would name an unrelated member.
+        return Err(format!(
+            "this command is only for {role}s; dfsctl node list shows their names"
+        ));
+    }
     let number = number.parse().ok().filter(|number| *number > 0);
-    number.ok_or_else(|| "write its number, as in unit/3".into())
+    number.ok_or_else(|| format!("write its number, as in {role}/{example}"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::{Named, sequencer, unit};
+
+    #[test]
+    fn the_number_of_another_role_is_not_suggested() {
+        assert!(unit("materializer/4").is_err_and(|it| it.contains("only for units")));
+    }
 
     #[test]
     fn names_are_read_as_they_are_written() {

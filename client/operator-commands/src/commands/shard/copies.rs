@@ -114,7 +114,7 @@ fn notes(seen: &Seen, of: Divided, copies: u32) -> impl Iterator<Item = String> 
             "{spares} outside the replica set, and will store no {parts}; to change this: dfsctl config set shard_replicas {all}"
         )
     });
-    let why = "with two copies, no extent is deleted while a materializer is away, and its buckets are replaced from the log";
+    let why = "with two copies, deletions of extents may wait while a materializer is away, and its buckets are replaced from the log";
     let pair = (of == Divided::BlockMap && copies == 2 && replicas > 2)
         .then(|| format!("{why}; three copies avoid both"));
     [single, pair, undivided, outside].into_iter().flatten()

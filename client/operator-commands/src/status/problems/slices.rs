@@ -43,9 +43,12 @@ pub(crate) fn of(slices: &Slices<'_>) -> Vec<Problem> {
     found
 }
 
-/// Returns no advice if the slices have other nodes already.
+/// Returns no advice if the slices have other nodes already. A replaced node has a problem of its own, with advice.
 fn advice(slices: &Slices<'_>, places: &[u32], otherwise: &str) -> String {
-    let away = slices.shares.iter().filter(|it| it.state == State::Away);
+    let away = slices
+        .shares
+        .iter()
+        .filter(|it| it.state == State::Away && !it.is_replaced);
     let needed = away.filter(|it| places.iter().any(|place| it.assigned.contains(place)));
     let names = needed.map(|it| format!("materializer/{}", it.member.node_id));
     match Vec::from_iter(names).join(", ").as_str() {
