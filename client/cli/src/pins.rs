@@ -26,7 +26,7 @@ pub async fn streams(call: &Call, place: &ResolvedAddress) -> Vec<v1::NamedPin> 
 
 const WITHIN_RETENTION: &str = "then kept only within the retention";
 
-/// The bytes of files that pins keep, by `KIND/NAME`. `None`: the user may not ask for them.
+/// The bytes of files that pins keep, by `KIND/NAME`. `None`: the user may not ask for them, or buckets of the block map are away.
 pub struct Costs(Option<BTreeMap<String, u64>>);
 
 impl Costs {
@@ -37,6 +37,7 @@ impl Costs {
         }
         match Box::pin(fs.space_of_all(0)).await {
             Err(refusal) if refusal.code() == Code::Denied => Ok(Costs(None)),
+            Err(refusal) if refusal.state_cause() == v1::StateCause::SliceAway => Ok(Costs(None)),
             space => Ok(Costs(Some(space?.value.pin_costs))),
         }
     }
