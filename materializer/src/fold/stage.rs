@@ -162,15 +162,15 @@ impl<'a> Stage<'a> {
         key: &[u8],
         value: Option<&V>,
     ) -> Result<(), ViewError> {
-        let new = value.map(Message::encode_to_vec);
+        let row = value.map(|it| rows::encode_message(self.lsn, self.log_time_us, it));
+        let new = row.as_ref().map(|it| &it[rows::PREFIX_BYTES..]);
         if self.has_totals {
-            before_row(self, kind, key, new.as_deref())?;
+            before_row(self, kind, key, new)?;
         }
         if !self.is_overlay() {
-            self.supersede(kind, key, new.as_deref())?;
+            self.supersede(kind, key, new)?;
         }
-        let new = new.map(|value| rows::encode(self.lsn, self.log_time_us, &value));
-        self.replace(kind.space(), key, new)
+        self.replace(kind.space(), key, row)
     }
 
     /// Adds a row that has been valid since an earlier record. Readers of the past find it from that record on.

@@ -8,7 +8,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 
 const FORMAT: u8 = 1;
-const PREFIX_BYTES: usize = 17;
+/// The value of a row follows after this many bytes.
+pub(crate) const PREFIX_BYTES: usize = 17;
 const UNTIL_BYTES: usize = 8;
 
 /// A version of a row.
@@ -20,13 +21,25 @@ pub(crate) struct Row<V> {
     pub(crate) value: V,
 }
 
-pub(crate) fn encode(lsn: u64, log_time_us: u64, value: &[u8]) -> Bytes {
-    let mut out = BytesMut::with_capacity(PREFIX_BYTES + value.len());
+fn prefix(lsn: u64, log_time_us: u64, value_bytes: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(PREFIX_BYTES + value_bytes);
     out.put_u8(FORMAT);
     out.put_u64_le(lsn);
     out.put_u64_le(log_time_us);
+    out
+}
+
+pub(crate) fn encode(lsn: u64, log_time_us: u64, value: &[u8]) -> Bytes {
+    let mut out = prefix(lsn, log_time_us, value.len());
     out.put_slice(value);
-    out.freeze()
+    out.into()
+}
+
+/// Does the same for a value that is not encoded yet. The bytes of a small file are then copied only once.
+pub(crate) fn encode_message(lsn: u64, log_time_us: u64, value: &impl Message) -> Bytes {
+    let mut out = prefix(lsn, log_time_us, value.encoded_len());
+    value.encode(&mut out).expect("a vector can grow");
+    out.into()
 }
 
 pub(crate) fn superseded(row: &[u8], until: u64) -> Bytes {
