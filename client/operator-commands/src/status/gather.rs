@@ -163,13 +163,14 @@ fn successor<'a>(member: &v1::Member, all: &'a [v1::Member]) -> Option<&'a v1::M
     all.iter().filter(|_| member.gone).find(is_it)
 }
 
+/// Another process has its address by now.
 pub(super) fn is_replaced(reply: &Result<v1::MaterializerStatusAnswer, Refusal>) -> bool {
     reply.as_ref().is_err_and(|it| it.code() == Code::Absent)
 }
 
 fn replaced(member: &v1::Member, by: &v1::Member) -> Refusal {
     let (what, by) = (format!("node {}", member.node_id), by.node_id);
-    let why = format!("it has been replaced by node {by}, which answers at its address");
+    let why = format!("node {by} answers at its address");
     Refusal::new(Code::Absent, what, why)
 }
 

@@ -526,7 +526,6 @@ fn successor(seen: &Seen) -> String {
     }
 }
 
-/// Another process has its address by now.
 /// Returns the problem that keeps one materializer from answering. An empty data directory helps only if its own
 /// state is wrong.
 fn unwell(
@@ -538,7 +537,10 @@ fn unwell(
     let replace = replace(seen, id);
     let (what, act) = match reply {
         Err(refusal) if is_replaced(reply) => (
-            format!("materializer of node {id} is gone: {}", refusal.get().why),
+            format!(
+                "materializer of node {id} was replaced: {}",
+                refusal.get().why
+            ),
             format!("remove it from the cluster: dfsctl node remove materializer/{id}"),
         ),
         Err(_) if disks::failing("", "", reply).is_some() => {
