@@ -55,8 +55,8 @@ fn a_damaged_row_of_control_is_not_passed_on() {
 }
 
 #[test]
-fn only_a_primary_with_the_digest_of_the_majority_takes_a_snapshot() {
-    for is_primary in [false, true] {
+fn a_majority_or_a_second_fold_decides_whether_a_primary_that_differs_takes_a_snapshot() {
+    for (is_primary, has_third) in [(false, true), (true, true), (false, false), (true, false)] {
         quiet_with(SEED, |processes, [fs, ..]| async move {
             let name = match is_primary {
                 true => processes.primary().await,
@@ -64,10 +64,20 @@ fn only_a_primary_with_the_digest_of_the_majority_takes_a_snapshot() {
             };
             let store = processes.store(name);
             fold_wrongly(&processes, &fs, name).await;
+            if !has_third {
+                let kept = [name, processes.primary().await];
+                processes.crash(
+                    processes
+                        .materializers()
+                        .iter()
+                        .find(|it| !kept.contains(it))
+                        .unwrap(),
+                );
+            }
             let made = fs.take_snapshot().await.unwrap();
             processes.sleep(Duration::from_secs(5)).await;
             assert_eq!(made.digest, fs.digest(Some(made.lsn)).await.unwrap().digest);
-            assert!(!is_primary || is_replaced(&processes, name, &store));
+            assert!(!(is_primary || has_third) || is_replaced(&processes, name, &store));
         });
     }
 }
