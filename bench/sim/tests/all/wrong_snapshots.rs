@@ -41,17 +41,22 @@ async fn fold_wrongly(processes: &Processes, fs: &Fs, name: &str) {
 
 #[test]
 fn a_damaged_row_of_control_is_not_passed_on() {
-    quiet_with(SEED, |processes, [fs, ..]| async move {
-        fs.mkdir(&at("victim"), None, false).await.unwrap();
-        let name = processes.primary().await;
-        let store = processes.store(name);
-        store.flip(Keyspace::Control, &victim(&*store));
-        fs.mkdir(&at("next"), None, false).await.unwrap();
-        let _ = fs.take_snapshot().await; // the first attempt finds the damage
-        processes.sleep(Duration::from_secs(5)).await;
-        assert!(is_replaced(&processes, name, &store));
-        fs.take_snapshot().await.unwrap();
-    });
+    for is_divided in [false, true] {
+        quiet_with(SEED, |processes, [fs, ..]| async move {
+            if is_divided {
+                processes.divide_block_map(&fs, 2).await;
+            }
+            fs.mkdir(&at("victim"), None, false).await.unwrap();
+            let name = processes.primary().await;
+            let store = processes.store(name);
+            store.flip(Keyspace::Control, &victim(&*store));
+            fs.mkdir(&at("next"), None, false).await.unwrap();
+            let _ = fs.take_snapshot().await; // the first attempt finds the damage
+            processes.sleep(Duration::from_secs(5)).await;
+            assert!(is_replaced(&processes, name, &store));
+            fs.take_snapshot().await.unwrap();
+        });
+    }
 }
 
 #[test]

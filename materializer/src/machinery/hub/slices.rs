@@ -35,6 +35,8 @@ pub(crate) struct Slices {
     /// The states that are read for a long time.
     reading: Mutex<Vec<u64>>,
     pub(crate) is_suspected: AtomicBool,
+    /// A snapshot of this store has met damage since the last comparison with the log.
+    pub(crate) has_failed_snapshot: AtomicBool,
     /// Counts the reports of damage in any store.
     pub(crate) damages: AtomicU64,
     /// When a difference between copies was last reported.
@@ -74,6 +76,7 @@ impl Default for Slices {
             swept_lsn: AtomicU64::new(0),
             reading: Mutex::default(),
             is_suspected: AtomicBool::new(false),
+            has_failed_snapshot: AtomicBool::new(false),
             damages: AtomicU64::new(0),
             last_difference: Mutex::default(),
             comparing: tokio::sync::Mutex::default(),

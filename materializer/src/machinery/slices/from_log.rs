@@ -1,5 +1,6 @@
 //! Computes slices and buckets from a snapshot and the log, if others lack them or the own may be damaged (FOLD-D5, D8, H4).
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use dfs_wire::{Code, Refusal, v1};
@@ -109,7 +110,16 @@ pub(super) async fn check(hub: &Arc<RoleHub>) -> Result<(), Refusal> {
     let own = hub.published.newest()?.part();
     let lsn = own.rows.stamp.lsn;
     let computed = compute(hub, &own.share(), lsn).await?.part();
-    if undivided_sum(hub, &own).await? != undivided_sum(hub, &computed).await? {
+    // The snapshot of an older build may have a damaged row of CONTROL, which must not replace all healthy ones.
+    let mut spaces = vec![Keyspace::Head, Keyspace::Slots, Keyspace::Blocks];
+    if hub
+        .slices
+        .has_failed_snapshot
+        .swap(false, Ordering::Relaxed)
+    {
+        spaces.push(Keyspace::Control);
+    }
+    if undivided_sum(hub, &own, &spaces).await? != undivided_sum(hub, &computed, &spaces).await? {
         return Err(view_failed(ViewError::Damaged));
     }
     let entries = own
@@ -133,12 +143,9 @@ pub(super) async fn check(hub: &Arc<RoleHub>) -> Result<(), Refusal> {
 }
 
 /// Adds up the rows that every store has, as a snapshot does (FOLD-X4c).
-async fn undivided_sum(hub: &RoleHub, part: &Part) -> Result<u64, Refusal> {
+async fn undivided_sum(hub: &RoleHub, part: &Part, spaces: &[Keyspace]) -> Result<u64, Refusal> {
     let mut sum = 0u64;
-    for space in Keyspace::ALL
-        .into_iter()
-        .filter(|it| *it != Keyspace::History)
-    {
+    for &space in spaces {
         let mut next = Some(Bytes::new());
         while let Some(from) = next {
             let state = part.rows.clone();

@@ -137,7 +137,7 @@ fn rows(hub: &RoleHub, part: &Part, asked: &v1::RowsRequest) -> Result<Answer, R
     let page = page(part, asked);
     // The node that asks would take an unreadable entry for a holder that is away.
     if page.as_ref().is_err_and(ViewError::wants_refold) {
-        hub.slices.suspect();
+        hub.slices.is_suspected.store(true, Ordering::Relaxed);
     }
     let page = page.map_err(view_failed)?;
     let page = page.map(|page| v1::RowsPage { swept_lsn, ..page });

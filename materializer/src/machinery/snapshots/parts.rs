@@ -1,4 +1,6 @@
 //! Encodes a snapshot part by part, so that only one part is in memory at a time.
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use dfs_wire::Refusal;
 
@@ -20,6 +22,9 @@ pub(super) async fn next_part(
     if let Err(error) = &part
         && error.wants_refold()
     {
+        hub.slices
+            .has_failed_snapshot
+            .store(true, Ordering::Relaxed);
         match encoder.is_joined() {
             true => holdings::report_damage(hub).await, // the row may have come from another store
             false => hub.fail_at_store(view_failed(error.clone())),
