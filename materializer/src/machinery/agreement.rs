@@ -107,6 +107,7 @@ pub(crate) async fn find(
             is_blocked: true,
         });
     }
+    let folding = answers.values().filter(|it| it.halted.is_empty()).count();
     let same = answers.into_iter();
     let same = same.filter(|(_, status)| status.applied_lsn == stamp.lsn);
     let report = same.map(|(node_id, status)| {
@@ -127,12 +128,13 @@ pub(crate) async fn find(
     if differs {
         settle_difference(hub);
     }
+    let have_all_caught_up = now.report.len() == replicas.there.len();
     let agreed = [now].into_iter().chain(rounds);
     let agreed = agreed.filter(|round| round.is_agreed(node_id, begun_lsn, &replicas));
     let lsn = agreed.map(|round| round.lsn).max().unwrap_or(0);
     Ok(Agreement {
         lsn,
-        is_blocked: differs || 2 * (1 + replicas.there.len()) <= replicas.set.len(),
+        is_blocked: lsn < stamp.lsn && (have_all_caught_up || folding < replicas.there.len()),
     })
 }
 

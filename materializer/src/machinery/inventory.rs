@@ -370,7 +370,7 @@ impl Inventory {
             conversions: &conversions,
             merges: &self.hub.reports.merging.load(),
             is_reaping,
-            is_collection_blocked: self.deleting.is_blocked
+            is_collection_blocked: self.deleting.is_blocked()
                 || self.hub.reports.is_reaping_blocked.load(Ordering::Relaxed),
         };
         let jobs = self.jobs.look(now_us, &seen);

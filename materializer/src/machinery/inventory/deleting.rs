@@ -11,7 +11,7 @@
 //!
 //! A single replica with a wrong state must not destroy data. So deletion waits until most replicas agree on the state in
 //! which the primary found the copies. Every other live replica must confirm that it does not need them either.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +28,6 @@ use super::confirming::confirm;
 use super::copies::Copy;
 use super::groups::Groups;
 use super::unneeded::{Batch, Left};
-use crate::failure::is_slice_away;
 use crate::machinery::agreement;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
@@ -51,6 +50,7 @@ struct Ended {
     copies: Vec<Copy>,
     /// The copies that other replicas need.
     kept: Vec<Copy>,
+    is_confirmed: bool,
     outcome: Result<v1::Deleted, Refusal>,
 }
 
@@ -64,8 +64,10 @@ pub(super) struct Deleting {
     /// Replicas agree on the state at this LSN.
     agreed_lsn: u64,
     agree_again: Instant,
-    /// Copies wait for replicas or for holders of buckets.
-    pub(super) is_blocked: bool,
+    /// The last search for an agreement was blocked.
+    lacks_agreement: bool,
+    /// The units whose last deletion the other materializers have not confirmed.
+    unconfirmed: BTreeSet<u64>,
     /// How many times copies were deleted.
     pub(super) changes: u64,
 }
@@ -80,16 +82,22 @@ impl Deleting {
             ended: mpsc::channel(UNITS_MAX),
             agreed_lsn: 0,
             agree_again: hub.env.now(),
-            is_blocked: false,
+            lacks_agreement: false,
+            unconfirmed: BTreeSet::new(),
             changes: 0,
         }
+    }
+
+    /// Returns whether copies wait for replicas or for holders of buckets.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.lacks_agreement || !self.unconfirmed.is_empty()
     }
 
     async fn agree(&mut self, members: &v1::Members) -> Result<(), Refusal> {
         self.agree_again = self.env.now() + AGREE_EVERY;
         let found = agreement::find(&self.hub, &self.connector, members).await?;
         self.agreed_lsn = found.lsn.max(self.agreed_lsn);
-        self.is_blocked = found.is_blocked;
+        self.lacks_agreement = found.is_blocked;
         Ok(())
     }
 
@@ -107,17 +115,21 @@ impl Deleting {
         let now = self.env.now();
         self.asked
             .retain(|_, again| again.is_none_or(|again| now < again));
+        self.unconfirmed
+            .retain(|unit| self.asked.contains_key(unit));
         let unneeded = comparisons.units.values();
         let unneeded = unneeded.flat_map(|it| [&it.garbage, &it.left_behind]);
         let unneeded = unneeded.filter(|it| !it.is_empty());
         let Some(judged_lsn) = unneeded.map(|it| it.judged_lsn).max() else {
-            self.is_blocked = false;
+            self.lacks_agreement = false;
+            self.unconfirmed.clear();
             return Ok(());
         };
         let newest = self.hub.published.newest()?;
         if keeps_garbage(&state::settings(&*newest).map_err(view_failed)?) {
             return Ok(());
         }
+        self.lacks_agreement &= self.agreed_lsn < judged_lsn;
         if self.agreed_lsn < judged_lsn && now >= self.agree_again {
             self.agree(members).await?;
         }
@@ -164,11 +176,12 @@ impl Deleting {
             unit,
             copies,
             kept,
+            is_confirmed,
             outcome,
         }) = self.ended.1.try_recv()
         {
             self.asked.remove(&unit);
-            self.is_blocked = outcome.as_ref().is_err_and(is_slice_away);
+            self.unconfirmed.extend((!is_confirmed).then_some(unit));
             if let Some(compared) = comparisons.units.get_mut(&unit) {
                 compared.left_behind.postpone(&kept); // a new list shows them again if they are needed no more
             }
@@ -206,7 +219,9 @@ impl Deleting {
         let hub = self.hub.clone();
         self.env.spawn("delete", async move {
             let (mut batch, mut kept) = (batch, Vec::new());
-            let outcome = match confirm(&hub, &connector, &unit, &batch).await {
+            let confirmed = confirm(&hub, &connector, &unit, &batch).await;
+            let is_confirmed = confirmed.is_ok();
+            let outcome = match confirmed {
                 Ok(ids) => {
                     let is_kept = |copy: &Copy| ids.contains(&copy.id);
                     (kept, batch.copies) = batch.copies.into_iter().partition(is_kept);
@@ -218,6 +233,7 @@ impl Deleting {
                 unit: unit.unit_id,
                 copies: batch.copies,
                 kept,
+                is_confirmed,
                 outcome,
             };
             let _ = ended.send(ending).await; // the comparison has ended
