@@ -305,6 +305,41 @@ fn a_fold_without_slices_counts_the_sizes_that_a_holder_measures() {
 }
 
 #[test]
+fn one_answer_has_the_sizes_of_many_pages() {
+    let mut alone = Alone::in_format(FORMAT);
+    for number in 0..150 {
+        alone
+            .act(put(&number.to_string(), inline(b"text")))
+            .unwrap();
+    }
+    let answers = |with_following| {
+        let (mut all, mut rest) = (Vec::new(), all_keys());
+        while !rest.is_empty() {
+            let asked = v1::RowsRequest {
+                keys: Some(slices::to_wire(&rest)),
+                rows_max: 1,
+                only_size: true,
+                with_following,
+                ..v1::RowsRequest::default()
+            };
+            let v1::RowsPage {
+                end,
+                bytes,
+                following,
+                ..
+            } = page(&alone.snapshot().part(), &asked).unwrap().unwrap();
+            let sizes = [vec![v1::PageSize { end, bytes }], following].concat();
+            rest.start = sizes.last().unwrap().end.clone();
+            all.push(sizes);
+        }
+        all
+    };
+    let (single, together) = (answers(false), answers(true));
+    assert_eq!((single.len(), together.len()), (150, 2));
+    assert_eq!(single.concat(), together.concat());
+}
+
+#[test]
 fn a_record_for_many_entries_asks_for_all_of_them_at_once() {
     let (mut alone, names) = (Alone::in_format(FORMAT), ["a", "b", "c"]);
     let removals = names.map(|name| {
