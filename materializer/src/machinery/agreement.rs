@@ -9,20 +9,13 @@ use dfs_wire::{Refusal, v1};
 
 use super::hub::RoleHub;
 use super::open::view_failed;
-use crate::control::Duty;
-use crate::shard::Work;
+use super::settling::settle_difference;
 use crate::shard::votes::{Held, Verdict, Vote, verdict};
 use crate::state::{self, REAPED};
 use crate::view::{Read, ViewError};
 
 /// A replica that has not answered within this time counts as one that does not agree.
 const ANSWER_WAIT: Duration = Duration::from_millis(500);
-/// A cluster can be created with billions of records between its digests. This many ticks take some minutes.
-const TICKS_MAX: u64 = 1 << 16;
-/// A tick that takes longer ends the attempt to reach the next digest.
-const TICK_WAIT: Duration = Duration::from_secs(10);
-/// After the ticks, the replicas get this time to find the wrong store.
-const AFTER_TICKS: Duration = Duration::from_secs(60);
 
 /// The replicas whose digests count.
 pub(crate) struct Replicas {
@@ -124,9 +117,16 @@ pub(crate) async fn find(
         report: report.collect(),
     };
     let (node_id, begun_lsn) = (hub.owner.node_id, hub.begun_lsn());
-    let differs = now.report.values().any(|it| it.digest != now.digest);
-    if differs {
-        settle_difference(hub);
+    if now.report.values().any(|it| it.digest != now.digest) {
+        let own = Held {
+            node_id,
+            digest: now.digest,
+            begun_lsn,
+        };
+        settle_difference(
+            hub,
+            &verdict(own, &now.report, &replicas.set, replicas.agreed_lsn),
+        );
     }
     let have_all_caught_up = now.report.len() == replicas.there.len();
     let agreed = [now].into_iter().chain(rounds);
@@ -136,46 +136,6 @@ pub(crate) async fn find(
         lsn,
         is_blocked: lsn < stamp.lsn && (have_all_caught_up || folding < replicas.there.len()),
     })
-}
-
-/// Lets the replicas find the wrong store, unless they are doing so.
-pub(crate) fn settle_difference(hub: &Arc<RoleHub>) {
-    let Ok(one) = hub.settling.clone().try_lock_owned() else {
-        return;
-    };
-    let own = hub.clone();
-    hub.env.spawn("reach a digest", async move {
-        reach_next_digest(&own).await;
-        own.env.sleep(AFTER_TICKS).await;
-        drop(one);
-    });
-}
-
-/// FOLD-X4b: appends ticks up to the next LSN at which all replicas report their digests. An idle log would never reach it.
-async fn reach_next_digest(hub: &RoleHub) {
-    let ticking = async {
-        let newest = hub.published.newest()?;
-        let mut lsn = newest.stamp.lsn;
-        let every = hub.on_store(move || state::digest_every(&*newest)).await?;
-        let next = lsn.next_multiple_of(every.map_err(view_failed)?);
-        hub.metrics.compared(false);
-        tracing::error!(
-            lsn,
-            next_digest_lsn = next,
-            "digests differ: nothing is deleted until the replicas have compared their next digests"
-        );
-        if next - lsn > TICKS_MAX {
-            return Ok(());
-        }
-        while lsn < next {
-            let deadline = hub.env.now() + TICK_WAIT;
-            lsn = hub.ask_loop(Work::Control(Duty::Tick), deadline).await?.lsn;
-        }
-        Ok::<_, Refusal>(())
-    };
-    if let Err(refusal) = ticking.await {
-        tracing::info!(%refusal, "the comparison of the digests was put off");
-    }
 }
 
 /// Collects the digests from the log for each LSN at which this replica still knows its own digest.

@@ -34,6 +34,7 @@
 //! - `merging.rs`: merges short extents; `file_jobs.rs`: what conversions and merges share; `own_extents.rs`: stores and loads
 //!   extents for merges and snapshots
 //! - `reaping.rs`: removes garbage from the state; `agreement.rs`: up to which LSN the replicas have the same state
+//! - `settling.rs`: lets replicas that differ on an idle log compare their digests
 //! - `checkpoints.rs`: signs the log; `checkpoint_key.rs`: finds the private key for that
 //! - `pins.rs`: carries out schedules, and compares pins with their budgets
 //! - `trim_pins.rs`: keeps the log for range pins, and from the floor on
@@ -111,6 +112,7 @@ mod requester;
 mod role;
 mod scratch_store;
 mod search;
+mod settling;
 mod shard_loop;
 mod slices;
 mod snapshots;

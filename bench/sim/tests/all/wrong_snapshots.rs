@@ -4,7 +4,7 @@
 use crate::buckets::{is_replaced, pass_a_digest};
 use crate::slices::{SEED, a_replica, at};
 use bytes::Bytes;
-use dfs_fs::{Address, Fs, When};
+use dfs_fs::{Address, Code, Fs, When};
 use dfs_node::roles::view::{Keyspace, Read, View};
 use dfs_sim::{Processes, quiet_with};
 use std::time::Duration;
@@ -60,7 +60,7 @@ fn a_damaged_row_of_control_is_not_passed_on() {
 }
 
 #[test]
-fn a_majority_or_a_second_fold_decides_whether_a_primary_that_differs_takes_a_snapshot() {
+fn a_difference_of_digests_gives_a_right_snapshot_and_replaces_the_wrong_store() {
     for (is_primary, has_third) in [(false, true), (true, true), (false, false), (true, false)] {
         quiet_with(SEED, |processes, [fs, ..]| async move {
             let name = match is_primary {
@@ -82,7 +82,23 @@ fn a_majority_or_a_second_fold_decides_whether_a_primary_that_differs_takes_a_sn
             let made = fs.take_snapshot().await.unwrap();
             processes.sleep(Duration::from_secs(5)).await;
             assert_eq!(made.digest, fs.digest(Some(made.lsn)).await.unwrap().digest);
-            assert!(!(is_primary || has_third) || is_replaced(&processes, name, &store));
+            assert!(is_replaced(&processes, name, &store));
         });
     }
+}
+
+/// While one replica is away, the log is trimmed past the last digest on which all have agreed.
+#[test]
+fn a_difference_that_nothing_can_decide_stops_only_the_snapshots() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        processes.crash(a_replica(&processes).await);
+        for _ in 0..2 {
+            fs.take_snapshot_and_trim().await.unwrap();
+        }
+        processes.sleep(Duration::from_secs(15)).await;
+        fold_wrongly(&processes, &fs, processes.primary().await).await;
+        let refusal = fs.take_snapshot().await.unwrap_err();
+        assert_eq!(refusal.code(), Code::Unavailable, "{refusal}");
+        fs.mkdir(&at("later"), None, false).await.unwrap();
+    });
 }

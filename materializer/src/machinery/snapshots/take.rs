@@ -27,7 +27,7 @@ pub(super) async fn take(
     keeps_log: bool,
 ) -> Result<v1::SnapshotMade, Refusal> {
     let _versions = hub.slices.read_for_long(snapshot.stamp.lsn);
-    witnesses::check(hub, &snapshot).await?;
+    witnesses::check(hub, snapshot.stamp.lsn).await?;
     if let Some(frees) = frees {
         reserve::check(hub, snapshot.clone(), frees).await?;
     }
