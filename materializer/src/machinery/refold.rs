@@ -76,10 +76,11 @@ pub(crate) async fn aside(
     let mut snapshot_max = agreed.lsn;
     loop {
         let (folder, begun_lsn) = begin(hub, snapshot_max).await?;
-        let folder = fold_to(hub, folder, lsn).await?;
+        // A store keeps only its last digests, so this one is read before the rest is folded.
+        let folder = fold_frames_to(hub, folder, agreed.lsn.min(lsn), lsn).await?;
         let at_agreed = folder.digest_at(agreed.lsn).map_err(view_failed)?;
         if begun_lsn == 0 || at_agreed == Some(agreed.digest) {
-            return Ok(folder.stamp().digest);
+            return Ok(fold_to(hub, folder, lsn).await?.stamp().digest);
         }
         tracing::warn!(
             begun_lsn,
