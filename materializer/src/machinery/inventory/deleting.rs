@@ -127,6 +127,7 @@ impl Deleting {
         };
         let newest = self.hub.published.newest()?;
         if keeps_garbage(&state::settings(&*newest).map_err(view_failed)?) {
+            self.lacks_agreement = false;
             return Ok(());
         }
         self.lacks_agreement &= self.agreed_lsn < judged_lsn;

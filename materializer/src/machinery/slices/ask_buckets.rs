@@ -16,6 +16,7 @@ use crate::view::{Buckets, Keyspace, ViewError, Wanted};
 pub(super) const CONFIRMING: usize = 2;
 /// The rows that each store returns for a range with several buckets. Together they fill a usual step of a search.
 const ROWS_OF_EACH: u32 = 1024;
+/// Each comparison reads one row of each bucket from all its holders.
 const COMPARED_EVERY: Duration = Duration::from_secs(60);
 
 /// The stores from which each bucket is read.

@@ -107,6 +107,7 @@ pub(super) async fn own(hub: &Arc<RoleHub>, asked: v1::RowsRequest) -> Result<An
     let part = folded(hub, asked.lsn).await?;
     if asked.buckets.is_empty()
         && !asked.only_digest
+        && !asked.only_size
         && let Some(answer) = rows_in_memory(hub, &part, &asked)
     {
         return answer;
