@@ -98,7 +98,7 @@ pub(crate) fn is_replaced(processes: &Processes, name: &str, store: &Arc<impl Vi
 pub(crate) async fn pass_a_digest(fs: &Fs) {
     for directory in 0.. {
         let made = fs.mkdir(&at(&format!("d{directory}")), None, false).await;
-        if directory > 16 && made.unwrap().lsn % 16 < 5 {
+        if made.unwrap().lsn % 16 < 5 && directory > 16 {
             break;
         }
     }

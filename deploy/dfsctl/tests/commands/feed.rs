@@ -197,7 +197,10 @@ fn the_log_time_tells_new_events_from_those_that_a_cluster_has_lost() {
     let history = || {
         system.exchange_disks();
         let from = system.json("stat /")["lsn"].clone();
-        system.ok(["mkdir", "/a", "/b", "/c", "/d", "/e", "/f", "/g", "/h"]);
+        system.steps(&format!(
+            "mkdir {}",
+            Vec::from_iter((0..50).map(|it| format!("/{it}"))).join(" ")
+        ));
         let events = system.ok(["feed", "tail", &format!("/@{from}"), "-o", "jsonl"]);
         Vec::from_iter(
             events

@@ -147,7 +147,9 @@ fn the_wait_includes_a_change_of_the_replica_set() {
             .json(&format!("shard copies --wait --deadline 1m{flag}"));
         let shares = shown["materializers"].as_array().expect("a list").iter();
         assert_eq!(
-            shares.filter(|it| it["complete"] != 0).count(),
+            shares
+                .filter(|it| it["complete"].as_u64() > Some(0))
+                .count(),
             replicas,
             "{shown}"
         );
