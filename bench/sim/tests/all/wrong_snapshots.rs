@@ -91,6 +91,7 @@ fn a_difference_of_digests_gives_a_right_snapshot_and_replaces_the_wrong_store()
 #[test]
 fn a_difference_that_nothing_can_decide_stops_only_the_snapshots() {
     quiet_with(SEED, |processes, [fs, ..]| async move {
+        processes.sleep(Duration::from_secs(2)).await; // all become replicas
         processes.crash(a_replica(&processes).await);
         for _ in 0..2 {
             fs.take_snapshot_and_trim().await.unwrap();
