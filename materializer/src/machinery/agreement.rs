@@ -87,13 +87,7 @@ pub(crate) async fn find(
             is_blocked: false,
         });
     }
-    let asked = replicas.there.iter().map(|other| async {
-        let status = async { connector.materializer(&other.address).await?.status().await };
-        let status = hub.env.timeout(ANSWER_WAIT, status).await.ok()?.ok()?;
-        Some((other.node_id, status))
-    });
-    let answers = futures::future::join_all(asked).await;
-    let answers: BTreeMap<u64, _> = answers.into_iter().flatten().collect();
+    let answers = statuses(hub, connector, &replicas.there).await;
     if answers.values().any(|status| !status.doubt.is_empty()) {
         return Ok(Agreement {
             lsn: 0,
@@ -136,6 +130,21 @@ pub(crate) async fn find(
         lsn,
         is_blocked: lsn < stamp.lsn && (have_all_caught_up || folding < replicas.there.len()),
     })
+}
+
+/// Returns the answers that arrive in time, by node.
+async fn statuses(
+    hub: &RoleHub,
+    connector: &Arc<dyn Connector>,
+    others: &[v1::Member],
+) -> BTreeMap<u64, v1::MaterializerStatusAnswer> {
+    let asked = others.iter().map(|other| async {
+        let status = async { connector.materializer(&other.address).await?.status().await };
+        let status = hub.env.timeout(ANSWER_WAIT, status).await.ok()?.ok()?;
+        Some((other.node_id, status))
+    });
+    let answers = futures::future::join_all(asked).await;
+    answers.into_iter().flatten().collect()
 }
 
 /// Collects the digests from the log for each LSN at which this replica still knows its own digest.
