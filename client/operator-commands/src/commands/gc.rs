@@ -121,7 +121,8 @@ async fn note_if_unconfirmed(call: &Call, cluster: &Cluster, status: &Status) ->
     if count > 0 {
         let buckets = Divided::BlockMap.counted(count);
         call.messages.note(&format!(
-            "note: deletions wait until a second running materializer stores {buckets}\n  do: see which one is away: {}", Divided::BlockMap.command()
+            "note: deletions wait until a second running materializer stores {buckets}\n  do: see which one is away: {}",
+            Divided::BlockMap.command()
         ));
     }
     count > 0

@@ -182,7 +182,9 @@ impl Deleting {
         }) = self.ended.1.try_recv()
         {
             self.asked.remove(&unit);
-            self.unconfirmed.extend((!is_confirmed).then_some(unit));
+            if !is_confirmed {
+                self.unconfirmed.insert(unit);
+            }
             if let Some(compared) = comparisons.units.get_mut(&unit) {
                 compared.left_behind.postpone(&kept); // a new list shows them again if they are needed no more
             }

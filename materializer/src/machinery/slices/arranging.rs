@@ -219,9 +219,8 @@ impl Ruler {
                 following,
                 ..
             } = ask::page(hub, &request).await?;
-            for v1::PageSize { end, bytes } in
-                std::iter::once(v1::PageSize { end, bytes }).chain(following)
-            {
+            let first = v1::PageSize { end, bytes };
+            for v1::PageSize { end, bytes } in [first].into_iter().chain(following) {
                 let first_key = std::mem::replace(&mut rest.first, Bytes::copy_from_slice(&end));
                 note(first_key.clone()..rest.first.clone(), Some(bytes));
                 self.found += bytes;

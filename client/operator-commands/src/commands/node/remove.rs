@@ -282,7 +282,8 @@ async fn last_slices(group: &Group<'_>, name: &Named) -> Option<Vec<String>> {
         let buckets = Divided::BlockMap.counted(count);
         format!(
             "without {name}, only one running materializer stores {buckets}; garbage is not deleted until second copies \
-             are computed from the log; to follow this: {} --wait", Divided::BlockMap.command()
+             are computed from the log; to follow this: {} --wait",
+            Divided::BlockMap.command()
         )
     });
     Some(
