@@ -1,4 +1,5 @@
 //! The rows that a primary has fetched for its plans. The fold updates its entries (FOLD-D4), and drops changed holds (FOLD-H3).
+use super::free_names::FreeNames;
 use crate::buckets::BucketChange;
 use crate::state::{buckets, keys, slices};
 use crate::view::{KeySet, Keys, Keyspace, Layer, Lender, ROWS_MAX, ViewError, Wanted};
@@ -8,7 +9,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Above this size, everything is forgotten.
+/// Above this size, all rows are forgotten.
 const BYTES_MAX: usize = 16 << 20;
 /// But not within this time after a fetch for a large plan, which needs all its rows together.
 const KEPT_US: u64 = 2_000_000;
@@ -41,16 +42,17 @@ pub(crate) struct Borrowed {
 struct Cache {
     spaces: [Rows; Keyspace::ALL.len()],
     bytes: usize,
+    free: FreeNames,
     missed: Vec<Wanted>,
     /// Also counts repeated misses.
     misses: u64,
     next_id: u64,
     /// The writes since the fetches before this one are forgotten, so their answers are useless.
     first_id: u64,
-    /// A large plan has fetched rows since the last batch.
+    /// A large plan has fetched rows since the last batch or turn.
     is_needed: bool,
     kept_until_us: u64,
-    /// The time of the last batch.
+    /// The time of the last batch or turn.
     now_us: u64,
 }
 
@@ -82,8 +84,38 @@ impl Cache {
             false => BYTES_MAX,
         };
         if self.bytes > limit {
-            (self.spaces, self.bytes) = Default::default();
-            self.first_id = self.next_id;
+            self.forget_rows();
+        }
+    }
+
+    fn forget_rows(&mut self) {
+        (self.spaces, self.bytes) = Default::default();
+        self.first_id = self.next_id;
+    }
+
+    fn set_time(&mut self, now_us: u64) {
+        self.now_us = now_us;
+        if std::mem::take(&mut self.is_needed) {
+            self.kept_until_us = now_us + KEPT_US;
+        }
+        self.forget_if_full();
+    }
+
+    /// Notes that head has no rows with these keys, and keeps those that the fold writes there.
+    fn add_empty(&mut self, keys: Keys) {
+        self.watch(Keyspace::Head, keys.clone());
+        self.spaces[Keyspace::Head as usize].known.insert(keys);
+    }
+
+    /// Does the same if a single name is wanted, and is known to be free.
+    fn add_if_free(&mut self, wanted: &Wanted) {
+        let key = &wanted.keys.start;
+        if wanted.space == Keyspace::Head
+            && !self.spaces[Keyspace::Head as usize].known.contains(key)
+            && self.free.contains(key)
+            && wanted.keys == slices::only(key)
+        {
+            self.add_empty(wanted.keys.clone());
         }
     }
 
@@ -201,15 +233,22 @@ impl Borrowed {
         }
     }
 
+    /// Frees the rows of a large plan that no batch follows, such as a dry run.
+    pub(crate) fn turn(&self, now_us: u64) {
+        self.cache.lock().set_time(now_us);
+    }
+
+    #[cfg(test)]
+    pub(super) fn forget_rows(&self) {
+        self.cache.lock().forget_rows();
+    }
+
     /// Applies a batch of the fold, before plans see its state.
     pub(crate) fn follow(&self, batch: &Layer, now_us: u64) {
         let cache = &mut *self.cache.lock();
         cache.missed.clear();
-        cache.now_us = now_us;
-        if std::mem::take(&mut cache.is_needed) {
-            cache.kept_until_us = now_us + KEPT_US;
-        }
-        cache.forget_if_full();
+        cache.set_time(now_us);
+        cache.free.follow(batch);
         for space in [Keyspace::Head, Keyspace::History] {
             let rows = &mut cache.spaces[space as usize];
             if rows.watched.is_empty() {
@@ -255,6 +294,7 @@ impl Lender for OnlyHolds {
 impl Lender for Borrowed {
     fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError> {
         let cache = &mut *self.cache.lock();
+        cache.add_if_free(wanted);
         let (rows, Keys { start, end }) = (&cache.spaces[wanted.space as usize], &wanted.keys);
         let Some(known) = rows.known.get(start) else {
             // A plan stops at its first miss.
@@ -284,8 +324,8 @@ impl Lender for Borrowed {
     /// So the files of a new directory need no fetches.
     fn note_empty(&self, directory: u64) {
         let (from, to) = keys::names_from(0, directory, &[]);
-        let (mut cache, keys) = (self.cache.lock(), Bytes::from(from)..Bytes::from(to));
-        cache.watch(Keyspace::Head, keys.clone());
-        cache.spaces[Keyspace::Head as usize].known.insert(keys);
+        let mut cache = self.cache.lock();
+        cache.add_empty(from.into()..to.into());
+        cache.free.note_empty(directory);
     }
 }

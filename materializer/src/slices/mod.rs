@@ -2,7 +2,7 @@
 //!
 //! - `page.rs`: answers a request for rows from one store
 //! - `joined.rs`: shows the own rows and such pages as one whole state
-//! - `borrowed.rs`: keeps pages for plans, which must not wait
+//! - `borrowed.rs`: keeps pages for plans, which must not wait; `free_names.rs`: saves most of their fetches for new files
 //! - `recent.rs`: keeps pages for reads, and reads ahead
 //! - `together.rs`: lets many small reads share their round trips
 //! - `sizes.rs`: counts the bytes of the slices; `digest.rs`: computes their digests
@@ -11,6 +11,7 @@
 //! the caller asks there before it uses a result: [`Borrowed::take_missed`], or `machinery/store_call.rs` for reads that wait.
 mod borrowed;
 pub(crate) mod digest;
+mod free_names;
 mod joined;
 mod page;
 mod recent;

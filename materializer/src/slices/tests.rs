@@ -266,6 +266,54 @@ fn borrowed_entries_follow_the_fold_also_while_they_are_fetched() {
 }
 
 #[test]
+fn only_free_names_need_no_fetch_after_the_borrowed_rows_are_forgotten() {
+    for_random_logs(|log| {
+        let (mut folder, borrowed) = (without(everything()), Arc::new(Borrowed::default()));
+        let last = rows(log.states.last().unwrap(), Keyspace::Head).unwrap();
+        for (frame, whole) in log.frames.iter().zip(&log.states) {
+            folder.fold(frame).unwrap();
+            borrowed.follow(folder.batch(), 0);
+            folder.commit().unwrap();
+            if frame.first_lsn % 3 == 0 {
+                borrowed.forget_rows();
+            }
+            let state = joined(folder.part(), borrowed.clone());
+            assert_eq!(
+                state.get(Keyspace::Head, &keys::entry(0, 1, b"new")),
+                Ok(None)
+            );
+            for (key, _) in &last {
+                if let Some(row) = borrowed.enough_for(|| state.get(Keyspace::Head, key)) {
+                    assert_eq!(row, whole.get(Keyspace::Head, key));
+                }
+            }
+        }
+    });
+}
+
+#[test]
+fn the_rows_of_a_large_plan_are_freed_on_an_idle_log() {
+    let borrowed = Borrowed::default();
+    let wanted = Wanted {
+        space: Keyspace::Head,
+        keys: slices::only(&keys::entry(0, 1, b"a")),
+        lsn: 1,
+        rows_max: 1,
+    };
+    assert!(borrowed.page(&wanted).is_err());
+    let page = v1::RowsPage {
+        end: wanted.keys.end,
+        bytes: 100 << 20,
+        ..v1::RowsPage::default()
+    };
+    borrowed.add(&borrowed.take_missed(9).unwrap(), vec![page]);
+    for (now_us, mib) in [(5_000_000, 100), (6_000_000, 100), (8_000_000, 0)] {
+        borrowed.turn(now_us);
+        assert_eq!(borrowed.bytes() >> 20, mib);
+    }
+}
+
+#[test]
 fn a_fold_without_slices_counts_the_sizes_that_a_holder_measures() {
     for_random_logs(|log| {
         let slice = |first_key| v1::Slice {
