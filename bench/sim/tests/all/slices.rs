@@ -229,6 +229,17 @@ fn digests_find_a_damaged_or_lost_entry_that_nobody_changes() {
 }
 
 #[test]
+fn all_copies_are_compared_while_slices_are_merged_and_moved() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs, 2).await;
+        for file in 0..FILES / 2 {
+            put(&fs, file, 1).await.unwrap();
+            assert_eq!(differing(&fs).await, 0);
+        }
+    });
+}
+
+#[test]
 fn a_holder_that_cannot_decode_an_entry_for_its_digest_is_replaced() {
     /// This byte of a row names its format.
     const FORMAT_BYTE: usize = 0;

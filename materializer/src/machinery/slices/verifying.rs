@@ -2,6 +2,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use dfs_wire::v1::slice_answer::Answer;
 use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use futures::future::join_all;
@@ -91,27 +92,54 @@ async fn compare(hub: &Arc<RoleHub>) -> Result<v1::SliceDigests, Refusal> {
             .chain([hub.owner.node_id]),
     );
     nodes.sort_unstable();
-    for (keys, slice) in slices::with_keys(&map) {
-        let asked = nodes
-            .iter()
-            .map(|id| copy_on(hub, *id, keys.clone(), found.lsn));
-        let copies = Vec::from_iter(join_all(asked).await.into_iter().flatten());
+    for (mut rest, slice) in slices::with_keys(&map) {
         let named = if map.copies == 0 {
             &replicas
         } else {
             &slice.node_ids
         };
-        let missing_node_ids = missing(named, &nodes, &copies);
-        let copies = v1::SliceCopies {
-            copies,
-            missing_node_ids,
-        };
-        if copies.differ() {
-            differences::report(hub, &format!("slice {}", found.slices.len())).await;
+        while !rest.is_empty() {
+            let (copies, end) = first_part(hub, named, &nodes, rest.clone(), found.lsn).await;
+            if copies.differ() {
+                differences::report(hub, &format!("slice {}", found.slices.len())).await;
+            }
+            found.slices.push(copies);
+            rest.start = end;
         }
-        found.slices.push(copies);
     }
     Ok(found)
+}
+
+/// Returns the copies of a range, and its end. The parts of a merged slice may still be on different nodes, and then
+/// this returns only the first part.
+async fn first_part(
+    hub: &Arc<RoleHub>,
+    named: &[u64],
+    nodes: &[u64],
+    mut keys: Keys,
+    lsn: u64,
+) -> (v1::SliceCopies, Bytes) {
+    loop {
+        let read = join_all(nodes.iter().map(|id| copy_on(hub, *id, keys.clone(), lsn))).await;
+        let (whole, partial): (Vec<_>, Vec<_>) = read
+            .into_iter()
+            .flatten()
+            .partition(|(_, end)| *end == keys.end);
+        let copies = Vec::from_iter(whole.into_iter().map(|(copy, _)| copy));
+        let missing_node_ids = missing(named, nodes, &copies);
+        match partial.into_iter().map(|(_, end)| end).max() {
+            Some(end) if end > keys.start && copies.len() < named.len() => keys.end = end,
+            _ => {
+                return (
+                    v1::SliceCopies {
+                        copies,
+                        missing_node_ids,
+                    },
+                    keys.end,
+                );
+            }
+        }
+    }
 }
 
 /// Returns the named nodes without a digest. During a move, the copies of the former holders count for running ones.
@@ -126,13 +154,13 @@ fn missing(named: &[u64], running: &[u64], copies: &[v1::SliceCopy]) -> Vec<u64>
         .collect()
 }
 
-/// Returns `None` if the node lacks some of the keys, or does not answer.
+/// Returns the digest up to the first key that the node lacks, and that key. `None` if the node does not answer.
 async fn copy_on(
     hub: &Arc<RoleHub>,
     node_id: u64,
     mut rest: Keys,
     lsn: u64,
-) -> Option<v1::SliceCopy> {
+) -> Option<(v1::SliceCopy, Bytes)> {
     let mut total = v1::EntriesDigest::default();
     while !rest.is_empty() {
         let request = v1::RowsRequest {
@@ -144,14 +172,15 @@ async fn copy_on(
         };
         // A failed request is repeated once, because giving up wastes all earlier pages.
         let page = match holdings::page_of(hub, node_id, request.clone()).await {
-            Ok(page) => page?,
-            Err(_) => holdings::page_of(hub, node_id, request).await.ok()??,
+            Ok(page) => page,
+            Err(_) => holdings::page_of(hub, node_id, request).await.ok()?,
         };
+        let Some(page) = page else { break };
         digest::add_page(&mut total, &page);
         rest.start = page.end;
     }
     let digest = Some(total);
-    Some(v1::SliceCopy { node_id, digest })
+    Some((v1::SliceCopy { node_id, digest }, rest.start))
 }
 
 #[cfg(test)]
