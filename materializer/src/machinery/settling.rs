@@ -16,6 +16,8 @@ use crate::state;
 const TICKS_MAX: u64 = 1 << 16;
 /// A tick that takes longer ends the attempt to reach the next digest.
 const TICK_WAIT: Duration = Duration::from_secs(10);
+/// A log that gets this many records in this time is busy.
+const BUSY: (u64, Duration) = (100, Duration::from_secs(1));
 /// After an attempt, the replicas get this time to find the wrong store.
 const REST: Duration = Duration::from_secs(60);
 
@@ -57,6 +59,18 @@ async fn reach_next_digest(hub: &Arc<RoleHub>, has_majority: bool) -> Result<(),
     );
     if next - lsn > TICKS_MAX {
         return Ok(());
+    }
+    // A busy log gets there by itself, and a trial would only delay the second fold that decides.
+    let (records, time) = BUSY;
+    while let Ok(newest) = hub
+        .env
+        .timeout(time, hub.published.folded(next.min(lsn + records)))
+        .await
+    {
+        lsn = newest?.stamp.lsn;
+        if lsn >= next {
+            return Ok(());
+        }
     }
     if !has_majority {
         // The comparison stops all replicas until a second fold decides, so that fold must be possible.

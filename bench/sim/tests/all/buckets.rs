@@ -278,8 +278,12 @@ fn a_difference_that_blocks_deletions_is_settled_on_an_idle_log() {
         pass_a_digest(&fs).await;
         let removed = fs.remove(&at("0"), false).await.unwrap();
         fs.forget_history(removed.lsn).await.unwrap();
+        let deadline = fs.env().now() + COLLECTED;
+        while !is_replaced(&processes, name, &store) {
+            assert!(processes.deleted().is_empty() && fs.env().now() < deadline);
+            processes.sleep(Duration::from_millis(10)).await;
+        }
         processes.sleep(COLLECTED).await;
-        assert!(is_replaced(&processes, name, &store));
         assert_eq!(processes.deleted().len(), 1);
     });
 }
