@@ -140,21 +140,13 @@ impl Connections {
         if !self.options.sequencers.is_empty() || addresses.is_empty() {
             return Ok(false);
         }
-        let path = profile::path()?;
-        let _lock = profile::lock(&path);
-        let mut profiles = Profiles::load(&path)?;
-        let name = self.profile_in_use().map(str::to_owned);
-        let Some(name) = name.or_else(|| profiles.current.clone()) else {
-            return Ok(false);
-        };
-        match profiles.profiles.get_mut(&name) {
-            Some(profile) if profile.sequencers != addresses => {
-                profile.sequencers = addresses.to_vec();
-            }
-            _ => return Ok(false),
-        }
-        profiles.save(&path)?;
-        Ok(true)
+        Profiles::change(|all| {
+            let name = self.profile_in_use().or(all.current.as_deref());
+            let Some(profile) = name.and_then(|name| all.profiles.get_mut(name)) else {
+                return Ok(false);
+            };
+            Ok(std::mem::replace(&mut profile.sequencers, addresses.to_vec()) != addresses)
+        })
     }
 
     /// Returns the cluster for commands without an address.

@@ -104,6 +104,19 @@ impl Profiles {
         })
     }
 
+    /// Changes the file of the user, and keeps other commands from changing it at the same time.
+    pub fn change<T>(edit: impl FnOnce(&mut Profiles) -> Outcome<T>) -> Outcome<T> {
+        let path = path()?;
+        let _lock = lock(&path);
+        let before = Profiles::load(&path)?;
+        let mut profiles = before.clone();
+        let result = edit(&mut profiles)?;
+        if profiles != before {
+            profiles.save(&path)?;
+        }
+        Ok(result)
+    }
+
     /// Replaces the file in one step. A crash leaves the old or the new file.
     pub fn save(&self, path: &Path) -> Outcome {
         let text = toml::to_string(self).map_err(|e| {
@@ -189,18 +202,13 @@ pub fn check_name(name: &str) -> Outcome {
 
 /// Writes a profile, and selects it if `select` is set or none is in use. Returns true if it is in use now.
 pub fn remember(name: &str, profile: Profile, select: bool) -> Outcome<bool> {
-    let path = path()?;
-    let _lock = lock(&path);
-    let before = Profiles::load(&path)?;
-    let mut profiles = before.clone();
-    profiles.put(name, profile);
-    if select || profiles.current.is_none() {
-        profiles.current = Some(name.to_string());
-    }
-    if profiles != before {
-        profiles.save(&path)?;
-    }
-    Ok(profiles.current.as_deref() == Some(name))
+    Profiles::change(|profiles| {
+        profiles.put(name, profile);
+        if select || profiles.current.is_none() {
+            profiles.current = Some(name.to_string());
+        }
+        Ok(profiles.current.as_deref() == Some(name))
+    })
 }
 
 /// Checks that `host:port` has a valid port before it is stored.

@@ -87,7 +87,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             credentials.store_in(&mut profile)?;
             add(call, name, profile)
         }
-        Args::Remove { name } => remove(call, &name),
+        Args::Remove { name } => change(call, &name, |all| remove(call, all, &name)),
         Args::Test { name } => test(call, name).await,
     }
 }
@@ -122,32 +122,24 @@ fn list(call: &Call) -> Outcome {
     list.end(0, false)
 }
 
-/// Loads the profiles for a change. A dry run creates no file, so it takes no lock.
-fn locked(call: &Call) -> Outcome<(Profiles, Option<std::fs::File>)> {
-    let path = profile::path()?;
-    let lock = (!call.options.dry_run)
-        .then(|| profile::lock(&path))
-        .flatten();
-    Ok((Profiles::load(&path)?, lock))
-}
-
 fn select(call: &Call, name: &str) -> Outcome {
-    let (mut profiles, _lock) = locked(call)?;
-    profiles.get(name)?;
-    profiles.current = Some(name.to_string());
-    keep(call, &profiles, name, format!("profile {name} is in use"))
+    change(call, name, |profiles| {
+        profiles.get(name)?;
+        profiles.current = Some(name.to_string());
+        Ok(format!("profile {name} is in use"))
+    })
 }
 
 fn add(call: &Call, name: String, profile: Profile) -> Outcome {
-    let (mut profiles, _lock) = locked(call)?;
-    profiles.put(&name, profile);
-    profiles.current.get_or_insert_with(|| name.clone());
-    keep(call, &profiles, &name, format!("profile {name} is saved"))
+    change(call, &name, |profiles| {
+        profiles.put(&name, profile);
+        profiles.current.get_or_insert_with(|| name.clone());
+        Ok(format!("profile {name} is saved"))
+    })
 }
 
-/// Removes a profile, and prints the command that restores it.
-fn remove(call: &Call, name: &str) -> Outcome {
-    let (mut profiles, _lock) = locked(call)?;
+/// Removes a profile, and returns a line with the command that restores it.
+fn remove(call: &Call, profiles: &mut Profiles, name: &str) -> Outcome<String> {
     let Profile {
         sequencers,
         cluster_id,
@@ -182,21 +174,21 @@ fn remove(call: &Call, name: &str) -> Outcome {
         false => "is removed",
     };
     let with = credentials.map_or_else(String::new, |it| format!(" with its {it}"));
-    keep(
-        call,
-        &profiles,
-        name,
-        format!("profile {name} {did}{with}; to undo: {again}"),
-    )
+    Ok(format!("profile {name} {did}{with}; to undo: {again}"))
 }
 
-fn keep(call: &Call, profiles: &Profiles, name: &str, line: String) -> Outcome {
-    match call.options.dry_run {
-        true => call.messages.note("this is a dry run, so nothing is saved"),
-        false => profiles.save(&profile::path()?)?,
+/// Saves an edit, and prints the line that it returns. A dry run creates no file, so it takes no lock.
+fn change(call: &Call, name: &str, edit: impl FnOnce(&mut Profiles) -> Outcome<String>) -> Outcome {
+    let edit = |all: &mut Profiles| edit(all).map(|line| (line, all.current.clone()));
+    let dry_run = call.options.dry_run;
+    let (line, current) = match dry_run {
+        true => edit(&mut Profiles::load(&profile::path()?)?)?,
+        false => Profiles::change(edit)?,
+    };
+    if dry_run {
+        call.messages.note("this is a dry run, so nothing is saved");
     }
-    let fields =
-        json!({ "name": name, "current": profiles.current, "dry_run": call.options.dry_run });
+    let fields = json!({ "name": name, "current": current, "dry_run": dry_run });
     call.output
         .result("Profile", 0, fields, name.as_bytes(), &line)
 }
