@@ -180,9 +180,8 @@ impl<'a> Stage<'a> {
         key: &[u8],
         row: &Row<V>,
     ) -> Result<(), ViewError> {
-        let new = row.value.encode_to_vec();
-        self.supersede(kind, key, Some(&new))?;
-        let new = rows::encode(row.lsn, row.log_time_us, &new);
+        let new = rows::encode_message(row.lsn, row.log_time_us, &row.value);
+        self.supersede(kind, key, Some(&new[rows::PREFIX_BYTES..]))?;
         self.replace(kind.space(), key, Some(new))
     }
 
@@ -194,12 +193,16 @@ impl<'a> Stage<'a> {
         key: &[u8],
         row: &Row<V>,
     ) -> Result<(), ViewError> {
-        let new = row.value.encode_to_vec();
+        let new = rows::encode_message(row.lsn, row.log_time_us, &row.value);
         let old = self.fetch(kind.space(), key)?;
         let old = old.as_ref().map(rows::split).transpose()?;
         let old = old.map(|old| old.value);
-        self.effect(kind.space(), key, old.as_deref(), Some(&new));
-        let new = rows::encode(row.lsn, row.log_time_us, &new);
+        self.effect(
+            kind.space(),
+            key,
+            old.as_deref(),
+            Some(&new[rows::PREFIX_BYTES..]),
+        );
         self.replace(kind.space(), key, Some(new))
     }
 

@@ -97,31 +97,15 @@ pub(crate) async fn find(
     let folding = answers.values().filter(|it| it.halted.is_empty()).count();
     let same = answers.into_iter();
     let same = same.filter(|(_, status)| status.applied_lsn == stamp.lsn);
-    let report = same.map(|(node_id, status)| {
-        let report = Vote {
-            digest: status.digest,
-            build: String::new(),
-            begun_lsn: status.begun_lsn,
-        };
-        (node_id, report)
-    });
+    let report =
+        same.map(|(node_id, status)| (node_id, Vote::new(status.digest, status.begun_lsn)));
     let now = Round {
         lsn: stamp.lsn,
         digest: stamp.digest,
         report: report.collect(),
     };
     let (node_id, begun_lsn) = (hub.owner.node_id, hub.begun_lsn());
-    if now.report.values().any(|it| it.digest != now.digest) {
-        let own = Held {
-            node_id,
-            digest: now.digest,
-            begun_lsn,
-        };
-        settle_difference(
-            hub,
-            &verdict(own, &now.report, &replicas.set, replicas.agreed_lsn),
-        );
-    }
+    judge(hub, now.digest, &now.report, &replicas);
     let have_all_caught_up = now.report.len() == replicas.there.len();
     let agreed = [now].into_iter().chain(rounds);
     let agreed = agreed.filter(|round| round.is_agreed(node_id, begun_lsn, &replicas));
@@ -130,6 +114,25 @@ pub(crate) async fn find(
         lsn,
         is_blocked: lsn < stamp.lsn && (have_all_caught_up || folding < replicas.there.len()),
     })
+}
+
+/// Compares the own digest with those that replicas have answered, and begins to settle a difference (FOLD-X4e).
+pub(crate) fn judge(
+    hub: &Arc<RoleHub>,
+    digest: u64,
+    votes: &BTreeMap<u64, Vote>,
+    replicas: &Replicas,
+) -> Verdict {
+    let own = Held {
+        node_id: hub.owner.node_id,
+        digest,
+        begun_lsn: hub.begun_lsn(),
+    };
+    let judged = verdict(own, votes, &replicas.set, replicas.agreed_lsn);
+    if votes.values().any(|it| it.digest != digest) {
+        settle_difference(hub, &judged);
+    }
+    judged
 }
 
 /// Returns the answers that arrive in time, by node.
@@ -156,14 +159,10 @@ fn rounds(read: &dyn Read, shard: u64) -> Result<Vec<Round>, ViewError> {
         let Some(digest) = state::digest(read, lsn)? else {
             continue;
         };
-        let report = all.iter().filter(|report| report.lsn == lsn).map(|report| {
-            let said = Vote {
-                digest: report.digest,
-                build: String::new(),
-                begun_lsn: report.begun_lsn,
-            };
-            (report.node_id, said)
-        });
+        let report = all
+            .iter()
+            .filter(|report| report.lsn == lsn)
+            .map(|it| (it.node_id, Vote::new(it.digest, it.begun_lsn)));
         let report = report.collect();
         rounds.push(Round {
             lsn,
@@ -222,14 +221,9 @@ mod tests {
 
     /// Node 1 has the digest 7. `reported` lists the node, the digest, and the LSN of the snapshot that the state was built from.
     fn is_agreed(report: &[(u64, u64, u64)], replicas: &Replicas) -> bool {
-        let report = report.iter().map(|(node_id, digest, begun_lsn)| {
-            let report = Vote {
-                digest: *digest,
-                build: String::new(),
-                begun_lsn: *begun_lsn,
-            };
-            (*node_id, report)
-        });
+        let report = report
+            .iter()
+            .map(|(node_id, digest, begun_lsn)| (*node_id, Vote::new(*digest, *begun_lsn)));
         let round = Round {
             lsn: 4096,
             digest: 7,

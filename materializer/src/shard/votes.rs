@@ -23,6 +23,17 @@ pub(crate) struct Vote {
     pub(crate) begun_lsn: u64,
 }
 
+impl Vote {
+    /// Returns one whose build is not known.
+    pub(crate) fn new(digest: u64, begun_lsn: u64) -> Vote {
+        Vote {
+            digest,
+            build: String::new(),
+            begun_lsn,
+        }
+    }
+}
+
 /// The state of this replica.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Held {

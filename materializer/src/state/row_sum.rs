@@ -7,7 +7,47 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const KEY: [u8; 1] = [letter::ROW_SUM];
 /// The rows of CONTROL in the sum: those that the digest covers, and the counters of ids. Another list needs another
 /// value than [`WHOLE`].
-const LETTERS: &[u8] = b"AcCDefFgGhHiIklmMnNOpPqQrRsStuUwWxXyYzZ";
+const LETTERS: &[u8] = &[
+    letter::BRANCH,
+    letter::CLUSTER,
+    letter::COPYING,
+    letter::DIGEST_OF,
+    letter::SETTING,
+    letter::FLOOR,
+    letter::FORMAT,
+    letter::GROUP,
+    letter::BRANCH_HOLD,
+    letter::HELD,
+    letter::HOLDERS,
+    letter::COUNTS,
+    letter::SHARDS,
+    letter::PLACE,
+    letter::LINEAGE,
+    letter::LOCKS,
+    letter::LOCKER,
+    letter::NONCE,
+    letter::RESERVED,
+    letter::STREAM_ROW,
+    letter::PIN,
+    letter::POINTS,
+    letter::CURSORS,
+    letter::HISTORY_OFF,
+    letter::REPLICA,
+    letter::REMAINS,
+    letter::SESSION,
+    letter::SNAPSHOT,
+    letter::TERM,
+    letter::COUNTING,
+    letter::ACCESS,
+    letter::SESSION_USER,
+    letter::TOTALS,
+    letter::ENDED,
+    letter::FORGOTTEN,
+    letter::CONVERSION,
+    letter::CANCELLED,
+    letter::CHECKPOINT,
+    letter::CHECKPOINT_KEYS,
+];
 
 /// The last byte of the row says what the sum includes. Each build takes an unknown value for this one.
 const PARTIAL: u8 = 0;

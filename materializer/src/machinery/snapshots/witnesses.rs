@@ -8,12 +8,13 @@ use futures::future::join_all;
 
 use crate::machinery::agreement;
 use crate::machinery::hub::RoleHub;
-use crate::machinery::settling::settle_difference;
-use crate::shard::votes::{Held, Verdict, Vote, verdict};
+use crate::shard::votes::{Verdict, Vote};
 
 /// A replica that has not reported the state of the snapshot or a later one within this time is left out.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_millis(100);
+/// The digest in the vote of a replica that agrees with this one.
+const SAME: u64 = 0;
 
 /// Refuses if another replica differs at this LSN or later, unless a majority confirms this one.
 pub(super) async fn check(hub: &Arc<RoleHub>, lsn: u64) -> Result<(), Refusal> {
@@ -27,16 +28,8 @@ pub(super) async fn check(hub: &Arc<RoleHub>, lsn: u64) -> Result<(), Refusal> {
         Some((other.node_id, vote))
     });
     let votes = BTreeMap::from_iter(join_all(asked).await.into_iter().flatten());
-    let own = Held {
-        node_id: hub.owner.node_id,
-        digest: 0,
-        begun_lsn: hub.begun_lsn(),
-    };
-    let judged = verdict(own, &votes, &replicas.set, replicas.agreed_lsn);
-    let differs = votes.values().any(|it| it.digest != own.digest);
-    if differs {
-        settle_difference(hub, &judged);
-    }
+    let judged = agreement::judge(hub, SAME, &votes, &replicas);
+    let differs = votes.values().any(|it| it.digest != SAME);
     // A replica that has just differed may be slow now.
     let may_differ = votes.len() < replicas.there.len() && hub.settling.try_lock().is_err();
     if matches!(judged, Verdict::Right { .. }) || !(differs || may_differ) {
@@ -68,11 +61,7 @@ async fn vote_of(hub: &RoleHub, other: &v1::Member, least_lsn: u64) -> Option<Vo
         if status.applied_lsn >= least_lsn
             && let Some(own) = hub.digests.at(status.applied_lsn)
         {
-            return Some(Vote {
-                digest: status.digest ^ own,
-                build: String::new(),
-                begun_lsn: status.begun_lsn,
-            });
+            return Some(Vote::new(status.digest ^ own, status.begun_lsn));
         }
         if status.awaits_log || !status.halted.is_empty() {
             return None;
