@@ -3,10 +3,12 @@
 //! `slices/shadow.rs` compares the fold of buckets with that of an undivided block map.
 use super::past::KEPT_US;
 use super::{BucketMove, Past, join, page};
-use crate::alone::refold;
+use crate::alone::{path, put, refold};
 use crate::fold::{Folder, PartChange};
-use crate::plan::pins_tests::{Rig, copy, remove};
+use crate::plan::CopySource;
+use crate::plan::pins_tests::{Rig, copy, history, remove};
 use crate::plan::reap::{Reaping, next_end};
+use crate::read::At;
 use crate::slices::counted::{answer, bare, distant, round_trips};
 use crate::slices::{Borrowed, joined};
 use crate::state::extent_groups::ExtentGroups;
@@ -274,4 +276,61 @@ fn only_extents_that_have_lost_their_holds_lose_their_groups() {
     rig.reap(&next_end(rig.alone.snapshot()).unwrap().unwrap());
     assert_eq!(have_groups(&rig), [true, false]);
     assert!(next_end(rig.alone.snapshot()).unwrap().is_none());
+}
+
+/// Makes the file `f` of 1,000 short extents in no order, as random writes do.
+fn scattered_file() -> (Rig, u64) {
+    let mut rig = Rig::new();
+    rig.divide_block_map();
+    rig.act(history("", "off"));
+    let content = v1::Content {
+        size: 10_000,
+        extents: (0..1000)
+            .map(|it| rig.alone.extent(10 + it * 1237 % 2003, 10))
+            .collect(),
+        ..v1::Content::default()
+    };
+    let lsn = rig.act(put("f", content));
+    (rig, lsn)
+}
+
+#[test]
+fn conversions_and_merges_fetch_scattered_holds_together() {
+    let (mut rig, _) = scattered_file();
+    let rule = Some(v1::redundancy::Rule::Replicated(2));
+    rig.act(v1::mutate::Op::Convert(v1::Convert {
+        path: path("f"),
+        redundancy: Some(v1::Redundancy { rule }),
+        only_copies: false,
+    }));
+    let whole = rig.alone.snapshot();
+    let (lsn, begun) = state::conversions(whole).unwrap().remove(0);
+    let files = state::JobFiles::begin(whole, &begun).unwrap().unwrap();
+    let converted = |it: &Snapshot| {
+        state::Search::new(lsn, begun.clone(), files.clone())
+            .next(it)
+            .unwrap()
+    };
+    let (found, trips) = round_trips(whole, converted);
+    assert!(found.extents.len() == 1000 && trips <= 6, "{trips}");
+    assert_eq!(converted(&distant(whole)).extents, found.extents);
+    let (runs, trips) = round_trips(whole, |it| {
+        state::short_runs(it, &mut files.clone()).unwrap().runs
+    });
+    assert!(!runs.is_empty() && trips <= 6, "{trips}");
+}
+
+#[test]
+fn a_copy_from_the_past_checks_scattered_holds_together() {
+    let (mut rig, lsn) = scattered_file();
+    for (overwritten, is_kept) in [("other", true), ("f", false)] {
+        rig.write(overwritten, 1);
+        rig.write(overwritten, 1);
+        while rig.alone.release() {}
+        let source = |it: &Snapshot| {
+            CopySource::read(At::lsn(it, lsn).unwrap(), &path("f").unwrap()).is_ok()
+        };
+        let (is_found, trips) = round_trips(rig.alone.snapshot(), source);
+        assert!(is_found == is_kept && trips <= 12, "{overwritten}: {trips}");
+    }
 }

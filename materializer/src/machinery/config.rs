@@ -43,6 +43,9 @@ pub(crate) const ANSWERS_MAX: usize = 512;
 pub(crate) const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
 /// Longer deadlines are shortened to this, because waiting requests are kept in memory.
 pub(crate) const DEADLINE_MAX: Duration = Duration::from_secs(600);
+/// A longer step of a search has mostly waited, for example for another materializer. Only this much of it counts for the
+/// pause after the search.
+pub(crate) const SEARCH_STEP_MAX: Duration = Duration::from_millis(250);
 /// How often the loop checks deadlines, leases and members when nothing else wakes it.
 pub(crate) const TURN: Duration = Duration::from_millis(100);
 

@@ -22,6 +22,7 @@ use futures::StreamExt;
 use futures::future::join_all;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::config::SEARCH_STEP_MAX;
 use super::file_jobs::{self, AGAIN, ASK_MAX, EVERY, another_attempt, look};
 use super::hub::{ConversionProgress, RoleHub};
 use super::inventory::is_control_primary;
@@ -196,7 +197,7 @@ impl Converting {
             });
             let (goes_on, found, groups) = step.await?;
             search = goes_on;
-            searched += self.hub.env.now().saturating_duration_since(begun);
+            searched += SEARCH_STEP_MAX.min(self.hub.env.now() - begun);
             total += found.total_bytes;
             done += found.done_bytes;
             let mut of_groups: BTreeMap<u64, BTreeMap<ExtentKey, Convertible>> = BTreeMap::new();

@@ -11,6 +11,7 @@ use dfs_wire::Refusal;
 use dfs_wire::jobs::keeps_garbage;
 use tokio::time::Instant;
 
+use super::config::SEARCH_STEP_MAX;
 use super::hub::RoleHub;
 use super::inventory::is_control_primary;
 use super::open::view_failed;
@@ -27,8 +28,6 @@ use crate::view::{Read, Snapshot, ViewError};
 const EVERY: Duration = Duration::from_secs(1);
 /// After a round, the search pauses for this many times as long as it took. Removing what it has found does not count.
 const REST: u32 = 20;
-/// A longer step of a search has mostly waited, for example for a silent holder of buckets. Only this much of it counts.
-const STEP_MAX: Duration = Duration::from_millis(250);
 /// Extents whose session was still open are checked again after this time.
 const SESSIONS_AGAIN: Duration = Duration::from_secs(10);
 /// The number of rows that are read between two pauses. This takes a few milliseconds.
@@ -154,7 +153,7 @@ impl Reaper {
     ) -> Result<T, Stop> {
         let begun = self.hub.env.now();
         let found = self.look(look).await?;
-        self.searched += STEP_MAX.min(self.hub.env.now() - begun);
+        self.searched += SEARCH_STEP_MAX.min(self.hub.env.now() - begun);
         Ok(found)
     }
 

@@ -65,7 +65,7 @@ pub(crate) fn remove(at: &str) -> Op {
     Op::Remove(v1::Remove { path, recursive })
 }
 
-fn history(at: &str, value: &'static str) -> Op {
+pub(crate) fn history(at: &str, value: &'static str) -> Op {
     let (name, value) = (HISTORY_ATTRIBUTE.into(), value.into());
     Op::SetXattr(v1::SetXattr {
         path: path(at),

@@ -2,7 +2,7 @@
 use super::At;
 use crate::state::values::EntryValue;
 use crate::state::walk::{Operation, store_failed};
-use crate::state::{Kept, content, history_off};
+use crate::state::{Kept, content, history_off, with_holds};
 use crate::view::ViewError;
 use dfs_wire::limits::PART_EXTENTS;
 use dfs_wire::{Code, Refusal, v1};
@@ -17,8 +17,10 @@ fn kept_if_doubtful(at: At<'_>) -> Result<Option<Kept>, ViewError> {
 }
 
 fn lacks_any(at: At<'_>, kept: &Kept, extents: &[v1::ExtentRef]) -> Result<bool, ViewError> {
-    for id in extents.iter().filter_map(|extent| extent.extent) {
-        if !kept.has_extent(at.snapshot, id)? {
+    let ids = extents.iter().filter_map(|extent| extent.extent);
+    let state = with_holds(at.snapshot, ids.clone().map(|id| (id.session, id.counter)));
+    for id in ids {
+        if !kept.has_extent(&state, id)? {
             return Ok(true);
         }
     }

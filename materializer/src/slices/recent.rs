@@ -83,24 +83,11 @@ impl Pages {
     }
 }
 
-/// Returns the wanted rows of a page that has the first key.
-fn part_of(page: &v1::RowsPage, wanted: &Wanted) -> v1::RowsPage {
-    let Keys { start, end } = &wanted.keys;
-    let rest = &page.rows[page.rows.partition_point(|row| row.key < start)..];
-    let beyond = rest.get(wanted.rows_max as usize);
-    let end = beyond.map_or(&page.end, |row| &row.key).min(end);
-    v1::RowsPage {
-        rows: rest[..rest.partition_point(|row| row.key < end)].to_vec(),
-        end: end.clone(),
-        ..v1::RowsPage::default()
-    }
-}
-
 impl<L: Lender> Lender for RecentPages<L> {
     fn page(&self, wanted: &Wanted) -> Result<v1::RowsPage, ViewError> {
         let pages = &self.spaces[wanted.space as usize];
         if let Some(page) = pages.lock().with(&wanted.keys.start) {
-            return Ok(part_of(page, wanted));
+            return Ok(wanted.part_of(page));
         }
         let asked = pages.lock().widened(wanted.clone());
         let page = match asked.space == Keyspace::Blocks && asked != *wanted {
@@ -112,7 +99,7 @@ impl<L: Lender> Lender for RecentPages<L> {
                 .or_else(|_| self.others.page(wanted))?,
             false => self.others.page(&asked)?,
         };
-        let part = part_of(&page, wanted);
+        let part = wanted.part_of(&page);
         pages.lock().keep(asked.keys.start, page);
         Ok(part)
     }

@@ -1,13 +1,14 @@
 //! Reads the conversions that are under way, and finds the extents that they still have to move (FOLD-B13).
 use super::control::value;
 use super::extent_groups::ExtentGroups;
+use super::fetched_holds::with_holds;
 use super::holds::{ExtentKey, extent};
 use super::job_files::JobFiles;
 use super::keys::{self, letter};
 use super::rows::value_of;
 use super::sharing::{ContentKey, Sharing, Users};
 use super::values::CancelledValue;
-use crate::view::{Keyspace, Read, ViewError};
+use crate::view::{Keyspace, Read, Snapshot, ViewError};
 use dfs_wire::v1;
 use dfs_wire::v1::redundancy::Rule;
 use std::collections::BTreeMap;
@@ -56,9 +57,10 @@ pub(crate) struct Convertible {
 /// Leaves out the extents that would lose redundancy, and that more files use than during the search. Also leaves
 /// out those that were reaped since, because a move would give them a group again (FOLD-H2).
 pub(crate) fn without_new_users(
-    read: &dyn Read,
+    read: &Snapshot,
     extents: Vec<Convertible>,
 ) -> Result<Vec<Convertible>, ViewError> {
+    let read = &with_holds(read, extents.iter().map(|it| it.id));
     let users = Users::new(read)?;
     let mut left = Vec::new();
     for extent in extents {
@@ -106,15 +108,13 @@ impl Search {
     }
 
     /// Searches the next entries and extents.
-    pub(crate) fn next(&mut self, read: &dyn Read) -> Result<Found, ViewError> {
+    pub(crate) fn next(&mut self, read: &Snapshot) -> Result<Found, ViewError> {
         let mut found = Found::default();
         let mut judge = Judge {
             read,
-            begun_lsn: self.begun_lsn,
             begun: &self.begun,
             groups: ExtentGroups::new(read),
-            users: Users::new(read)?,
-            sharing: &mut self.sharing,
+            candidates: Vec::new(),
             changes: BTreeMap::new(),
         };
         let tree = self.files.tree;
@@ -128,9 +128,51 @@ impl Search {
             let mut extents = part.extents.iter();
             extents.try_for_each(|extent| judge.add(content, extent, &mut found))
         })?;
-        found.kept_extents = judge.sharing.kept_extents();
+        let candidates = judge.candidates;
+        let read = &with_holds(read, candidates.iter().map(|it| it.extent.id));
+        let users = Users::new(read)?;
+        for candidate in candidates {
+            self.add(read, &users, candidate, &mut found)?;
+        }
+        found.kept_extents = self.sharing.kept_extents();
         Ok(found)
     }
+
+    /// Adds an extent if its holds allow the move.
+    fn add(
+        &mut self,
+        read: &dyn Read,
+        users: &Users<'_>,
+        mut candidate: Candidate,
+        found: &mut Found,
+    ) -> Result<(), ViewError> {
+        let (id, file) = (candidate.extent.id, candidate.file);
+        let is_less_safe = candidate.change == Change::LessSafe;
+        if is_less_safe && self.sharing.awaits_more_users(id, file) {
+            return Ok(());
+        }
+        if extent(read, id)?.is_none_or(|extent| extent.made > self.begun_lsn) {
+            return Ok(());
+        }
+        if is_less_safe {
+            let all = users.of(id)?;
+            if !self.sharing.may_lower(id, file, &all) {
+                return Ok(());
+            }
+            candidate.extent.users = Some(all.len());
+        }
+        found.total_bytes += candidate.bytes;
+        found.extents.push(candidate.extent);
+        Ok(())
+    }
+}
+
+/// An extent whose group has another redundancy than the wanted one.
+struct Candidate {
+    file: ContentKey,
+    extent: Convertible,
+    change: Change,
+    bytes: u64,
 }
 
 /// The effect of a conversion on the extents of a group.
@@ -149,14 +191,12 @@ fn may_be_lost(redundancy: Option<v1::Redundancy>) -> Option<usize> {
     Some((needs.units - needs.to_read) as usize)
 }
 
-/// Decides which extents have to move.
+/// Finds the candidates by their groups. It reads no holds.
 struct Judge<'a> {
     read: &'a dyn Read,
-    begun_lsn: u64,
     begun: &'a v1::ConversionBegun,
     groups: ExtentGroups<'a>,
-    users: Users<'a>,
-    sharing: &'a mut Sharing,
+    candidates: Vec<Candidate>,
     changes: BTreeMap<u64, Change>,
 }
 
@@ -179,27 +219,18 @@ impl Judge<'_> {
             found.total_bytes += bytes;
             return Ok(());
         }
-        if change == Change::LessSafe && self.sharing.awaits_more_users(id, file) {
-            return Ok(());
-        }
-        if extent(self.read, id)?.is_none_or(|extent| extent.made > self.begun_lsn) {
-            return Ok(());
-        }
-        let mut users = None;
-        if change == Change::LessSafe {
-            let all = self.users.of(id)?;
-            if !self.sharing.may_lower(id, file, &all) {
-                return Ok(());
-            }
-            users = Some(all.len());
-        }
-        found.total_bytes += bytes;
-        found.extents.push(Convertible {
+        let extent = Convertible {
             id,
             group,
             length: named.stored_length,
             crc32c: named.crc32c,
-            users,
+            users: None,
+        };
+        self.candidates.push(Candidate {
+            file,
+            extent,
+            change,
+            bytes,
         });
         Ok(())
     }

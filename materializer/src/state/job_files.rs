@@ -3,7 +3,7 @@ use super::content::{self, Part};
 use super::detached::{Below, Descent, Directory};
 use super::values::EntryValue;
 use super::{keys, rows, walk};
-use crate::view::{Keyspace, Read, ViewError};
+use crate::view::{Keyspace, Read, Snapshot, ViewError};
 use dfs_wire::limits::PART_EXTENTS;
 use dfs_wire::v1;
 
@@ -69,12 +69,15 @@ impl JobFiles {
     /// Visits the next parts of files. Returns true at the end.
     pub(crate) fn next(
         &mut self,
-        read: &dyn Read,
+        read: &Snapshot,
         mut visit: impl FnMut(&Below, Part) -> Result<(), ViewError>,
     ) -> Result<bool, ViewError> {
         let (mut seen, mut left_over) = (0, self.files.len());
         while seen < ROWS_PER_STEP {
             let Some((mut file, offset)) = self.files.pop() else {
+                if seen > 0 && read.has_waited_long() {
+                    break;
+                }
                 let below = self.below.as_mut();
                 let entries = below.map(|below| below.next(read, ENTRIES)).transpose()?;
                 let entries = entries.unwrap_or_default();

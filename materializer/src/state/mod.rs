@@ -3,6 +3,7 @@ mod checksums;
 mod control;
 mod conversions;
 pub(crate) mod detached;
+mod fetched_holds;
 mod garbage;
 mod holds;
 mod job_files;
@@ -49,6 +50,7 @@ pub use control::{
 pub(crate) use conversions::{
     Convertible, Search, cancelled, conversion, conversions, is_converting, without_new_users,
 };
+pub(crate) use fetched_holds::with_holds;
 pub(crate) use garbage::{Garbage, REAPED, garbage, garbage_in};
 pub(crate) use holds::{
     Extent, ExtentKey, GroupsInUse, Reference, extent, extents, groups_in_use, ids_in, reference,

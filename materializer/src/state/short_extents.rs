@@ -1,9 +1,10 @@
 //! Finds successive short extents of a file that one extent can replace (FOLD-B17).
 use super::content::{self, Part};
 use super::detached::Below;
+use super::fetched_holds::with_holds;
 use super::job_files::JobFiles;
 use super::{extent_groups, holds};
-use crate::view::{Read, ViewError};
+use crate::view::{Read, Snapshot, ViewError};
 use dfs_wire::limits::EXTENT_BYTES_MAX;
 use dfs_wire::v1;
 use std::collections::BTreeMap;
@@ -77,15 +78,30 @@ pub(crate) fn newest_fork(read: &dyn Read) -> Result<u64, ViewError> {
 }
 
 /// Searches the next entries and extents.
-pub(crate) fn short_runs(read: &dyn Read, files: &mut JobFiles) -> Result<ShortRuns, ViewError> {
+pub(crate) fn short_runs(read: &Snapshot, files: &mut JobFiles) -> Result<ShortRuns, ViewError> {
+    let mut parts = Vec::new();
+    let is_last = files.next(read, |file, part| {
+        let mut pairs = part.extents.windows(2);
+        if !content::patches(&file.value).is_empty() || pairs.any(|pair| pair.iter().all(is_short))
+        {
+            parts.push((file.clone(), part));
+        }
+        Ok(())
+    })?;
+    let ids = parts
+        .iter()
+        .flat_map(|(_, part)| &part.extents)
+        .filter_map(|it| it.extent);
     let mut finder = Finder {
-        read,
+        read: &with_holds(read, ids.map(|id| (id.session, id.counter))),
         tree: files.tree,
         fork_lsn: newest_fork(read)?,
         redundancies: BTreeMap::new(),
         found: ShortRuns::default(),
     };
-    let is_last = files.next(read, |file, part| finder.add(file, part))?;
+    for (file, part) in parts {
+        finder.add(&file, part)?;
+    }
     Ok(ShortRuns {
         is_last,
         ..finder.found
@@ -145,10 +161,6 @@ struct Finder<'a> {
 impl Finder<'_> {
     fn add(&mut self, file: &Below, part: Part) -> Result<(), ViewError> {
         let patches = content::patches(&file.value);
-        let mut pairs = part.extents.windows(2);
-        if patches.is_empty() && !pairs.any(|pair| pair.iter().all(is_short)) {
-            return Ok(());
-        }
         let pieces = self.pieces(part, patches)?;
         let path = v1::Path {
             tree: self.tree,

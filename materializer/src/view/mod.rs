@@ -249,13 +249,13 @@ impl Snapshot {
         self.divided.is_some()
     }
 
-    pub(crate) fn lender(&self) -> Option<&dyn Lender> {
-        self.divided.as_ref().map(|it| &*it.lender)
+    pub(crate) fn lender(&self) -> Option<&Arc<dyn Lender>> {
+        self.divided.as_ref().map(|it| &it.lender)
     }
 
     /// Returns true if other stores have delayed this read for so long that its page should end (FOLD-D3).
     pub(crate) fn has_waited_long(&self) -> bool {
-        self.lender().is_some_and(Lender::has_waited_long)
+        self.lender().is_some_and(|it| it.has_waited_long())
     }
 
     /// Returns the rows of a whole state that are in the own store.

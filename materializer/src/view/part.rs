@@ -77,6 +77,21 @@ pub(crate) struct Wanted {
     pub(crate) rows_max: u32,
 }
 
+impl Wanted {
+    /// Returns these rows from a page that has the first key.
+    pub(crate) fn part_of(&self, page: &v1::RowsPage) -> v1::RowsPage {
+        let Keys { start, end } = &self.keys;
+        let rest = &page.rows[page.rows.partition_point(|row| row.key < start)..];
+        let beyond = rest.get(self.rows_max as usize);
+        let end = beyond.map_or(&page.end, |row| &row.key).min(end);
+        v1::RowsPage {
+            rows: rest[..rest.partition_point(|row| row.key < end)].to_vec(),
+            end: end.clone(),
+            ..v1::RowsPage::default()
+        }
+    }
+}
+
 /// Gives a state the rows that its store lacks.
 pub(crate) trait Lender: Send + Sync {
     /// Returns a page that ends after the first key. A page of the block map has the rows of all buckets.
