@@ -1,11 +1,11 @@
 //! Stores with some slices, and pages of a store that is ahead of them, show exactly the rows of a whole store.
-use super::counted::bare;
+use super::counted::{bare, round_trips};
 use super::shadow::{Shadow, without};
 use super::{Borrowed, RecentPages, Sizes, joined, page};
 use crate::alone::{Alone, inline, make, op, path, put};
 use crate::fold::{FoldFrame, Folder, PartChange};
 use crate::plan::{PlanId, Planning, Unplanned, carry};
-use crate::state::{keys, slices};
+use crate::state::{keys, scan_at, slices};
 use crate::view::{
     KeySet, Keyspace, Lender, Part, Read, STAMP_KEY, Snapshot, ViewError, Wanted, all_keys,
 };
@@ -475,4 +475,22 @@ fn the_cache_of_a_store_keeps_no_keys_of_other_stores() {
             .is_some()
     };
     assert_eq!(["a", "z"].map(is_cached), [true, false]);
+}
+
+#[test]
+fn a_listing_of_the_past_skips_the_versions_of_a_busy_file() {
+    let mut alone = Alone::in_format(FORMAT);
+    let mut write = |name| alone.act(put(name, inline(&[7; 16_000]))).unwrap();
+    let (before, after) = (write("a"), write("busy\x01"));
+    let lsns = Vec::from_iter((0..600).map(|_| write("busy")));
+    write("busy\x01");
+    let (from, to) = keys::names_from(0, 1, &[]);
+    for lsn in [0, 300, 598, 599].map(|it| lsns[it]) {
+        let listed = |state: &Snapshot| {
+            Vec::from_iter(scan_at::past(state, &from, &to, lsn).map(|it| it.unwrap().1.lsn))
+        };
+        let (versions, trips) = round_trips(alone.snapshot(), listed);
+        assert_eq!(versions, [before, lsn, after]);
+        assert!(trips <= 5, "{trips}");
+    }
 }

@@ -6,6 +6,11 @@ use crate::view::{Keyspace, Read, Scan, ViewError};
 use bytes::Bytes;
 use std::iter::Peekable;
 
+/// After this many bytes of versions of one key, the rest is skipped. A new scan may cost a round trip to another store.
+const VERSIONS_BYTES_MAX: usize = if cfg!(test) { 1 << 10 } else { 256 << 10 };
+/// Reading a version costs as much as this many further bytes.
+const VERSION_BYTES: usize = 256;
+
 /// Pairs of a key of head and its version, in ascending order of the keys.
 pub(crate) type ScanAt<'a> = Box<dyn Iterator<Item = Result<(Bytes, Row<Bytes>), ViewError>> + 'a>;
 
@@ -21,13 +26,21 @@ pub(crate) fn now<'a>(read: &'a dyn Read, from: &[u8], to: &[u8]) -> ScanAt<'a> 
 pub(crate) fn past<'a>(read: &'a dyn Read, from: &[u8], to: &[u8], lsn: u64) -> ScanAt<'a> {
     let head = read.scan(Keyspace::Head, from, to).peekable();
     let history = read.scan(Keyspace::History, from, to).peekable();
-    Box::new(Past { head, history, lsn })
+    Box::new(Past {
+        read,
+        to: to.to_vec(),
+        head,
+        history,
+        lsn,
+    })
 }
 
 /// A key, with its version if there was one at the LSN.
 type Stepped = (Bytes, Option<Row<Bytes>>);
 
 struct Past<'a> {
+    read: &'a dyn Read,
+    to: Vec<u8>,
     head: Peekable<Scan<'a>>,
     history: Peekable<Scan<'a>>,
     lsn: u64,
@@ -45,19 +58,23 @@ impl Past<'_> {
             (Some(key), None) | (None, Some(key)) => key,
             (Some(a), Some(b)) => a.min(b),
         };
-        let mut found = None;
+        let mut current = None;
         if peeked(&mut self.head)?.is_some_and(|(head, _)| head == &key) {
             let row = rows::split(&self.head.next().transpose()?.unwrap_or_default().1)?;
-            found = (row.lsn <= self.lsn).then_some(row);
+            current = (row.lsn <= self.lsn).then_some(row);
         }
-        let older = self.drain_history(&key)?;
-        Ok(Some((key, found.or(older))))
+        let found = self.pass_history(&key, current)?;
+        Ok(Some((key, found)))
     }
 
-    /// Reads all superseded versions of a key. The newest comes first, so the first one at or below the LSN is the
-    /// right one.
-    fn drain_history(&mut self, key: &Bytes) -> Result<Option<Row<Bytes>>, ViewError> {
-        let mut decided = None;
+    /// Passes all superseded versions of a key. The newest comes first, so the first one at or below the LSN is the
+    /// right one, unless the current row is that old.
+    fn pass_history(
+        &mut self,
+        key: &Bytes,
+        current: Option<Row<Bytes>>,
+    ) -> Result<Option<Row<Bytes>>, ViewError> {
+        let (mut decided, mut bytes) = (current.map(Some), 0);
         while let Some((at, row)) = peeked(&mut self.history)? {
             let (head, lsn) = split_history(at)?;
             if head != &key[..] {
@@ -65,6 +82,20 @@ impl Past<'_> {
             }
             if decided.is_none() && lsn <= self.lsn {
                 decided = Some(rows::alive_at(row, self.lsn)?);
+            }
+            bytes += row.len() + VERSION_BYTES;
+            if bytes > VERSIONS_BYTES_MAX {
+                let (from, after) = keys::history_until(key, self.lsn);
+                if decided.is_none()
+                    && let Some(version) = self.read.scan(Keyspace::History, &from, &after).next()
+                {
+                    decided = Some(rows::alive_at(&version?.1, self.lsn)?);
+                }
+                self.history = self
+                    .read
+                    .scan(Keyspace::History, &after, &self.to)
+                    .peekable();
+                break;
             }
             self.history.next();
         }
