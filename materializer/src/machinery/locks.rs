@@ -31,7 +31,7 @@ pub(super) async fn test(
     let mut user = user.cloned();
     loop {
         let (next_lsn, caller, asked) = (snapshot.stamp.lsn + 1, user.take(), request.clone());
-        let looked = hub.on_store(move || look(&snapshot, caller.as_ref(), &asked));
+        let looked = hub.read_entries(move || look(&snapshot, caller.as_ref(), &asked));
         let tested = looked.await??;
         let left = until.saturating_duration_since(hub.env.now());
         if tested.in_the_way.is_none() || left.is_zero() {

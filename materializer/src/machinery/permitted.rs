@@ -260,7 +260,7 @@ async fn decide<T: Send + 'static>(
     rule: impl FnOnce(At<'_>, Who<'_>) -> Result<T, Refusal> + Send + 'static,
 ) -> Result<T, Refusal> {
     let (seen, user) = (seen.clone(), user.clone());
-    let decided = hub.on_store(move || {
+    let decided = hub.read_entries(move || {
         let who = Who::of(&user).expect("only restricted users are checked");
         rule(seen.at()?, who)
     });

@@ -379,12 +379,12 @@ pub(crate) async fn followed(hub: &RoleHub, seen: &Seen, asked: &Asked) -> Resul
     let mut trail = read::Trail::begin(request, seen.moment().lsn)?;
     for _ in 0..read::MOVES_MAX {
         let (own, snapshot) = (trail.clone(), seen.snapshot.clone());
-        let lsn = match hub.on_store(move || own.step(&snapshot)).await?? {
+        let lsn = match hub.read_entries(move || own.step(&snapshot)).await?? {
             Step::Found(entry) => return Ok(Body::Entry(entry)),
             Step::Changed(lsn) => lsn,
         };
         let (record, snapshot) = (record_at(hub, lsn).await?, seen.snapshot.clone());
-        let step = hub.on_store(move || {
+        let step = hub.read_entries(move || {
             let removed = trail.follow(&snapshot, lsn, &record)?;
             Ok::<_, Refusal>((trail, removed))
         });

@@ -12,11 +12,14 @@ use futures::StreamExt;
 use tokio::sync::mpsc;
 
 use super::hub::RoleHub;
-use super::pushed;
+use super::open::view_failed;
 use super::watched::Share;
+use super::{pushed, store_call};
 use crate::failure::stopped;
 use crate::permit::{self, Who};
 use crate::read::Watches;
+use crate::slices::read_each;
+use crate::view::Snapshot;
 
 /// The time between two signs of life. The state that each one names is at most as old.
 const BEAT_US: u64 = 1_000_000;
@@ -100,12 +103,12 @@ impl Watching {
             }
             self.send(0).await?;
         }
-        for request in asked {
+        for request in self.permitted(asked).await? {
             if self.watches.is_full() {
                 self.send(0).await?;
             }
-            let steps = self.permitted(request.steps).await?;
-            self.watches.apply(&self.hub.watched.recent(), &steps);
+            self.watches
+                .apply(&self.hub.watched.recent(), &request.steps);
         }
         self.share.limit(&mut self.watches);
         if is_due || catch_up > 0 || self.watches.has_news() {
@@ -124,33 +127,21 @@ impl Watching {
         Ok(())
     }
 
-    /// Sets the LSN of each watch that the user may not have to 0. Its notice then says nothing about the inode.
+    /// One call checks all requests, so that their fetches together delay the next sign of life only a little.
     async fn permitted(
         &mut self,
-        mut steps: Vec<v1::WatchStep>,
-    ) -> Result<Vec<v1::WatchStep>, Refusal> {
-        if self.caller.restricted().is_none() || steps.is_empty() {
-            return Ok(steps);
+        mut asked: Vec<v1::WatchRequest>,
+    ) -> Result<Vec<v1::WatchRequest>, Refusal> {
+        if self.caller.restricted().is_none() || asked.iter().all(|it| it.steps.is_empty()) {
+            return Ok(asked);
         }
         let snapshot = pushed::state(&self.hub, Wanted::AtLeastLsn(0))
             .await?
             .snapshot;
         let (caller, tree) = (self.caller.clone(), self.watches.tree());
-        let checked = self.hub.on_store(move || {
-            for step in steps
-                .iter_mut()
-                .filter(|it| it.action() != WatchAction::End)
-            {
-                let caller = caller.of_request(&v1::Request {
-                    grants: std::mem::take(&mut step.grants),
-                    ..v1::Request::default()
-                });
-                let who = Who::of(&caller);
-                if !who.is_some_and(|who| permit::may_watch(&snapshot, who, tree, step)) {
-                    step.seen_lsn = 0;
-                }
-            }
-            steps
+        let checked = self.hub.read_entries(move || {
+            keep_permitted(&snapshot, &caller, tree, &mut asked);
+            asked
         });
         checked.await
     }
@@ -178,6 +169,33 @@ impl Watching {
     }
 }
 
+/// Sets the LSN of each watch to 0 that the user may not have, or whose entry other stores do not return in time. Its notice
+/// then says nothing about the inode.
+fn keep_permitted(snapshot: &Snapshot, caller: &Caller, tree: u64, asked: &mut [v1::WatchRequest]) {
+    let steps = asked.iter_mut().flat_map(|it| &mut it.steps);
+    let mut steps = Vec::from_iter(steps.filter(|it| it.action() != WatchAction::End));
+    let with_callers = steps.iter_mut().map(|step| {
+        let grants = std::mem::take(&mut step.grants);
+        (
+            caller.of_request(&v1::Request {
+                grants,
+                ..v1::Request::default()
+            }),
+            &**step,
+        )
+    });
+    let checked = read_each(snapshot, with_callers, |state, (caller, step)| {
+        let may = || Who::of(caller).is_some_and(|who| permit::may_watch(state, who, tree, step));
+        store_call::checked(may).map_err(view_failed)
+    });
+    let allowed = Vec::from_iter(checked.map(|(_, may)| may.unwrap_or(false)));
+    for (place, step) in steps.into_iter().enumerate() {
+        if allowed.get(place) != Some(&true) {
+            step.seen_lsn = 0;
+        }
+    }
+}
+
 fn check(request: &v1::WatchRequest) -> Result<(), Refusal> {
     let steps = &request.steps;
     let why = if steps.len() > WATCH_STEPS_MAX {
@@ -193,4 +211,53 @@ fn check(request: &v1::WatchRequest) -> Result<(), Refusal> {
         return Ok(());
     };
     Err(Refusal::new(Code::Invalid, "the request is not valid", why))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::alone::Alone;
+    use crate::permit::tests::commands::{change, gate, user};
+    use crate::slices::counted::{distant, round_trips};
+    use dfs_wire::format::FORMAT;
+
+    #[test]
+    fn watches_are_checked_together_and_late_ones_count_as_forbidden() {
+        let mut alone = Alone::in_format(FORMAT);
+        alone.act(change("mkdir /open 755")).unwrap();
+        alone.act(change("mkdir /shut 700")).unwrap();
+        let steps = (0..300).map(|file| {
+            let path = format!("/{}/{}", ["open", "shut"][file % 2], file * 77 % 300);
+            let seen_lsn = alone.act(change(&format!("put {path}"))).unwrap();
+            let v1::Entry {
+                inode,
+                parent,
+                name,
+                ..
+            } = alone.stat(&path).unwrap();
+            let action = WatchAction::Inode.into();
+            v1::WatchStep {
+                action,
+                inode,
+                parent,
+                name,
+                seen_lsn,
+                ..v1::WatchStep::default()
+            }
+        });
+        let request = v1::WatchRequest {
+            steps: steps.collect(),
+            ..v1::WatchRequest::default()
+        };
+        let bob = user(&gate(dfs_env::Env::real()), "bob");
+        let allowed = |state: &Snapshot| {
+            let mut asked = [request.clone()];
+            keep_permitted(state, &bob, 0, &mut asked);
+            Vec::from_iter((0..300).filter(|it| asked[0].steps[*it].seen_lsn > 0))
+        };
+        let (places, trips) = round_trips(alone.snapshot(), allowed);
+        assert_eq!(places, Vec::from_iter((0..300).step_by(2)));
+        assert!(trips <= 12, "{trips}");
+        assert_eq!(allowed(&distant(alone.snapshot())), [0]);
+    }
 }
