@@ -14,6 +14,7 @@ use super::hub::RoleHub;
 use super::inventory::is_control_primary;
 use super::open::view_failed;
 use super::trim_pins;
+use crate::failure::unless_away;
 use crate::plan::pins::{Due, PinDuty, is_due};
 use crate::read;
 use crate::shard::Work;
@@ -145,12 +146,15 @@ async fn compare_budgets(hub: &RoleHub, next_search: &mut Instant) -> Result<(),
     let behind = pins.filter(|pin| pin.cursor().is_some_and(|it| it < bounds.files_lsn));
     let behind: Vec<String> = behind.map(|pin| pin.id().to_string()).collect();
     let begun = hub.env.now();
-    let searches = !behind.is_empty() && begun >= *next_search;
-    let mut bytes = match searches {
-        true => search(hub, read::space).await?,
-        false => BTreeMap::clone(&hub.reports.pinned_bytes.load()),
+    // While a bucket is away, the log still counts, and a pin that has caught up must no longer block writers.
+    let is_due = !behind.is_empty() && begun >= *next_search;
+    let found = match is_due {
+        true => unless_away(search(hub, read::space).await)?,
+        false => None,
     };
-    if searches {
+    let (has_searched, is_away) = (found.is_some(), is_due && found.is_none());
+    let mut bytes = found.unwrap_or_else(|| BTreeMap::clone(&hub.reports.pinned_bytes.load()));
+    if has_searched {
         let now = hub.env.now();
         *next_search = now + now.saturating_duration_since(begun) * REST;
     }
@@ -160,13 +164,15 @@ async fn compare_budgets(hub: &RoleHub, next_search: &mut Instant) -> Result<(),
     for report in &reports {
         let Some(pin) = &report.pin else { continue };
         // An earlier search is no reason to act: the pin may have moved since.
-        let used_bytes = match searches || pin.blocks_writers {
+        let used_bytes = match has_searched || pin.blocks_writers {
             true => report.used_bytes(),
             false => report.log_bytes,
         };
         let (budget_bytes, until_lsn) = (report.budget_bytes, bounds.all_lsn);
         let is_over = used_bytes > budget_bytes;
-        if is_over == pin.blocks_writers {
+        if is_over == pin.blocks_writers
+            || !is_over && is_away && behind.contains(&pin.id().to_string())
+        {
             continue;
         }
         let due = Due::Measured {

@@ -3,9 +3,10 @@
 
 use crate::slices::{SEED, a_replica, assert_same_digests, at};
 use bytes::Bytes;
-use dfs_fs::{Fs, When, WriteOptions, source_of};
+use dfs_fs::{Code, Fs, When, WriteOptions, source_of};
 use dfs_node::roles::view::{Keyspace, Read, View};
 use dfs_sim::{FIRST_SEED_WITH_BUCKETS, Options, Processes, quiet_with, run};
+use dfs_wire::v1;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,6 +103,16 @@ pub(crate) async fn pass_a_digest(fs: &Fs) {
             break;
         }
     }
+}
+
+/// Some buckets are then away for 20 s.
+async fn crash_replicas(processes: &Processes) {
+    let primary = processes.primary().await;
+    let others = processes
+        .materializers()
+        .iter()
+        .filter(|it| **it != primary);
+    others.for_each(|it| processes.crash(it));
 }
 
 async fn collection_waits(processes: &Processes) -> bool {
@@ -235,7 +246,7 @@ fn a_bucket_with_one_holder_is_computed_from_the_log_and_not_copied() {
         );
         processes.crash(others[0]);
         lose_holds(&processes, &fs, others[1]).await;
-        fs.change_shards(dfs_wire::v1::change_shards::Change::BucketCopies(0))
+        fs.change_shards(v1::change_shards::Change::BucketCopies(0))
             .await
             .unwrap();
         for file in FILES..2 * FILES {
@@ -250,12 +261,8 @@ fn a_bucket_with_one_holder_is_computed_from_the_log_and_not_copied() {
 fn files_are_served_while_buckets_are_away_and_are_repaired_afterwards() {
     quiet_with(SEED, |processes, [fs, ..]| async move {
         divided(&processes, &fs).await;
-        let (primary, begun) = (processes.primary().await, fs.env().now());
-        processes
-            .materializers()
-            .iter()
-            .filter(|it| **it != primary)
-            .for_each(|it| processes.crash(it));
+        let begun = fs.env().now();
+        crash_replicas(&processes).await;
         put(&processes, FILES).await;
         assert_stored(&processes, &fs, 0..FILES).await;
         assert!(fs.env().now() - begun < Duration::from_secs(10));
@@ -263,6 +270,73 @@ fn files_are_served_while_buckets_are_away_and_are_repaired_afterwards() {
         processes.sleep(2 * COLLECTED).await;
         assert_stored(&processes, &fs, 0..FILES).await;
         assert!(processes.deleted().is_empty());
+    });
+}
+
+#[test]
+fn a_pin_that_has_caught_up_lets_writers_continue_while_buckets_are_away() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs).await;
+        let [slow, blocking] = ["consumer/slow", "consumer/blocking"].map(|it| it.parse().unwrap());
+        for (id, budget) in [(&slow, 1 << 30), (&blocking, 10_000)] {
+            let options = v1::PinOptions {
+                budget_bytes: Some(budget),
+                policy: Some(v1::PinPolicy::Block.into()),
+                ..v1::PinOptions::default()
+            };
+            fs.create_pin(id, &at("/"), When::Head, options)
+                .await
+                .unwrap();
+        }
+        let removed = fs.remove(&at("0"), false).await.unwrap();
+        fs.forget_history(removed.lsn).await.unwrap();
+        processes.sleep(Duration::from_secs(3)).await;
+        crash_replicas(&processes).await;
+        processes.sleep(Duration::from_secs(3)).await;
+        let refusal = fs.mkdir(&at("new"), None, false).await.unwrap_err();
+        assert_eq!(refusal.code(), Code::NoSpace);
+        let seen = fs.pin(&blocking).await.unwrap();
+        let to = v1::MovePin {
+            lsn: seen.lsn,
+            position: Bytes::new(),
+        };
+        fs.advance_pin(&blocking, seen.value.pin.unwrap().version, to)
+            .await
+            .unwrap();
+        processes.sleep(Duration::from_secs(3)).await;
+        fs.mkdir(&at("new"), None, false).await.unwrap();
+    });
+}
+
+#[test]
+fn lost_extents_stay_in_the_status_while_their_buckets_are_away() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs).await;
+        let holdings = async || {
+            Vec::from_iter(
+                processes
+                    .statuses()
+                    .await
+                    .into_iter()
+                    .flat_map(|it| it.holdings),
+            )
+        };
+        (0..holdings().await.len()).for_each(|unit| processes.lose_extents(unit));
+        processes.sleep(COLLECTED).await;
+        crash_replicas(&processes).await;
+        for second in 0..18 {
+            fs.mkdir(&at(&format!("d{second}")), None, false)
+                .await
+                .unwrap();
+            assert!(
+                holdings()
+                    .await
+                    .iter()
+                    .any(|it| it.lost.unwrap().extents > 0),
+                "{second}"
+            );
+            processes.sleep(Duration::from_secs(1)).await;
+        }
     });
 }
 

@@ -20,6 +20,7 @@ const ROWS_PER_STEP: usize = 4096;
 pub(super) struct Walk {
     /// The key to continue from.
     from: Vec<u8>,
+    /// The extents whose checksums are not found yet.
     wanted: Arc<BTreeSet<ExtentKey>>,
     disputed: BTreeMap<ExtentKey, Disputed>,
 }
@@ -60,9 +61,10 @@ impl Walk {
         });
         let (found, next) = looked.await?.map_err(view_failed)?;
         for (id, crc32c) in found {
+            Arc::make_mut(&mut self.wanted).remove(&id);
             self.learn(comparisons, id, crc32c);
         }
-        let goes_on = next.is_some();
+        let goes_on = next.is_some() && !self.wanted.is_empty();
         self.from = next.unwrap_or_default();
         if !goes_on && !self.disputed.is_empty() {
             let groups = self.disputed.values().map(|it| it.extent.group);

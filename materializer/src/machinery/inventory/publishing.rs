@@ -36,6 +36,8 @@ pub(super) struct Publishing {
     report: Option<(Instant, Option<Basis>)>,
     /// The units whose lists are too old, so that the last judgement does not count.
     pub(super) doubted: BTreeSet<u64>,
+    /// The strongest reference to each lost extent.
+    lost: BTreeMap<ExtentKey, Reference>,
 }
 
 /// While these values do not change, there is nothing new to publish.
@@ -71,6 +73,7 @@ impl Publishing {
             hub: hub.clone(),
             report: None,
             doubted: BTreeSet::new(),
+            lost: BTreeMap::new(),
         }
     }
 
@@ -107,12 +110,12 @@ impl Publishing {
         }
         let (groups, settings) = self.read_groups().await?;
         cluster.update(groups);
-        let lost = self
-            .references(holdings::lost(comparisons, &cluster.groups, members))
+        let are_known = self
+            .find_references(holdings::lost(comparisons, &cluster.groups, members))
             .await?;
         let before = self.hub.reports.inventory.load_full();
         let mut report = InventoryReport {
-            holdings: holdings::report(comparisons, &cluster.groups, members, &lost),
+            holdings: holdings::report(comparisons, &cluster.groups, members, &self.lost),
             last_copies: before.last_copies.clone(),
             last_copies_index: before.last_copies_index,
             leaving: Vec::new(),
@@ -131,7 +134,7 @@ impl Publishing {
                 None => report.last_copies_index = 0, // files are written while a bucket is away
             }
         }
-        let is_judged = judged.is_some();
+        let is_judged = judged.is_some() && are_known;
         if let Some((judgement, held)) = judged {
             cluster.held = held;
             report.last_copies_index = match judgement.doubted.is_empty() {
@@ -166,20 +169,23 @@ impl Publishing {
     }
 
     /// Finds the strongest reference to each of these extents. A file may have been written again since the units were
-    /// compared.
-    async fn references(
-        &self,
-        extents: BTreeSet<ExtentKey>,
-    ) -> Result<BTreeMap<ExtentKey, Reference>, Refusal> {
-        if extents.is_empty() {
-            return Ok(BTreeMap::new());
-        }
-        let newest = reading::newest_compared(&self.hub)?;
+    /// compared. Returns false if a bucket is away; the last result then stays, and new extents count as those of files.
+    async fn find_references(&mut self, extents: BTreeSet<ExtentKey>) -> Result<bool, Refusal> {
+        let newest = Arc::new(reading::with_compared_holds(
+            &self.hub,
+            &*self.hub.published.newest()?,
+        ));
         let extents = Vec::from_iter(extents);
         let found = self
             .hub
             .look_up_each(&newest, &extents, |state, id| state::reference(state, id));
-        Ok(found.await?.into_iter().collect())
+        let Some(found) = unless_away(found.await)? else {
+            let last = |id| (id, self.lost.get(&id).copied().unwrap_or(Reference::File));
+            self.lost = extents.into_iter().map(last).collect();
+            return Ok(false);
+        };
+        self.lost = found.into_iter().collect();
+        Ok(true)
     }
 
     /// Judges last copies, based on a state that contains everything that was acknowledged before this call. Returns
