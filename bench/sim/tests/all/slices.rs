@@ -191,10 +191,15 @@ fn a_change_or_a_snapshot_finds_a_damaged_entry_and_only_its_store_is_replaced()
     }
 }
 
-/// Returns the number of slices whose two copies differ.
+/// Returns the number of slices whose copies differ. During a move, there are more than two.
 async fn differing(fs: &Fs) -> usize {
     let slices = fs.slice_digests().await.unwrap().slices;
-    assert!(slices.iter().all(|it| it.copies.len() == 2), "{slices:?}");
+    assert!(
+        slices
+            .iter()
+            .all(|it| it.copies.len() >= 2 && it.missing_node_ids.is_empty()),
+        "{slices:?}"
+    );
     let most = |it: &v1::SliceCopies| it.copies.iter().map(|it| it.digest.unwrap().entries).max();
     assert_eq!(slices.iter().filter_map(most).sum::<u64>(), FILES as u64);
     slices.iter().filter(|it| it.differ()).count()
