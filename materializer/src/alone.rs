@@ -199,7 +199,11 @@ impl Alone {
             slot,
             ..self.context()
         };
-        let planned = plan::mutate(planning, request, source, &context, &mut ids);
+        let plan = |planning: Planning<'_>, ids: &mut Ids| {
+            plan::mutate(planning, request, source, &context, ids)
+        };
+        crate::slices::cold_planner::check(self, plan);
+        let planned = plan(planning, &mut ids);
         self.ids = ids;
         planned
     }

@@ -137,7 +137,11 @@ impl Rig {
 
     fn plan(&mut self, earlier: &Earlier, request: Op) -> Result<Planned, Unplanned> {
         let (mut ids, context) = (self.alone.ids.clone(), self.alone.context());
-        let planned = earlier.plan(self.planning(), &op(request), &context, &mut ids);
+        let request = op(request);
+        crate::slices::cold_planner::check(&self.alone, |planning, ids| {
+            earlier.plan(planning, &request, &context, ids)
+        });
+        let planned = earlier.plan(self.planning(), &request, &context, &mut ids);
         self.alone.ids = ids;
         planned
     }

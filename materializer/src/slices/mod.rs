@@ -19,6 +19,8 @@ mod sizes;
 mod together;
 
 #[cfg(test)]
+pub(crate) mod cold_planner;
+#[cfg(test)]
 pub(crate) mod counted;
 #[cfg(test)]
 pub(crate) mod shadow;

@@ -1,16 +1,17 @@
 //! Collects the mutations for one key. Makes the directories that they need, and removes those that they leave empty
 //! (FOLD-O2).
-use crate::objects::names::{Area, Ending, HiddenPath, KeyPath};
+use crate::objects::names::{self, Area, Ending, HiddenPath, KeyPath};
 use crate::objects::{self, Bucket, Entries, Spot, Version};
 use crate::permit::SET_GID;
 use crate::plan::draft::RecordDraft;
 use crate::plan::ops::content::Given;
 use crate::plan::ops::{DIRECTORY_MODE, FILE_MODE, Plan, commit, place, rules, stream_step};
-use crate::plan::{Planned, Planning, Unplanned};
+use crate::plan::{Planned, Planning, Unplanned, carry};
 use crate::state::keys;
 use crate::state::rows::Row;
 use crate::state::values::EntryValue;
 use crate::state::walk::Located;
+use crate::view::Keyspace;
 use bytes::Bytes;
 use dfs_wire::objects::{INFO, INFO_BYTES_MAX, ObjectDone};
 use dfs_wire::v1::mutation::Kind;
@@ -358,6 +359,33 @@ impl<'e, 'p> Edit<'e, 'p> {
             name,
             is_exposed: true,
         })
+    }
+
+    /// Does the same for a name with a new number. After a fetch, the plan is made again with a higher number. So with
+    /// slices it reads the names of all higher numbers at once; usually there are none (FOLD-D4).
+    pub(super) fn new_numbered_target(
+        &mut self,
+        area: Area,
+        ending: Ending,
+    ) -> Result<Target, Unplanned> {
+        let (target, planning) = (
+            self.hidden_target(area, self.path.key, ending)?,
+            self.plan.planning,
+        );
+        if carry::is_due(planning)? {
+            let [first, end] = names::numbered(&HiddenPath::of(area, self.path.key).stem);
+            let names = match area {
+                Area::Versions => [first, [&target.name, keys::FIRST_NAME].concat()],
+                Area::Uploads | Area::Keys => [target.name.to_vec(), end],
+            };
+            let [from, to] =
+                names.map(|name| keys::entry(self.bucket.tree(), target.directory, &name));
+            planning
+                .folded
+                .scan(Keyspace::Head, &from, &to)
+                .try_for_each(|row| row.map(drop))?;
+        }
+        Ok(target)
     }
 
     /// Makes the missing directories among these first names of the key, and returns the last. Returns `None` if an entry

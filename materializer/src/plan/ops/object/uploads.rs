@@ -21,8 +21,8 @@ pub(super) fn begin(
         locks::check(edit, asked)?;
     }
     // The record makes an inode after this, so the number is never assigned again.
-    let (number, key) = (edit.plan.ids.allocate(), edit.path.key);
-    let target = edit.hidden_target(Area::Uploads, key, Ending::Order(number))?;
+    let number = edit.plan.ids.allocate();
+    let target = edit.new_numbered_target(Area::Uploads, Ending::Order(number))?;
     if edit.get(target.directory, &target.name)?.is_some() {
         return Err(edit.refuse(Code::Busy, "an entry has the name of the new upload"));
     }
