@@ -32,7 +32,7 @@ pub struct Costs(Option<BTreeMap<String, u64>>);
 impl Costs {
     /// Reads the whole block map, unless there are no pins.
     pub async fn of(fs: &Fs, reports: &[v1::PinReport]) -> Outcome<Costs> {
-        if reports.is_empty() {
+        if reports.is_empty() || fs.lacks_role(v1::UserRole::Observe) {
             return Ok(Costs(None));
         }
         match Box::pin(fs.space_of_all(0)).await {

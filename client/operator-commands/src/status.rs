@@ -48,6 +48,13 @@ pub fn diagnose<'a>(
     connector: &'a Arc<NodeConnector>,
 ) -> LocalBoxFuture<'a, Option<Stop>> {
     Box::pin(async move {
+        // Each member would refuse such a user, and note in the audit a request that the user has never made.
+        if let Ok(Ok(user)) = env.timeout(gather::PATIENCE, connector.identified()).await
+            && !user.name.is_empty()
+            && !user.role().includes(v1::UserRole::Observe)
+        {
+            return None;
+        }
         let seen = gather::gather(env, connector).await.ok()?;
         stop(&seen)
     })

@@ -53,6 +53,13 @@ impl Fs {
         role.is_some_and(|role| !role.has_all_files())
     }
 
+    /// Returns true if it is known that the user lacks a role. An optional request can then be left out, so that the audit
+    /// shows no refusal.
+    pub fn lacks_role(&self, needed: v1::UserRole) -> bool {
+        let role = self.shared.dialog.grants.role();
+        role.is_some_and(|role| !role.includes(needed))
+    }
+
     /// Returns whether entries that this client makes get this owner and group if it asks for them. Otherwise they belong
     /// to the verified user.
     pub fn keeps_owner(&self, uid: u32, gid: u32) -> bool {

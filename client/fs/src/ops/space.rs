@@ -106,6 +106,10 @@ impl Fs {
                 break part;
             }
         };
+        if self.lacks_role(v1::UserRole::Administer) {
+            all.is_rough = true;
+            return Ok(last.map(|_| all));
+        }
         match self.correct_for_removed(&mut all, floor_lsn).await {
             Err(refusal) if matches!(refusal.code(), Code::State | Code::Denied) => {
                 all.is_rough = true

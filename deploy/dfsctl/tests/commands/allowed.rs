@@ -2,6 +2,8 @@
 use crate::s3::wire::Client;
 use crate::system::{System, lsn, until};
 use serde_json::Value;
+use std::process::Stdio;
+use std::time::Duration;
 
 /// The columns of the tables.
 const USERS: [&str; 5] = ["alice", "bob", "oscar", "olga", "admin"];
@@ -135,4 +137,30 @@ fn every_user_gets_the_answers_of_the_tables() {
     assert!(wrong.is_empty(), "{wrong:#?}");
     assert!(rows >= 300, "{rows}");
     assert_rotations_are_audited(&system);
+}
+
+#[test]
+fn the_audit_has_no_refusals_of_requests_that_a_command_makes_by_itself() {
+    let system = System::new();
+    let [alice, bob, oscar, ..] = secured(&system);
+    system.steps("mkdir /a; chown alice /a; snapshot create /a s");
+    for user in [&alice, &oscar] {
+        assert_eq!(run(&system, user, &["snapshot list".to_owned()]), ["+"]);
+    }
+    // After two seconds, a command looks for a problem of the cluster.
+    let mut slow = system.command(["put", "-q", "-", "/a/f"]);
+    slow.env("DFSCTL_ACCESS_KEY", &alice.key)
+        .env("DFSCTL_SECRET_KEY", &alice.secret);
+    let mut slow = slow.stdin(Stdio::piped()).spawn().expect("it runs");
+    dfs_env::hold_thread(Duration::from_secs(3));
+    assert!(slow.wait().expect("it ends").success());
+    assert_eq!(run(&system, &bob, &["shard list".to_owned()]), ["D"]);
+    let refused = until("audited a real refusal", || {
+        Some(system.steps("audit --refused")).filter(|it| it.contains("bob does not"))
+    });
+    assert_eq!(
+        refused.matches("does not have the role").count(),
+        1,
+        "{refused}"
+    );
 }
