@@ -42,7 +42,7 @@ pub(crate) struct Records {
     former: Option<Former>,
     last_ticket: u64,
     folded_ticket: u64,
-    /// True if the window is full. Planning continues after something was folded.
+    /// True if the window is full, or if a request must not be passed. Planning continues after something was folded.
     pub(crate) is_held: bool,
 }
 
@@ -61,6 +61,15 @@ impl Records {
     /// Returns the oldest record of the term.
     pub(crate) fn first(&self) -> Option<&InFlight> {
         self.in_flight.front()
+    }
+
+    /// Returns the request whose plan this is, while it is in flight.
+    pub(crate) fn op_of(&self, ticket: PlanId) -> Option<OpId> {
+        let place = self
+            .in_flight
+            .binary_search_by_key(&ticket, |it| it.ticket)
+            .ok()?;
+        Some(self.in_flight[place].op)
     }
 
     /// Returns the newest plan whose record was appended.

@@ -149,6 +149,8 @@ pub(crate) struct Op<A> {
     pub(crate) needs_all_shards: bool,
     /// How often its plans have lacked entries (FOLD-D4).
     pub(crate) fetches: u32,
+    /// How often it has waited for the record of a newer request (FOLD-P6).
+    pub(crate) overtaken: u32,
     /// The sampled request that caused this op.
     pub(crate) trace: Option<TraceContext>,
 }
@@ -161,6 +163,8 @@ pub(crate) struct Requests<A> {
     next_deadline_us: Option<u64>,
     /// Requests that are admitted but not planned.
     queue: VecDeque<OpId>,
+    /// This one comes before the queue, whatever is put back there.
+    first: Option<OpId>,
     /// FOLD-P1: requests that wait for a plan to be folded, by this plan.
     blocked: BTreeMap<PlanId, Vec<OpId>>,
     /// FOLD-D4: requests that wait for entries, by their fetch.
@@ -182,6 +186,7 @@ impl<A> Requests<A> {
             last: 0,
             next_deadline_us: None,
             queue: VecDeque::new(),
+            first: None,
             blocked: BTreeMap::new(),
             fetching: BTreeMap::new(),
             tick: None,
@@ -204,6 +209,7 @@ impl<A> Requests<A> {
             was_void: false,
             needs_all_shards: false,
             fetches: 0,
+            overtaken: 0,
             trace: waiter.as_ref().and_then(|waiter| waiter.trace),
         };
         self.wait_in(&mut op, waiter);
@@ -267,11 +273,19 @@ impl<A> Requests<A> {
     }
 
     pub(crate) fn queued(&self) -> usize {
-        self.queue.len()
+        self.queue.len() + usize::from(self.first.is_some())
     }
 
     pub(crate) fn next(&mut self) -> Option<OpId> {
-        self.queue.pop_front()
+        self.first.take().or_else(|| self.queue.pop_front())
+    }
+
+    /// Lets no other request pass this one.
+    pub(crate) fn put_first(&mut self, id: OpId) {
+        match self.first {
+            Some(_) => self.put_back(id),
+            None => self.first = Some(id),
+        }
     }
 
     /// Puts a request at the beginning of the queue.
@@ -282,7 +296,7 @@ impl<A> Requests<A> {
     /// Puts a request whose record is folded at the end of the queue.
     pub(crate) fn queue_again(&mut self, id: OpId) {
         if let Some(op) = self.by_id.get_mut(&id) {
-            op.appended = false;
+            (op.appended, op.overtaken) = (false, 0);
             self.queue.push_back(id);
         }
     }
@@ -298,7 +312,7 @@ impl<A> Requests<A> {
         found.map(|(ticket, _)| *ticket)
     }
 
-    /// The record of the plan is folded. Requests that waited for it are planned next, in the order of arrival.
+    /// The record of the plan is folded. Requests that waited for it are planned next, in the order in which they began to wait.
     pub(crate) fn unblock(&mut self, ticket: PlanId) {
         let waiting = self.blocked.remove(&ticket);
         for id in waiting.into_iter().flatten().rev() {

@@ -70,6 +70,8 @@ impl Rounds {
             Phase::Locked => {
                 self.rest_us = now_us.saturating_sub(self.since_us).min(REST_MAX_US);
                 self.admitted = std::mem::take(&mut self.waiting);
+                // Those that the last round has left over have begun to wait later than newer ones.
+                self.admitted.sort_unstable();
                 self.wanted = ShardSet::default();
                 (Phase::Unlocking, Next::Unlock(self.admitted.clone()))
             }

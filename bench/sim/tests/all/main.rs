@@ -10,6 +10,7 @@ mod contents;
 mod converted;
 mod encoded;
 mod failed_stores;
+mod fairness;
 mod full_disks;
 mod linearizable;
 mod long_lists;

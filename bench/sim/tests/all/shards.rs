@@ -54,7 +54,7 @@ async fn until_served(fs: &Fs, shards: usize) {
 }
 
 /// Makes three shards, which divide the directory `/d` at `h` and `p`.
-async fn divide(processes: &Processes, fs: &Fs) {
+pub(crate) async fn divide(processes: &Processes, fs: &Fs) {
     processes.until_newest_format().await;
     for path in ["d/h", "d/p"] {
         fs.change_shards(Change::SplitAt(path.into()))

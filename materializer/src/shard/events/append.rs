@@ -1,13 +1,16 @@
 //! Appends a record to the lane of the term, if there is space for it (FOLD-P0, P1).
 use crate::control::Duty;
 use crate::failure::Failure;
-use crate::plan::Planned;
+use crate::plan::{PlanId, Planned};
 use crate::shard::node_role::{Lock, NodeRole};
 use crate::shard::records::{IN_FLIGHT_MAX, InFlight, PendingAnswer};
 use crate::shard::requests::{OpId, Work};
 use crate::shard::{Action, Appended, Appending, Note, Shard};
 use dfs_log::Draft;
 use dfs_wire::{Code, Refusal};
+
+/// After this many waits for newer requests, all other plans wait with a request. That costs them about one commit.
+const OVERTAKEN_MAX: u32 = 8;
 
 impl<A> Shard<A> {
     /// FOLD-P0: returns a refusal if there is no space for the record.
@@ -78,7 +81,20 @@ impl<A> Shard<A> {
     /// Plans nothing more until a record is folded, and then this request first.
     pub(super) fn hold(&mut self, id: OpId) {
         self.records.is_held = true;
-        self.requests.put_back(id);
+        self.requests.put_first(id);
+    }
+
+    /// FOLD-P6: plans a change again when this plan is folded.
+    pub(super) fn wait_for_plan(&mut self, id: OpId, ticket: PlanId) {
+        if self.records.op_of(ticket).is_some_and(|other| other > id)
+            && let Some(op) = self.requests.get_mut(id)
+        {
+            op.overtaken += 1;
+            if op.overtaken > OVERTAKEN_MAX {
+                return self.hold(id);
+            }
+        }
+        self.requests.block(id, ticket);
     }
 
     pub(crate) fn appended(&mut self, outcome: Appended) -> Result<(), Failure> {

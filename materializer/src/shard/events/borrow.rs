@@ -68,7 +68,7 @@ impl<A> Shard<A> {
             Err(Unplanned::Blocked(_)) if planned.prepares || self.step_of(id).is_some() => {
                 self.hold(id);
             }
-            Err(Unplanned::Blocked(ticket)) => self.requests.block(id, ticket),
+            Err(Unplanned::Blocked(ticket)) => self.wait_for_plan(id, ticket),
             Err(Unplanned::Refused(refusal)) => self.refuse(id, refusal),
         }
         false

@@ -147,7 +147,7 @@ impl<A> Shard<A> {
                 let pending_answer = answer_after(&planned);
                 self.append(id, planned, pending_answer, is_privileged);
             }
-            Err(Unplanned::Blocked(ticket)) => self.requests.block(id, ticket),
+            Err(Unplanned::Blocked(ticket)) => self.wait_for_plan(id, ticket),
             Err(Unplanned::Refused(refusal)) => self.refuse(id, refusal),
         }
     }
