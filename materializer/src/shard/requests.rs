@@ -324,6 +324,10 @@ impl<A> Requests<A> {
         self.fetching.entry(fetch).or_default().push(id);
     }
 
+    pub(crate) fn is_fetching(&self) -> bool {
+        !self.fetching.is_empty()
+    }
+
     /// Returns the newest fetch for which such a request waits.
     pub(crate) fn fetch_of(&self, is_it: impl Fn(OpId) -> bool) -> Option<u64> {
         let mut newest_first = self.fetching.iter().rev();

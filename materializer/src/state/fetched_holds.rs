@@ -12,7 +12,7 @@ const RANGES_AT_ONCE: usize = 256;
 /// An extent with more holds needs its own fetch, unless its neighbours have fewer.
 const HOLDS_PER_EXTENT: u32 = 8;
 
-/// Returns the same state. If a fetch fails, the look-up that needs it tries again, and reports the error.
+/// Returns the state for these look-ups. If a fetch fails, the look-up that needs it tries again, and reports the error.
 pub(crate) fn with_holds(state: &Snapshot, ids: impl Iterator<Item = ExtentKey>) -> Snapshot {
     let part = state.part();
     let Some(others) = state.lender().filter(|_| !part.has_all_buckets()).cloned() else {

@@ -15,7 +15,9 @@ impl<A> Shard<A> {
     pub(crate) fn turn(&mut self, lost: Option<(Lane, Refusal)>) -> Result<(), Failure> {
         let now_us = self.clocks.now_us;
         self.expire_requests();
-        self.borrowed.turn(now_us);
+        if !self.requests.is_fetching() {
+            self.borrowed.turn(now_us);
+        }
         self.admit_early()?;
         if let Some(unlock) = self.rounds.op {
             self.requests.leave_fetch(unlock); // it checks again how long the shards have been locked

@@ -361,9 +361,9 @@ impl<'e, 'p> Edit<'e, 'p> {
         })
     }
 
-    /// Does the same for a name with a new number. After a fetch, the plan is made again with a higher number. So with
+    /// Does the same for the newest version or upload. After a fetch, the plan may have a higher number. So with
     /// slices it reads the names of all higher numbers at once; usually there are none (FOLD-D4).
-    pub(super) fn new_numbered_target(
+    pub(super) fn numbered_target(
         &mut self,
         area: Area,
         ending: Ending,

@@ -22,7 +22,7 @@ pub(super) fn begin(
     }
     // The record makes an inode after this, so the number is never assigned again.
     let number = edit.plan.ids.allocate();
-    let target = edit.new_numbered_target(Area::Uploads, Ending::Order(number))?;
+    let target = edit.numbered_target(Area::Uploads, Ending::Order(number))?;
     if edit.get(target.directory, &target.name)?.is_some() {
         return Err(edit.refuse(Code::Busy, "an entry has the name of the new upload"));
     }

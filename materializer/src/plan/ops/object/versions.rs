@@ -97,10 +97,7 @@ fn number_above(edit: &mut Edit<'_, '_>, newest: u64) -> u64 {
 fn keep(edit: &mut Edit<'_, '_>, version: &Version) -> Result<u64, Unplanned> {
     let number = kept_number(edit, version)?;
     let (key, ending) = (edit.path.key, Ending::of_version(number));
-    let mut target = match number == version.info.version {
-        true => edit.hidden_target(Area::Versions, key, ending)?,
-        false => edit.new_numbered_target(Area::Versions, ending)?,
-    };
+    let mut target = edit.numbered_target(Area::Versions, ending)?;
     // An entry that somebody has put there must not be replaced.
     if ending == Ending::Null && edit.get(target.directory, &target.name)?.is_some() {
         let numbered = Ending::of_version(version.spot.inode());
@@ -293,7 +290,7 @@ pub(super) fn delete(
         is_delete_marker: true,
         ..numbers
     };
-    let target = edit.new_numbered_target(Area::Versions, Ending::of_version(marker.version))?;
+    let target = edit.numbered_target(Area::Versions, Ending::of_version(marker.version))?;
     edit.make_file(target, v1::Content::default().into(), &marker)?;
     Ok(done(marker.version, true))
 }
