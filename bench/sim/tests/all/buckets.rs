@@ -309,7 +309,7 @@ fn a_pin_that_has_caught_up_lets_writers_continue_while_buckets_are_away() {
 }
 
 #[test]
-fn lost_extents_stay_in_the_status_while_their_buckets_are_away() {
+fn the_status_stays_current_while_the_buckets_of_lost_extents_are_away() {
     quiet_with(SEED, |processes, [fs, ..]| async move {
         divided(&processes, &fs).await;
         let holdings = async || {
@@ -324,19 +324,17 @@ fn lost_extents_stay_in_the_status_while_their_buckets_are_away() {
         (0..holdings().await.len()).for_each(|unit| processes.lose_extents(unit));
         processes.sleep(COLLECTED).await;
         crash_replicas(&processes).await;
-        for second in 0..18 {
-            fs.mkdir(&at(&format!("d{second}")), None, false)
+        let removed = fs.remove(&at("0"), false).await.unwrap();
+        processes.sleep(Duration::from_secs(5)).await;
+        fs.forget_history(removed.lsn).await.unwrap();
+        processes.sleep(Duration::from_secs(8)).await;
+        assert!(collection_waits(&processes).await);
+        assert!(
+            holdings()
                 .await
-                .unwrap();
-            assert!(
-                holdings()
-                    .await
-                    .iter()
-                    .any(|it| it.lost.unwrap().extents > 0),
-                "{second}"
-            );
-            processes.sleep(Duration::from_secs(1)).await;
-        }
+                .iter()
+                .any(|it| it.lost.unwrap().extents > 0)
+        );
     });
 }
 
