@@ -312,10 +312,11 @@ impl<A> Requests<A> {
         found.map(|(ticket, _)| *ticket)
     }
 
-    /// The record of the plan is folded. Requests that waited for it are planned next, in the order in which they began to wait.
+    /// The record of the plan is folded. Requests that waited for it are planned next, in the order of arrival.
     pub(crate) fn unblock(&mut self, ticket: PlanId) {
-        let waiting = self.blocked.remove(&ticket);
-        for id in waiting.into_iter().flatten().rev() {
+        let mut waiting = self.blocked.remove(&ticket).unwrap_or_default();
+        waiting.sort_unstable();
+        for id in waiting.into_iter().rev() {
             self.queue.push_front(id);
         }
     }
