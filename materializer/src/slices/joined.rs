@@ -161,13 +161,15 @@ impl Read for Divided {
         let own = self.stored().get(space, key)?;
         let is_enough = match &own {
             Some(row) => !self.lender.confirms() || !slices::is_divided(space, key, row)?,
-            None => !slices::is_entry(space, key) || self.holds(key),
+            None if !slices::is_entry(space, key) => true,
+            // A planner also notes the empty directories of its own slices, because these may move while they grow.
+            None => !self.lender.confirms() && self.holds(key),
         };
         if is_enough {
             return Ok(own);
         }
         let wanted = self.wanted(space, slices::only(key));
-        if self.is_in_empty_directory(&wanted)? {
+        if self.is_in_empty_directory(&wanted)? || own.is_none() && self.holds(key) {
             return Ok(own);
         }
         self.lent(&wanted)

@@ -268,12 +268,17 @@ fn borrowed_entries_follow_the_fold_also_while_they_are_fetched() {
 #[test]
 fn only_free_names_need_no_fetch_after_the_borrowed_rows_are_forgotten() {
     for_random_logs(|log| {
-        let (mut folder, borrowed) = (without(everything()), Arc::new(Borrowed::default()));
+        let (mut folder, borrowed) = (without(KeySet::new()), Arc::new(Borrowed::default()));
         let last = rows(log.states.last().unwrap(), Keyspace::Head).unwrap();
         for (frame, whole) in log.frames.iter().zip(&log.states) {
             folder.fold(frame).unwrap();
             borrowed.follow(folder.batch(), 0);
             folder.commit().unwrap();
+            if frame.first_lsn == log.frames.len() as u64 / 2 {
+                folder
+                    .change_part(PartChange::GiveUp(everything()))
+                    .unwrap();
+            }
             if frame.first_lsn % 3 == 0 {
                 borrowed.forget_rows();
             }
