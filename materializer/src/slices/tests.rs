@@ -4,7 +4,7 @@ use super::shadow::{Shadow, without};
 use super::{Borrowed, RecentPages, Sizes, joined, page};
 use crate::alone::{Alone, inline, make, op, path, put};
 use crate::fold::{FoldFrame, Folder, PartChange};
-use crate::plan::{PlanId, Planning, Unplanned, carry};
+use crate::plan::{PlanId, Planning, Unplanned, carry, pins_tests};
 use crate::state::{keys, scan_at, slices};
 use crate::view::{
     KeySet, Keyspace, Lender, Part, Read, STAMP_KEY, Snapshot, ViewError, Wanted, all_keys,
@@ -484,18 +484,21 @@ fn the_cache_of_a_store_keeps_no_keys_of_other_stores() {
 
 #[test]
 fn a_listing_of_the_past_skips_the_versions_of_a_busy_file() {
-    let mut alone = Alone::in_format(FORMAT);
-    let mut write = |name| alone.act(put(name, inline(&[7; 16_000]))).unwrap();
-    let (before, after) = (write("a"), write("busy\x01"));
-    let lsns = Vec::from_iter((0..600).map(|_| write("busy")));
-    write("busy\x01");
-    let (from, to) = keys::names_from(0, 1, &[]);
-    for lsn in [0, 300, 598, 599].map(|it| lsns[it]) {
+    let mut alone = pins_tests::Rig::new().alone;
+    let write = |alone: &mut Alone, name| alone.act(put(name, inline(&[7; 16_000]))).unwrap();
+    let [before, forked, after] = ["a", "busy", "busy\x01"].map(|name| write(&mut alone, name));
+    let branch = alone.act(pins_tests::create("branch/b", 0)).unwrap();
+    let lsns = Vec::from_iter((0..600).map(|_| write(&mut alone, "busy")));
+    write(&mut alone, "busy\x01");
+    let in_main = [0, 300, 598, 599].map(|it| (0, lsns[it], lsns[it], 5));
+    for (tree, lsn, busy, trips_max) in in_main.into_iter().chain([(branch, lsns[599], forked, 8)])
+    {
+        let (from, to) = keys::names_from(tree, 1, &[]);
         let listed = |state: &Snapshot| {
             Vec::from_iter(scan_at::past(state, &from, &to, lsn).map(|it| it.unwrap().1.lsn))
         };
         let (versions, trips) = round_trips(alone.snapshot(), listed);
-        assert_eq!(versions, [before, lsn, after]);
-        assert!(trips <= 5, "{trips}");
+        assert_eq!(versions, [before, busy, after]);
+        assert!(trips <= trips_max, "{trips}");
     }
 }

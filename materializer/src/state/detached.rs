@@ -5,6 +5,7 @@ use super::values::{EntryValue, PlaceValue};
 use crate::view::{Keyspace, Read, ViewError};
 use bytes::Bytes;
 use dfs_wire::v1;
+use std::collections::BTreeMap;
 
 /// A directory, identified by its inode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,17 +79,22 @@ impl Descent {
 
     /// Returns the next entries, but at most `most`. Returns none at the end.
     pub(crate) fn next(&mut self, read: &dyn Read, most: usize) -> Result<Vec<Below>, ViewError> {
-        let mut found = Vec::new();
+        // In a branch, each new scan may have to pass all names that the main tree has gained.
+        let (mut found, mut scans) = (Vec::new(), BTreeMap::new());
         while found.len() < most {
             let Some((inode, last)) = self.way.last_mut() else {
                 break;
             };
-            let mut after = last.as_ref().map_or(Vec::new(), |last| last.name.to_vec());
-            if last.is_some() {
-                after.push(0); // no name has a zero byte
-            }
-            let (from, to) = keys::names_from(self.tree, *inode, &after);
-            let Some(row) = read.scan(Keyspace::Head, &from, &to).next() else {
+            let scan = scans.entry(*inode).or_insert_with(|| {
+                // No name has a zero byte.
+                let after = last
+                    .as_ref()
+                    .map_or(Vec::new(), |last| [&last.name[..], &[0]].concat());
+                let (from, to) = keys::names_from(self.tree, *inode, &after);
+                read.scan(Keyspace::Head, &from, &to)
+            });
+            let Some(row) = scan.next() else {
+                scans.remove(inode);
                 self.way.pop();
                 let above = self.way.last();
                 found.extend(above.and_then(|(_, directory)| directory.clone()));

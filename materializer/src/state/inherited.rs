@@ -166,7 +166,8 @@ pub(crate) fn scan<'a>(stored: &'a dyn Read, space: Keyspace, from: &[u8], to: &
                 let row = rows::encode(row.lsn, row.log_time_us, &row.value);
                 Ok((fork.in_branch(&key), row))
             });
-            let mut versions = stored.scan(Keyspace::History, from, to).peekable();
+            let mut versions =
+                scan_at::versions_until(stored, Keyspace::History, from, to, fork.lsn).peekable();
             // A range of history may begin with versions of the key before it.
             let from = from.to_vec();
             merged(own, Box::new(main), move |key, _| {
@@ -175,7 +176,7 @@ pub(crate) fn scan<'a>(stored: &'a dyn Read, space: Keyspace, from: &[u8], to: &
         }
         (Keyspace::Control, Some(&letter::PLACE)) => own,
         _ => {
-            let main = stored.scan(space, &first, &end);
+            let main = scan_at::versions_until(stored, space, &first, &end, fork.lsn);
             let main = main.map(move |row| row.map(|(key, row)| (fork.in_branch(&key), row)));
             merged(own, Box::new(main), move |_, row| {
                 Ok(rows::until(row)? <= fork.lsn)

@@ -8,8 +8,8 @@ use std::iter::Peekable;
 
 /// After this many bytes of versions of one key, the rest is skipped. A new scan may cost a round trip to another store.
 const VERSIONS_BYTES_MAX: usize = if cfg!(test) { 1 << 10 } else { 256 << 10 };
-/// Reading a version costs as much as this many further bytes.
-const VERSION_BYTES: usize = 256;
+/// Reading a row costs as much as this many further bytes.
+const ROW_BYTES: usize = 256;
 
 /// Pairs of a key of head and its version, in ascending order of the keys.
 pub(crate) type ScanAt<'a> = Box<dyn Iterator<Item = Result<(Bytes, Row<Bytes>), ViewError>> + 'a>;
@@ -33,6 +33,40 @@ pub(crate) fn past<'a>(read: &'a dyn Read, from: &[u8], to: &[u8], lsn: u64) -> 
         history,
         lsn,
     })
+}
+
+/// Returns the superseded rows of [`from`, `to`) that were made up to `lsn`. It skips long runs of newer ones.
+pub(crate) fn versions_until<'a>(
+    read: &'a dyn Read,
+    space: Keyspace,
+    from: &[u8],
+    to: &[u8],
+    lsn: u64,
+) -> Scan<'a> {
+    let (mut versions, to) = (read.scan(space, from, to), to.to_vec());
+    let mut next = move || {
+        let (mut last, mut bytes) = (Bytes::new(), 0);
+        while let Some((at, row)) = versions.next().transpose()? {
+            let (key, made) = split_history(&at)?;
+            if made <= lsn {
+                return Ok(Some((at, row)));
+            }
+            if key != last {
+                (last, bytes) = (at.slice_ref(key), 0);
+            }
+            bytes += cost_of(&row);
+            if bytes > VERSIONS_BYTES_MAX {
+                versions = read.scan(space, &keys::history(key, lsn), &to);
+            }
+        }
+        Ok(None)
+    };
+    Box::new(std::iter::from_fn(move || next().transpose()))
+}
+
+/// Returns the work of reading a row, in bytes.
+pub(crate) fn cost_of(row: &[u8]) -> usize {
+    row.len() + ROW_BYTES
 }
 
 /// A key, with its version if there was one at the LSN.
@@ -83,7 +117,7 @@ impl Past<'_> {
             if decided.is_none() && lsn <= self.lsn {
                 decided = Some(rows::alive_at(row, self.lsn)?);
             }
-            bytes += row.len() + VERSION_BYTES;
+            bytes += cost_of(row);
             if bytes > VERSIONS_BYTES_MAX {
                 let (from, after) = keys::history_until(key, self.lsn);
                 if decided.is_none()
