@@ -268,6 +268,6 @@ pub struct Page {
     pub directory: Entry,
     /// The entries in the order of their names.
     pub entries: Vec<Entry>,
-    /// True if the directory has more names after these.
+    /// True if the directory may have more names after these.
     pub more: bool,
 }

@@ -88,6 +88,8 @@ pub const PART_EXTENTS: u32 = 4096;
 pub const UNDO_STEPS_MAX: usize = 256;
 /// Entries of one Listing.
 pub const LIST_ENTRIES_MAX: u32 = 4096;
+/// The entries in one page of a listing whose request names no limit.
+pub const LIST_ENTRIES_DEFAULT: u32 = 1000;
 /// Frame ends above a lane's cut that the sequencer keeps for each unit; it keeps the first ones (LOG-D2).
 pub const FRAME_ENDS_KEPT: usize = 1024;
 /// The version of the protocol. The handshake refuses any other.

@@ -291,6 +291,11 @@ pub(crate) fn list(
     let is_readable = |name: &[u8], file: &EntryValue| -> Result<bool, Refusal> {
         Ok(reader.readable(inode, name, Node::from(file))? == Readable::Yes)
     };
+    // FOLD-R5: a page that ends early shows a name of another moment, at which the directory may have been closed.
+    let request = &v1::ListRequest {
+        may_end_early: false,
+        ..request.clone()
+    };
     let mut listing = read::list_located(at, reader.operation, request, located, &is_readable)?;
     if !is_listed {
         let all = listing.directory.iter_mut().chain(&mut listing.entries);

@@ -357,3 +357,26 @@ fn a_commit_names_only_own_extents_and_those_of_the_file() {
     assert_eq!(commit("bob", "/tmp/new"), "D");
     assert_eq!(commit("bob", "/tmp/a"), "+");
 }
+
+#[test]
+fn a_listing_of_the_past_shows_no_name_of_another_moment() {
+    let mut rig = Rig::new();
+    let lsn = rig.run("root", "mkdir /past 755");
+    (0..20).for_each(|file| _ = rig.run("root", &format!("put /past/{file}")));
+    let request = v1::ListRequest {
+        path: path("past"),
+        may_end_early: true,
+        ..v1::ListRequest::default()
+    };
+    let (at, bob) = (
+        At::lsn(rig.alone.snapshot(), lsn).unwrap(),
+        user(&rig.gate, "bob"),
+    );
+    assert_ne!(read::list(at, &request).unwrap().searched_name, "");
+    assert_eq!(
+        list(at, Who::of(&bob).unwrap(), &request)
+            .unwrap()
+            .searched_name,
+        ""
+    );
+}

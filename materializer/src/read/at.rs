@@ -7,7 +7,7 @@ use crate::state::scan_at::{self, ScanAt};
 use crate::state::values::{EntryValue, PlaceValue};
 use crate::state::walk::{Names, store_failed};
 use crate::state::{content, extent_groups, linked};
-use crate::view::{Snapshot, ViewError};
+use crate::view::{Read, Snapshot, ViewError};
 use dfs_wire::limits::PART_EXTENTS;
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
@@ -58,7 +58,7 @@ impl<'a> At<'a> {
         At::lsn(self.snapshot, self.lsn.checked_sub(1)?).ok()
     }
 
-    fn is_head(&self) -> bool {
+    pub(super) fn is_head(&self) -> bool {
         self.lsn == self.snapshot.stamp.lsn
     }
 
@@ -97,10 +97,15 @@ impl<'a> At<'a> {
 
     /// Returns the rows of head in [`from`, `to`) as they were at this LSN.
     pub(crate) fn scan(&self, from: &[u8], to: &[u8]) -> ScanAt<'a> {
+        self.scan_in(self.snapshot, from, to)
+    }
+
+    /// Does the same through another reader of the snapshot.
+    pub(super) fn scan_in<'r>(&self, read: &'r dyn Read, from: &[u8], to: &[u8]) -> ScanAt<'r> {
         if self.is_head() {
-            return scan_at::now(self.snapshot, from, to);
+            return scan_at::now(read, from, to);
         }
-        scan_at::past(self.snapshot, from, to, self.lsn)
+        scan_at::past(read, from, to, self.lsn)
     }
 
     /// Returns an entry, including what it shares with other names.

@@ -2,16 +2,18 @@
 use super::At;
 use super::entry::{Wanted, check_without_patches, entry, extents, for_client};
 use super::forgotten::is_forgotten;
+use super::limited::Limited;
 use super::stat::check_whole;
+use crate::state::inherited::Inheriting;
 use crate::state::keys;
 use crate::state::rows::{self, Row};
+use crate::state::scan_at::ScanAt;
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Located, Operation, store_failed};
 use bytes::Bytes;
-use dfs_wire::limits::{LIST_ENTRIES_MAX, PART_EXTENTS};
+use dfs_wire::limits::{LIST_ENTRIES_DEFAULT, LIST_ENTRIES_MAX, PART_EXTENTS};
 use dfs_wire::{Code, Refusal, v1};
 
-const LIMIT_DEFAULT: u32 = 1000;
 /// The number of entries that memory is allocated for at the beginning. Entries are large, and most directories have
 /// fewer.
 const ENTRIES_USUAL: u32 = 128;
@@ -50,23 +52,63 @@ pub(crate) fn list_located(
             .at(at.lsn));
     }
     let inode = row.value.inode;
-    let mut listing = page(at, operation, inode, request, is_readable)?;
+    // This is the smallest name after the other one. No name contains a zero byte, which ends a name in the history.
+    let after = match &request.after_name[..] {
+        [] => Vec::new(),
+        name => [name, keys::FIRST_NAME].concat(),
+    };
+    let (from, to) = keys::names_from(path.tree, inode, &after);
+    let page_of = |entries: ScanAt<'_>| page(at, operation, (inode, entries), request, is_readable);
+    let mut listing = match request.may_end_early && (path.tree != 0 || !at.is_head()) {
+        true => limited_page(at, &from, &to, page_of)?,
+        false => page_of(at.scan(&from, &to))?,
+    };
     let none = Wanted::Nothing;
     let directory = entry(at, path.tree, located.parent, located.name, row, none);
     listing.directory = Some(directory.map_err(store_failed)?);
     Ok(listing)
 }
 
+/// Returns a page that ends early if it reads too many rows.
+fn limited_page(
+    at: At<'_>,
+    from: &[u8],
+    to: &[u8],
+    page_of: impl FnOnce(ScanAt<'_>) -> Result<v1::Listing, Refusal>,
+) -> Result<v1::Listing, Refusal> {
+    let read = Inheriting {
+        stored: Limited::new(at.snapshot.stored()),
+        adds: true,
+    };
+    let is_beyond = |key: &[u8]| {
+        read.stored
+            .last_name()
+            .is_some_and(|last| keys::name_of(key) > &last[..])
+    };
+    let entries = at
+        .scan_in(&read, from, to)
+        .take_while(|it| !it.as_ref().is_ok_and(|(key, _)| is_beyond(key)));
+    let mut listing = page_of(Box::new(entries))?;
+    if let Some(name) = read.stored.last_name().filter(|_| !listing.more) {
+        let name = listing
+            .entries
+            .last()
+            .map_or(&name, |last| (&name).max(&last.name));
+        (listing.searched_name, listing.more) = (name.clone(), true);
+    }
+    Ok(listing)
+}
+
 fn page(
     at: At<'_>,
     operation: Operation<'_>,
-    inode: u64,
+    (inode, entries): (u64, ScanAt<'_>),
     request: &v1::ListRequest,
     is_readable: &impl Fn(&[u8], &EntryValue) -> Result<bool, Refusal>,
 ) -> Result<v1::Listing, Refusal> {
     let tree = operation.path.tree;
     let limit = match request.limit {
-        0 => LIMIT_DEFAULT,
+        0 => LIST_ENTRIES_DEFAULT,
         asked => asked.min(LIST_ENTRIES_MAX),
     };
     let mut listing = v1::Listing {
@@ -74,13 +116,7 @@ fn page(
         ..v1::Listing::default()
     };
     let mut content_bytes = 0;
-    // This is the smallest name after the other one. No name contains a zero byte, which ends a name in the history.
-    let after = match &request.after_name[..] {
-        [] => Vec::new(),
-        name => [name, keys::FIRST_NAME].concat(),
-    };
-    let (from, to) = keys::names_from(tree, inode, &after);
-    for item in at.scan(&from, &to) {
+    for item in entries {
         let (key, row) = item.map_err(store_failed)?;
         let is_slow =
             request.with_content && !listing.entries.is_empty() && at.snapshot.has_waited_long();

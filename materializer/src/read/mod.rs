@@ -8,6 +8,7 @@ mod forgotten;
 mod history;
 mod inverse;
 mod known;
+mod limited;
 mod list;
 mod moment;
 mod pins;

@@ -337,3 +337,35 @@ fn earlier_damage_does_not_delay_the_next_repair() {
         }
     });
 }
+
+/// FOLD-R5. The later files are more than one request may read.
+#[test]
+fn a_page_of_the_past_is_full_although_many_later_files_lie_between_its_entries() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        let lsn = divided(&processes, &fs, 1).await;
+        let later = async |file: usize| {
+            let (path, source) = (
+                at(&format!("d/file-040-{file}")),
+                source_of(vec![7; 16_000]),
+            );
+            Box::pin(fs.write(&path, source, WriteOptions::default()))
+                .await
+                .unwrap();
+        };
+        join_all((0..1100).map(later)).await;
+        assert_sizes(&fs, When::Lsn(lsn), BYTES).await;
+        let page = fs
+            .list(&at("d"), When::Lsn(lsn), b"file-038", 3)
+            .await
+            .unwrap()
+            .value;
+        assert!(
+            page.more
+                && page
+                    .entries
+                    .iter()
+                    .map(|it| &it.name)
+                    .eq(["file-039", "file-040", "file-041"])
+        );
+    });
+}

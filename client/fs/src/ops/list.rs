@@ -110,24 +110,43 @@ impl Fs {
             without_inline: false,
             codecs: 0,
             reads_patches: false,
+            may_end_early: true,
         }
     }
 
-    async fn list_there(&self, request: v1::ListRequest) -> Result<Seen<Page>, Refusal> {
-        let answer = self.ask("a listing", Op::List(request), |body| match body {
-            Body::Listing(listing) => Some(listing),
-            _ => None,
-        });
-        let Seen {
-            lsn,
-            log_time_us,
-            value,
-        } = answer.await?;
-        Ok(Seen {
-            lsn,
-            log_time_us,
-            value: page(*value)?,
-        })
+    /// Continues a page that has ended early, unless it has contents already.
+    async fn list_there(&self, mut request: v1::ListRequest) -> Result<Seen<Page>, Refusal> {
+        let limit = if request.limit == 0 {
+            limits::LIST_ENTRIES_DEFAULT
+        } else {
+            request.limit
+        };
+        let mut entries = Vec::new();
+        loop {
+            let answer = self.ask("a listing", Op::List(request.clone()), |body| match body {
+                Body::Listing(listing) => Some(listing),
+                _ => None,
+            });
+            let Seen {
+                lsn,
+                log_time_us,
+                mut value,
+            } = answer.await?;
+            value.entries.splice(..0, entries);
+            request.limit = limit.saturating_sub(value.entries.len() as u32);
+            if value.searched_name.is_empty()
+                || request.limit == 0
+                || request.with_content && request.limit < limit
+            {
+                return Ok(Seen {
+                    lsn,
+                    log_time_us,
+                    value: page(*value)?,
+                });
+            }
+            (request.view, request.after_name) = (self.view(When::Lsn(lsn)), value.searched_name);
+            entries = value.entries;
+        }
     }
 
     /// Returns all entries in the order of their names, at the LSN at which the first page was read.
