@@ -71,6 +71,12 @@ impl ShardLoop {
             self.hub.slices.buckets.past.add(&buckets.replaced, now_us);
         }
         let before_lsn = self.folder.snapshot().stamp.lsn;
+        if self.hub.slices.map.load().is_some() {
+            self.hub
+                .slices
+                .replaced
+                .follow(batch, before_lsn..=self.folder.stamp().lsn);
+        }
         let counted = self.hub.slices.sizes.lock().follow(batch, before_lsn);
         counted.map_err(view_failed)
     }

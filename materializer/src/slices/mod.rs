@@ -1,6 +1,6 @@
 //! Reads a state whose entries of files are divided among several stores (FOLD-D3, FOLD-D4). This does no I/O of its own.
 //!
-//! - `page.rs`: answers a request for rows from one store
+//! - `page.rs`: answers a request for rows from one store; `replaced.rs`: tells it which entries have just changed
 //! - `joined.rs`: shows the own rows and such pages as one whole state
 //! - `borrowed.rs`: keeps pages for plans, which must not wait; `free_names.rs`: saves most of their fetches for new files
 //! - `recent.rs`: keeps pages for reads, and reads ahead
@@ -15,6 +15,7 @@ mod free_names;
 mod joined;
 mod page;
 mod recent;
+mod replaced;
 mod sizes;
 mod together;
 
@@ -29,7 +30,8 @@ mod tests;
 
 pub(crate) use borrowed::{Borrowed, Fetch, OnlyHolds};
 pub(crate) use joined::joined;
-pub(crate) use page::{agree, page};
+pub(crate) use page::{agree, page, page_with};
 pub(crate) use recent::RecentPages;
+pub(crate) use replaced::ReplacedEntries;
 pub(crate) use sizes::Sizes;
 pub(crate) use together::{read_all, read_each};

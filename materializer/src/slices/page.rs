@@ -1,10 +1,11 @@
 //! Reads the entries of a slice as they were at the LSN of another materializer (FOLD-D3).
+use super::replaced::ReplacedEntries;
 use crate::state::rows::{self, Versioned};
 use crate::state::{keys, slices};
 use crate::view::{Keys, Keyspace, Part, ROWS_MAX, Read, ViewError, Wanted};
 use bytes::Bytes;
 use dfs_wire::v1;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A page ends with the row that reaches this size, so that other answers on its stream do not wait long.
 const BYTES_MAX: u32 = 1 << 20;
@@ -44,8 +45,17 @@ pub(crate) fn page(
     part: &Part,
     asked: &v1::RowsRequest,
 ) -> Result<Option<v1::RowsPage>, ViewError> {
+    page_with(part, asked, &ReplacedEntries::default())
+}
+
+/// Does the same faster, if the changes since that LSN are known.
+pub(crate) fn page_with(
+    part: &Part,
+    asked: &v1::RowsRequest,
+    replaced: &ReplacedEntries,
+) -> Result<Option<v1::RowsPage>, ViewError> {
     let mut scanned = 0;
-    let Some(mut first) = one_page(part, asked, &mut scanned)? else {
+    let Some(mut first) = one_page(part, asked, replaced, &mut scanned)? else {
         return Ok(None);
     };
     if asked.only_size && asked.with_following {
@@ -56,7 +66,9 @@ pub(crate) fn page(
         {
             let from = first.following.last().map_or(&first.end, |it| &it.end);
             next.keys.get_or_insert_default().first = from.clone();
-            let Some(v1::RowsPage { end, bytes, .. }) = one_page(part, &next, &mut scanned)? else {
+            let Some(v1::RowsPage { end, bytes, .. }) =
+                one_page(part, &next, replaced, &mut scanned)?
+            else {
                 break;
             };
             measured += bytes;
@@ -70,6 +82,7 @@ pub(crate) fn page(
 fn one_page(
     part: &Part,
     asked: &v1::RowsRequest,
+    replaced: &ReplacedEntries,
     scanned: &mut u32,
 ) -> Result<Option<v1::RowsPage>, ViewError> {
     let v1::KeyRange { first, end } = asked.keys.clone().unwrap_or_default();
@@ -99,7 +112,10 @@ fn one_page(
         page.add(Keyspace::Head, key, row)?;
     } else if is_past {
         page.scan(stored, Keyspace::Head, |it| Ok(rows::split(it)?.lsn <= lsn))?;
-        page.add_superseded(stored, lsn)?;
+        match replaced.between(lsn..=part.rows.stamp.lsn, &page.keys) {
+            Some(keys) => page.add_versions(stored, keys, lsn)?,
+            None => page.add_superseded(stored, lsn)?,
+        }
     } else {
         page.scan(stored, Keyspace::Head, |_| Ok(true))?;
     }
@@ -160,6 +176,27 @@ impl Filling {
             self.scanned += 1;
             let row = existed(&row)?.then_some(row);
             self.add(space, key, row)?;
+        }
+        Ok(())
+    }
+
+    /// Adds the rows that these keys had at the LSN.
+    fn add_versions(
+        &mut self,
+        stored: &dyn Read,
+        keys: BTreeSet<Bytes>,
+        lsn: u64,
+    ) -> Result<(), ViewError> {
+        let bytes_before = self.bytes;
+        for (seen, key) in (0..).zip(keys) {
+            if seen == ROWS_MAX || self.bytes - bytes_before >= self.bytes_max {
+                self.end_at(key);
+                break;
+            }
+            if !self.rows.contains_key(&key) {
+                let row = version_at(stored, &key, lsn)?;
+                self.add(Keyspace::Head, key, row)?;
+            }
         }
         Ok(())
     }

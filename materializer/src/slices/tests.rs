@@ -1,7 +1,7 @@
 //! Stores with some slices, and pages of a store that is ahead of them, show exactly the rows of a whole store.
 use super::counted::{bare, round_trips};
 use super::shadow::{Shadow, without};
-use super::{Borrowed, RecentPages, Sizes, joined, page};
+use super::{Borrowed, RecentPages, ReplacedEntries, Sizes, joined, page, page_with};
 use crate::alone::{Alone, inline, make, op, path, put};
 use crate::fold::{FoldFrame, Folder, PartChange};
 use crate::plan::{PlanId, Planning, Unplanned, carry, pins_tests};
@@ -160,6 +160,35 @@ fn a_part_and_the_pages_of_a_later_state_are_the_whole_state() {
                 let versions =
                     |it: &Snapshot| Vec::from_iter(it.scan(Keyspace::History, &from, &to));
                 assert_eq!(versions(&cached), versions(whole));
+            }
+        }
+    });
+}
+
+#[test]
+fn the_keys_of_the_last_batches_give_the_same_pages_as_the_history() {
+    for_random_logs(|log| {
+        let (mut folder, replaced) = (without(KeySet::new()), ReplacedEntries::default());
+        for (batch, frames) in log.frames.chunks(3).enumerate() {
+            let before_lsn = folder.stamp().lsn;
+            frames.iter().for_each(|it| drop(folder.fold(it).unwrap()));
+            if batch != 6 {
+                replaced.follow(folder.batch(), before_lsn..=folder.stamp().lsn);
+            }
+            let part = folder.commit().unwrap().part();
+            let is_known = replaced
+                .between(before_lsn..=part.rows.stamp.lsn, &all_keys())
+                .is_some();
+            assert_eq!(is_known, batch != 6);
+            for lsn in 1..=part.rows.stamp.lsn {
+                let asked = Wanted {
+                    space: Keyspace::Head,
+                    keys: all_keys(),
+                    lsn,
+                    rows_max: 100,
+                }
+                .request();
+                assert_eq!(page_with(&part, &asked, &replaced), page(&part, &asked));
             }
         }
     });

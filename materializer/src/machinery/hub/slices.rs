@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::buckets::Past;
 use crate::machinery::peers::Peers;
-use crate::slices::Sizes;
+use crate::slices::{ReplacedEntries, Sizes};
 use crate::view::Share;
 
 /// The calls into the store for other materializers. They have their own limit, because all others may wait for such calls.
@@ -26,6 +26,7 @@ pub(crate) struct Slices {
     pub(crate) changed: Notify,
     pub(crate) peers: Peers,
     pub(crate) sizes: Mutex<Sizes>,
+    pub(crate) replaced: ReplacedEntries,
     /// The rows that other nodes have said they hold.
     pub(crate) heard: Mutex<BTreeMap<u64, Share>>,
     pub(crate) calls: Semaphore,
@@ -70,6 +71,7 @@ impl Default for Slices {
             changed: Notify::new(),
             peers: Peers::default(),
             sizes: Mutex::default(),
+            replaced: ReplacedEntries::default(),
             heard: Mutex::default(),
             calls: Semaphore::new(CALLS_MAX),
             reads: Arc::new(Semaphore::new(READS_MAX)),

@@ -11,7 +11,7 @@ use dfs_wire::{Code, Refusal, v1};
 use crate::machinery::hub::RoleHub;
 use crate::machinery::open::view_failed;
 use crate::machinery::streams::{Body, Reply};
-use crate::slices::page;
+use crate::slices::page_with;
 use crate::state::{buckets, slices};
 use crate::view::{InMemory, Keyspace, Part, Snapshot, ViewError, Wanted};
 
@@ -135,7 +135,7 @@ fn rows(hub: &RoleHub, part: &Part, asked: &v1::RowsRequest) -> Result<Answer, R
         return holds(hub, part, asked).map(Answer::Page);
     }
     let swept_lsn = check_versions(hub, if asked.only_size { u64::MAX } else { asked.lsn })?;
-    let page = page(part, asked);
+    let page = page_with(part, asked, &hub.slices.replaced);
     // The node that asks would take an unreadable entry for a holder that is away.
     if page.as_ref().is_err_and(ViewError::wants_refold) {
         hub.slices.is_suspected.store(true, Ordering::Relaxed);
