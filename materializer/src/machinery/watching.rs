@@ -127,7 +127,7 @@ impl Watching {
         Ok(())
     }
 
-    /// One call checks all requests, so that their fetches together delay the next sign of life only a little.
+    /// Checks all requests in a single call. Their fetches then delay the next sign of life by about a second at most.
     async fn permitted(
         &mut self,
         mut asked: Vec<v1::WatchRequest>,

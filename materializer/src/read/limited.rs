@@ -38,7 +38,7 @@ impl<'a> Limited<'a> {
         if self.bytes.get() <= BYTES_MAX {
             return true;
         }
-        // One scan may be far ahead of the others, so the lowest name counts.
+        // A scan may be far ahead of the others, so the lowest name counts.
         let is_admitted = self.last_name().is_none_or(|last| name <= last);
         if is_admitted {
             self.last_name.replace(Some(Bytes::copy_from_slice(name)));

@@ -58,7 +58,7 @@ pub(crate) fn list_located(
         name => [name, keys::FIRST_NAME].concat(),
     };
     let (from, to) = keys::names_from(path.tree, inode, &after);
-    let page_of = |entries: ScanAt<'_>| page(at, operation, (inode, entries), request, is_readable);
+    let page_of = |entries: ScanAt<'_>| page(at, operation, entries, request, is_readable);
     let mut listing = match request.may_end_early && (path.tree != 0 || !at.is_head()) {
         true => limited_page(at, &from, &to, page_of)?,
         false => page_of(at.scan(&from, &to))?,
@@ -102,7 +102,7 @@ fn limited_page(
 fn page(
     at: At<'_>,
     operation: Operation<'_>,
-    (inode, entries): (u64, ScanAt<'_>),
+    entries: ScanAt<'_>,
     request: &v1::ListRequest,
     is_readable: &impl Fn(&[u8], &EntryValue) -> Result<bool, Refusal>,
 ) -> Result<v1::Listing, Refusal> {
@@ -146,7 +146,8 @@ fn page(
             };
             check_whole(&row.value, Operation { verb: "read", path }, at)?;
         }
-        let mut entry = entry(at, tree, inode, name, row, wanted).map_err(store_failed)?;
+        let mut entry =
+            entry(at, tree, keys::parent_of(&key), name, row, wanted).map_err(store_failed)?;
         if !request.reads_patches && !request.without_inline {
             check_without_patches(at, &entry)?;
         }

@@ -163,7 +163,7 @@ pub(crate) struct Requests<A> {
     next_deadline_us: Option<u64>,
     /// Requests that are admitted but not planned.
     queue: VecDeque<OpId>,
-    /// This one comes before the queue, whatever is put back there.
+    /// This request is planned before all requests in the queue.
     first: Option<OpId>,
     /// FOLD-P1: requests that wait for a plan to be folded, by this plan.
     blocked: BTreeMap<PlanId, Vec<OpId>>,

@@ -70,7 +70,7 @@ impl Rounds {
             Phase::Locked => {
                 self.rest_us = now_us.saturating_sub(self.since_us).min(REST_MAX_US);
                 self.admitted = std::mem::take(&mut self.waiting);
-                // Those that the last round has left over have begun to wait later than newer ones.
+                // Requests from the last round may be behind newer ones in this list.
                 self.admitted.sort_unstable();
                 self.wanted = ShardSet::default();
                 (Phase::Unlocking, Next::Unlock(self.admitted.clone()))

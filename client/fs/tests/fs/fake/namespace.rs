@@ -176,6 +176,7 @@ impl Namespace {
             .take(limit)
             .map(|path| self.entry(path, request.with_content));
         Ok(v1::Listing {
+            searched_name: Bytes::new(),
             directory: Some(directory),
             entries: entries.collect::<Result<_, _>>()?,
             more,
