@@ -468,3 +468,14 @@ fn a_listing_of_many_small_directories_reads_ahead_in_other_stores() {
     assert!(page.unwrap().objects.len() >= 100);
     assert!(trips <= 16, "{trips}");
 }
+
+/// `cold_planner.rs` allows fewer fetches than this key has directories.
+#[test]
+fn the_deletion_of_a_deep_key_needs_no_fetch_for_each_directory() {
+    let (mut rig, key) = (Rig::new(), format!("{}b", "a/".repeat(100)));
+    while rig.alone.release() {}
+    rig.put("a/a/0", "stays");
+    rig.put(&key, "text");
+    rig.delete(&key, None);
+    assert!(rig.alone.stat("b/a/a/0").is_ok() && rig.alone.stat("b/a/a/a").is_err());
+}

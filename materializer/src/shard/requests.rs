@@ -16,6 +16,9 @@ use std::collections::{BTreeMap, VecDeque};
 /// If this many requests are admitted but not planned, no more are accepted.
 pub(crate) const QUEUE_FULL: usize = 4096;
 
+/// A request with more fetches has a long plan. A few of these could otherwise be at the front of the queue all the time.
+const FETCHES_IN_FRONT_MAX: u32 = 8;
+
 /// Ids are assigned in the order of arrival.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OpId(pub(crate) u64);
@@ -336,10 +339,17 @@ impl<A> Requests<A> {
         found.map(|(fetch, _)| *fetch)
     }
 
-    /// The requests that waited for a fetch are planned next. Returns them.
+    /// The requests that waited for a fetch are planned next, or last after many fetches. Returns them.
     pub(crate) fn end_fetch(&mut self, fetch: u64) -> Vec<OpId> {
         let waiting = self.fetching.remove(&fetch).unwrap_or_default();
-        waiting.iter().rev().for_each(|id| self.put_back(*id));
+        // FOLD-V2: the queue may have the next step of a stream.
+        let is_step = |op: &Op<A>| matches!(&op.work, Work::Mutate { request, .. } if request.stream.is_some());
+        match waiting.first().and_then(|id| self.get(*id)) {
+            Some(op) if op.fetches > FETCHES_IN_FRONT_MAX && !is_step(op) => {
+                self.queue.extend(&waiting)
+            }
+            _ => waiting.iter().rev().for_each(|id| self.put_back(*id)),
+        }
         waiting
     }
 
@@ -402,5 +412,31 @@ pub(crate) fn too_late(appended: bool) -> Refusal {
             "the request took too long",
             "it was still in the queue at its deadline",
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_with_many_fetches_lets_the_others_pass() {
+        let mut requests = Requests::<()>::new();
+        let arrival = || Arrival {
+            work: Work::ConfirmTime,
+            caller: Caller::own().clone(),
+            waiter: None,
+        };
+        let (long, other) = (requests.add(arrival()), requests.submit(arrival()));
+        for (fetches, next) in [
+            (FETCHES_IN_FRONT_MAX, long),
+            (FETCHES_IN_FRONT_MAX + 1, other),
+        ] {
+            requests.get_mut(long).unwrap().fetches = fetches;
+            requests.await_fetch(long, 1);
+            requests.end_fetch(1);
+            assert_eq!(requests.next(), Some(next));
+        }
+        assert_eq!(requests.next(), Some(long));
     }
 }

@@ -13,6 +13,8 @@ const FIRST_ENTRIES: u32 = 64;
 /// Most scans of the versions of a name need one of them, or also the one before it.
 const FIRST_VERSIONS: u32 = 2;
 const GROWTH: u32 = 16;
+/// Counting this many subdirectories in the own store costs less than a round trip.
+const COUNTED_MAX: u64 = 16;
 
 /// Returns the whole state.
 pub(crate) fn joined(part: Part, lender: Arc<dyn Lender>) -> Snapshot {
@@ -88,7 +90,7 @@ impl Divided {
         {
             return own(end.min(&held.end));
         }
-        if self.is_in_empty_directory(wanted)? {
+        if self.is_in_empty_directory(wanted)? || self.has_only_directories(wanted)? {
             return own(end);
         }
         if let Some(after) = self.after_directory(wanted)? {
@@ -137,6 +139,37 @@ impl Divided {
             self.lender.note_empty(directory);
         }
         Ok(is_empty)
+    }
+
+    /// Returns true if a range lies in a small directory without files, such as those on a deep path. Every store has all its entries.
+    fn has_only_directories(&self, wanted: &Wanted) -> Result<bool, ViewError> {
+        let (Keyspace::Head, Some(directory)) =
+            (wanted.space, inode_of(&wanted.keys.start, &wanted.keys.end))
+        else {
+            return Ok(false);
+        };
+        let own = rows::current::<DirectoryValue>(
+            self.stored(),
+            Keyspace::Head,
+            &keys::own(0, directory),
+        )?;
+        let Some(own) = own
+            .map(|it| it.value)
+            .filter(|it| it.children == it.subdirectories && it.children <= COUNTED_MAX)
+        else {
+            return Ok(false);
+        };
+        // The number of subdirectories may not be complete yet (FOLD-N4), so it is only a hint.
+        let ((from, to), mut found) = (keys::names_from(0, directory, &[]), 0);
+        for row in self
+            .stored()
+            .scan(Keyspace::Head, &from, &to)
+            .take(own.children as usize)
+        {
+            let (key, row) = row?;
+            found += u64::from(!slices::is_divided(Keyspace::Head, &key, &row)?);
+        }
+        Ok(found == own.children)
     }
 
     fn holds(&self, key: &[u8]) -> bool {
