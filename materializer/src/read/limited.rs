@@ -34,16 +34,16 @@ impl<'a> Limited<'a> {
             .split(|byte| *byte == 0)
             .next()
             .unwrap_or_default();
-        self.bytes.set(self.bytes.get() + scan_at::cost_of(row));
-        if self.bytes.get() <= BYTES_MAX {
-            return true;
+        if self.last_name().is_some_and(|last| name > last) {
+            return false;
         }
-        // A scan may be far ahead of the others, so the lowest name counts.
-        let is_admitted = self.last_name().is_none_or(|last| name <= last);
-        if is_admitted {
+        self.bytes.set(self.bytes.get() + scan_at::cost_of(row));
+        if self.bytes.get() > BYTES_MAX {
+            // This scan may be far ahead of the others. They may read as much again before they lower the name.
+            self.bytes.set(0);
             self.last_name.replace(Some(Bytes::copy_from_slice(name)));
         }
-        is_admitted
+        true
     }
 }
 
@@ -97,6 +97,17 @@ mod tests {
             let _ = rig.alone.act(change); // some names are missing
         }
         branch
+    }
+
+    #[test]
+    fn a_scan_that_looks_far_ahead_does_not_stop_the_others_at_once() {
+        let rig = Rig::new();
+        let limited = super::Limited::new(rig.alone.snapshot());
+        let admits =
+            |name: &[u8], bytes| limited.admits(&super::keys::entry(0, 1, name), &vec![0; bytes]);
+        assert!(admits(b"y", super::BYTES_MAX) && !admits(b"z", 0));
+        assert!(admits(b"a", 0) && admits(b"b", 0));
+        assert!(admits(b"c", super::BYTES_MAX) && !admits(b"d", 0));
     }
 
     #[test]

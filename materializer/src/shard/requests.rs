@@ -339,13 +339,17 @@ impl<A> Requests<A> {
         found.map(|(fetch, _)| *fetch)
     }
 
-    /// The requests that waited for a fetch are planned next, or last after many fetches. Returns them.
-    pub(crate) fn end_fetch(&mut self, fetch: u64) -> Vec<OpId> {
+    /// The requests that waited for a fetch are planned next, or last after many fetches if none is urgent. Returns them.
+    pub(crate) fn end_fetch(&mut self, fetch: u64, is_urgent: impl Fn(&OpId) -> bool) -> Vec<OpId> {
         let waiting = self.fetching.remove(&fetch).unwrap_or_default();
         // FOLD-V2: the queue may have the next step of a stream.
         let is_step = |op: &Op<A>| matches!(&op.work, Work::Mutate { request, .. } if request.stream.is_some());
         match waiting.first().and_then(|id| self.get(*id)) {
-            Some(op) if op.fetches > FETCHES_IN_FRONT_MAX && !is_step(op) => {
+            Some(op)
+                if op.fetches > FETCHES_IN_FRONT_MAX
+                    && !is_step(op)
+                    && !waiting.iter().any(is_urgent) =>
+            {
                 self.queue.extend(&waiting)
             }
             _ => waiting.iter().rev().for_each(|id| self.put_back(*id)),
@@ -434,7 +438,7 @@ mod tests {
         ] {
             requests.get_mut(long).unwrap().fetches = fetches;
             requests.await_fetch(long, 1);
-            requests.end_fetch(1);
+            requests.end_fetch(1, |_| false);
             assert_eq!(requests.next(), Some(next));
         }
         assert_eq!(requests.next(), Some(long));

@@ -35,7 +35,9 @@ impl<A> Shard<A> {
     }
 
     pub(crate) fn fetched(&mut self, fetch: &Fetch, outcome: Result<Vec<v1::RowsPage>, Refusal>) {
-        let mut waiting = self.requests.end_fetch(fetch.id);
+        let (unlock, awaited) = (self.rounds.op, self.rounds.awaited(self.clocks.now_us));
+        let keeps_shards_locked = |id: &OpId| Some(*id) == unlock || awaited.contains(id);
+        let mut waiting = self.requests.end_fetch(fetch.id, keeps_shards_locked);
         // An unlock only waits for the others.
         waiting.retain(|id| Some(*id) != self.rounds.op);
         match outcome {
