@@ -1,4 +1,4 @@
-//! Judges the plans of all tests: a primary that has no slice and no bucket must reach the same result (FOLD-D4).
+//! Judges the plans of `Alone` and of the undo tests: a primary that has no slice and no bucket must reach the same result (FOLD-D4).
 use super::counted::answer;
 use super::{Borrowed, joined};
 use crate::alone::{Alone, make, op};

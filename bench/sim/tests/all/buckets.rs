@@ -355,7 +355,7 @@ fn a_difference_that_blocks_deletions_is_settled_on_an_idle_log() {
             assert!(processes.deleted().is_empty() && fs.env().now() < deadline);
             processes.sleep(Duration::from_millis(10)).await;
         }
-        processes.sleep(COLLECTED).await;
+        processes.sleep(deadline - fs.env().now()).await;
         assert_eq!(processes.deleted().len(), 1);
     });
 }

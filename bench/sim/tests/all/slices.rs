@@ -191,13 +191,13 @@ fn a_change_or_a_snapshot_finds_a_damaged_entry_and_only_its_store_is_replaced()
     }
 }
 
-/// Returns the number of slices whose copies differ. During a move, there are more than two.
-async fn differing(fs: &Fs) -> usize {
+/// Returns the number of slices whose copies differ. Each must have from two to `copies_max` copies.
+async fn differing(fs: &Fs, copies_max: usize) -> usize {
     let slices = fs.slice_digests().await.unwrap().slices;
     assert!(
         slices
             .iter()
-            .all(|it| it.copies.len() >= 2 && it.missing_node_ids.is_empty()),
+            .all(|it| (2..=copies_max).contains(&it.copies.len()) && it.missing_node_ids.is_empty()),
         "{slices:?}"
     );
     let most = |it: &v1::SliceCopies| it.copies.iter().map(|it| it.digest.unwrap().entries).max();
@@ -210,7 +210,7 @@ fn digests_find_a_damaged_or_lost_entry_that_nobody_changes() {
     for is_requested in [true, false] {
         quiet_with(SEED, |processes, [fs, ..]| async move {
             divided(&processes, &fs, 2).await;
-            let (found, _) = futures::join!(differing(&fs), put_all(&fs, BYTES));
+            let (found, _) = futures::join!(differing(&fs, 2), put_all(&fs, BYTES));
             assert_eq!(found, 0, "writes are no difference");
             let (name, primary) = (a_replica(&processes).await, processes.primary().await);
             let (store, healthy) = (processes.store(name), processes.store(primary));
@@ -221,14 +221,14 @@ fn digests_find_a_damaged_or_lost_entry_that_nobody_changes() {
             }
             fs.mkdir(&at("next"), None, false).await.unwrap();
             match is_requested {
-                true => assert_eq!(differing(&fs).await, 1),
+                true => assert_eq!(differing(&fs, 2).await, 1),
                 false => processes.sleep(Duration::from_secs(60)).await,
             }
             processes.sleep(Duration::from_secs(5)).await;
             processes.slice(&fs, 2).await;
             assert!(Arc::ptr_eq(&healthy, &processes.store(primary)));
             assert!(!Arc::ptr_eq(&store, &processes.store(name)));
-            assert_eq!(differing(&fs).await, 0);
+            assert_eq!(differing(&fs, 2).await, 0);
         });
     }
 }
@@ -239,7 +239,7 @@ fn all_copies_are_compared_while_slices_are_merged_and_moved() {
         divided(&processes, &fs, 2).await;
         for file in 0..FILES / 2 {
             put(&fs, file, 1).await.unwrap();
-            assert_eq!(differing(&fs).await, 0);
+            assert_eq!(differing(&fs, 4).await, 0); // both copies may be moving
         }
     });
 }
@@ -330,10 +330,10 @@ fn earlier_damage_does_not_delay_the_next_repair() {
             fs.mkdir(&at(&format!("next-{round}")), None, false)
                 .await
                 .unwrap();
-            assert_eq!(differing(&fs).await, 1);
+            assert_eq!(differing(&fs, 2).await, 1);
             processes.sleep(Duration::from_secs(11)).await;
             processes.slice(&fs, 2).await;
-            assert_eq!(differing(&fs).await, 0);
+            assert_eq!(differing(&fs, 2).await, 0);
         }
     });
 }
