@@ -138,6 +138,15 @@ fn bounds(read: &Snapshot) -> Result<Bounds, ViewError> {
     Ok(Bounds { files_lsn, all_lsn })
 }
 
+/// When the extents that pins keep were measured.
+#[derive(PartialEq)]
+enum Searched {
+    Now,
+    Earlier,
+    /// The log still counts, and a pin that has caught up must no longer block writers.
+    BucketAway,
+}
+
 async fn compare_budgets(hub: &RoleHub, next_search: &mut Instant) -> Result<(), Refusal> {
     let read = look(hub, |read| Ok((read::range_pins(read), bounds(read)?)));
     let (reports, bounds) = read.await?;
@@ -145,18 +154,15 @@ async fn compare_budgets(hub: &RoleHub, next_search: &mut Instant) -> Result<(),
     let pins = reports.iter().filter_map(|report| report.pin.as_ref());
     let behind = pins.filter(|pin| pin.cursor().is_some_and(|it| it < bounds.files_lsn));
     let behind: Vec<String> = behind.map(|pin| pin.id().to_string()).collect();
-    let begun = hub.env.now();
-    // While a bucket is away, the log still counts, and a pin that has caught up must no longer block writers.
-    let is_due = !behind.is_empty() && begun >= *next_search;
-    let found = match is_due {
-        true => unless_away(search(hub, read::space).await)?,
-        false => None,
-    };
-    let (has_searched, is_away) = (found.is_some(), is_due && found.is_none());
-    let mut bytes = found.unwrap_or_else(|| BTreeMap::clone(&hub.reports.pinned_bytes.load()));
-    if has_searched {
-        let now = hub.env.now();
-        *next_search = now + now.saturating_duration_since(begun) * REST;
+    let (begun, mut searched) = (hub.env.now(), Searched::Earlier);
+    let mut bytes = BTreeMap::clone(&hub.reports.pinned_bytes.load());
+    if !behind.is_empty() && begun >= *next_search {
+        searched = Searched::BucketAway;
+        if let Some(found) = unless_away(search(hub, read::space).await)? {
+            let now = hub.env.now();
+            *next_search = now + now.saturating_duration_since(begun) * REST;
+            (bytes, searched) = (found, Searched::Now);
+        }
     }
     bytes.retain(|pin, _| behind.contains(pin));
     add_file_bytes(&bytes, &mut reports);
@@ -164,14 +170,16 @@ async fn compare_budgets(hub: &RoleHub, next_search: &mut Instant) -> Result<(),
     for report in &reports {
         let Some(pin) = &report.pin else { continue };
         // An earlier search is no reason to act: the pin may have moved since.
-        let used_bytes = match has_searched || pin.blocks_writers {
+        let used_bytes = match searched == Searched::Now || pin.blocks_writers {
             true => report.used_bytes(),
             false => report.log_bytes,
         };
         let (budget_bytes, until_lsn) = (report.budget_bytes, bounds.all_lsn);
         let is_over = used_bytes > budget_bytes;
         if is_over == pin.blocks_writers
-            || !is_over && is_away && behind.contains(&pin.id().to_string())
+            || !is_over
+                && searched == Searched::BucketAway
+                && behind.contains(&pin.id().to_string())
         {
             continue;
         }

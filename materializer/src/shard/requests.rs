@@ -78,6 +78,13 @@ impl Work {
         }
     }
 
+    pub(crate) fn step(&self) -> Option<&v1::StreamStep> {
+        match self {
+            Work::Mutate { request, .. } => request.stream.as_deref(),
+            _ => None,
+        }
+    }
+
     /// FOLD-L4: returns whether only the shard with CONTROL may do this work.
     pub(crate) fn is_for_control(&self) -> bool {
         match self {
@@ -343,11 +350,10 @@ impl<A> Requests<A> {
     pub(crate) fn end_fetch(&mut self, fetch: u64, is_urgent: impl Fn(&OpId) -> bool) -> Vec<OpId> {
         let waiting = self.fetching.remove(&fetch).unwrap_or_default();
         // FOLD-V2: the queue may have the next step of a stream.
-        let is_step = |op: &Op<A>| matches!(&op.work, Work::Mutate { request, .. } if request.stream.is_some());
         match waiting.first().and_then(|id| self.get(*id)) {
             Some(op)
                 if op.fetches > FETCHES_IN_FRONT_MAX
-                    && !is_step(op)
+                    && op.work.step().is_none()
                     && !waiting.iter().any(is_urgent) =>
             {
                 self.queue.extend(&waiting)

@@ -44,6 +44,11 @@ fn newest_lsn_of(space: Keyspace, range: &Keys) -> Option<u64> {
     (from == range.start && to == range.end).then_some(lsn)
 }
 
+struct Directory {
+    inode: u64,
+    own: Option<DirectoryValue>,
+}
+
 impl Divided {
     fn stored(&self) -> &dyn Read {
         self.part.rows.stored()
@@ -90,7 +95,10 @@ impl Divided {
         {
             return own(end.min(&held.end));
         }
-        if self.is_in_empty_directory(wanted)? || self.has_only_directories(wanted)? {
+        if let Some(directory) = self.directory_of(wanted)?
+            && (self.is_empty(space, &directory)?
+                || space == Keyspace::Head && self.has_only_directories(&directory)?)
+        {
             return own(end);
         }
         if let Some(after) = self.after_directory(wanted)? {
@@ -116,51 +124,42 @@ impl Divided {
         Ok(None)
     }
 
+    /// Returns the directory that has the whole range.
+    fn directory_of(&self, wanted: &Wanted) -> Result<Option<Directory>, ViewError> {
+        let Some(inode) = inode_of(&wanted.keys.start, &wanted.keys.end) else {
+            return Ok(None);
+        };
+        let own = rows::current(self.stored(), Keyspace::Head, &keys::own(0, inode))?
+            .map(|row| row.value);
+        Ok(Some(Directory { inode, own }))
+    }
+
     /// Every store has the own row of each directory, which shows whether it has entries or may have had some. This saves
     /// requests. A plan also relies on it, because the directories that it makes get other inodes in each attempt.
-    fn is_in_empty_directory(&self, wanted: &Wanted) -> Result<bool, ViewError> {
-        let Some(directory) = inode_of(&wanted.keys.start, &wanted.keys.end) else {
-            return Ok(false);
-        };
-        let key = keys::own(0, directory);
-        let own = rows::current::<DirectoryValue>(self.stored(), Keyspace::Head, &key)?;
-        if wanted.space == Keyspace::History {
-            let (from, to) = keys::history_until(&key, u64::MAX);
-            let earlier = || {
-                self.stored()
-                    .scan(Keyspace::History, &from, &to)
-                    .next()
-                    .transpose()
-            };
+    fn is_empty(&self, space: Keyspace, directory: &Directory) -> Result<bool, ViewError> {
+        let Directory { inode, own } = directory;
+        if space == Keyspace::History {
+            let (from, to) = keys::history_until(&keys::own(0, *inode), u64::MAX);
+            let earlier = || self.stored().scan(space, &from, &to).next().transpose();
             return Ok(own.is_none() && earlier()?.is_none());
         }
-        let is_empty = own.is_none_or(|own| own.value.children == 0);
+        let is_empty = own.as_ref().is_none_or(|own| own.children == 0);
         if is_empty {
-            self.lender.note_empty(directory);
+            self.lender.note_empty(*inode);
         }
         Ok(is_empty)
     }
 
-    /// Returns true if a range lies in a small directory without files, such as those on a deep path. Every store has all its entries.
-    fn has_only_directories(&self, wanted: &Wanted) -> Result<bool, ViewError> {
-        let (Keyspace::Head, Some(directory)) =
-            (wanted.space, inode_of(&wanted.keys.start, &wanted.keys.end))
-        else {
-            return Ok(false);
-        };
-        let own = rows::current::<DirectoryValue>(
-            self.stored(),
-            Keyspace::Head,
-            &keys::own(0, directory),
-        )?;
-        let Some(own) = own
-            .map(|it| it.value)
-            .filter(|it| it.children == it.subdirectories && it.children <= COUNTED_MAX)
+    /// Returns true for a small directory without files, such as those on a deep path. Every store has all its entries.
+    fn has_only_directories(&self, directory: &Directory) -> Result<bool, ViewError> {
+        let own = directory.own.as_ref();
+        let Some(own) =
+            own.filter(|it| it.children == it.subdirectories && it.children <= COUNTED_MAX)
         else {
             return Ok(false);
         };
         // The number of subdirectories may not be complete yet (FOLD-N4), so it is only a hint.
-        let ((from, to), mut found) = (keys::names_from(0, directory, &[]), 0);
+        let ((from, to), mut found) = (keys::names_from(0, directory.inode, &[]), 0);
         for row in self
             .stored()
             .scan(Keyspace::Head, &from, &to)
@@ -202,7 +201,10 @@ impl Read for Divided {
             return Ok(own);
         }
         let wanted = self.wanted(space, slices::only(key));
-        if self.is_in_empty_directory(&wanted)? || own.is_none() && self.holds(key) {
+        let is_empty = self
+            .directory_of(&wanted)?
+            .map_or(Ok(false), |it| self.is_empty(space, &it))?;
+        if is_empty || own.is_none() && self.holds(key) {
             return Ok(own);
         }
         self.lent(&wanted)

@@ -180,6 +180,11 @@ impl Filling {
         Ok(())
     }
 
+    /// Earlier versions have limits of their own, because the current rows may have filled the page.
+    fn has_enough_versions(&self, seen: u32, bytes_before: usize) -> bool {
+        seen == ROWS_MAX || self.bytes - bytes_before >= self.bytes_max
+    }
+
     /// Adds the rows that these keys had at the LSN.
     fn add_versions(
         &mut self,
@@ -189,7 +194,7 @@ impl Filling {
     ) -> Result<(), ViewError> {
         let bytes_before = self.bytes;
         for (seen, key) in (0..).zip(keys) {
-            if seen == ROWS_MAX || self.bytes - bytes_before >= self.bytes_max {
+            if self.has_enough_versions(seen, bytes_before) {
                 self.end_at(key);
                 break;
             }
@@ -219,7 +224,7 @@ impl Filling {
                 versions = stored.scan(Keyspace::History, &slices::only(&key).end, &to);
                 continue;
             }
-            if seen == ROWS_MAX || self.bytes - bytes_before >= self.bytes_max {
+            if self.has_enough_versions(seen, bytes_before) {
                 self.end_at(key);
                 break;
             }

@@ -90,7 +90,12 @@ pub(crate) fn short_runs(read: &Snapshot, files: &mut JobFiles) -> Result<ShortR
     })?;
     let ids = parts
         .iter()
-        .flat_map(|(_, part)| &part.extents)
+        .flat_map(|(file, part)| {
+            let has_patches = !content::patches(&file.value).is_empty();
+            part.extents
+                .iter()
+                .filter(move |it| has_patches || is_short(it))
+        })
         .filter_map(|it| it.extent);
     let mut finder = Finder {
         read: &with_holds(read, ids.map(|id| (id.session, id.counter))),

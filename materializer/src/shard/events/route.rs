@@ -107,10 +107,7 @@ impl<A> Shard<A> {
     }
 
     pub(super) fn step_of(&self, id: OpId) -> Option<&v1::StreamStep> {
-        match &self.requests.get(id)?.work {
-            Work::Mutate { request, .. } => request.stream.as_deref(),
-            _ => None,
-        }
+        self.requests.get(id)?.work.step()
     }
 
     /// Returns whether a request is the step immediately before this one.
