@@ -429,22 +429,40 @@ pub(crate) fn too_late(appended: bool) -> Refusal {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_request_with_many_fetches_lets_the_others_pass() {
-        let mut requests = Requests::<()>::new();
-        let arrival = || Arrival {
+    fn arrival() -> Arrival<()> {
+        Arrival {
             work: Work::ConfirmTime,
             caller: Caller::own().clone(),
             waiter: None,
-        };
+        }
+    }
+
+    #[test]
+    fn blocked_requests_continue_in_the_order_of_their_arrival() {
+        let mut requests = Requests::new();
+        let all = [
+            requests.add(arrival()),
+            requests.add(arrival()),
+            requests.submit(arrival()),
+        ];
+        requests.block(all[1], PlanId(1));
+        requests.block(all[0], PlanId(1));
+        requests.unblock(PlanId(1));
+        assert!(std::iter::from_fn(|| requests.next()).eq(all));
+    }
+
+    #[test]
+    fn a_request_with_many_fetches_lets_the_others_pass() {
+        let mut requests = Requests::<()>::new();
         let (long, other) = (requests.add(arrival()), requests.submit(arrival()));
-        for (fetches, next) in [
-            (FETCHES_IN_FRONT_MAX, long),
-            (FETCHES_IN_FRONT_MAX + 1, other),
+        for (fetches, is_urgent, next) in [
+            (FETCHES_IN_FRONT_MAX, false, long),
+            (FETCHES_IN_FRONT_MAX + 1, true, long),
+            (FETCHES_IN_FRONT_MAX + 1, false, other),
         ] {
             requests.get_mut(long).unwrap().fetches = fetches;
             requests.await_fetch(long, 1);
-            requests.end_fetch(1, |_| false);
+            requests.end_fetch(1, |_| is_urgent);
             assert_eq!(requests.next(), Some(next));
         }
         assert_eq!(requests.next(), Some(long));

@@ -53,7 +53,7 @@ impl<A> Shard<A> {
                 // This record has the same privilege as the deletions for which the session is opened (FOLD-T5).
                 self.append(id, *planned, PendingAnswer::Session(session), true);
             }
-            Some(Err(Unplanned::Blocked(ticket))) => self.requests.block(id, ticket),
+            Some(Err(Unplanned::Blocked(ticket))) => self.wait_for_plan(id, ticket),
             Some(Err(Unplanned::Refused(refusal))) => self.refuse_later(id, refusal),
             None => {}
         }

@@ -30,7 +30,7 @@ impl<A> Shard<A> {
             Some(Ok(planned)) => {
                 self.append(id, planned, PendingAnswer::Done(v1::Done::default()), false)
             }
-            Some(Err(Unplanned::Blocked(ticket))) => self.requests.block(id, ticket),
+            Some(Err(Unplanned::Blocked(ticket))) => self.wait_for_plan(id, ticket),
             Some(Err(Unplanned::Refused(refusal))) => self.finish(id, Err(refusal)),
             None => {}
         }

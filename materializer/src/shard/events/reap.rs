@@ -35,7 +35,7 @@ impl<A> Shard<A> {
         match planned.flatten() {
             // This record frees space (FOLD-T5).
             Some(Ok(planned)) => self.append_privileged(id, planned),
-            Some(Err(Unplanned::Blocked(ticket))) => self.requests.block(id, ticket),
+            Some(Err(Unplanned::Blocked(ticket))) => self.wait_for_plan(id, ticket),
             Some(Err(Unplanned::Refused(refusal))) => self.finish(id, Err(refusal)),
             None => {}
         }

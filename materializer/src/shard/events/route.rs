@@ -55,7 +55,7 @@ impl<A> Shard<A> {
         let reach = match reach {
             Ok(reach) => reach,
             Err(Unplanned::Blocked(ticket)) => {
-                self.requests.block(id, ticket);
+                self.wait_for_plan(id, ticket);
                 return Ok(None);
             }
             Err(Unplanned::Refused(refusal)) => {

@@ -193,7 +193,7 @@ impl<A> Shard<A> {
             // A deletion may need these records (FOLD-T5).
             Some(Ok(Some(planned))) => self.append_privileged(id, planned),
             Some(Ok(None)) => self.finish_now(id, Body::Done(v1::Done::default())),
-            Some(Err(Unplanned::Blocked(ticket))) => self.requests.block(id, ticket),
+            Some(Err(Unplanned::Blocked(ticket))) => self.wait_for_plan(id, ticket),
             Some(Err(Unplanned::Refused(refusal))) => self.finish(id, Err(refusal)),
             None => {}
         }
