@@ -1,6 +1,7 @@
 //! Adds to a record the entries that its fold reads, for the materializers that do not store them (FOLD-D2).
 use super::{Planned, Planning, Unplanned, draft};
 use crate::fold::kinds;
+use crate::slices::walk_ahead;
 use crate::state::rows::{self, Row};
 use crate::state::totals::Weighed;
 use crate::state::walk::Names;
@@ -151,7 +152,9 @@ fn counted(
     planning: Planning<'_>,
     count: v1::TotalsCounted,
 ) -> Result<Vec<(Bytes, Row<Bytes>)>, Unplanned> {
-    let passed = kinds::passed_by(planning.folded, count)?;
+    let walk = |state: &dyn Read| kinds::passed_by(state, count);
+    let passed =
+        walk(planning.folded).inspect_err(|_| walk_ahead(planning.folded, count.entries, walk))?;
     // Any plan in flight may change the way of the count.
     if let Some(ticket) = planning.overlay.newest() {
         return Err(Unplanned::Blocked(ticket));

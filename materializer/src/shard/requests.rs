@@ -306,7 +306,7 @@ impl<A> Requests<A> {
     /// Puts a request whose record is folded at the end of the queue.
     pub(crate) fn queue_again(&mut self, id: OpId) {
         if let Some(op) = self.by_id.get_mut(&id) {
-            (op.appended, op.overtaken) = (false, 0);
+            (op.appended, op.overtaken, op.fetches) = (false, 0, 0);
             self.queue.push_back(id);
         }
     }

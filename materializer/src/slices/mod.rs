@@ -4,7 +4,7 @@
 //! - `joined.rs`: shows the own rows and such pages as one whole state
 //! - `borrowed.rs`: keeps pages for plans, which must not wait; `free_names.rs`: saves most of their fetches for new files
 //! - `recent.rs`: keeps pages for reads, and reads ahead
-//! - `together.rs`: lets many small reads share their round trips
+//! - `together.rs`: lets many small reads share their round trips; `walk_ahead.rs`: does the same for a plan that walks a tree
 //! - `sizes.rs`: counts the bytes of the slices; `digest.rs`: computes their digests
 //!
 //! A missing page is the error `ViewError::SliceAway`. Reads and plans may swallow errors, so the lender also notes it, and
@@ -18,6 +18,7 @@ mod recent;
 mod replaced;
 mod sizes;
 mod together;
+mod walk_ahead;
 
 #[cfg(test)]
 pub(crate) mod cold_planner;
@@ -35,3 +36,4 @@ pub(crate) use recent::RecentPages;
 pub(crate) use replaced::ReplacedEntries;
 pub(crate) use sizes::Sizes;
 pub(crate) use together::{read_all, read_each};
+pub(crate) use walk_ahead::walk_ahead;

@@ -206,6 +206,10 @@ pub trait Read {
     fn scan_remembered<'a>(&'a self, _: Keyspace, _: &[u8], _: &[u8]) -> Option<FirstRows<'a>> {
         None
     }
+    /// Returns the rows that need no fetch, if other stores have the rest.
+    fn own_rows(&self) -> Option<&dyn Read> {
+        None
+    }
     /// Returns the row with the largest key in [`from`, `to`).
     fn last(
         &self,
@@ -276,6 +280,10 @@ impl Snapshot {
 }
 
 impl Read for Snapshot {
+    fn own_rows(&self) -> Option<&dyn Read> {
+        self.divided.as_ref().map(|it| it.part.rows.stored())
+    }
+
     fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
         inherited::get(self.stored(), space, key)
     }

@@ -11,7 +11,6 @@ pub(super) use locks::refusal as locked;
 use super::Plan;
 use crate::fold::kinds::{self, Difference};
 use crate::fold::{PROVISIONAL_LSN, Stage};
-use crate::plan::carry;
 use crate::plan::draft::RecordDraft;
 use crate::plan::totals::Bound;
 use crate::plan::{Context, Planned, Unplanned};
@@ -106,15 +105,10 @@ pub(super) fn check_unlocked(
 pub(super) fn count(plan: &Plan<'_>, directory: u64, done: v1::Done) -> Result<Planned, Unplanned> {
     // Otherwise a long count would keep all others waiting for such plans.
     await_unseen(plan)?;
-    let entries = match carry::is_due(plan.planning)? {
-        // Each directory may need a fetch, after which the plan begins again (FOLD-D4).
-        true => COUNTED_AT_ONCE.div_ceil(4),
-        false => COUNTED_AT_ONCE,
-    };
     let mut draft = RecordDraft::default();
     draft.push(Kind::TotalsCounted(v1::TotalsCounted {
         directory,
-        entries,
+        entries: COUNTED_AT_ONCE,
     }));
     let context = Context {
         slot: None,
