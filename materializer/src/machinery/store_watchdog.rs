@@ -13,6 +13,7 @@ use dfs_wire::{Code, Refusal};
 use super::hub::RoleHub;
 use super::open::view_failed;
 use super::store_call;
+use crate::view::Progress;
 
 /// A healthy disk answers within milliseconds, an overloaded one within seconds.
 const HANGS_AFTER: Duration = Duration::from_secs(30);
@@ -46,11 +47,30 @@ pub(super) async fn answer_within<T>(
     limit: Duration,
     call: impl Future<Output = T>,
 ) -> Option<T> {
-    let mut call = pin!(call);
-    for _ in 0..LOOKS {
+    wait(env, limit, || false, call).await
+}
+
+/// Returns `None` once the call has got no row from the store for `HANGS_AFTER`.
+async fn unless_hung<T>(
+    env: &Env,
+    progress: &Progress,
+    call: impl Future<Output = T>,
+) -> Option<T> {
+    wait(env, HANGS_AFTER, || progress.take(), call).await
+}
+
+async fn wait<T>(
+    env: &Env,
+    limit: Duration,
+    has_advanced: impl Fn() -> bool,
+    call: impl Future<Output = T>,
+) -> Option<T> {
+    let (mut call, mut looks) = (pin!(call), 0);
+    while looks < LOOKS {
         if let Ok(answer) = env.timeout(limit / LOOKS, &mut call).await {
             return Some(answer);
         }
+        looks = if has_advanced() { 0 } else { looks + 1 };
     }
     None
 }
@@ -65,8 +85,8 @@ fn hangs() -> Refusal {
 type Done = Box<dyn std::any::Any + Send>;
 
 impl RoleHub {
-    /// Runs `work`, which the store may block, on a thread for blocking work. Ends the role if the call does not
-    /// return. Fails without ending it if the work lacked entries of another materializer.
+    /// Runs `work`, which the store may block, on a thread for blocking work. Ends the role if the call
+    /// hangs. Fails without ending it if the work lacked entries of another materializer.
     pub(crate) async fn on_store<T, F>(&self, work: F) -> Result<T, Refusal>
     where
         F: FnOnce() -> T + Send + 'static,
@@ -96,8 +116,10 @@ impl RoleHub {
     /// This is not generic, so the program has its code only once.
     async fn call_store(&self, work: Box<dyn FnOnce() -> Done + Send>) -> Result<Done, Refusal> {
         let place = self.calls.clone().acquire_owned().await;
+        let progress = Progress::default();
+        let noted = progress.clone();
         let call = move || {
-            let done = store_call::run(work);
+            let done = noted.during(|| store_call::run(work));
             drop(place); // even if nobody waits for the call any more
             done
         };
@@ -107,7 +129,7 @@ impl RoleHub {
                 false => self.env.blocking(call).await,
             }
         };
-        let Some(done) = answer_within(&self.env, HANGS_AFTER, done).await else {
+        let Some(done) = unless_hung(&self.env, &progress, done).await else {
             self.fail(hangs());
             return Err(hangs());
         };
@@ -117,7 +139,36 @@ impl RoleHub {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Env, HANGS_AFTER, answer_within};
+    use super::{Duration, Env, HANGS_AFTER, Progress, answer_within, unless_hung};
+    use crate::view::{Keyspace, LsmView, View};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_hangs_only_after_its_last_row() {
+        let directory = tempfile::tempdir().unwrap();
+        let view = LsmView::open(directory.path()).unwrap();
+        view.load(vec![(Keyspace::History, "a".into(), "row".into())])
+            .unwrap();
+        let (env, progress) = (Env::real(), Progress::default());
+        let scan = || {
+            view.snapshot()
+                .stored()
+                .scan(Keyspace::History, b"a", b"b")
+                .count()
+        };
+        let call = async {
+            for _ in 0..10 {
+                env.sleep(HANGS_AFTER / 2).await;
+                assert_eq!(progress.clone().during(scan), 1);
+            }
+            loop {
+                env.sleep(HANGS_AFTER / 2).await;
+                scan(); // rows of other calls do not count
+            }
+        };
+        let begun = env.now();
+        assert_eq!(unless_hung::<()>(&env, &progress, call).await, None);
+        assert_eq!((env.now() - begun).as_secs() / HANGS_AFTER.as_secs(), 6);
+    }
 
     /// The clock jumps as it does for a process that was suspended.
     #[tokio::test(start_paused = true)]

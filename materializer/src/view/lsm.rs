@@ -9,13 +9,13 @@
 //!   died. So every batch first waits until there is space ([`LsmView::make_room`]).
 //! - A commit, a read and a drop may each wait for the disk. So the async runtime may read only the remembered part of
 //!   a snapshot, and the database is closed on a separate thread when its last user drops it.
-use super::merged;
 use super::remembered::Remembered;
 use super::write_buffer::{Change, WriteBuffer};
 use super::{
     FirstRows, Keyspace, Layer, Read, STAMP_BYTES, STAMP_KEY, Scan, Snapshot, Stamp, View,
     ViewError, agree,
 };
+use super::{merged, progress};
 use bytes::Bytes;
 use dfs_env::{DiskFailure, drop_on_thread, hold_thread};
 use fjall::config::PartitioningPolicy;
@@ -123,6 +123,7 @@ impl Store {
 
     fn row(&self, guard: fjall::Guard) -> Result<(Bytes, Bytes), ViewError> {
         let (key, value) = guard.into_inner().map_err(|error| self.met(&error))?;
+        progress::note_row();
         Ok((key.into(), value.into()))
     }
 }

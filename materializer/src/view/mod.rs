@@ -11,6 +11,7 @@ mod memory;
 pub(crate) mod merged;
 mod pages;
 mod part;
+mod progress;
 mod remembered;
 mod write_buffer;
 mod written;
@@ -27,6 +28,7 @@ pub use memory::MemoryView;
 pub(crate) use part::{
     ALL_BUCKETS, Buckets, Divided, KeySet, Keys, Lender, Part, ROWS_MAX, Share, Wanted, all_keys,
 };
+pub(crate) use progress::Progress;
 
 use crate::state::inherited;
 use bytes::Bytes;
