@@ -80,13 +80,16 @@ impl Pace {
         believed_us
     }
 
-    /// Sets the clock to a time that a person confirmed, or that is known at the start. Returns how far it jumped: 0
-    /// if it was already ahead.
+    /// Sets the clock to a time that a person confirmed, or that another process has reached. Returns how far it jumped: 0
+    /// if it was already ahead. For the rest of the wall clock's lead, the `hold` time continues.
     pub fn believe(&mut self, elapsed_us: u64, time_us: u64) -> u64 {
         let known_us = self.at(elapsed_us);
         let jumped_us = time_us.saturating_sub(known_us);
         (self.time_us, self.read_us) = (known_us + jumped_us, elapsed_us);
-        self.ahead = None;
+        self.ahead.take_if(|ahead| {
+            ahead.least_us = ahead.least_us.saturating_sub(jumped_us);
+            ahead.least_us < AHEAD_FROM_US
+        });
         jumped_us
     }
 }

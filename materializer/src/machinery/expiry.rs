@@ -155,3 +155,28 @@ impl Shown {
         jumped.unwrap_or(now_us)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hourly_notes_do_not_prolong_the_day_after_a_jump() {
+        let mut expiry = Expiry::new(Arc::default());
+        expiry.begin(0, 1);
+        let mut minutes = (0..2 * HOLD_US).step_by(60_000_000);
+        let believed_us = minutes.find(|&elapsed_us| {
+            let wall_us = elapsed_us + 10 * HOLD_US;
+            expiry.follow(elapsed_us, wall_us);
+            if elapsed_us % NOTED_EVERY_MAX_US == 0 {
+                // The primary is a little ahead of this replica.
+                expiry.noted(
+                    elapsed_us,
+                    expiry.now_us(elapsed_us, u64::MAX, wall_us) + 10,
+                );
+            }
+            expiry.held_us(elapsed_us, wall_us) == 0
+        });
+        assert_eq!(believed_us, Some(HOLD_US));
+    }
+}
