@@ -7,7 +7,7 @@ use dfs_wire::v1;
 
 /// Retention is counted in minutes and days, so looking this often is enough.
 const LOOK_EVERY_US: u64 = 1_000_000;
-/// A restart sets the expiry time back by at most this much. One record an hour costs nothing.
+/// On a busy log, a new materializer begins at most this far behind. One record an hour costs nothing.
 pub(crate) const NOTED_EVERY_MAX_US: u64 = 3_600_000_000;
 /// The record itself advances log time, and must not cause the next record.
 const NOTED_EVERY_MIN_US: u64 = 10_000_000;

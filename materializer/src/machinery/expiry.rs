@@ -11,6 +11,7 @@ use dfs_env::{Env, Pace};
 use dfs_wire::Refusal;
 
 use super::open::view_failed;
+use super::saved_expiry::SavedExpiry;
 use crate::control::ExpiryTime;
 use crate::control::floor::NOTED_EVERY_MAX_US;
 use crate::read;
@@ -27,15 +28,17 @@ const JUMP_US: u64 = 60_000_000;
 pub(crate) struct Expiry {
     shown: Arc<Shown>,
     pace: Option<Pace>,
+    saved: Option<SavedExpiry>,
     /// The time that the row contains. Before there is a row, this is where `pace` began.
     noted_us: u64,
 }
 
 impl Expiry {
-    pub(crate) fn new(shown: Arc<Shown>) -> Expiry {
+    pub(crate) fn new(shown: Arc<Shown>, saved: Option<SavedExpiry>) -> Expiry {
         Expiry {
             shown,
             pace: None,
+            saved,
             noted_us: 0,
         }
     }
@@ -68,6 +71,7 @@ impl Expiry {
     fn show(&self, elapsed_us: u64) {
         let paced_us = self.pace.as_ref().map(|pace| pace.at(elapsed_us));
         let ahead_us = paced_us.map_or(0, |paced_us| paced_us.saturating_sub(elapsed_us));
+        self.shown.noted_us.store(self.noted_us, Ordering::Relaxed);
         self.shown.ahead_us.store(ahead_us, Ordering::Relaxed);
     }
 
@@ -112,7 +116,9 @@ impl Expiry {
     }
 
     fn begin(&mut self, elapsed_us: u64, noted_us: u64) {
-        self.pace = Some(Pace::new(noted_us, elapsed_us, HOLD_US));
+        let saved = self.saved.filter(|it| it.noted_us == noted_us);
+        let time_us = saved.map_or(0, |it| it.reached_us).max(noted_us);
+        self.pace = Some(Pace::new(time_us, elapsed_us, HOLD_US));
         self.noted_us = noted_us;
     }
 
@@ -130,12 +136,20 @@ impl Expiry {
 pub(crate) struct Shown {
     /// How far the expiry time is ahead of `Env::elapsed_us`, or 0 if it is not known yet.
     ahead_us: AtomicU64,
+    noted_us: AtomicU64,
 }
 
 impl Shown {
     fn paced_us(&self, env: &Env) -> Option<u64> {
         let ahead_us = self.ahead_us.load(Ordering::Relaxed);
         (ahead_us > 0).then(|| env.elapsed_us().saturating_add(ahead_us))
+    }
+
+    pub(super) fn to_save(&self, env: &Env) -> Option<SavedExpiry> {
+        Some(SavedExpiry {
+            reached_us: self.paced_us(env)?.min(env.wall_us()),
+            noted_us: self.noted_us.load(Ordering::Relaxed),
+        })
     }
 
     /// Returns the values for status: this time, and how far this node's own clock is ahead of it.
@@ -161,8 +175,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_start_continues_the_saved_time_of_the_same_state() {
+        let saved = SavedExpiry {
+            noted_us: 20,
+            reached_us: 50,
+        };
+        for (noted_us, begun_us) in [(10, 10), (20, 50), (60, 60)] {
+            let mut expiry = Expiry::new(Arc::default(), Some(saved));
+            expiry.begin(0, noted_us);
+            assert_eq!(expiry.now_us(0, 99, 99), begun_us);
+        }
+    }
+
+    #[test]
     fn hourly_notes_do_not_prolong_the_day_after_a_jump() {
-        let mut expiry = Expiry::new(Arc::default());
+        let mut expiry = Expiry::new(Arc::default(), None);
         expiry.begin(0, 1);
         let mut minutes = (0..2 * HOLD_US).step_by(60_000_000);
         let believed_us = minutes.find(|&elapsed_us| {

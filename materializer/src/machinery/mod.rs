@@ -57,7 +57,8 @@
 //! - `lanes.rs`: appends; `traced.rs`: spans of sampled requests; `notes.rs`: log messages; `metrics.rs`: counts
 //! - `audited.rs`: passes denied requests and reads to the audit stream
 //! - `handover.rs`: offers the shard to another replica while this store cannot accept writes
-//! - `expiry.rs`: the time that decides about deletions; `entered_times.rs`: times that people enter while log time is ahead
+//! - `expiry.rs`: the time that decides about deletions; `saved_expiry.rs`: keeps it during a restart
+//! - `entered_times.rs`: times that people enter while log time is ahead
 //! - `ignored_settings.rs`: settings in a process's own configuration that differ from the log
 mod access;
 mod affected;
@@ -110,6 +111,7 @@ mod records;
 mod refold;
 mod requester;
 mod role;
+mod saved_expiry;
 mod scratch_store;
 mod search;
 mod settling;

@@ -71,12 +71,18 @@ async fn note_whole(hub: &RoleHub) -> bool {
     }
 }
 
-/// Makes everything durable that is applied now.
+/// Makes everything durable that is applied now, and saves the expiry time.
 pub(crate) async fn persist(hub: &RoleHub, view: &Arc<dyn View>) -> Result<(), dfs_wire::Refusal> {
     let (applied, view) = (hub.published.applied_lsn(), view.clone());
-    hub.on_store(move || view.persist())
-        .await?
-        .map_err(view_failed)?;
+    let expiry = hub.expiry.to_save(&hub.env).zip(hub.dir());
+    hub.on_store(move || {
+        if let Some((expiry, dir)) = expiry {
+            expiry.write(&dir);
+        }
+        view.persist()
+    })
+    .await?
+    .map_err(view_failed)?;
     hub.durable_lsn.fetch_max(applied, Ordering::Relaxed);
     Ok(())
 }

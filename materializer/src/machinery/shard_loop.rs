@@ -26,6 +26,7 @@ use super::own_part::sets_slices;
 use super::promoted_log;
 use super::refold::halted;
 use super::requester::{Arrival, Requester};
+use super::saved_expiry::SavedExpiry;
 use super::slices::reading;
 use super::traced::Traces;
 use crate::failure::stopped;
@@ -111,7 +112,10 @@ impl ShardLoop {
                 shard: hub.shard,
                 current: BTreeMap::new(),
             },
-            expiry: Expiry::new(hub.expiry.clone()),
+            expiry: Expiry::new(
+                hub.expiry.clone(),
+                hub.dir().and_then(|dir| SavedExpiry::read(&dir)),
+            ),
             written: inputs.written,
             stuck: None,
             rank: inputs.rank,

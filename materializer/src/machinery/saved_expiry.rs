@@ -1,0 +1,68 @@
+//! A file with the expiry time that this materializer has reached, so that a restart does not set it back (FOLD-C3).
+//! The file is not made durable. Without it, history and locks only end later.
+use std::fs::File;
+use std::io::Write;
+use std::path::Path;
+
+use dfs_wire::crc32c::crc32c;
+
+const FILE: &str = "expiry";
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct SavedExpiry {
+    /// The time that the state had noted. The file says nothing about another state, such as a restored one.
+    pub(super) noted_us: u64,
+    pub(super) reached_us: u64,
+}
+
+impl SavedExpiry {
+    fn encode(self) -> String {
+        let times = format!("{} {}", self.noted_us, self.reached_us);
+        format!("{times} {:08x}\n", crc32c(times.as_bytes()))
+    }
+
+    /// Returns `None` if the file is missing or damaged.
+    pub(super) fn read(dir: &Path) -> Option<SavedExpiry> {
+        let text = std::fs::read_to_string(dir.join(FILE)).ok()?;
+        let mut times = text.split(' ').map_while(|it| it.parse().ok());
+        let saved = SavedExpiry {
+            noted_us: times.next()?,
+            reached_us: times.next()?,
+        };
+        text.starts_with(&saved.encode()).then_some(saved)
+    }
+
+    /// Writes in place, which also works on most full disks, and leaves no empty file after a crash.
+    pub(super) fn write(self, dir: &Path) {
+        let file = File::options()
+            .create(true)
+            .write(true)
+            .truncate(false)
+            .open(dir.join(FILE));
+        if let Err(error) = file.and_then(|mut file| file.write_all(self.encode().as_bytes())) {
+            tracing::debug!(%error, "cannot save the expiry time");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{FILE, SavedExpiry};
+
+    #[test]
+    fn only_an_intact_file_is_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, saved) = (
+            dir.path(),
+            SavedExpiry {
+                noted_us: 12,
+                reached_us: 34,
+            },
+        );
+        assert_eq!(SavedExpiry::read(dir), None);
+        std::fs::write(dir.join(FILE), saved.encode().replace(" 34 ", " 3400 ")).unwrap();
+        assert_eq!(SavedExpiry::read(dir), None);
+        saved.write(dir);
+        assert_eq!(SavedExpiry::read(dir), Some(saved));
+    }
+}
