@@ -98,6 +98,16 @@ impl Kind {
 }
 
 impl v1::ConversionBegun {
+    /// Returns whether this record ends an earlier job, so that two never work against each other. A conversion of cold files
+    /// is a kind of its own for each redundancy, because it does not do the work of any other.
+    pub fn replaces(&self, earlier: &v1::ConversionBegun) -> bool {
+        let subject = |of: &v1::ConversionBegun| {
+            let cold_to = of.modified_before_ns.map(|_| of.redundancy);
+            (of.tree, of.inode, of.job(), cold_to)
+        };
+        subject(self) == subject(earlier)
+    }
+
     /// Returns the kind of job that this record begins.
     pub fn job(&self) -> Kind {
         match self.merges {

@@ -163,3 +163,28 @@ fn a_merge_ends_although_a_file_is_damaged() {
         );
     });
 }
+
+#[test]
+fn a_wait_for_a_replaced_conversion_succeeds_only_when_its_work_is_done() {
+    quiet_with(SEED, |processes, [fs, other, _]| async move {
+        processes.until_newest_format().await;
+        put(&fs, 0).await;
+        fs.close().await.unwrap();
+        for (second, expected) in [(0, Err(Code::State)), (1, Ok(Some(policy(1))))] {
+            pause(&other, Kind::Convert, true).await;
+            let lsn = other.convert(&at(0), &policy(1), false).await.unwrap().lsn;
+            let wait = async {
+                let waited = other.wait_for_conversion(lsn, |_| {}).await;
+                waited.map_err(|refusal| refusal.code())?;
+                Ok(stored_as(&other, 0).await)
+            };
+            let replace = async {
+                processes.sleep(Duration::from_secs(3)).await;
+                other.convert(&at(0), &policy(second), false).await.unwrap();
+                processes.sleep(Duration::from_secs(3)).await;
+                pause(&other, Kind::Convert, false).await;
+            };
+            assert_eq!(futures::join!(wait, replace).0, expected);
+        }
+    });
+}

@@ -76,8 +76,8 @@ impl Fs {
         lsn: u64,
         tell: impl FnMut(&v1::Conversion),
     ) -> Result<Option<v1::KeptExtents>, Refusal> {
-        let kept = self.wait_for_job(lsn, tell).await?.kept_extents;
-        Ok(kept.into_iter().find(|it| it.lsn == lsn))
+        let (lsn, status) = self.wait_for_job(lsn, tell).await?;
+        Ok(status.kept_extents.into_iter().find(|it| it.lsn == lsn))
     }
 
     /// Does the same for a merge. Returns the short extents that it has left out, if the primary knows of any.
@@ -86,17 +86,20 @@ impl Fs {
         lsn: u64,
         tell: impl FnMut(&v1::Conversion),
     ) -> Result<Vec<v1::UnmergedExtents>, Refusal> {
-        let mut unmerged = self.wait_for_job(lsn, tell).await?.unmerged;
+        let (lsn, status) = self.wait_for_job(lsn, tell).await?;
+        let mut unmerged = status.unmerged;
         unmerged.retain(|it| it.lsn == lsn);
         Ok(unmerged)
     }
 
-    /// Returns the first status of the primary in which the job is over.
+    /// Returns the first status of the primary in which the job is over. A repeated request replaces the job and continues its
+    /// work, so this also returns the LSN of the last one.
     async fn wait_for_job(
         &self,
-        lsn: u64,
+        mut lsn: u64,
         mut tell: impl FnMut(&v1::Conversion),
-    ) -> Result<v1::MaterializerStatusAnswer, Refusal> {
+    ) -> Result<(u64, v1::MaterializerStatusAnswer), Refusal> {
+        let mut last_seen: Option<v1::Conversion> = None;
         loop {
             match self.status_of_primary_only(PROGRESS).await {
                 // A primary that was deposed may not know the request.
@@ -106,10 +109,16 @@ impl Fs {
                 }
                 Ok(primary) => {
                     let mut all = primary.conversions.iter().chain(&primary.merges);
-                    match all.find(|it| it.lsn == lsn) {
-                        Some(conversion) => tell(conversion),
-                        None => return Ok(primary),
-                    }
+                    let repeats = |it: &v1::Conversion| {
+                        last_seen.as_ref().is_some_and(|last| {
+                            it.lsn > lsn && it.path == last.path && it.redundancy == last.redundancy
+                        })
+                    };
+                    let Some(job) = all.find(|it| it.lsn == lsn || repeats(it)) else {
+                        return Ok((lsn, primary));
+                    };
+                    tell(job);
+                    (lsn, last_seen) = (job.lsn, Some(job.clone()));
                 }
                 // Another materializer is about to take over, and continues the conversion.
                 Err(refusal) if refusal.is_retryable() => {}
@@ -125,7 +134,7 @@ fn cancelled(lsn: u64) -> Refusal {
     Refusal::new(
         Code::State,
         what,
-        "an operator has cancelled it, or its file was moved and cannot be found",
+        "an operator has cancelled it, another job has replaced it, or its file was moved and cannot be found",
     )
     .advice("To do the rest, run the command again with the present path")
 }

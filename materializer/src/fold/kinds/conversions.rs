@@ -9,8 +9,7 @@ use dfs_wire::v1;
 /// The number of cancelled jobs that CONTROL remembers. A command that waits for a job looks every second.
 const CANCELLED_MAX: usize = 64;
 
-/// An earlier job of the same kind for the same file or directory ends, so that two never work against each other. A
-/// conversion of cold files is a kind of its own for each redundancy, because it does not do the work of any other.
+/// An earlier job of the same kind for the same file or directory ends.
 pub(crate) fn begun(stage: &mut Stage<'_>, begun: &v1::ConversionBegun) -> Result<(), ViewError> {
     let key = keys::control(letter::CONVERSION, &[stage.lsn]);
     if stage.is_overlay() {
@@ -21,11 +20,7 @@ pub(crate) fn begun(stage: &mut Stage<'_>, begun: &v1::ConversionBegun) -> Resul
         };
     }
     let before = state::conversions(&stage.read())?.into_iter();
-    let subject = |of: &v1::ConversionBegun| {
-        let cold_to = of.modified_before_ns.map(|_| of.redundancy);
-        (of.tree, of.inode, of.job(), cold_to)
-    };
-    for (lsn, _) in before.filter(|(_, other)| subject(other) == subject(begun)) {
+    for (lsn, _) in before.filter(|(_, other)| begun.replaces(other)) {
         end(stage, lsn)?;
     }
     stage.put(Keyspace::Control, &key, Some(begun))

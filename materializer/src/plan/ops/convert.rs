@@ -53,21 +53,38 @@ pub(super) fn begin(
         let why = format!("it is {}, which has no contents", kind_in_words(entry));
         return Err(operation.refuse(Code::WrongKind, why).into());
     }
-    let before = state::conversions(plan.planning.folded)?.len();
-    if before >= CONVERSIONS_MAX {
-        let why = format!("{before} conversions and merges are under way");
+    let before = state::conversions(plan.planning.folded)?;
+    if before.len() >= CONVERSIONS_MAX {
+        let why = format!("{} conversions and merges are under way", before.len());
         let advice = "Wait until some are over, or name a directory above all these files";
         return Err(operation.refuse(Code::Busy, why).advice(advice).into());
     }
     let mut draft = RecordDraft::default();
     draft.done.inode = entry.inode;
-    draft.push(Kind::ConversionBegun(v1::ConversionBegun {
+    let begun = v1::ConversionBegun {
         tree: located.tree,
         parent: located.parent,
         name: located.name.clone(),
         inode: entry.inode,
         path: operation.path.path.clone(),
         ..wanted
-    }));
+    };
+    if let Some(&(begun_lsn, ref earlier)) = before.iter().find(|(_, it)| begun.replaces(it))
+        && !includes(&begun, earlier)
+        && plan.planning.format()? >= MERGES
+    {
+        draft.push(Kind::ConversionEnded(v1::ConversionEnded {
+            begun_lsn,
+            is_cancelled: true,
+        }));
+    }
+    draft.push(Kind::ConversionBegun(begun));
     plan.finish(operation, draft)
+}
+
+/// Returns whether a job does all the work of the one that it replaces.
+fn includes(job: &v1::ConversionBegun, earlier: &v1::ConversionBegun) -> bool {
+    job.redundancy == earlier.redundancy
+        && (earlier.only_copies || !job.only_copies)
+        && job.modified_before_ns >= earlier.modified_before_ns
 }
