@@ -52,7 +52,6 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
         hub: hub.clone(),
         connector,
         left: BTreeSet::new(),
-        copied_lsn: 0,
         current: 0,
         progress: ConversionProgress::default(),
     };
@@ -77,8 +76,6 @@ struct Converting {
     connector: Arc<dyn Connector>,
     /// The groups that have to be frozen before the next search finds more to move.
     left: BTreeSet<u64>,
-    /// The last LSN that was folded when extents moved.
-    copied_lsn: u64,
     /// The LSN of the conversion that goes on; 0: there is none.
     current: u64,
     progress: ConversionProgress,
@@ -145,9 +142,15 @@ impl Converting {
     async fn give_up_unused(&mut self) -> Result<(), Refusal> {
         let unused = self.hub.reports.converting.unused.load_full();
         // In an older list, the extents may have been on their way.
-        let unused = unused
-            .iter()
-            .filter(|(_, since)| **since >= self.copied_lsn);
+        let unused = unused.iter().filter(|(_, since)| {
+            **since
+                >= self
+                    .hub
+                    .reports
+                    .converting
+                    .copied_lsn
+                    .load(Ordering::Relaxed)
+        });
         self.left = unused.map(|(group, _)| *group).collect();
         self.freeze().await.map(drop)
     }
@@ -308,7 +311,11 @@ impl Converting {
         let recorded = self.ask(Work::Move(moved)).await;
         // A record whose answer is late may take effect, too.
         let count = copied.len() as u64;
-        self.copied_lsn = self.hub.published.applied_lsn();
+        self.hub
+            .reports
+            .converting
+            .copied_lsn
+            .store(self.hub.published.applied_lsn(), Ordering::Relaxed);
         self.hub.reports.reaped.fetch_add(count, Ordering::Relaxed);
         recorded?;
         let (from, to) = (from.group, to.group);

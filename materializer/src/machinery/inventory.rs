@@ -458,10 +458,24 @@ impl Inventory {
             passed.units.insert(unit, compared.since);
             let feed = self.listening.feeds.get(&unit);
             compared.run = feed.map_or(0, |feed| feed.run);
+            let extents = compared.lacks.len() as u64 + compared.unlisted.extents;
             if compared.lacks.is_empty() {
                 tracing::debug!(unit, "a unit holds all that it should");
+            } else if compared.since
+                < self
+                    .hub
+                    .reports
+                    .converting
+                    .copied_lsn
+                    .load(Ordering::Relaxed)
+            {
+                // Its next report of changes has the copies that it has got since it began its list.
+                tracing::info!(
+                    unit,
+                    extents,
+                    "the list of a unit lacks extents, which a conversion may have just moved there"
+                );
             } else {
-                let extents = compared.lacks.len() as u64 + compared.unlisted.extents;
                 tracing::warn!(unit, extents, "a unit lacks extents that it should hold");
             }
             self.comparisons.units.insert(unit, compared);

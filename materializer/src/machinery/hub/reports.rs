@@ -137,6 +137,8 @@ pub(crate) struct EmptyGroups {
 /// The known state of conversions of files.
 #[derive(Debug, Default)]
 pub(crate) struct Conversions {
+    /// The last LSN that was folded when extents moved.
+    pub(crate) copied_lsn: AtomicU64,
     /// The groups that extents are to leave as soon as they are frozen.
     pub(crate) left: ArcSwap<BTreeSet<u64>>,
     /// The groups in `left` that can be frozen.
