@@ -19,6 +19,7 @@ use crate::hub::{Hub, Job, LOOK_EVERY, Mirrored, RETRY_EVERY, changed};
 use crate::journal::{Batch, Entry, Facts, SourceFrame};
 use crate::placement::usable;
 use crate::purge::{Damage, Purge};
+use crate::rounds::Rounds;
 use crate::seed;
 use crate::source::{Source, diverged};
 use crate::units::{self, Lacking, Missing, Storer};
@@ -221,7 +222,7 @@ async fn follow(
         has_garbage: false,
         completion: None,
         complete_at: hub.env.now(),
-        suspect_at: hub.env.now(),
+        rounds: Rounds::new(hub.env.now()),
         judged_units: 0,
         mirrored,
     });
@@ -274,8 +275,7 @@ struct Copier {
     completion: Option<Box<Completion>>,
     /// No completion begins before this time.
     complete_at: Instant,
-    /// From this time on, every unit counts as incomplete: an earlier copier may have left it out, or it was slow.
-    suspect_at: Instant,
+    rounds: Rounds,
     /// The number of units with which no group could have a safer redundancy.
     judged_units: usize,
 }
@@ -300,7 +300,7 @@ impl Copier {
         }
         let is_complete =
             |it: &v1::UnitRef| it.live && !self.hub.incomplete.lock().contains(&it.unit_id);
-        let is_compared = self.hub.env.now() < self.suspect_at && self.completion.is_none();
+        let is_compared = self.hub.env.now() < self.rounds.next_at && self.completion.is_none();
         if is_compared && units.iter().all(is_complete) && self.mirrored.lost_extents == 0 {
             self.hub
                 .judged_index
@@ -511,15 +511,8 @@ impl Copier {
     async fn complete(&mut self) {
         let (hub, now) = (self.hub.clone(), self.hub.env.now());
         let units = usable(&hub.members());
-        if now >= self.suspect_at {
-            hub.incomplete
-                .lock()
-                .extend(units.iter().map(|it| it.unit_id));
-            self.suspect_at = now + CHECK_EVERY;
-        }
         if self.completion.is_none() && now >= self.complete_at {
-            let mut live = units.into_iter().filter(|it| it.live);
-            let unit = live.find(|it| hub.incomplete.lock().remove(&it.unit_id));
+            let unit = self.rounds.next(now, &units, &mut hub.incomplete.lock());
             self.completion = unit.map(|unit| Completion::new(unit, self.claim_lsn));
         }
         let Some(mut completion) = self.completion.take() else {
