@@ -7,7 +7,7 @@ use dfs_wire::v1;
 
 /// Retention is counted in minutes and days, so looking this often is enough.
 const LOOK_EVERY_US: u64 = 1_000_000;
-/// On a busy log, a new materializer begins at most this far behind. One record an hour costs nothing.
+/// A new materializer begins about this far behind at most. One record an hour costs nothing.
 pub(crate) const NOTED_EVERY_MAX_US: u64 = 3_600_000_000;
 /// The record itself advances log time, and must not cause the next record.
 const NOTED_EVERY_MIN_US: u64 = 10_000_000;
@@ -74,7 +74,8 @@ impl Floor {
     }
 
     /// FOLD-C1: the log time of an idle log does not advance. If the clocks say that something is old enough to be
-    /// deleted, a tick advances log time, because a full cluster takes no other records.
+    /// deleted, a tick advances log time, because a full cluster takes no other records. So does one after each idle hour,
+    /// which shows to archives that nothing has changed.
     fn wants_tick(
         &mut self,
         facts: &ControlFacts<'_>,
@@ -87,14 +88,14 @@ impl Floor {
         let idle = self.idle.filter(|(seen_us, _)| *seen_us == log_time_us);
         let (_, since_us) = *self.idle.insert(idle.unwrap_or((log_time_us, own_us)));
         let step_us = (retention.time_us / STEPS).max(NOTED_EVERY_MIN_US);
-        if own_us.saturating_sub(since_us) < step_us {
-            return Ok(false);
-        }
-        let next = next_floor(facts.folded, retention, facts.expiry.by_clocks_us)?;
-        if next.is_some() {
+        let idle_us = own_us.saturating_sub(since_us);
+        let is_due = idle_us >= NOTED_EVERY_MAX_US
+            || idle_us >= step_us
+                && next_floor(facts.folded, retention, facts.expiry.by_clocks_us)?.is_some();
+        if is_due {
             self.idle = None;
         }
-        Ok(next.is_some())
+        Ok(is_due)
     }
 
     pub(crate) fn moved(&mut self) {

@@ -234,3 +234,22 @@ fn a_clock_that_jumps_lets_go_of_nothing_until_a_person_confirms_it() {
         assert_eq!(code(&again), Some(Code::State));
     });
 }
+
+/// FOLD-C1: an archive can restore only the times before its last record.
+#[test]
+fn an_idle_log_gets_a_record_after_an_hour() {
+    SimWorld::run(706, |world| async move {
+        let view = Arc::new(MemoryView::new());
+        let mut cluster = Cluster::new(&world);
+        let node = cluster.start_with(1, view.clone()).await;
+        node.is("primary").await;
+        node.env.sleep(10 * MINUTE).await;
+        let before = view.snapshot().stamp.lsn;
+        node.env.sleep(60 * MINUTE).await;
+        assert_eq!(
+            view.snapshot().stamp.lsn,
+            before + 2,
+            "a tick and the expiry time"
+        );
+    });
+}
