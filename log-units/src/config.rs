@@ -18,7 +18,7 @@ const EXTENT_FILE_BYTES: u64 = 1 << 30;
 const SCRUB_BYTES_PER_S: u64 = 8 << 20;
 /// Limit for fetching extents from other units: a quarter of a gigabit link.
 const MEND_BYTES_PER_S: u64 = 32 << 20;
-/// The time before the first scrub, and between two scrubs.
+/// The time between two scrubs. The first one begins an hour after the start.
 const SCRUB_EVERY: Duration = Duration::from_secs(24 * 3600);
 /// The highest speed at which all extents are read in the background: a fifth of a slow disk.
 pub const EXTENT_SCRUB_BYTES_PER_S: u64 = 32 << 20;

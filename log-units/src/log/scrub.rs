@@ -1,5 +1,6 @@
 //! Reads the whole stream from time to time, to find damage before the data is needed (LOG-U7).
 
+use std::iter::{once, repeat};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,8 @@ use dfs_segment::Scanned;
 
 use crate::log::ledger::{Ledger, STAGED_BYTES_MAX};
 
+/// The time of the last scrub is not stored. So the first pause is short, or a unit that restarts daily would never scrub.
+const FIRST_PAUSE_DIVISOR: u32 = 24;
 /// The number of bytes that are read between two pauses.
 const STEP_BYTES: u64 = 256 << 10;
 /// While frames wait for the disk, the scrub pauses for this time and checks again.
@@ -35,8 +38,9 @@ impl Scrub {
         if self.ledger.config.scrub_bytes_per_s == 0 {
             return std::future::pending().await;
         }
-        loop {
-            self.env.sleep(self.ledger.config.scrub_every).await;
+        let every = self.ledger.config.scrub_every;
+        for pause in once(every / FIRST_PAUSE_DIVISOR).chain(repeat(every)) {
+            self.env.sleep(pause).await;
             if let Err(e) = self.round().await {
                 let unit_id = self.ledger.config.unit_id;
                 tracing::warn!(unit_id, "the scrub of the log failed: {e}");

@@ -236,7 +236,13 @@ fn a_scrub_finds_damage_and_it_is_repaired() {
         trio.give_and_cut(&UNITS, 0..100).await;
         damage(&trio, 3, 20).await;
         damage(&trio, 3, 80).await;
-        dfs_env::current().sleep(Duration::from_secs(200)).await;
+        dfs_env::current().sleep(Duration::from_secs(10)).await;
+        assert_eq!(
+            trio.status(3).await.scrub_rounds,
+            1,
+            "the first pause is short"
+        );
+        dfs_env::current().sleep(Duration::from_secs(190)).await;
         let status = trio.status(3).await;
         assert!(
             status.scrub_rounds >= 2 && status.scrub_found >= 2,
