@@ -10,7 +10,7 @@
 //! - `mount.rs`: the state that all calls share; `ops/`: the calls; `running.rs`: the calls that run, and their signals
 //! - `rules/`: the table of inodes, unsaved bytes, and other rules without I/O
 //! - `background.rs`: receives notices, invalidates the caches of the kernel, and stores old writes
-//! - `accounts.rs`: pairs the users of a trusted machine with those of the cluster
+//! - `accounts.rs`: pairs the users of a trusted machine with those of the cluster; `grants.rs`: renews the grants of directories
 //! - `errno.rs`, `metrics.rs`: the errors for programs, and the figures for operators
 //!
 //! # Invariants
@@ -32,6 +32,7 @@ mod background;
 mod commands;
 mod errno;
 mod fuse;
+mod grants;
 mod keeper;
 mod metrics;
 mod mount;

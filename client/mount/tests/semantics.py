@@ -1383,6 +1383,23 @@ def one_user(a, _):
 
 
 @promise
+def below_unlisted(a, _):
+    """A user can mount a directory below one that they may search but not list."""
+    subprocess.run([sys.argv[1], "security", "on"], capture_output=True, check=False)  # an earlier check may have done this
+    home = f"/{a.name}/home"
+    for command in ["user add tenant", f"mkdir {home}", f"chown tenant {home}", f"chmod 711 /{a.name}"]:
+        dfsctl(*command.split())
+    key = json.loads(dfsctl("key", "create", "tenant", "-o", "json"))
+    own, _ = mount("tenant", home, DFSCTL_ACCESS_KEY=key["access_key"], DFSCTL_SECRET_KEY=key["secret_key"])
+    (own / "d").mkdir()
+    (own / "d/file").write_text("text")
+    if can_restart(own):
+        os.kill(state_of(own)["process"], signal.SIGKILL)
+    assert os.listdir(own) == ["d"] and (own / "d/file").read_text() == "text"
+    umount(own)
+
+
+@promise
 def trusted_machine(a, _):
     """With the key of a trusted machine, the cluster checks each `open` and each change for the calling user, with the groups of the process, and records that user. Owners are shown by the numbers that their names have on the machine."""
     def passes(uid, groups, check):

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use crate::links::places;
 
-/// Grants that were not used while this many others arrived are dropped, unless their file is held. So the others take at
+/// Grants that were not used while this many others arrived are dropped, unless they are held or kept. So the others take at
 /// most some MiB.
 const ROUND_GRANTS: u64 = 1 << 15;
 const NO_ROLE: i32 = -1;
@@ -45,6 +45,8 @@ struct OfInode {
     /// The value of `Kept::arrived` at the last use.
     used: u64,
     is_held: bool,
+    /// The program has asked to keep them.
+    is_kept: bool,
 }
 
 /// How a request changes the files that this client holds.
@@ -124,6 +126,12 @@ impl Grants {
         }
     }
 
+    pub(crate) fn keep(&self, inode: u64, is_kept: bool) {
+        if let Some(of_inode) = self.kept.lock().by_inode.get_mut(&inode) {
+            of_inode.is_kept = is_kept;
+        }
+    }
+
     /// Drops the grants of files that were released together with another one.
     pub(crate) fn forget(&self, inodes: &[u64]) {
         let mut kept = self.kept.lock();
@@ -182,7 +190,8 @@ impl Kept {
         of_inode.used = arrived;
         of_inode.is_held |= is_held;
         if arrived.is_multiple_of(ROUND_GRANTS) {
-            let is_needed = |it: &OfInode| it.is_held || it.used + ROUND_GRANTS > arrived;
+            let is_needed =
+                |it: &OfInode| it.is_held || it.is_kept || it.used + ROUND_GRANTS > arrived;
             self.by_inode.retain(|_, it| is_needed(it));
         }
     }
@@ -230,11 +239,14 @@ mod tests {
         assert_eq!(rights(&grants, 5), [14, 12]);
         assert!(rights(&grants, 0).is_empty(), "a path carries nothing");
         assert_eq!(OPENED.sync_scope(6, || rights(&grants, 0)), [14]);
+        made(&grants, 7, 8, Holding::Unchanged);
+        grants.keep(7, true);
         for inode in 100..100 + 2 * ROUND_GRANTS {
             made(&grants, inode, 14, Holding::Unchanged);
         }
         assert!(rights(&grants, 5).is_empty());
         assert_eq!(rights(&grants, 6), [14]);
+        assert_eq!(rights(&grants, 7), [8]);
         made(&grants, 6, 14, Holding::Ends(6));
         assert!(rights(&grants, 6).is_empty());
     }

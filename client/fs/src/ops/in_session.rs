@@ -48,6 +48,11 @@ impl Fs {
         self.shared.dialog.grants.of_inodes(&[inode])
     }
 
+    /// Says whether the present grants of an inode stay, however many others arrive. They still expire without use.
+    pub fn keep_grants(&self, inode: u64, are_kept: bool) {
+        self.shared.dialog.grants.keep(inode, are_kept);
+    }
+
     /// Takes over grants from [`Fs::grants_of`]. Those of a held file stay until it is released.
     pub fn adopt_grants(&self, grants: Vec<v1::Grant>, is_held: bool) {
         self.shared.dialog.grants.adopt(grants, is_held);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_cli::{Call, Exit, Failure, Outcome};
-use dfs_fs::{Consistency, Fs, FsConfig, News, Succession};
+use dfs_fs::{Consistency, Fs, FsConfig, News, Succession, When};
 use fuser::{Config, MountOption, SessionACL};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -22,7 +22,7 @@ use crate::mount::Mount;
 use crate::noting::{Noting, adopt_nodes};
 use crate::rules::notes::Notes;
 use crate::rules::table::Table;
-use crate::{accounts, background, metrics, report};
+use crate::{accounts, background, grants, metrics, report};
 
 /// The time limit of a mount that is not soft. Timers cannot wait for ever.
 const WITHOUT_LIMIT: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -191,6 +191,11 @@ async fn start(
     let fs = Box::pin(connecting).await?;
     fs.will_run_for_long();
     Box::pin(noting.continue_session(&fs)).await?;
+    let needs_grants = user.is_some() && !prepared.options.is_machine;
+    if needs_grants {
+        let when = past.map_or(When::Head, |past| When::Lsn(past.lsn));
+        grants::fetch(&fs, prepared.root.inode, &prepared.options.root, when).await;
+    }
     let (watcher, mut notices) = fs.watch(prepared.options.root.tree());
     let mut table = Table::new(prepared.root, past);
     adopt_nodes(&mut table, &fs, notes)?;
@@ -202,6 +207,9 @@ async fn start(
     mount.with(|state| state.owners = Arc::new(prepared.owners));
     if mount.options.is_machine {
         mount.spawn("accounts", accounts::keep_reading(mount.clone()));
+    }
+    if needs_grants {
+        mount.spawn("grants", grants::keep_renewing(mount.clone()));
     }
     mount.adopt_files(notes, generation);
     match args.metrics {

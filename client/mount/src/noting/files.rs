@@ -31,6 +31,7 @@ pub(crate) fn adopt_nodes(table: &mut Table, fs: &Fs, notes: &Notes) -> Result<(
             other_names: names.collect(),
             lookups: node.lookups,
         };
+        fs.keep_grants(ino, passed.entry.is_directory());
         table.adopt(ino, passed);
     }
     Ok(())
@@ -42,7 +43,12 @@ impl Mount {
         let mut inodes = std::mem::take(&mut state.table.unnoted);
         inodes.dedup();
         for ino in inodes {
-            match state.table.passed(ino) {
+            let passed = state.table.passed(ino);
+            self.fs.keep_grants(
+                ino,
+                passed.as_ref().is_some_and(|it| it.entry.is_directory()),
+            );
+            match passed {
                 Some(passed) => self.noting.put(ino, &self.note_of_node(passed)),
                 None => self.noting.delete::<Node>(ino),
             }

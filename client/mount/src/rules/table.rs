@@ -261,6 +261,17 @@ impl Table {
         self.nodes.get(&ino).map(|node| &**node)
     }
 
+    /// Returns the directories of the present tree, without the root.
+    pub(crate) fn directories(&self) -> impl Iterator<Item = u64> {
+        let present = self
+            .nodes
+            .iter()
+            .filter(|(ino, it)| **ino != ROOT && it.past.is_none() && !it.is_gone);
+        present
+            .filter(|(_, it)| it.entry.is_directory())
+            .map(|(ino, _)| *ino)
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.nodes.len()
     }

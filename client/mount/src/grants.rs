@@ -1,0 +1,65 @@
+//! Keeps the directories that the kernel knows usable. A mount names them by their inodes, which needs a grant if the user
+//! may not list a directory above them (FOLD-M4).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dfs_fs::{Address, Code, Fs, When};
+
+use crate::mount::{Mount, Place};
+use crate::rules::table::ROOT;
+
+const LOOK_EVERY: Duration = Duration::from_secs(600);
+/// A grant is renewed after half of its life.
+const LEFT_US: u64 = 6 * 3_600_000_000;
+
+/// Gets the grant for a directory that is at this address. Returns true if the cluster refuses it for good. The calls that
+/// need the grant then report the reason.
+pub(crate) async fn fetch(fs: &Fs, inode: u64, at: &Address, when: When) -> bool {
+    let found = Box::pin(fs.stat(at, when)).await;
+    fs.keep_grants(inode, true);
+    found.is_err_and(|refusal| matches!(refusal.code(), Code::Denied | Code::NotFound))
+}
+
+pub(crate) async fn keep_renewing(mount: Arc<Mount>) {
+    // Each further attempt would put a refusal into the audit.
+    let mut refused = BTreeSet::new();
+    loop {
+        mount.env.sleep(LOOK_EVERY).await;
+        let mut directories = mount.with(|state| Vec::from_iter(state.table.directories()));
+        directories.sort_unstable(); // most parents then come first
+        let before = std::mem::take(&mut refused);
+        for ino in [ROOT].into_iter().chain(directories) {
+            let Some(place) = due(&mount, ino) else {
+                continue;
+            };
+            if before.contains(&ino) || fetch(&mount.fs, place.inode, &place.at, place.when()).await
+            {
+                refused.extend((ino != ROOT).then_some(ino));
+            }
+            mount.with(|state| state.table.unnoted.push(ino));
+        }
+    }
+}
+
+/// Returns where a directory gets its next grant, if it needs one. The root is kept like an open file. The others are looked
+/// up by their names, so they get the present permissions.
+fn due(mount: &Mount, ino: u64) -> Option<Place> {
+    let (place, now_us) = (mount.place(ino).ok()?, mount.env.wall_us());
+    let grants = mount.fs.grants_of(place.inode).into_iter();
+    let grants = grants.filter(|it| it.is_of_past == place.past.is_some());
+    let at = match (
+        ino,
+        grants.map(|it| it.expires_us.saturating_sub(now_us)).max(),
+    ) {
+        (ROOT, None | Some(0)) => mount.options.root.clone(),
+        (_, None | Some(LEFT_US..)) => return None,
+        (ROOT, _) => return Some(place),
+        _ => {
+            let at = mount.with(|state| state.table.node(ino).map(|it| it.at.clone()))?;
+            Address::below(mount.tree(), mount.place(at.parent).ok()?.inode, &at.name).ok()?
+        }
+    };
+    Some(Place { at, ..place })
+}
