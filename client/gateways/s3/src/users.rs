@@ -19,6 +19,8 @@ use tokio::time::Instant;
 
 /// The cluster is asked again after this time, so a revocation or a new policy counts within a second.
 pub(crate) const KNOWN_FOR: Duration = Duration::from_millis(500);
+/// A client of the gateway itself that is denied is replaced at most this often.
+const SIGN_IN_AGAIN_AFTER: Duration = Duration::from_secs(10);
 const IDLE_FOR: Duration = Duration::from_secs(300);
 /// A lent token lasts a day. After half of it, new requests get a new one, so that long downloads can end.
 const LENT_FOR: Duration = Duration::from_secs(12 * 3600);
@@ -42,6 +44,7 @@ pub(crate) struct Client {
     /// Names the credentials that the cluster has verified. Empty if there are none.
     proof: String,
     profile: Profile,
+    made: Instant,
 }
 
 impl Client {
@@ -161,6 +164,7 @@ impl Users {
             is_administrator,
             proof,
             profile,
+            made: self.env.now(),
         }))
     }
 
@@ -188,6 +192,13 @@ impl Users {
         self.in_time(self.own_client()).await
     }
 
+    /// Does the same, and signs in again if the cluster no longer accepts that client.
+    pub(crate) async fn accepted_own(&self) -> S3Result<Arc<Client>> {
+        let check =
+            |own: Arc<Client>| async move { own.fs.resolve(When::Head).await.map(|_| own.clone()) };
+        self.in_time(Box::pin(self.ask(check))).await
+    }
+
     fn local_key(&self, id: &str) -> Option<&LocalKey> {
         self.local.as_ref().filter(|local| local.id == id)
     }
@@ -200,7 +211,17 @@ impl Users {
         let mut own = self.own_client().await?;
         let mut found = Box::pin(question(own.clone())).await;
         // The cluster may require credentials now, and the profile may have them.
-        if found.is_err() && (self.profile)().is_ok_and(|now| now != own.profile) {
+        let has_changed = || (self.profile)().is_ok_and(|now| now != own.profile);
+        // A certificate is renewed in its file.
+        let may_be_renewed = |why: &Refusal| {
+            why.code() == Code::Denied
+                && !own.proof.is_empty()
+                && self.env.now() > own.made + SIGN_IN_AGAIN_AFTER
+        };
+        if found
+            .as_ref()
+            .is_err_and(|why| has_changed() || may_be_renewed(why))
+        {
             *self.own.lock().await = None;
             own = self.own_client().await?;
             found = Box::pin(question(own.clone())).await;

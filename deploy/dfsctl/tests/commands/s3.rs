@@ -458,3 +458,24 @@ fn a_gateway_acts_for_the_user_of_each_key() {
     until_the_key_is_unknown(&bob);
     alice.ok("DELETE /hers/d/k", "");
 }
+
+#[test]
+fn a_gateway_signs_in_with_a_certificate_that_was_renewed_in_its_file() {
+    let (system, _) = Client::up();
+    system.steps("security on; security require; user add s3 --role gateway");
+    until("the server has its CA", || {
+        (system.run(["cert", "issue", "s3", "--out", "own.pem"]).code == 0).then_some(())
+    });
+    let (_serving, printed) = gateway(&system, &[], &[("DFSCTL_CERTIFICATE", "own.pem")]);
+    let client = Client::of(&printed, &system.json("key create admin"));
+    client.ok("GET /", "");
+    system.steps("user revoke s3");
+    until("the gateway is refused", || {
+        (client.ask("GET /").status != 200).then_some(())
+    });
+    system.steps("cert issue s3 --out new.pem");
+    std::fs::rename(system.path("new.pem"), system.path("own.pem")).expect("replaced");
+    until("it has signed in again", || {
+        (client.ask("GET /").status == 200).then_some(())
+    });
+}

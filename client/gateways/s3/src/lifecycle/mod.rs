@@ -146,7 +146,7 @@ impl Gateway {
 
     /// `swept` has the last sweep of each bucket.
     async fn apply_all_rules(&self, swept: &mut BTreeMap<String, Swept>) -> S3Result {
-        let own = self.users.own().await?;
+        let own = self.users.accepted_own().await?;
         // The names are read first, because the state that a listing began in may be gone after a long sweep.
         let (mut entries, mut names) = (own.fs.list_all(&self.root, When::Head), Vec::new());
         while let Some(entry) = entries.try_next().await.map_err(refused)? {
