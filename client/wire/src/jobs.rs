@@ -97,6 +97,43 @@ impl Kind {
     }
 }
 
+/// Follows a conversion or a merge through the reports of the primary. A repeated request replaces the job, and continues
+/// its work.
+#[derive(Debug)]
+pub struct FollowedJob {
+    /// The record that began the job, or its last repetition.
+    pub lsn: u64,
+    last_seen: Option<v1::Conversion>,
+    /// The jobs up to this one have run beside it.
+    newest_lsn: u64,
+}
+
+impl FollowedJob {
+    pub fn new(lsn: u64) -> FollowedJob {
+        FollowedJob {
+            lsn,
+            last_seen: None,
+            newest_lsn: lsn,
+        }
+    }
+
+    /// Returns `None` if the job is over, or was cancelled.
+    pub fn find_in(&mut self, primary: &v1::MaterializerStatusAnswer) -> Option<&v1::Conversion> {
+        let all = primary.conversions.iter().chain(&primary.merges);
+        let last = self
+            .last_seen
+            .as_ref()
+            .filter(|it| !primary.cancelled_lsns.contains(&it.lsn));
+        let repeats = |it: &v1::Conversion| {
+            it.lsn > self.newest_lsn
+                && last.is_some_and(|last| it.path == last.path && it.redundancy == last.redundancy)
+        };
+        let job = all.clone().find(|it| it.lsn == self.lsn || repeats(it))?;
+        (self.lsn, self.newest_lsn) = (job.lsn, all.map(|it| it.lsn).max()?);
+        Some(self.last_seen.insert(job.clone()))
+    }
+}
+
 impl v1::ConversionBegun {
     /// Returns whether this record ends an earlier job, so that two never work against each other. A conversion of cold files
     /// is a kind of its own for each redundancy, because it does not do the work of any other.

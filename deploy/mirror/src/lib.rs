@@ -13,7 +13,8 @@
 //! - `source.rs`: the connection to the source; `contact.rs`: whether it runs; `lag.rs`: how old the state is; `metrics.rs`: the figures
 //! - `watch.rs`: asks the source for its end and its role; `successor.rs`: remembers that the source mirrors a third cluster
 //! - `placement.rs`: chooses units for the source's groups; `units.rs`: stores and lists extents; `purge.rs`: deletes them
-//! - `completion.rs`, `rounds.rs`: gives a unit the copies that it has missed; `listed.rs`: the lists of the units during a seed
+//! - `completion.rs`: gives a unit the copies that it has missed; `rounds.rs`: chooses that unit
+//! - `listed.rs`: the lists of the units during a seed
 //! - `testing.rs` (feature): lets tests damage the state, and ask for a base
 //!
 //! # Invariants

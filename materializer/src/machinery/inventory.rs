@@ -362,6 +362,7 @@ impl Inventory {
             members,
             groups: &self.cluster.groups,
             sizes,
+            empty_groups: &self.hub.reports.empty_groups.load().groups,
             findings: &findings,
             comparisons: &self.comparisons,
             report: &report,

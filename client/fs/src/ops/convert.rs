@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dfs_wire::jobs::FollowedJob;
 use dfs_wire::v1::mutate;
 use dfs_wire::{Code, Refusal, v1};
 
@@ -92,34 +93,24 @@ impl Fs {
         Ok(unmerged)
     }
 
-    /// Returns the first status of the primary in which the job is over. A repeated request replaces the job and continues its
-    /// work, so this also returns the LSN of the last one.
+    /// Returns the first status of the primary in which the job is over, and the LSN of its last repetition.
     async fn wait_for_job(
         &self,
-        mut lsn: u64,
+        lsn: u64,
         mut tell: impl FnMut(&v1::Conversion),
     ) -> Result<(u64, v1::MaterializerStatusAnswer), Refusal> {
-        let mut last_seen: Option<v1::Conversion> = None;
+        let mut job = FollowedJob::new(lsn);
         loop {
             match self.status_of_primary_only(PROGRESS).await {
                 // A primary that was deposed may not know the request.
-                Ok(primary) if primary.applied_lsn < lsn => {}
-                Ok(primary) if primary.cancelled_lsns.contains(&lsn) => {
+                Ok(primary) if primary.applied_lsn < job.lsn => {}
+                Ok(primary) if primary.cancelled_lsns.contains(&job.lsn) => {
                     return Err(cancelled(lsn));
                 }
-                Ok(primary) => {
-                    let mut all = primary.conversions.iter().chain(&primary.merges);
-                    let repeats = |it: &v1::Conversion| {
-                        last_seen.as_ref().is_some_and(|last| {
-                            it.lsn > lsn && it.path == last.path && it.redundancy == last.redundancy
-                        })
-                    };
-                    let Some(job) = all.find(|it| it.lsn == lsn || repeats(it)) else {
-                        return Ok((lsn, primary));
-                    };
-                    tell(job);
-                    (lsn, last_seen) = (job.lsn, Some(job.clone()));
-                }
+                Ok(primary) => match job.find_in(&primary) {
+                    Some(progress) => tell(progress),
+                    None => return Ok((job.lsn, primary)),
+                },
                 // Another materializer is about to take over, and continues the conversion.
                 Err(refusal) if refusal.is_retryable() => {}
                 Err(refusal) => return Err(refusal),

@@ -76,7 +76,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 struct Known {
     lsn: u64,
     balance: v1::Balance,
-    /// There is a unit that the primary has not asked for its disk yet.
+    /// The primary does not know the disk of a live unit yet.
     is_behind: bool,
 }
 
@@ -99,7 +99,7 @@ async fn look(call: &Call, connector: &Arc<NodeConnector>) -> Outcome<Known> {
     let mut units = seen.status.units.iter().map(|(unit, _)| unit);
     Ok(Known {
         lsn: seen.last_lsn(),
-        is_behind: balance.waits_for.is_empty() && units.any(is_new),
+        is_behind: units.any(is_new),
         balance,
     })
 }

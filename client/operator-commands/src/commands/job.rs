@@ -8,7 +8,7 @@ use cluster_jobs::{ClusterJobs, columns};
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::Outcome;
-use dfs_wire::jobs::{Kind, Name};
+use dfs_wire::jobs::{FollowedJob, Kind, Name};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -120,19 +120,36 @@ async fn list(call: &Call) -> Outcome {
     list.end(jobs.lsn(), false)
 }
 
-async fn watch(call: &Call, name: Name, within: Duration) -> Outcome {
+/// The primary counts its own work once a second. After this time it has seen what an earlier command has caused.
+const COUNTED_AFTER: Duration = Duration::from_secs(2);
+
+/// Returns how long it has waited.
+async fn await_count(call: &Call, kind: Kind, within: Duration) -> Duration {
+    if !matches!(kind, Kind::Repair | Kind::Balance | Kind::Collect) {
+        return Duration::ZERO;
+    }
+    let pause = COUNTED_AFTER.min(within);
+    call.env.sleep(pause).await;
+    pause
+}
+
+async fn watch(call: &Call, mut name: Name, within: Duration) -> Outcome {
     let pace = Pace {
         look_every: Duration::from_secs(1),
         report_every: Duration::from_secs(2),
         prefix: format!("job/{name}: "),
     };
     let late = Late {
-        within,
+        within: within - await_count(call, name.kind, within).await,
         what: format!("job/{name} has not ended"),
         advice: "The job does not depend on this command; run it again to follow the job",
     };
     let (mut is_first, mut before, mut shown) = (true, 0, 0);
     let mut watched_scrubs = BTreeSet::new();
+    let mut request = name
+        .number
+        .filter(|_| cluster_jobs::is_requested(name.kind))
+        .map(FollowedJob::new);
     let ended = follow(call, pace, late, async || {
         let jobs = match ClusterJobs::gather(call).await {
             Err(failure) if failure.exit == Exit::Unavailable => return Ok(Look::Unknown(failure)),
@@ -142,6 +159,9 @@ async fn watch(call: &Call, name: Name, within: Duration) -> Outcome {
             jobs.get(name)?; // refuses a job that never existed
         }
         watched_scrubs.extend(jobs.scrubs(|it| it.ended_us == 0));
+        if let (Some(request), Some((_, primary))) = (&mut request, jobs.cluster.primary()) {
+            name.number = request.find_in(primary).map(|it| it.lsn).or(name.number);
+        }
         let Some(mut job) = jobs.work(name).cloned() else {
             return Ok(Look::Ended(jobs));
         };

@@ -1,5 +1,6 @@
-//! Pauses, follows and cancels drains and scrubs.
+//! Pauses, follows and cancels jobs.
 use crate::encoded::noise;
+use crate::host::{Host, live_units};
 use crate::system::{Ended, System, pause};
 use serde_json::Value;
 use std::io::Read;
@@ -24,7 +25,11 @@ fn until(system: &System, command: &[&str], text: &str) {
 
 /// Starts `job watch`. Its first report shows that it has found the job.
 fn watch(system: &System, job: &str) -> Child {
-    let mut command = system.command(["job", "watch", job]);
+    start_waiting(system, ["job", "watch", job])
+}
+
+fn start_waiting(system: &System, words: [&str; 3]) -> Child {
+    let mut command = system.command(words);
     command.stdout(Stdio::null()).stderr(Stdio::piped());
     let mut watching = command.spawn().expect("it runs");
     let reports = watching.stderr.as_mut().expect("piped");
@@ -126,4 +131,73 @@ fn a_cancelled_scrub_is_no_success() {
     system.ok(["job", "cancel", "job/scrub"]);
     assert_eq!(watching.wait().expect("it ends").code(), Some(4));
     system.ok(["job", "watch", "job/scrub"]);
+}
+
+/// Starts these units, and stores three copies of a file after the primary has counted the sizes of the groups.
+fn with_a_file(names: &[&str]) -> Host {
+    let mut host = Host::with_copies("\"sequencer\", \"materializer\"", 3);
+    host.units(names);
+    host.until("all units run", |it| {
+        live_units(it) == names.len() && it["health"] == "healthy"
+    });
+    host.system.write("file", noise(300_000));
+    host.system.steps("job list; put file /file");
+    host
+}
+
+#[test]
+fn a_repair_that_lacks_a_unit_has_work_left() {
+    let mut host = with_a_file(&["one", "two", "three"]);
+    let unit = host.unit("two");
+    host.stop(&["two"]);
+    until(&host.system, &["node", "remove", &unit, "--lost", "-y"], "");
+    until(
+        &host.system,
+        &["job", "get", "job/repair"],
+        "another log unit with room",
+    );
+    let watched = host
+        .system
+        .run(["job", "watch", "job/repair", "--deadline", "100ms"]);
+    assert_eq!(watched.code, 7, "{watched:?}");
+}
+
+#[test]
+fn the_drain_of_a_unit_that_is_lost_is_no_success() {
+    let names = ["one", "two", "three", "four"];
+    let mut host = with_a_file(&names);
+    host.system
+        .steps("job pause job/drain-unit; job pause job/repair");
+    let id = &host.system.json("block locate /file")["items"][0]["unit"];
+    let unit = format!("unit/{id}");
+    let name = names
+        .into_iter()
+        .find(|it| host.unit(it) == unit)
+        .expect("a unit has the file");
+    let draining = start_waiting(&host.system, ["node", "drain", &unit]);
+    let watching = watch(&host.system, &format!("job/drain-unit-{id}"));
+    host.stop(&[name]);
+    until(&host.system, &["node", "remove", &unit, "--lost", "-y"], "");
+    for mut waiting in [draining, watching] {
+        assert_eq!(waiting.wait().expect("it ends").code(), Some(4));
+    }
+}
+
+#[test]
+fn a_watch_follows_the_job_that_repeats_its_own() {
+    let system = System::up();
+    system.steps("job pause job/merge");
+    let merge = || {
+        system.json("block merge /")["job"]
+            .as_str()
+            .expect("a name")
+            .to_owned()
+    };
+    let mut watching = watch(&system, &merge());
+    let second = merge();
+    let mut later = watch(&system, &second); // the first one looks again in this time
+    system.ok(["job", "cancel", &second]);
+    for waiting in [&mut watching, &mut later] {
+        assert_eq!(waiting.wait().expect("it ends").code(), Some(4));
+    }
 }

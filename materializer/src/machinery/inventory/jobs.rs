@@ -3,7 +3,7 @@
 //!
 //! This module makes no decisions. The decisions of each job are records, or follow from the state, so another primary
 //! finds the same work left.
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use dfs_wire::jobs::{Kind, Name, SAFE_MODE};
 use dfs_wire::v1;
@@ -30,6 +30,8 @@ pub(super) struct Seen<'a> {
     pub(super) members: &'a v1::Members,
     pub(super) groups: &'a Groups,
     pub(super) sizes: &'a Sizes,
+    /// The groups that lack units and have no files. The sizes may be older than the files of the others.
+    pub(super) empty_groups: &'a BTreeSet<u64>,
     pub(super) findings: &'a Findings,
     pub(super) comparisons: &'a Comparisons,
     pub(super) report: &'a InventoryReport,
@@ -98,7 +100,8 @@ fn repair(seen: &Seen<'_>) -> Option<Left> {
         };
         to_join += left;
         let is_stuck = !is_chosen || joining(group).any(|unit| units.is_full(unit));
-        awaits_room |= is_short && left > 0 && is_stuck;
+        let may_have_files = !is_chosen && !seen.empty_groups.contains(&group.group);
+        awaits_room |= is_short && (left > 0 || may_have_files) && is_stuck;
     }
     let failed = seen.report.holdings.iter();
     let mut failed = failed.filter(|it| !it.fetch_failed.is_empty());
@@ -112,7 +115,7 @@ fn repair(seen: &Seen<'_>) -> Option<Left> {
         None => String::new(),
     };
     let bytes = lacking + to_join;
-    (bytes > 0).then_some(Left { bytes, waits_for })
+    (bytes > 0 || awaits_room).then_some(Left { bytes, waits_for })
 }
 
 fn drains(seen: &Seen<'_>) -> Vec<(Name, Left)> {
@@ -349,6 +352,7 @@ mod tests {
             conversions: &BTreeMap::new(),
             merges: &BTreeMap::new(),
             is_reaping: false,
+            empty_groups: &BTreeSet::new(),
             is_collection_blocked: false,
         });
         let work = work.iter();

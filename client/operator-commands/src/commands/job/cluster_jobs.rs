@@ -71,6 +71,15 @@ impl ClusterJobs {
     pub(super) fn work(&self, name: Name) -> Option<&Job> {
         self.find(name).filter(|job| match name.kind {
             Kind::Scrub => !job.is_paused || !self.scrubs(|it| it.ended_us == 0).is_empty(),
+            // The primary lists it for some more seconds, in which the unit may be removed.
+            Kind::DrainUnit
+                if name
+                    .number
+                    .and_then(|id| self.unit(id))
+                    .is_some_and(|it| it.drained) =>
+            {
+                false
+            }
             kind => job.name.number.is_some() || !kind.is_numbered(),
         })
     }
@@ -126,7 +135,7 @@ impl ClusterJobs {
         match (name.kind, name.number) {
             (Kind::DrainUnit, Some(unit)) => self
                 .unit(unit)
-                .is_some_and(|it| it.state() == UnitState::Active),
+                .is_some_and(|it| it.state() != UnitState::Draining),
             _ => self
                 .cluster
                 .primary()
@@ -279,7 +288,7 @@ fn add_pauses(jobs: &mut Vec<Job>, settings: &v1::Settings) {
 }
 
 /// Returns true for the jobs that a user begins with a record.
-fn is_requested(kind: Kind) -> bool {
+pub(super) fn is_requested(kind: Kind) -> bool {
     matches!(kind, Kind::Convert | Kind::Merge)
 }
 

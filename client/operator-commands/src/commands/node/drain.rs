@@ -82,9 +82,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let mut files = None;
     let ended = follow(call, pace, late, async || {
         let progress = ask(&group, &args, true).await?;
-        if progress.state() == v1::UnitState::Active {
-            return Err(cancelled(&name));
-        }
+        check_draining(&name, &progress)?;
         let far = far(&mut files, &progress);
         Ok(match progress.is_over() {
             true => Look::Ended(progress),
@@ -137,12 +135,21 @@ fn far(files: &mut Option<Files>, progress: &v1::DrainProgress) -> String {
     }
 }
 
-/// Somebody else has ended the drain. This command must not begin it again.
-fn cancelled(name: &str) -> Failure {
+/// Fails if somebody else has ended the drain. This command must not begin it again.
+fn check_draining(name: &str, progress: &v1::DrainProgress) -> Outcome {
+    let (why, advice) = match progress.state() {
+        v1::UnitState::Active => (
+            "the unit gets new data again, because of dfsctl job cancel, node drain --undo or node restore",
+            format!("Ask who did this; to begin again: dfsctl node drain {name}"),
+        ),
+        v1::UnitState::Dead => (
+            "the unit was removed, perhaps before other units had its data",
+            "See whether files lack copies: dfsctl status".to_owned(),
+        ),
+        _ => return Ok(()),
+    };
     let what = format!("the drain of {name} was cancelled");
-    let why = "the unit gets new data again, because of dfsctl job cancel, node drain --undo or node restore";
-    let advice = format!("Ask who did this; to begin again: dfsctl node drain {name}");
-    Failure::new(Exit::Conflict, what, why, advice)
+    Err(Failure::new(Exit::Conflict, what, why, advice))
 }
 
 /// The first request begins the drain. Later ones ask only for its progress.

@@ -165,10 +165,13 @@ async fn wait(call: &Call, args: &Args, lsn: u64) -> Outcome<Seen> {
         };
         let is_asked = |copies| args.copies.is_none_or(|asked| asked == copies);
         let awaited = match Slices::of(&seen, args.divided()) {
+            Some(it) if it.map.lsn > lsn && !is_asked(it.map.copies) => {
+                return Err(replaced(it.of));
+            }
             Some(it) if !it.are_settled() || may_spread(it.in_one_rack()) => {
                 Some(format!("{} {}", it.of.title(), it.line()))
             }
-            Some(it) if is_asked(it.map.copies) || it.map.lsn > lsn => None,
+            Some(it) if is_asked(it.map.copies) => None,
             // A materializer that catches up may not have reached the first map.
             None if is_asked(0) && (seen.primary().is_some() || seen.members().is_mirror) => None,
             _ => Some("the primary has not reported its share".to_owned()),
@@ -180,6 +183,20 @@ async fn wait(call: &Call, args: &Args, lsn: u64) -> Outcome<Seen> {
         call.messages.note(&note);
     }
     Ok(seen)
+}
+
+fn replaced(of: Divided) -> Failure {
+    let what = format!("the {} do not have these copies", of.parts());
+    let advice = format!(
+        "Ask who did this; see the number in force: {}",
+        of.command()
+    );
+    Failure::new(
+        Exit::Conflict,
+        what,
+        "another command has changed their number",
+        advice,
+    )
 }
 
 /// Returns what an operator may not expect of settled slices.
