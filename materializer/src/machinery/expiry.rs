@@ -54,7 +54,12 @@ impl Expiry {
             let oldest = state::floor(folded).map_err(view_failed)?.max(1);
             let oldest_us = read::moment_of(folded, oldest)?.log_time_us;
             let noted_us = state::expiry_us(folded).map_err(view_failed)?;
-            self.begin(elapsed_us, noted_us.max(oldest_us));
+            let begun_us = noted_us.max(oldest_us);
+            let saved_us = self
+                .saved
+                .map_or(0, |it| it.time_for(noted_us..=begun_us, own_us));
+            self.pace = Some(Pace::new(begun_us.max(saved_us), elapsed_us, HOLD_US));
+            self.noted_us = begun_us;
         }
         let believed_us = self.follow(elapsed_us, own_us);
         if believed_us >= NOTED_EVERY_MAX_US {
@@ -115,13 +120,6 @@ impl Expiry {
         pace.map_or(0, |pace| pace.follow(elapsed_us, own_us))
     }
 
-    fn begin(&mut self, elapsed_us: u64, noted_us: u64) {
-        let saved = self.saved.filter(|it| it.noted_us == noted_us);
-        let time_us = saved.map_or(0, |it| it.reached_us).max(noted_us);
-        self.pace = Some(Pace::new(time_us, elapsed_us, HOLD_US));
-        self.noted_us = noted_us;
-    }
-
     /// Notes a new value of the row. The primary has recorded the time, or a person has confirmed it.
     fn noted(&mut self, elapsed_us: u64, noted_us: u64) {
         self.noted_us = self.noted_us.max(noted_us);
@@ -175,22 +173,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_start_continues_the_saved_time_of_the_same_state() {
-        let saved = SavedExpiry {
-            noted_us: 20,
-            reached_us: 50,
-        };
-        for (noted_us, begun_us) in [(10, 10), (20, 50), (60, 60)] {
-            let mut expiry = Expiry::new(Arc::default(), Some(saved));
-            expiry.begin(0, noted_us);
-            assert_eq!(expiry.now_us(0, 99, 99), begun_us);
-        }
-    }
-
-    #[test]
     fn hourly_notes_do_not_prolong_the_day_after_a_jump() {
         let mut expiry = Expiry::new(Arc::default(), None);
-        expiry.begin(0, 1);
+        expiry.pace = Some(Pace::new(1, 0, HOLD_US));
         let mut minutes = (0..2 * HOLD_US).step_by(60_000_000);
         let believed_us = minutes.find(|&elapsed_us| {
             let wall_us = elapsed_us + 10 * HOLD_US;

@@ -2,6 +2,7 @@
 //! The file is not made durable. Without it, history and locks only end later.
 use std::fs::File;
 use std::io::Write;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use dfs_wire::crc32c::crc32c;
@@ -16,6 +17,15 @@ pub(crate) struct SavedExpiry {
 }
 
 impl SavedExpiry {
+    /// Returns the time with which a start continues, or 0. `noted_us` reaches from the row to the time of the floor, if that
+    /// is later. The clock may have been corrected since the file was written.
+    pub(super) fn time_for(self, noted_us: RangeInclusive<u64>, wall_us: u64) -> u64 {
+        match noted_us.contains(&self.noted_us) {
+            true => self.reached_us.min(wall_us),
+            false => 0,
+        }
+    }
+
     fn encode(self) -> String {
         let times = format!("{} {}", self.noted_us, self.reached_us);
         format!("{times} {:08x}\n", crc32c(times.as_bytes()))
@@ -48,6 +58,19 @@ impl SavedExpiry {
 #[cfg(test)]
 mod tests {
     use super::{FILE, SavedExpiry};
+
+    #[test]
+    fn a_start_continues_the_time_of_the_same_state_up_to_its_clock() {
+        let saved = SavedExpiry {
+            noted_us: 20,
+            reached_us: 50,
+        };
+        assert_eq!(
+            [10..=10, 20..=20, 0..=30, 30..=30].map(|it| saved.time_for(it, 99)),
+            [0, 50, 50, 0]
+        );
+        assert_eq!(saved.time_for(20..=20, 40), 40);
+    }
 
     #[test]
     fn only_an_intact_file_is_read() {

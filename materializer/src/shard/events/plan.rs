@@ -98,7 +98,7 @@ impl<A> Shard<A> {
         };
         let context = Context {
             now_ns: i64::try_from(time_us(self.clocks, request) * 1000).unwrap_or(i64::MAX),
-            expiry_us: self.external.expiry.by_clocks_us,
+            expiry_us: time_of_locks(self.clocks, self.external.expiry.by_clocks_us),
             ..context(op, primary, &self.control.settings)
         };
         let (is_asked_only, is_awaited) = (slot.is_none(), !op.waiters.is_empty());
@@ -205,6 +205,13 @@ fn context<'a, A>(op: &'a Op<A>, primary: &Primary, settings: &'a v1::Settings) 
     }
 }
 
+/// FOLD-C2: the expiry time follows the own clock after a day, so the sequencer must agree that a lock has ended.
+fn time_of_locks(clocks: Clocks, expiry_us: u64) -> u64 {
+    clocks
+        .sequencer_us
+        .map_or(expiry_us, |it| it.min(expiry_us))
+}
+
 /// Returns the time of a request. All processes compare the times in the table of users with that of the sequencer
 /// (FOLD-A4), so these must come from the same clock.
 fn time_us(clocks: Clocks, request: &v1::Mutate) -> u64 {
@@ -245,6 +252,16 @@ fn makes_room(request: &v1::Mutate) -> bool {
 mod tests {
     use super::{Clocks, time_us};
     use dfs_wire::v1::{self, mutate::Op};
+
+    #[test]
+    fn one_clock_that_is_ahead_ends_no_lock() {
+        let clocks = Clocks {
+            now_us: 0,
+            wall_us: 9,
+            sequencer_us: Some(5),
+        };
+        assert_eq!([3, 9].map(|it| super::time_of_locks(clocks, it)), [3, 5]);
+    }
 
     #[test]
     fn only_a_change_of_users_has_the_time_of_the_sequencer() {
