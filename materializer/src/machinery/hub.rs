@@ -55,6 +55,8 @@ pub(crate) use reports::{
 /// The maximum number of simultaneous calls into the store. They are enough to keep a disk busy, and few enough that
 /// blocked calls leave threads for others.
 const STORE_CALLS_MAX: usize = 32;
+/// Reads of clients take at most this many of them.
+const READS_MAX: usize = STORE_CALLS_MAX * 3 / 4;
 
 pub(crate) struct RoleHub {
     pub(crate) env: Env,
@@ -112,6 +114,7 @@ pub(crate) struct RoleHub {
     pub(crate) turns: LoopProgress,
     /// Limits the number of simultaneous calls of [`RoleHub::on_store`].
     pub(crate) calls: Arc<Semaphore>,
+    pub(crate) reads: Arc<Semaphore>,
     /// FOLD-X4b: the suspicion about the state in this store, or about the state that has to be folded next.
     suspect: Mutex<Option<Suspect>>,
     /// The LSN of the snapshot that the state was built from, or 0 if it was built from LSN 1.
@@ -196,6 +199,7 @@ impl RoleHub {
             is_replica: AtomicBool::new(false),
             turns: LoopProgress::default(),
             calls: Arc::new(Semaphore::new(STORE_CALLS_MAX)),
+            reads: Arc::new(Semaphore::new(READS_MAX)),
             suspect: Mutex::new(opening.suspect),
             begun_lsn: AtomicU64::new(opening.begun_lsn),
             dir: opening.dir,

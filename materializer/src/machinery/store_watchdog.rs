@@ -96,16 +96,13 @@ impl RoleHub {
         Ok(*done.downcast().expect("it is the result of `work`"))
     }
 
-    /// Does the same for a client's read of entries. With slices it may wait for long, so it leaves some calls for the role itself.
+    /// Does the same for a client's read of entries. It may take long, so it leaves some calls for the role itself.
     pub(crate) async fn read_entries<T, F>(&self, work: F) -> Result<T, Refusal>
     where
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        let place = match self.slices.are_used() {
-            true => self.slices.reads.clone().acquire_owned().await.ok(),
-            false => None,
-        };
+        let place = self.reads.clone().acquire_owned().await;
         self.on_store(move || {
             let _until_done = place;
             work()

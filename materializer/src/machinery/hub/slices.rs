@@ -1,6 +1,5 @@
 //! The facts about slices and buckets that the tasks of a role share.
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwapOption;
@@ -16,8 +15,6 @@ use crate::view::Share;
 
 /// The calls into the store for other materializers. They have their own limit, because all others may wait for such calls.
 const CALLS_MAX: usize = 8;
-/// The calls for reads of clients, which may wait for a silent materializer. They leave some calls for the role itself.
-const READS_MAX: usize = super::STORE_CALLS_MAX * 3 / 4;
 
 pub(crate) struct Slices {
     /// `None` if the entries were never divided.
@@ -30,7 +27,6 @@ pub(crate) struct Slices {
     /// The rows that other nodes have said they hold.
     pub(crate) heard: Mutex<BTreeMap<u64, Share>>,
     pub(crate) calls: Semaphore,
-    pub(crate) reads: Arc<Semaphore>,
     /// The store may lack versions of the states before this LSN (FOLD-D7).
     pub(crate) swept_lsn: AtomicU64,
     /// The states that are read for a long time.
@@ -74,7 +70,6 @@ impl Default for Slices {
             replaced: ReplacedEntries::default(),
             heard: Mutex::default(),
             calls: Semaphore::new(CALLS_MAX),
-            reads: Arc::new(Semaphore::new(READS_MAX)),
             swept_lsn: AtomicU64::new(0),
             reading: Mutex::default(),
             is_suspected: AtomicBool::new(false),
