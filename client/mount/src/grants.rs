@@ -7,16 +7,24 @@ use std::time::Duration;
 
 use dfs_fs::{Address, Code, Fs, When};
 
-use crate::mount::{Mount, Place};
-use crate::rules::table::ROOT;
+use crate::mount::{Mount, Options, Place};
+use crate::rules::table::{Past, ROOT};
 
 const LOOK_EVERY: Duration = Duration::from_secs(600);
 /// A grant is renewed after half of its life.
 const LEFT_US: u64 = 6 * 3_600_000_000;
 
-/// Gets the grant for a directory that is at this address. Returns true if the cluster refuses it for good. The calls that
+/// Each process of a mount begins without this grant.
+pub(crate) async fn fetch_for_root(fs: &Fs, options: &Options, inode: u64, past: Option<Past>) {
+    if options.restricted.is_some() {
+        let when = past.map_or(When::Head, |past| When::Lsn(past.lsn));
+        fetch(fs, inode, &options.root, when).await;
+    }
+}
+
+/// Gets the grant for a directory that is at this address. Returns true if another attempt would fail too. The calls that
 /// need the grant then report the reason.
-pub(crate) async fn fetch(fs: &Fs, inode: u64, at: &Address, when: When) -> bool {
+async fn fetch(fs: &Fs, inode: u64, at: &Address, when: When) -> bool {
     let found = Box::pin(fs.stat(at, when)).await;
     fs.keep_grants(inode, true);
     found.is_err_and(|refusal| matches!(refusal.code(), Code::Denied | Code::NotFound))

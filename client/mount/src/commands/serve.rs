@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_cli::{Call, Exit, Failure, Outcome};
-use dfs_fs::{Consistency, Fs, FsConfig, News, Succession, When};
+use dfs_fs::{Consistency, Fs, FsConfig, News, Succession};
 use fuser::{Config, MountOption, SessionACL};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -191,11 +191,7 @@ async fn start(
     let fs = Box::pin(connecting).await?;
     fs.will_run_for_long();
     Box::pin(noting.continue_session(&fs)).await?;
-    let needs_grants = user.is_some() && !prepared.options.is_machine;
-    if needs_grants {
-        let when = past.map_or(When::Head, |past| When::Lsn(past.lsn));
-        grants::fetch(&fs, prepared.root.inode, &prepared.options.root, when).await;
-    }
+    grants::fetch_for_root(&fs, &prepared.options, prepared.root.inode, past).await;
     let (watcher, mut notices) = fs.watch(prepared.options.root.tree());
     let mut table = Table::new(prepared.root, past);
     adopt_nodes(&mut table, &fs, notes)?;
@@ -208,7 +204,7 @@ async fn start(
     if mount.options.is_machine {
         mount.spawn("accounts", accounts::keep_reading(mount.clone()));
     }
-    if needs_grants {
+    if mount.options.restricted.is_some() {
         mount.spawn("grants", grants::keep_renewing(mount.clone()));
     }
     mount.adopt_files(notes, generation);

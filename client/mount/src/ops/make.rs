@@ -69,6 +69,9 @@ impl Mount {
             true => made.inode,
             false => parent.inode,
         };
+        // Below a directory that the user may not list, only the name leads to a grant for the new inode (FOLD-M4).
+        let needs_grant = is_directory && self.options.restricted.is_some();
+        let by_name = needs_grant.then_some(address);
         let address = match is_directory {
             true => Address::below(self.tree(), made.inode, ""),
             false => Address::of_made(self.tree(), directory, &at.name, &made),
@@ -77,7 +80,16 @@ impl Mount {
         let address = address.map_err(errno)?;
         // The next call in the directory needs its new attributes, and both reads fit into one message.
         let fetching = Box::pin(self.fetch(at.parent));
-        let (found, _) = futures::join!(self.found_after(at, &address, made.lsn), fetching);
+        let finding = async {
+            if let Some(by_name) = by_name
+                && let Ok(found) = self.found_after(at.clone(), &by_name, made.lsn).await
+                && found.entry.inode == made.inode
+            {
+                return Ok(found);
+            }
+            self.found_after(at, &address, made.lsn).await
+        };
+        let (found, _) = futures::join!(finding, fetching);
         Ok((found?, made.entries))
     }
 
