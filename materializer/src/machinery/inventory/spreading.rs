@@ -332,9 +332,7 @@ impl Survey<'_> {
             let finding = self.findings.get(&group.group);
             finding.is_some_and(|finding| lacks_room(group, units, finding))
         };
-        let needs_repair = |group: &v1::Group| {
-            is_to_change(group, units) && !only_balances(group, units) && !is_stuck(group)
-        };
+        let needs_repair = |group: &v1::Group| can_be_repaired(group, units) && !is_stuck(group);
         if self.format < BALANCES {
             return Some(Awaited::Format);
         }
@@ -421,5 +419,42 @@ fn wire_disk(disk: Disk) -> v1::DiskUse {
         unit_ids: disk.unit_ids,
         total_bytes: disk.total_bytes,
         used_bytes: disk.used_bytes,
+    }
+}
+
+/// Returns whether a repair or a drain changes the group. An unreadable one stays as it is, perhaps for ever.
+fn can_be_repaired(group: &v1::Group, units: &Units<'_>) -> bool {
+    is_to_change(group, units) && !only_balances(group, units) && units.to_spare(group) >= 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Units, can_be_repaired, is_to_change, v1};
+
+    #[test]
+    fn balancing_does_not_wait_for_a_group_that_is_lost() {
+        let unit = |unit_id| v1::UnitRef {
+            unit_id,
+            node_id: unit_id,
+            live: true,
+            state: v1::UnitState::Active as i32,
+            ..v1::UnitRef::default()
+        };
+        let members = v1::Members {
+            units: vec![unit(1), unit(2)],
+            ..v1::Members::default()
+        };
+        let units = Units::new(&members);
+        for (unit_ids, is_awaited) in [(vec![1, 8], true), (vec![8, 9], false)] {
+            let redundancy = Some(v1::Redundancy::by_name("replicated-2").unwrap());
+            let group = v1::Group {
+                unit_ids,
+                redundancy,
+                closed: true,
+                ..v1::Group::default()
+            };
+            assert!(is_to_change(&group, &units));
+            assert_eq!(can_be_repaired(&group, &units), is_awaited);
+        }
     }
 }
