@@ -222,7 +222,7 @@ async fn follow(
         has_garbage: false,
         completion: None,
         complete_at: hub.env.now(),
-        rounds: Rounds::new(hub.env.now()),
+        rounds: Rounds::new(hub.env.now(), hub.completed_unit.load(Ordering::Relaxed)),
         judged_units: 0,
         mirrored,
     });
@@ -519,7 +519,9 @@ impl Copier {
             return;
         };
         match Box::pin(completion.step(&hub, &self.source, self.mirrored.clone())).await {
-            Ok(true) => {}
+            Ok(true) => hub
+                .completed_unit
+                .store(completion.unit.unit_id, Ordering::Relaxed),
             Ok(false) => self.completion = Some(completion),
             Err(refusal) => {
                 let unit = completion.unit.unit_id;

@@ -17,11 +17,12 @@ pub(crate) struct Rounds {
 }
 
 impl Rounds {
-    pub(crate) fn new(now: Instant) -> Rounds {
+    /// The first round begins after `last_unit`. So all units get a turn even if the copier often starts again.
+    pub(crate) fn new(now: Instant, last_unit: u64) -> Rounds {
         Rounds {
             next_at: now,
             left: BTreeSet::new(),
-            last_unit: 0,
+            last_unit,
         }
     }
 
@@ -38,7 +39,7 @@ impl Rounds {
         if now >= self.next_at {
             self.left = units.iter().map(|it| it.unit_id).collect();
             incomplete.extend(&self.left);
-            (self.next_at, self.last_unit) = (now + PAUSE, 0);
+            self.next_at = now + PAUSE;
         }
         let due = units
             .iter()
@@ -62,7 +63,7 @@ mod tests {
             ..v1::UnitRef::default()
         });
         let begun = dfs_env::Env::real().now();
-        let (mut rounds, mut incomplete) = (Rounds::new(begun), BTreeSet::new());
+        let (mut rounds, mut incomplete) = (Rounds::new(begun, 3), BTreeSet::new());
         let turn = |turn| {
             incomplete.extend(failing);
             rounds
@@ -75,6 +76,6 @@ mod tests {
     #[tokio::test]
     async fn neither_slow_nor_failing_units_keep_the_others_waiting() {
         assert_eq!(turns(PAUSE * 2, None), [1, 2, 3, 0, 1, 2, 3, 0]);
-        assert_eq!(turns(PAUSE / 2, Some(1)), [1, 2, 3, 1, 1, 1, 2, 3]);
+        assert_eq!(turns(PAUSE / 2, Some(1)), [1, 2, 3, 1, 1, 2, 3, 1]);
     }
 }

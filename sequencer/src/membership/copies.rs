@@ -29,9 +29,15 @@ impl Copies {
             let copies = stripe.copies.iter().copied();
             copies.filter(lacks).collect::<Vec<u64>>()
         };
-        let mut busy: BTreeSet<u64> = closed().flat_map(|(_, row)| unfinished(row)).collect();
-        let away = busy.iter().filter(|unit| !sight.is_there(**unit));
-        let since = |unit: &u64| (*unit, self.missed.get(unit).copied().unwrap_or(now_us));
+        // A copy without a source may never end, and is no work for its unit.
+        let is_source =
+            |unit: &u64| sight.order.is_alive(*unit) && !sight.absences.is_long_away(*unit);
+        let readable =
+            closed().filter(|(_, row)| row.units.iter().chain(&row.locations).any(is_source));
+        let mut busy: BTreeSet<u64> = readable.flat_map(|(_, row)| unfinished(row)).collect();
+        let copying = closed().flat_map(|(_, row)| unfinished(row));
+        let away = copying.filter(|unit| !sight.is_there(*unit));
+        let since = |unit: u64| (unit, self.missed.get(&unit).copied().unwrap_or(now_us));
         self.missed = away.map(since).collect();
         let mut found = Vec::new();
         for (id, stripe) in closed() {

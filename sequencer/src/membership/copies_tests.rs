@@ -232,3 +232,18 @@ fn a_location_with_damage_is_none_until_it_is_mended() {
     holdings.hello(order, &hello, 77, 0);
     assert_eq!(look(&mut copies, &mut cluster, 0), [gone(1, 2)]);
 }
+
+#[test]
+fn a_stripe_whose_units_are_all_lost_does_not_occupy_its_copiers() {
+    let mut cluster = closed(&[[1, 2, 3], [1, 5, 6]]);
+    let mut copies = Copies::default();
+    assert_eq!(cluster.apply(copy(1, 4)), Outcome::Stands);
+    for unit in [1, 2, 3] {
+        let (state, lost) = (UnitState::Dead as i32, true);
+        assert_eq!(
+            cluster.apply(Kind::SetUnit(SetUnit { unit, state, lost })),
+            Outcome::Stands
+        );
+    }
+    assert!(look(&mut copies, &mut cluster, 0).contains(&copy(2, 4)));
+}

@@ -122,6 +122,7 @@ impl Round {
 #[derive(Default)]
 struct Unit {
     is_asked: bool,
+    asked_at: Option<Instant>,
     /// The extents that it was asked for only move to an emptier disk.
     is_moving: bool,
     /// The last extent that was tried, so that an extent that cannot be fetched does not delay the others.
@@ -183,8 +184,11 @@ impl Mending {
         }
         // A draining unit stays in its groups, and may have the last copy of another extent.
         let serves = |unit: &&v1::UnitRef| unit.live && unit.state() != v1::UnitState::Dead;
-        let asked_max = fetching_max(members.units.iter().filter(serves).count());
-        for unit in members.units.iter().filter(serves) {
+        let mut serving = Vec::from_iter(members.units.iter().filter(serves));
+        // Units take turns, because any of them may lack the most urgent copies.
+        serving.sort_by_key(|unit| self.units.get(&unit.unit_id).and_then(|it| it.asked_at));
+        let asked_max = fetching_max(serving.len());
+        for unit in serving {
             let asked = self.units.values().filter(|unit| unit.is_asked).count();
             let moving = self.units.values().filter(|unit| unit.is_moving).count();
             let Some(compared) = comparisons.units.get(&unit.unit_id) else {
@@ -212,7 +216,7 @@ impl Mending {
                 state.again = (!compared.lacks.is_empty()).then_some(now + PAUSES.first);
                 continue;
             }
-            state.is_asked = true;
+            (state.is_asked, state.asked_at) = (true, Some(now));
             state.is_moving = chosen.iter().any(|it| it.tried.rank.only_balances);
             if is_news {
                 state.whole_in_run = run;

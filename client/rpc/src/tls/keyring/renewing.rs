@@ -89,7 +89,10 @@ impl Keyring {
 
     async fn renew(&self, held: Held) -> Result<(), Refusal> {
         let request = SigningRequest::new()?;
-        let sequencers = self.connector()?.sequencer_addresses();
+        let mut sequencers = self.connector()?.sequencer_addresses();
+        // One with a wrong clock issues certificates that are not valid here, so the next attempt may ask another.
+        let first = self.env.random_u64() as usize % sequencers.len().max(1);
+        sequencers.rotate_left(first);
         let asked = self.enrolment_request(&request);
         let enrolment = self.ask(&sequencers, asked).await?;
         let renewed = Held {
