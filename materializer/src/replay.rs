@@ -35,6 +35,7 @@ pub use walk::{Walk, Walked};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use dfs_env::Env;
 use dfs_wire::{Code, Refusal};
@@ -183,7 +184,10 @@ fn empty_store(dir: Option<&Path>) -> Result<Arc<dyn View>, Refusal> {
     Replay::remove_store(dir)?;
     let path = dir.join(STORE_DIR);
     std::fs::create_dir_all(&path).map_err(|error| unusable(&path, &error))?;
-    let view = LsmView::open(&path.join("view")).map_err(store_failed)?;
+    // The store of a failed attempt may still be closing, and must not use the files of this one.
+    static STORES: AtomicU64 = AtomicU64::new(0);
+    let name = format!("view-{}", STORES.fetch_add(1, Ordering::Relaxed));
+    let view = LsmView::open(&path.join(name)).map_err(store_failed)?;
     Ok(Arc::new(view))
 }
 
