@@ -222,7 +222,7 @@ async fn follow(
         has_garbage: false,
         completion: None,
         complete_at: hub.env.now(),
-        rounds: Rounds::new(hub.env.now(), hub.completed_unit.load(Ordering::Relaxed)),
+        rounds: Rounds::new(hub.env.now(), hub.compared_unit.load(Ordering::Relaxed)),
         judged_units: 0,
         mirrored,
     });
@@ -518,10 +518,10 @@ impl Copier {
         let Some(mut completion) = self.completion.take() else {
             return;
         };
+        hub.compared_unit
+            .store(completion.unit.unit_id, Ordering::Relaxed);
         match Box::pin(completion.step(&hub, &self.source, self.mirrored.clone())).await {
-            Ok(true) => hub
-                .completed_unit
-                .store(completion.unit.unit_id, Ordering::Relaxed),
+            Ok(true) => {}
             Ok(false) => self.completion = Some(completion),
             Err(refusal) => {
                 let unit = completion.unit.unit_id;

@@ -87,8 +87,8 @@ pub(crate) struct Hub {
     pub(crate) contact: Mutex<Contact>,
     /// The units that may lack copies.
     pub(crate) incomplete: Arc<Mutex<BTreeSet<u64>>>,
-    /// The last unit that has got all its copies.
-    pub(crate) completed_unit: AtomicU64,
+    /// The last unit that had a turn in `rounds.rs`.
+    pub(crate) compared_unit: AtomicU64,
     pub(crate) fetched_bytes: AtomicU64,
     /// LOG-M4: the Raft index of the newest members whose usable units held all extents; 0 if there were none.
     pub(crate) judged_index: AtomicU64,
@@ -116,7 +116,7 @@ impl Hub {
             journal: Writer::new(env.clone(), log.clone(), config.owner),
             contact: Mutex::new(Contact::new(env.elapsed_us())),
             incomplete: Arc::default(),
-            completed_unit: AtomicU64::new(0),
+            compared_unit: AtomicU64::new(0),
             extents: units::client(&env, &config),
             env,
             owner: config.owner,

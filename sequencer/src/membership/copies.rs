@@ -29,11 +29,11 @@ impl Copies {
             let copies = stripe.copies.iter().copied();
             copies.filter(lacks).collect::<Vec<u64>>()
         };
-        // A copy without a source may never end, and is no work for its unit.
+        // A copy without a source may never end. So none is begun, and none keeps its unit busy.
         let is_source =
             |unit: &u64| sight.order.is_alive(*unit) && !sight.absences.is_long_away(*unit);
-        let readable =
-            closed().filter(|(_, row)| row.units.iter().chain(&row.locations).any(is_source));
+        let has_source = |row: &Stripe| row.units.iter().chain(&row.locations).any(is_source);
+        let readable = closed().filter(|(_, row)| has_source(row));
         let mut busy: BTreeSet<u64> = readable.flat_map(|(_, row)| unfinished(row)).collect();
         let copying = closed().flat_map(|(_, row)| unfinished(row));
         let away = copying.filter(|unit| !sight.is_there(*unit));
@@ -43,7 +43,9 @@ impl Copies {
         for (id, stripe) in closed() {
             found.extend(told_whole(sight, *id, stripe).map(Kind::AddLocation));
             found.extend(told_torn(sight, *id, stripe).map(Kind::RemoveLocation));
-            if let Some(unit) = self.copier(sight, stripe, &busy, now_us) {
+            if has_source(stripe)
+                && let Some(unit) = self.copier(sight, stripe, &busy, now_us)
+            {
                 // Each unit copies one stripe at a time, because it also stores new records.
                 busy.insert(unit);
                 found.push(Kind::CopyStripe(StripeAndUnit { stripe: *id, unit }));

@@ -245,5 +245,5 @@ fn a_stripe_whose_units_are_all_lost_does_not_occupy_its_copiers() {
             Outcome::Stands
         );
     }
-    assert!(look(&mut copies, &mut cluster, 0).contains(&copy(2, 4)));
+    assert_eq!(look(&mut copies, &mut cluster, 0), [copy(2, 4)]);
 }
