@@ -26,6 +26,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 pub(super) async fn retire(role: Weak<SequencerRole>) {
     // When this leader first saw that the unit was replaced.
     let mut since = BTreeMap::<u64, Instant>::new();
+    let mut drained = BTreeSet::new();
     while let Some(role) = role.upgrade() {
         let env = role.env().clone();
         let replaced = role.board.with(|seen| match seen.leads {
@@ -33,12 +34,13 @@ pub(super) async fn retire(role: Weak<SequencerRole>) {
             false => BTreeSet::new(),
         });
         since.retain(|unit, _| replaced.contains(unit));
+        drained.retain(|unit| replaced.contains(unit));
         for unit in replaced {
             let first = *since.entry(unit).or_insert_with(|| env.now());
             if env.now().saturating_duration_since(first) < AWAY_FOR {
                 continue;
             }
-            if let Err(refusal) = role.retire_one(unit).await {
+            if let Err(refusal) = role.retire_one(unit, &mut drained).await {
                 tracing::debug!(unit, %refusal, "a replaced unit stays for now");
             }
         }
@@ -59,7 +61,7 @@ fn replaced(seen: &Seen) -> BTreeSet<u64> {
 
 impl SequencerRole {
     /// Takes the next step: drains the unit, or removes it once others have everything.
-    async fn retire_one(&self, unit_id: u64) -> Result<(), Refusal> {
+    async fn retire_one(&self, unit_id: u64, drained: &mut BTreeSet<u64>) -> Result<(), Refusal> {
         let (caller, what) = (Caller::own(), format!("unit {unit_id}"));
         let (state, drain) = self.leading(&what, |seen| {
             let state = seen.order.units.get(&unit_id).map(|unit| unit.state());
@@ -74,7 +76,8 @@ impl SequencerRole {
             };
             return self.drain_a_unit(caller, asked).await.map(drop);
         }
-        if !drain.drained || drain.parts > 0 {
+        // It stays until the next look, so that a command that waits for the drain sees its end.
+        if !drain.drained || drain.parts > 0 || drained.insert(unit_id) {
             return Ok(());
         }
         let asked = v1::RemoveUnitRequest {
