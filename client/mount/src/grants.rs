@@ -52,22 +52,30 @@ pub(crate) async fn keep_renewing(mount: Arc<Mount>) {
 }
 
 /// Returns where a directory gets its next grant, if it needs one. The root is kept like an open file. The others are looked
-/// up by their names, so they get the present permissions.
+/// up by their names, so they get the present permissions, and must wait while the grant of their parent has expired.
 fn due(mount: &Mount, ino: u64) -> Option<Place> {
-    let (place, now_us) = (mount.place(ino).ok()?, mount.env.wall_us());
-    let grants = mount.fs.grants_of(place.inode).into_iter();
-    let grants = grants.filter(|it| it.is_of_past == place.past.is_some());
-    let at = match (
-        ino,
-        grants.map(|it| it.expires_us.saturating_sub(now_us)).max(),
-    ) {
+    let place = mount.place(ino).ok()?;
+    let at = match (ino, left_us(mount, &place)) {
         (ROOT, None | Some(0)) => mount.options.root.clone(),
         (_, None | Some(LEFT_US..)) => return None,
         (ROOT, _) => return Some(place),
         _ => {
             let at = mount.with(|state| state.table.node(ino).map(|it| it.at.clone()))?;
-            Address::below(mount.tree(), mount.place(at.parent).ok()?.inode, &at.name).ok()?
+            let parent = mount
+                .place(at.parent)
+                .ok()
+                .filter(|it| left_us(mount, it) != Some(0))?;
+            Address::below(mount.tree(), parent.inode, &at.name).ok()?
         }
     };
     Some(Place { at, ..place })
+}
+
+/// Returns how long the grant of a directory lasts; `None` if it has none.
+fn left_us(mount: &Mount, place: &Place) -> Option<u64> {
+    let grants = mount.fs.grants_of(place.inode).into_iter();
+    let grants = grants.filter(|it| it.is_of_past == place.past.is_some());
+    grants
+        .map(|it| it.expires_us.saturating_sub(mount.env.wall_us()))
+        .max()
 }

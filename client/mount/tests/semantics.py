@@ -1384,7 +1384,7 @@ def one_user(a, _):
 
 @promise
 def below_unlisted(a, _):
-    """A user can mount a directory below one that they may search but not list."""
+    """In the present main tree, a user can mount a directory below one that they may search but not list."""
     subprocess.run([sys.argv[1], "security", "on"], capture_output=True, check=False)  # an earlier check may have done this
     home = f"/{a.name}/home"
     for command in ["user add tenant", f"mkdir {home}", f"chown tenant {home}", f"chmod 711 /{a.name}"]:
