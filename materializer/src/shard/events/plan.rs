@@ -205,7 +205,8 @@ fn context<'a, A>(op: &'a Op<A>, primary: &Primary, settings: &'a v1::Settings) 
     }
 }
 
-/// FOLD-C2: the expiry time follows the own clock after a day, so the sequencer must agree that a lock has ended.
+/// FOLD-C2: the expiry time follows the own clock after a day, so the sequencer must agree that a lock has ended. It sends
+/// its time only once the cluster has users.
 fn time_of_locks(clocks: Clocks, expiry_us: u64) -> u64 {
     clocks
         .sequencer_us
