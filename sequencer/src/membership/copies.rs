@@ -29,7 +29,7 @@ impl Copies {
             let copies = stripe.copies.iter().copied();
             copies.filter(lacks).collect::<Vec<u64>>()
         };
-        // A copy without a source may never end. So none is begun, and none keeps its unit busy.
+        // A copy without a source may never end. So it is not started, and does not keep its unit busy.
         let is_source =
             |unit: &u64| sight.order.is_alive(*unit) && !sight.absences.is_long_away(*unit);
         let has_source = |row: &Stripe| row.units.iter().chain(&row.locations).any(is_source);

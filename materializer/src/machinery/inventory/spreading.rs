@@ -422,7 +422,7 @@ fn wire_disk(disk: Disk) -> v1::DiskUse {
     }
 }
 
-/// Returns whether a repair or a drain changes the group. An unreadable one stays as it is, perhaps for ever.
+/// Returns whether a repair or a drain changes the group. Neither can begin while the group is unreadable.
 fn can_be_repaired(group: &v1::Group, units: &Units<'_>) -> bool {
     is_to_change(group, units) && !only_balances(group, units) && units.to_spare(group) >= 0
 }

@@ -90,7 +90,7 @@ impl Keyring {
     async fn renew(&self, held: Held) -> Result<(), Refusal> {
         let request = SigningRequest::new()?;
         let mut sequencers = self.connector()?.sequencer_addresses();
-        // One with a wrong clock issues certificates that are not valid here, so the next attempt may ask another.
+        // A sequencer with a wrong clock issues invalid certificates, so each attempt begins at a random address.
         let first = self.env.random_u64() as usize % sequencers.len().max(1);
         sequencers.rotate_left(first);
         let asked = self.enrolment_request(&request);
