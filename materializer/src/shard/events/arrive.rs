@@ -101,7 +101,11 @@ impl<A> Shard<A> {
         else {
             return Ok(());
         };
-        let Some(session) = open.or_else(|| self.new_session(&nonce, slot.term)) else {
+        let session = match open {
+            Some(_) => open,
+            None => self.new_session(&nonce, slot.term)?,
+        };
+        let Some(session) = session else {
             let moved = self.moved();
             self.tell(arrival, Err(moved));
             return Ok(());
@@ -112,13 +116,16 @@ impl<A> Shard<A> {
     }
 
     /// Returns the session for a client that has none in CONTROL.
-    fn new_session(&mut self, nonce: &Bytes, routed_lsn: u64) -> Option<u64> {
+    fn new_session(&mut self, nonce: &Bytes, routed_lsn: u64) -> Result<Option<u64>, Failure> {
         let NodeRole::Primary(primary) = &mut self.node_role else {
-            return None;
+            return Ok(None);
         };
-        let (now_us, ids) = (self.clocks.now_us, &mut primary.ids);
-        self.newcomers
-            .session(nonce, routed_lsn, now_us, || ids.allocate())
+        // A record in flight may open it. With a second session, a retry would not find the slot of its change.
+        let opening = state::session_of_nonce(&primary.overlay.over(&self.folded), nonce)?;
+        let session = || opening.unwrap_or_else(|| primary.ids.allocate());
+        Ok(self
+            .newcomers
+            .session(nonce, routed_lsn, self.clocks.now_us, session))
     }
 
     pub(super) fn admit_to_slot(

@@ -44,6 +44,7 @@ scenarios! {
     a_retry_in_another_term
     a_full_store
     a_session_expires
+    a_change_follows_the_opening_of_its_session
     a_change_opens_the_session
     a_newcomer_on_an_older_format
     sessions_end_together
