@@ -5,7 +5,7 @@ use super::{HEARD_WITHIN, LOOK_EVERY, SequencerRole};
 use crate::board::Seen;
 use crate::counted::counted;
 use crate::membership::leaving::LeavingMember;
-use crate::membership::losses::{Judged, Losses, Since, extents_of_files};
+use crate::membership::losses::{FilesLeft, Judged, Losses, Since, extents_of_files};
 use crate::order::command::{Kind, SetUnit};
 use dfs_rpc::caller::Caller;
 use dfs_wire::v1::UnitState;
@@ -14,6 +14,8 @@ use std::time::Duration;
 
 /// The time for the primary to judge all extents with the current members.
 const JUDGED_WITHIN: Duration = Duration::from_secs(10);
+/// The time for the primary to confirm that a drained unit is still not needed.
+const COUNTED_WITHIN: Duration = Duration::from_secs(5);
 
 impl SequencerRole {
     pub(super) async fn remove_a_unit(
@@ -22,6 +24,7 @@ impl SequencerRole {
         asked: v1::RemoveUnitRequest,
     ) -> Result<v1::UnitRemoved, Refusal> {
         let (unit, what) = (asked.unit_id, format!("unit {}", asked.unit_id));
+        self.await_count(&what, &asked).await?;
         let mark = self.leading(&what, |seen| match may_leave(seen, &asked, &what)? {
             MayLeave::Now => Ok(Some(self.mark(seen, LeavingMember::Unit(unit)))),
             MayLeave::HasLeft => Ok(None),
@@ -57,6 +60,19 @@ impl SequencerRole {
         let object = with_loss(format!("unit/{unit}"), &given_up);
         self.audit(caller, "remove", &object);
         Ok(v1::UnitRemoved { given_up })
+    }
+
+    /// After each change of the members, such as another removal, the primary counts the files of a drained unit again.
+    async fn await_count(&self, what: &str, asked: &v1::RemoveUnitRequest) -> Result<(), Refusal> {
+        let (unit, deadline) = (asked.unit_id, self.env().now() + COUNTED_WITHIN);
+        let is_due = |seen: &Seen| {
+            Ok(FilesLeft::of(seen, unit) == FilesLeft::NotCounted
+                && progress(seen, unit).has_moved_log())
+        };
+        while !asked.lost && self.env().now() < deadline && self.leading(what, is_due)? {
+            self.env().sleep(LOOK_EVERY).await;
+        }
+        Ok(())
     }
 
     /// Returns the name of the data that would be lost. Refuses if the request does not contain this name.

@@ -3,7 +3,7 @@ use crate::encoded::noise;
 use crate::host::{Host, live_units};
 use crate::system::{Ended, System, pause};
 use serde_json::Value;
-use std::io::Read;
+use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
@@ -163,6 +163,13 @@ fn a_repair_that_lacks_a_unit_has_work_left() {
 }
 
 #[test]
+fn drained_units_can_be_removed_one_after_the_other() {
+    let system = System::new();
+    system.steps("dev up --port 0 --units 5; node drain unit/4; node drain unit/5");
+    system.steps("node remove unit/4; node remove unit/5");
+}
+
+#[test]
 fn the_drain_of_a_unit_that_is_lost_is_no_success() {
     let names = ["one", "two", "three", "four"];
     let mut host = with_a_file(&names);
@@ -195,7 +202,9 @@ fn a_watch_follows_the_job_that_repeats_its_own() {
     };
     let mut watching = watch(&system, &merge());
     let second = merge();
-    let mut later = watch(&system, &second); // the first one looks again in this time
+    let mut later = watch(&system, &second);
+    let mut reports = BufReader::new(watching.stderr.as_mut().expect("piped")).lines();
+    assert!(reports.any(|line| line.expect("text").contains(&second)));
     system.ok(["job", "cancel", &second]);
     for waiting in [&mut watching, &mut later] {
         assert_eq!(waiting.wait().expect("it ends").code(), Some(4));
