@@ -331,7 +331,7 @@ fn pair_with_units() -> (System, Host) {
 
 fn pair_on(mut west: Host) -> (System, Host) {
     let east = System::new();
-    ok(&east, "dev up --port 0 --units 3");
+    east.start("--units 3");
     west.units(&["one", "two", "three"]);
     west.until("all units", |status| {
         status["health"] == "healthy" && live_units(status) == 3
@@ -557,7 +557,7 @@ fn the_last_shards_of_a_file_stay_until_a_repair_has_used_them() {
 #[test]
 fn a_damaged_copy_that_moves_is_fetched_again() {
     let (east, west) = (System::new(), System::up());
-    ok(&east, "dev up --port 0 --units 3");
+    east.start("--units 3");
     let first = put(&east, "first");
     ok(
         &west,

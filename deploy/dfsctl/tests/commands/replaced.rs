@@ -1,7 +1,7 @@
 //! Tests that commands report the truth while units and sequencers are away, emptied or replaced.
 use crate::host::{Host, live_units, problem};
 use crate::nodes::{Serving, free_address};
-use crate::system::{System, pause};
+use crate::system::{System, pause, until};
 use serde_json::Value;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -36,8 +36,7 @@ fn a_unit_that_is_away_or_was_removed_stops_neither_df_nor_the_truth() {
             .next()
             .map(|row| row["name"].as_str().expect("text").to_owned())
     };
-    host.until("one unit has it", |_| only(&host).is_some());
-    let holder = only(&host).expect("it was there");
+    let holder = until("one unit has it", || only(&host));
     // The dry run of the removal reports the same.
     let asked = ["node", "remove", &holder, "--lost", "--dry-run"];
     assert!(host.system.ok(asked).contains("extents:1"));

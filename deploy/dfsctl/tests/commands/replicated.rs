@@ -14,7 +14,7 @@ use std::process::{Child, Command, Stdio};
 /// Two systems. The first one has the profiles `dev` for itself, and `other` for the second one.
 fn two_systems() -> (System, System) {
     let (first, second) = (System::up(), System::new());
-    let up = second.json("dev up --port 0");
+    let up = second.start("");
     let address = up["address"].as_str().expect("an address");
     first.ok(["profile", "add", "other", address]);
     first.ok(["mkdir", "/demo"]);

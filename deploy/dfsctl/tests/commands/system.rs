@@ -1,4 +1,5 @@
 //! A system for one test, with its own directory, port and profile. It is removed at the end of the test.
+use crate::nodes::free_address;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::ffi::OsStr;
@@ -35,8 +36,15 @@ impl System {
     /// Runs `dev up` on a free port.
     pub(crate) fn up() -> System {
         let system = System::new();
-        system.ok(["dev", "up", "--port", "0"]);
+        system.start("");
         system
+    }
+
+    /// Runs `dev up` on a port that stays free while the system is down, so that peers find it again.
+    pub(crate) fn start(&self, flags: &str) -> Value {
+        let address = free_address();
+        let (_, port) = address.split_once(':').expect("a port");
+        self.json(format!("dev up --port {port} {flags}").trim_end())
     }
 
     /// Returns a local path in the directory of this test.

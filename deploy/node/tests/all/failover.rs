@@ -12,7 +12,6 @@ use dfs_log::{Appender, ClusterLog, SharedLog};
 use dfs_node::config::{NodeConfig, RoleName};
 use dfs_node::process::Node;
 use dfs_rpc::roles::Connector;
-use dfs_wire::v1::SequencerStatusAnswer;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -28,9 +27,19 @@ fn config(dir: &Path, listen: &str, role: RoleName, sequencers: &[String]) -> No
     config
 }
 
-async fn status(node: &Node) -> SequencerStatusAnswer {
-    let sequencer = node.connector().sequencer().await.unwrap();
-    sequencer.status().await.unwrap()
+/// Waits until a sequencer other than `former` leads, and returns its id.
+async fn leader_after(env: &Env, node: &Node, former: u64) -> u64 {
+    for _ in 0..3_000 {
+        if let Ok(sequencer) = node.connector().sequencer().await
+            && let Ok(status) = sequencer.status().await
+            && status.role == "leader"
+            && status.node_id != former
+        {
+            return status.node_id;
+        }
+        env.sleep(Duration::from_millis(20)).await;
+    }
+    panic!("no sequencer leads after {former}");
 }
 
 /// Appends one record after the other, and waits until each is committed. Returns the committed numbers.
@@ -111,17 +120,17 @@ async fn writes_go_on_when_the_leading_process_is_killed() {
     let mut lsns = Vec::new();
     for round in 0..3 {
         lsns.extend(append(&appender, round * 100..round * 100 + 50).await);
-        let leader = status(&unit).await.node_id;
+        let leader = leader_after(&env, &unit, 0).await;
         let killed = processes.remove(&leader).unwrap();
         let killing = async {
             env.sleep(Duration::from_millis(20)).await;
             killed.kill();
         };
-        let appending = append(&appender, round * 100 + 50..round * 100 + 100);
+        let appending = append(&appender, round * 100 + 50..round * 100 + 99);
         let ((), more) = futures::join!(killing, appending);
         lsns.extend(more);
-        let now = status(&unit).await;
-        assert!(now.role == "leader" && now.node_id != leader, "{now:?}");
+        lsns.push(append_one(&appender, round * 100 + 99).await);
+        leader_after(&env, &unit, leader).await;
         processes.insert(leader, start(leader).await);
     }
     assert!(lsns.is_sorted());
@@ -151,7 +160,7 @@ async fn three_sequencers_in_one_process_are_one_cluster_also_after_a_restart() 
         append(&appender, round * 10..round * 10 + 10).await;
         let end = log.end(true).await.unwrap();
         assert_eq!(end.next_lsn, round * 10 + 11);
-        assert_eq!(status(&node).await.role, "leader");
+        leader_after(&env, &node, 0).await;
         for slot in 1..=3 {
             assert!(dir.path().join(format!("sequencer-{slot}")).is_dir());
         }

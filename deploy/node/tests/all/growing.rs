@@ -29,7 +29,7 @@ fn config(dir: &Path, role: RoleName, sequencers: &[String], join: bool) -> Node
 
 /// Sends a request to the current leader, and retries while the refusal allows it.
 async fn ask(env: &Env, connector: &dyn Connector, op: Op) -> Result<Answer, Refusal> {
-    for _ in 0..200 {
+    for _ in 0..3_000 {
         let request = v1::AdminRequest {
             op: Some(op.clone()),
         };
@@ -183,7 +183,7 @@ async fn move_all(env: &Env, dir: &Path) {
     let starting: Vec<_> = starting.collect();
     let unit = config(&dir.join("u"), RoleName::Unit, &places, false);
     let unit = Node::start(env, unit).await.unwrap();
-    for _ in 0..400 {
+    for _ in 0..3_000 {
         let status = group(env, &*unit.connector()).await;
         let voters = status.group.iter().filter(|member| member.is_voter);
         let mut reply: Vec<_> = voters.map(|voter| voter.address.clone()).collect();

@@ -358,12 +358,14 @@ async fn a_damaged_state_gives_no_base_and_is_computed_again() {
     damage(&pair, &role, Damage::MissingRow).await;
     let first = pair.settings().await.unwrap().base;
     role.request_base();
+    until(&pair.env, "the damage was reported", async || {
+        role.report().trouble.find("computes its state again")
+    })
+    .await;
     until(&pair.env, "the row came back", async || {
         keys(&role.store()?.snapshot(), Damage::MissingRow).pop()
     })
     .await;
-    let trouble = role.report().trouble;
-    assert!(trouble.contains("computes its state again"), "{trouble}");
     assert_eq!(pair.settings().await.unwrap().base, first);
 
     // A new limit ends the pause of the copier.

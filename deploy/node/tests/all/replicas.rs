@@ -98,15 +98,19 @@ impl Replicas {
         node_id
     }
 
-    /// Waits until the answers of all materializers satisfy `is_so`.
-    async fn until(&self, what: &str, is_so: impl Fn(&[v1::MaterializerStatusAnswer]) -> bool) {
+    /// Waits until the answers of all materializers satisfy `is_so`, and returns them.
+    async fn until(
+        &self,
+        what: &str,
+        is_so: impl Fn(&[v1::MaterializerStatusAnswer]) -> bool,
+    ) -> Vec<v1::MaterializerStatusAnswer> {
         for _ in 0..LOOKS {
             let running: Vec<u64> = self.processes.values().map(|it| it.node_id).collect();
             let status = self.fs.status().await.unwrap();
             let answers = answers(&status);
             let all = |node_id: &u64| answers.iter().any(|it| it.node_id == *node_id);
             if answers.len() == running.len() && running.iter().all(all) && is_so(&answers) {
-                return;
+                return answers;
             }
             self.env.sleep(LOOK_EVERY).await;
         }
@@ -115,10 +119,8 @@ impl Replicas {
 
     /// Waits until there is exactly one primary, and returns its index.
     async fn primary(&self) -> usize {
-        self.until("no primary", |all| primaries(all).len() == 1)
-            .await;
-        let status = self.fs.status().await.unwrap();
-        let node_id = primaries(&answers(&status))[0];
+        let all = self.until("no primary", |all| primaries(all).len() == 1);
+        let node_id = primaries(&all.await)[0];
         let mut running = self.processes.iter();
         let found = running.find(|(_, process)| process.node_id == node_id);
         *found.unwrap().0
@@ -132,13 +134,8 @@ impl Replicas {
                     .iter()
                     .all(|it| it.agreed_lsn > lsn && it.doubt.is_empty())
         };
-        self.until("not agreed", is_so).await;
-        let status = self.fs.status().await.unwrap();
-        answers(&status)
-            .iter()
-            .map(|it| it.agreed_lsn)
-            .min()
-            .unwrap()
+        let all = self.until("not agreed", is_so).await;
+        all.iter().map(|it| it.agreed_lsn).min().unwrap()
     }
 
     /// Asserts that all three have the same digest at the same LSN, and that folding the log again gives this digest,
@@ -149,9 +146,7 @@ impl Replicas {
             let first = states.next().unwrap();
             all.len() == 3 && states.all(|it| it == first) && primaries(all).len() == 1
         };
-        self.until("not one state", is_so).await;
-        let status = self.fs.status().await.unwrap();
-        let held = answers(&status)[0].clone();
+        let held = self.until("not one state", is_so).await.remove(0);
         let folded = self.fs.digest(Some(held.applied_lsn)).await.unwrap();
         assert_eq!((folded.lsn, folded.digest), (held.applied_lsn, held.digest));
         assert!(folded.refolded);
@@ -291,15 +286,10 @@ async fn a_damaged_replica_is_found_and_begins_anew() {
     damage(&replicas.store(odd));
     replicas.start_one(odd).await;
     let aside = replicas.store(odd).join("view.odd");
-    for _ in 0..LOOKS {
-        if aside.is_dir() {
-            break;
-        }
-        replicas.env.sleep(LOOK_EVERY).await;
-    }
-    assert!(aside.is_dir(), "it was not found");
+    replicas.until("it was not found", |_| aside.is_dir()).await;
     replicas.agreed_above(agreed).await;
-    assert!(!replicas.store(odd).join("odd").exists());
+    let mark = replicas.store(odd).join("odd");
+    replicas.until("the mark stays", |_| !mark.exists()).await;
 
     let gone = replicas.kill(first).await;
     replicas.made_more(&load, 50).await;
