@@ -5,7 +5,8 @@
 //! - `entries.rs`: the layout of frames and notes in the stream (FORMAT.md)
 //! - `append.rs`, `board.rs`: receive frames and return credits; `scan.rs`, `cache.rs`: send frames to readers
 //! - `read.rs`: reads and verifies one frame; `fetch.rs`: sends frames to another unit
-//! - `repair.rs`: fetches missing or damaged data from other units; `scrub.rs`: searches for damage
+//! - `repair.rs`: fetches missing or damaged data from other units, in the order of `repair_turns.rs`
+//! - `scrub.rs`: searches for damage
 //! - `verify.rs`: searches for damage on request, and lists the hashes of frames
 //! - `conversation.rs`: communicates with the sequencer
 //! - `outdated.rs`: decides how a unit continues if its directory is older than the cluster remembers
@@ -20,6 +21,7 @@ pub(crate) mod ledger;
 pub(crate) mod outdated;
 pub(crate) mod read;
 pub(crate) mod repair;
+mod repair_turns;
 pub(crate) mod round;
 pub(crate) mod scan;
 pub(crate) mod scrub;

@@ -2,11 +2,11 @@
 //!
 //! There is only one fetch at a time. This limits the unverified data, and the data that waits for the disk.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dfs_env::{Backoff, Env};
+use dfs_env::Env;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::{Answers, Connector, LogUnit};
 use dfs_wire::frame::{Frame, FrameHead};
@@ -14,25 +14,17 @@ use dfs_wire::v1::fetch_request::Wanted;
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
 
 use crate::log::ledger::{Ledger, STAGED_BYTES_MAX};
+use crate::log::repair_turns::{Due, Memory, PATIENCE};
 use crate::log::writer::{Mend, Order};
 use crate::unit::events::{Given, Unknown};
 use crate::unit::frame_verifier::{FrameVerifier, Survey, VerifyError};
 use crate::unit::lane::Want;
 use crate::unit::stripes::Peer;
 
-/// If a lane does not grow for this time, its appender is not sending the missing end. It is longer than the time for
-/// which an appender may pause.
-const PATIENCE: Duration = Duration::from_millis(250);
 /// The interval between two checks while something is missing.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// The pause after a fetch that did not return the requested data. It doubles up to the second value.
-const PAUSES: Backoff = Backoff {
-    first: Duration::from_millis(200),
-    longest: Duration::from_secs(10),
-};
 /// If a unit sends nothing for this time, the next one is asked.
 const PEER_WAIT: Duration = Duration::from_secs(5);
 
@@ -41,93 +33,6 @@ pub(crate) struct Repair {
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) queue: mpsc::Sender<Order>,
     pub(crate) connector: Arc<dyn Connector>,
-}
-
-/// The start of a missing part.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Place {
-    Stamps { copied: Option<u64>, lsn: u64 },
-    Frames { lane: u64, idx: u64 },
-}
-
-/// The earlier attempts, and the parts that may still arrive by themselves.
-#[derive(Default)]
-struct Memory {
-    /// For each lane, the idx up to which it is held, and since when.
-    tails: BTreeMap<u64, (u64, Instant)>,
-    /// The number of attempts for each part that is still missing, and the time of the next attempt.
-    tried: BTreeMap<Place, (u32, Instant)>,
-    /// The place where the last check ended, so that all lanes get their turn.
-    last: Option<Place>,
-    /// Selects the first unit to ask.
-    turn: usize,
-    /// Addresses of units that were not found at the address from the sequencer.
-    addresses: BTreeMap<u64, String>,
-}
-
-enum Due {
-    Frames(Want),
-    Stamps(Unknown),
-    /// Something is missing, but it is too early to fetch it.
-    Later,
-    Nothing,
-}
-
-impl Unknown {
-    fn place(&self) -> Place {
-        Place::Stamps {
-            copied: self.copied,
-            lsn: self.lsns.start,
-        }
-    }
-}
-
-impl Want {
-    fn place(&self) -> Place {
-        Place::Frames {
-            lane: self.lane,
-            idx: self.first_idx,
-        }
-    }
-}
-
-impl Memory {
-    fn is_due(&mut self, want: &Want, now: Instant) -> bool {
-        if want.is_tail {
-            let tail = self.tails.entry(want.lane).or_insert((want.first_idx, now));
-            if tail.0 != want.first_idx {
-                *tail = (want.first_idx, now);
-            }
-            if now < tail.1 + PATIENCE {
-                return false;
-            }
-        }
-        self.may_try(want.place(), now)
-    }
-
-    fn may_try(&self, place: Place, now: Instant) -> bool {
-        self.tried
-            .get(&place)
-            .is_none_or(|(_, until)| now >= *until)
-    }
-
-    /// Records an attempt, whether it succeeded or not. If the part is still missing, it is not requested again
-    /// immediately. If a fetch has brought some of it, the rest begins at another place.
-    fn tried(&mut self, place: Place, now: Instant) {
-        self.turn += 1;
-        self.last = Some(place);
-        let (times, until) = self.tried.entry(place).or_insert((0, now));
-        (*times, *until) = (*times + 1, now + PAUSES.pause(*times));
-    }
-
-    /// Forgets parts that are no longer missing.
-    fn keep(&mut self, wants: &[Want], unknown: &[Unknown]) {
-        let stamps = |place: &Place| unknown.iter().any(|unknown| unknown.place() == *place);
-        let lacks = |place: &Place| wants.iter().any(|want| want.place() == *place);
-        self.tried.retain(|place, _| lacks(place) || stamps(place));
-        self.tails
-            .retain(|lane, _| wants.iter().any(|want| want.is_tail && want.lane == *lane));
-    }
 }
 
 impl Repair {
@@ -146,7 +51,11 @@ impl Repair {
         let mut changed = self.ledger.watch_readable();
         loop {
             changed.mark_unchanged();
-            match self.look(&mut memory) {
+            let page = |skipped| {
+                let state = self.ledger.state.lock();
+                (state.wants(skipped), state.unknown(skipped))
+            };
+            match memory.next(self.env.now(), page) {
                 Due::Frames(want) => self.mend(&mut memory, &want).await,
                 Due::Stamps(unknown) => self.learn(&mut memory, &unknown).await,
                 Due::Later => self.env.sleep(LOOK_EVERY).await,
@@ -157,30 +66,6 @@ impl Repair {
                     self.env.sleep(PATIENCE).await; // most of the new frames are on their way
                 }
             }
-        }
-    }
-
-    fn look(&self, memory: &mut Memory) -> Due {
-        let now = self.env.now();
-        let (wants, unknown) = {
-            let state = self.ledger.state.lock();
-            (state.wants(), state.unknown())
-        };
-        memory.keep(&wants, &unknown);
-        let due: Vec<&Want> = wants
-            .iter()
-            .filter(|want| memory.is_due(want, now))
-            .collect();
-        let after = |want: &&&Want| Some(want.place()) > memory.last;
-        if let Some(want) = due.iter().find(after).or(due.first()) {
-            return Due::Frames((*want).clone());
-        }
-        let missing = !wants.is_empty() || !unknown.is_empty();
-        let mut unknown = unknown.into_iter();
-        match unknown.find(|unknown| memory.may_try(unknown.place(), now)) {
-            Some(unknown) => Due::Stamps(unknown),
-            None if missing => Due::Later,
-            None => Due::Nothing,
         }
     }
 
@@ -455,27 +340,4 @@ fn astray(want: &Want, error: VerifyError) -> Refusal {
         format!("lane {}", want.lane),
         error.to_string(),
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_gap_that_nobody_fills_does_not_delay_other_stripes() {
-        let place = |copied| {
-            let (lsns, stripes) = (5..9, Vec::new());
-            Unknown {
-                lsns,
-                stripes,
-                copied,
-            }
-            .place()
-        };
-        let (mut memory, now) = (Memory::default(), Env::real().now());
-        memory.tried(place(None), now);
-        memory.tried(place(Some(2)), now);
-        let due = [None, Some(2), Some(3)].map(|copied| memory.may_try(place(copied), now));
-        assert_eq!(due, [false, false, true]);
-    }
 }

@@ -566,7 +566,7 @@ fn told(run: &StampedRun) -> v1::StampedRun {
 fn a_lane_that_is_damaged_where_it_was_trimmed_begins_where_it_does_on_peers() {
     for (trim_lsn, begin_idx) in [(5, 4), (7, 4), (9, 6)] {
         let (mut unit, runs) = damaged_unit(trim_lsn);
-        let unknown = unit.unknown();
+        let unknown = unit.unknown(0);
         assert_eq!(unknown.len(), 1, "{unknown:?}");
         assert_eq!(unknown[0].lsns, trim_lsn.max(7)..11);
         let given = runs.iter().filter(|run| run.first_lsn >= trim_lsn.max(7));
@@ -578,7 +578,7 @@ fn a_lane_that_is_damaged_where_it_was_trimmed_begins_where_it_does_on_peers() {
             known_until_lsn: 11,
         };
         unit.learn_given(&unknown[0], &[given]);
-        let wants = unit.wants();
+        let wants = unit.wants(0);
         let begins: Vec<u64> = wants.iter().map(|want| want.first_idx).collect();
         assert_eq!(begins, [begin_idx], "trimmed to LSN {trim_lsn}");
     }
@@ -589,13 +589,13 @@ fn a_lane_that_is_damaged_where_it_was_trimmed_begins_where_it_does_on_peers() {
 #[test]
 fn a_lane_that_is_damaged_and_not_trimmed_begins_where_it_did() {
     let (mut unit, runs) = damaged_unit(3);
-    let unknown = unit.unknown();
+    let unknown = unit.unknown(0);
     let given = Given {
         runs: vec![told(&runs[6])],
         known_until_lsn: 8,
     };
     unit.learn_given(&unknown[0], &[given]);
-    let wants: Vec<u64> = unit.wants().iter().map(|want| want.first_idx).collect();
+    let wants: Vec<u64> = unit.wants(0).iter().map(|want| want.first_idx).collect();
     assert_eq!(wants, [2], "LSN 3, the first that is kept");
 }
 

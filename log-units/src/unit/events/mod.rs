@@ -8,6 +8,6 @@ mod stripe;
 mod trim;
 
 pub(crate) use recover::synced_stamp;
-pub(crate) use repair::{Given, Unknown};
+pub(crate) use repair::{Given, Unknown, WANTS_MAX};
 #[cfg(test)]
 pub(crate) use trim::RELEASES_ALL;

@@ -14,7 +14,7 @@ use crate::unit::stripes::Peer;
 /// The number of runs in one answer. Each takes about 64 bytes.
 const RUNS_GIVEN_MAX: usize = 4096;
 /// The number of missing parts of lanes that are searched for at a time. The others follow later.
-const WANTS_MAX: usize = 64;
+pub(crate) const WANTS_MAX: usize = 64;
 
 /// LSNs for which the stamps are missing, and the stripes of this unit that may have records there.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,8 +33,8 @@ pub(crate) struct Given {
 }
 
 impl Unit {
-    /// Returns the missing parts of lanes that other units also hold.
-    pub(crate) fn wants(&self) -> Vec<Want> {
+    /// Returns the missing parts of lanes that other units also hold, without the first `skipped` ones.
+    pub(crate) fn wants(&self, skipped: usize) -> Vec<Want> {
         if !self.is_based() {
             return Vec::new();
         }
@@ -44,7 +44,7 @@ impl Unit {
                 .is_some_and(|stripe| self.stripes.is_shared(stripe))
         });
         let wants = shared.flat_map(|(id, lane)| lane.wants(id));
-        wants.take(WANTS_MAX).collect()
+        wants.skip(skipped).take(WANTS_MAX).collect()
     }
 
     /// Returns the units that may have the missing parts of a lane.
@@ -62,11 +62,12 @@ impl Unit {
     }
 
     /// Returns the LSNs whose stamps are missing, for stripes that other units also hold.
-    pub(crate) fn unknown(&self) -> Vec<Unknown> {
+    /// The first `skipped` copied stripes are left out.
+    pub(crate) fn unknown(&self, skipped: usize) -> Vec<Unknown> {
         if !self.is_based() {
             return Vec::new();
         }
-        let copies = self.unknown_copies().take(WANTS_MAX);
+        let copies = self.unknown_copies().skip(skipped).take(WANTS_MAX);
         let here = self.unknown_here().filter(|it| self.can_others_tell(it));
         here.into_iter().chain(copies).collect()
     }
