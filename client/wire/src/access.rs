@@ -99,6 +99,20 @@ impl v1::Access {
     }
 }
 
+impl v1::AccessDone {
+    /// Says where the change may not be in force yet, for people.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let late = self.late_nodes.iter().map(|node| {
+            format!(
+                "node/{node} has not confirmed the change yet; dfsctl status shows its problems"
+            )
+        });
+        let unknown =
+            "no sequencer answers, so some nodes may not have the change yet; run dfsctl status";
+        late.chain(self.is_unconfirmed.then(|| unknown.to_owned()))
+    }
+}
+
 /// Leaves out the secret.
 impl Debug for v1::AccessDone {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -106,6 +120,7 @@ impl Debug for v1::AccessDone {
             .field("lsn", &self.lsn)
             .field("key_id", &self.key_id)
             .field("late_nodes", &self.late_nodes)
+            .field("is_unconfirmed", &self.is_unconfirmed)
             .finish_non_exhaustive()
     }
 }

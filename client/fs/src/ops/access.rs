@@ -22,7 +22,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 impl Fs {
     /// Changes the table of users in one record. Returns when all running members have the change, or after ten
-    /// seconds with their numbers in `late_nodes`. Only the result of `create_key` ever has the secret of the key.
+    /// seconds with their numbers in `late_nodes`, or with `is_unconfirmed`. Only the result of `create_key` ever
+    /// has the secret of the key.
     pub async fn change_access(
         &self,
         mut change: v1::AccessChange,
@@ -48,7 +49,9 @@ impl Fs {
         }
         done.lsn = committed.lsn;
         if waits {
-            done.late_nodes = Box::pin(self.late_nodes(done.lsn)).await;
+            let late = Box::pin(self.late_nodes(done.lsn)).await;
+            done.is_unconfirmed = late.is_none();
+            done.late_nodes = late.unwrap_or_default();
         }
         Ok(done)
     }
@@ -130,14 +133,16 @@ impl Fs {
 
     /// Waits until all running members have stored the table of this LSN. Returns those that have not. A member that
     /// falls silent during the wait still counts, because half a second of silence does not mean that it has stopped.
-    async fn late_nodes(&self, lsn: u64) -> Vec<u64> {
-        let mut late: Vec<u64> = Vec::new();
+    /// Returns `None` if no sequencer has answered.
+    async fn late_nodes(&self, lsn: u64) -> Option<Vec<u64>> {
+        let mut late: Option<Vec<u64>> = None;
         let looking = async {
             loop {
                 match self.members_behind(lsn).await {
                     Ok(mut behind) => {
+                        let late = late.get_or_insert_default();
                         behind.retain(|it| !it.gone || late.contains(&it.node_id));
-                        late = behind.iter().map(|it| it.node_id).collect();
+                        *late = behind.iter().map(|it| it.node_id).collect();
                         if late.is_empty() {
                             return;
                         }
@@ -145,7 +150,7 @@ impl Fs {
                     Err(refusal) if refusal.is_retryable() => {}
                     // The change itself may have ended this client's right to ask.
                     Err(_) => {
-                        late.clear();
+                        late = Some(Vec::new());
                         return;
                     }
                 }

@@ -410,3 +410,15 @@ async fn the_status_of_the_units_needs_no_materializer() {
     fs.status().await.unwrap();
     assert_eq!(cluster.count("status"), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_users_says_who_may_not_have_it() {
+    let cluster = Cluster::new();
+    let fs = cluster.fs().await;
+    let change = || Box::pin(fs.change_access(v1::AccessChange::default()));
+    let done = change().await.unwrap();
+    assert_eq!((done.late_nodes, done.is_unconfirmed), (vec![1, 2], false));
+    cluster.state.lock().is_sequencer_away = true;
+    let warnings: String = change().await.unwrap().warnings().collect();
+    assert!(warnings.starts_with("no sequencer answers"), "{warnings}");
+}

@@ -68,10 +68,8 @@ pub(super) async fn change_in(call: &Call, fs: &Fs, change: Change) -> Outcome<v
     let fs = fs.with_dry_run(call.options.dry_run);
     let change = Some(change);
     let done = Box::pin(fs.change_access(v1::AccessChange { change })).await?;
-    for node in &done.late_nodes {
-        call.messages.note(&format!(
-            "node/{node} has not confirmed the change yet; dfsctl status shows its problems"
-        ));
+    for warning in done.warnings() {
+        call.messages.note(&warning);
     }
     Ok(done)
 }

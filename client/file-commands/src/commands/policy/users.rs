@@ -47,10 +47,8 @@ pub(super) async fn change(call: &Call, name: &str, policy: Bytes) -> Outcome {
         policy,
     }));
     let done = Box::pin(fs.change_access(v1::AccessChange { change })).await?;
-    for node in &done.late_nodes {
-        call.messages.note(&format!(
-            "node/{node} has not confirmed the change yet; dfsctl status shows its problems"
-        ));
+    for warning in done.warnings() {
+        call.messages.note(&warning);
     }
     let line = match dry_run {
         true => format!("would have {verb} the policy of {name}"),

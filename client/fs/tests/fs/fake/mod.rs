@@ -38,6 +38,7 @@ pub(crate) struct State {
     pub(crate) listed_units: Vec<v1::UnitRef>,
     /// The list of members names the primary.
     pub(crate) lists_primary: bool,
+    pub(crate) is_sequencer_away: bool,
     pub(crate) term: u64,
     /// Where the term began.
     pub(crate) term_lsn: u64,
@@ -226,6 +227,9 @@ impl Sequencer for Lister {
 
     async fn status(&self) -> Result<v1::SequencerStatusAnswer, Refusal> {
         let state = self.0.lock();
+        if state.is_sequencer_away {
+            return absent();
+        }
         let leads = |index| state.lists_primary && index == state.primary;
         let member = |index| v1::Member {
             primary_of: if leads(index) { vec![0] } else { Vec::new() },

@@ -233,6 +233,10 @@ impl Namespace {
             Op::Append(append) => self.append(append)?,
             Op::Copy(copy) => self.copy_file(copy)?,
             Op::Release(release) => self.release(release),
+            Op::ChangeAccess(_) => {
+                self.lsn += 1;
+                v1::Done::default()
+            }
             other => return Err(refuse(Code::Invalid, format!("{other:?}").as_bytes())),
         };
         self.mutations += 1;
