@@ -265,6 +265,8 @@ impl Stream {
         peer: &Fs,
         options: &StreamOptions,
     ) -> Result<Stream, Refusal> {
+        fs.will_run_for_long();
+        peer.will_run_for_long();
         let refusal = match Box::pin(Stream::take(fs, name, peer, options)).await {
             Err(refusal) => refusal,
             opened => return opened,

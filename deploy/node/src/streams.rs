@@ -192,8 +192,6 @@ impl Runner {
             Ok::<_, Refusal>(peer)
         });
         let peer = Box::pin(self.wait_for_target(connecting)).await?;
-        own.will_run_for_long();
-        peer.will_run_for_long();
         Box::pin(Stream::open(&own, &self.name, &peer, &self.options)).await
     }
 

@@ -163,7 +163,7 @@ impl Profiles {
 /// Keeps other commands from changing the file until the result is dropped. Call it before the file is loaded.
 /// Returns `None` if the directory is read-only or has no locks.
 #[must_use]
-fn lock(path: &Path) -> Option<fs::File> {
+pub fn lock(path: &Path) -> Option<fs::File> {
     fs::create_dir_all(path.parent()?).ok()?;
     // The file itself is replaced by each change.
     let mut name = path.as_os_str().to_owned();

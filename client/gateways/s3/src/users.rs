@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 /// The cluster is asked again after this time, so a revocation or a new policy counts within a second.
 pub(crate) const KNOWN_FOR: Duration = Duration::from_millis(500);
-/// A client of the gateway itself that is denied is replaced at most this often.
+/// A gateway whose certificate is denied reads it again at most this often.
 const SIGN_IN_AGAIN_AFTER: Duration = Duration::from_secs(10);
 const IDLE_FOR: Duration = Duration::from_secs(300);
 /// A lent token lasts a day. After half of it, new requests get a new one, so that long downloads can end.
@@ -44,10 +44,21 @@ pub(crate) struct Client {
     /// Names the credentials that the cluster has verified. Empty if there are none.
     proof: String,
     profile: Profile,
-    made: Instant,
+    certificate_read: parking_lot::Mutex<Instant>,
 }
 
 impl Client {
+    /// Returns true if the caller should sign in again, because the certificate may have been renewed in its file.
+    fn take_turn_to_renew(&self, now: Instant) -> bool {
+        let mut read = self.certificate_read.lock();
+        let has_one = self.profile.tls.certificate.is_some() && !self.proof.is_empty();
+        let is_due = has_one && now > *read + SIGN_IN_AGAIN_AFTER;
+        if is_due {
+            *read = now;
+        }
+        is_due
+    }
+
     pub(crate) fn user(&self) -> User<'_> {
         User {
             name: &self.name,
@@ -164,7 +175,7 @@ impl Users {
             is_administrator,
             proof,
             profile,
-            made: self.env.now(),
+            certificate_read: self.env.now().into(),
         }))
     }
 
@@ -211,19 +222,15 @@ impl Users {
         let mut own = self.own_client().await?;
         let mut found = Box::pin(question(own.clone())).await;
         // The cluster may require credentials now, and the profile may have them.
-        let has_changed = || (self.profile)().is_ok_and(|now| now != own.profile);
-        // A certificate is renewed in its file.
-        let may_be_renewed = |why: &Refusal| {
-            why.code() == Code::Denied
-                && !own.proof.is_empty()
-                && self.env.now() > own.made + SIGN_IN_AGAIN_AFTER
-        };
-        if found
-            .as_ref()
-            .is_err_and(|why| has_changed() || may_be_renewed(why))
-        {
+        if found.is_err() && (self.profile)().is_ok_and(|now| now != own.profile) {
             *self.own.lock().await = None;
             own = self.own_client().await?;
+            found = Box::pin(question(own.clone())).await;
+        } else if found.as_ref().is_err_and(|why| why.code() == Code::Denied)
+            && own.take_turn_to_renew(self.env.now())
+        {
+            own = Box::pin(self.connect(None)).await.map_err(unreachable)?;
+            *self.own.lock().await = Some(own.clone());
             found = Box::pin(question(own.clone())).await;
         }
         found.map_err(|refusal| match refusal.code() {

@@ -44,10 +44,12 @@ impl Mount {
         inodes.dedup();
         for ino in inodes {
             let passed = state.table.passed(ino);
-            self.fs.keep_grants(
-                ino,
-                passed.as_ref().is_some_and(|it| it.entry.is_directory()),
-            );
+            if self.options.restricted.is_some() {
+                self.fs.keep_grants(
+                    ino,
+                    passed.as_ref().is_some_and(|it| it.entry.is_directory()),
+                );
+            }
             match passed {
                 Some(passed) => self.noting.put(ino, &self.note_of_node(passed)),
                 None => self.noting.delete::<Node>(ino),

@@ -169,8 +169,6 @@ pub(super) async fn run(call: &Call, args: RunArgs) -> Outcome {
         call.messages.note(&format!("would run {id}"));
         return Ok(());
     }
-    fs.will_run_for_long();
-    peer.will_run_for_long();
     let options = StreamOptions::default();
     let mut stream = Box::pin(Stream::open(&fs, &args.name, &peer, &options)).await?;
     call.messages.note(&format!("running {id}"));
