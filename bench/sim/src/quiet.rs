@@ -21,6 +21,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const CLIENTS: [&str; 3] = ["c1", "c2", "c3"];
+const VISITOR: &str = "visitor";
 /// The pause between attempts until the first primary has made the root.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 
@@ -102,10 +103,21 @@ impl Processes {
 
     /// Returns a further client, which has its own session.
     pub async fn client(&self) -> Fs {
-        let connector = self.cluster.outsider(&self.env, "visitor");
-        Fs::connect(self.env.clone(), connector, FsConfig::default())
+        self.client_with(FsConfig::default()).await
+    }
+
+    pub async fn client_with(&self, config: FsConfig) -> Fs {
+        let connector = self.cluster.outsider(&self.env, VISITOR);
+        Fs::connect(self.env.clone(), connector, config)
             .await
             .expect("the cluster runs")
+    }
+
+    /// Cuts the further clients off from all processes for this time.
+    pub async fn cut_off_visitors(&self, duration: Duration) {
+        self.cluster.network.cut_off(VISITOR, None);
+        self.sleep(duration).await;
+        self.cluster.network.heal(VISITOR);
     }
 
     /// From now on, the messages of only this client take so much longer in each direction.

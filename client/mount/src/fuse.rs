@@ -576,7 +576,8 @@ impl Filesystem for Kernel {
         );
         let range = offset..offset.saturating_add(length);
         self.serve(call, reply, |m| async move {
-            m.allocate(opened, range, mode).await
+            m.before_writes(opened.ino, Box::pin(m.allocate(opened, range, mode)))
+                .await
         });
     }
 
@@ -621,7 +622,10 @@ impl Filesystem for Kernel {
             },
         };
         let call = self.begin(req, to, CallKind::CopyFileRange);
-        self.serve(call, reply, |m| async move { m.copy(copying).await });
+        self.serve(call, reply, |m| async move {
+            m.before_writes(copying.to.ino, Box::pin(m.copy(copying)))
+                .await
+        });
     }
 
     /// Many programs ask each file that they open whether it is a terminal. The default would log a warning each time.

@@ -19,7 +19,8 @@
 //! - M3 The threads that invalidate hold no lock and serve no call. The kernel blocks them while a call holds a directory
 //!   or a page, so a call never waits for them while the kernel holds such a lock for it.
 //! - M4 A call runs to its end, even if a signal has ended it for its process. So no change is left half done. Only a write
-//!   that has not been taken yet is dropped.
+//!   that has not been taken yet is dropped, and so is a step that could remove or empty a later file. Later writes wait
+//!   for a call that changes the bytes of their file.
 //! - M5 Before the kernel gets an answer, the keeper has the inodes, handles, holds and locks that it depends on, and knows
 //!   which files have unsaved bytes.
 //! - M6 One mount process runs at a time. A process counts as ended when only its threads that invalidate are left, because

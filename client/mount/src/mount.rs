@@ -88,6 +88,8 @@ pub(crate) struct State {
     pub(crate) adopted_until: u64,
     /// The files that the keeper has to get again (MOUNT-M5).
     pub(crate) unnoted: Vec<u64>,
+    /// Writes to these files wait for a call that replaces or cuts their bytes (MOUNT-M4).
+    pub(crate) rewritten: BTreeSet<u64>,
     /// Writes wait, because this process is about to leave them to the next one.
     pub(crate) is_leaving: bool,
     /// The reason why the cluster denies the stream of changes. It then denies all calls too.
@@ -263,6 +265,7 @@ impl Mount {
                 handles: 0,
                 adopted_until: 0,
                 unnoted: Vec::new(),
+                rewritten: BTreeSet::new(),
                 is_leaving: false,
                 denied: None,
                 is_suspect: false,

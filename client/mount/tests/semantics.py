@@ -892,6 +892,31 @@ def outage(a, b):
 
 
 @promise
+def killed_truncate(a, b):
+    """A truncate whose process was killed while it waited does not remove what later calls of `write` on that mount add."""
+    file = opened(a / "f")
+    for _ in range(2):  # afterwards the kernel and the mount have cached all that a write needs
+        os.pwrite(file, b"old bytes", 0)
+        os.fstat(file)
+    os.kill(int(sys.argv[2]), signal.SIGSTOP)
+    try:
+        until(lambda: is_stopped(sys.argv[2]))
+        cutting = subprocess.Popen([sys.executable, "-c", "import os; print(flush=True); os.ftruncate(0, 0)"], stdin=file, stdout=subprocess.PIPE)
+        cutting.stdout.readline()
+        time.sleep(0.2)
+        cutting.kill()
+        writing = threading.Thread(target=os.pwrite, args=[file, b"new bytes", 0])
+        writing.start()
+        writing.join(1)
+    finally:
+        os.kill(int(sys.argv[2]), signal.SIGCONT)
+    writing.join()
+    cutting.communicate()
+    os.close(file)
+    assert (b / "f").read_bytes() == b"new bytes"
+
+
+@promise
 def restarted(a, b):
     """If the mount process is killed, the keeper starts another one. Open files, working directories, positions in directories and locks stay. Descriptors of a file that had unsaved bytes answer EIO, also to `fsync` and `close`. While they are open, the first rename or link of that file gets EIO too."""
     if not can_restart(a.parent):

@@ -199,6 +199,16 @@ pub(crate) fn forgotten_lsn(read: &dyn Read) -> Result<u64, ViewError> {
     Ok(forgotten.map_or(0, |forgotten| forgotten.lsn))
 }
 
+/// Returns whether any slot of a session has a result. All of them are removed by one record.
+pub(crate) fn has_results(read: &dyn Read, session: u64) -> Result<bool, ViewError> {
+    let (from, to) = keys::slots(session);
+    Ok(read
+        .scan(Keyspace::Slots, &from, &to)
+        .next()
+        .transpose()?
+        .is_some())
+}
+
 pub fn slot(
     read: &dyn Read,
     session: u64,

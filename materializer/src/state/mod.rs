@@ -40,8 +40,9 @@ pub(crate) mod walk;
 
 pub(crate) use checksums::checksums;
 pub(crate) use control::{
-    agreed, bytes_before, counting, counts, ended_until, forgotten_lsn, is_replica, largest_id,
-    log_bytes, log_bytes_before, log_bytes_since, old_snapshots, session_user, value, voids_noted,
+    agreed, bytes_before, counting, counts, ended_until, forgotten_lsn, has_results, is_replica,
+    largest_id, log_bytes, log_bytes_before, log_bytes_since, old_snapshots, session_user, value,
+    voids_noted,
 };
 pub use control::{
     cluster, digest, digest_every, digests_told, entries, floor, format, group, groups, replicas,

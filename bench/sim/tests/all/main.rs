@@ -18,6 +18,7 @@ mod merged;
 mod ranges;
 mod seeds;
 mod semantics;
+mod sessions;
 mod settings;
 mod shards;
 mod slices;

@@ -24,10 +24,26 @@ impl Fs {
         lock: FileLock,
     ) -> Result<Option<Committed>, Refusal> {
         let file = &self.file_at(at).await?;
-        // The primary ends a session with locks without delay, but only if it knows the session before its first lock.
-        if !self.dry_run {
-            self.session().await?;
+        if self.dry_run {
+            return self.set_lock(file, lock).await;
         }
+        // The answer to a retry may come from a session that has ended, and its lock with it.
+        for _ in 0..2 {
+            // The primary ends a session with locks without delay, but only if it knows the session before its first lock.
+            let session = self.session().await?;
+            let locked = self.set_lock(file, lock).await?;
+            if !self.has_session_ended(session) {
+                return Ok(locked);
+            }
+        }
+        Err(Refusal::new(
+            Code::SessionGone,
+            at.to_string(),
+            "the lock has ended with its session",
+        ))
+    }
+
+    async fn set_lock(&self, file: &Address, lock: FileLock) -> Result<Option<Committed>, Refusal> {
         let fs = &self.with_if_lsn(None);
         let locked = self.at_its_place(file, |path, inode| {
             let set = v1::SetLock {

@@ -115,7 +115,7 @@ impl Session {
         match mutation.run(self, grant).await {
             Outcome::Refused(refusal) if asks_again(refusal.code()) => Err(refusal),
             // These answers may not come from the slot.
-            Outcome::Refused(refusal) if is_of_connection(refusal.code()) => Ok(Fate::Unknown),
+            Outcome::Refused(refusal) if may_precede_slot(refusal.code()) => Ok(Fate::Unknown),
             Outcome::SessionGone(..) => Ok(Fate::Unknown),
             outcome => Ok(outcome.fate()),
         }
@@ -219,12 +219,13 @@ impl Mutation {
                 continue;
             }
             if code == Code::SessionGone {
-                return match self.may_have_happened() {
+                let is_not_made = refusal.state_cause() == v1::StateCause::NotMade;
+                return match self.may_have_happened() && !is_not_made {
                     true => Outcome::Unknown(refusal),
                     false => Outcome::SessionGone(grant.generation, refusal),
                 };
             }
-            if is_of_connection(code) {
+            if may_precede_slot(code) {
                 return self.give_up(refusal); // this says nothing about earlier attempts
             }
             if !asks_again(code) {
@@ -240,7 +241,11 @@ impl Mutation {
             if code != Code::Busy && code != Code::Void {
                 grant = match Box::pin(session.after(&grant, &refusal, self.deadline)).await {
                     Ok(newer) if newer.nonce == self.nonce || self.unopened.is_some() => newer,
-                    Ok(_) if self.may_have_happened() => return Outcome::Unknown(refusal),
+                    // FOLD-S1: the session has ended, but its results are kept.
+                    Ok(newer) if self.may_have_happened() => Grant {
+                        session: grant.session,
+                        ..newer
+                    },
                     Ok(newer) => return Outcome::SessionGone(newer.generation - 1, refusal),
                     Err(refusal) => return self.give_up(refusal),
                 };
@@ -395,7 +400,7 @@ impl Mutation {
             Some(Body::Refusal(refusal)) => {
                 let refusal = self.retried.refused(&self.dialog, refusal);
                 // A final refusal comes from the primary. Other refusals may come from any member on the way to it.
-                if !asks_again(refusal.code()) && !is_of_connection(refusal.code()) {
+                if !asks_again(refusal.code()) && !may_precede_slot(refusal.code()) {
                     self.fresh.heard(sent, answer.settings_lsn);
                 }
                 return Err(refusal);
@@ -418,6 +423,12 @@ impl Mutation {
 /// help.
 fn is_of_connection(code: Code) -> bool {
     matches!(code, Code::Mismatch | Code::Denied)
+}
+
+/// Returns whether a final refusal may come from a node that has not looked into the slot, as one does that cannot read
+/// the log.
+fn may_precede_slot(code: Code) -> bool {
+    is_of_connection(code) || matches!(code, Code::Lost | Code::Corrupt | Code::LogWentBack)
 }
 
 /// Turns the error of a broken stream into a refusal that allows a retry: it says nothing about this request.

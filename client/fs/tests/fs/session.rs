@@ -264,16 +264,18 @@ async fn a_session_gone_that_is_not_the_own_one_ends_the_mutation() {
     assert_eq!(times(&fs, 1).await, 0);
 }
 
-/// A refused connection says nothing about an attempt that was sent over another one.
+/// A refused connection, or a node that cannot read the log, says nothing about an earlier attempt.
 #[tokio::test(start_paused = true)]
-async fn a_mismatch_after_an_unanswered_attempt_leaves_the_outcome_unknown() {
-    let cluster = Cluster::new();
-    let fs = cluster.fs().await;
-    make_log(&fs).await;
-    cluster.fates(&[Fate::DropAnswer, Fate::Refuse(Code::Mismatch)]);
-    let refusal = append(&fs, 1).await.unwrap_err();
-    assert_eq!(refusal.code(), Code::TimedOut);
-    assert_eq!(times(&fs, 1).await, 1);
+async fn a_refusal_before_the_slot_leaves_an_unanswered_attempt_unknown() {
+    for code in [Code::Mismatch, Code::Lost, Code::Corrupt, Code::LogWentBack] {
+        let cluster = Cluster::new();
+        let fs = cluster.fs().await;
+        make_log(&fs).await;
+        cluster.fates(&[Fate::Refuse(code), Fate::DropAnswer, Fate::Refuse(code)]);
+        assert_eq!(append(&fs, 1).await.unwrap_err().code(), code);
+        assert_eq!(append(&fs, 1).await.unwrap_err().code(), Code::TimedOut);
+        assert_eq!(times(&fs, 1).await, 1);
+    }
 }
 
 #[tokio::test(start_paused = true)]

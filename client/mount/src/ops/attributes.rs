@@ -133,14 +133,18 @@ impl Mount {
         self.changeable(ino)?;
         let is_chown = change.uid.or(change.gid).is_some();
         let changer = self.changer_of_mode(ino, change.pending.mode.filter(|_| !is_chown));
-        match (change.size, change.opened) {
-            (Some(size), Some(opened)) => {
-                self.with(|state| self.usable(state, opened).map(drop))?;
-                let cut = Box::pin(self.beside_credit(|| self.truncate(ino, size)));
-                self.for_opener(opened, cut).await?;
+        if let Some(size) = change.size {
+            let cut = self.before_writes(
+                ino,
+                Box::pin(self.beside_credit(|| self.truncate(ino, size))),
+            );
+            match change.opened {
+                Some(opened) => {
+                    self.with(|state| self.usable(state, opened).map(drop))?;
+                    self.for_opener(opened, cut).await?;
+                }
+                None => cut.await?,
             }
-            (Some(size), None) => self.beside_credit(|| self.truncate(ino, size)).await?,
-            (None, _) => {}
         }
         let shown = act_for(changer, Box::pin(self.set_all_but_size(ino, change))).await;
         // The kernel cuts its pages only after a successful answer.

@@ -10,6 +10,7 @@ use crate::errno::{Answered, errno, errno_of_bytes};
 use crate::mount::Mount;
 use crate::rules::acl::permits;
 use crate::rules::table::{Found, Name};
+use crate::running::is_call_abandoned;
 
 /// Each further attempt needs another machine to make and remove the same name in between.
 const ATTEMPTS_MAX: usize = 16;
@@ -133,6 +134,8 @@ impl Mount {
 
     /// Makes and opens a file. Without `O_EXCL`, opens the one that another machine has made since the look-up.
     pub(crate) async fn create(&self, making: &Making, flags: i32) -> Answered<Created> {
+        self.changeable(making.at.parent)?;
+        let session = Box::pin(self.fs.session()).await.map_err(errno)?;
         for _ in 0..ATTEMPTS_MAX {
             let (found, quota) = match self.make_with_quota(making, New::HeldFile).await {
                 Err(it) if it == Errno::EEXIST && flags & libc::O_EXCL == 0 => {
@@ -144,7 +147,7 @@ impl Mount {
                 made => made?,
             };
             let opened = self.add_handle(found.entry.inode, flags);
-            self.note_held(opened.ino, quota, Use::of(flags)).await?;
+            self.note_held(opened.ino, session, quota, Use::of(flags))?;
             return Ok(Created { found, opened });
         }
         Err(Errno::ESTALE)
@@ -164,8 +167,10 @@ impl Mount {
         let file = Address::of_entry(self.tree(), &entry);
         let held = Use::of(flags).hold(&self.fs, &file).await?;
         let mut lsn = held.lsn;
-        if flags & libc::O_TRUNC != 0 {
-            let cut = Box::pin(self.fs.truncate(&file, 0)).await;
+        if flags & libc::O_TRUNC != 0 && !is_call_abandoned() {
+            let cut = self
+                .before_writes(entry.inode, Box::pin(self.fs.truncate(&file, 0)))
+                .await;
             lsn = cut.map_err(errno_of_bytes)?.lsn;
         }
         self.changed(entry.inode, lsn);

@@ -10,9 +10,15 @@ use super::past::is_moments;
 use crate::errno::{Answered, errno};
 use crate::mount::{Mount, OpenFile};
 use crate::rules::table::{Found, Name};
+use crate::running::is_call_abandoned;
 
 /// Each failed attempt to remove an entry shows that another client has changed it. After this many, it is busy.
 const TRIES_MAX: u32 = 1_000;
+
+/// MOUNT-M4: after an early answer, a name may belong to a later file.
+fn check_awaited() -> Answered {
+    (!is_call_abandoned()).then_some(()).ok_or(Errno::EINTR)
+}
 
 impl Mount {
     pub(super) fn address_to_change(&self, at: &Name) -> Answered<Address> {
@@ -50,6 +56,7 @@ impl Mount {
                     seen.map_err(errno)?.value
                 }
             };
+            check_awaited()?;
             match (entry.is_directory(), is_directory) {
                 (true, false) => return Err(Errno::EISDIR),
                 (false, true) => return Err(Errno::ENOTDIR),
@@ -97,10 +104,12 @@ impl Mount {
         self.store_named(&from).await?;
         let done = if swaps {
             self.store_named(&to).await?;
+            check_awaited()?;
             self.beside_credit(|| self.fs.exchange(&source, &target).map_err(errno))
                 .await?
         } else {
             self.hold_if_open(&to).await;
+            check_awaited()?;
             let no_replace = flags.contains(RenameFlags::RENAME_NOREPLACE);
             self.beside_credit(|| self.fs.rename(&source, &target, no_replace).map_err(errno))
                 .await?

@@ -187,14 +187,14 @@ impl Mount {
             return Ok(());
         }
         let Place { at, fs, .. } = self.place(ino)?;
+        let session = Box::pin(self.fs.session()).await.map_err(errno)?;
         let quota = purpose.hold(&fs, &at).await?.entries;
-        self.note_held(ino, quota, purpose).await
+        self.note_held(ino, session, quota, purpose)
     }
 
     /// `quota` is the directory that the cluster has named in its answer.
-    pub(super) async fn note_held(&self, ino: u64, quota: u64, purpose: Use) -> Answered {
-        // No session has the id 0, so the file is held again once there is one.
-        let session = Box::pin(self.fs.session()).await.unwrap_or(0);
+    /// `session` was open before the request. If it has ended since, the file is held again.
+    pub(super) fn note_held(&self, ino: u64, session: u64, quota: u64, purpose: Use) -> Answered {
         self.with(|state| {
             let file = state.noted_file(ino)?;
             (file.held_in, file.quota) = (Some(session), quota);

@@ -101,12 +101,13 @@ impl Mount {
         };
         self.noting.put(directory, &Reserved {});
         let (at, least) = (self.place(ino)?.at, unsaved.saturating_add(bytes));
+        let session = Box::pin(self.fs.session()).await.map_err(errno_of_bytes)?;
         let reserving = self
             .fs
             .reserve(&at, least, least.saturating_add(CREDIT_BYTES));
         let reserved = Box::pin(reserving).await.map_err(errno_of_bytes)?;
         // If the file has moved, or the quota has changed, `unsaved` was that of another directory.
-        let credit = match reserved.inode == directory {
+        let credit = match reserved.inode == directory && !self.fs.has_session_ended(session) {
             true => reserved.entries.saturating_sub(unsaved),
             false => 0,
         };

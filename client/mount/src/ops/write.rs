@@ -65,7 +65,7 @@ impl Write {
 
 /// The next step for a write that has had to wait.
 enum Next {
-    /// The process is leaving.
+    /// See [`is_held_back`].
     Wait,
     Store,
     Reserve(u64),
@@ -93,6 +93,11 @@ fn fits_on_disks(state: &State, write: &Write, now_us: u64) -> bool {
     state.room.fits(write.bytes.len() as u64, now_us)
         || write.is_of_mapping
         || state.files.get(&write.opened.ino).is_some_and(is_taken)
+}
+
+/// The pages of a mapping do not wait for another call, because that call may wait for them.
+fn is_held_back(state: &State, write: &Write) -> bool {
+    state.is_leaving || !write.is_of_mapping && state.rewritten.contains(&write.opened.ino)
 }
 
 fn is_full(file: &OpenFile) -> bool {
@@ -128,13 +133,24 @@ impl Mount {
                 !(write.needs_store(file) || write.outdates_page(file) || is_full(file))
             });
             let has_room = state.unsaved_bytes < UNSAVED_BYTES_MAX
-                && !state.is_leaving
+                && !is_held_back(state, write)
                 && fits_on_disks(state, write, self.env.elapsed_us())
                 && state.has_credit(write.opened.ino, growth(state, write));
             let is_plain = !(write.is_durable() || needs_watch(state, write.opened.ino))
                 && mode_after(state, write).is_none();
             is_ready && has_room && is_plain && self.take(state, write).is_ok()
         })
+    }
+
+    /// Keeps later writes, truncates and copies behind a change of the bytes. The kernel does that only until a signal
+    /// ends the call.
+    pub(crate) async fn before_writes<F: Future>(&self, ino: u64, change: F) -> F::Output {
+        while !self.with(|state| state.rewritten.insert(ino)) {
+            self.env.sleep(LOOK_EVERY).await;
+        }
+        let outcome = change.await;
+        self.with(|state| state.rewritten.remove(&ino));
+        outcome
     }
 
     /// Makes later reads wait for a write through the pages. Call it before the next request is read.
@@ -180,7 +196,7 @@ impl Mount {
 
     fn next_step(self: &Arc<Self>, state: &mut State, write: &Write) -> Answered<Next> {
         let needs_store = write.needs_store(self.usable(state, write.opened)?);
-        if state.is_leaving {
+        if is_held_back(state, write) {
             return Ok(Next::Wait);
         }
         if needs_store {

@@ -159,8 +159,9 @@ impl<A> Shard<A> {
         };
         let folded_seq = folded.as_ref().map(|folded| folded.seq);
         if !is_open && folded_seq != Some(seq) {
+            let refusal = self.refusal_after_session(slot, folded_seq)?;
             let id = self.requests.add(arrival);
-            self.refuse_later(id, session_gone(session));
+            self.refuse_later(id, refusal);
             return Ok(());
         }
         let answered = match self.slots.look(session, at, seq, attempt, folded_seq) {
@@ -180,6 +181,31 @@ impl<A> Shard<A> {
         };
         self.tell(arrival, answered);
         Ok(())
+    }
+
+    /// FOLD-S1: refuses a change whose session is not open. A retry learns if its earlier attempts had no effect.
+    fn refusal_after_session(
+        &self,
+        slot: v1::SlotUse,
+        folded_seq: Option<u64>,
+    ) -> Result<Refusal, Failure> {
+        let session = slot.session;
+        let gone = session_gone(session);
+        if slot.attempt <= 1 || slot.newcomer.is_some() || folded_seq > Some(slot.seq) {
+            return Ok(gone);
+        }
+        // Other primaries still take its changes.
+        if state::session(&self.folded, session)?.is_some() {
+            return Ok(Refusal::new(
+                Code::NotYet,
+                format!("session {session}"),
+                "it is about to end",
+            ));
+        }
+        Ok(match state::has_results(&self.folded, session)? {
+            true => gone.because(v1::StateCause::NotMade),
+            false => gone,
+        })
     }
 
     /// FOLD-M6: returns the refusal for a user to whom the session does not belong.

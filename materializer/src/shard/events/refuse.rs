@@ -10,8 +10,12 @@ impl<A> Shard<A> {
     /// FOLD-S3: if the attempt is not the first, the refusal is recorded in the slot. All other refusals are answered
     /// like reads. This also applies to all refusals of a new client, because it has no slot before its session is
     /// open.
-    pub(super) fn refuse(&mut self, id: OpId, refusal: Refusal) {
-        match self.record_of_refusal(id, &refusal) {
+    pub(super) fn refuse(&mut self, id: OpId, mut refusal: Refusal) {
+        let planned = self.record_of_refusal(id, &refusal);
+        if planned.is_some() && refusal.code() == Code::SessionGone {
+            refusal = refusal.because(v1::StateCause::NotMade); // only the session of its extents has ended
+        }
+        match planned {
             Some(planned) => self.append(id, planned, PendingAnswer::Refusal(refusal), true),
             None if self.leads_any_shard() && self.requests.get(id).is_some() => {
                 self.refuse_later(id, refusal);

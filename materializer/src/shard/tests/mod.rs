@@ -42,6 +42,7 @@ scenarios! {
     a_lane_is_lost_with_records_in_flight
     a_refusal_waits_for_an_end
     a_retry_in_another_term
+    a_retry_after_its_session
     a_full_store
     a_session_expires
     a_change_follows_the_opening_of_its_session

@@ -25,7 +25,11 @@ pub(super) fn of(action: &Action<String>) -> Option<String> {
         }
         Action::Answer(who, Err(refusal)) => {
             let (code, lsn) = (refusal.code(), refusal.get().lsn);
-            format!("{who}: {code:?} at {lsn}, {refusal}")
+            let cause = match refusal.state_cause() {
+                v1::StateCause::NotMade => "; not made",
+                _ => "",
+            };
+            format!("{who}: {code:?} at {lsn}, {refusal}{cause}")
         }
         Action::Append { lane, draft, .. } => {
             format!("append to lane {}: {}", lane.0, record(draft))
