@@ -258,9 +258,19 @@ impl Export<'_> {
     async fn files(&self, tree: u64, top: PathBuf, met: &mut Met) -> Outcome {
         let when = When::Lsn(self.lsns.end - 1);
         let mut walk = self.fs.walk(&Address::root(tree), when);
+        // An undo brings a directory back without changing the entries below it.
+        let mut new_directories = BTreeSet::new();
         while let Some(found) = walk.try_next().await? {
             let entry = &found.entry;
-            if entry.kind != Kind::File || entry.special.is_some() || entry.lsn < self.lsns.start {
+            let is_changed = entry.lsn >= self.lsns.start;
+            if !is_changed && !new_directories.contains(&entry.parent) {
+                continue;
+            }
+            let is_inner = entry.is_directory() && !found.address.path().is_empty();
+            if is_inner && !(is_changed && Box::pin(self.was_common(tree, entry.inode)).await?) {
+                new_directories.insert(entry.inode);
+            }
+            if entry.kind != Kind::File || entry.special.is_some() {
                 continue;
             }
             let version = (entry.inode, entry.lsn);
@@ -284,6 +294,19 @@ impl Export<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns true if a directory is known to have existed before these records, at any path.
+    async fn was_common(&self, tree: u64, inode: u64) -> Outcome<bool> {
+        let Some(lsn @ 1..) = self.lsns.start.checked_sub(1) else {
+            return Ok(false);
+        };
+        // The number of a tree is the LSN at which it was made.
+        let at = Address::below(if tree <= lsn { tree } else { MAIN_TREE }, inode, "")?;
+        match self.fs.find(&at, When::Lsn(lsn)).await {
+            Err(refusal) if refusal.code() == Code::Trimmed => Ok(false),
+            found => Ok(found?.is_some()),
+        }
     }
 
     /// Returns the refusal if bytes of the file are lost or damaged.
