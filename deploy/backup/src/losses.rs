@@ -91,10 +91,57 @@ impl LostFiles {
         }
     }
 
+    /// Adds the files of snapshots that have a lost extent. It reads all snapshots, and may block.
+    pub(crate) fn add_snapshots(
+        &mut self,
+        state: &State,
+        is_lost: impl Fn(&v1::ExtentRef) -> bool,
+    ) -> Result<(), Refusal> {
+        let (roots, pins) = (Top::roots(state)?, state.point_pins()?);
+        for pin in pins
+            .iter()
+            .filter(|it| it.kind() == v1::NamedPinKind::Snapshot)
+        {
+            let Some(mut top) = roots.iter().find(|it| it.path.tree == pin.tree).cloned() else {
+                continue;
+            };
+            top.path.path = pin.path.clone();
+            let walk = match state.walk(&top.path, pin.lsn) {
+                Err(refusal) if refusal.code() == Code::NotFound => continue,
+                walk => walk?,
+            };
+            for walked in walk {
+                let walked = walked?;
+                if uses(&walked, &is_lost) {
+                    self.add_named(|| format!("{}@snap/{}", top.shown(&walked.path), pin.name));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Does so for the extents that the cluster had lost. Returns true if any file or earlier version needs such an extent.
+    pub(crate) fn add_unarchived_past(&mut self, replayed: &Replayed) -> Result<bool, Refusal> {
+        let places = replayed.packs.places.read();
+        if places.all().any(|place| place.is_lost) {
+            for extent in replayed.state.extents()? {
+                if places.is_lost(&extent?) {
+                    self.add_snapshots(&replayed.state, |it| places.is_lost(it))?;
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
     pub(crate) fn add(&mut self, top: &Top, below: &[u8]) {
+        self.add_named(|| top.shown(below));
+    }
+
+    fn add_named(&mut self, name: impl FnOnce() -> String) {
         self.count += 1;
         if self.named.len() < NAMED_MAX {
-            self.named.push(top.shown(below));
+            self.named.push(name());
         }
     }
 

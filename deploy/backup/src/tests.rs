@@ -498,11 +498,28 @@ async fn the_files_of_a_missing_pack_are_given_up_with_all_their_names() {
     let replayed = world.replayed(Wanted::Newest).await.unwrap();
     let refusal = world.restore(&replayed, "", "/back").await.unwrap_err();
     assert!(refusal.get().advice.contains("--give-up-lost"));
+    let first_in = async |path: &str| {
+        let page = world.fs.list(&at(path), When::Head, b"", 0).await.unwrap();
+        String::from_utf8(page.value.entries[0].name.to_vec()).unwrap()
+    };
+    let stage = format!("/{}", first_in("/").await);
+    let moment = first_in(&stage).await;
     let lost = world.restore_with(&replayed, "", "/back", IfLost::GiveUp);
     assert_eq!(lost.await.unwrap(), ["/b", "/same"]);
     assert_eq!(world.read("/back/a").await, content("first"));
     let back = world.fs.stat(&at("/back"), When::Head).await.unwrap();
     assert_eq!(back.children, 1);
+
+    // A run was killed before it removed its stage. Only the same moment counts as restored.
+    for (name, expected) in [("1-1", Err(Code::Exists)), (&moment, Ok(2))] {
+        let mark = at(&format!("{stage}/complete/{name}"));
+        world.fs.mkdir(&mark, None, true).await.unwrap();
+        let lost = world.restore_with(&replayed, "", "/back", IfLost::GiveUp);
+        assert_eq!(
+            lost.await.map(|it| it.len()).map_err(|it| it.code()),
+            expected
+        );
+    }
     world.node.stop().await;
 }
 

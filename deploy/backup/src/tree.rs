@@ -33,7 +33,7 @@ const PAGE_EXTENTS: u64 = 1 << 16;
 const AT_ONCE: usize = 48;
 const LARGE_AT_ONCE: usize = 4;
 const LARGE_BYTES: u64 = 2 << 20;
-/// This directory says that the entry beside it is complete.
+/// A directory in this one says that the entry of the same name is complete.
 const COMPLETE: &str = "complete";
 
 /// Returns the entries of a tree in pages, each directory before its entries.
@@ -188,18 +188,17 @@ impl TreeRestore<'_> {
         let stage = self.stage(&to)?;
         // After a promotion, an archive may have an LSN twice.
         let moment = self.replayed.moment;
-        let top = stage.join(format!("{}-{}", moment.lsn, moment.log_time_us))?;
-        let (complete, is_resumed) = (stage.join(COMPLETE)?, self.exists(&top).await?);
+        let name = format!("{}-{}", moment.lsn, moment.log_time_us);
+        let top = stage.join(&name)?;
+        let (complete, is_resumed) = (stage.join(COMPLETE)?.join(&name)?, self.exists(&top).await?);
         if self.exists(&to).await? {
             if is_resumed || !self.exists(&complete).await? {
                 return Err(self.occupied());
             }
             // An earlier run was killed after the rename.
+            let written = Box::pin(self.written_earlier(pages, &to)).await?;
             let lsn = fs.remove(&stage, true).await?.lsn;
-            return Ok(Written {
-                lsn,
-                ..Written::default()
-            });
+            return Ok(Written { lsn, ..written });
         }
         if !is_resumed && self.exists(&stage).await? {
             fs.remove_read_only(&stage, true).await?; // it has another moment
@@ -222,6 +221,20 @@ impl TreeRestore<'_> {
         };
         fs.remove(&stage, true).await?;
         Ok(Written { lsn, ..written })
+    }
+
+    /// Returns the result that an earlier run could not report.
+    async fn written_earlier(&self, mut pages: Pages, to: &Address) -> Result<Written, Refusal> {
+        let mut written = Written::default();
+        while let Some(page) = pages.read_next().await? {
+            written.add(&page);
+            for walked in page {
+                if self.if_lost == IfLost::GiveUp && !self.exists(&to.join(&walked.path)?).await? {
+                    written.lost.add(&self.from, &walked.path);
+                }
+            }
+        }
+        Ok(written)
     }
 
     /// Makes the missing directories above the former path with their archived permissions, which may be all that protects

@@ -35,8 +35,10 @@ pub(crate) struct Verified {
     pub(crate) bytes: u64,
     /// The first finding in each damaged file.
     pub(crate) damage: Vec<Refusal>,
-    /// The files at `lsn` whose bytes the cluster had lost. The archive is not damaged by this.
+    /// The files at `lsn` and in snapshots whose bytes the cluster had lost. The archive is not damaged by this.
     pub(crate) lost: LostFiles,
+    /// These files, or earlier versions of any file, need such bytes.
+    pub(crate) has_losses: bool,
     /// The newest backup of the archive was verified.
     pub(crate) has_newest: bool,
 }
@@ -164,6 +166,10 @@ impl Verifier {
             for root in Top::roots(&replayed.state)? {
                 self.tree(&replayed, &root).await?;
             }
+            let mut lost = self.found.lost.clone();
+            let adding = move || lost.add_unarchived_past(&replayed).map(|any| (lost, any));
+            (self.found.lost, self.found.has_losses) =
+                self.archive.store.env.blocking(adding).await?;
         }
         Ok(())
     }

@@ -194,7 +194,7 @@ fn announce(call: &Call, reached: &Reached) {
     };
     if !call.options.dry_run {
         call.messages.note(&format!(
-            "restoring from backup {number}; after an interruption, continue with --at {at}"
+            "restoring from backup {number}; after an interruption, continue with --backup {number} --at {at}"
         ));
     }
 }
@@ -276,29 +276,30 @@ impl ExtentSource for Strict {
 
 /// Returns the files of all trees that are known to be lost, or refuses before anything is written. It may block.
 fn unarchived(replayed: &Replayed, if_lost: IfLost) -> Result<LostFiles, Refusal> {
-    let lost = LostFiles::unarchived(replayed, &Top::roots(&replayed.state)?)?;
+    let mut lost = LostFiles::unarchived(replayed, &Top::roots(&replayed.state)?)?;
+    let has_losses = lost.add_unarchived_past(replayed)?;
     lost.check(if_lost)?;
-    let places = replayed.packs.places.read();
-    if if_lost == IfLost::Refuse && places.all().any(|place| place.is_lost) {
-        for extent in replayed.state.extents()? {
-            if places.is_lost(&extent?) {
-                let what = "cannot restore this moment completely";
-                let why = "the cluster had lost bytes of snapshots or of earlier versions, but of no current file";
-                return Err(Refusal::new(Code::Lost, what, why).advice(GIVE_UP));
-            }
-        }
+    if has_losses && if_lost == IfLost::Refuse {
+        let what = "cannot restore this moment completely";
+        let why = "the cluster had lost bytes of earlier versions, but of no current file";
+        return Err(Refusal::new(Code::Lost, what, why).advice(GIVE_UP));
     }
     Ok(lost)
 }
 
-/// Returns the files of all trees that need any of these extents. It may block.
+/// Returns the files of all trees and snapshots that need any of these extents. It may block.
 fn given_up(replayed: &Replayed, extents: &[v1::ExtentId]) -> Result<LostFiles, Refusal> {
     let ids: BTreeSet<(u64, u64)> = extents.iter().map(|id| (id.session, id.counter)).collect();
     let is_lost = |it: &v1::ExtentRef| {
         it.extent
             .is_some_and(|id| ids.contains(&(id.session, id.counter)))
     };
-    LostFiles::find(replayed, &Top::roots(&replayed.state)?, is_lost)
+    let mut lost = LostFiles::find(replayed, &Top::roots(&replayed.state)?, is_lost)?;
+    // FOLD-K8: a snapshot may name extents that the cluster had deleted.
+    let places = replayed.packs.places.read();
+    let was_kept = |it: &v1::ExtentRef| places.is_lost(it) || places.stored(it).is_some();
+    lost.add_snapshots(&replayed.state, |it| is_lost(it) && was_kept(it))?;
+    Ok(lost)
 }
 
 /// Founds the new cluster.

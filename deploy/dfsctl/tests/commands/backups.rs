@@ -287,6 +287,17 @@ fn a_lost_extent_stops_no_backup_and_its_file_is_given_up_only_on_request() {
     }
     assert_eq!(ok(&system, "cat /back/saved"), "saved".repeat(20_000));
     system.refused(3, "stat /back/gone".split(' '));
+
+    system.steps("snapshot create / s; rm /gone");
+    system.run("backup create ./archive".split(' '));
+    let restore = "backup restore ./archive --to-dir ./again --give-up-lost";
+    for (line, code) in [("backup verify ./archive", 13), (restore, 9)] {
+        let ended = system.run(line.split(' '));
+        assert!(
+            ended.code == code && ended.stdout.starts_with(b"lost: /gone@snap/s\n"),
+            "{ended:?}"
+        );
+    }
 }
 
 #[test]
