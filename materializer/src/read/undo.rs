@@ -230,9 +230,8 @@ impl UndoQuery {
         let is_undone = is_undone(at.snapshot, logged.lsn, change.inode).map_err(store_failed)?;
         let directory = self.request.in_force_below;
         if directory != 0 {
-            let is_below = sides.routes().any(|it| it.directories.contains(&directory));
             let undoes = undone_by(&logged.record, change.inode) >= Some(self.request.from_lsn);
-            if !is_below || is_undone || undoes {
+            if is_undone || undoes || !is_below(at.snapshot, sides, directory)? {
                 return Ok(None);
             }
         }
@@ -343,4 +342,20 @@ fn undone_by(record: &v1::Record, inode: u64) -> Option<u64> {
         _ => None,
     })?;
     changes.iter().find(|it| it.inode == inode).map(|it| it.lsn)
+}
+
+/// Returns whether the place of a change was below a directory, or is now. An undone rename may have taken it back there.
+fn is_below(snapshot: &Snapshot, sides: &Sides, directory: u64) -> Result<bool, Refusal> {
+    let head = At::lsn(snapshot, snapshot.stamp.lsn)?;
+    for route in sides.routes() {
+        let Some(parent) = route.directories.last() else {
+            continue;
+        };
+        if route.directories.contains(&directory)
+            || walk::above(&head, route.tree, *parent)?.is_some_and(|it| it.contains(&directory))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

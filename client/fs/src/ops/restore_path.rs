@@ -96,7 +96,7 @@ impl Pair {
         let fits = |present| {
             self.past
                 .as_ref()
-                .is_some_and(|past| can_become(present, past))
+                .is_some_and(|past| can_become(present, past, &self.paths))
         };
         !self.present.as_ref().is_none_or(fits)
     }
@@ -402,9 +402,9 @@ pub(super) fn may_be_copy(present: &Entry, past: &Entry) -> bool {
 }
 
 /// Returns whether an entry can be changed in its place. Another file with several names is not, because the change would
-/// also show under those.
-fn can_become(present: &Entry, past: &Entry) -> bool {
+/// also show under those. Neither is the same file at another path.
+fn can_become(present: &Entry, past: &Entry, paths: &Paths) -> bool {
     (present.kind, present.special) == (past.kind, past.special)
         && present.link_target == past.link_target
-        && (present.links <= 1 || present.inode == past.inode)
+        && (present.links <= 1 || present.inode == past.inode && paths.from == paths.to)
 }

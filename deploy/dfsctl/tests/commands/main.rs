@@ -22,6 +22,7 @@ mod feed;
 mod figures;
 mod first_hour;
 mod formats;
+mod hard_links;
 mod hdfs;
 mod history;
 mod host;

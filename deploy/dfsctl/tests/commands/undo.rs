@@ -335,3 +335,18 @@ fn a_merge_moves_a_directory_that_waits_for_its_own_entry() {
     assert_eq!(system.steps("cat /old/f"), "a");
     system.refused(3, ["stat", "/new"]);
 }
+
+#[test]
+fn a_directory_that_came_back_stays_for_a_file_that_was_added_while_its_parent_was_outside() {
+    let system = System::up();
+    let undo = |lsn: u64| format!("undo {lsn}..{lsn} -y");
+    let removed = lsn(&system.steps("mkdir -p /d/sub; rm -r /d"));
+    system.ok(undo(removed).split(' '));
+    let back = system.json("stat /d")["lsn"].as_u64().expect("an LSN");
+    let moved = lsn(&system.steps("mv /d/sub /x"));
+    system.steps("touch /x/new");
+    system.ok(undo(moved).split(' '));
+    let ended = system.run(format!("undo {}..{back} -y", removed + 1).split(' '));
+    assert!([4, 9].contains(&ended.code), "{ended:?}");
+    system.steps("stat /d/sub/new");
+}

@@ -108,6 +108,16 @@ impl Merging<'_, '_> {
         self.is_like(&with_time_of(present, &after.entry), after)
     }
 
+    /// Such a name must be replaced even by an equal file. Otherwise it would get the changes of its other names.
+    fn is_link_of_fork(
+        &self,
+        present: &EntryValue,
+        before: Option<&Version>,
+    ) -> Result<bool, Unplanned> {
+        let linked = before.filter(|it| present.links > 1 && it.entry.inode == present.inode);
+        linked.map_or(Ok(false), |before| self.is_like(present, before))
+    }
+
     /// Adds no mutation if the change is skipped.
     fn run(&mut self, versions: &Versions) -> Result<(), Stop> {
         let present = self.to.entry.clone().map(|row| row.value);
@@ -171,6 +181,10 @@ impl Merging<'_, '_> {
             return Err(UndoOutcome::Already.into());
         }
         let wanted = wanted?;
+        // The other names of another file must not get the change.
+        if present.inode != old.entry.inode && present.links > 1 && (writes || wanted != present) {
+            return Err(UndoOutcome::Changed.into());
+        }
         let subject = Subject { at, old: new };
         if writes {
             return subject.write(self.plan, &mut self.draft, &present, &wanted);
@@ -194,6 +208,7 @@ impl Merging<'_, '_> {
         after: Option<&Version>,
     ) -> Result<(), Stop> {
         let is_merged = match (present, after) {
+            (Some(present), _) if self.is_link_of_fork(present, before)? => false,
             (Some(present), Some(after)) => {
                 self.is_like(present, after)? || self.is_settled(present, before, after)?
             }
