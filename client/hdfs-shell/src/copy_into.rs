@@ -192,7 +192,8 @@ impl Transfer {
         is_directory: bool,
         flags: CopyFlags,
     ) -> ShellResult {
-        let (progress, options) = (Arc::new(Progress::default()), options(flags.keep_attr));
+        let (progress, mut options) = (Arc::new(Progress::default()), options(flags.keep_attr));
+        options.create_only = !flags.force;
         match self {
             Transfer::Put(from, to) => {
                 let (fs, at) = (&to.place.fs, &to.place.at);

@@ -69,6 +69,8 @@ pub struct TransferOptions {
     pub jobs: usize,
     /// Equal files that exist at the target are skipped.
     pub skip: Skip,
+    /// A put replaces no file, not even one that appears while it runs. Such a file fails with `Exists`.
+    pub create_only: bool,
     /// New entries get the mode, the times and the owner of their source. Otherwise they get default attributes. That
     /// is for transfers that skip nothing, because such files cannot be recognised as equal later.
     pub keep_attr: bool,
@@ -100,6 +102,7 @@ pub enum Skip {
 impl Default for TransferOptions {
     fn default() -> Self {
         TransferOptions {
+            create_only: false,
             jobs: 128,
             skip: Skip::SameSizeAndTime,
             keep_attr: true,

@@ -120,7 +120,9 @@ async fn once(
 ) -> Result<Outcome, Refusal> {
     let Paths { local, remote } = paths;
     let is_large = found.kind == Kind::File && found.size > put.options.piece_bytes;
-    let asks = is_large || put.alone || put.options.skip != Skip::Nothing;
+    let if_lsn = put.options.create_only.then_some(0).or(if_lsn);
+    let asks =
+        is_large || put.options.create_only || put.alone || put.options.skip != Skip::Nothing;
     let there = match there {
         There::Unknown if asks => put
             .fs
@@ -149,6 +151,9 @@ async fn once(
         if same {
             return keep(put, paths, found, there, if_lsn).await;
         }
+    }
+    if put.options.create_only && there.is_some() {
+        return Err(Refusal::new(Code::Exists, remote.to_string(), "it exists"));
     }
     if found.kind == Kind::Symlink {
         return put_link(put, local, remote, found).await;

@@ -190,7 +190,11 @@ impl Large<'_> {
     ) -> Result<Committed, Refusal> {
         // A single record changes the contents, as a write does: an existing file keeps its inode, and all its names see
         // the new contents.
-        let (fs, when) = (&self.put.fs, When::Lsn(at.lsn));
+        let fs = &match self.put.options.create_only {
+            true => self.put.fs.with_if_lsn(Some(0)),
+            false => self.put.fs.clone(),
+        };
+        let when = When::Lsn(at.lsn);
         let copy = || Box::pin(fs.copy_bytes(&self.unfinished, when, place, found.attr));
         let no_room = match copy().await {
             Ok(done) => {

@@ -5,12 +5,14 @@ use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use crate::address::Address;
-use crate::entry::Committed;
+use crate::entry::{Committed, Entry};
 use crate::fs::Fs;
 use crate::when::When;
 
 /// The entries of a large tree that are removed at the same time: half of the slots of a session.
 const AT_ONCE: usize = 32;
+/// The attempts to remove exactly the version of an entry that was seen.
+const CHECKS_MAX: usize = 4;
 /// The entries that are listed at a time.
 const PAGE_ENTRIES: u32 = 1024;
 
@@ -25,6 +27,7 @@ pub struct Removal {
 /// A directory whose entries are removed one by one.
 struct Emptied {
     at: Address,
+    entry: Box<Entry>,
     /// The last name that was listed.
     after: Vec<u8>,
     is_listed: bool,
@@ -32,9 +35,10 @@ struct Emptied {
 }
 
 impl Emptied {
-    fn new(at: Address) -> Emptied {
+    fn new(at: Address, entry: Entry) -> Emptied {
         Emptied {
             at,
+            entry: Box::new(entry),
             after: Vec::new(),
             is_listed: false,
             entries: 0,
@@ -73,13 +77,14 @@ impl Fs {
 
     /// Removes each entry of a directory as a whole, and divides those again that are too large for that.
     async fn remove_in_parts(&self, at: &Address) -> Result<Removal, Refusal> {
-        let mut todo = vec![Emptied::new(at.clone())];
+        let top = self.stat(at, When::Head).await?.value;
+        let mut todo = vec![Emptied::new(at.clone(), top)];
         let (mut first_lsn, mut last) = (u64::MAX, Committed::default());
         while let Some(mut directory) = todo.pop() {
             if directory.is_listed {
                 // After a dry run, the entries are still there.
                 if !self.dry_run {
-                    last = self.remove_whole(&directory.at, true).await?;
+                    last = self.remove_seen(&directory.at, &directory.entry).await?;
                 }
                 (first_lsn, last.entries) = (first_lsn.min(last.lsn), directory.entries);
                 continue;
@@ -88,7 +93,12 @@ impl Fs {
             let page = page.await?.value;
             let mut removals = Vec::new();
             for entry in &page.entries {
-                removals.push(self.remove_part(directory.at.join(&entry.name)?));
+                if entry.parent != directory.entry.inode {
+                    return Err(replaced(&directory.at));
+                }
+                removals.push(Box::pin(
+                    self.remove_part(directory.at.join(&entry.name)?, entry),
+                ));
                 directory.after = entry.name.to_vec();
             }
             directory.entries += page.entries.len() as u64;
@@ -99,21 +109,46 @@ impl Fs {
                 match part {
                     Part::Removed(lsn) => first_lsn = first_lsn.min(lsn),
                     Part::Missing => {}
-                    Part::TooLarge(at) => todo.push(Emptied::new(at)),
+                    Part::TooLarge(directory) => todo.push(directory),
                 }
             }
         }
         Ok(Removal { first_lsn, last })
     }
 
-    async fn remove_part(&self, at: Address) -> Result<Part, Refusal> {
-        match self.remove_whole(&at, true).await {
+    /// Removes an entry that was listed, unless its path now leads to another directory.
+    async fn remove_seen(&self, at: &Address, seen: &Entry) -> Result<Committed, Refusal> {
+        let mut lsn = seen.lsn;
+        for _ in 0..CHECKS_MAX {
+            match self.with_if_lsn(Some(lsn)).remove_whole(at, true).await {
+                Err(refusal) if refusal.code() == Code::Conflict => {}
+                removed => return removed,
+            }
+            let now = self.stat(at, When::Head).await?.value;
+            if now.parent != seen.parent || seen.is_directory() && now.inode != seen.inode {
+                return Err(replaced(at));
+            }
+            lsn = now.lsn;
+        }
+        self.remove_whole(at, true).await // somebody changes it all the time
+    }
+
+    async fn remove_part(&self, at: Address, entry: &Entry) -> Result<Part, Refusal> {
+        match self.remove_seen(&at, entry).await {
             Ok(done) => Ok(Part::Removed(done.lsn)),
             Err(refusal) if refusal.code() == Code::NotFound => Ok(Part::Missing),
-            Err(refusal) if refusal.code() == Code::NotEmpty => Ok(Part::TooLarge(at)),
+            Err(refusal) if refusal.code() == Code::NotEmpty => {
+                Ok(Part::TooLarge(Emptied::new(at, entry.clone())))
+            }
             Err(refusal) => Err(refusal),
         }
     }
+}
+
+fn replaced(at: &Address) -> Refusal {
+    let why = "a directory of this path was replaced during the removal";
+    Refusal::new(Code::Conflict, format!("cannot remove {at}"), why)
+        .advice("Look at what is there now before you repeat it")
 }
 
 /// The result for one entry of a large tree.
@@ -121,5 +156,5 @@ enum Part {
     Removed(u64),
     /// Another client has removed it.
     Missing,
-    TooLarge(Address),
+    TooLarge(Emptied),
 }

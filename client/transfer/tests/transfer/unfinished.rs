@@ -404,3 +404,32 @@ async fn a_large_get_goes_on_behind_the_last_whole_extent() {
     assert_equal(&from, &to);
     assert!(!left.exists());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_one_of_two_puts_creates_a_file() {
+    let cluster = Cluster::new();
+    let (fs, dir) = (cluster.fs().await, tempfile::tempdir().unwrap());
+    cluster.state.lock().mutation_takes_us = 50_000;
+    let options = TransferOptions {
+        create_only: true,
+        piece_bytes: 1 << 20,
+        ..TransferOptions::default()
+    };
+    for size in [10, 2 << 20] {
+        let target = at(&format!("/{size}"));
+        let put = async |size: usize| {
+            let local = dir.path().join(size.to_string());
+            write(&local, size, 0o644);
+            let put = fs.put_tree(&local, &target, options.clone(), Arc::default());
+            let failure = Box::pin(put).await.unwrap().failures.pop();
+            failure.map(|it| it.refusal.code())
+        };
+        let codes: [_; 2] = futures::join!(put(size), put(size + 1)).into();
+        assert!(codes.contains(&Some(dfs_fs::Code::Exists)), "{codes:?}");
+        let winner = size + codes.iter().position(Option::is_none).unwrap();
+        assert_eq!(
+            fs.stat(&target, When::Head).await.unwrap().size,
+            winner as u64
+        );
+    }
+}

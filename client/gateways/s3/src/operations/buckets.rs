@@ -5,11 +5,12 @@ use crate::details::timestamp;
 use crate::errors::{Answer, error, refused};
 use crate::presign::REGION;
 use crate::visit::{BUCKET_MODE, Visit};
+use dfs_wire::objects::HIDDEN;
 use dfs_wire::v1::change_object::Change;
 use dfs_wire::{Code, v1};
 use futures::TryStreamExt;
 use s3s::path::check_bucket_name;
-use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, dto};
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, dto};
 
 /// The buckets in one answer, as in S3.
 const BUCKETS_MAX: i32 = 10_000;
@@ -133,6 +134,21 @@ impl Visit {
         }))
     }
 
+    /// Refuses if the bucket would stay even without its uploads.
+    async fn check_removable(&self, name: &str) -> S3Result {
+        let (fs, at) = (
+            self.fs()?.with_dry_run(true),
+            self.address(name, "")?.bucket,
+        );
+        match fs.remove(&at, false).await {
+            Err(refusal) if refusal.code() != Code::NotEmpty => return Err(refused(refusal)),
+            _ => {}
+        }
+        let page = fs.list(&at, self.when(), b"", 2).await.map_err(refused)?;
+        let is_empty = page.entries.iter().all(|it| it.name == HIDDEN);
+        is_empty.then_some(()).ok_or_else(not_empty)
+    }
+
     /// Uploads end with their bucket.
     pub(super) async fn delete_bucket(
         &self,
@@ -148,6 +164,9 @@ impl Visit {
         while is_truncated {
             let listed = self.list(&uploads, None).await?;
             is_truncated = listed.is_truncated;
+            if !listed.objects.is_empty() {
+                Box::pin(self.check_removable(name)).await?;
+            }
             for upload in listed.objects {
                 let abort = Change::AbortUpload(v1::AbortUpload {
                     upload: upload.order,

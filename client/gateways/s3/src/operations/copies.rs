@@ -31,6 +31,20 @@ struct Source {
     conditions: Conditions,
 }
 
+impl Source {
+    fn is(&self, to: &ObjectAddress) -> bool {
+        self.at.bucket == to.bucket && self.at.key == to.key && self.version.is_none()
+    }
+
+    /// A copy onto itself must not bring back what a put has replaced since it was found.
+    fn guard(&self, to: &ObjectAddress, found: &Found) -> Option<v1::ObjectCondition> {
+        self.is(to).then(|| v1::ObjectCondition {
+            if_match: Some(found.info.etag.clone()),
+            ..v1::ObjectCondition::default()
+        })
+    }
+}
+
 /// Takes the [`Conditions`] for the source from the input of a copy.
 macro_rules! conditions {
     ($input:expr) => {
@@ -69,9 +83,7 @@ impl Changes {
     }
 
     fn check_not_same(&self, source: &Source, to: &ObjectAddress) -> S3Result {
-        let is_same =
-            source.at.bucket == to.bucket && source.at.key == to.key && source.version.is_none();
-        if is_same && self.details.is_none() && self.algorithm.is_none() {
+        if source.is(to) && self.details.is_none() && self.algorithm.is_none() {
             let message =
                 "A copy of an object to itself must replace its metadata or its checksum.";
             return Err(error(S3ErrorCode::InvalidRequest, message));
@@ -276,6 +288,7 @@ impl Visit {
                 return Err(self.missing(&input.bucket, no_such_key()).await);
             }
             let copy_source_version_id = found.version_id();
+            let needed = condition.clone().or_else(|| source.guard(&to, &found));
             let mut with_tags: Option<Box<Visit>> = None;
             if changes.tags.is_none() && !found.info.tags.is_empty() {
                 let (tags, bucket) = (&found.info.tags, &input.bucket);
@@ -287,12 +300,13 @@ impl Visit {
                 Box::pin(writer.copy_of(&source, found, &to, &changes)).await?;
             let put = v1::PutObject { lock, ..put };
             let (e_tag, checksum) = (etag(&put.etag), details.checksum.as_ref());
-            let Some(done) = writer
-                .change(&to, Change::Put(put), condition.clone(), content)
-                .await?
-            else {
-                continue;
+            let done = match writer.change(&to, Change::Put(put), needed, content).await {
+                Err(it) if condition.is_none() && *it.code() == S3ErrorCode::PreconditionFailed => {
+                    None
+                }
+                done => done?,
             };
+            let Some(done) = done else { continue };
             self.saw(done.lsn);
             let result = dto::CopyObjectResult {
                 checksum_type: checksums::kind(checksum),

@@ -414,7 +414,12 @@ impl Visit {
         id: &str,
         etag: &str,
     ) -> S3Result<(v1::ObjectDetails, Option<String>)> {
-        let found = self.find(at, None, None).await;
+        let found = match self.find(at, None, None).await {
+            Err(failure) if failure.status_code().is_some_and(|it| it.is_server_error()) => {
+                return Err(failure);
+            }
+            found => found,
+        };
         if let Ok(found) = &found
             && Some(found.details.upload) == id_of(id)
             && found.info.etag == etag
