@@ -39,6 +39,8 @@ pub(super) struct Memory {
     /// The number of missing parts before the present page.
     skipped: usize,
     page_until: Option<Instant>,
+    /// The value of `turn` when the page began.
+    page_turn: usize,
     /// Selects the first unit to ask.
     pub(super) turn: usize,
     /// Addresses of units that were not found at the address from the sequencer.
@@ -91,14 +93,16 @@ impl Memory {
             .into_iter()
             .filter(|it| self.may_try(it.place(), now));
         due.extend(stamps.map(|it| (it.place(), Due::Stamps(it))));
-        let are_tried = due.iter().all(|(place, _)| self.tried.contains_key(place));
+        // A part that grows is always at a new place.
+        let are_tried = due.iter().all(|(place, _)| self.tried.contains_key(place))
+            || self.turn > self.page_turn + 2 * WANTS_MAX;
         if count == 0 || are_tried && now >= *self.page_until.get_or_insert(now + PAGE_FOR) {
             self.skipped = if count < WANTS_MAX {
                 0
             } else {
                 self.skipped + WANTS_MAX
             };
-            self.page_until = Some(now + PAGE_FOR);
+            (self.page_until, self.page_turn) = (Some(now + PAGE_FOR), self.turn);
         }
         let next = due
             .into_iter()

@@ -65,7 +65,7 @@ impl SequencerRole {
     /// After each change of the members, such as another removal, the primary counts the files of a drained unit again.
     async fn await_count(&self, what: &str, asked: &v1::RemoveUnitRequest) -> Result<(), Refusal> {
         let (unit, deadline) = (asked.unit_id, self.env().now() + COUNTED_WITHIN);
-        let is_due = |seen: &Seen| {
+        let is_due = |seen: &mut Seen| {
             Ok(FilesLeft::of(seen, unit) == FilesLeft::NotCounted
                 && progress(seen, unit).has_moved_log())
         };
