@@ -5,7 +5,7 @@
 //! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`, `mirror.rs`, `shards.rs`, `slices.rs`, `spares.rs`:
 //!   parts of the screen
 //! - `json.rs`: the same in raw numbers
-pub(crate) mod backups;
+mod backups;
 pub(crate) mod drains;
 mod formats;
 pub(crate) mod gather;

@@ -5,6 +5,7 @@ use dfs_wire::v1::StreamPlace;
 use dfs_wire::{Code, Refusal};
 
 use super::Side;
+use super::contents::winner_and_loser;
 use super::end::place_of;
 use super::names::{Arrival, Decision, Placing};
 use super::nodes::Node;
@@ -158,6 +159,7 @@ impl Decision<'_> {
             && are_alike(&placing.own, &taken)
             && self.partner(taken.side, taken.inode()).await?.is_none()
             && let Some(names) = Box::pin(self.same_names(&placing.own, &taken)).await?
+            && !(self.end(taken.side).sends() && join_writes_outside(&placing.own, &taken))
             && !Box::pin(self.join_opens(&placing.own, &taken)).await?
         {
             placing.completes |= names.len() > 1;
@@ -312,6 +314,19 @@ impl Decision<'_> {
         write.rows.push(own.row);
         Write { completes, ..write }
     }
+}
+
+/// Returns whether other bytes would reach names outside the directory. A loser that had a partner is replaced instead.
+fn join_writes_outside(own: &Node, taken: &Node) -> bool {
+    let (winner, loser) = winner_and_loser(own, taken);
+    let (Some(new), Some(old)) = (&winner.entry, &loser.entry) else {
+        return false;
+    };
+    let names = loser.row.places.len();
+    old.is_file()
+        && old.links as usize > names
+        && !old.is_copy_of(new)
+        && (loser.row.partner == 0 || names > 1)
 }
 
 /// Returns whether two entries that were made under the same names can become one.

@@ -7,7 +7,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 /// Returns the reports of the primary.
-pub(crate) fn reports(status: &Status) -> &[v1::ArchiveReport] {
+pub(super) fn reports(status: &Status) -> &[v1::ArchiveReport] {
     let answers = status.materializers.iter();
     let answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
     let newest = answers.max_by_key(|answer| (answer.is_primary(), answer.applied_lsn));

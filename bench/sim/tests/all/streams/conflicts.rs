@@ -5,7 +5,7 @@ use dfs_sim::quiet_with;
 use std::time::Duration;
 
 /// The tree of both ends, an earlier change of one end, a later change of the other, and the result.
-const CONFLICTS: [[&str; 4]; 28] = [
+const CONFLICTS: [[&str; 4]; 34] = [
     ["", "put f 1", "put f 2", "f=2"],
     [
         "",
@@ -48,6 +48,25 @@ const CONFLICTS: [[&str; 4]; 28] = [
     ["put f 0, ln f g", "put ^f 1, mv ^f f", "", "f=1 g=0"],
     ["put f 0", "put ^f 1, mv ^f f, mv f g", "put f 2", "f=2 g=1"],
     ["mkdir d", "rm d", "policy d", ""],
+    // All names of a file are decided together.
+    [
+        "put f 0, ln f x",
+        "put n 1, mv n f",
+        "rm x",
+        "f=0 f.conflict-=1",
+    ],
+    ["put f 0", "ln f g", "ln f h", "f=0 h=0"],
+    // Deciding each name by itself would leave these files without any.
+    [
+        "put f 0, ln f x",
+        "ln f g, rm f",
+        "put g 2, rm x",
+        "f=0 g=2",
+    ],
+    ["put f 0, ln f x", "rm x", "rm x, ln f x, rm f", "x=0"],
+    ["put f 0", "ln f g, rm g", "ln f g, rm f", "g=0"],
+    // A join writes into no file that has names outside.
+    ["", "put ^k 1, ln ^k f", "put f 2", "f=2 f.conflict-=1"],
     // A join opens no directory.
     ["", "mkdir d, mode d 700", "mkdir d", "d.conflict-/= d/="],
     ["", "mkdir d", "mkdir d, mode d 700", "d.conflict-/= d/="],
