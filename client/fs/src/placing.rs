@@ -72,7 +72,7 @@ impl Placer for Placing {
         let deadline = self.dialog.deadline();
         let grant = match &self.storing {
             // No change is made in this session, so only a question shows that it has ended.
-            Some(storing) => storing.settings(deadline).await?,
+            Some(storing) => storing.confirmed(deadline).await?,
             None => self.session.grant(deadline).await?,
         };
         let counter = grant.extents.fetch_add(1, Ordering::Relaxed) + 1;

@@ -24,6 +24,8 @@ pub(crate) use unopened::Unopened;
 
 /// By this time, the message that ends the session has left this process. The client does not need the answer.
 const LEAVES_WITHIN: Duration = Duration::from_millis(1);
+/// A session counts as open for this time after the primary has confirmed it.
+const CONFIRMED_FOR: Duration = Duration::from_secs(2);
 
 /// The answer of the primary of shard 0. A new `generation` means that the client has looked for the primary again.
 /// The session is often the same.
@@ -176,12 +178,35 @@ impl Session {
         Box::pin(self.newer_than(grant.generation, deadline)).await
     }
 
+    /// Returns a grant whose session was open a moment ago. It asks ahead, so a busy caller waits for no round trip.
+    pub(crate) async fn confirmed(&self, deadline: Instant) -> Result<Grant, Refusal> {
+        let (grant, now) = (self.grant(deadline).await?, self.dialog.env.now());
+        if !self.fresh.is_within(CONFIRMED_FOR, now) {
+            return Box::pin(self.newer_than(grant.generation, deadline)).await;
+        }
+        if !self.fresh.is_within(CONFIRMED_FOR / 4, now) {
+            self.want_newer(grant.generation, None);
+        }
+        Ok(grant)
+    }
+
     /// Returns the LSN of the last change of the settings in the current grant. 0: there is no grant, or no change.
     pub(crate) fn settings_lsn(&self) -> u64 {
         match &self.state.borrow().granted {
             Some(Ok(grant)) => grant.settings_lsn,
             _ => 0,
         }
+    }
+
+    fn want_newer(&self, generation: u64, asker: Option<TraceContext>) {
+        self.wanted.send_if_modified(|wanted| {
+            let newer = wanted.generation <= generation;
+            if newer {
+                wanted.generation = generation + 1;
+                wanted.asker = asker;
+            }
+            newer
+        });
     }
 
     /// Returns a grant that is newer than this generation, which did not work.
@@ -192,14 +217,7 @@ impl Session {
     ) -> Result<Grant, Refusal> {
         let span = self.dialog.step("fs.session");
         let mut state = self.state.clone();
-        self.wanted.send_if_modified(|wanted| {
-            let newer = wanted.generation <= generation;
-            if newer {
-                wanted.generation = generation + 1;
-                wanted.asker = span.context();
-            }
-            newer
-        });
+        self.want_newer(generation, span.context());
         let granted = async {
             let found = state.wait_for(|state| state.generation > generation).await;
             found.ok().and_then(|state| state.granted.clone())

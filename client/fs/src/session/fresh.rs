@@ -28,9 +28,13 @@ impl Fresh {
         *last = Some(last.map_or(asked, |last| last.max(asked)));
     }
 
-    pub(crate) fn knows(&self, grant: &Grant, now: Instant) -> bool {
+    pub(crate) fn is_within(&self, age: Duration, now: Instant) -> bool {
         let last = *self.asked.lock();
-        let is_young = last.is_some_and(|last| now.saturating_duration_since(last) <= TRUSTED_FOR);
-        is_young && self.settings_lsn.load(Ordering::Relaxed) <= grant.settings_lsn
+        last.is_some_and(|last| now.saturating_duration_since(last) <= age)
+    }
+
+    pub(crate) fn knows(&self, grant: &Grant, now: Instant) -> bool {
+        self.is_within(TRUSTED_FOR, now)
+            && self.settings_lsn.load(Ordering::Relaxed) <= grant.settings_lsn
     }
 }

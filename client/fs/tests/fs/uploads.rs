@@ -59,7 +59,7 @@ async fn a_client_that_will_run_for_long_stores_nothing_in_its_own_session() {
     let first = upload(&cluster, &fs, Duration::ZERO).await;
     assert_ne!(first, fs.session().await.unwrap());
     cluster.state.lock().slots.open.remove(&first);
-    fs.env().sleep(Duration::from_secs(1)).await;
+    fs.env().sleep(Duration::from_secs(3)).await;
     assert!(upload(&cluster, &fs, Duration::ZERO).await > first);
     fs.close().await.unwrap();
     assert!(cluster.state.lock().slots.open.is_empty());
