@@ -3,7 +3,7 @@ use super::words::Words;
 use super::{Complaint, Path, ShellResult, action, generic, resolve};
 use dfs_cli::calendar;
 use dfs_cli::call::Call;
-use dfs_fs::{AttrChange, WriteOptions, source_of};
+use dfs_fs::{AttrChange, Code, WriteOptions, source_of};
 
 /// The modification times to set.
 #[derive(Clone, Copy)]
@@ -77,11 +77,16 @@ async fn touch_one(call: &Call, path: &Path, times: Times, create: bool) -> Shel
         (None, _) => {
             let options = WriteOptions {
                 mtime_ns: Some(times.new_ns),
+                create_only: true,
                 ..WriteOptions::default()
             };
             let make = async {
                 let made = fs.write(at, source_of(Vec::new()), options).await;
-                made.map_err(path.refused())
+                match made {
+                    // Another client has just made it.
+                    Err(it) if it.code() == Code::Exists && path.find().await?.is_some() => Ok(()),
+                    made => made.map(drop).map_err(path.refused()),
+                }
             };
             action::carry_out(call, format!("made {shown}"), make).await?;
             Ok(())

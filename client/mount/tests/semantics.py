@@ -901,17 +901,16 @@ def killed_truncate(a, b):
     os.kill(int(sys.argv[2]), signal.SIGSTOP)
     try:
         until(lambda: is_stopped(sys.argv[2]))
-        cutting = subprocess.Popen([sys.executable, "-c", "import os; print(flush=True); os.ftruncate(0, 0)"], stdin=file, stdout=subprocess.PIPE)
-        cutting.stdout.readline()
+        cutting = start(lambda: os.ftruncate(file, 0))
         time.sleep(0.2)
-        cutting.kill()
+        os.kill(cutting, signal.SIGKILL)
         writing = threading.Thread(target=os.pwrite, args=[file, b"new bytes", 0])
         writing.start()
         writing.join(1)
     finally:
         os.kill(int(sys.argv[2]), signal.SIGCONT)
     writing.join()
-    cutting.communicate()
+    assert code_of(cutting) == -signal.SIGKILL
     os.close(file)
     assert (b / "f").read_bytes() == b"new bytes"
 

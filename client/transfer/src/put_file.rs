@@ -53,10 +53,20 @@ pub(super) async fn put(
     let Paths { local, remote } = paths;
     let mut found = *found;
     let moved = Moved::new(&put.tally.progress);
+    let mut may_be_made = false;
     for attempt in 1.. {
         let before = std::mem::take(&mut before); // later attempts read the entry again
         let done = async {
-            let done = once(put, paths, &mut found, before, &moved).await?;
+            let done = match once(put, paths, &mut found, before, &moved).await {
+                Err(it)
+                    if it.code() == Code::Exists
+                        && may_be_made
+                        && is_there(put, paths, &found).await? =>
+                {
+                    Outcome::Skipped
+                }
+                done => done?,
+            };
             if put.options.xattrs && found.kind == Kind::File {
                 let unset = extended::put(put, local, remote).await;
                 put.tally.unset(local, remote, unset);
@@ -81,6 +91,7 @@ pub(super) async fn put(
             }
             Err(refusal) => refusal,
         };
+        may_be_made |= refusal.code() == Code::TimedOut;
         moved.undo();
         if attempt >= attempts_max(&refusal, &found) || put.tally.is_stopped() {
             return put.tally.failed(local, remote, refusal);
@@ -89,6 +100,15 @@ pub(super) async fn put(
         if refusal.code() == Code::Conflict {
             found = look(put, local).await.unwrap_or(found);
         }
+    }
+}
+
+/// Returns whether the target has the contents of the local entry.
+async fn is_there(put: &Put, paths: Paths<'_>, found: &Found) -> Result<bool, Refusal> {
+    let there = put.fs.stat(paths.remote, When::Head).await?;
+    match found.kind {
+        Kind::Symlink => is_same_link(put, paths.local, &there).await,
+        _ => is_same_file(put, paths.local, found, &there).await,
     }
 }
 
@@ -252,7 +272,7 @@ async fn put_link(
         .await?;
     let made = put
         .fs
-        .make_symlink(remote, &target, found.attr, true)
+        .make_symlink(remote, &target, found.attr, !put.options.create_only)
         .await?;
     Ok(Outcome::Put(made))
 }

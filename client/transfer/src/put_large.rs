@@ -202,6 +202,10 @@ impl Large<'_> {
                 return Ok(done);
             }
             Err(refusal) if refusal.state_cause() == StateCause::QuotaExceeded => refusal,
+            Err(refusal) if self.put.options.create_only && refusal.code() == Code::Conflict => {
+                unfinished::remove(self.put, &self.unfinished, at.version).await?;
+                return Err(refusal);
+            }
             Err(refusal) => return Err(refusal),
         };
         if let Some(renamed) = Box::pin(self.rename(at, place, found)).await? {

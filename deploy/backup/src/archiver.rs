@@ -20,7 +20,7 @@ use crate::messages::{Check, Schedule};
 use crate::packing::Packer;
 use crate::prune::{Prune, Surplus};
 use crate::store::{IfMissing, Store, Target};
-use crate::verify::verify;
+use crate::verify::{Snapshots, verify};
 
 /// The pause between chunks. It is the age of the newest restorable moment, and limits the number of files.
 const CHUNK_EVERY: Duration = Duration::from_secs(2);
@@ -504,7 +504,13 @@ impl Archiver {
             return Ok(());
         };
         let dir = self.fresh_dir("verify").await;
-        let verified = Box::pin(verify(&self.archive, Some(number), Some(dir))).await;
+        let verified = Box::pin(verify(
+            &self.archive,
+            Some(number),
+            Some(dir),
+            Snapshots::LeftOut,
+        ))
+        .await;
         self.fresh_dir("verify").await;
         let verified = verified?;
         self.archive.check_present().await?;

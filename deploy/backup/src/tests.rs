@@ -24,7 +24,7 @@ use crate::prune::{Prune, Surplus};
 use crate::replaying::{Replayed, Wanted, choose, replay};
 use crate::store::{IfMissing, Store, Target};
 use crate::tree::TreeRestore;
-use crate::verify::{Verified, verify};
+use crate::verify::{Snapshots, Verified, verify};
 
 /// This is too large for a record.
 const BYTES: usize = 70_000;
@@ -170,7 +170,9 @@ impl World {
     }
 
     async fn verified(&self) -> Verified {
-        Box::pin(verify(&self.archive, None, None)).await.unwrap()
+        Box::pin(verify(&self.archive, None, None, Snapshots::Searched))
+            .await
+            .unwrap()
     }
 
     /// Returns the damage of the archive, one line for each file.

@@ -21,7 +21,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::losses::{GIVE_UP, IfLost, LostFiles, Top};
+use crate::losses::{GIVE_UP, IfLost, LostFiles, Top, uses};
 use crate::replaying::Replayed;
 use attributes::{acls_and_times, remove_acls, set_attr};
 
@@ -229,7 +229,10 @@ impl TreeRestore<'_> {
         while let Some(page) = pages.read_next().await? {
             written.add(&page);
             for walked in page {
-                if self.if_lost == IfLost::GiveUp && !self.exists(&to.join(&walked.path)?).await? {
+                if self.if_lost == IfLost::GiveUp
+                    && uses(&walked, |it| it.extent.is_some())
+                    && !self.exists(&to.join(&walked.path)?).await?
+                {
                     written.lost.add(&self.from, &walked.path);
                 }
             }

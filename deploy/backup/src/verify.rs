@@ -80,7 +80,15 @@ impl Verified {
     }
 }
 
+/// Says whether snapshots are searched for lost files. That reads the names of each one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Snapshots {
+    Searched,
+    LeftOut,
+}
+
 struct Verifier {
+    snapshots: Snapshots,
     archive: Archive,
     work_dir: Option<PathBuf>,
     /// The files that were read as a whole.
@@ -93,11 +101,13 @@ pub(crate) async fn verify(
     archive: &Archive,
     only: Option<u64>,
     work_dir: Option<PathBuf>,
+    snapshots: Snapshots,
 ) -> Result<Verified, Refusal> {
     let catalog = Catalog::read(archive).await?;
     let numbers = catalog.select(archive, only)?;
     let last = numbers.last().copied();
     let mut verifier = Verifier {
+        snapshots,
         archive: archive.clone(),
         work_dir,
         seen: BTreeSet::new(),
@@ -166,6 +176,8 @@ impl Verifier {
             for root in Top::roots(&replayed.state)? {
                 self.tree(&replayed, &root).await?;
             }
+        }
+        if reads_tree && self.snapshots == Snapshots::Searched {
             let mut lost = self.found.lost.clone();
             let adding = move || lost.add_unarchived_past(&replayed).map(|any| (lost, any));
             (self.found.lost, self.found.has_losses) =

@@ -18,6 +18,7 @@ use crate::fs::Fs;
 impl Fs {
     /// Takes a lock, or changes the mode of a range that its owner has locked. Returns `None` and changes nothing if a
     /// lock of another owner is in the way. `State` with the cause `TooManyLocks` if a limit is reached.
+    /// `SessionGone` if the session ends before the answer, and no new one can take the lock.
     pub async fn try_lock(
         &self,
         at: &Address,

@@ -82,7 +82,7 @@ impl Pair {
         let is_same = |past: &Entry| past.inode == present.inode && present.lsn <= lsn;
         let is_directory = present.is_directory();
         let releases = match is_directory {
-            true => self.needs_removal(),
+            true => self.needs_removal(lsn),
             false => present.extents > 0 && !self.past.as_ref().is_some_and(is_same),
         };
         releases.then(|| Threatened {
@@ -92,11 +92,11 @@ impl Pair {
         })
     }
 
-    fn needs_removal(&self) -> bool {
+    fn needs_removal(&self, lsn: u64) -> bool {
         let fits = |present| {
             self.past
                 .as_ref()
-                .is_some_and(|past| can_become(present, past, &self.paths))
+                .is_some_and(|past| can_become(present, past, &self.paths, lsn))
         };
         !self.present.as_ref().is_none_or(fits)
     }
@@ -292,7 +292,7 @@ impl Restoring {
     async fn entry(&self, pair: &Pair) -> Result<Progress, Refusal> {
         let (paths, mut progress) = (&pair.paths, Progress::default());
         let mut present = pair.present.as_ref();
-        if pair.needs_removal() {
+        if pair.needs_removal(self.lsn) {
             if self.only_missing {
                 return Ok(progress);
             }
@@ -382,7 +382,10 @@ impl Restoring {
             });
         }
         // Unlike the other steps, a removal needs the permission to write. `finish` sets the mode back.
-        if self.fs.is_restricted() && !self.only_missing && pairs.iter().any(Pair::needs_removal) {
+        if self.fs.is_restricted()
+            && !self.only_missing
+            && pairs.iter().any(|it| it.needs_removal(self.lsn))
+        {
             let directory = Box::pin(self.fs.stat(&paths.to, When::Head)).await?;
             self.fs.open_to_owner(&paths.to, &directory).await;
         }
@@ -402,9 +405,10 @@ pub(super) fn may_be_copy(present: &Entry, past: &Entry) -> bool {
 }
 
 /// Returns whether an entry can be changed in its place. Another file with several names is not, because the change would
-/// also show under those. Neither is the same file at another path.
-fn can_become(present: &Entry, past: &Entry, paths: &Paths) -> bool {
+/// also show under those. Neither is the same file at another path, if it has changed since `lsn`.
+fn can_become(present: &Entry, past: &Entry, paths: &Paths, lsn: u64) -> bool {
     (present.kind, present.special) == (past.kind, past.special)
         && present.link_target == past.link_target
-        && (present.links <= 1 || present.inode == past.inode && paths.from == paths.to)
+        && (present.links <= 1
+            || present.inode == past.inode && (paths.from == paths.to || present.lsn <= lsn))
 }

@@ -53,6 +53,11 @@ impl Fs {
         Ok(join_all(asked).await)
     }
 
+    /// Returns how far each scheduled backup has come. It waits only for the primary.
+    pub async fn archive_reports(&self) -> Result<Vec<v1::ArchiveReport>, Refusal> {
+        Ok(self.status_of_primary_only("the backups").await?.archives)
+    }
+
     /// Returns the status of the primary, and the members of the cluster. If the primary does not answer, another
     /// materializer does.
     pub(super) async fn status_of_primary(

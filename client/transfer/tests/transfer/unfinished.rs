@@ -432,4 +432,5 @@ async fn only_one_of_two_puts_creates_a_file() {
             winner as u64
         );
     }
+    assert_eq!(names(&fs).await, ["10", "2097152"]);
 }

@@ -32,7 +32,7 @@ use crate::tree::{BranchRestore, TreeRestore, Written};
 #[command(
     after_help = "--at names the moment: an LSN, a time or snap/NAME; by default it is the newest one. The state is computed from \
         the archive alone, and compared with the digests of the cluster. Nothing can be used before it is complete, and \
-        nothing is replaced. If the command is interrupted, run it again with the same LSN: it continues.
+        nothing is replaced. If the command is interrupted, run it again with the flags that it has printed: it continues.
 
 A new cluster has everything that the former one had at that moment, also its history, snapshots, users and \
         settings. A restored branch or path has its attributes, links, extended attributes and ACLs.

@@ -3,7 +3,7 @@ use dfs_cli::{Call, Exit, Failure, Outcome, figures, quote};
 use serde_json::{Value, json};
 
 use super::{Location, Work};
-use crate::verify::{Verified, verify};
+use crate::verify::{Snapshots, Verified, verify};
 
 #[derive(clap::Args, Debug)]
 #[command(
@@ -39,7 +39,13 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             &format!("would verify {target}"),
         );
     }
-    let verified = Box::pin(verify(&archive, args.backup, args.work.work_dir.clone())).await;
+    let verified = Box::pin(verify(
+        &archive,
+        args.backup,
+        args.work.work_dir.clone(),
+        Snapshots::Searched,
+    ))
+    .await;
     let verified = args.work.end(verified.map_err(Failure::from))?;
     if verified.has_newest
         && let Err(refusal) = verified.record(&archive).await

@@ -1,6 +1,5 @@
 //! `dfsctl repl demote`: ends the log of a source when its mirror has all of it, and makes the source a mirror.
 use super::{ASK_EVERY, CreateArgs, Peer, begin, check_formats, check_ordinary, history, unusable};
-use crate::status::backups;
 use crate::status::mirror::{knows_damage, report};
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
@@ -195,10 +194,8 @@ async fn wait_for_readers(call: &Call, fs: &Fs, pins: Vec<v1::PinReport>, lsn: u
 async fn has_passed(fs: &Fs, id: &v1::PinId, lsn: u64) -> Outcome<bool> {
     // An archive also has branches, snapshots and users, which are not in the feed.
     if id.kind() == NamedPinKind::Archive {
-        let status = Box::pin(fs.status()).await?;
-        return Ok(backups::reports(&status)
-            .iter()
-            .any(|it| it.name == id.name && it.lsn >= lsn));
+        let reports = Box::pin(fs.archive_reports()).await?;
+        return Ok(reports.iter().any(|it| it.name == id.name && it.lsn >= lsn));
     }
     let pin = fs.pin(id).await?.value.pin.unwrap_or_default();
     let top = Address::in_tree(pin.tree, &pin.path)?;

@@ -64,6 +64,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let export = Export {
         call,
         fs: &own.fs,
+        peer: &peer.fs,
         dir,
         lsns: first_lsn..lsn + 1,
         gives_up_lost: args.give_up_lost,
@@ -144,6 +145,7 @@ async fn points(fs: &Fs) -> Result<BTreeSet<(String, u64)>, Refusal> {
 struct Export<'a> {
     call: &'a Call,
     fs: &'a Fs,
+    peer: &'a Fs,
     dir: &'a Path,
     lsns: Range<u64>,
     gives_up_lost: bool,
@@ -296,7 +298,7 @@ impl Export<'_> {
         Ok(())
     }
 
-    /// Returns true if a directory is known to have existed before these records, at any path.
+    /// Returns true if a directory existed before these records, at any path. If that state is gone, the peer must have it.
     async fn was_common(&self, tree: u64, inode: u64) -> Outcome<bool> {
         let Some(lsn @ 1..) = self.lsns.start.checked_sub(1) else {
             return Ok(false);
@@ -304,7 +306,9 @@ impl Export<'_> {
         // The number of a tree is the LSN at which it was made.
         let at = Address::below(if tree <= lsn { tree } else { MAIN_TREE }, inode, "")?;
         match self.fs.find(&at, When::Lsn(lsn)).await {
-            Err(refusal) if refusal.code() == Code::Trimmed => Ok(false),
+            Err(refusal) if refusal.code() == Code::Trimmed => {
+                Ok(self.peer.find(&at, When::Head).await?.is_some())
+            }
             found => Ok(found?.is_some()),
         }
     }
