@@ -1,6 +1,6 @@
 //! Changes the file under one name only. The other names of the file keep the old version.
 
-use dfs_fs::{Address, Committed, CopyOptions, Entry, Fs, When};
+use dfs_fs::{Address, AttrChange, Committed, CopyOptions, Entry, Fs, When};
 use dfs_wire::Refusal;
 
 use crate::unfinished;
@@ -70,6 +70,19 @@ impl<'a> Alone<'a> {
         }
         done
     }
+}
+
+/// Makes one name of a file an equal file of its own.
+pub(crate) async fn separate(fs: &Fs, name: &Address, entry: &Entry) -> Result<(), Refusal> {
+    let alone = Alone::new(fs, name, Some(entry)).await?;
+    let change = fs.kept_of(AttrChange {
+        mode: Some(entry.mode),
+        uid: Some(entry.uid),
+        gid: Some(entry.gid),
+        mtime_ns: Some(entry.mtime_ns),
+    });
+    let set = fs.set_attr(alone.place(), change).await;
+    alone.done(set).await.map(drop)
 }
 
 /// A version of a file that is copied.

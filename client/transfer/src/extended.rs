@@ -19,7 +19,7 @@ use super::attributes::{Attribute, Unset};
 use super::get::Get;
 use super::progress::Summary;
 use super::put::Put;
-use super::{TransferOptions, posix_acl};
+use super::{TransferOptions, alone, posix_acl};
 
 const ACCESS: &str = "system.posix_acl_access";
 const DEFAULT: &str = "system.posix_acl_default";
@@ -93,7 +93,8 @@ pub(crate) async fn copy_one(
     when: When,
     to: &Address,
 ) -> Result<(), Refusal> {
-    let put = Put::new(fs, TransferOptions::default(), Arc::default());
+    let mut put = Put::new(fs, TransferOptions::default(), Arc::default());
+    put.alone = false;
     first(copy(Original { fs, at, when }, &put, to).await)
 }
 
@@ -101,7 +102,8 @@ pub(crate) async fn copy_one(
 pub(crate) async fn put_one(fs: &Fs, from: &Path, to: &Address) -> Summary {
     // The condition on the version applies to the contents, and not to these changes.
     let fs = fs.with_if_lsn(None);
-    let put = Put::new(&fs, TransferOptions::default(), Arc::default());
+    let mut put = Put::new(&fs, TransferOptions::default(), Arc::default());
+    put.alone = false;
     let unset = self::put(&put, from, to).await;
     put.tally.unset(from, to, unset);
     put.tally.summary()
@@ -176,10 +178,18 @@ impl Extended {
     }
 
     async fn set(&self, put: &Put, at: &Address) -> Vec<Unset> {
-        let there = match put.fs.stat_with_xattrs(at, When::Head).await {
-            Ok(there) => Extended::of_entry(&there),
+        let entry = match put.fs.stat_with_xattrs(at, When::Head).await {
+            Ok(entry) => entry.value,
             Err(refusal) => return vec![unread(refusal)],
         };
+        let there = Extended::of_entry(&entry);
+        if put.alone
+            && entry.links > 1
+            && *self != there
+            && let Err(refusal) = Box::pin(alone::separate(&put.fs, at, &entry)).await
+        {
+            return vec![unread(refusal)];
+        }
         let mut done = Vec::new();
         let (set, remove) = self.changes(&there);
         if !set.is_empty() || !remove.is_empty() {

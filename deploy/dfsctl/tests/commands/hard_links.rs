@@ -1,4 +1,4 @@
-//! A merge or a restore writes through a hard link only where the user has done so.
+//! A merge, a restore or a sync writes through a hard link only where the user has done so.
 use crate::system::{System, lsn};
 
 #[test]
@@ -22,4 +22,19 @@ fn other_names_keep_their_bytes() {
         "ln /e /f; put newer /e; restore /e --at {first} --to /f"
     ));
     assert_eq!(texts(["/e", "/f"]), ["newer", "old"]);
+}
+
+#[test]
+fn other_names_keep_their_extended_attributes() {
+    let system = System::up();
+    system.steps(
+        "mkdir /p; touch /p/f; sync dev:/p dev:/q; ln /q/f /other; xattr set /other user.mine=1",
+    );
+    system.steps("xattr set /p/f user.sent=2; sync --xattrs dev:/p dev:/q");
+    let [other, synced] = ["/other", "/q/f"].map(|path| system.ok(["xattr", "list", path]));
+    assert!(other.contains("mine") && !other.contains("sent"), "{other}");
+    assert!(
+        synced.contains("sent") && !synced.contains("mine"),
+        "{synced}"
+    );
 }
