@@ -148,7 +148,7 @@ impl Fs {
 fn replaced(at: &Address) -> Refusal {
     let why = "a directory of this path was replaced during the removal";
     Refusal::new(Code::Conflict, format!("cannot remove {at}"), why)
-        .advice("Look at what is there now before you repeat it")
+        .advice("Check the path before you repeat the removal")
 }
 
 /// The result for one entry of a large tree.

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 /// The cluster is asked again after this time, so a revocation or a new policy counts within a second.
 pub(crate) const KNOWN_FOR: Duration = Duration::from_millis(500);
-/// A gateway whose certificate is denied reads it again at most this often.
+/// A gateway that is denied reads its credentials again at most this often.
 const SIGN_IN_AGAIN_AFTER: Duration = Duration::from_secs(10);
 const IDLE_FOR: Duration = Duration::from_secs(300);
 /// A lent token lasts a day. After half of it, new requests get a new one, so that long downloads can end.
@@ -44,15 +44,14 @@ pub(crate) struct Client {
     /// Names the credentials that the cluster has verified. Empty if there are none.
     proof: String,
     profile: Profile,
-    certificate_read: parking_lot::Mutex<Instant>,
+    credentials_read: parking_lot::Mutex<Instant>,
 }
 
 impl Client {
     /// Returns true if the caller should sign in again, because the certificate may have been renewed in its file.
     fn take_turn_to_renew(&self, now: Instant) -> bool {
-        let mut read = self.certificate_read.lock();
-        let has_one = self.profile.tls.certificate.is_some() && !self.proof.is_empty();
-        let is_due = has_one && now > *read + SIGN_IN_AGAIN_AFTER;
+        let mut read = self.credentials_read.lock();
+        let is_due = !self.proof.is_empty() && now > *read + SIGN_IN_AGAIN_AFTER;
         if is_due {
             *read = now;
         }
@@ -175,7 +174,7 @@ impl Users {
             is_administrator,
             proof,
             profile,
-            certificate_read: self.env.now().into(),
+            credentials_read: self.env.now().into(),
         }))
     }
 

@@ -47,13 +47,13 @@ fn a_link_ignores_an_expiry_that_is_no_date() {
 #[test]
 fn uploads_end_only_with_their_bucket() {
     let (system, s3) = Client::up();
-    s3.ok("POST /my-bucket/begun?uploads=", "");
+    s3.ok("POST /my-bucket/pending?uploads=", "");
     system.steps("ln -s nowhere /my-bucket/link");
     assert_eq!(s3.ask("DELETE /my-bucket").error(), "409 BucketNotEmpty");
     assert!(
         s3.ok("GET /my-bucket?uploads=", "")
             .text()
-            .contains("begun")
+            .contains("pending")
     );
     system.steps("rm /my-bucket/link");
     s3.ok("DELETE /my-bucket", "");
