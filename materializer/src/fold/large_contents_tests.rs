@@ -100,6 +100,40 @@ fn a_large_copy_is_whole_at_once_and_copied_in_bounded_steps() {
     }
 }
 
+/// FOLD-W5: the rest of the file would begin with rows that do not exist yet.
+#[test]
+fn many_extents_are_cut_from_a_copy_only_when_it_is_complete() {
+    let mut alone = Alone::in_format(FORMAT);
+    let size = file_of_many(&mut alone).size;
+    alone.act(copy()).unwrap();
+    for first in [MANY, MANY + 800] {
+        let extents = (first..first + 800)
+            .map(|counter| alone.extent(counter, 10))
+            .collect();
+        let content = Some(v1::Content {
+            size: 8000,
+            extents,
+            ..v1::Content::default()
+        });
+        let (path, if_size) = (path("b"), None);
+        alone
+            .act(Op::Append(v1::Append {
+                path,
+                content,
+                if_size,
+            }))
+            .unwrap();
+    }
+    let cut = truncate("b", size + 2000);
+    let refused = alone.act(cut.clone());
+    assert!(
+        matches!(&refused, Err(Unplanned::Refused(it)) if it.code() == Code::Busy),
+        "{refused:?}"
+    );
+    while alone.release() {}
+    alone.act(cut).unwrap();
+}
+
 /// FOLD-W5: until its extents are copied, only the end of the file can change.
 #[test]
 fn a_copy_can_be_appended_to_at_once() {

@@ -31,6 +31,17 @@ pub(crate) struct Change {
     pub(crate) crc32c: u32,
 }
 
+impl Change {
+    /// Returns the patches of the file after the change.
+    fn patches(&self, entry: &EntryValue) -> Vec<v1::Patch> {
+        replace_patches(
+            patches(entry),
+            self.offset..self.offset + self.length,
+            self.content.patches(),
+        )
+    }
+}
+
 pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Splice) -> Result<Planned, Unplanned> {
     let path = path_of(&op.path);
     let operation = Operation {
@@ -202,7 +213,9 @@ fn set_rest(
     replaced: Stretch,
     change: Change,
 ) -> Result<(), Unplanned> {
-    let put = change.content;
+    plan.planning
+        .check_copied(at.tree, entry.content_key(), 0)?;
+    let put = &change.content;
     let all = copying::source(at.tree, entry, 0);
     let before = v1::ContentSource {
         bytes: replaced.offset,
@@ -227,7 +240,7 @@ fn set_rest(
         extents,
         ..v1::Content::default()
     };
-    content.set_patches(contents::patches_in(patches(entry), 0..change.offset));
+    content.set_patches(change.patches(entry));
     let given = Given {
         content,
         source: (!is_listed).then_some(before),
@@ -246,6 +259,7 @@ fn set_whole(
     entry: &EntryValue,
     change: Change,
 ) -> Result<(), Unplanned> {
+    let patches = change.patches(entry);
     let Change {
         offset,
         length,
@@ -257,13 +271,14 @@ fn set_whole(
         true => v1::Content::default(),
         false => plan.planning.content(at.tree, entry)?,
     };
-    let whole = v1::Content {
+    let mut whole = v1::Content {
         size: size - length + put.size,
         crc32c,
         inline: replace_bytes(&before.inline, offset, length, &put.inline),
         extents: replace(&before.extents, offset, length, &put.extents),
         patches: None,
     };
+    whole.set_patches(patches);
     plan.set_content(draft, at, entry, whole.into())?;
     plan.set_attr(draft, at, entry.inode, None, plan.context.now_ns);
     Ok(())

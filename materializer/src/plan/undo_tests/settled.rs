@@ -39,6 +39,28 @@ fn a_close_is_no_later_change() {
     }
 }
 
+/// The undo replaces all bytes between both writes, which is the whole file.
+#[test]
+fn a_patch_between_two_undone_writes_stays() {
+    for extents in [3, 200] {
+        let mut rig = Rig::with_extents(extents);
+        rig.write(Some(15), inline(b"ab"));
+        let patches = |rig: &Rig| rig.alone.stat("f").unwrap().content.unwrap().patches;
+        let (before, lsn) = ((rig.tree(), patches(&rig)), rig.next_lsn());
+        assert!(before.1.is_some());
+        let mut write = written(&rig.alone, Some(0), inline(b"cd"));
+        write.ranges.push(v1::WrittenRange {
+            offset: None,
+            position: Some(2),
+            ..write.ranges[0]
+        });
+        write.content = Some(inline(b"cdcd"));
+        rig.act(Op::WriteRanges(Box::new(write))).unwrap();
+        assert_eq!(rig.undo(lsn..lsn + 1), [Undone]);
+        assert_eq!((rig.tree(), patches(&rig)), before, "{extents} extents");
+    }
+}
+
 #[test]
 fn a_write_before_or_after_the_close_is_a_later_change() {
     let changes: [fn(&mut Rig); 4] = [
