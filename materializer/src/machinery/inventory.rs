@@ -534,11 +534,10 @@ impl Inventory {
             needs.for_sizes = live.map(|unit| unit.unit_id);
         }
         for (unit, compared) in &self.comparisons.units {
-            if compared.garbage.hides_others() || compared.left_behind.hides_others() {
+            if compared.hides_others() {
                 needs.hiding.insert(*unit);
             }
-            let is_stuck = self.mending.is_stuck(*unit, compared);
-            if compared.has_more_lacks(is_stuck) || compared.has_more_to_delete() {
+            if compared.has_more_lacks() || compared.has_more_to_delete() {
                 needs.with_more_work.insert(*unit);
             }
         }

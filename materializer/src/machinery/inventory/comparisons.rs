@@ -43,6 +43,12 @@ pub(crate) struct Comparison {
     /// Further missing or damaged copies, which are only counted.
     pub(crate) unlisted: v1::Amount,
     pub(crate) unlisted_groups: BTreeSet<u64>,
+    /// The second half of `lacks` begins after this extent, because those before it could not be fetched.
+    pub(crate) continues_after: Option<ExtentKey>,
+    /// Some of the unlisted copies have found `lacks` full.
+    pub(crate) has_overflowed: bool,
+    /// A whole round of attempts has fetched none of the listed copies.
+    pub(crate) is_stuck: bool,
     pub(crate) surplus: v1::Amount,
     pub(crate) misplaced: v1::Amount,
     /// The part of `surplus` that no record will ever name.
@@ -55,10 +61,28 @@ pub(crate) struct Comparison {
 }
 
 impl Comparison {
+    /// Begins the next result. Its lists continue behind copies that cannot be fetched or deleted.
+    pub(crate) fn following(&self) -> Comparison {
+        let continues_after = match self.is_stuck {
+            true => self.lacks.last().max(self.continues_after),
+            false => self.continues_after,
+        };
+        Comparison {
+            continues_after: continues_after.filter(|_| self.has_overflowed),
+            garbage: Unneeded::following(&self.garbage),
+            left_behind: Unneeded::following(&self.left_behind),
+            ..Comparison::default()
+        }
+    }
+
     pub(crate) fn lack(&mut self, id: ExtentKey, lack: Lack) {
-        if self.lacks.len() < LACKS_MAX || self.lacks.contains_key(&id) {
+        // The first half is always listed, so that lost files stay reported.
+        let is_passed = Some(id) <= self.continues_after;
+        let room = if is_passed { LACKS_MAX / 2 } else { LACKS_MAX };
+        if self.lacks.len() < room || self.lacks.contains_key(&id) {
             self.lacks.insert(id, lack);
         } else {
+            self.has_overflowed |= !is_passed;
             add(&mut self.unlisted, lack.copy.length);
             self.unlisted_groups.insert(lack.group);
         }
@@ -72,10 +96,17 @@ impl Comparison {
         subtract(&mut self.misplaced, left_behind);
     }
 
-    /// Returns true if a new list would name more missing copies, and no listed one can be fetched any more. Those
-    /// that cannot be fetched (`is_stuck`) are listed again, so they must leave room for others.
-    pub(crate) fn has_more_lacks(&self, is_stuck: bool) -> bool {
-        let is_done = self.lacks.is_empty() || is_stuck && self.lacks.len() < LACKS_MAX;
+    /// Returns true if copies that cannot be fetched or deleted keep others from being listed.
+    pub(crate) fn hides_others(&self) -> bool {
+        self.is_stuck && self.has_overflowed
+            || self.garbage.hides_others()
+            || self.left_behind.hides_others()
+    }
+
+    /// Returns true if a new list would name more missing copies, and no listed one can be fetched any more. A list
+    /// that has stayed full is not replaced at once, because the next one may be of no more use.
+    pub(crate) fn has_more_lacks(&self) -> bool {
+        let is_done = self.lacks.is_empty() || self.is_stuck && self.lacks.len() < LACKS_MAX;
         is_done && self.unlisted.extents > 0
     }
 

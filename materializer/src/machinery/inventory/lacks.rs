@@ -53,6 +53,10 @@ impl Lacks {
         self.all.contains_key(id)
     }
 
+    pub(crate) fn last(&self) -> Option<ExtentKey> {
+        self.all.keys().next_back().copied()
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.all.len()
     }

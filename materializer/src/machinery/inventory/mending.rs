@@ -102,19 +102,14 @@ struct Round {
     listed_us: u64,
     /// The number of missing copies that were left.
     left: usize,
-    /// The round before left as few.
-    is_stuck: bool,
 }
 
 impl Round {
-    fn after(before: Option<Round>, compared: &Comparison) -> Round {
+    /// Ends a round. The list is stuck if the round before has left as few.
+    fn end(before: Option<Round>, compared: &mut Comparison) -> Round {
         let (listed_us, left) = (compared.listed_us, compared.lacks.len());
-        let before = before.filter(|before| before.listed_us == listed_us);
-        Round {
-            listed_us,
-            left,
-            is_stuck: before.is_some_and(|before| left >= before.left),
-        }
+        compared.is_stuck = before.is_some_and(|it| it.listed_us == listed_us && left >= it.left);
+        Round { listed_us, left }
     }
 }
 
@@ -164,12 +159,6 @@ impl Mending {
         unit.map_or_else(String::new, |unit| unit.failed.clone())
     }
 
-    /// Returns true if a whole round of attempts has fetched none of the listed extents.
-    pub(super) fn is_stuck(&self, unit: u64, compared: &Comparison) -> bool {
-        let round = self.units.get(&unit).and_then(|unit| unit.round);
-        round.is_some_and(|round| round.is_stuck && round.listed_us == compared.listed_us)
-    }
-
     /// Handles fetches that have ended, and asks units to fetch extents that other units have.
     pub(super) fn turn(
         &mut self,
@@ -212,8 +201,9 @@ impl Mending {
             };
             if chosen.is_empty() && !is_news {
                 // No other unit has the missing extents, or all of them were tried.
-                state.round = Some(Round::after(state.round, compared));
                 state.again = (!compared.lacks.is_empty()).then_some(now + PAUSES.first);
+                let compared = comparisons.units.get_mut(&unit.unit_id);
+                state.round = compared.map(|it| Round::end(state.round, it));
                 continue;
             }
             (state.is_asked, state.asked_at) = (true, Some(now));

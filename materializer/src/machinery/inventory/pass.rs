@@ -14,7 +14,6 @@ use super::comparisons::{Comparison, Comparisons, Coverage};
 use super::copies::{Copy, Lack, add};
 use super::feed::{Asked, Feed, Taken};
 use super::groups::Groups;
-use super::unneeded::Unneeded;
 use crate::failure::unless_away;
 use crate::machinery::config::TURN;
 use crate::machinery::hub::RoleHub;
@@ -130,15 +129,14 @@ impl Pass {
         for (unit, feed) in feeds.iter_mut().filter(|(_, feed)| feed.is_new) {
             feed.is_new = false;
             let mut found = Found::default();
-            found.result.pass = pass.number;
             if let Some(before) = comparisons.units.get(unit) {
-                found.result.garbage = Unneeded::following(&before.garbage);
-                found.result.left_behind = Unneeded::following(&before.left_behind);
+                found.result = before.following();
                 found.result.summed_from = match before.run == feed.run {
                     true => before.summed_from,
                     false => pass.number,
                 };
             }
+            found.result.pass = pass.number;
             pass.found.insert(*unit, found);
         }
         (!pass.found.is_empty()).then_some(pass)

@@ -34,7 +34,7 @@ pub(super) enum Reason {
     GroupChange,
     /// The checksums of the unit are to be compared with those of other units.
     Checksums,
-    /// The listed copies cannot be deleted now, and hide others that can.
+    /// The listed copies cannot be fetched or deleted now, and hide others that can.
     HiddenCopies,
     /// The sizes of groups are to be counted. Any list leads to a pass, which does that.
     Sizes,

@@ -373,6 +373,42 @@ fn lists_of_unneeded_copies_follow_each_other() {
     assert_eq!(deleted, 7);
 }
 
+/// Lost copies fill several lists. They stay reported, and the copies behind them are fetched.
+#[test]
+fn lists_of_missing_copies_follow_each_other() {
+    let lack = Lack {
+        group: 1,
+        copy: WHOLE,
+        made: 1,
+        crc32c: 0,
+        is_damaged: false,
+        read_again: None,
+    };
+    let lost = 2 * LACKS_MAX as u64 + 7;
+    let mut missing = BTreeSet::from_iter((0..2 * lost).map(|counter| (1, counter)));
+    let (mut listed, mut pauses) = (Comparison::default(), 0);
+    for _ in 0..12 {
+        listed = listed.following();
+        missing.iter().for_each(|id| listed.lack(*id, lack));
+        assert_eq!(
+            listed.lacks.len() + listed.unlisted.extents as usize,
+            missing.len()
+        );
+        assert!(listed.lacks.contains_key(&(1, 0)) && listed.lacks.len() <= LACKS_MAX);
+        for id in (lost..2 * lost).map(|counter| (1, counter)) {
+            if listed.lacks.contains_key(&id) {
+                listed.lacks.remove(&id);
+                missing.remove(&id);
+            }
+        }
+        listed.is_stuck = true;
+        assert!(listed.has_more_lacks() || listed.hides_others());
+        pauses += u32::from(!listed.has_more_lacks());
+    }
+    assert_eq!(missing.len() as u64, lost);
+    assert_eq!(pauses, 6, "three lists of each of two rounds stay full");
+}
+
 /// Another replica may still need copies, and the log may not answer when they are judged.
 #[test]
 fn copies_that_were_kept_are_listed_again() {
