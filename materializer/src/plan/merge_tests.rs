@@ -159,6 +159,41 @@ fn extents_that_a_copy_needs_stay() {
     assert_eq!(runs(&alone, lsn).len(), 1);
 }
 
+/// Its extents may have left the block map, which would look like damage of the store.
+#[test]
+fn a_file_that_is_removed_between_two_steps_is_left_out() {
+    let (mut alone, _) = with_file(&[10, 10]);
+    let lsn = alone.act(Op::Merge(v1::Merge { path: path("f") })).unwrap();
+    let begun = state::conversion(alone.snapshot(), lsn).unwrap().unwrap();
+    let mut files = JobFiles::begin(alone.snapshot(), &begun).unwrap().unwrap();
+    let (path, recursive) = (path("f"), false);
+    alone
+        .act(Op::Remove(v1::Remove { path, recursive }))
+        .unwrap();
+    let found = state::short_runs(alone.snapshot(), &mut files).unwrap();
+    assert_eq!(found.runs, []);
+    let reasons = found.left_out.iter().map(|it| (it.obstacle, it.extents));
+    assert_eq!(Vec::from_iter(reasons), [(Obstacle::Changed, 2)]);
+}
+
+#[test]
+fn a_patch_among_holes_gets_the_redundancy_of_its_directory() {
+    let (mut alone, lsn) = with_file(&[0]);
+    let (name, value) = (dfs_wire::redundancy::ATTRIBUTE.into(), "rs-2-1".into());
+    let set = v1::SetXattr {
+        path: path(""),
+        set: vec![v1::Xattr { name, value }],
+        remove: Vec::new(),
+    };
+    alone.act(Op::SetXattr(set)).unwrap();
+    let write = written(&alone, Some(5), inline(b"ab"));
+    alone.act(Op::WriteRanges(Box::new(write))).unwrap();
+    assert_eq!(
+        runs(&alone, lsn)[0].redundancy.unwrap(),
+        v1::Redundancy::by_name("rs-2-1").unwrap()
+    );
+}
+
 /// FOLD-J6: the merge of the branch would take the moved patches for a write.
 #[test]
 fn patches_that_a_branch_may_have_stay() {

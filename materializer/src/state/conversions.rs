@@ -119,7 +119,7 @@ impl Search {
         };
         let tree = self.files.tree;
         let limit_ns = self.begun.modified_before_ns;
-        found.is_last = self.files.next(read, |file, part| {
+        found.is_last = self.files.next(read, |file, part, _| {
             let mtime_ns = file.value.attr.unwrap_or_default().mtime_ns;
             if limit_ns.is_some_and(|limit_ns| mtime_ns >= limit_ns) {
                 return Ok(());

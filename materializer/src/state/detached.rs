@@ -2,6 +2,7 @@
 use super::keys::{self, letter};
 use super::rows::{self, Row};
 use super::values::{EntryValue, PlaceValue};
+use super::walk;
 use crate::view::{Keyspace, Read, ViewError};
 use bytes::Bytes;
 use dfs_wire::v1;
@@ -75,6 +76,23 @@ impl Descent {
             tree: directory.tree,
             way: vec![(directory.inode, None)],
         }
+    }
+
+    /// Skips the rest of each directory that is no longer below the first one.
+    pub(crate) fn leave_moved(&mut self, read: &dyn Read) -> Result<(), ViewError> {
+        for depth in 1..self.way.len() {
+            let (top, parent, inode) = (self.way[0].0, self.way[depth - 1].0, self.way[depth].0);
+            let place = walk::current_place(read, self.tree, inode)?;
+            if place.is_none_or(|it| it.detached || it.parent != parent)
+                && !walk::current_way_up(read, self.tree, inode)?
+                    .iter()
+                    .any(|it| it.0 == top)
+            {
+                self.way.truncate(depth);
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the next entries, but at most `most`. Returns none at the end.

@@ -66,13 +66,17 @@ impl JobFiles {
         }
     }
 
-    /// Visits the next parts of files. Returns true at the end.
+    /// Visits the next parts of files, and says whether each file still has its name. If not, its extents may have been
+    /// reaped. Returns true at the end.
     pub(crate) fn next(
         &mut self,
         read: &Snapshot,
-        mut visit: impl FnMut(&Below, Part) -> Result<(), ViewError>,
+        mut visit: impl FnMut(&Below, Part, bool) -> Result<(), ViewError>,
     ) -> Result<bool, ViewError> {
-        let (mut seen, mut left_over) = (0, self.files.len());
+        if let Some(below) = &mut self.below {
+            below.leave_moved(read)?;
+        }
+        let (mut seen, mut left_over, mut is_there) = (0, self.files.len(), true);
         while seen < ROWS_PER_STEP {
             let Some((mut file, offset)) = self.files.pop() else {
                 if seen > 0 && read.has_waited_long() {
@@ -84,7 +88,7 @@ impl JobFiles {
                 if entries.is_empty() {
                     return Ok(true);
                 }
-                seen += entries.len();
+                (seen, is_there) = (seen + entries.len(), true);
                 for entry in entries {
                     self.files
                         .extend(whole(read, self.tree, entry)?.map(|file| (file, 0)));
@@ -93,7 +97,7 @@ impl JobFiles {
             };
             if self.files.len() < left_over {
                 left_over = self.files.len();
-                self.refresh(read, &mut file)?;
+                is_there = self.refresh(read, &mut file)?;
             }
             let extents = PART_EXTENTS as usize;
             let wanted = content::Wanted { offset, extents };
@@ -105,7 +109,7 @@ impl JobFiles {
                 .content
                 .as_ref()
                 .map_or(0, |content| content.size);
-            visit(&file, part)?;
+            visit(&file, part, is_there)?;
             if offset < next && next < size {
                 self.files.push((file, next));
             }
@@ -114,14 +118,15 @@ impl JobFiles {
     }
 
     /// Reads a file that is left from an earlier step again, because its chunk rows may have changed since. One that was
-    /// renamed stays as it was seen.
-    fn refresh(&self, read: &dyn Read, file: &mut Below) -> Result<(), ViewError> {
+    /// renamed or removed stays as it was seen, and the result is false.
+    fn refresh(&self, read: &dyn Read, file: &mut Below) -> Result<bool, ViewError> {
         let key = keys::entry(self.tree, file.parent, &file.name);
         let entry = rows::current::<EntryValue>(read, Keyspace::Head, &key)?;
         if let Some(entry) = entry.filter(|entry| entry.value.inode == file.value.inode) {
             file.value = with_shared(read, self.tree, entry.value)?;
+            return Ok(true);
         }
-        Ok(())
+        Ok(false)
     }
 }
 

@@ -3,10 +3,11 @@ use super::content::{self, Part};
 use super::detached::Below;
 use super::fetched_holds::with_holds;
 use super::job_files::JobFiles;
-use super::{extent_groups, holds};
-use crate::view::{Read, Snapshot, ViewError};
+use super::values::EntryValue;
+use super::{extent_groups, holds, keys, rows, walk};
+use crate::view::{Keyspace, Read, Snapshot, ViewError};
 use dfs_wire::limits::EXTENT_BYTES_MAX;
-use dfs_wire::v1;
+use dfs_wire::{redundancy, v1};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -43,7 +44,7 @@ impl ShortRun {
     }
 }
 
-/// The reason why short extents are not merged. The search finds the first two, and the others show when a run is merged.
+/// The reason why short extents are not merged. `Damaged` and `Locked` show only when a run is merged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Obstacle {
     Shared,
@@ -79,12 +80,23 @@ pub(crate) fn newest_fork(read: &dyn Read) -> Result<u64, ViewError> {
 
 /// Searches the next entries and extents.
 pub(crate) fn short_runs(read: &Snapshot, files: &mut JobFiles) -> Result<ShortRuns, ViewError> {
-    let mut parts = Vec::new();
-    let is_last = files.next(read, |file, part| {
+    let (tree, mut parts, mut found) = (files.tree, Vec::new(), ShortRuns::default());
+    found.is_last = files.next(read, |file, part, is_there| {
         let mut pairs = part.extents.windows(2);
         if !content::patches(&file.value).is_empty() || pairs.any(|pair| pair.iter().all(is_short))
         {
-            parts.push((file.clone(), part));
+            match is_there {
+                true => parts.push((file.clone(), part)),
+                false => found.left_out.push(LeftOut {
+                    path: path_of(tree, file),
+                    extents: part
+                        .extents
+                        .iter()
+                        .filter(|it| is_short(it) || it.is_patch())
+                        .count(),
+                    obstacle: Obstacle::Changed,
+                }),
+            }
         }
         Ok(())
     })?;
@@ -99,18 +111,23 @@ pub(crate) fn short_runs(read: &Snapshot, files: &mut JobFiles) -> Result<ShortR
         .filter_map(|it| it.extent);
     let mut finder = Finder {
         read: &with_holds(read, ids.map(|id| (id.session, id.counter))),
-        tree: files.tree,
+        tree,
         fork_lsn: newest_fork(read)?,
         redundancies: BTreeMap::new(),
-        found: ShortRuns::default(),
+        found,
     };
     for (file, part) in parts {
         finder.add(&file, part)?;
     }
-    Ok(ShortRuns {
-        is_last,
-        ..finder.found
-    })
+    Ok(finder.found)
+}
+
+fn path_of(tree: u64, file: &Below) -> v1::Path {
+    v1::Path {
+        tree,
+        base_inode: file.parent,
+        path: file.name.clone(),
+    }
 }
 
 /// Successive short extents and patches that one extent can replace, or a single one that is shared.
@@ -166,12 +183,8 @@ struct Finder<'a> {
 impl Finder<'_> {
     fn add(&mut self, file: &Below, part: Part) -> Result<(), ViewError> {
         let patches = content::patches(&file.value);
-        let pieces = self.pieces(part, patches)?;
-        let path = v1::Path {
-            tree: self.tree,
-            base_inode: file.parent,
-            path: file.name.clone(),
-        };
+        let pieces = self.pieces(file, part)?;
+        let path = path_of(self.tree, file);
         for same in obstacles(&pieces).chunk_by(|one, other| one == other) {
             self.found.left_out.push(LeftOut {
                 path: path.clone(),
@@ -194,18 +207,22 @@ impl Finder<'_> {
     }
 
     /// Joins the short extents and the patches of a part as far as possible.
-    fn pieces(&mut self, mut part: Part, patches: &[v1::Patch]) -> Result<Vec<Piece>, ViewError> {
+    fn pieces(&mut self, file: &Below, mut part: Part) -> Result<Vec<Piece>, ViewError> {
         extent_groups::add(self.read, &mut part.extents)?;
-        let moves_patches = !patches.is_empty() && self.is_in_no_branch(&part.extents)?;
+        let moves_patches =
+            !content::patches(&file.value).is_empty() && self.is_in_no_branch(&part.extents)?;
         let (mut pieces, mut offset) = (Vec::<Piece>::new(), part.offset);
-        // A patch gets the redundancy of the stored extent before it, or else of the first one.
+        // A patch gets the redundancy of the stored extent before it, or else of the first one, or else of its directory.
         let first = part.extents.iter().find(|extent| extent.extent.is_some());
-        let mut group = first.map_or(0, |first| first.group);
+        let mut redundancy = match first {
+            Some(first) => self.redundancy(first.group)?,
+            None => self.policy(file.parent)?,
+        };
         for extent in part.extents {
             let bytes = offset..offset + u64::from(extent.length);
             offset = bytes.end;
             if extent.extent.is_some() {
-                group = extent.group;
+                redundancy = self.redundancy(extent.group)?;
             }
             let is_shared = match extent.extent {
                 Some(id) if is_short(&extent) => self.is_shared(id)?,
@@ -215,7 +232,7 @@ impl Finder<'_> {
             let next = Piece {
                 bytes,
                 extents: vec![extent],
-                redundancy: self.redundancy(group)?,
+                redundancy,
                 is_shared,
             };
             match pieces.last_mut() {
@@ -246,6 +263,19 @@ impl Finder<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// Returns the redundancy that a directory has or inherits.
+    fn policy(&self, directory: u64) -> Result<Option<v1::Redundancy>, ViewError> {
+        for (_, place) in walk::current_way_up(self.read, self.tree, directory)? {
+            let key = keys::entry(self.tree, place.parent, &place.name);
+            let row = rows::current::<EntryValue>(self.read, Keyspace::Head, &key)?;
+            let mut xattrs = row.iter().flat_map(|row| &row.value.xattrs);
+            if let Some(policy) = xattrs.find(|it| it.name == redundancy::ATTRIBUTE) {
+                return Ok(v1::Redundancy::by_name(&String::from_utf8_lossy(&policy.value)).ok());
+            }
+        }
+        Ok(None)
     }
 
     fn redundancy(&mut self, group: u64) -> Result<Option<v1::Redundancy>, ViewError> {

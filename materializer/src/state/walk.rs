@@ -210,6 +210,24 @@ pub(crate) fn climb<E>(
     Ok((at, names))
 }
 
+/// Returns a directory and those above it with their places, up to the root or to one that was removed.
+pub(crate) fn current_way_up(
+    read: &dyn Read,
+    tree: u64,
+    directory: u64,
+) -> Result<Vec<(u64, PlaceValue)>, ViewError> {
+    let (mut way, mut next) = (Vec::new(), Some(directory));
+    while let Some(at) = next.take().filter(|_| way.len() <= DEPTH_MAX) {
+        if at == ROOT_INODE {
+            way.push((at, PlaceValue::default()));
+        } else if let Some(place) = current_place(read, tree, at)? {
+            next = (!place.detached).then_some(place.parent);
+            way.push((at, place));
+        }
+    }
+    Ok(way)
+}
+
 /// Returns the row of a directory in the skeleton.
 pub(crate) fn current_place(
     read: &dyn Read,

@@ -123,6 +123,42 @@ fn a_conversion_finds_what_was_below_its_directory() {
 }
 
 #[test]
+fn a_search_follows_a_directory_only_within_its_tree() {
+    for (to, is_found) in [("d/a/e", true), ("e", false)] {
+        let mut alone = Alone::in_format(FORMAT);
+        alone.act(make("d/a")).unwrap();
+        alone.act(make("d/e")).unwrap();
+        // These fill the first step.
+        for number in 0..260 {
+            file(&mut alone, &format!("d/e/{number}"), 1..17);
+        }
+        file(&mut alone, "other", 0..1);
+        file(&mut alone, "d/later", 17..18);
+        let lsn = alone.act(convert("d", Rule::Replicated(4))).unwrap();
+        let begun = conversion(alone.snapshot(), lsn).unwrap().unwrap();
+        let files = JobFiles::begin(alone.snapshot(), &begun).unwrap().unwrap();
+        let mut search = Search::new(lsn, begun, files);
+        assert!(!search.next(alone.snapshot()).unwrap().is_last);
+        for (from, to) in [("other", "d/e/z"), ("d/e", to)] {
+            let (from, to, no_replace) = (path(from), path(to), true);
+            alone
+                .act(Op::Rename(v1::Rename {
+                    from,
+                    to,
+                    no_replace,
+                }))
+                .unwrap();
+        }
+        let rest = counters(&search.next(alone.snapshot()).unwrap());
+        assert_eq!(
+            [0, 17].map(|it| rest.contains(&it)),
+            [is_found, true],
+            "{to}"
+        );
+    }
+}
+
+#[test]
 fn the_last_request_for_a_file_counts() {
     let mut alone = Alone::in_format(FORMAT);
     file(&mut alone, "f", 0..2);
