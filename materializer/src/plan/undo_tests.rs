@@ -405,13 +405,15 @@ fn a_large_file_that_changes_while_it_is_compared_is_compared_again() {
 }
 
 #[test]
-fn a_file_that_is_back_with_other_bytes_does_not_get_its_last_name() {
-    let mut rig = Rig::new("put /a, ln /a /b");
-    let first = rig.run("rm /a");
-    rig.run("append /b");
-    let last = rig.run("rm /b");
-    assert_eq!(rig.undo(first), [Undone]);
-    assert_eq!(rig.undo(last), [Changed]);
+fn a_file_that_is_back_in_another_version_does_not_get_its_last_name() {
+    for change in ["append /b", "chmod /b 600"] {
+        let mut rig = Rig::new("put /a, ln /a /b");
+        let first = rig.run("rm /a");
+        rig.run(change);
+        let last = rig.run("rm /b");
+        assert_eq!(rig.undo(first), [Undone]);
+        assert_eq!(rig.undo(last), [Changed], "{change}");
+    }
 }
 
 #[test]

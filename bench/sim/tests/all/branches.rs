@@ -273,11 +273,11 @@ fn a_merge_keeps_the_changes_of_the_main_tree() {
 fn a_conflict_neither_loses_a_renamed_file_nor_mixes_permissions() {
     quiet_with(4, |processes, [fs, _, _]| async move {
         processes.until_newest_format().await;
-        let made = "put f x, put log x, put mode x, mkdir empty, mkdir d";
+        let made = "put f x, put log x, put log0 zzz, put mode x, mkdir empty, mkdir d";
         run_all(&fs, MAIN_TREE, made).await;
         let trial = branch(&fs, "trial").await;
         for commands in [
-            "mv f g, mv log old, put log yy, chmod mode, rm empty",
+            "mv f g, mv log old, mv log0 log, put log0 yy, chmod mode, rm empty",
             "mkdir secret, chmod secret, put secret/f x, rm d, put d x",
         ] {
             run_all(&fs, trial.tree, commands).await;
@@ -296,6 +296,7 @@ fn a_conflict_neither_loses_a_renamed_file_nor_mixes_permissions() {
             ("/f", MergeOutcome::NotRenamed),
             ("/g", MergeOutcome::NameTaken),
             ("/log", MergeOutcome::NotRenamed),
+            ("/log0", MergeOutcome::NotRenamed),
             ("/mode", MergeOutcome::Changed),
             ("/old", MergeOutcome::NameTaken),
             ("/secret", MergeOutcome::NameTaken),

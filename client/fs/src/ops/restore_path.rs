@@ -12,7 +12,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::safeguard::{Safeguard, Threatened};
 use crate::address::Address;
-use crate::entry::{Committed, Entry, Page};
+use crate::entry::{Committed, Entry, Kind, Page};
 use crate::fs::Fs;
 use crate::when::When;
 
@@ -401,7 +401,14 @@ impl Restoring {
 pub(super) fn may_be_copy(present: &Entry, past: &Entry) -> bool {
     let sum = |it: &Entry| (it.kind, it.size, it.crc32c);
     let is_as_open = (present.mode ^ past.mode) & 0o777 == 0 && present.acl == past.acl;
-    sum(present) == sum(past) && (is_as_open || !past.is_directory())
+    // Without a checksum, only the time tells two files of one size apart.
+    let is_summed = past.crc32c != 0 || past.size == 0;
+    sum(present) == sum(past)
+        && match past.kind {
+            Kind::Directory => is_as_open,
+            Kind::Symlink => present.link_target == past.link_target,
+            _ => is_summed || present.mtime_ns == past.mtime_ns,
+        }
 }
 
 /// Returns whether an entry can be changed in its place. Another file with several names is not, because the change would

@@ -356,6 +356,27 @@ impl Undo {
         Ok(false)
     }
 
+    /// Returns whether the newer steps of a dry run would free the name of a step, but know its directory by another path.
+    async fn is_freed_elsewhere(&self, step: &v1::UndoStep) -> Result<bool, Refusal> {
+        let (Some(forecast), Some(id)) = (&self.forecast, step.id) else {
+            return Ok(false);
+        };
+        if forecast.depends(step, UndoOutcome::NameTaken)
+            || !forecast.frees_name_of(&step.path_before)
+        {
+            return Ok(false);
+        }
+        let occupant = async {
+            let at = Address::in_tree(step.tree, &step.path_before)?;
+            let past = self.fs.stat(&at, When::Lsn(id.lsn - 1)).await?;
+            self.fs
+                .stat(&Address::place_of(step.tree, &past), When::Head)
+                .await
+        };
+        let occupant = unless_refused(occupant.await)?;
+        Ok(occupant.is_some_and(|it| it.links <= 1 && forecast.takes_away(it.inode)))
+    }
+
     /// Undoes or skips the first steps of the page.
     async fn take_steps(&mut self) -> Result<UndoneSteps, Refusal> {
         self.kept = None;
@@ -366,7 +387,10 @@ impl Undo {
             let is_sure = self.kept.is_some()
                 || (run.outcome == UndoOutcome::NotEmpty
                     && Box::pin(self.stays_filled(&step)).await?);
+            let is_freed = run.outcome == UndoOutcome::NameTaken
+                && Box::pin(self.is_freed_elsewhere(&step)).await?;
             let outcome = match &mut self.forecast {
+                Some(forecast) if is_freed => forecast.judge(&step, UndoOutcome::Depends),
                 Some(forecast) if !is_sure => forecast.judge(&step, run.outcome),
                 _ => run.outcome,
             };

@@ -14,7 +14,7 @@ fn other_names_keep_their_bytes() {
 
     system.steps("put old /c; cp -p /c /d; branch create late; put newer late:/c; rm /c; ln /d /c");
     let merged = system.run(["branch", "merge", "late", "-y"]);
-    assert!([4, 9].contains(&merged.code), "{merged:?}");
+    assert_eq!(merged.code, 4, "{merged:?}");
     assert_eq!(texts(["/c", "/d"]), ["old", "old"]);
 
     let first = lsn(&system.steps("put old /e"));

@@ -347,6 +347,22 @@ fn a_directory_that_came_back_stays_for_a_file_that_was_added_while_its_parent_w
     system.steps("touch /x/new");
     system.ok(undo(moved).split(' '));
     let ended = system.run(format!("undo {}..{back} -y", removed + 1).split(' '));
-    assert!([4, 9].contains(&ended.code), "{ended:?}");
+    assert_eq!(ended.code, 4, "{ended:?}");
     system.steps("stat /d/sub/new");
+}
+
+#[test]
+fn a_copy_in_a_renamed_directory_makes_way_for_its_original() {
+    let system = with_files();
+    let inode = || {
+        system.json("stat /moved/f")["inode"]
+            .as_u64()
+            .expect("an inode")
+    };
+    system.steps("mkdir /moved; put a /moved/f");
+    let original = inode();
+    let first = lsn(&system.steps("rm /moved/f"));
+    let last = lsn(&system.steps("mv /moved /renamed; put a /renamed/f"));
+    system.steps(&format!("undo {first}..{last}"));
+    assert_eq!(inode(), original);
 }

@@ -309,13 +309,13 @@ impl Inverting<'_, '_> {
             Some(_) => return Err(UndoOutcome::NameTaken.into()),
             None => {}
         }
-        // The step removed the last name. If the file is back under another one, it may have other bytes.
+        // The step removed the last name. If the file is back under another one, it may be in another version.
         let own = Name::of_inode(self.step.tree, self.step.inode);
         if old.entry.kind() != v1::Kind::Directory
             && old.entry.links <= 1
             && let Some(live) = self.standing(&own)?
             && !live.is_unnamed
-            && !has_bytes_of(self.plan, &own, old)?
+            && !is_unchanged(self.plan, &own, &live, old)?
         {
             return Err(UndoOutcome::Changed.into());
         }

@@ -22,6 +22,8 @@ enum Until {
     Left,
     /// It moves a directory above. The wait is dropped if nothing else ends a circle.
     DoneIfPossible,
+    /// It replaces another file with the one that loses a name. In a circle, this wait is dropped first.
+    Renamed,
 }
 
 #[derive(Default)]
@@ -101,7 +103,7 @@ impl<'a> Index<'a> {
             // Otherwise its other names would seem to lead to a file that the main tree has changed.
             first.extend(self.removers.get(&step.old_inode).into_iter().flatten());
         }
-        // A renamed file gets its new name first. Other replacements do not wait, because they could form a circle.
+        // A renamed file gets its new name first. A directory that takes the old name does not wait, because the new one may be in it.
         let namers = self.namers.get(&step.old_inode).into_iter().flatten();
         for (namer, action) in namers.copied() {
             let replaces = step.action == MergeAction::Replace && step.makes.is_none();
@@ -109,6 +111,11 @@ impl<'a> Index<'a> {
             let follows = step.action == MergeAction::Remove || step.is_by_inode;
             if follows || (replaces && action == MergeAction::Add) {
                 first.push(namer);
+            } else if replaces {
+                waits.push(Wait {
+                    step: namer,
+                    until: Until::Renamed,
+                });
             }
         }
         if step.action == MergeAction::Move {
@@ -168,10 +175,11 @@ impl Order {
         while self.ready.is_empty() {
             let circle = self.circle()?;
             let with = |until| circle.iter().find(|(_, wait)| wait.until == until);
-            if let Some((_, wait)) = with(Until::Left) {
+            let renamed = with(Until::Renamed);
+            if let (None, Some((_, wait))) = (renamed, with(Until::Left)) {
                 return Some(wait.step);
             }
-            let (step, _) = with(Until::DoneIfPossible)?;
+            let (step, _) = renamed.or_else(|| with(Until::DoneIfPossible))?;
             self.nodes[*step].waits.pop();
             self.advance(*step);
         }

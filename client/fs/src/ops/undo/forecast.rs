@@ -7,7 +7,7 @@ use dfs_wire::v1::{UndoKind, UndoOutcome, UndoStep};
 
 use crate::address::directories_above;
 
-/// The size of the set: 16 MiB. After a million steps, about one conflict in a hundred is shown as `Depends`.
+/// The size of the set: 16 MiB. After a million steps, about three conflicts in a hundred are shown as `Depends`.
 const WORDS: usize = 1 << 21;
 
 /// A fact about the steps that would be undone.
@@ -18,6 +18,8 @@ enum Fact<'a> {
     Leaves(u64),
     /// An entry leaves this path.
     Frees(&'a [u8]),
+    /// An entry leaves this name in some directory.
+    FreesName(&'a [u8]),
     /// An entry comes to this path.
     Fills(&'a [u8]),
     ChangesBelow(&'a [u8]),
@@ -32,19 +34,25 @@ impl Forecast {
         Forecast(vec![0; WORDS])
     }
 
-    /// Returns the outcome to show for the next step, and notes the step if it would be undone.
-    pub(super) fn judge(&mut self, step: &UndoStep, outcome: UndoOutcome) -> UndoOutcome {
+    /// Returns whether the paths show that a newer step may remove the conflict.
+    pub(super) fn depends(&self, step: &UndoStep, outcome: UndoOutcome) -> bool {
         let (before, after) = (&step.path_before[..], &step.path_after[..]);
-        let directories = || directories_above(before).chain(directories_above(after));
-        let depends = match outcome {
+        match outcome {
+            UndoOutcome::Depends => true,
             UndoOutcome::Undone | UndoOutcome::Denied | UndoOutcome::Collected => false,
             _ if self.has(Fact::Changes(step.inode)) => true,
             UndoOutcome::Moved => self.has(Fact::Fills(before)) || self.has(Fact::Fills(after)),
             UndoOutcome::NameTaken => self.has(Fact::Frees(before)),
             UndoOutcome::NotEmpty => self.has(Fact::ChangesBelow(after)),
-            UndoOutcome::NoDirectory => directories().any(|it| self.has(Fact::Fills(it))),
+            UndoOutcome::NoDirectory => directories(step).any(|it| self.has(Fact::Fills(it))),
             _ => false,
-        };
+        }
+    }
+
+    /// Returns the outcome to show for the next step, and notes the step if it would be undone.
+    pub(super) fn judge(&mut self, step: &UndoStep, outcome: UndoOutcome) -> UndoOutcome {
+        let (before, after) = (&step.path_before[..], &step.path_after[..]);
+        let depends = self.depends(step, outcome);
         if outcome != UndoOutcome::Undone && !depends {
             return outcome;
         }
@@ -57,12 +65,13 @@ impl Forecast {
             self.add(Fact::Fills(before));
         } else if !matches!(step.kind(), UndoKind::Write | UndoKind::Attributes) {
             self.add(Fact::Frees(after));
+            self.add(Fact::FreesName(name_of(after)));
             self.add(Fact::Fills(before));
         }
         if matches!(step.kind(), UndoKind::Create | UndoKind::Rename) {
             self.add(Fact::Leaves(step.inode));
         }
-        directories().for_each(|it| self.add(Fact::ChangesBelow(it)));
+        directories(step).for_each(|it| self.add(Fact::ChangesBelow(it)));
         match depends {
             true => UndoOutcome::Depends,
             false => outcome,
@@ -74,6 +83,11 @@ impl Forecast {
         self.has(Fact::Leaves(inode))
     }
 
+    /// Returns whether the steps so far would free the last name of this path in any directory.
+    pub(super) fn frees_name_of(&self, path: &[u8]) -> bool {
+        self.has(Fact::FreesName(name_of(path)))
+    }
+
     fn add(&mut self, fact: Fact<'_>) {
         if let Some((word, bit)) = place_of(&fact) {
             self.0[word] |= bit;
@@ -83,6 +97,14 @@ impl Forecast {
     fn has(&self, fact: Fact<'_>) -> bool {
         place_of(&fact).is_some_and(|(word, bit)| self.0[word] & bit != 0)
     }
+}
+
+fn directories(step: &UndoStep) -> impl Iterator<Item = &[u8]> {
+    directories_above(&step.path_before).chain(directories_above(&step.path_after))
+}
+
+fn name_of(path: &[u8]) -> &[u8] {
+    path.rsplit(|byte| *byte == b'/').next().unwrap_or(path)
 }
 
 /// Returns `None` for the path that a creation or a removal does not have.
