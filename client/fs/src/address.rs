@@ -157,7 +157,7 @@ impl Address {
         self.base() == 0 && self.path.is_empty()
     }
 
-    fn base(&self) -> u64 {
+    pub(crate) fn base(&self) -> u64 {
         self.origin.as_ref().map_or(0, |origin| origin.base)
     }
 

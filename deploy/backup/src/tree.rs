@@ -16,7 +16,7 @@ use dfs_env::Env;
 use dfs_fs::{Address, AttrChange, Entry, Fs, Kind, When, WriteOptions};
 use dfs_materializer::replay::{Walk, Walked};
 use dfs_wire::modes::SET_IDS;
-use dfs_wire::{Code, Refusal, objects, v1};
+use dfs_wire::{Code, Refusal, compression, objects, redundancy, v1};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
@@ -264,7 +264,12 @@ impl TreeRestore<'_> {
             let mut entry = Entry::from_wire(walked.entry)?;
             entry.mode |= 0o700; // the restore writes there
             fs.mkdir(at, Some(0o700), true).await?;
-            entry.xattrs.retain(|it| it.name == objects::POLICY);
+            let kept = [
+                objects::POLICY.as_bytes(),
+                redundancy::ATTRIBUTE,
+                compression::ATTRIBUTE,
+            ];
+            entry.xattrs.retain(|it| kept.contains(&&it.name[..]));
             let policy = policies::fitted(fs, take(&mut entry.xattrs), notes).await?;
             if !policy.is_empty() {
                 fs.set_xattrs(at, policy, Vec::new()).await?;

@@ -51,7 +51,13 @@ impl Fs {
             path: Some(directory.to_wire()),
             attr: Some(attr),
         };
-        self.mutate(directory, mutate::Op::MakeUnnamed(make)).await
+        let made = self
+            .mutate(directory, mutate::Op::MakeUnnamed(make))
+            .await?;
+        if !self.dry_run {
+            self.shared.policies.note_unnamed(made.inode, directory);
+        }
+        Ok(made)
     }
 
     /// Gives a name to a file that has none.

@@ -40,7 +40,12 @@ impl Fs {
             Some(content) => self.redundancy_in(&content.extents).await,
             None => match self.stat_with_part(at, when, ExtentsAt::End).await {
                 Err(refusal) if refusal.code() == Code::Denied => Ok(None),
-                last => self.redundancy_in(last?.extents()).await,
+                last => {
+                    let last = last?;
+                    let first = self.before_holes(at, when, &last).await?;
+                    self.redundancy_in(first.as_deref().unwrap_or(&last).extents())
+                        .await
+                }
             },
         }
     }
@@ -78,11 +83,32 @@ impl Fs {
         last: &InPart,
     ) -> Result<Storage, Refusal> {
         let new = self.storage_at(at).await?;
-        let own = self.redundancy_in(last.extents()).await?;
+        let first = self.before_holes(at, When::Head, last).await?;
+        let extents = first.as_deref().unwrap_or(last).extents();
+        let own = self.redundancy_in(extents).await?;
         Ok(Storage {
             redundancy: self.redundancy.or(own).or(new.redundancy),
-            codec: self.codec.or(codec_of(last.extents())).unwrap_or(new.codec),
+            codec: self.codec.or(codec_of(extents)).unwrap_or(new.codec),
         })
+    }
+
+    /// Returns the first part with stored bytes of a file whose last part has only holes.
+    async fn before_holes(
+        &self,
+        at: &Address,
+        when: When,
+        last: &InPart,
+    ) -> Result<Option<Box<InPart>>, Refusal> {
+        let has_stored = |part: &InPart| part.extents().iter().any(|it| it.extent.is_some());
+        let mut offset = 0;
+        while offset < last.begins && last.entry.hole_bytes < last.entry.size && !has_stored(last) {
+            let part = Box::pin(self.stat_with_part(at, when, ExtentsAt::Near(offset))).await?;
+            if has_stored(&part) || part.ends <= offset {
+                return Ok(Some(Box::new(part)));
+            }
+            offset = part.ends;
+        }
+        Ok(None)
     }
 
     async fn redundancy_in(

@@ -26,11 +26,15 @@ use crate::when::When;
 const KNOWN_FOR: Duration = Duration::from_millis(500);
 /// The number of directories whose policy is cached: as many as a large put writes to at one time.
 const KNOWN_MAX: usize = 1024;
+/// The number of files without a name whose directory is remembered. The oldest ones are forgotten.
+const UNNAMED_MAX: usize = 16_384;
 
 /// Caches the policies of the directories that this client writes to.
 #[derive(Default)]
 pub(crate) struct KnownPolicies {
     known: Mutex<BTreeMap<Address, Known>>,
+    /// The directories in which files without a name were made, by the inodes of these.
+    unnamed: Mutex<BTreeMap<u64, Address>>,
 }
 
 struct Known {
@@ -156,7 +160,8 @@ impl Fs {
     }
 
     pub(crate) async fn policies_above(&self, at: &Address) -> Result<Policies, Refusal> {
-        let Some(directory) = at.parent() else {
+        let made_in = || self.shared.policies.unnamed.lock().get(&at.base()).cloned();
+        let Some(directory) = at.parent().or_else(made_in) else {
             return Ok(Policies::default());
         };
         let known = &self.shared.policies.known;
@@ -180,7 +185,10 @@ impl Fs {
             Ok(read) => read.value,
             Err(refusal) if is_no_directory(&refusal) => return Ok(Policies::default()),
             // A file that is open can be written even if its directory cannot be reached any more.
-            Err(refusal) if refusal.code() == Code::Denied && at.known().is_some() => {
+            Err(refusal)
+                if refusal.code() == Code::Denied
+                    && (at.known().is_some() || at.name().is_none()) =>
+            {
                 return Ok(Policies::default());
             }
             Err(refusal) => return Err(refusal),
@@ -202,6 +210,14 @@ impl Fs {
 }
 
 impl KnownPolicies {
+    pub(super) fn note_unnamed(&self, inode: u64, directory: &Address) {
+        let mut unnamed = self.unnamed.lock();
+        unnamed.insert(inode, directory.clone());
+        if unnamed.len() > UNNAMED_MAX {
+            unnamed.pop_first();
+        }
+    }
+
     /// `since`: when the policies were asked for.
     fn keep(&self, directory: Address, policies: Policies, since: Instant) {
         let mut known = self.known.lock();

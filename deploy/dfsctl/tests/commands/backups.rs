@@ -444,6 +444,9 @@ fn a_restored_path_fits_its_cluster_and_is_as_private_as_before() {
         small.steps("getfacl /home/alice"),
         large.steps("getfacl /home/alice")
     );
+    large.steps("ec set /home rs-2-1; mkdir /home/bob; put f /home/bob/f; backup create ./archive");
+    large.steps(&format!("mv /home /old; {restore} --path /home/bob"));
+    assert!(large.steps("ec get /home/bob/f").contains("rs-2-1"));
 
     small.steps(&format!(
         "retention set / --history off; {restore} --branch x"

@@ -1,6 +1,6 @@
 //! Tests the promises about how appended bytes are stored, and when they are refused.
 use super::{LARGE, SEED, append, at, filled, put};
-use dfs_fs::{AppendOptions, Code, When, source_of, v1};
+use dfs_fs::{Address, AppendOptions, Code, When, source_of, v1};
 use dfs_sim::quiet_with;
 use std::time::Duration;
 
@@ -66,6 +66,34 @@ fn the_last_extents_or_the_directory_decide() {
             let last = stretches.last().unwrap();
             let copies = last.group.as_ref().unwrap().unit_ids.len();
             assert_eq!((copies, last.extent.codec()), (2, codec), "{path}");
+        }
+    });
+}
+
+/// A file that ends with a long hole keeps its redundancy. A file without a name uses the policies of the directory in which this client has made it.
+#[test]
+fn sparse_and_unnamed_files_get_their_redundancy() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        processes.until_newest_format().await;
+        let (directory, sparse) = (at("/d"), at("/sparse"));
+        let policy = v1::Redundancy::by_name("replicated-2").unwrap();
+        fs.mkdir(&directory, None, false).await.unwrap();
+        fs.set_policy(&directory, Some(&policy)).await.unwrap();
+        put(&fs, "/d/f", filled(1, LARGE)).await.unwrap();
+        fs.rename(&at("/d/f"), &sparse, true).await.unwrap();
+        Box::pin(fs.truncate(&sparse, 1 << 40)).await.unwrap();
+        let made = fs
+            .make_unnamed(&directory, v1::Attr::default())
+            .await
+            .unwrap();
+        for file in [sparse, Address::below(0, made.inode, "").unwrap()] {
+            let bytes = source_of(filled(2, LARGE));
+            Box::pin(fs.append(&file, bytes, AppendOptions::default()))
+                .await
+                .unwrap();
+            let entry = fs.stat(&file, When::Head).await.unwrap();
+            let found = fs.redundancy_of(&file, When::Head, &entry).await.unwrap();
+            assert_eq!(found, Some(policy), "{file}");
         }
     });
 }
