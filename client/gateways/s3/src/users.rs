@@ -221,13 +221,9 @@ impl Users {
         let mut own = self.own_client().await?;
         let mut found = Box::pin(question(own.clone())).await;
         // The cluster may require credentials now, and the profile may have them.
-        if found.is_err() && (self.profile)().is_ok_and(|now| now != own.profile) {
-            *self.own.lock().await = None;
-            own = self.own_client().await?;
-            found = Box::pin(question(own.clone())).await;
-        } else if found.as_ref().is_err_and(|why| why.code() == Code::Denied)
-            && own.take_turn_to_renew(self.env.now())
-        {
+        let is_outdated = found.is_err() && (self.profile)().is_ok_and(|now| now != own.profile);
+        let is_denied = found.as_ref().is_err_and(|why| why.code() == Code::Denied);
+        if is_outdated || is_denied && own.take_turn_to_renew(self.env.now()) {
             own = Box::pin(self.connect(None)).await.map_err(unreachable)?;
             *self.own.lock().await = Some(own.clone());
             found = Box::pin(question(own.clone())).await;
