@@ -31,6 +31,17 @@ impl Part {
         }
     }
 
+    /// Removes and returns the first bytes.
+    fn split_to(&mut self, length: u64) -> Part {
+        match self {
+            Part::Bytes(bytes) => Part::Bytes(bytes.split_to(length as usize)),
+            Part::Hole(zeros) => {
+                *zeros -= length;
+                Part::Hole(length)
+            }
+        }
+    }
+
     /// Returns whether a writer leaves it out.
     pub fn is_stored_as_hole(&self) -> bool {
         match self {
@@ -66,8 +77,62 @@ pub fn filled(parts: Parts) -> BoxStream<'static, Result<Bytes, Refusal>> {
     bytes.boxed()
 }
 
+/// Compares two contents byte by byte, however they are divided into parts.
+pub async fn are_equal(one: Parts, other: Parts) -> Result<bool, Refusal> {
+    let mut sides = [one, other].map(|parts| (parts, Part::Hole(0)));
+    loop {
+        for (parts, rest) in &mut sides {
+            while rest.length() == 0
+                && let Some(next) = parts.try_next().await?
+            {
+                *rest = next;
+            }
+        }
+        let [(_, one), (_, other)] = &mut sides;
+        let length = one.length().min(other.length());
+        let is_same = match (one.split_to(length), other.split_to(length)) {
+            _ if length == 0 => return Ok(one.length() == other.length()),
+            (Part::Bytes(bytes), Part::Hole(_)) | (Part::Hole(_), Part::Bytes(bytes)) => {
+                is_zeros(&bytes)
+            }
+            (one, other) => one == other,
+        };
+        if !is_same {
+            return Ok(false);
+        }
+    }
+}
+
 /// Returns whether all bytes are zero, and false for no bytes. Checks that the first byte is zero and that each byte
 /// equals the one before it: this is a single comparison of memory.
 pub fn is_zeros(bytes: &[u8]) -> bool {
     bytes.first() == Some(&0) && bytes[1..] == bytes[..bytes.len() - 1]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn contents_are_compared_across_parts_and_holes() {
+        let parts = |text: &'static str| {
+            let part = |it: &'static str| {
+                it.parse()
+                    .map_or_else(|_| Part::Bytes(it.into()), Part::Hole)
+            };
+            stream::iter(text.split(' ').map(part).map(Ok)).boxed()
+        };
+        for (other, is_equal) in [
+            ("a  b\0 1 \0c", true),
+            ("ab 2 xc", false),
+            ("ab 3", false),
+            ("ab 3 d", false),
+        ] {
+            assert_eq!(
+                are_equal(parts("ab 3 c"), parts(other)).await,
+                Ok(is_equal),
+                "{other}"
+            );
+        }
+    }
 }

@@ -73,7 +73,7 @@ mod writer;
 pub use checksum::Crc32c;
 pub use dfs_wire::crc32c::{combine, crc32c};
 pub use extents::{Extents, ExtentsConfig};
-pub use hole::{HOLE_BYTES_MIN, Part, Parts, filled, is_zeros};
+pub use hole::{HOLE_BYTES_MIN, Part, Parts, are_equal, filled, is_zeros};
 pub use placer::Placer;
 pub use reader::FilePart;
 pub use recent::Recent;

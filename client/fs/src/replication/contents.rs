@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use dfs_extents::are_equal;
 use dfs_wire::limits::{SENT_RANGE_BYTES_MAX, USER_XATTRS, WRITTEN_RANGES_MAX};
 use dfs_wire::replication::MADE;
 use dfs_wire::v1::{StreamPlace, StreamRow};
@@ -18,6 +19,7 @@ use super::transfer::bytes_in;
 use super::write::{Action, Write};
 use crate::address::Address;
 use crate::entry::Entry;
+use crate::when::When;
 
 /// A smaller file is always sent whole, so that it gets no patches (FOLD-W6).
 const WHOLE_BYTES_MAX: u64 = 256 << 10;
@@ -41,16 +43,6 @@ impl Version {
             default_acl: self.entry.default_acl.clone(),
             xattrs: self.entry.xattrs.clone(),
         }
-    }
-
-    /// Compares two versions of one file. The time decides if a checksum is not known.
-    fn has_bytes_of(&self, other: &Version) -> bool {
-        let (own, other) = (&self.entry, &other.entry);
-        let is_same = match own.crc32c == 0 || other.crc32c == 0 {
-            true => own.size == 0 || own.mtime_ns == other.mtime_ns,
-            false => own.crc32c == other.crc32c,
-        };
-        own.size == other.size && is_same
     }
 
     fn has_access_of(&self, other: &Version) -> bool {
@@ -245,6 +237,32 @@ impl Decision<'_> {
         });
     }
 
+    /// Compares two versions of one file. The time decides if a checksum is not known.
+    async fn have_same_bytes(&self, one: &Version, other: &Version) -> Result<bool, Refusal> {
+        let (first, second) = (&one.entry, &other.entry);
+        let is_known = first.crc32c != 0 && second.crc32c != 0;
+        if first.size != second.size || is_known && first.crc32c != second.crc32c {
+            return Ok(false);
+        }
+        let is_unwritten = first.size == 0 || first.mtime_ns == second.mtime_ns;
+        if is_unwritten || !is_known {
+            return Ok(is_unwritten);
+        }
+        // If each page of a file ends with its own checksum, all versions of one size have the same one.
+        let compared = async {
+            let read = |it: &Version| {
+                let (fs, at, when) = (&self.end(it.side).fs, it.at.clone(), When::Lsn(it.lsn));
+                async move { fs.read_with_holes(&at, when, 0..first.size).await }
+            };
+            are_equal(read(one).await?, read(other).await?).await
+        };
+        match compared.await {
+            // The earlier bytes may no longer be kept.
+            Err(refusal) if refusal.is_final() => Ok(true),
+            compared => compared,
+        }
+    }
+
     /// Returns the parts that the other cluster has changed later. An entry that comes back into the directory, or gets a name
     /// from outside, sends all its parts. Those that are still as this change has found them must not undo it.
     async fn changed_later(
@@ -262,7 +280,7 @@ impl Decision<'_> {
             && let Some(theirs) = self.present_version(partner).await?
         {
             return Ok(Parts {
-                bytes: set.bytes || !theirs.has_bytes_of(&found),
+                bytes: set.bytes || !Box::pin(self.have_same_bytes(&theirs, &found)).await?,
                 time: set.time || theirs.entry.mtime_ns != found.entry.mtime_ns,
                 access: set.access || !theirs.has_access_of(&found),
                 ..sent

@@ -5,7 +5,7 @@ use dfs_sim::quiet_with;
 use std::time::Duration;
 
 /// The tree of both ends, an earlier change of one end, a later change of the other, and the result.
-const CONFLICTS: [[&str; 4]; 34] = [
+const CONFLICTS: [[&str; 4]; 35] = [
     ["", "put f 1", "put f 2", "f=2"],
     [
         "",
@@ -40,6 +40,13 @@ const CONFLICTS: [[&str; 4]; 34] = [
         "f=02",
     ],
     ["put f 0", "put f 1", "mv f ^f, mv ^f f, put f 0", "f=0"],
+    // Both long numbers have the same checksum.
+    [
+        "put f 273697691",
+        "put f 1",
+        "mv f ^f, put ^f 197123116, mv ^f f",
+        "f=197123116",
+    ],
     // A change of the mode decides nothing about the bytes.
     ["put f 0", "put ^f 1, mv ^f f", "chmod f 0", "f=1"],
     ["put f 0", "rm f, put f 1", "chmod f 0", "f=1"],
