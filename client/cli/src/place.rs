@@ -38,6 +38,15 @@ impl ResolvedAddress {
         })
     }
 
+    /// Follows the symlinks on the way to the place once. Changes at and below the result follow no further ones.
+    pub async fn fixed(&self, when: When) -> Outcome<ResolvedAddress> {
+        Ok(ResolvedAddress {
+            at: self.fs.without_links(&self.at, when).await?,
+            fs: self.fs.with_no_links_followed(),
+            ..self.clone()
+        })
+    }
+
     /// Returns the place of another path in the same tree.
     pub fn elsewhere(&self, path: &[u8]) -> Outcome<ResolvedAddress> {
         Ok(ResolvedAddress {

@@ -1,7 +1,7 @@
 //! Changes attributes of one entry, or of everything below it, for chmod and chown.
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::{Call, ResolvedAddress};
-use dfs_fs::{AttrChange, Code, Entry, Kind, Refusal};
+use dfs_fs::{Address, AttrChange, Code, Entry, Fs, Kind, Refusal};
 use futures::{StreamExt, TryStreamExt};
 
 /// The number of changes in flight: each waits for the log, and many share one write of it.
@@ -35,10 +35,11 @@ pub async fn change(
     if below != Below::Nothing {
         call.options.one_record("-R changes many entries")?;
     }
-    let set = async |at: dfs_fs::Address, change: AttrChange| {
-        place.fs.set_attr(&at, change).await.map(|done| done.lsn)
-    };
-    let first = set(place.at.clone(), wanted(root)).await;
+    let first = place
+        .fs
+        .set_attr(&place.at, wanted(root))
+        .await
+        .map(|done| done.lsn);
     if below == Below::Nothing || !root.is_directory() {
         let lsn = first?;
         return Ok(Changed { entries: 1, lsn });
@@ -52,11 +53,19 @@ pub async fn change(
     let walk = place.fs.walk(&place.at, place.when);
     let sent = walk.try_filter_map(async |walked| {
         let left_out = walked.entry.kind == Kind::Symlink && below != Below::All;
-        Ok((!left_out).then(|| (walked.address, wanted(&walked.entry))))
+        Ok((!left_out).then_some(walked))
     });
     // Each refusal is a value in the stream, so that it does not end the stream.
-    let set = &set;
-    let sent = sent.map_ok(|(at, change)| async move { Ok::<_, Refusal>(set(at, change).await) });
+    let set = &async |fs: &Fs, at: &Address, entry: &Entry| fs.set_attr(at, wanted(entry)).await;
+    let sent = sent.map_ok(|walked| async move {
+        Ok::<_, Refusal>(
+            place
+                .fs
+                .change_walked(&walked, set)
+                .await
+                .map(|done| done.lsn),
+        )
+    });
     let mut done = std::pin::pin!(sent.try_buffer_unordered(IN_FLIGHT));
     while let Some(lsn) = done.next().await {
         match lsn {

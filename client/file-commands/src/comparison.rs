@@ -39,10 +39,15 @@ impl Comparison {
             checksum: options.checksum,
             keep: options.keep,
         };
+        let mut pairs = compare(env, to.clone(), from, comparing);
+        if !options.checksum {
+            pairs = Box::pin(pairs.map_ok(Pair::by_time));
+        }
         Comparison {
-            obstacles: Some(Obstacles::at(to.clone(), options.delete)),
+            pairs,
+            skipped: None,
+            obstacles: Some(Obstacles::at(to, options.delete)),
             deletes: options.delete,
-            ..Comparison::new(env, to, from, comparing)
         }
     }
 

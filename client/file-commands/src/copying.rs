@@ -123,7 +123,7 @@ impl Copying<'_> {
 
     /// Returns the directories from the root down, and all other entries.
     async fn below(&self, root: Goes) -> Outcome<(Vec<Goes>, Vec<Goes>)> {
-        let (from, to) = (self.from, root.to.clone());
+        let (from, to) = (self.from, Box::pin(root.to.fixed(When::Head)).await?);
         let (mut directories, mut others) = (vec![root], Vec::new());
         let mut walk = from.fs.walk(&from.at, from.when);
         while let Some(walked) = walk.try_next().await? {
@@ -177,7 +177,10 @@ impl Copying<'_> {
                 return Ok(Committed::default()); // in a dry run, the directory may be missing, too
             }
         }
-        let (fs, replace) = (&from.fs, !self.no_replace);
+        let (fs, replace) = (
+            if *at == from.at { &from.fs } else { &to.fs },
+            !self.no_replace,
+        );
         if replace && (beside_others || *at == from.at) {
             let source = from.elsewhere(at.path())?;
             target::refuse_onto_its_end("copy", &source, entry, to).await?;

@@ -30,6 +30,8 @@ pub struct Fs {
     pub(crate) consistency: Consistency,
     pub(crate) if_lsn: Option<u64>,
     pub(crate) dry_run: bool,
+    /// Mutations follow the symlinks on the way to what they change.
+    pub(crate) follows_links: bool,
     /// Changes are made in this session, or not at all.
     pub(crate) only_session: Option<u64>,
     pub(crate) operation: Option<Operation>,
@@ -111,6 +113,7 @@ impl Fs {
             consistency,
             if_lsn: None,
             dry_run: false,
+            follows_links: true,
             only_session: None,
             operation: None,
             stream_step: None,

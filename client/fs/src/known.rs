@@ -8,6 +8,7 @@ use crate::dialog::with_opened;
 use crate::entry::{Committed, Entry};
 use crate::fs::Fs;
 use crate::links::places;
+use crate::walk::Walked;
 use crate::when::{Consistency, When};
 
 /// Each failed attempt shows that another client has changed the entry. After this many, the client gives up.
@@ -67,6 +68,33 @@ impl Fs {
 }
 
 impl Fs {
+    /// Changes an entry that a walk has found, even if it was moved since. The change does not reach another directory that
+    /// has taken its path. `change` gets the client and the address to use, and the present entry.
+    pub async fn change_walked(
+        &self,
+        walked: &Walked,
+        change: impl AsyncFn(&Fs, &Address, &Entry) -> Result<Committed, Refusal>,
+    ) -> Result<Committed, Refusal> {
+        let (at, seen) = (&walked.address, &walked.entry);
+        match change(&self.with_if_lsn(Some(seen.lsn)), at, seen).await {
+            Err(it) if matches!(it.code(), Code::Conflict | Code::NotFound | Code::WrongKind) => {}
+            answered => return answered,
+        }
+        // Older builds do not name the parent.
+        let place = if seen.parent == 0 {
+            at.clone()
+        } else {
+            Address::place_of(at.tree(), seen)
+        };
+        let found = Box::pin(self.find(&place, When::Head)).await?;
+        if let Some(present) = found.filter(|it| it.inode == seen.inode || seen.parent == 0) {
+            return change(self, &place, &present).await;
+        }
+        let itself = Address::of_entry(at.tree(), seen);
+        let present = Box::pin(self.stat(&itself, When::Head)).await?;
+        change(self, &itself, &present).await
+    }
+
     /// Returns the address by inode of the file to which `at` leads. This costs a request only for a path.
     pub(crate) async fn file_at(&self, at: &Address) -> Result<Address, Refusal> {
         if at.known().is_some() {

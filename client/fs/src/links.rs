@@ -104,6 +104,15 @@ impl Fs {
         Ok(link.inode != there.inode && behind.any(is_there))
     }
 
+    /// Returns the same client with mutations that are refused with `WrongKind` if a symlink is on the way to what they
+    /// change. So the work on a tree stays within it, even if somebody replaces a directory by a symlink.
+    pub fn with_no_links_followed(&self) -> Fs {
+        Fs {
+            follows_links: false,
+            ..self.clone()
+        }
+    }
+
     /// Changes the contents of the file at `at`, or of the file at the end of the links that begin there.
     pub(crate) async fn at_end_of_links<F>(
         &self,
@@ -113,6 +122,9 @@ impl Fs {
     where
         F: Future<Output = Result<Committed, Refusal>>,
     {
+        if !self.follows_links {
+            return change(at.clone()).await;
+        }
         // The version is compared first. It has to be the version of the file, not of the link.
         if self.if_lsn.is_none() {
             match change(at.clone()).await {
@@ -166,7 +178,9 @@ impl Fs {
         let mut any = false;
         for (path, when) in places(&mut op) {
             let at = Address::from_wire(path);
-            if let Some(led) = self.led(&at, when.unwrap_or(now), last).await? {
+            if (self.follows_links || when.is_some())
+                && let Some(led) = self.led(&at, when.unwrap_or(now), last).await?
+            {
                 (*path, any) = (led.to_wire(), true);
             }
         }

@@ -130,15 +130,16 @@ pub(super) async fn below<F: Future<Output = ShellResult>>(
     if !recursive || !is_directory {
         return Ok(());
     }
-    let above = path.place.at.path().len();
-    let walked = path.place.fs.walk(&path.place.at, When::Lsn(lsn));
+    let top = Box::pin(path.place.fixed(When::Lsn(lsn))).await?;
+    let above = top.at.path().len();
+    let walked = top.fs.walk(&top.at, When::Lsn(lsn));
     let mut walked = std::pin::pin!(walked);
     while let Some(found) = walked.try_next().await.map_err(path.refused())? {
         let at = found.address.path();
         let relative = quote::shown(&at[above..]);
         let below = Path {
             shown: uri::shown_below(&path.shown, relative.trim_matches('/')),
-            place: path.place.elsewhere(at)?,
+            place: top.elsewhere(at)?,
         };
         if let Err(complaint) = one(below, found.entry).await {
             complain(call, name, &complaint);

@@ -1,9 +1,9 @@
 //! Changes the file under one name only. The other names of the file keep the old version.
 
-use dfs_fs::{Address, AttrChange, Committed, CopyOptions, Entry, Fs, When};
+use dfs_fs::{Address, Committed, CopyOptions, Entry, Fs, When};
 use dfs_wire::Refusal;
 
-use crate::unfinished;
+use crate::{get, put, unfinished};
 
 /// The caller changes the file at [`place`](Alone::place), and [`done`](Alone::done) then gives it the name. Until
 /// then the name leads to the old version.
@@ -75,12 +75,7 @@ impl<'a> Alone<'a> {
 /// Makes one name of a file an equal file of its own.
 pub(crate) async fn separate(fs: &Fs, name: &Address, entry: &Entry) -> Result<(), Refusal> {
     let alone = Alone::new(fs, name, Some(entry)).await?;
-    let change = fs.kept_of(AttrChange {
-        mode: Some(entry.mode),
-        uid: Some(entry.uid),
-        gid: Some(entry.gid),
-        mtime_ns: Some(entry.mtime_ns),
-    });
+    let change = put::change(fs, &get::attr_of(entry));
     let set = fs.set_attr(alone.place(), change).await;
     alone.done(set).await.map(drop)
 }

@@ -93,6 +93,14 @@ pub struct Pair {
 }
 
 impl Pair {
+    /// Counts files with different times as different, as a sync does unless it is to compare checksums. Versions of a file
+    /// whose pages end with their own checksums have equal checksums.
+    pub fn by_time(mut self) -> Pair {
+        self.changes.content |=
+            self.changes.mtime && self.left.as_ref().is_some_and(|it| it.kind == Kind::File);
+        self
+    }
+
     /// Returns whether both sides have the same entry. Owner, mode and times may differ.
     pub fn is_equal(&self) -> bool {
         self.left.is_some() && self.right.is_some() && !self.changes.content
@@ -132,7 +140,13 @@ pub(crate) fn compare_for_sync(
     options: CompareOptions,
     opened: Arc<Opened>,
 ) -> BoxStream<'static, Result<Pair, Refusal>> {
-    pairs(env, left, right, options, Some(opened))
+    let checksum = options.checksum;
+    let pairs = pairs(env, left, right, options, Some(opened));
+    if checksum {
+        pairs
+    } else {
+        pairs.map_ok(Pair::by_time).boxed()
+    }
 }
 
 fn pairs(

@@ -183,21 +183,23 @@ impl Extended {
             Err(refusal) => return vec![unread(refusal)],
         };
         let there = Extended::of_entry(&entry);
+        let (set, remove) = self.changes(&there);
+        let sets_xattrs = !set.is_empty() || !remove.is_empty();
+        let sets_acl =
+            self.is_whole && (&self.access, &self.default) != (&there.access, &there.default);
         if put.alone
             && entry.links > 1
-            && *self != there
+            && (sets_xattrs || sets_acl)
             && let Err(refusal) = Box::pin(alone::separate(&put.fs, at, &entry)).await
         {
             return vec![unread(refusal)];
         }
         let mut done = Vec::new();
-        let (set, remove) = self.changes(&there);
-        if !set.is_empty() || !remove.is_empty() {
+        if sets_xattrs {
             let set = || put.fs.set_xattrs(at, set.clone(), remove.clone());
             done.push((Attribute::Xattrs, tried(set).await));
         }
-        let is_same_acl = (&self.access, &self.default) == (&there.access, &there.default);
-        if self.is_whole && !is_same_acl {
+        if sets_acl {
             let change = v1::SetAcl {
                 remove_access: true,
                 remove_default: true,

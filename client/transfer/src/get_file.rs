@@ -68,6 +68,7 @@ async fn once(
             ..entry.clone()
         },
         skip: get.options.skip,
+        create_only: get.options.create_only,
         resumes: AtomicBool::new(entry.size > get.options.piece_bytes),
         keep_attr: get.options.keep_attr,
         keep_owner: get.options.keep_owner,

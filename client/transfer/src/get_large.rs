@@ -71,9 +71,12 @@ fn begin(target: &Target, content: &v1::Content) -> Result<(Open, u64), Refusal>
         true => target.take_up(),
         false => None,
     };
-    let Some(open) = left else {
-        return Ok((target.create()?, 0));
+    let Some(open) = left.filter(|it| !target.has_other_version(&it.file)) else {
+        let open = target.create()?;
+        target.note_version(&open.file);
+        return Ok((open, 0));
     };
+    target.note_version(&open.file);
     let mut file = &*open.file;
     let there = equal(target, file, content)?;
     let cut = file.set_len(there);

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use dfs_fs::{Entry, Kind};
 use dfs_wire::{Code, Refusal};
+use rustix::fs::{XattrFlags, fgetxattr, fremovexattr, fsetxattr};
 
 use super::attributes::{self, On, Unset};
 use super::durable::{self, Open};
@@ -18,6 +19,10 @@ use super::get::{Get, attr_of, bytes_of};
 use super::local::Found;
 use super::unfinished::{hold, is_at, remove_local};
 use super::{Skip, contents, local, times};
+
+/// This attribute of an unfinished file names the version whose bytes it has, because two versions can have equal checksums.
+/// Without it, only the checksums decide.
+const VERSION: &str = "user.dfs.unfinished";
 
 /// A file or symlink that now equals its source.
 pub(super) struct Got {
@@ -69,6 +74,7 @@ pub(super) struct Target {
     pub(super) resumes: AtomicBool,
     pub(super) entry: Entry,
     pub(super) skip: Skip,
+    pub(super) create_only: bool,
     pub(super) keep_attr: bool,
     pub(super) keep_owner: bool,
 }
@@ -154,6 +160,27 @@ impl Target {
         Some(Open::taken_up(file))
     }
 
+    pub(super) fn note_version(&self, file: &File) {
+        if self.resumes.load(Ordering::Relaxed) {
+            // Not every file system has extended attributes.
+            let _ = fsetxattr(
+                file,
+                VERSION,
+                self.version().as_flattened(),
+                XattrFlags::empty(),
+            );
+        }
+    }
+
+    pub(super) fn has_other_version(&self, file: &File) -> bool {
+        let mut noted = [[0; 8]; 2];
+        fgetxattr(file, VERSION, noted.as_flattened_mut()).is_ok() && noted != self.version()
+    }
+
+    fn version(&self) -> [[u8; 8]; 2] {
+        [self.entry.inode, self.entry.lsn].map(u64::to_le_bytes)
+    }
+
     /// Creates the file. If attributes are kept, only the owner may read it until it has its final mode. Otherwise it
     /// gets the mode of any new local file.
     pub(super) fn create(&self) -> Result<Open, Refusal> {
@@ -174,7 +201,13 @@ impl Target {
     }
 
     fn rename(&self) -> io::Result<()> {
-        fs::rename(&self.unfinished, &self.path)?;
+        if !self.create_only {
+            fs::rename(&self.unfinished, &self.path)?;
+        } else if let Err(e) = local::rename_to_new(&self.unfinished, &self.path) {
+            self.resumes
+                .fetch_and(e.kind() != ErrorKind::AlreadyExists, Ordering::Relaxed);
+            return Err(e);
+        }
         self.begun.store(false, Ordering::Relaxed);
         Ok(())
     }
@@ -190,6 +223,9 @@ impl Target {
     /// Sets the attributes of a file that has its contents. The file gets its name even if some of them could not be
     /// set.
     pub(super) fn written(&self, open: Open) -> Written {
+        if self.resumes.load(Ordering::Relaxed) {
+            let _ = fremovexattr(&*open.file, VERSION);
+        }
         let unset = self.set_kept(On::File(&open.file));
         Written { open, unset }
     }

@@ -41,6 +41,7 @@ mod put_file;
 mod put_large;
 mod put_tree;
 mod removing;
+mod same_bytes;
 mod schedule;
 mod special;
 mod sync;
@@ -55,6 +56,7 @@ pub use contents::contents_of;
 pub use durable::{Syncing, make_directories, make_durable};
 pub use one_version::one_version;
 pub use progress::{Counts, Failure, NotKept, Progress, Summary};
+pub use same_bytes::are_equal;
 pub use special::{Special, Specials};
 pub use sync::{Obstacle, Obstacles, SyncOptions, sync};
 pub use transfers::Transfers;
@@ -69,7 +71,7 @@ pub struct TransferOptions {
     pub jobs: usize,
     /// Equal files that exist at the target are skipped.
     pub skip: Skip,
-    /// A put replaces no file, not even one that appears while it runs. Such a file fails with `Exists`.
+    /// A put or a get replaces no file, not even one that appears while it runs. Such a file fails with `Exists`.
     pub create_only: bool,
     /// New entries get the mode, the times and the owner of their source. Otherwise they get default attributes. That
     /// is for transfers that skip nothing, because such files cannot be recognised as equal later.
@@ -95,7 +97,8 @@ pub enum Skip {
     /// Same size and same mtime, with the precision that the local file system keeps. If this is so coarse that it
     /// can hide a change, the checksum decides.
     SameSizeAndTime,
-    /// Same size and same checksum. Local files are read for this.
+    /// Same size and same checksum. Local files are read for this. If a single file is transferred and the times differ,
+    /// its bytes are compared too.
     SameChecksum,
 }
 

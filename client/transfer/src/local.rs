@@ -138,6 +138,20 @@ pub(crate) fn refuse(doing: &str, path: &Path, code: Code, why: impl Into<String
     Refusal::new(code, what, why).about(Subject::LocalFile)
 }
 
+/// Renames an entry, unless the new name is taken.
+pub(crate) fn rename_to_new(from: &Path, to: &Path) -> io::Result<()> {
+    use rustix::fs::{CWD, RenameFlags, renameat_with};
+    match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
+        // Some file systems, such as NFS, cannot do this in one step.
+        Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => match to.symlink_metadata() {
+            Ok(_) => Err(Errno::EXIST.into()),
+            Err(e) if e.kind() == ErrorKind::NotFound => std::fs::rename(from, to),
+            Err(e) => Err(e),
+        },
+        renamed => Ok(renamed?),
+    }
+}
+
 /// Maps the kind of the error to a code, and so to the exit code. The refusal is never retried.
 pub(crate) fn refusal(doing: &str, path: &Path, error: &io::Error) -> Refusal {
     let limits = [Errno::MFILE, Errno::NFILE].map(Errno::raw_os_error);

@@ -16,6 +16,7 @@ use super::local::{self, Found};
 use super::one_version::{OneVersion, is_mixture};
 use super::progress::{Moved, add};
 use super::put::{self, Paths, Put, There, change};
+use super::same_bytes::are_equal;
 use super::{Skip, extended, put_large, times};
 
 /// The number of attempts for one file after this refusal. A commit whose outcome is unknown may be repeated, because
@@ -106,10 +107,29 @@ pub(super) async fn put(
 /// Returns whether the target has the contents of the local entry.
 async fn is_there(put: &Put, paths: Paths<'_>, found: &Found) -> Result<bool, Refusal> {
     let there = put.fs.stat(paths.remote, When::Head).await?;
-    match found.kind {
-        Kind::Symlink => is_same_link(put, paths.local, &there).await,
-        _ => is_same_file(put, paths.local, found, &there).await,
-    }
+    is_same(put, paths, found, &there).await
+}
+
+/// A file whose bytes the cluster has lost equals no other.
+async fn is_same(
+    put: &Put,
+    paths: Paths<'_>,
+    found: &Found,
+    there: &Entry,
+) -> Result<bool, Refusal> {
+    let Paths { local, remote } = paths;
+    Ok(match found.kind {
+        kind if kind != there.kind => false,
+        Kind::Symlink => is_same_link(put, local, there).await?,
+        _ => {
+            is_same_file(put, local, found, there).await?
+                && (put.alone
+                    || put.options.skip != Skip::SameChecksum
+                    || found.has_time(there.mtime_ns)
+                    || are_equal(&put.fs, remote, When::Head, local).await)
+                && !(put.lost.may_have(there) && put.lost.has(&put.fs, remote, When::Head).await?)
+        }
+    })
 }
 
 async fn look(put: &Put, local: &Path) -> Result<Found, Refusal> {
@@ -158,19 +178,11 @@ async fn once(
         let refusal = refusal.found(Kind::Directory.into());
         return Err(refusal.about(Subject::Entry));
     }
-    let of_kind = there.as_ref().filter(|there| there.kind == found.kind);
-    if let Some(there) = of_kind.filter(|_| put.options.skip != Skip::Nothing) {
-        let same = match found.kind {
-            Kind::Symlink => is_same_link(put, local, there).await?,
-            _ => {
-                is_same_file(put, local, found, there).await?
-                    && !(put.lost.may_have(there)
-                        && put.lost.has(&put.fs, remote, When::Head).await?)
-            }
-        };
-        if same {
-            return keep(put, paths, found, there, if_lsn).await;
-        }
+    if put.options.skip != Skip::Nothing
+        && let Some(there) = &there
+        && is_same(put, paths, found, there).await?
+    {
+        return keep(put, paths, found, there, if_lsn).await;
     }
     if put.options.create_only && there.is_some() {
         return Err(Refusal::new(Code::Exists, remote.to_string(), "it exists"));

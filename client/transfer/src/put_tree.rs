@@ -65,6 +65,9 @@ pub(crate) async fn put(
     let found = fs.env().blocking(move || local::look(&path)).await?;
     let mut put = Put::new(fs, options, progress);
     put.alone = is_part || found.kind == Kind::Directory;
+    if found.kind == Kind::Directory {
+        put.fs = put.fs.with_no_links_followed();
+    }
     let put = Arc::new(put);
     put.met(&found);
     let remote = &put.make_parent(remote).await?;

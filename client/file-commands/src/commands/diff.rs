@@ -26,7 +26,8 @@ A line `+ path` means that only B has the entry, `- path` that only A has it, an
 Two stored files differ if their sizes or their stored checksums differ. If a write or a truncation has \
         left a checksum unknown, their times decide, unless you add --checksum. A local file differs from a stored \
         one if its size or time differs, or with --checksum its size or checksum. This command does not read \
-        the bytes of stored files: dfsctl checksum --read does.
+        the bytes of stored files: dfsctl checksum --read does. Checksums do not show changes in files whose \
+        pages end with their own CRC32C.
 
 Exit code 0: no difference. 1: there are differences. Any other code: the comparison failed.
 

@@ -153,8 +153,15 @@ async fn below(place: &ResolvedAddress, change: &v1::SetAcl) -> Outcome<(u64, u6
         if found.entry.kind == Kind::Symlink {
             continue;
         }
-        let wanted = with_x_decided(for_kind(change, &found.entry), &found.entry);
-        lsn = place.fs.set_acl(&found.address, wanted).await?.lsn;
+        let set = place.fs.change_walked(&found, async |fs, at, entry| {
+            fs.set_acl(at, with_x_decided(for_kind(change, entry), entry))
+                .await
+        });
+        lsn = match Box::pin(set).await {
+            // The entry was removed after it was listed.
+            Err(refusal) if refusal.code() == dfs_fs::Code::NotFound => continue,
+            set => set?.lsn,
+        };
         entries += 1;
     }
     Ok((entries, lsn))

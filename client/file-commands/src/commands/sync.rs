@@ -28,6 +28,7 @@ SRC and DST are addresses, which begin with / or with a name and :/, or local pa
         local path that begins with /. At least one of them must be an address. If SRC is a symlink, only the link is copied.
 
 Only files with another size or time are copied, so the command can be repeated, also after an interruption. \
+        --checksum misses changes in files whose pages end with their own CRC32C. \
         Within a cluster files are copied by reference and need no further space, also with --ec and --compress. Pipes, sockets and devices \
         are not copied, but --delete removes those that only DST has. Excluded entries are neither copied nor removed. --dry-run prints the differences in \
         the form of dfsctl diff, and fails for entries that the sync would refuse to replace.

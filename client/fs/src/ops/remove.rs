@@ -84,7 +84,7 @@ impl Fs {
             if directory.is_listed {
                 // After a dry run, the entries are still there.
                 if !self.dry_run {
-                    last = self.remove_seen(&directory.at, &directory.entry).await?;
+                    last = self.remove_emptied(&directory).await?;
                 }
                 (first_lsn, last.entries) = (first_lsn.min(last.lsn), directory.entries);
                 continue;
@@ -116,25 +116,42 @@ impl Fs {
         Ok(Removal { first_lsn, last })
     }
 
-    /// Removes an entry that was listed, unless its path now leads to another directory.
-    async fn remove_seen(&self, at: &Address, seen: &Entry) -> Result<Committed, Refusal> {
-        let mut lsn = seen.lsn;
+    /// Returns the present version of an entry, unless its path now leads to another directory.
+    async fn version_now(&self, at: &Address, seen: &Entry) -> Result<u64, Refusal> {
+        let now = self.stat(at, When::Head).await?.value;
+        if now.parent != seen.parent || seen.is_directory() && now.inode != seen.inode {
+            return Err(replaced(at));
+        }
+        Ok(now.lsn)
+    }
+
+    async fn remove_emptied(&self, directory: &Emptied) -> Result<Committed, Refusal> {
+        let Emptied { at, entry, .. } = directory;
+        let lsn = self.version_now(at, entry).await?;
+        self.remove_seen(at, entry, lsn).await
+    }
+
+    /// Removes an entry that was seen in this version, unless its path now leads to another directory.
+    async fn remove_seen(
+        &self,
+        at: &Address,
+        seen: &Entry,
+        mut lsn: u64,
+    ) -> Result<Committed, Refusal> {
         for _ in 0..CHECKS_MAX {
             match self.with_if_lsn(Some(lsn)).remove_whole(at, true).await {
                 Err(refusal) if refusal.code() == Code::Conflict => {}
                 removed => return removed,
             }
-            let now = self.stat(at, When::Head).await?.value;
-            if now.parent != seen.parent || seen.is_directory() && now.inode != seen.inode {
-                return Err(replaced(at));
-            }
-            lsn = now.lsn;
+            lsn = self.version_now(at, seen).await?;
         }
-        self.remove_whole(at, true).await // somebody changes it all the time
+        // Somebody changes it all the time. The inode of its parent still keeps the removal in the same directory.
+        self.remove_whole(&Address::place_of(at.tree(), seen), true)
+            .await
     }
 
     async fn remove_part(&self, at: Address, entry: &Entry) -> Result<Part, Refusal> {
-        match self.remove_seen(&at, entry).await {
+        match self.remove_seen(&at, entry, entry.lsn).await {
             Ok(done) => Ok(Part::Removed(done.lsn)),
             Err(refusal) if refusal.code() == Code::NotFound => Ok(Part::Missing),
             Err(refusal) if refusal.code() == Code::NotEmpty => {

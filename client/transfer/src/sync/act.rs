@@ -12,7 +12,7 @@ use futures::StreamExt;
 
 use super::SyncOptions;
 use super::going::Going;
-use super::read_only::ReadOnly;
+use super::read_only::{ReadOnly, retry_writable};
 use crate::alone::Alone;
 use crate::attributes::{self, On, Unset};
 use crate::compare::{Changes, Node, Side, Unfinished};
@@ -69,7 +69,11 @@ struct Copying {
 }
 
 fn new_put(fs: &Fs, options: &TransferOptions, progress: &Arc<Progress>) -> Arc<Put> {
-    Arc::new(Put::new(fs, options.clone(), progress.clone()))
+    Arc::new(Put::new(
+        &fs.with_no_links_followed(),
+        options.clone(),
+        progress.clone(),
+    ))
 }
 
 impl Act {
@@ -336,7 +340,7 @@ impl Act {
         let done = match &self.way {
             Way::Put(putting) => self.put_one(putting, path).await,
             Way::Get(getting) => self.get_one(getting, path).await,
-            Way::Copy(copying) => self.copy_one(copying, path, node, replaces).await,
+            Way::Copy(copying) => self.copy_over(copying, path, node, replaces).await,
         };
         self.report(path, done)
     }
@@ -366,6 +370,29 @@ impl Act {
         let entry = get.fs.stat_with_content(&from, get.when).await?;
         get_file::get(get, &to, &from, entry.value).await;
         Ok(())
+    }
+
+    /// Also replaces a file that its owner has made read-only.
+    async fn copy_over(
+        &self,
+        copying: &Copying,
+        path: &[u8],
+        node: &Node,
+        replaces: bool,
+    ) -> Result<(), Refusal> {
+        let copy = || Box::pin(self.copy_one(copying, path, node, replaces));
+        match copy().await {
+            Err(denied) if denied.code() == Code::Denied && replaces => {
+                Box::pin(retry_writable(
+                    &copying.put.fs,
+                    &copying.to.join(path)?,
+                    denied,
+                    copy(),
+                ))
+                .await
+            }
+            copied => copied,
+        }
     }
 
     async fn copy_one(

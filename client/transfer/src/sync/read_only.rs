@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use dfs_fs::{Address, AttrChange, Fs, When};
+use dfs_fs::{Address, AttrChange, Fs, Refusal, When};
 use dfs_wire::v1;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
+use crate::alone::Alone;
 use crate::tally::stops;
 
 /// The former mode of a directory; `None` if its mode was not changed.
@@ -50,4 +51,29 @@ impl ReadOnly {
             }
         }
     }
+}
+
+/// Lets the owner write a read-only file, and repeats its replacement, which sets the final mode.
+pub(super) async fn retry_writable(
+    fs: &Fs,
+    at: &Address,
+    denied: Refusal,
+    replace: impl Future<Output = Result<(), Refusal>>,
+) -> Result<(), Refusal> {
+    let Ok(entry) = fs.stat(at, When::Head).await else {
+        return Err(denied);
+    };
+    let set = async |mode| {
+        let alone = Alone::new(fs, at, Some(&entry)).await?;
+        let set = fs.set_attr(alone.place(), AttrChange::mode(mode)).await;
+        alone.done(set).await
+    };
+    if entry.mode & 0o200 != 0 || set(entry.mode | 0o200).await.is_err() {
+        return Err(denied);
+    }
+    let replaced = replace.await;
+    if replaced.as_ref().is_err_and(|it| !stops(it)) {
+        set(entry.mode).await?;
+    }
+    replaced
 }

@@ -391,6 +391,11 @@ async fn a_large_get_goes_on_behind_the_last_whole_extent() {
     assert_eq!(got(None).await, (3 * PIECE - 2 * EXTENT, 2 * EXTENT));
     let in_the_second = EXTENT as usize + 3;
     assert_eq!(got(Some(in_the_second)).await, (3 * PIECE - EXTENT, EXTENT));
+    let (getting, name) = (got(None), "user.dfs.unfinished");
+    if rustix::fs::setxattr(&left, name, &[0; 16], rustix::fs::XattrFlags::empty()).is_ok() {
+        assert_eq!(getting.await, (3 * PIECE, 0), "it had another version");
+        assert!(rustix::fs::getxattr(&to, name, &mut [0; 16]).is_err());
+    }
     // Somebody else's name for it: it is not written to.
     let other = dir.path().join("other");
     fs::write(&other, &whole[..EXTENT as usize]).unwrap();
@@ -433,4 +438,32 @@ async fn only_one_of_two_puts_creates_a_file() {
         );
     }
     assert_eq!(names(&fs).await, ["10", "2097152"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_get_that_only_creates_leaves_another_file_and_no_rest() {
+    let cluster = Cluster::new();
+    let (fs, dir) = (cluster.fs().await, tempfile::tempdir().unwrap());
+    let (source, local) = (at("/f"), dir.path().join("f"));
+    let options = TransferOptions {
+        create_only: true,
+        piece_bytes: 1 << 20,
+        ..TransferOptions::default()
+    };
+    let get = async || {
+        let get = fs.get_tree(&source, When::Head, &local, options.clone(), Arc::default());
+        let failure = Box::pin(get).await.unwrap().failures.pop();
+        failure.map(|it| it.refusal.code())
+    };
+    for size in [10, 2 << 20] {
+        write(&local, size, 0o644);
+        put_in_pieces(&fs, &local, "/f").await;
+        fs::write(&local, "mine").unwrap();
+        assert_eq!(get().await, Some(Code::Exists));
+        assert_eq!(fs::read(&local).unwrap(), b"mine");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+        fs::remove_file(&local).unwrap();
+        assert_eq!(get().await, None);
+        assert_eq!(fs::read(&local).unwrap().len(), size);
+    }
 }

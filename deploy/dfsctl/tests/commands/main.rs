@@ -32,6 +32,7 @@ mod manual;
 mod members;
 mod mirrors;
 mod mounted;
+mod moving_trees;
 mod names;
 mod nodes;
 mod older_sequencer;

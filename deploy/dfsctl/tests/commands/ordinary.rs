@@ -1,5 +1,5 @@
 //! Tests commands on trees for a user who is no administrator.
-use crate::system::{Ended, System, assert_equal_trees, lsn};
+use crate::system::{Ended, Paused, System, assert_equal_trees, lsn, until};
 use std::process::Command;
 
 /// A system with security, in which alice owns `/home`.
@@ -25,10 +25,14 @@ impl Alice {
         alice
     }
 
-    fn run(&self, words: &str) -> Ended {
+    fn command(&self, words: &str) -> Command {
         let mut command = self.system.command(words.split(' '));
         command.env("DFSCTL_TOKEN", &self.token);
-        Ended::of(command.output().expect("it runs"))
+        command
+    }
+
+    fn run(&self, words: &str) -> Ended {
+        Ended::of(self.command(words).output().expect("it runs"))
     }
 
     fn ok(&self, words: &str) -> String {
@@ -70,6 +74,10 @@ fn read_only_trees_are_put_got_and_synced() {
     alice.ok("sync --delete /home/copy ./back");
     is_equal("back");
     alice.shell("chmod -R u+w t back");
+    alice.ok("chmod 644 /home/put/top");
+    alice.ok("touch /home/put/top");
+    alice.ok("sync /home/put /home/copy");
+    alice.ok("diff --attributes /home/put /home/copy");
 }
 
 /// FOLD-M3: one check reads 4,096 entries, and the subdirectory makes it read these.
@@ -86,6 +94,20 @@ fn a_large_tree_is_removed_in_parts() {
     alice.ok("rm -r -y /home/t");
     assert!(lsn(&alice.ok("mkdir /home/after")) > before + FILES);
     assert_eq!(alice.run("stat /home/t").code, 3);
+
+    // Another tree takes the path between two parts.
+    alice.ok("put t /home/t");
+    alice.ok("mkdir -p /home/other/large/999");
+    let mut removing = alice.command("rm -r -y /home/t").spawn().expect("it runs");
+    until("began", || {
+        (alice.run("stat /home/t/large/0").code == 3).then_some(())
+    });
+    let paused = Paused::new(removing.id());
+    let was_running = alice.run("mv /home/t /home/old").code == 0;
+    alice.ok("mv /home/other /home/t");
+    drop(paused);
+    assert_ne!(removing.wait().expect("it ends").success(), was_running);
+    alice.ok("stat /home/t/large/999");
 }
 
 #[test]

@@ -91,3 +91,34 @@ fn a_merge_of_hdfs_separates_the_names_of_a_linked_file() {
         assert_eq!(system.steps(&format!("cat {top}/d/a {top}/d/b")), "ab");
     }
 }
+
+#[test]
+fn versions_with_equal_checksums_are_transferred() {
+    let system = System::up();
+    let [_, second] = [1, 2].map(|version: u8| {
+        let mut bytes = vec![version; 100_000];
+        bytes.extend(dfs_wire::crc32c::crc32c(&bytes).to_le_bytes());
+        let file = std::fs::File::open(system.write(&format!("v{version}"), &bytes));
+        let time =
+            std::time::UNIX_EPOCH + std::time::Duration::from_secs(1000 * u64::from(version));
+        file.and_then(|it| it.set_modified(time))
+            .expect("it is set");
+        bytes
+    });
+    system.steps("put v1 /a/f; put v1 /b/f; put v2 /a/f");
+    assert_eq!(
+        system.json("stat /a/f")["crc32c"],
+        system.json("stat /b/f")["crc32c"]
+    );
+    assert!(!system.steps("get --dry-run /a/f v1").contains("unchanged"));
+    system.steps("sync /a /b; get /b/f v1");
+    assert!(std::fs::read(system.path("v1")).expect("it is there") == second);
+    for line in ["put v2 /a/f", "get /a/f v1"] {
+        assert!(
+            system
+                .steps(&format!("touch /a/f; {line}"))
+                .contains("1 unchanged"),
+            "{line}"
+        );
+    }
+}

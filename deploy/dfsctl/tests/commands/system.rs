@@ -170,15 +170,20 @@ impl System {
 
     /// Suspends the process of `dev up` until the result is dropped.
     pub(crate) fn paused(&self) -> Paused {
-        let pid = self.json("dev up")["pid"].as_i64();
-        let pid = pid.and_then(|it| Pid::from_raw(it as i32)).expect("a pid");
-        kill_process(pid, Signal::STOP).expect("it runs");
-        Paused(pid)
+        Paused::new(self.json("dev up")["pid"].as_u64().expect("a pid") as u32)
     }
 }
 
 /// Lets the process continue even if the test fails, so that it can be stopped.
 pub(crate) struct Paused(Pid);
+
+impl Paused {
+    pub(crate) fn new(pid: u32) -> Paused {
+        let pid = Pid::from_raw(pid as i32).expect("a pid");
+        kill_process(pid, Signal::STOP).expect("it runs");
+        Paused(pid)
+    }
+}
 
 impl Drop for Paused {
     fn drop(&mut self) {
