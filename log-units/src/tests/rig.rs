@@ -265,7 +265,7 @@ pub(super) fn noise(seed: u64, len: usize) -> Bytes {
         let mixed = (mixed ^ (mixed >> 29)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         (mixed ^ (mixed >> 32)).to_le_bytes()
     };
-    let mut bytes: Vec<u8> = (0..len.div_ceil(8) as u64).flat_map(word).collect();
+    let mut bytes = Vec::from_iter((0..len.div_ceil(8) as u64).map(word)).into_flattened();
     bytes.truncate(len);
     bytes.into()
 }

@@ -25,7 +25,9 @@ fn at(file: usize) -> Address {
 
 fn part(file: usize, part: usize) -> Vec<u8> {
     let byte = |at| (at * (7 * file + part + 1) % 251) as u8;
-    (0..PART_BYTES).map(byte).collect()
+    let mut bytes = Vec::from_iter((0..251).map(byte)).repeat(PART_BYTES.div_ceil(251));
+    bytes.truncate(PART_BYTES);
+    bytes
 }
 
 /// Writes the files, and returns the LSNs at which they had only their first part.
