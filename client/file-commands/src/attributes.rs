@@ -58,13 +58,8 @@ pub async fn change(
     // Each refusal is a value in the stream, so that it does not end the stream.
     let set = &async |fs: &Fs, at: &Address, entry: &Entry| fs.set_attr(at, wanted(entry)).await;
     let sent = sent.map_ok(|walked| async move {
-        Ok::<_, Refusal>(
-            place
-                .fs
-                .change_walked(&walked, set)
-                .await
-                .map(|done| done.lsn),
-        )
+        let done = place.fs.change_walked(&walked, set).await;
+        Ok::<_, Refusal>(done.map(|done| done.lsn))
     });
     let mut done = std::pin::pin!(sent.try_buffer_unordered(IN_FLIGHT));
     while let Some(lsn) = done.next().await {

@@ -177,10 +177,8 @@ impl Copying<'_> {
                 return Ok(Committed::default()); // in a dry run, the directory may be missing, too
             }
         }
-        let (fs, replace) = (
-            if *at == from.at { &from.fs } else { &to.fs },
-            !self.no_replace,
-        );
+        let fs = if *at == from.at { &from.fs } else { &to.fs };
+        let replace = !self.no_replace;
         if replace && (beside_others || *at == from.at) {
             let source = from.elsewhere(at.path())?;
             target::refuse_onto_its_end("copy", &source, entry, to).await?;

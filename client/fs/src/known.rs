@@ -68,8 +68,8 @@ impl Fs {
 }
 
 impl Fs {
-    /// Changes an entry that a walk has found, even if it was moved since. The change does not reach another directory that
-    /// has taken its path. `change` gets the client and the address to use, and the present entry.
+    /// Changes an entry that a walk has found, even if it was moved since. The change does not go through another entry
+    /// that has taken the path of its directory. `change` gets the client and the address to use, and the present entry.
     pub async fn change_walked(
         &self,
         walked: &Walked,
@@ -87,8 +87,19 @@ impl Fs {
             Address::place_of(at.tree(), seen)
         };
         let found = Box::pin(self.find(&place, When::Head)).await?;
-        if let Some(present) = found.filter(|it| it.inode == seen.inode || seen.parent == 0) {
-            return change(self, &place, &present).await;
+        // An editor may have saved a new file under the name. Then both are changed.
+        if let Some(present) = found.filter(|it| it.kind == seen.kind) {
+            let done = change(self, &place, &present).await?;
+            if present.inode == seen.inode {
+                return Ok(done);
+            }
+        }
+        if seen.parent == 0 {
+            return Err(Refusal::new(
+                Code::NotFound,
+                at.to_string(),
+                "it has left this name",
+            ));
         }
         let itself = Address::of_entry(at.tree(), seen);
         let present = Box::pin(self.stat(&itself, When::Head)).await?;

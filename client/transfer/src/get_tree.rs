@@ -52,9 +52,11 @@ pub(crate) async fn get(
     if root.is_file() && options.skip == Skip::SameChecksum {
         let path = local.to_owned();
         let found = fs.env().blocking(move || local::look(&path)).await;
-        if found.is_ok_and(|it| {
-            (it.kind, it.size) == (root.kind, root.size) && !it.has_time(root.mtime_ns)
-        }) && !are_equal(fs, remote, moment.when(), local).await
+        let found = found
+            .ok()
+            .filter(|it| (it.kind, it.size) == (root.kind, root.size));
+        if found.is_some_and(|it| !it.has_time(root.mtime_ns))
+            && !are_equal(fs, remote, moment.when(), local).await
         {
             options.skip = Skip::Nothing;
         }

@@ -2,6 +2,7 @@
 use super::{LARGE, ROUNDS, SEED, at, code, filled, names, put, rename, whole};
 use dfs_fs::{Address, AppendOptions, AttrChange, Code, Fs, MAIN_TREE, When, source_of, v1};
 use dfs_sim::{quiet, quiet_with};
+use futures::TryStreamExt;
 use futures::future::join;
 use std::time::Duration;
 
@@ -56,6 +57,39 @@ fn an_inode_is_found_again() {
             .unwrap();
         holder.remove(&file, false).await.unwrap();
         assert_eq!(names(&other, "/").await, ["e", "f", "other"]);
+    });
+}
+
+/// A change of an entry that a walk has found reaches it after a rename, and also a file that has taken its name in the same directory.
+#[test]
+fn a_walked_entry_is_changed_where_it_is_now() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        processes.until_newest_format().await;
+        fs.mkdir(&at("/d"), None, false).await.unwrap();
+        put(&fs, "/d/f", "old").await.unwrap();
+        let walked = fs
+            .walk(&at("/d"), When::Head)
+            .try_next()
+            .await
+            .unwrap()
+            .unwrap();
+        fs.rename(&at("/d"), &at("/e"), true).await.unwrap();
+        fs.rename(&at("/e/f"), &at("/e/g"), true).await.unwrap();
+        fs.mkdir(&at("/d"), None, false).await.unwrap();
+        for path in ["/d/f", "/e/f"] {
+            put(&fs, path, "new").await.unwrap();
+        }
+        let closing = fs.change_walked(&walked, async |fs, at, _| {
+            fs.set_attr(at, AttrChange::mode(0o600)).await
+        });
+        Box::pin(closing).await.unwrap();
+        for (path, mode) in [("/d/f", 0o644), ("/e/f", 0o600), ("/e/g", 0o600)] {
+            assert_eq!(
+                fs.stat(&at(path), When::Head).await.unwrap().mode,
+                mode,
+                "{path}"
+            );
+        }
     });
 }
 
