@@ -78,6 +78,8 @@ class Process:
     def start(self):
         words = self.command.split()[1:]
         command = [self.cluster.dfsctl, *[str(self.config) if word == "FILE" else word for word in words]]
+        if self.cluster.cores:
+            command = ["taskset", "-c", ",".join(map(str, self.cluster.cores)), *command]
         with self.log.open("a") as log:
             self.child = subprocess.Popen(command, env=self.cluster.environment, stdout=log, stderr=log)
 
@@ -104,13 +106,15 @@ class Cluster:
     """A sequencer, one or more materializers, and any number of log units. At the end of a `with` block all processes
     and `loads` stop, and the logs are shown if it has failed. `log_copies`: how many units store each record of the log,
     and on how many of them it must be before it is acknowledged. `more`: further lines for each materializer.
-    `link`: a `Link`, through which all its processes are reached."""
+    `link`: a `Link`, through which all its processes are reached. `cores`: the only cores on which they run."""
 
-    link, host = None, "127.0.0.1"
+    link, host, cores = None, "127.0.0.1", None
 
-    def __init__(self, dfsctl, work, units, log_copies=(3, 2), materializers=1, file_copies=3, more="", link=None):
+    def __init__(
+        self, dfsctl, work, units, log_copies=(3, 2), materializers=1, file_copies=3, more="", link=None, cores=None
+    ):
         self.prepare(dfsctl, work)
-        self.link = link
+        self.link, self.cores = link, cores
         self.log_copies, self.replicas, self.file_copies = log_copies, materializers, file_copies
         self.others = [Process(self, "sequencer")]
         self.sequencer = self.others[0].address

@@ -14,11 +14,13 @@ It needs the example `user-load` (cargo build --release -p dfs-load --example us
 5. A second source is reached through relays, which cut the link to its mirror. Afterwards the mirror must catch up. The
    relays slow the source down, so its rate is measured again.
 
-Both clusters share this machine, so the latencies of the source also show the CPU and the disk that the mirror takes.
+The source and all clients get one half of the cores, and the mirror the other. Otherwise the rate of the source alone would
+include the CPU that the mirror needs later. Both share the disk.
 """
 import argparse
 import contextlib
 import json
+import os
 import pathlib
 import random
 import signal
@@ -37,11 +39,13 @@ IN_FLIGHT = 128
 CHANGING = "/changing"
 # The longest time for the first copy, or for catching up.
 CATCH_UP_SECONDS = 3600
+CORES = sorted(os.sched_getaffinity(0))
+SOURCE_CORES, MIRROR_CORES = CORES[::2], CORES[1::2]
 
 
-def cluster_in(arguments, work, name, link=None):
+def cluster_in(arguments, work, name, **options):
     (work / name).mkdir()
-    return Cluster(arguments.dfsctl, work / name, 3, materializers=arguments.replicas, link=link)
+    return Cluster(arguments.dfsctl, work / name, 3, materializers=arguments.replicas, **options)
 
 
 def processes(cluster):
@@ -180,8 +184,8 @@ def pair(arguments, link=None):
     """Returns a source, an empty cluster, half of the rate of the source, and its running client."""
     with (
         tempfile.TemporaryDirectory(prefix="mirror-", dir=arguments.dir) as work,
-        cluster_in(arguments, pathlib.Path(work), "east", link) as source,
-        cluster_in(arguments, pathlib.Path(work), "west") as mirror,
+        cluster_in(arguments, pathlib.Path(work), "east", link=link) as source,
+        cluster_in(arguments, pathlib.Path(work), "west", cores=MIRROR_CORES) as mirror,
     ):
         source.connect()
         mirror.connect()
@@ -207,6 +211,7 @@ def main():
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--dir", help="the disk that stores everything while the script runs")
     arguments = parser.parse_args()
+    os.sched_setaffinity(0, SOURCE_CORES)
     with pair(arguments) as (source, mirror, rate, client):
         follow(arguments, source, mirror, rate)
         assert not client.failed, "\n".join(client.failed)
