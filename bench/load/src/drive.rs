@@ -11,10 +11,6 @@ use tokio::time::Instant;
 /// Latencies are stored with three digits, up to a minute.
 const LATENCY_US_MAX: u64 = 60_000_000;
 
-/// A process is quiet if it uses less than [`QUIET_CORES`] for this long.
-const QUIET_FOR: Duration = Duration::from_millis(300);
-const QUIET_CORES: f64 = 0.1;
-
 /// An operation that many workers repeat at the same time.
 #[async_trait]
 pub trait Operation: Send + Sync + 'static {
@@ -216,21 +212,6 @@ impl Worker {
 
 pub(crate) fn latencies() -> Result<Histogram<u64>> {
     Ok(Histogram::new_with_bounds(1, LATENCY_US_MAX, 3)?)
-}
-
-/// Waits until this process is quiet, for about `longest` at most. Returns the CPU seconds that it has used before that.
-pub(crate) async fn cpu_until_quiet(env: &Env, longest: Duration) -> f64 {
-    let (until, mut all) = (env.now() + longest, 0.0);
-    while env.now() < until {
-        let before = cpu_seconds();
-        env.sleep(QUIET_FOR).await;
-        let used = cpu_seconds() - before;
-        if used < QUIET_CORES * QUIET_FOR.as_secs_f64() {
-            break;
-        }
-        all += used;
-    }
-    all
 }
 
 /// Returns the CPU time of this process so far, user and system, in seconds.

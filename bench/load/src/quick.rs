@@ -1,5 +1,5 @@
 //! `bench quick` measures the main figures of a system and of its disk, in one run of about a minute.
-use crate::drive::{Measured, Operation, closed, counted, cpu_until_quiet, open};
+use crate::drive::{Measured, Operation, closed, counted, cpu_seconds, open};
 use crate::raw::{self, RawDisk};
 use crate::report::Figure;
 use crate::workloads::appends::{Appends, Contents, IN_FLIGHT};
@@ -12,6 +12,7 @@ use bytes::Bytes;
 use dfs_env::Env;
 use dfs_fs::{Address, Fs, FsConfig, When};
 use dfs_log::ClusterLog;
+use dfs_log::proof::RECORDS_MAX;
 use dfs_rpc::roles::Connector;
 use dfs_wire::v1;
 use futures::future::BoxFuture;
@@ -166,11 +167,14 @@ impl Quick {
         let mut figures = Vec::new();
         for in_flight in IN_FLIGHT {
             let measured = closed(&self.env, appends.clone(), in_flight, self.length).await?;
-            figures.push(self.figure_of_appends("closed", in_flight, measured).await);
+            figures.push(
+                self.figure_of_appends("closed", in_flight, measured)
+                    .await?,
+            );
         }
         let peak = figures.last().map_or(1.0, |figure| figure.per_second);
         let measured = open(&self.env, appends, peak * OPEN_SHARE, 256, self.length).await?;
-        figures.push(self.figure_of_appends("open", 256, measured).await);
+        figures.push(self.figure_of_appends("open", 256, measured).await?);
         Ok(figures)
     }
 
@@ -180,9 +184,27 @@ impl Quick {
         kind: &'static str,
         in_flight: u64,
         mut measured: Measured,
-    ) -> Figure {
-        measured.cpu_seconds += cpu_until_quiet(&self.env, 3 * self.length).await;
-        self.report(Figure::of("append 1 KiB", kind, in_flight, &measured, None))
+    ) -> Result<Figure> {
+        let before = cpu_seconds();
+        self.sign_log().await?;
+        measured.cpu_seconds += cpu_seconds() - before;
+        Ok(self.report(Figure::of("append 1 KiB", kind, in_flight, &measured, None)))
+    }
+
+    /// Returns when all records are folded and signed. A quiet process does not show this, because the signing pauses.
+    async fn sign_log(&self) -> Result<()> {
+        let fs = Fs::connect(
+            self.env.clone(),
+            self.connector.clone(),
+            FsConfig::default(),
+        )
+        .await?;
+        let lsn = fs.resolve(When::Head).await?.lsn;
+        // One checkpoint at a time, so that no request takes too long.
+        for through in (0..lsn).step_by(RECORDS_MAX as usize).chain([lsn]) {
+            fs.sign_log(through).await?;
+        }
+        Ok(fs.close().await?)
     }
 
     async fn creates(&self, clients: &[Fs], root: &str) -> Result<Vec<Figure>> {
