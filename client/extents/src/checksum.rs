@@ -1,44 +1,21 @@
 //! Computes the checksum of a sequence of bytes and holes.
 
-use crc_fast::{CrcAlgorithm, Digest};
-use dfs_wire::crc32c::{combine, of_zeros};
+use dfs_wire::crc32c::{append, combine, of_zeros};
 
 use crate::hole::Part;
 
-const ALGORITHM: CrcAlgorithm = CrcAlgorithm::Crc32Iscsi;
-
 /// The checksum of a sequence of bytes and holes.
-#[derive(Clone)]
-pub struct Crc32c {
-    /// The checksum of everything up to the end of the last hole.
-    before: u32,
-    /// The checksum of the bytes after that hole.
-    digest: Digest,
-    bytes: u64,
-}
-
-impl Default for Crc32c {
-    fn default() -> Self {
-        Crc32c {
-            before: 0,
-            digest: Digest::new(ALGORITHM),
-            bytes: 0,
-        }
-    }
-}
+#[derive(Clone, Default)]
+pub struct Crc32c(u32);
 
 impl Crc32c {
     pub fn update(&mut self, bytes: &[u8]) {
-        self.digest.update(bytes);
-        self.bytes += bytes.len() as u64;
+        self.0 = append(self.0, bytes);
     }
 
     /// Adds a hole of this length.
     pub fn skip(&mut self, zeros: u64) {
-        *self = Crc32c {
-            before: combine(self.value(), of_zeros(zeros), zeros),
-            ..Crc32c::default()
-        };
+        self.0 = combine(self.0, of_zeros(zeros), zeros);
     }
 
     pub fn add(&mut self, part: &Part) {
@@ -50,12 +27,7 @@ impl Crc32c {
 
     /// Returns the checksum of everything that was added.
     pub fn value(&self) -> u32 {
-        let since = self.digest.finalize() as u32;
-        match self.before {
-            // A checksum of 0 does not change the other one, whether it belongs to no bytes or to some.
-            0 => since,
-            before => combine(before, since, self.bytes),
-        }
+        self.0
     }
 }
 

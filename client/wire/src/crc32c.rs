@@ -1,5 +1,9 @@
 //! Computes CRC-32C (Castagnoli) checksums, and combines the checksums of two runs of bytes into one.
 
+use std::sync::LazyLock;
+
+use crc_fast::CrcParams;
+
 const ALGORITHM: crc_fast::CrcAlgorithm = crc_fast::CrcAlgorithm::Crc32Iscsi;
 /// The reflected polynomial without its highest term: bit 31 is the coefficient of x^0.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
@@ -17,8 +21,31 @@ const PAST_BYTES: [u32; u64::BITS as usize] = {
 
 /// Returns the checksum of `bytes`.
 pub fn crc32c(bytes: &[u8]) -> u32 {
-    // `crc_fast::checksum` would be compiled into this crate, which tests do not optimize.
-    let mut digest = crc_fast::Digest::new(ALGORITHM);
+    append(0, bytes)
+}
+
+/// Returns the checksum of the bytes that have the checksum `before`, and of these.
+pub fn append(before: u32, bytes: &[u8]) -> u32 {
+    if cfg!(debug_assertions) {
+        in_library(before, bytes)
+    } else {
+        inlined(before, bytes)
+    }
+}
+
+/// Only this function of the library is not compiled into this crate, which tests do not optimize.
+fn in_library(before: u32, bytes: &[u8]) -> u32 {
+    static PARAMETERS: LazyLock<CrcParams> = LazyLock::new(|| {
+        let (polynomial, ones) = (POLYNOMIAL.reverse_bits().into(), u32::MAX.into());
+        CrcParams::new("CRC-32C", 32, polynomial, ones, true, ones, 0xe306_9283)
+    });
+    let mut parameters = *PARAMETERS;
+    parameters.init_algorithm = (!before).into();
+    crc_fast::checksum_with_params(parameters, bytes) as u32
+}
+
+fn inlined(before: u32, bytes: &[u8]) -> u32 {
+    let mut digest = crc_fast::Digest::new_with_init_state(ALGORITHM, (!before).into());
     digest.update(bytes);
     digest.finalize() as u32
 }
@@ -86,6 +113,19 @@ mod tests {
     fn zeros_need_not_be_read() {
         for bytes in [0, 1, 2, 3, 64, 100, 70_001] {
             assert_eq!(of_zeros(bytes), crc32c(&vec![0; bytes as usize]), "{bytes}");
+        }
+    }
+
+    #[test]
+    fn tests_and_releases_compute_the_same() {
+        let bytes: Vec<u8> = (0..70_000u32).map(|at| (at % 251) as u8).collect();
+        for length in (0..1100).chain([4096, 65_537]) {
+            let part = &bytes[length % 9..][..length];
+            let (first, second) = part.split_at(length / 3);
+            let whole = crc_fast::checksum(ALGORITHM, part) as u32;
+            for append in [in_library, inlined] {
+                assert_eq!(append(append(0, first), second), whole, "{length}");
+            }
         }
     }
 }
