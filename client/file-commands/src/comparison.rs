@@ -1,7 +1,7 @@
 //! Walks over two trees, and decides which entries are skipped: for diff, and for the dry run and the question of a sync.
 use dfs_env::Env;
 use dfs_fs::Refusal;
-use dfs_transfer::compare::{CompareOptions, Pair, Side, compare, is_below};
+use dfs_transfer::compare::{CompareOptions, Pair, Side, compare, confirm_by_bytes, is_below};
 use dfs_transfer::{Obstacle, Obstacles, Special, SyncOptions};
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
@@ -39,9 +39,9 @@ impl Comparison {
             checksum: options.checksum,
             keep: options.keep,
         };
-        let mut pairs = compare(env, to.clone(), from, comparing);
+        let mut pairs = compare(env, to.clone(), from.clone(), comparing);
         if !options.checksum {
-            pairs = Box::pin(pairs.map_ok(Pair::by_time));
+            pairs = confirm_by_bytes(pairs, to.clone(), from);
         }
         Comparison {
             pairs,

@@ -1,9 +1,9 @@
 //! Changes the file under one name only. The other names of the file keep the old version.
 
-use dfs_fs::{Address, Committed, CopyOptions, Entry, Fs, When};
+use dfs_fs::{Address, AttrChange, Committed, CopyOptions, Entry, Fs, When};
 use dfs_wire::Refusal;
 
-use crate::{get, put, unfinished};
+use crate::unfinished;
 
 /// The caller changes the file at [`place`](Alone::place), and [`done`](Alone::done) then gives it the name. Until
 /// then the name leads to the old version.
@@ -75,7 +75,7 @@ impl<'a> Alone<'a> {
 /// Makes one name of a file an equal file of its own.
 pub(crate) async fn separate(fs: &Fs, name: &Address, entry: &Entry) -> Result<(), Refusal> {
     let alone = Alone::new(fs, name, Some(entry)).await?;
-    let change = put::change(fs, &get::attr_of(entry));
+    let change = fs.kept_of(AttrChange::of(entry));
     let set = fs.set_attr(alone.place(), change).await;
     alone.done(set).await.map(drop)
 }

@@ -4,11 +4,13 @@ mod local;
 mod node;
 mod remote;
 mod spared;
+mod stored_bytes;
 mod walk;
 
 pub(crate) use node::Unfinished;
 pub use node::{Changes, Node, is_below};
 pub use spared::Spared;
+pub use stored_bytes::confirm_by_bytes;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -93,8 +95,7 @@ pub struct Pair {
 }
 
 impl Pair {
-    /// Counts files with different times as different, as a sync does unless it is to compare checksums. Versions of a file
-    /// whose pages end with their own checksums have equal checksums.
+    /// Counts files with different times as different, even if their checksums are equal.
     pub fn by_time(mut self) -> Pair {
         self.changes.content |=
             self.changes.mtime && self.left.as_ref().is_some_and(|it| it.kind == Kind::File);
@@ -141,11 +142,11 @@ pub(crate) fn compare_for_sync(
     opened: Arc<Opened>,
 ) -> BoxStream<'static, Result<Pair, Refusal>> {
     let checksum = options.checksum;
-    let pairs = pairs(env, left, right, options, Some(opened));
+    let pairs = pairs(env, left.clone(), right.clone(), options, Some(opened));
     if checksum {
         pairs
     } else {
-        pairs.map_ok(Pair::by_time).boxed()
+        confirm_by_bytes(pairs, left, right)
     }
 }
 

@@ -113,7 +113,13 @@ fn versions_with_equal_checksums_are_transferred() {
     assert!(!system.steps("get --dry-run /a/f v1").contains("unchanged"));
     system.steps("sync /a /b; get /b/f v1");
     assert!(std::fs::read(system.path("v1")).expect("it is there") == second);
-    for line in ["put v2 /a/f", "get /a/f v1"] {
+    system.steps("put v2 /separate/f");
+    for line in [
+        "put v2 /a/f",
+        "get /a/f v1",
+        "sync /a /b",
+        "sync /a /separate",
+    ] {
         assert!(
             system
                 .steps(&format!("touch /a/f; {line}"))
