@@ -650,3 +650,22 @@ fn a_write_through_a_removed_link_stays_out_of_an_open_directory() {
         }
     });
 }
+
+#[test]
+fn a_file_keeps_its_old_name_if_the_directory_under_its_new_one_stays() {
+    quiet_with(4, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        run_all(&fs, MAIN_TREE, "put f x, mkdir d, mkdir e, put e/g yy").await;
+        let trial = branch(&fs, "trial").await;
+        run_all(&fs, trial.tree, "rm d, mv f d, mv e/g g, rm e, mv g e").await;
+        run_all(&fs, MAIN_TREE, "put d/new x").await;
+        let mut conflicts = merge(&fs, &trial).await;
+        conflicts.retain(|it| it.1.is_conflict());
+        let outcomes = [
+            ("/d", MergeOutcome::NotEmpty),
+            ("/f", MergeOutcome::NotRenamed),
+        ];
+        assert_eq!(conflicts, outcomes.map(|it| (it.0.to_owned(), it.1)));
+        assert!(read_tree(&fs, MAIN_TREE).await.contains_key("f"));
+    });
+}

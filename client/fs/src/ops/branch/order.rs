@@ -22,7 +22,7 @@ enum Until {
     Left,
     /// It moves a directory above. The wait is dropped if nothing else ends a circle.
     DoneIfPossible,
-    /// It replaces another file with the one that loses a name. In a circle, this wait is dropped first.
+    /// It replaces another entry with the file that loses a name. In a circle, this wait is dropped first.
     Renamed,
 }
 
@@ -55,7 +55,7 @@ struct Index<'a> {
     /// Steps that take a name from an entry, by its inode.
     removers: BTreeMap<u64, Vec<usize>>,
     /// Steps that give a file a new name, by its inode.
-    namers: BTreeMap<u64, Vec<(usize, MergeAction)>>,
+    namers: BTreeMap<u64, Vec<(usize, &'a Step)>>,
 }
 
 impl<'a> Index<'a> {
@@ -74,10 +74,7 @@ impl<'a> Index<'a> {
         }
         self.makers.extend(step.makes.map(|inode| (inode, index)));
         if let Some(inode) = step.names {
-            self.namers
-                .entry(inode)
-                .or_default()
-                .push((index, step.action));
+            self.namers.entry(inode).or_default().push((index, step));
         }
         let leaves = |from: &&Slot| match step.action {
             MergeAction::Move => **from != step.to,
@@ -105,13 +102,16 @@ impl<'a> Index<'a> {
         }
         // A renamed file gets its new name first. A directory that takes the old name does not wait, because the new one may be in it.
         let namers = self.namers.get(&step.old_inode).into_iter().flatten();
-        for (namer, action) in namers.copied() {
+        for (namer, naming) in namers.copied() {
             let replaces = step.action == MergeAction::Replace && step.makes.is_none();
             // A change by the inode is skipped with a new name, like the removal of the old one.
             let follows = step.action == MergeAction::Remove || step.is_by_inode;
-            if follows || (replaces && action == MergeAction::Add) {
+            // The old name may lie in the directory that the new one replaces.
+            if (follows && !naming.replaces_directory)
+                || (replaces && naming.action == MergeAction::Add)
+            {
                 first.push(namer);
-            } else if replaces {
+            } else if follows || replaces {
                 waits.push(Wait {
                     step: namer,
                     until: Until::Renamed,

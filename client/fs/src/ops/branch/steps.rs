@@ -69,8 +69,10 @@ pub(super) struct Step {
     pub(super) old_inode: u64,
     /// The directory that this step makes, with its inode in the branch.
     pub(super) makes: Option<u64>,
-    /// The file or symlink to which this step gives a name, with its inode in the branch. `None` if it replaces a directory.
+    /// The file or symlink to which this step gives a name, with its inode in the branch.
     pub(super) names: Option<u64>,
+    /// Its name belonged to a directory at the fork.
+    pub(super) replaces_directory: bool,
     /// The branch has changed the file through a name that is gone, so the change is listed by the inode. The path and the
     /// places are those of another name of the fork, if the branch still has one.
     pub(super) is_by_inode: bool,
@@ -234,7 +236,7 @@ impl Builder<'_> {
                 Found::InPlace => {
                     (step.action, step.old_inode) = (MergeAction::Replace, old.inode);
                     step.before = Some(to);
-                    step.names = step.names.filter(|_| !old.is_directory);
+                    step.replaces_directory = old.is_directory;
                     if old.is_directory && is_directory(new) {
                         (step.action, step.makes) = (MergeAction::Change, None);
                         step.changes_directory = true;
