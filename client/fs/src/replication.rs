@@ -41,7 +41,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dfs_wire::v1::{PinId, StateCause};
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Code, Refusal, settings, v1};
 use futures::future::select;
 use prost::Message;
 
@@ -557,7 +557,8 @@ impl Stream {
                     Box::pin(self.read_feeds()).await?;
                 }
                 Err(it)
-                    if !self.attempt.sends_present && (is_of_limit(&it) || it.is_data_loss()) =>
+                    if !self.attempt.sends_present
+                        && (is_of_limit_or_lock(&it) || it.is_data_loss()) =>
                 {
                     self.attempt.sends_present = true;
                 }
@@ -613,7 +614,9 @@ fn is_outdated(refusal: &Refusal) -> bool {
 
 /// Returns whether a cluster refuses this size or name, and may accept another one.
 fn is_of_limit(refusal: &Refusal) -> bool {
-    refusal.state_cause() == StateCause::QuotaExceeded || refusal.code() == Code::Invalid
+    refusal.state_cause() == StateCause::QuotaExceeded
+        || refusal.code() == Code::Invalid
+        || settings::of(v1::Setting::DirectoryEntriesMax).is_cause_of(refusal)
 }
 
 fn is_of_limit_or_lock(refusal: &Refusal) -> bool {

@@ -68,6 +68,14 @@ impl Setting {
         Err(Refusal::new(Code::Invalid, what, why).advice(self.why))
     }
 
+    /// Returns whether a refusal has the reason of [`Self::exceeded`].
+    pub fn is_cause_of(&self, refusal: &crate::Refusal) -> bool {
+        refusal
+            .get()
+            .why
+            .ends_with(&format!("(setting {})", self.name))
+    }
+
     /// Returns the reason of a refusal because of this limit. It ends with `(setting name_bytes_max)`, so that users
     /// know what to change.
     pub fn exceeded(&self, asked: impl std::fmt::Display, settings: &Settings) -> String {

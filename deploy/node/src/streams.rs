@@ -139,7 +139,7 @@ impl Runner {
             drop(tasks);
             // The advice of the target is meant for a person with a profile.
             let refusal = match refusal.code() {
-                Code::Denied => refusal.advice(format!(
+                Code::Denied if refusal.state_cause() != v1::StateCause::ObjectLocked => refusal.advice(format!(
                     "Give the source the credentials of an administrator of the target, with --peer-ca and the flags after it: dfsctl repl resume {}",
                     self.name
                 )),

@@ -205,6 +205,20 @@ struct Mark {
     is_there: bool,
 }
 
+/// A change that has taken a name out of the directory.
+#[derive(Clone, PartialEq, Message)]
+struct Departure {
+    #[prost(uint64, tag = "1")]
+    at: u64,
+    #[prost(uint64, tag = "2")]
+    lsn: u64,
+    #[prost(message, optional, tag = "3")]
+    place: Option<StreamPlace>,
+    /// [`Last::arrival_at`] before it.
+    #[prost(uint64, tag = "4")]
+    arrival_at: u64,
+}
+
 /// The offsets of the last changes of one inode; 0: there is none.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Last {
@@ -231,6 +245,12 @@ pub(super) struct Last {
     sent_bytes_us: u64,
     #[prost(uint64, tag = "10")]
     sent_access_us: u64,
+    /// The last change that is sent with all parts.
+    #[prost(uint64, tag = "11")]
+    arrival_at: u64,
+    /// The first one that was waiting when the record was written.
+    #[prost(message, optional, tag = "12")]
+    departure: Option<Departure>,
 }
 
 impl Last {
@@ -250,6 +270,17 @@ impl Last {
         }
         if change.route == Route::Sent {
             self.sent_us = change.order_us;
+            if change.parts == Parts::ALL {
+                self.arrival_at = at;
+            }
+            if change.from.is_some() && change.to.is_none() {
+                self.departure.get_or_insert_with(|| Departure {
+                    at,
+                    lsn: change.lsn(),
+                    place: change.from.clone(),
+                    arrival_at: self.arrival_at,
+                });
+            }
             if change.parts.access {
                 self.sent_access_us = change.order_us;
             }
@@ -347,6 +378,7 @@ impl Backlog {
         let (inode, former) = (change.inode, self.spool.newest(change.inode).await?);
         let mut last = last_in(former.as_ref())?;
         last.marks.retain(|mark| mark.at >= self.first_at());
+        last.departure.take_if(|it| it.at < self.first_at());
         if last.marks.len() >= MARKS_MAX {
             (last.marks, last.more_at) = (Vec::new(), former.as_ref().map_or(0, |it| it.at));
         }
@@ -381,6 +413,16 @@ impl Backlog {
 
     pub(super) async fn waiting(&self, inode: u64) -> Result<Waiting, Refusal> {
         Ok(self.last(inode).await?.since(self.first_at()))
+    }
+
+    /// Returns a place and an LSN of an inode just before it left the directory, if that change and all its returns wait.
+    pub(super) async fn before_departure(
+        &self,
+        inode: u64,
+    ) -> Result<Option<(StreamPlace, u64)>, Refusal> {
+        let (departure, first_at) = (self.last(inode).await?.departure, self.first_at());
+        let departure = departure.filter(|it| it.arrival_at < first_at && first_at <= it.at);
+        Ok(departure.and_then(|it| Some((it.place?, it.lsn - 1))))
     }
 
     /// Applies the waiting changes of an inode to the names that it had at the cursor, or at any later time.

@@ -264,7 +264,8 @@ impl Decision<'_> {
     }
 
     /// Returns the parts that the other cluster has changed later. An entry that comes back into the directory, or gets a name
-    /// from outside, sends all its parts. Those that are still as this change has found them must not undo it.
+    /// from outside, sends all its parts. Those that are still as this change has found them, or as they were when the
+    /// entry left, must not undo it.
     async fn changed_later(
         &self,
         own: &Node,
@@ -279,12 +280,19 @@ impl Decision<'_> {
             && let Some(found) = self.version_at(own, place, change.lsn() - 1).await?
             && let Some(theirs) = self.present_version(partner).await?
         {
-            return Ok(Parts {
-                bytes: set.bytes || !Box::pin(self.have_same_bytes(&theirs, &found)).await?,
-                time: set.time || theirs.entry.mtime_ns != found.entry.mtime_ns,
-                access: set.access || !theirs.has_access_of(&found),
-                ..sent
-            });
+            let backlog = &self.end(partner.side).backlog;
+            let left = match backlog.before_departure(partner.inode()).await? {
+                Some((place, lsn)) => self.version_at(partner, &place, lsn).await?,
+                None => None,
+            };
+            let mut later = sent;
+            for old in std::iter::once(&found).chain(&left) {
+                later.bytes = set.bytes
+                    || (later.bytes && !Box::pin(self.have_same_bytes(&theirs, old)).await?);
+                later.time &= set.time || theirs.entry.mtime_ns != old.entry.mtime_ns;
+                later.access &= set.access || !theirs.has_access_of(old);
+            }
+            return Ok(later);
         }
         Ok(sent)
     }

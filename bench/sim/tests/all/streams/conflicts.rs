@@ -275,3 +275,49 @@ fn set_uid_never_applies_to_the_bytes_of_the_other_end() {
         });
     }
 }
+
+#[test]
+fn a_change_that_has_lost_does_not_win_by_leaving_and_coming_back() {
+    quiet_with(5, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "back").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        source.run_all("put f 0").await;
+        for (away, bytes) in [
+            ("mv f ^f, mv ^f f", "22"),
+            ("mv f ^f, append ^f 33, mv ^f f, mv f ^f, mv ^f f", "133"),
+        ] {
+            drain(&mut stream, &sites).await;
+            for (site, commands) in [
+                (source, "put f 1, mode f 666"),
+                (target, "put f 22, mode f 600"),
+                (source, away),
+            ] {
+                site.run_all(commands).await;
+                processes.sleep(Duration::from_millis(5)).await;
+            }
+            drain(&mut stream, &sites).await;
+            let at = source.at("f");
+            let entry = Box::pin(source.fs.stat(&at, When::Head)).await.unwrap();
+            assert_eq!(
+                (&source.read(&at, When::Head).await[..], entry.mode),
+                (bytes, 0o600)
+            );
+        }
+    });
+}
+
+#[test]
+fn a_file_that_is_saved_by_a_rename_before_the_first_copy_leaves_no_rest() {
+    quiet_with(5, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "saved").await;
+        for site in &sites {
+            site.run_all("put f old").await;
+        }
+        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+        source.run_all("put t new, mv t f").await;
+        drain(&mut stream, &sites).await;
+        assert_eq!(target.tree().await, source.tree().await);
+    });
+}

@@ -2,7 +2,7 @@
 use super::wire::Client;
 use crate::system::{System, lsn};
 
-const RULE: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
+pub(super) const RULE: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
     <Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
 const BYPASS: [(&str, &str); 1] = [("x-amz-bypass-governance-retention", "true")];
 const FAR: &str = "2999-01-01T00:00:00.000Z";

@@ -87,3 +87,28 @@ fn a_refused_put_leaves_the_old_object_and_an_empty_prefix_stays() {
     pair.send();
     assert_eq!(pair.target.ok(["ls", "/my-bucket/in"]), "next\n");
 }
+
+#[test]
+fn a_stream_goes_on_when_a_refused_name_is_taken_back() {
+    let pair = Pair::with_stream("/my-bucket");
+    let run = ["repl", "run", "s", "-q", "--until-idle"];
+    pair.target.steps("config set directory_entries_max 1");
+    pair.source.steps("touch /my-bucket/in/second");
+    pair.source.refused(11, run);
+    pair.source.steps("rm /my-bucket/in/second");
+    pair.send();
+
+    pair.target.steps("config set directory_entries_max 100");
+    let versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    pair.at_target.ok("PUT /my-bucket?versioning=", versioning);
+    pair.at_target
+        .ok("PUT /my-bucket?object-lock=", super::locks::RULE);
+    pair.at_target.ok("PUT /my-bucket/held", "kept");
+    pair.send();
+    pair.source.steps("mv /my-bucket/held /my-bucket/moved");
+    let said = pair.source.refused(5, ["repl", "resume", "s"]);
+    assert!(!said.contains("--peer-ca"), "{said}");
+    pair.source
+        .steps("repl pause s; mv /my-bucket/moved /my-bucket/held");
+    pair.send();
+}
