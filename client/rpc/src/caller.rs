@@ -147,6 +147,13 @@ impl Caller {
         self.grants.as_deref().unwrap_or_default()
     }
 
+    /// Returns whether the table of users has changed since this caller was verified or renewed.
+    pub fn is_of_older_table(&self) -> bool {
+        self.signed_in()
+            .verified()
+            .is_some_and(|it| it.lsn < it.gate.lsn())
+    }
+
     /// Returns this caller with the groups and the role that it has now. A stream calls this for each batch.
     ///
     /// # Errors

@@ -2,10 +2,11 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
 use dfs_fs::{
-    Address, AppendOptions, Code, Committed, Consistency, Fs, Refusal, UndoFilter, UndoTarget,
-    When, WriteOptions, source_of,
+    Address, AppendOptions, Code, Committed, Consistency, Fs, ObjectAddress, Refusal, UndoFilter,
+    UndoTarget, When, WriteOptions, source_of,
 };
 use dfs_sim::{FIRST_SEED_WITH_SHARDS, Options, Processes, quiet_with, run};
+use dfs_wire::objects::{ENABLED, VERSIONING};
 use dfs_wire::v1;
 use dfs_wire::v1::change_shards::Change;
 use std::cell::Cell;
@@ -231,4 +232,54 @@ async fn until_leased(fs: &Fs, path: &str) {
         fs.env().sleep(LOOK_EVERY).await;
     }
     panic!("{path} is not leased");
+}
+
+#[test]
+fn a_retention_ends_in_time_on_a_shard_whose_primary_has_started_late() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        processes.sleep(Duration::from_secs(60)).await;
+        let primary = processes.primary().await;
+        for name in processes
+            .materializers()
+            .iter()
+            .filter(|it| **it != primary)
+        {
+            processes.crash(name);
+            processes.start(name);
+        }
+        processes.sleep(Duration::from_secs(10)).await;
+        divide(&processes, &fs).await;
+        let object = ObjectAddress {
+            bucket: at("d/q"),
+            key: "k".into(),
+        };
+        let versioning = v1::Xattr {
+            name: VERSIONING.into(),
+            value: ENABLED.into(),
+        };
+        fs.set_xattrs(&object.bucket, vec![versioning], Vec::new())
+            .await
+            .unwrap();
+        fs.set_lock_rule(&object.bucket, v1::LockRule::default())
+            .await
+            .unwrap();
+        let lock = Some(v1::ObjectLock {
+            mode: v1::RetentionMode::Compliance.into(),
+            until_us: fs.resolve(When::Head).await.unwrap().now_us + 5_000_000,
+            has_legal_hold: false,
+        });
+        let put = v1::change_object::Change::Put(v1::PutObject {
+            lock,
+            etag: "e".into(),
+            ..Default::default()
+        });
+        Box::pin(fs.change_object(&object, put, None, Some(v1::Content::default())))
+            .await
+            .unwrap();
+        let refused = fs.remove(&at("d/q/k"), false).await.unwrap_err();
+        assert_eq!(refused.state_cause(), v1::StateCause::ObjectLocked);
+        processes.sleep(Duration::from_secs(15)).await;
+        until_served(&fs, 3).await;
+        fs.remove(&at("d/q/k"), false).await.unwrap();
+    });
 }

@@ -8,7 +8,7 @@ use dfs_rpc::access::capability::{check_load, check_store};
 use dfs_rpc::caller::{Proof, Verified};
 
 /// Connects a user whom permissions limit.
-async fn sign_in(node: &Node, uid: u32) -> (Verified, Client) {
+pub(super) async fn sign_in(node: &Node, uid: u32) -> (Verified, Client) {
     let gate = Gate::new(node.env.clone());
     let user = v1::User {
         name: format!("user{uid}"),

@@ -12,7 +12,7 @@ fn change(pin: &str, change: Change) -> v1::mutate::Op {
     v1::mutate::Op::ChangePin(Box::new(v1::ChangePin { id, change }))
 }
 
-fn make(pin: &str, options: v1::PinOptions) -> v1::mutate::Op {
+pub(super) fn make(pin: &str, options: v1::PinOptions) -> v1::mutate::Op {
     let create = v1::CreatePin {
         options: Some(options),
         ..v1::CreatePin::default()
@@ -29,7 +29,7 @@ fn replace() -> v1::mutate::Op {
     commit("f", b"bytes", v1::CommitMode::Replace)
 }
 
-async fn until(env: &Env, what: &str, is: impl AsyncFn() -> bool) {
+pub(super) async fn until(env: &Env, what: &str, is: impl AsyncFn() -> bool) {
     for _ in 0..600 {
         if is().await {
             return;

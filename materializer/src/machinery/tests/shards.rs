@@ -395,3 +395,73 @@ fn a_step_of_a_stream_does_not_overtake_one_that_waits_for_a_lock() {
         }
     });
 }
+
+#[test]
+fn another_primary_does_not_plan_for_a_user_of_an_older_table() {
+    SimWorld::run(2630, |world| async move {
+        let mut two = Two::start(&world).await;
+        let (_, mut opener) = capabilities::sign_in(&two.nodes[0], 1000).await;
+        opener.open_session(8).await;
+        let (bob, mut client) = capabilities::sign_in(&two.nodes[1], 1000).await;
+        let lsn = two.first.mutate(0, 1, mkdir("a/0")).await.unwrap().lsn;
+        let mut request = two.routed(1, 0, mkdir("b/late"));
+        let slot = request.slot.as_mut().unwrap();
+        // It is admitted now, and waits for this LSN.
+        (slot.session, slot.term) = (opener.session.session, lsn + 5);
+        let id = client.send(vec![request]).await[0];
+        tick(&client.env).await;
+        let mut table = bob.gate.access().table().clone();
+        (table.lsn, table.users[0].is_disabled) = (2, true);
+        bob.gate.hear(table);
+        for slot in 1..=5 {
+            two.first
+                .mutate(slot, 1, mkdir(&format!("a/{slot}")))
+                .await
+                .unwrap();
+        }
+        assert_eq!(redirect(client.answer(id).await), (0, true));
+    });
+}
+
+#[test]
+fn only_the_primary_of_the_cluster_refuses_for_a_pin() {
+    SimWorld::run(2631, |world| async move {
+        let mut two = Two::start(&world).await;
+        let options = v1::PinOptions {
+            budget_bytes: Some(100),
+            policy: Some(v1::PinPolicy::Block as i32),
+            ..v1::PinOptions::default()
+        };
+        two.first
+            .mutate(0, 1, pins::make("consumer/c", options))
+            .await
+            .unwrap();
+        let mut until_lsn = 0;
+        for seq in 2..10 {
+            until_lsn = two
+                .first
+                .mutate(0, seq, mkdir(&format!("a/{seq}")))
+                .await
+                .unwrap()
+                .lsn;
+        }
+        let forget = Op::ForgetHistory(v1::ForgetHistory { until_lsn });
+        two.first.ask(request(forget)).await.unwrap();
+        let node = &two.nodes[0];
+        pins::until(&node.env, "blocked", async || {
+            node.role.status().await.unwrap().pins[0]
+                .pin
+                .as_ref()
+                .unwrap()
+                .blocks_writers
+        })
+        .await;
+        unlocked(&mut two.second).await;
+        let (own, again) = (
+            two.routed(1, 1, mkdir("b/d")),
+            two.repeated(1, mkdir("b/d")),
+        );
+        assert_eq!(redirect(two.second.ask(own).await.unwrap()), (0, true));
+        assert_eq!(code(&two.first.ask(again).await), Some(Code::NoSpace));
+    });
+}

@@ -45,7 +45,10 @@ impl<A> Shard<A> {
             return Ok(());
         }
         if let Some(refusal) = self.blocked_by_pin(&op.work) {
-            self.refuse(id, refusal);
+            match self.leads_other_shard() {
+                true => self.pass_on(id), // FOLD-L9: a change of a pin locks no shard
+                false => self.refuse(id, refusal),
+            }
             return Ok(());
         }
         match &op.work {

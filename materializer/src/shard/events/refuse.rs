@@ -6,6 +6,9 @@ use crate::shard::{Shard, Task};
 use dfs_wire::v1::answer::Body;
 use dfs_wire::{Code, Refusal, v1};
 
+/// A replica that has started late is behind in the expiry time (FOLD-C3). Less than this is not worth a lock.
+const EXPIRY_BEHIND_US: u64 = 1_000_000;
+
 impl<A> Shard<A> {
     /// FOLD-S3: if the attempt is not the first, the refusal is recorded in the slot. All other refusals are answered
     /// like reads. This also applies to all refusals of a new client, because it has no slot before its session is
@@ -38,9 +41,13 @@ impl<A> Shard<A> {
         Some(plan::refused(slot, term, op.caller.name(), refusal))
     }
 
-    /// FOLD-L9: returns true if this node may only lack a new session or group. The primary of the cluster knows.
+    /// FOLD-L9: returns true if this node may only lack a new session or group, or the end of a retention.
+    /// The primary of the cluster knows.
     fn may_be_early(&self, refusal: &Refusal) -> bool {
-        self.leads_other_shard() && matches!(refusal.code(), Code::SessionGone | Code::NotYet)
+        let may_have_ended = refusal.state_cause() == v1::StateCause::ObjectLocked
+            && self.external.expiry.held_us >= EXPIRY_BEHIND_US;
+        self.leads_other_shard()
+            && (may_have_ended || matches!(refusal.code(), Code::SessionGone | Code::NotYet))
     }
 
     pub(super) fn refuse_later(&mut self, id: OpId, refusal: Refusal) {

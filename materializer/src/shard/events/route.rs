@@ -71,9 +71,14 @@ impl<A> Shard<A> {
         let only = reach.shards.only().filter(|_| is_routed);
         let lacking = self.lacking(reach.shards);
         if self.leads_other_shard() {
-            let has_ended = slot.is_some_and(|slot| !self.control.leases.has(slot.session));
-            if has_ended || !lacking.is_empty() {
-                match only.filter(|_| !has_ended && lacking != ShardSet::ALL) {
+            // FOLD-L9: this node may have admitted the request before it knew of an acknowledged change of users.
+            let may_have_ended = self
+                .requests
+                .get(id)
+                .is_some_and(|op| op.caller.is_of_older_table())
+                || slot.is_some_and(|slot| !self.control.leases.has(slot.session));
+            if may_have_ended || !lacking.is_empty() {
+                match only.filter(|_| !may_have_ended && lacking != ShardSet::ALL) {
                     Some(shard) => self.redirect(id, shard, false),
                     None => self.pass_on(id),
                 }
