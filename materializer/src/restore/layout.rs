@@ -9,6 +9,7 @@ use bytes::Bytes;
 use dfs_rpc::room::{takes_bytes, takes_extents};
 use dfs_wire::format::LINEAGE;
 use dfs_wire::limits::RECORD_BYTES_MAX;
+use dfs_wire::redundancy::COPIES_MAX;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::v1::redundancy::Rule;
 use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
@@ -146,8 +147,11 @@ impl Layout {
 
     /// The units of `here` already hold the extents of the group.
     fn keep(&mut self, former: &v1::Group, here: &v1::Group) -> Result<(), Refusal> {
-        let needs = here.redundancy.unwrap_or(copies(1)).needs()?;
+        let [had, stored] = [former, here].map(|it| it.redundancy.unwrap_or(copies(1)));
+        let gets = wanted(had, stored);
+        let needs = gets.needs()?;
         self.groups.push(v1::Group {
+            redundancy: Some(gets),
             generation: former.generation,
             closed: true,
             under_replicated: here.unit_ids.len() < needs.units as usize,
@@ -165,7 +169,7 @@ impl Layout {
         units: &[v1::UnitRef],
     ) -> Result<(), Refusal> {
         let had = former.redundancy.unwrap_or(copies(1));
-        let gets = fitted(had, units.len() as u32);
+        let gets = wanted(had, fitted(had, units.len() as u32));
         let needs = gets.needs()?;
         let share = bytes.div_ceil(needs.to_read.into());
         let mut chosen: Vec<&v1::UnitRef> = Vec::new();
@@ -286,8 +290,16 @@ fn copies(count: u32) -> v1::Redundancy {
 /// Shards need a unit for each data shard and one more (FOLD-B0). With fewer units, copies take their place.
 pub fn fitted(had: v1::Redundancy, units: u32) -> v1::Redundancy {
     match had.rule {
-        Some(Rule::Rs(rs)) if units <= rs.data => copies(units.min(rs.parity + 1)),
+        Some(Rule::Rs(rs)) if units <= rs.data => copies(units.min(rs.parity + 1).min(COPIES_MAX)),
         _ => had,
+    }
+}
+
+/// Copies in place of shards must survive as many losses. Those without a unit are then reported, and made later.
+fn wanted(had: v1::Redundancy, stored: v1::Redundancy) -> v1::Redundancy {
+    match (had.rule, stored.rule) {
+        (Some(Rule::Rs(rs)), Some(Rule::Replicated(_))) => copies(COPIES_MAX.min(rs.parity + 1)),
+        _ => stored,
     }
 }
 
@@ -369,7 +381,7 @@ mod tests {
         for (had, count, gets, is_short) in [
             ("rs-6-3", 7, "rs-6-3", true),
             ("rs-6-3", 6, "replicated-4", false),
-            ("rs-6-3", 2, "replicated-2", false),
+            ("rs-6-3", 2, "replicated-4", true),
             ("replicated-3", 1, "replicated-3", true),
         ] {
             let layout = placed(had, &[60, 6], count);

@@ -70,3 +70,20 @@ fn a_mirror_and_a_backup_have_what_a_snapshot_of_the_past_brings_back() {
     follows(&west, lsn(&ok(&east, "cp /file@snap/past /saved")));
     assert_has(&west, "saved");
 }
+
+#[test]
+fn a_small_mirror_reports_the_redundancy_that_its_promotion_lacks() {
+    let (east, west) = (with_three_units(), System::up());
+    ok(&east, "ec set / rs-2-1");
+    put(&east, "coded");
+    create(&east, &west);
+    let said = west.run("repl promote west --force -y".split(' ')).stderr;
+    assert!(said.contains("dfsctl config get replication"), "{said}");
+    assert!(ok(&west, "config get replication").contains('1'));
+    assert_has(&west, "coded");
+    until("was the file reported", || {
+        String::from_utf8_lossy(&west.run(["fsck"]).stdout)
+            .contains("/coded")
+            .then_some(())
+    });
+}

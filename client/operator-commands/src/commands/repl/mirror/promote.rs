@@ -167,7 +167,7 @@ async fn check_source_silent(call: &Call, own: &Cluster, name: &str) -> Outcome 
 }
 
 /// Returns the report of the materializer that is furthest. One that was just started has to load its state first.
-/// Warns if files of that state may be unreadable.
+/// Warns if files of that state may be unreadable, or have less redundancy.
 async fn loaded(call: &Call, own: &Cluster) -> Outcome<v1::MirrorReport> {
     own.fs.digest(None).await?;
     let status = Box::pin(own.fs.status()).await?;
@@ -175,6 +175,12 @@ async fn loaded(call: &Call, own: &Cluster) -> Outcome<v1::MirrorReport> {
         call.messages.note(
             "warning: the mirror has damaged or missing copies of files\n  do: keep the disks of the source; after the promotion, dfsctl fsck names the files",
         );
+    }
+    if shown::reports(&status).any(|report| report.units_wanted > 0) {
+        call.messages.note(
+"warning: files have less redundancy than in the source; with a single log unit, the setting replication becomes 1\n  \
+             do: add log units, and then check it: dfsctl config get replication",
+);
     }
     let report = shown::reports(&status).max_by_key(|report| report.lsn);
     Ok(report.cloned().unwrap_or_default())
