@@ -26,6 +26,8 @@ use crate::source::Packs;
 /// more than these again.
 const INDEX_PLACES: usize = 1 << 16;
 const INDEX_AFTER_BYTES: u64 = 256 << 20;
+/// Later attempts use the packs of earlier ones, so they are short.
+const ATTEMPTS: usize = 4;
 
 /// Says whether a backup may share packs with the one before it.
 pub(crate) enum Sharing {
@@ -55,10 +57,33 @@ pub(crate) async fn make(
 ) -> Result<Made, Refusal> {
     let (lineage, mut packer) = (packer.fs.lineage().await?, packer.clone());
     packer.archive.lineage = lineage.id_at(u64::MAX);
-    let (packer, archive, fs) = (&packer, &packer.archive, &packer.fs);
-    let known = Box::pin(known_places(packer, &lineage, sharing)).await?;
-    let head = fs.resolve(When::Head).await?;
-    let snapshot = Box::pin(fs.snapshot_at_least(head.lsn)).await?;
+    let mut copied_bytes = 0;
+    for _ in 0..ATTEMPTS {
+        let known = Box::pin(known_places(&packer, &lineage, &sharing)).await?;
+        let head = packer.fs.resolve(When::Head).await?;
+        let snapshot = Box::pin(packer.fs.snapshot_at_least(head.lsn)).await?;
+        let (base, bytes) =
+            Box::pin(copy(&packer, &lineage, &known, snapshot, work_dir.clone())).await?;
+        copied_bytes += bytes;
+        if let Some(base) = base {
+            Box::pin(publish(&packer, &base)).await?;
+            return Ok(Made { base, copied_bytes });
+        }
+    }
+    let why = "snapshots or branches were deleted during each attempt to copy them";
+    Err(Refusal::new(Code::Unavailable, "cannot make the backup", why).advice("Try again"))
+}
+
+/// Returns the base, and the bytes that were copied. There is no base if a snapshot or a branch of this state was deleted
+/// before its extents were copied: the pin does not keep those from below the floor.
+pub(crate) async fn copy(
+    packer: &Packer,
+    lineage: &v1::LogLineage,
+    known: &Places,
+    snapshot: v1::SnapshotRow,
+    work_dir: Option<PathBuf>,
+) -> Result<(Option<Base>, u64), Refusal> {
+    let archive = &packer.archive;
     let mut indexes = Indexes {
         archive,
         backup: packer.backup,
@@ -73,42 +98,42 @@ pub(crate) async fn make(
         .iter()
         .map(|it| u64::from(it.stored_length))
         .sum();
-    let (shared, lacking) = divide(state.extents, &known);
+    let (shared, lacking) = divide(state.extents, known);
     indexes.pending.extend(shared);
     let mut absent = Box::pin(copy_lacking(packer, lacking, snapshot.lsn, &mut indexes)).await?;
     for (extent, place) in &mut absent {
         *place = known.stored(extent).unwrap_or(*place);
     }
-    let places = Box::pin(rescue(packer, &lineage, absent)).await?;
+    let places = Box::pin(rescue(packer, lineage, absent)).await?;
     Box::pin(copy_dormant(
         packer,
         state.dormant,
-        &known,
+        known,
         snapshot.lsn,
         &mut indexes,
     ))
     .await?;
     let lost_extents = places.iter().filter(|place| place.is_lost).count() as u64;
     let lacks_some = places.iter().any(Place::is_absent);
+    let misses_deleted = places.iter().any(|it| it.is_absent() && !it.is_lost);
     indexes.pending.extend(places);
     indexes.flush().await?;
     if lacks_some {
         packer.check_kept(snapshot.lsn).await?;
     }
+    if misses_deleted && !Box::pin(packer.fs.has_pins(&state.point_pins)).await? {
+        return Ok((None, indexes.copied_bytes));
+    }
     let base = Base {
         snapshot,
         log_time_us: state.log_time_us,
-        lineage,
+        lineage: lineage.clone(),
         created_us: archive.store.env.wall_us(),
         indexes: indexes.ids,
         bytes,
         lost_extents,
     };
-    Box::pin(publish(packer, &base)).await?;
-    Ok(Made {
-        base,
-        copied_bytes: indexes.copied_bytes,
-    })
+    Ok((Some(base), indexes.copied_bytes))
 }
 
 async fn publish(packer: &Packer, base: &Base) -> Result<(), Refusal> {
@@ -225,7 +250,7 @@ async fn rescue(
 async fn known_places(
     packer: &Packer,
     lineage: &v1::LogLineage,
-    sharing: Sharing,
+    sharing: &Sharing,
 ) -> Result<Places, Refusal> {
     let (archive, mut named) = (&packer.archive, Vec::new());
     let [_, own_indexes, _] = directories(packer.backup);
@@ -248,7 +273,7 @@ async fn known_places(
             named.extend(Box::pin(earlier_places(packer, packer.backup - 1, lineage)).await?);
         }
         Sharing::With(earlier) if is_sound && earlier.base.lineage == *lineage => {
-            let places = unless_damaged(Box::pin(all_places(&earlier)).await)?;
+            let places = unless_damaged(Box::pin(all_places(earlier)).await)?;
             named.extend(places.unwrap_or_default());
         }
         _ => {}
@@ -340,6 +365,7 @@ struct Copied {
     extents: Vec<v1::ExtentRef>,
     /// Later states may need these again (FOLD-K8).
     dormant: Vec<v1::ExtentRef>,
+    point_pins: Vec<v1::NamedPin>,
     log_time_us: u64,
 }
 
@@ -361,14 +387,19 @@ async fn copy_snapshot(
     check_digest(stamp, row.digest)?;
     let listing = env.blocking(move || -> Result<_, Refusal> {
         let state = replay.state()?;
-        Ok([state.extents()?, state.dormant_extents()?].map(Result::<Vec<_>, _>::from_iter))
+        let lists = [state.extents()?, state.dormant_extents()?];
+        Ok((
+            lists.map(Result::<Vec<_>, _>::from_iter),
+            state.point_pins()?,
+        ))
     });
-    let [extents, dormant] = listing.await?;
+    let ([extents, dormant], point_pins) = listing.await?;
     let places = std::mem::take(&mut *source.places.lock());
     Ok(Copied {
         places,
         extents: extents?,
         dormant: dormant?,
+        point_pins,
         log_time_us: stamp.log_time_us,
     })
 }

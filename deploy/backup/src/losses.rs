@@ -85,7 +85,8 @@ impl LostFiles {
 
     /// Returns the files with an extent that the cluster did not give to the archive. It may block.
     pub(crate) fn unarchived(replayed: &Replayed, tops: &[Top]) -> Result<LostFiles, Refusal> {
-        match replayed.packs.lacks_some() {
+        // FOLD-K8: an earlier moment may name extents that were deleted before the base, and so have no place.
+        match replayed.packs.lacks_some() || replayed.moment.lsn < replayed.state.stamp().lsn {
             true => LostFiles::find(replayed, tops, |extent| replayed.packs.lacks(extent)),
             false => Ok(LostFiles::default()),
         }

@@ -19,7 +19,7 @@ use crate::chain::{Chain, Handover};
 use crate::lease::Lease;
 use crate::losses::{IfLost, Top};
 use crate::messages::Chunk;
-use crate::packing::Packer;
+use crate::packing::{Packer, Places};
 use crate::prune::{Prune, Surplus};
 use crate::replaying::{Replayed, Wanted, choose, replay};
 use crate::store::{IfMissing, Store, Target};
@@ -94,15 +94,18 @@ impl World {
         self.fs.digest(None).await.unwrap()
     }
 
-    /// Returns the bytes that were copied.
-    async fn base(&self, backup: u64) -> u64 {
-        let packer = Packer {
+    fn packer(&self, backup: u64) -> Packer {
+        Packer {
             archive: self.archive.clone(),
             backup,
             fs: self.fs.clone(),
             pin: self.pin.clone(),
-        };
-        Box::pin(base::make(&packer, Sharing::Allowed, None))
+        }
+    }
+
+    /// Returns the bytes that were copied.
+    async fn base(&self, backup: u64) -> u64 {
+        Box::pin(base::make(&self.packer(backup), Sharing::Allowed, None))
             .await
             .unwrap()
             .copied_bytes
@@ -590,4 +593,61 @@ async fn a_slow_writer_does_not_report_a_backup_that_is_pruned() {
     let made = Box::pin(base::make(&packer, Sharing::Allowed, None)).await;
     assert_eq!(made.err().map(|it| it.code()), Some(Code::Conflict));
     world.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_state_whose_snapshot_has_lost_its_extents_since_gives_no_base() {
+    let world = Box::pin(World::new(None)).await;
+    let (fs, env) = (&world.fs, world.fs.env());
+    let pin = async |id: &v1::PinId| {
+        Box::pin(fs.create_pin(id, &at("/"), When::Head, v1::PinOptions::default()))
+            .await
+            .unwrap()
+            .lsn
+    };
+    let writer = Box::pin(Fs::connect(
+        env.clone(),
+        world.node.connector(),
+        FsConfig::default(),
+    ))
+    .await
+    .unwrap();
+    Box::pin(writer.write(
+        &at("/a"),
+        source_of(content("old")),
+        WriteOptions::default(),
+    ))
+    .await
+    .unwrap();
+    writer.close().await.unwrap();
+    let entry = Box::pin(fs.stat_with_content(&at("/a"), When::Head))
+        .await
+        .unwrap();
+    let extent = entry.value.content.unwrap().extents[0];
+    let brief = v1::PinId::new(v1::NamedPinKind::Snapshot, "brief");
+    pin(&brief).await;
+    fs.remove(&at("/a"), false).await.unwrap();
+    let lsn = fs.remove_pin(&world.pin).await.unwrap().lsn;
+    fs.forget_history(lsn).await.unwrap();
+    let lsn = pin(&world.pin).await;
+    let state = Box::pin(fs.snapshot_at_least(lsn)).await.unwrap();
+    fs.remove_pin(&brief).await.unwrap();
+    let deleted = async {
+        while Box::pin(fs.load_extent(&extent, lsn)).await.is_ok() {
+            env.sleep(Duration::from_millis(200)).await;
+        }
+    };
+    env.timeout(Duration::from_secs(120), deleted)
+        .await
+        .unwrap();
+
+    let (packer, lineage, known) = (
+        world.packer(1),
+        fs.lineage().await.unwrap(),
+        Places::default(),
+    );
+    let copied = Box::pin(base::copy(&packer, &lineage, &known, state, None)).await;
+    assert!(copied.unwrap().0.is_none());
+    world.base(1).await;
+    assert_eq!(world.damage().await, "");
 }

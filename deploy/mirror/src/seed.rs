@@ -164,7 +164,7 @@ async fn fill(
     });
     let listing = move || (state.extents(), state.dormant_extents());
     let (needed, dormant) = hub.env.blocking(listing).await;
-    let (mut lost, mut has_given_up) = (0, false);
+    let (mut lost, mut deleted, mut has_given_up) = (0, 0, false);
     for (mut extents, is_needed) in [(needed?, true), (dormant?, false)] {
         loop {
             let comparing = move || (comparison.next_page(&mut extents), comparison, extents);
@@ -177,12 +177,24 @@ async fn fill(
             let storer = Storer::new(hub, source, Arc::new(comparison.placement.clone()));
             let copied = Box::pin(storer.copy(lacking, comparison.state.stamp().lsn)).await;
             if is_needed {
-                lost += copied?.lost;
+                let missing = copied?;
+                lost += missing.lost;
+                deleted += missing.deleted;
             } else if let Err(refusal) = copied {
                 // FOLD-K8: no file needs them now, and the source does not repair them.
                 tracing::warn!(%refusal, "the mirror leaves out earlier contents of directories without history");
                 has_given_up = true;
             }
+        }
+    }
+    // The mirror's pin does not keep the files of snapshots and branches below the floor.
+    if deleted > 0 {
+        let state = comparison.state.clone();
+        let pins = hub.env.blocking(move || state.point_pins()).await?;
+        if !Box::pin(source.fs.has_pins(&pins)).await? {
+            return Err(changed(
+                "the source has deleted a snapshot or a branch during the copy",
+            ));
         }
     }
     Ok((comparison.placement, lost))

@@ -1,5 +1,7 @@
 //! Makes, moves, lists and removes named pins, which keep a part of the past beyond the retention (FOLD-K1).
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::change_pin::Change;
@@ -10,7 +12,7 @@ use dfs_wire::{Code, Refusal, v1};
 use crate::address::Address;
 use crate::entry::{Committed, Seen};
 use crate::fs::Fs;
-use crate::when::When;
+use crate::when::{Consistency, When};
 
 impl Fs {
     /// Makes a pin for the entry at `at`, which must begin at the root and lead through no symlink. With [`When::Head`], the
@@ -110,6 +112,17 @@ impl Fs {
                 return Ok(page.map(|_| all));
             }
         }
+    }
+
+    /// Returns whether all these pins of an earlier state still exist. A new pin with the same name is another one.
+    pub async fn has_pins(&self, earlier: &[v1::NamedPin]) -> Result<bool, Refusal> {
+        let fs = self.with_consistency(Consistency::Linearizable);
+        let present = fs.pins(NamedPinKind::Unspecified).await?.value;
+        let present = present.iter().filter_map(|it| it.pin.as_ref());
+        let present: BTreeSet<_> = present.map(|it| (it.created_lsn, &it.name)).collect();
+        Ok(earlier
+            .iter()
+            .all(|it| present.contains(&(it.created_lsn, &it.name))))
     }
 
     /// Returns the pins that keep a state before an LSN, even if that history is given up.
