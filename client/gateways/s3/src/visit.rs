@@ -60,6 +60,8 @@ pub(crate) struct Visit {
     pub(crate) file_name: OnceLock<String>,
     /// The field `tagging` of a form.
     pub(crate) form_tags: OnceLock<String>,
+    /// Says for each version in a listing whether it is a delete marker.
+    pub(crate) are_markers: OnceLock<Vec<bool>>,
     /// The newest LSN that the request has read or written.
     pub(crate) lsn: AtomicU64,
 }
@@ -114,6 +116,7 @@ impl Visit {
             kept_body: parking_lot::Mutex::default(),
             file_name: OnceLock::new(),
             form_tags: OnceLock::new(),
+            are_markers: OnceLock::new(),
             lsn: AtomicU64::new(0),
         }
     }

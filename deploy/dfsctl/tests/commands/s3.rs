@@ -479,3 +479,23 @@ fn a_gateway_signs_in_with_a_certificate_that_was_renewed_in_its_file() {
         (client.ask("GET /").status == 200).then_some(())
     });
 }
+
+#[test]
+fn versions_and_markers_are_listed_in_one_order_and_once() {
+    let (_system, s3) = Client::up();
+    s3.ok("PUT /my-bucket/k", "1");
+    s3.ok("PUT /my-bucket/z", "1");
+    s3.ok("PUT /my-bucket?versioning=", VERSIONS_ON);
+    s3.ok("DELETE /my-bucket/k", "");
+    s3.ok("PUT /my-bucket/k", "2");
+    let page = s3.ok("GET /my-bucket?max-keys=3&versions=", "");
+    assert_eq!(page.all("IsLatest"), ["true", "false", "false"]);
+    assert_eq!(
+        ["DeleteMarker", "Version", "Size"].map(|it| page.all(it).len()),
+        [1, 2, 2]
+    );
+    let marker = page.all("NextVersionIdMarker").concat();
+    s3.ok("DELETE /my-bucket/k?versionId=null", "");
+    let rest = format!("GET /my-bucket?key-marker=k&version-id-marker={marker}&versions=");
+    assert_eq!(s3.ok(&rest, "").all("Key"), ["z"]);
+}

@@ -106,6 +106,9 @@ async fn serve(
         let message = "A field of the form does not meet a condition of its policy.";
         return Err(error(S3ErrorCode::AccessDenied, message));
     }
+    if let Some(are_markers) = visit.are_markers.get() {
+        rewrite::name_markers(&mut response, are_markers);
+    }
     if let Some(name) = visit.file_name.get() {
         rewrite::name_file(&mut response, name);
     }

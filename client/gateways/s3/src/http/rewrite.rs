@@ -49,6 +49,27 @@ pub(super) fn body(response: &mut Response<Body>, operation: &str, request_id: &
     }
 }
 
+/// `s3s` would write all delete markers before all versions, and clients need them in one order. So it gets only versions.
+pub(super) fn name_markers(response: &mut Response<Body>, are_markers: &[bool]) {
+    if !are_markers.contains(&true) {
+        return;
+    }
+    let bytes = response.body().bytes().unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    let mut pieces = text.split("<Version>");
+    let mut named = pieces.next().unwrap_or_default().to_owned();
+    for (piece, is_marker) in pieces.zip(are_markers) {
+        match is_marker {
+            true => named.extend([
+                "<DeleteMarker>",
+                &piece.replace("</Version>", "</DeleteMarker>"),
+            ]),
+            false => named.extend(["<Version>", piece]),
+        }
+    }
+    *response.body_mut() = named.into();
+}
+
 fn shows_keys(operation: &str) -> bool {
     operation.starts_with("List") || matches!(operation, "DeleteObjects" | "CreateMultipartUpload")
 }

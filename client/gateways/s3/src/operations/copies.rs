@@ -37,11 +37,21 @@ impl Source {
     }
 
     /// A copy onto itself must not bring back what a put has replaced since it was found.
-    fn guard(&self, to: &ObjectAddress, found: &Found) -> Option<v1::ObjectCondition> {
-        self.is(to).then(|| v1::ObjectCondition {
+    fn guard(
+        &self,
+        to: &ObjectAddress,
+        found: &Found,
+        asked: Option<v1::ObjectCondition>,
+    ) -> Option<v1::ObjectCondition> {
+        if !self.is(to) {
+            return asked;
+        }
+        let mut condition = asked.unwrap_or_else(|| v1::ObjectCondition {
             if_match: Some(found.info.etag.clone()),
             ..v1::ObjectCondition::default()
-        })
+        });
+        condition.if_order = Some(found.object.order);
+        Some(condition)
     }
 }
 
@@ -288,7 +298,7 @@ impl Visit {
                 return Err(self.missing(&input.bucket, no_such_key()).await);
             }
             let copy_source_version_id = found.version_id();
-            let needed = condition.clone().or_else(|| source.guard(&to, &found));
+            let needed = source.guard(&to, &found, condition.clone());
             let mut with_tags: Option<Box<Visit>> = None;
             if changes.tags.is_none() && !found.info.tags.is_empty() {
                 let (tags, bucket) = (&found.info.tags, &input.bucket);

@@ -240,7 +240,7 @@ impl Visit {
         if version != 0 {
             return Ok(listing.after(Some(key), Some(!version)));
         }
-        // The place of the version "null" is not in its id. If it is gone, the key is listed from its beginning.
+        // The client has made the marker from the id "null". If that version is gone, the key is listed from its beginning.
         let get = v1::GetObject {
             version: Some(0),
             ..v1::GetObject::default()
@@ -266,35 +266,27 @@ impl Visit {
             input.version_id_marker.as_deref(),
         );
         let listed = self.list(&listing, from.await?).await?;
-        let (mut versions, mut markers) = (Vec::new(), Vec::new());
+        let (mut versions, mut are_markers) = (Vec::new(), Vec::new());
         for object in &listed.objects {
-            let info = object.info.clone().unwrap_or_default();
-            let marker = dto::DeleteMarkerEntry {
+            let stored = Some(object.info.clone().unwrap_or_default());
+            let stored = stored.as_ref().filter(|it| !it.is_delete_marker);
+            are_markers.push(stored.is_none());
+            versions.push(dto::ObjectVersion {
+                e_tag: stored.and_then(|it| etag(&it.etag)),
                 is_latest: Some(object.is_latest),
                 key: Some(listing.shown(&object.key)),
                 last_modified: Some(timestamp(object.mtime_ns)),
                 owner: Some(self.owner(object.uid)),
+                size: stored.map(|_| object.size.cast_signed()),
+                storage_class: stored
+                    .map(|_| dto::ObjectVersionStorageClass::from_static(STANDARD)),
                 version_id: Some(version_id(object)),
-            };
-            if info.is_delete_marker {
-                markers.push(marker);
-                continue;
-            }
-            versions.push(dto::ObjectVersion {
-                e_tag: etag(&info.etag),
-                is_latest: marker.is_latest,
-                key: marker.key,
-                last_modified: marker.last_modified,
-                owner: marker.owner,
-                size: Some(object.size.cast_signed()),
-                storage_class: Some(dto::ObjectVersionStorageClass::from_static(STANDARD)),
-                version_id: marker.version_id,
                 ..dto::ObjectVersion::default()
             });
         }
+        self.are_markers.get_or_init(|| are_markers);
         Ok(S3Response::new(dto::ListObjectVersionsOutput {
             common_prefixes: Some(listing.shown_prefixes(&listed)),
-            delete_markers: Some(markers),
             delimiter: listing.shown_delimiter(),
             encoding_type: input.encoding_type,
             is_truncated: Some(listed.is_truncated),
@@ -302,7 +294,8 @@ impl Visit {
             max_keys: Some(listing.limit.cast_signed()),
             name: Some(input.bucket),
             next_key_marker: listed.marker().map(|it| listing.shown(it)),
-            next_version_id_marker: listed.marked().map(version_id),
+            // This is the id, except for the version "null", whose place must outlast its deletion.
+            next_version_id_marker: listed.marked().map(|it| id_text(!it.order)),
             prefix: Some(listing.shown(&listing.prefix)),
             version_id_marker: Some(input.version_id_marker.unwrap_or_default()),
             versions: Some(versions),

@@ -162,6 +162,7 @@ impl Visit {
         let condition = v1::ObjectCondition {
             if_match: object.e_tag.as_ref().map(|it| it.value().to_owned()),
             if_none_match: None,
+            if_order: None,
             if_size: object.size.map(i64::cast_unsigned),
             if_mtime_s: object.last_modified_time.as_ref().map(details::seconds_of),
         };

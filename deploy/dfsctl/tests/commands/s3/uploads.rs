@@ -74,4 +74,18 @@ fn a_copy_onto_itself_brings_back_no_replaced_bytes() {
         });
         assert_eq!(s3.ok("GET /my-bucket/k", "").text(), text);
     }
+
+    s3.ok("PUT /my-bucket?versioning=", super::VERSIONS_ON);
+    let if_any = [
+        ("if-match", "*"),
+        onto_itself[0],
+        ("x-amz-storage-class", "STANDARD"),
+    ];
+    for text in (0..20).map(|round| round.to_string()) {
+        std::thread::scope(|scope| {
+            scope.spawn(|| assert_eq!(s3.with("PUT /my-bucket/k", &if_any, "").status, 200));
+            s3.with("PUT /my-bucket/k", &[("x-amz-meta-n", &text)], "same");
+        });
+        assert_eq!(s3.ok("HEAD /my-bucket/k", "").header("x-amz-meta-n"), text);
+    }
 }

@@ -176,6 +176,9 @@ fn check(edit: &Edit<'_, '_>, op: &v1::ChangeObject, found: &Version) -> Result<
     let Some(condition) = &op.condition else {
         return Ok(());
     };
+    if condition.if_order.is_some_and(|it| it != found.order()) {
+        return Err(edit.refuse(Code::NotFound, "it was replaced"));
+    }
     let etags = [&condition.if_match, &condition.if_none_match];
     if etags.into_iter().flatten().any(|etag| etag != "*") {
         edit.bucket.need_read(&found.spot)?;
