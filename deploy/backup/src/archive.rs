@@ -126,8 +126,7 @@ impl Archive {
             return Ok(());
         }
         let what = format!("cannot write to {}", self.store.target);
-        let advice =
-            "Mount its disk again. If it is lost, begin a new one: dfsctl backup schedule TARGET";
+        let advice = "Mount its disk again. If it is lost, begin a new one: dfsctl backup schedule TARGET --name NAME";
         Err(Refusal::new(Code::Unavailable, what, "the archive is no longer there").advice(advice))
     }
 

@@ -301,7 +301,7 @@ pub(crate) async fn check_same_log(backup: &Backup, end: &End, fs: &Fs) -> Resul
         "it has records up to LSN {} that this cluster does not have, as if the cluster ran from a copy of its disks",
         end.lsn
     );
-    let advice = "Keep that archive, and give this cluster one of its own: dfsctl backup schedule NEW_TARGET";
+    let advice = "Keep that archive, and give this cluster one of its own: dfsctl backup schedule NEW_TARGET --name NAME";
     Err(Refusal::new(Code::Mismatch, what, why).advice(advice))
 }
 

@@ -129,6 +129,33 @@ impl Profiles {
         write_private(path, &text).map_err(|e| Failure::local("write", path, &e))
     }
 
+    /// Returns the first of `stem-2`, `stem-3` and so on that no profile has.
+    pub fn free_name(&self, stem: &str) -> String {
+        let mut names = (2..).map(|number| format!("{stem}-{number}"));
+        names
+            .find(|name| !self.profiles.contains_key(name))
+            .unwrap_or_default()
+    }
+
+    /// Copies a profile that is about to be replaced to a free name, if it has credentials. They may be the only ones of its
+    /// system. Returns the note for the user.
+    pub fn keep_aside(&mut self, name: &str, stem: &str) -> Option<String> {
+        let known = self.profiles.get(name)?.clone();
+        let has_credentials = known.signs_in_with().is_some() || known.tls.certificate.is_some();
+        let is_kept = self
+            .profiles
+            .iter()
+            .any(|(other, it)| other != name && *it == known);
+        if !has_credentials || is_kept {
+            return None;
+        }
+        let free = self.free_name(stem);
+        self.put(&free, known);
+        Some(format!(
+            "the profile \"{name}\" had the credentials of another system; that system now has the profile \"{free}\""
+        ))
+    }
+
     /// Adds a profile, or replaces the cluster of an existing one. The old consistency is kept if the new profile has
     /// none.
     pub fn put(&mut self, name: &str, mut profile: Profile) {

@@ -2,7 +2,7 @@
 use dfs_cli::CredentialFlags;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_cli::profile::{self, Profile, check_sequencer};
+use dfs_cli::profile::{self, Profile, Profiles, check_sequencer};
 use dfs_cli::remote::Cluster;
 use dfs_cli::tls::TlsFiles;
 use dfs_env::hex;
@@ -54,6 +54,17 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         }
     }
     if !call.options.dry_run {
+        let is_of_other =
+            |it: &Profile| !it.cluster_id.is_empty() && it.cluster_id != found.cluster_id;
+        let kept = Profiles::change(|all| {
+            Ok(match all.profiles.get(name).is_some_and(is_of_other) {
+                true => all.keep_aside(name, name),
+                false => None,
+            })
+        })?;
+        if let Some(note) = kept {
+            call.messages.note(&note);
+        }
         profile::remember(name, found, true)?;
         call.messages
             .note(&format!("profile {name} is saved and in use"));

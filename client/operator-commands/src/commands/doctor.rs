@@ -47,6 +47,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         None => cluster(call).await?,
     };
     tell(call, lsn, &findings)?;
+    if findings.iter().any(|it| it.verdict != Verdict::Ok) {
+        super::status::note_profile(call);
+    }
     if findings
         .iter()
         .any(|finding| finding.verdict == Verdict::Bad)

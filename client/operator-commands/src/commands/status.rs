@@ -56,7 +56,12 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             Err(failure) => Err(failure),
         };
         let seen = looked.inspect_err(|failure| nobody(call, failure))?;
-        return print(call, &seen).map(|health| call.exit.add(health.exit()));
+        let health = print(call, &seen)?;
+        if health != Health::Healthy {
+            note_profile(call);
+        }
+        call.exit.add(health.exit());
+        return Ok(());
     };
     let (screen, mut connector, mut looks) = (Screen::open(call)?, None, 0);
     loop {
@@ -67,6 +72,19 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             return Ok(());
         }
         call.env.sleep(every).await;
+    }
+}
+
+/// Advice names no profile, so it would act on the current cluster.
+pub(super) fn note_profile(call: &Call) {
+    if let Some(name) = call
+        .options
+        .profile_flag()
+        .filter(|_| call.output.is_table())
+    {
+        call.messages.note(&format!(
+            "add --profile {name} to the commands for this cluster"
+        ));
     }
 }
 

@@ -341,6 +341,12 @@ async fn cluster(call: &Call, args: &Args, reached: &Reached) -> Outcome {
         .blocking(move || unarchived(&replayed, if_lost))
         .await?;
     announce(call, reached);
+    if reached.backup.archive.envelope.key.is_some()
+        && args.destination.to_dir.is_some()
+        && EncryptionConfig::of_command(args.to_key_file.clone()) == EncryptionConfig::default()
+    {
+        call.messages.warning("warning: the archive is encrypted, but the new directory will not be\n  do: to encrypt it, add --to-key-file FILE");
+    }
     let (state, mut fields) = (&reached.replayed.state, reached.fields());
     let lsn = state.stamp().lsn;
     fields["dry_run"] = call.options.dry_run.into();
@@ -388,7 +394,7 @@ fn notes(args: &Args, restored: &Restored, security: v1::Security) -> Vec<String
                 format!("too few units: {bytes} of {had} lack copies or shards until you add units")
             }
             false => format!(
-                "too few units: {bytes} of {had} are now {}",
+                "too few units: {bytes} of {had} are now {}, with at most one copy on each unit",
                 weaker.gets.name()
             ),
         });

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dfs_cli::moment::microseconds;
 use dfs_cli::options::local_path;
-use dfs_cli::{Call, Exit, Failure, Outcome, pins};
+use dfs_cli::{Call, Exit, Failure, Outcome, ask, pins, quote};
 use dfs_fs::{Address, Fs, When};
 use dfs_wire::{Code, v1};
 use prost::Message;
@@ -15,6 +15,7 @@ use crate::messages::Schedule;
 use crate::store::Target;
 
 const ASK_EVERY: Duration = Duration::from_millis(100);
+const KEEP: u32 = 7;
 
 #[derive(clap::Args, Debug)]
 #[command(
@@ -39,9 +40,9 @@ pub struct Args {
     /// Begin a new backup after this time, if anything has changed; a restore replays the log since then
     #[arg(long, value_name = "D", default_value = "1day", value_parser = microseconds)]
     every: u64,
-    /// Number of backups to keep
-    #[arg(long, value_name = "N", default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..))]
-    keep: u32,
+    /// Number of backups to keep; default: 7, or more if a schedule of this name or TARGET keeps more
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    keep: Option<u32>,
     /// Verify the newest backup after this time; 0s: never
     #[arg(long, value_name = "D", default_value = "7days", value_parser = microseconds)]
     verify_every: u64,
@@ -66,14 +67,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     else {
         return pins::delete(call, &fs, &id).await;
     };
-    if args.every < 1_000_000 {
-        let why = "--every is shorter than a second";
-        return Err(Failure::usage(
-            "cannot store the schedule",
-            why,
-            "Use a longer time, such as 1day",
-        ));
-    }
+    check_every(&args)?;
     let key_file = match &args.key_file {
         Some(path) => {
             std::path::absolute(path).map_err(|error| Failure::local("find", path, &error))?
@@ -84,11 +78,16 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     fs.resolve(When::Head).await?;
     let denied = |refusal| Failure::for_administrators("schedule backups", refusal);
     let lineage = fs.lineage().await.map_err(denied)?;
+    let affected = Box::pin(affected(&fs, &id, &target)).await?;
+    warn(call, &args, &target, &affected)?;
+    let keep = args
+        .keep
+        .unwrap_or_else(|| affected.iter().map(|it| it.1.keep).fold(KEEP, u32::max));
     let schedule = Schedule {
         id: call.env.random_u64(),
         cluster_id: Bytes::copy_from_slice(lineage.cluster_id()),
         base_every_us: args.every,
-        keep: args.keep,
+        keep,
         verify_every_us: args.verify_every,
         key_file: key_file.display().to_string(),
     };
@@ -109,13 +108,70 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         Err(refusal) if refusal.code() == Code::Exists => fs.set_pin(&id, options).await?.lsn,
         made => made?.lsn,
     };
-    let fields = json!({ "target": target, "every_us": args.every, "keep": args.keep, "verify_every_us": args.verify_every });
+    let fields = json!({ "target": target, "every_us": args.every, "keep": keep, "verify_every_us": args.verify_every });
     let did = format!("scheduled backups to {target} as");
     pins::changed(call, "BackupScheduled", &did, &id, fields, lsn)?;
     match call.options.dry_run {
         true => Ok(()),
         false => Box::pin(await_archiver(call, &fs, schedule.id)).await,
     }
+}
+
+fn check_every(args: &Args) -> Outcome {
+    if args.every < 1_000_000 {
+        let why = "--every is shorter than a second";
+        return Err(Failure::usage(
+            "cannot store the schedule",
+            why,
+            "Use a longer time, such as 1day",
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the schedules with this name or this target.
+async fn affected(fs: &Fs, id: &v1::PinId, target: &str) -> Outcome<Vec<(v1::NamedPin, Schedule)>> {
+    let pins = fs
+        .pins(v1::NamedPinKind::Archive)
+        .await?
+        .value
+        .into_iter()
+        .filter_map(|it| it.pin);
+    let pins =
+        pins.filter(|it| !it.settings.is_empty() && (it.name == id.name || it.target == target));
+    Ok(pins
+        .filter_map(|pin| {
+            Schedule::decode(pin.settings.clone())
+                .ok()
+                .map(|it| (pin, it))
+        })
+        .collect())
+}
+
+/// An omitted option can end a protection that another schedule gives.
+fn warn(call: &Call, args: &Args, target: &str, affected: &[(v1::NamedPin, Schedule)]) -> Outcome {
+    let mut warnings = Vec::new();
+    for (pin, schedule) in affected {
+        let id = pin.id();
+        if pin.name != args.name {
+            warnings.push(format!("{id} writes there too, and the smaller --keep applies to both\n  do: to change that schedule, add --name {}", pin.name));
+        } else if pin.target != target && pin.state() == v1::PinState::Active {
+            warnings.push(format!(
+                "this ends the backups of {id} to {}\n  do: to continue them, give another --name",
+                quote::one_line(&pin.target)
+            ));
+        }
+        if !schedule.key_file.is_empty() && args.key_file.is_none() {
+            warnings.push(format!("{id} has a key, and the new schedule has none\n  do: to keep encrypting, add --key-file {}", quote::for_shell(schedule.key_file.as_bytes())));
+        }
+    }
+    for warning in &warnings {
+        call.messages.warning(&format!("warning: {warning}"));
+    }
+    ask::confirm_at_terminal(
+        "store the schedule?",
+        warnings.is_empty() || call.options.yes || call.options.dry_run,
+    )
 }
 
 /// Waits until the primary has opened the archive, because only it can tell whether it reaches the target.

@@ -119,7 +119,7 @@ impl Name {
             }
             Answering::Nobody if own.is_some() => return Ok(()),
             Answering::Nobody if is_of_one_process_here(known) => {
-                return self.keep(call, &profiles, known);
+                return self.keep(call);
             }
             Answering::Nobody => {
                 format!("it belongs to a cluster at {}", known.sequencers.join(", "))
@@ -130,7 +130,7 @@ impl Name {
             self.profile,
             directory.path().display()
         );
-        let free = free_name(&profiles);
+        let free = profiles.free_name(PROFILE);
         let advice = format!(
             "Use another profile: dfsctl dev up{} --profile {free}; then dfsctl --profile {free} ls /",
             dir_flag(directory)
@@ -138,20 +138,12 @@ impl Name {
         Err(Failure::new(Exit::Conflict, what, why, advice))
     }
 
-    /// Copies a profile that is about to be replaced, if it has credentials. They may be the only ones of its system.
-    fn keep(&self, call: &Call, profiles: &Profiles, known: &Profile) -> Outcome {
-        let has_credentials = known.signs_in_with().is_some() || known.tls.certificate.is_some();
-        // `dev up` calls this several times.
-        let mut all = profiles.profiles.iter();
-        let is_kept = all.any(|(name, other)| *name != self.profile && other == known);
-        if !has_credentials || is_kept || call.options.dry_run {
-            return Ok(());
+    fn keep(&self, call: &Call) -> Outcome {
+        if !call.options.dry_run
+            && let Some(note) = Profiles::change(|all| Ok(all.keep_aside(&self.profile, PROFILE)))?
+        {
+            call.messages.note(&note);
         }
-        let (name, free) = (&self.profile, free_name(profiles));
-        profile::remember(&free, known.clone(), false)?;
-        call.messages.note(&format!(
-            "the profile \"{name}\" had the credentials of another system; that system now has the profile \"{free}\""
-        ));
         Ok(())
     }
 
@@ -169,10 +161,4 @@ fn is_of_one_process_here(profile: &Profile) -> bool {
     ["127.0.0.1:", "localhost:", "[::1]:"]
         .iter()
         .any(|here| address.starts_with(here))
-}
-
-fn free_name(profiles: &Profiles) -> String {
-    let mut names = (2..).map(|number| format!("{PROFILE}-{number}"));
-    let free = names.find(|name| !profiles.profiles.contains_key(name));
-    free.unwrap_or_default()
 }

@@ -416,6 +416,22 @@ fn a_key_that_has_left_its_file_is_reported_and_the_advice_starts_an_encrypted_c
         it["trouble"].as_str().is_some_and(|it| it.contains("key"))
     });
 
+    let said = system.run(["--profile", "dev", "status"]).stderr;
+    assert!(said.contains("add --profile dev"), "{said}");
+    for (line, advice) in [
+        ("backup schedule ./other --dry-run", "used.key"),
+        (
+            "backup restore ./archive --key-file first.key --to-dir plain --dry-run",
+            "--to-key-file",
+        ),
+    ] {
+        let ended = system.run(line.split(' '));
+        assert!(
+            ended.code == 0 && ended.stderr.contains(advice),
+            "{ended:?}"
+        );
+    }
+
     ok(&system, "dev down");
     std::fs::remove_dir_all(system.path("dev")).expect("lost");
     let restore =
@@ -453,4 +469,24 @@ fn a_restored_path_fits_its_cluster_and_is_as_private_as_before() {
     ));
     let is_off = |at: &str| small.ok(["retention", "get", at]).contains("off");
     assert!(is_off("/") && !is_off("x:/"));
+}
+
+#[test]
+fn a_schedule_with_omitted_options_ends_no_protection_silently() {
+    let system = System::up();
+    system.steps("backup schedule ./a; backup schedule ./b --name far --keep 30");
+    for (flags, keep) in [
+        ("--name far", 30),
+        ("--dry-run", 30),
+        ("--name far --keep 2", 2),
+    ] {
+        assert_eq!(
+            system.json(&format!("backup schedule ./b {flags}"))["keep"],
+            keep
+        );
+    }
+    for (to, told) in [("./b", "--name far"), ("./c", "ends the backups")] {
+        let said = system.run(["backup", "schedule", to, "--dry-run"]).stderr;
+        assert!(said.contains(told), "{said}");
+    }
 }

@@ -229,3 +229,33 @@ fn lost_key_files_are_reported_while_the_process_can_write_them_again() {
     system.ok(UP);
     assert!(system.steps("cat /f") == PLANTED.repeat(2000));
 }
+
+#[test]
+fn a_unit_that_its_process_leaves_out_still_needs_the_old_key() {
+    let system = System::new();
+    new_key(&system);
+    let (dir, key, listen) = (system.path("n"), system.path("master.key"), free_address());
+    let serve = |units: usize| {
+        system.write("n.toml", format!("dir = {dir:?}\nlisten = {listen:?}\nunits = {units}\nencryption.key_file = {key:?}\n"));
+        let child = system
+            .command(["serve", "--config", "n.toml"])
+            .stderr(Stdio::null())
+            .spawn();
+        let serving = Serving(child.expect("it runs"));
+        until("was it serving", || {
+            (system.run(["ls", "/", "--sequencers", &listen]).code == 0).then_some(())
+        });
+        serving
+    };
+    drop(serve(4));
+    let fewer = serve(3);
+    new_key(&system);
+    let rotate = ["encrypt", "rotate", "--sequencers", &listen];
+    let said = system.refused(11, rotate);
+    assert!(said.contains("is away"), "{said}");
+    drop(fewer);
+    let _all = serve(4);
+    until("was the rotation complete", || {
+        (system.run(rotate).code == 0).then_some(())
+    });
+}

@@ -108,3 +108,26 @@ fn a_directory_without_history_keeps_only_what_a_snapshot_needs() {
     assert_eq!(retention["history_bytes"], 0);
     system.ok(["fsck", "/"]);
 }
+
+#[test]
+fn a_schedule_of_snapshots_warns_before_it_takes_over_those_of_another_directory() {
+    let system = System::up();
+    system.steps("mkdir /a /b; snapshot schedule set /a daily --every 1day --keep 3");
+    crate::system::until("was a snapshot made", || {
+        system
+            .steps("snapshot list")
+            .contains("daily-1")
+            .then_some(())
+    });
+    system.steps("snapshot schedule delete daily");
+    for (path, warns) in [("/a", false), ("/b", true)] {
+        let ended = system.run(
+            format!("snapshot schedule set {path} daily --every 1day --keep 3 --dry-run")
+                .split(' '),
+        );
+        assert_eq!(
+            (ended.code, ended.stderr.contains("made of /a")),
+            (0, warns)
+        );
+    }
+}

@@ -382,3 +382,14 @@ fn profiles_that_are_added_at_the_same_time_are_all_kept() {
         17
     );
 }
+
+#[test]
+fn connect_keeps_the_key_of_another_cluster() {
+    let (one, other) = (System::up(), System::up());
+    let [first, second] = [&one, &other].map(|it| format!("connect 127.0.0.1:{}", port(it, &[])));
+    one.steps(&format!("{first}; security on; {second}"));
+    assert!(
+        one.steps("--profile default-2 whoami")
+            .contains("access key")
+    );
+}

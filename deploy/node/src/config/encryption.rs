@@ -21,7 +21,7 @@ const COMMAND_WITHIN: Duration = Duration::from_secs(20);
 const TEXT_BYTES_MAX: u64 = 64 << 10;
 
 /// The source of the master keys: at most one of the three. Without any, data is stored in clear.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EncryptionConfig {
     pub key_file: Option<PathBuf>,

@@ -79,7 +79,12 @@ async fn set(call: &Call, args: &Set) -> Outcome {
     // A new schedule also takes over the snapshots of a deleted one with its name.
     let snapshots = fs.pins(NamedPinKind::Snapshot).await?.value;
     let made = snapshots.iter().filter_map(|report| report.pin.as_ref());
-    let made = made.filter(|pin| pin.schedule == id.name).count() as u64;
+    let made = made.filter(|pin| pin.schedule == id.name);
+    if let Some(left) = made.clone().find(|pin| pin.path != at.path()) {
+        call.messages.warning(&format!("warning: {id} will also delete the snapshots that it has made of {}\n  do: to keep them, choose another name", pins::path(left)));
+        ask::confirm_at_terminal("use this name?", call.options.yes || call.options.dry_run)?;
+    }
+    let made = made.count() as u64;
     if made > u64::from(args.keep) && !call.options.dry_run {
         let made = figures::count(made, "snapshot", "snapshots");
         let question = format!(

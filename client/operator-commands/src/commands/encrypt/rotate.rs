@@ -1,5 +1,5 @@
 //! `dfsctl encrypt rotate`: lets all processes wrap their keys again, and says which master keys are no longer needed.
-use super::{Ask, Process, ask_all, lacking_keys};
+use super::{Ask, Group, Process, ask_all, lacking_keys};
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -45,12 +45,16 @@ pub(super) async fn run(call: &Call) -> Outcome {
         ));
     }
     let rotated = judge(&processes)?;
+    if !rotated.unneeded.is_empty() {
+        check_units_run(call).await?;
+    }
     let directories = figures::count(rotated.directories, "directory", "directories");
     let (in_use, unneeded) = (rotated.in_use.join(", "), rotated.unneeded.join(", "));
     let old = match unneeded.is_empty() {
         true => "no process has an older master key".to_owned(),
         false => format!(
-            "master key {unneeded} may be destroyed, unless you keep older copies of the directories, or an archive of backups that began with it"
+            "master key {unneeded} may be destroyed, unless you keep older copies of the directories, or an archive of backups that began with it\n\
+             if a mirror or another cluster uses it too, first run dfsctl encrypt rotate there"
         ),
     };
     let line = format!("the keys of {directories} are wrapped with master key {in_use}\n{old}");
@@ -61,6 +65,21 @@ pub(super) async fn run(call: &Call) -> Outcome {
     });
     call.output
         .result("MasterKeyRotated", 0, fields, in_use.as_bytes(), &line)
+}
+
+/// A process reports only the units that its configuration has now.
+async fn check_units_run(call: &Call) -> Outcome {
+    let status = Group::find(call).await?.status().await?;
+    let units = status.members.unwrap_or_default().units;
+    let Some(away) = units.iter().find(|it| it.may_hold_data() && !it.live) else {
+        return Ok(());
+    };
+    let why = format!(
+        "unit/{} is away, and may need an older master key",
+        away.unit_id
+    );
+    let advice = "Start it or remove it, and run dfsctl encrypt rotate again";
+    Err(Failure::new(Exit::State, KEEP, why, advice))
 }
 
 /// Calls a master key unneeded only if every directory of every process is known not to need it.

@@ -13,7 +13,7 @@ const NAME_CLAIM: &str = "sub";
 
 #[derive(Subcommand, Debug)]
 pub enum Args {
-    /// Accept the tokens of an issuer, or change its settings
+    /// Accept the tokens of an issuer, or replace all its settings
     ///
     /// The issuer can then sign in as every user of the cluster, also as an administrator. Users must be added to the
     /// cluster first.
