@@ -200,7 +200,7 @@ impl Quick {
         )
         .await?;
         let lsn = fs.resolve(When::Head).await?.lsn;
-        // One checkpoint at a time, so that no request takes too long.
+        // Asks for one checkpoint at a time, so that no request takes too long.
         for through in (0..lsn).step_by(RECORDS_MAX as usize).chain([lsn]) {
             fs.sign_log(through).await?;
         }

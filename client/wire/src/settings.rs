@@ -68,7 +68,7 @@ impl Setting {
         Err(Refusal::new(Code::Invalid, what, why).advice(self.why))
     }
 
-    /// Returns whether a refusal has the reason of [`Self::exceeded`].
+    /// Returns whether a refusal has the reason of [`Self::exceeded`]. Streams rely on this, so its end must not change.
     pub fn is_cause_of(&self, refusal: &crate::Refusal) -> bool {
         refusal
             .get()

@@ -158,7 +158,7 @@ impl LostFiles {
             ""
         };
         let why = format!(
-            "the cluster had lost bytes of {} before they were archived: {}{more}",
+            "the cluster had lost or deleted bytes of {} before they were archived: {}{more}",
             figures::count(self.count, "file", "files"),
             first.join(", ")
         );

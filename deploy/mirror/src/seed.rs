@@ -192,9 +192,8 @@ async fn fill(
         let state = comparison.state.clone();
         let pins = hub.env.blocking(move || state.point_pins()).await?;
         if !Box::pin(source.fs.has_pins(&pins)).await? {
-            return Err(changed(
-                "the source has deleted a snapshot or a branch during the copy",
-            ));
+            let why = "the source has deleted a snapshot or a branch during the copy";
+            return Err(changed(why).advice("Wait: the copy continues from a newer state"));
         }
     }
     Ok((comparison.placement, lost))

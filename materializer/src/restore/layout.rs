@@ -290,15 +290,20 @@ fn copies(count: u32) -> v1::Redundancy {
 /// Shards need a unit for each data shard and one more (FOLD-B0). With fewer units, copies take their place.
 pub fn fitted(had: v1::Redundancy, units: u32) -> v1::Redundancy {
     match had.rule {
-        Some(Rule::Rs(rs)) if units <= rs.data => copies(units.min(rs.parity + 1).min(COPIES_MAX)),
+        Some(Rule::Rs(rs)) if units <= rs.data => copies(units.min(copies_like(rs))),
         _ => had,
     }
 }
 
-/// Copies in place of shards must survive as many losses. Those without a unit are then reported, and made later.
+/// Returns the number of copies that survive as many losses as these shards.
+fn copies_like(rs: v1::ReedSolomon) -> u32 {
+    COPIES_MAX.min(rs.parity + 1)
+}
+
+/// Also counts the copies in place of shards that have no unit, so that they are reported, and made later.
 fn wanted(had: v1::Redundancy, stored: v1::Redundancy) -> v1::Redundancy {
     match (had.rule, stored.rule) {
-        (Some(Rule::Rs(rs)), Some(Rule::Replicated(_))) => copies(COPIES_MAX.min(rs.parity + 1)),
+        (Some(Rule::Rs(rs)), Some(Rule::Replicated(_))) => copies(copies_like(rs)),
         _ => stored,
     }
 }

@@ -667,5 +667,12 @@ fn a_file_keeps_its_old_name_if_the_directory_under_its_new_one_stays() {
         ];
         assert_eq!(conflicts, outcomes.map(|it| (it.0.to_owned(), it.1)));
         assert!(read_tree(&fs, MAIN_TREE).await.contains_key("f"));
+
+        run_all(&fs, MAIN_TREE, "put g yy").await;
+        let circle = branch(&fs, "circle").await;
+        run_all(&fs, circle.tree, "mv g t, mv f g, mv d/new f, rm d, mv t d").await;
+        run_all(&fs, MAIN_TREE, "put g zzz").await;
+        let merged = merge(&fs, &circle).await;
+        assert!(merged.iter().all(|it| it.1.is_conflict()), "{merged:?}");
     });
 }

@@ -146,22 +146,10 @@ impl Decision<'_> {
         let (side, waiting) = (placing.own.side, taken.waiting);
         self.attempt.has_rival |= waiting.latest_us.is_some();
         let rival = self.partner_inode(taken.side, taken.inode()).await?;
-        let is_replaced = match placing.arrival {
-            Arrival::Moved {
-                from: Some(_),
-                replaced,
-                ..
-            } if replaced != 0 => match rival {
-                Some(rival) => rival == replaced,
-                // The replaced file would have become one with it, if it had kept its name until the stream came.
-                None => {
-                    !self.end(taken.side).sends()
-                        && are_alike(&placing.own, &taken)
-                        && self.partner_inode(side, replaced).await?.is_none()
-                }
-            },
-            _ => false,
-        };
+        let is_replaced = matches!(
+            &placing.arrival,
+            Arrival::Moved { from: Some(_), replaced, .. } if rival == Some(*replaced)
+        );
         // An undo can give the name of a directory to a file in one record, but a rename cannot.
         if is_replaced && waiting.latest_us.is_none() && !taken.is_directory() {
             return Ok(Some(self.arrive(placing, to, Some(&taken))));

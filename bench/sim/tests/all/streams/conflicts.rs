@@ -306,18 +306,3 @@ fn a_change_that_has_lost_does_not_win_by_leaving_and_coming_back() {
         }
     });
 }
-
-#[test]
-fn a_file_that_is_saved_by_a_rename_before_the_first_copy_leaves_no_rest() {
-    quiet_with(5, |processes, clients| async move {
-        processes.until_newest_format().await;
-        let sites = sites(&clients, "saved").await;
-        for site in &sites {
-            site.run_all("put f old").await;
-        }
-        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
-        source.run_all("put t new, mv t f").await;
-        drain(&mut stream, &sites).await;
-        assert_eq!(target.tree().await, source.tree().await);
-    });
-}

@@ -22,7 +22,9 @@ enum Until {
     Left,
     /// It moves a directory above. The wait is dropped if nothing else ends a circle.
     DoneIfPossible,
-    /// It replaces another entry with the file that loses a name. In a circle, this wait is dropped first.
+    /// It replaces a directory with the file that loses a name, which may lie in it. In a circle, this wait is dropped first.
+    ReplacedDirectory,
+    /// It replaces another file with the one that loses a name. This wait is dropped next.
     Renamed,
 }
 
@@ -106,12 +108,14 @@ impl<'a> Index<'a> {
             let replaces = step.action == MergeAction::Replace && step.makes.is_none();
             // A change by the inode is skipped with a new name, like the removal of the old one.
             let follows = step.action == MergeAction::Remove || step.is_by_inode;
-            // The old name may lie in the directory that the new one replaces.
-            if (follows && !naming.replaces_directory)
-                || (replaces && naming.action == MergeAction::Add)
-            {
+            if naming.replaces_directory && (follows || replaces) {
+                waits.push(Wait {
+                    step: namer,
+                    until: Until::ReplacedDirectory,
+                });
+            } else if follows || (replaces && naming.action == MergeAction::Add) {
                 first.push(namer);
-            } else if follows || replaces {
+            } else if replaces {
                 waits.push(Wait {
                     step: namer,
                     until: Until::Renamed,
@@ -175,7 +179,7 @@ impl Order {
         while self.ready.is_empty() {
             let circle = self.circle()?;
             let with = |until| circle.iter().find(|(_, wait)| wait.until == until);
-            let renamed = with(Until::Renamed);
+            let renamed = with(Until::ReplacedDirectory).or_else(|| with(Until::Renamed));
             if let (None, Some((_, wait))) = (renamed, with(Until::Left)) {
                 return Some(wait.step);
             }
